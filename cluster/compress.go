@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bufio"
 	"encoding/binary"
 	"io"
 
@@ -61,6 +62,27 @@ func (c *compressor) Flush() error {
 	c.in = c.in[:0]
 	_, err := c.w.Write(c.out)
 	return err
+}
+
+// compressTo compresses what write writes.
+func compressTo(w io.Writer, write func(io.Writer) error) error {
+	c, err := newCompressor(w)
+	if err != nil {
+		return err
+	}
+	if err := write(c); err != nil {
+		return err
+	}
+	return c.Flush()
+}
+
+// decompress returns what was compressed. Call end when it is read.
+func decompress(r io.Reader) (plain io.Reader, end func(), err error) {
+	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(1<<30))
+	if err != nil {
+		return nil, nil, err
+	}
+	return bufio.NewReaderSize(z, 256<<10), z.Close, nil
 }
 
 // appendRaw appends a frame whose blocks are what they hold.

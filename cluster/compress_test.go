@@ -2,12 +2,41 @@ package cluster
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
 )
+
+// TestCompressorRepeatsItself: whoever is sent a snapshot is told its size, which was counted before.
+func TestCompressorRepeatsItself(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	var in []byte
+	for len(in) < 30*frameBytes {
+		if rng.IntN(20) == 0 {
+			for range 2 * frameBytes {
+				in = append(in, byte(rng.Uint32()))
+			}
+		}
+		for range frameBytes / 8 {
+			in = fmt.Appendf(in, "task %d, ", rng.IntN(1000))
+		}
+	}
+	var first, second bytes.Buffer
+	for _, out := range []*bytes.Buffer{&first, &second} {
+		if err := compressTo(out, func(w io.Writer) error {
+			_, err := w.Write(in)
+			return err
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n := first.Len(); n > len(in)*9/10 || !bytes.Equal(first.Bytes(), second.Bytes()) {
+		t.Errorf("%d bytes became %d, and then %d others", len(in), n, second.Len())
+	}
+}
 
 // TestCompressor: what does not compress is stored as it is, what does is compressed
 // again soon after, and any zstd reads both.

@@ -84,6 +84,9 @@ type Config struct {
 	// TraceEvents, if not nil, gets every trace event while this node leads, in log order,
 	// from one goroutine, after the entry was committed and applied.
 	TraceEvents func(leader.TraceEvent)
+	// Crash ends the process at once: the table cannot read back what it had put on disk. It may have
+	// stopped in the middle of an entry, and nobody may see it. nil: whoever needed the table panics.
+	Crash func(*Fault)
 	// Gate says which connections between masters are TLS; nil: none is.
 	Gate *trust.Gate
 	// Owner is the only user of this machine, besides root, whose masters are answered in plain
@@ -111,6 +114,7 @@ type hooks struct {
 	disk         wal.Disk
 	segmentBytes int64
 	trailing     uint64
+	localTasks   int
 	applied      func(l *raft.Log, done *fsm.Applied, hash uint64)
 	restored     func(index uint64)
 	left         func()

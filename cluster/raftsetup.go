@@ -71,6 +71,7 @@ func (n *Node) startRaft() (*raftNode, error) {
 	if err != nil {
 		return nil, &Fault{Kind: FaultDisk, Err: err}
 	}
+	snaps.own = localFiles{n.dir, n.ctx, n.log}
 	tr, err := n.port.Raft(log)
 	if err != nil {
 		return nil, fmt.Errorf("open raft transport: %w", err)

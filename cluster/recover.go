@@ -81,6 +81,7 @@ func newestTable(path string, store *logstore.Store, fresh bool, log *slog.Logge
 	if err != nil {
 		return nil, &Fault{Kind: FaultDisk, Err: err}
 	}
+	snaps.own.log = log
 	list, oldest, err := fitSnapshots(snaps, store, fresh, log)
 	if err != nil {
 		return nil, err
@@ -93,7 +94,7 @@ func newestTable(path string, store *logstore.Store, fresh bool, log *slog.Logge
 		_, r, err := snaps.Open(meta.ID)
 		if err == nil {
 			var m *fsm.Machine
-			m, err = readSnapshot(r, nil)
+			m, err = readTable(r, new(fsm.Spill))
 			if err = errors.Join(err, r.Close()); err == nil {
 				return m, nil
 			}
@@ -107,7 +108,16 @@ func newestTable(path string, store *logstore.Store, fresh bool, log *slog.Logge
 }
 
 // replay applies the entries behind the table's.
-func replay(ctx context.Context, table *fsm.Machine, store *logstore.Store) error {
+func replay(ctx context.Context, table *fsm.Machine, store *logstore.Store) (err error) {
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case *fsm.SpillError:
+			err = &Fault{Kind: FaultDisk, Err: fmt.Errorf("apply the log: waiting tasks cannot be read back from disk: %w", p.Err)}
+		default:
+			panic(p)
+		}
+	}()
 	last, err := store.LastIndex()
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -12,10 +11,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/klauspost/compress/zstd"
 
 	"github.com/taskraft/taskraft/cluster/events"
 	"github.com/taskraft/taskraft/cluster/logstore"
+	"github.com/taskraft/taskraft/cluster/spill"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/internal/aligned"
 	"github.com/taskraft/taskraft/internal/sleep"
@@ -24,15 +23,26 @@ import (
 // tableSnapshot writes one snapshot of the table, compressed, while entries go on
 // being applied.
 type tableSnapshot struct {
-	s    *fsm.Snapshot
-	ring *events.Ring // nil: nothing to do with it
+	s     *fsm.Snapshot
+	ring  *events.Ring // nil: nothing to do with it
+	local *localWriter // nil: it is to be whole
+	fatal func(*Fault)
 }
 
 // Persist implements raft.FSMSnapshot. One encoder goroutine: a snapshot must
 // not take the cores from the work. After a restart the log brings events from the
 // snapshot on: those before it are handed to the kernel first.
 func (f tableSnapshot) Persist(sink raft.SnapshotSink) error {
-	if err := f.write(sink); err != nil {
+	write := func() error { return f.write(sink) }
+	if own, ok := sink.(*snapshotSink); ok && f.local.suits(f.s) {
+		write = func() error { return f.local.write(f.s, own) }
+	}
+	if err := write(); err != nil {
+		if lost, ok := errors.AsType[*fsm.SpillError](err); ok {
+			f.fatal(&Fault{Kind: FaultDisk, Err: lost})
+		} else if errors.Is(err, spill.ErrLost) { // the next process has it from the last snapshot and the log
+			f.fatal(&Fault{Kind: FaultDisk, Err: fmt.Errorf("write snapshot: %w", err)})
+		}
 		return errors.Join(fmt.Errorf("write snapshot: %w", err), sink.Cancel())
 	}
 	if f.ring != nil {
@@ -42,14 +52,10 @@ func (f tableSnapshot) Persist(sink raft.SnapshotSink) error {
 }
 
 func (f tableSnapshot) write(w io.Writer) error {
-	c, err := newCompressor(w)
-	if err != nil {
+	return compressTo(w, func(w io.Writer) error {
+		_, err := f.s.WriteTo(w)
 		return err
-	}
-	if _, err := f.s.WriteTo(c); err != nil {
-		return err
-	}
-	return c.Flush()
+	})
 }
 
 // Release implements raft.FSMSnapshot.
@@ -58,12 +64,12 @@ func (tableSnapshot) Release() {}
 // readSnapshot builds a table from a compressed snapshot. Payloads of long queues go to spill,
 // unless that is nil.
 func readSnapshot(r io.Reader, spill *fsm.Spill) (*fsm.Machine, error) {
-	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(1<<30))
+	plain, end, err := decompress(r)
 	if err != nil {
 		return nil, err
 	}
-	defer z.Close()
-	return spill.Restore(bufio.NewReaderSize(z, 256<<10))
+	defer end()
+	return spill.Restore(plain)
 }
 
 // minTrailing is what least is.
@@ -120,9 +126,10 @@ func (s *snapshotter) full(behind int64) bool {
 	return behind >= turnBytes(bytes, members, s.self)
 }
 
-// dueBytes is how much log makes the next snapshot after one of size bytes: three times
-// that, so that writing a large table again and again does not cost more than the work
-// on it. It is never less than bytes, and at most four times that: all of it is read
+// dueBytes is how much log makes the next snapshot after one of size bytes, those in files
+// that it only names among them: three times that, so that writing a large table again and
+// again does not cost more than the work on it, and so that a master that is sent the table
+// finds the entries behind it still in the log. It is never less than bytes, and at most four times that: all of it is read
 // when the master starts again.
 func dueBytes(bytes, size int64) int64 { return max(bytes, min(3*size, 4*bytes)) }
 

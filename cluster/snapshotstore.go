@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/taskraft/taskraft/cluster/chanmutex"
 	"github.com/taskraft/taskraft/cluster/datadir"
 )
 
@@ -25,8 +29,11 @@ type snapshotStore struct {
 	path string
 	kept func(index uint64) error
 	log  hclog.Logger
+	own  localFiles
 
-	newest atomic.Int64 // bytes of the newest snapshot, 0 if there is none
+	newest atomic.Int64 // bytes of the newest snapshot and of what it names, 0 if there is none
+
+	sending chanmutex.Mutex // held while a local snapshot is made whole
 
 	mu   sync.Mutex
 	open map[string]bool // directories of sinks in use
@@ -38,7 +45,7 @@ const unfinished = ".tmp"
 // openSnapshots opens the snapshots folder in parent, whose lock the caller holds.
 // kept is called with the index of every snapshot that is durably in place.
 func openSnapshots(parent string, kept func(index uint64) error, log hclog.Logger) (*snapshotStore, error) {
-	s := &snapshotStore{path: filepath.Join(parent, "snapshots"), kept: kept, log: log, open: map[string]bool{}}
+	s := &snapshotStore{path: filepath.Join(parent, "snapshots"), kept: kept, log: log, sending: chanmutex.New(), open: map[string]bool{}}
 	s.sweep() // first: opening writes, which takes space
 	if err := removeForeign(s.path); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
@@ -73,6 +80,23 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	return &snapshotSink{SnapshotSink: sink, store: s, index: index}, nil
 }
 
+// Open implements raft.SnapshotStore. A local snapshot is read by readTable; the transport sends it
+// whole.
+func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	meta, source, err := s.FileSnapshotStore.Open(id)
+	if err != nil {
+		return nil, nil, err
+	}
+	r := bufio.NewReader(source)
+	if head, _ := r.Peek(len(localHead)); !bytes.Equal(head, localHead) {
+		return meta, struct {
+			io.Reader
+			io.Closer
+		}{r, source}, nil
+	}
+	return meta, &localSnapshot{r, source, s, meta}, nil
+}
+
 // ended removes what the sink of that id has left.
 func (s *snapshotStore) ended(id string) {
 	s.mu.Lock()
@@ -105,6 +129,9 @@ type snapshotSink struct {
 	index uint64
 	size  int64
 }
+
+// folder is where the snapshot's files are until it is closed.
+func (s *snapshotSink) folder() string { return filepath.Join(s.store.path, s.ID()+unfinished) }
 
 // Write implements io.Writer.
 func (s *snapshotSink) Write(p []byte) (int, error) {

@@ -13,6 +13,22 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
+// openBelow returns the descriptors of this process's open files in a directory.
+func openBelow(dir string) (found []int, err error) {
+	links, err := filepath.Glob("/proc/self/fd/*")
+	for _, l := range links {
+		if to, gone := os.Readlink(l); gone != nil || !strings.HasPrefix(to, dir) {
+			continue
+		}
+		fd, err := strconv.Atoi(filepath.Base(l))
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, fd)
+	}
+	return found, err
+}
+
 // fill makes every further write to the open files below dir fail with ENOSPC.
 func fill(t *testing.T, dir string) {
 	t.Helper()
@@ -21,26 +37,17 @@ func fill(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	defer full.Close()
-	links, err := filepath.Glob("/proc/self/fd/*")
+	open, err := openBelow(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	filled := 0
-	for _, l := range links {
-		if to, err := os.Readlink(l); err != nil || !strings.HasPrefix(to, dir) {
-			continue
-		}
-		fd, err := strconv.Atoi(filepath.Base(l))
-		if err != nil {
-			t.Fatal(err)
-		}
+	for _, fd := range open {
 		if err := unix.Dup3(int(full.Fd()), fd, unix.O_CLOEXEC); err != nil {
 			t.Fatal(err)
 		}
-		filled++
 	}
-	if filled != 1 {
-		t.Fatalf("%d open files in %s, want the one of the snapshot", filled, dir)
+	if len(open) != 1 {
+		t.Fatalf("%d open files in %s, want the one of the snapshot", len(open), dir)
 	}
 }
 

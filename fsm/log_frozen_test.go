@@ -108,6 +108,7 @@ func freezeStories(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	freezeLocalSnapshot(t, dir)
 }
 
 func (f frozenStory) encode() []byte {

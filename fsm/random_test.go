@@ -232,13 +232,16 @@ func randomLog(t *rapid.T) {
 	}
 	check(t, w.m)
 	end := snapshotBytes(t, w.m)
-	replay := New()
+	replay, disk := New(), new(fakeDisk)
 	for i, b := range w.log {
 		applyBytes(t, replay, uint64(i+1), b)
 		packSucceeded(replay)
+		if i%32 == 31 {
+			replay = disk.restore(t, replay, 0)
+		}
 	}
 	if !bytes.Equal(end, snapshotBytes(t, replay)) || replay.Hash() != w.m.Hash() { // C4
-		t.Fatal("a replay of the log, with other tasks packed, writes another snapshot")
+		t.Fatal("a replay of the log, with other tasks packed and restarts from local snapshots, writes another snapshot")
 	}
 	if mid == nil {
 		return

@@ -99,10 +99,19 @@ func (s *Snapshot) Position() (index, term uint64) { return s.meta.Index, s.meta
 
 // WriteTo writes the canonical, uncompressed snapshot: a versioned header, checksummed blocks of
 // records in the order of the tables, and a trailer with counts. Equal tables write equal bytes.
-// The first error of w ends it.
-func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
+// The first error of w ends it. A *SpillError: tasks could not be read back.
+func (s *Snapshot) WriteTo(w io.Writer) (n int64, err error) {
 	b := &blockWriter{w: w}
-	b.write(binary.BigEndian.AppendUint16([]byte(snapshotMagic), snapshotVersion))
+	defer b.unreadable(&err)
+	s.write(b, snapshotVersion, func() {
+		s.tasks.Scan(func(_ uint64, t *Task) bool { return b.task(t) })
+	})
+	return b.n, b.Err
+}
+
+// write writes a snapshot, of which tasks writes the records of the tasks.
+func (s *Snapshot) write(b *blockWriter, version uint16, tasks func()) {
+	b.write(binary.BigEndian.AppendUint16([]byte(snapshotMagic), version))
 	meta := proto.CloneOf(s.meta)
 	s.tokens.record(meta)
 	b.record(metaKind, &fsmpb.Record{Kind: &fsmpb.Record_Meta{Meta: meta}})
@@ -133,7 +142,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	s.retried.Scan(func(parent, after uint64) bool {
 		return b.record(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: &fsmpb.ReleaseRecord{Parent: parent, After: after, Retry: true}}})
 	})
-	s.tasks.Scan(func(_ uint64, t *Task) bool { return b.task(t) })
+	tasks()
 	s.requests.Scan(func(id string, r *request) bool {
 		return b.record(requestKind, &fsmpb.Record{Kind: &fsmpb.Record_Request{Request: recordOfRequest(id, r)}})
 	})
@@ -152,7 +161,6 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		}}})
 	})
 	b.trailer()
-	return b.n, b.Err
 }
 
 // blockWriter collects records into checksummed blocks.
@@ -171,6 +179,17 @@ func (b *blockWriter) write(p []byte) {
 	n, err := b.w.Write(p)
 	b.n += int64(n)
 	b.Err = err
+}
+
+// unreadable turns a panic with a *SpillError into an error.
+func (b *blockWriter) unreadable(err *error) {
+	switch p := recover().(type) {
+	case nil:
+	case *SpillError:
+		*err = p
+	default:
+		panic(p)
+	}
 }
 
 // record adds one record and reports whether to go on.

@@ -27,6 +27,9 @@ type loader struct {
 
 	sum hash // of all tasks, from the snapshot
 
+	local *localLoader // nil: the snapshot is whole
+	whole *wholeWriter // nil: the table is wanted
+
 	// Every record is decoded into these messages. Nearly all records are tasks, and a new message
 	// for each would be most of what a restore allocates. The table keeps what the fields point
 	// to, but never the messages.
@@ -56,7 +59,13 @@ func (l *loader) block(b []byte) error {
 		if unknownInRecord(r) {
 			return fmt.Errorf("snapshot record: unknown kind or field: %w", ErrNewer)
 		}
-		k, err := l.record(r)
+		k := kindOf(r)
+		var err error
+		if l.whole == nil {
+			err = l.record(r)
+		} else {
+			err = l.whole.copy(l, k, r, raw)
+		}
 		if err == nil && (k < l.last || l.last < 0 && k != metaKind || k == metaKind && l.last == metaKind) {
 			err = fmt.Errorf("out of order: %w", ErrCorrupt)
 		}
@@ -69,39 +78,81 @@ func (l *loader) block(b []byte) error {
 	return nil
 }
 
+// kindOf returns the kind of a record, -1 if it has none.
+func kindOf(r *fsmpb.Record) recordKind {
+	switch r.Kind.(type) {
+	case *fsmpb.Record_Meta:
+		return metaKind
+	case *fsmpb.Record_Member:
+		return memberKind
+	case *fsmpb.Record_Queue:
+		return queueKind
+	case *fsmpb.Record_Worker:
+		return workerKind
+	case *fsmpb.Record_Session:
+		return sessionKind
+	case *fsmpb.Record_Batch:
+		return batchKind
+	case *fsmpb.Record_Chunk:
+		return chunkKind
+	case *fsmpb.Record_Release:
+		return releaseKind
+	case *fsmpb.Record_Task, *fsmpb.Record_Spilled, *fsmpb.Record_Group, *fsmpb.Record_Grouped:
+		return taskKind
+	case *fsmpb.Record_Request:
+		return requestKind
+	case *fsmpb.Record_Client:
+		return clientKind
+	case *fsmpb.Record_Schedule:
+		return scheduleKind
+	case *fsmpb.Record_Sweep:
+		return sweepKind
+	case *fsmpb.Record_Push:
+		return pushKind
+	default:
+		return -1
+	}
+}
+
 // record loads one record.
-func (l *loader) record(r *fsmpb.Record) (recordKind, error) {
+func (l *loader) record(r *fsmpb.Record) error {
 	switch k := r.Kind.(type) {
 	case *fsmpb.Record_Meta:
-		return metaKind, l.meta(k.Meta)
+		return l.meta(k.Meta)
 	case *fsmpb.Record_Member:
-		return memberKind, l.member(k.Member)
+		return l.member(k.Member)
 	case *fsmpb.Record_Queue:
-		return queueKind, l.queue(k.Queue)
+		return l.queue(k.Queue)
 	case *fsmpb.Record_Worker:
-		return workerKind, l.worker(k.Worker)
+		return l.worker(k.Worker)
 	case *fsmpb.Record_Session:
-		return sessionKind, l.session(k.Session)
+		return l.session(k.Session)
 	case *fsmpb.Record_Batch:
-		return batchKind, l.batch(k.Batch)
+		return l.batch(k.Batch)
 	case *fsmpb.Record_Chunk:
-		return chunkKind, l.chunk(k.Chunk)
+		return l.chunk(k.Chunk)
 	case *fsmpb.Record_Release:
-		return releaseKind, l.release(k.Release)
+		return l.release(k.Release)
 	case *fsmpb.Record_Task:
-		return taskKind, l.task(k.Task)
+		return l.task(k.Task)
 	case *fsmpb.Record_Request:
-		return requestKind, l.request(k.Request)
+		return l.request(k.Request)
 	case *fsmpb.Record_Client:
-		return clientKind, l.client(k.Client)
+		return l.client(k.Client)
 	case *fsmpb.Record_Schedule:
-		return scheduleKind, l.schedule(k.Schedule)
+		return l.schedule(k.Schedule)
 	case *fsmpb.Record_Sweep:
-		return sweepKind, l.sweep(k.Sweep)
+		return l.sweep(k.Sweep)
 	case *fsmpb.Record_Push:
-		return pushKind, l.push(k.Push)
+		return l.push(k.Push)
+	case *fsmpb.Record_Spilled:
+		return l.local.spilled(l, k.Spilled)
+	case *fsmpb.Record_Group:
+		return l.local.group(l, k.Group)
+	case *fsmpb.Record_Grouped:
+		return l.local.grouped(l, k.Grouped)
 	default:
-		return 0, fmt.Errorf("no kind: %w", ErrCorrupt)
+		return fmt.Errorf("no kind: %w", ErrCorrupt)
 	}
 }
 
@@ -238,6 +289,11 @@ func (l *loader) next(r *fsmpb.TaskRecord) error {
 func (l *loader) addTask(t *Task, q *queueState) error {
 	last := l.lastTask.ID
 	l.lastTask = t
+	if l.whole != nil {
+		l.whole.turn(l.m.tasks, t.ID>>idBits)
+		l.m.tasks.Set(t.ID, t)
+		return nil
+	}
 	if t.ID <= last || t.ID > l.m.lastTask {
 		return errInconsistent
 	}
@@ -252,6 +308,15 @@ func (l *loader) addTask(t *Task, q *queueState) error {
 	if t.ID>>idBits != last>>idBits {
 		l.m.tasks.pack(last>>idBits, l.m.hasLongBacklog, l.m.spilling())
 	}
+	err := l.index(t, q)
+	if err == nil && t.State == Succeeded {
+		l.m.packFinished(q, t)
+	}
+	return err
+}
+
+// index adds a task to the indexes.
+func (l *loader) index(t *Task, q *queueState) error {
 	if t.broadcast() != nil {
 		l.broadcasts = append(l.broadcasts, t)
 	}
@@ -347,6 +412,9 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 	}
 	if l.counts[metaKind] != 1 {
 		return fmt.Errorf("snapshot without meta: %w", ErrCorrupt)
+	}
+	if l.whole != nil {
+		return l.whole.finish(l.m.tasks)
 	}
 	if l.m.sum != l.sum {
 		return fmt.Errorf("snapshot's tasks have hash %x, not %x: %w", l.m.sum, l.sum, ErrCorrupt)

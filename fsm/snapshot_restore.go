@@ -16,37 +16,42 @@ func Restore(r io.Reader) (*Machine, error) { return (*Spill)(nil).Restore(r) }
 
 // Restore is the function Restore for a table that spills, already while it is read.
 func (s *Spill) Restore(r io.Reader) (*Machine, error) {
-	head := make([]byte, len(snapshotMagic)+2)
-	if err := readFull(r, head); err != nil {
-		return nil, err
-	}
-	if string(head[:len(snapshotMagic)]) != snapshotMagic {
-		return nil, fmt.Errorf("snapshot magic: %w", ErrCorrupt)
-	}
-	switch v := binary.BigEndian.Uint16(head[len(snapshotMagic):]); {
-	case v > snapshotVersion:
-		return nil, fmt.Errorf("snapshot version %d: %w", v, ErrNewer)
-	case v == 0:
-		return nil, fmt.Errorf("snapshot version 0: %w", ErrCorrupt)
-	}
 	l := newLoader()
 	l.m.spill = s
+	if err := l.read(r); err != nil {
+		return nil, err
+	}
+	return l.m, nil
+}
+
+// read reads a whole snapshot, or a local one if its files can be opened.
+func (l *loader) read(r io.Reader) error {
+	head := make([]byte, len(snapshotMagic)+2)
+	if err := readFull(r, head); err != nil {
+		return err
+	}
+	if string(head[:len(snapshotMagic)]) != snapshotMagic {
+		return fmt.Errorf("snapshot magic: %w", ErrCorrupt)
+	}
+	switch v := binary.BigEndian.Uint16(head[len(snapshotMagic):]); {
+	case v == localVersion && l.m.spill != nil && l.m.spill.Open != nil:
+		l.local = new(localLoader)
+	case v > snapshotVersion:
+		return fmt.Errorf("snapshot version %d: %w", v, ErrNewer)
+	case v == 0:
+		return fmt.Errorf("snapshot version 0: %w", ErrCorrupt)
+	}
 	var b bytes.Buffer
 	for {
 		payload, end, err := readBlock(r, &b)
 		switch {
 		case err != nil:
-			return nil, err
-		case !end:
-			err = l.block(payload)
-		default:
-			err = l.finish(payload, r)
+			return err
+		case end:
+			return l.finish(payload, r)
 		}
-		if err != nil {
-			return nil, err
-		}
-		if end {
-			return l.m, nil
+		if err := l.block(payload); err != nil {
+			return err
 		}
 	}
 }

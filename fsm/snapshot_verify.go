@@ -142,6 +142,12 @@ func unknownInRecord(r *fsmpb.Record) bool {
 		return hasUnknownFields(k.Schedule) || k.Schedule.Task != nil && unknownInSpecs([]*fsmpb.TaskSpec{k.Schedule.Task})
 	case *fsmpb.Record_Push:
 		return hasUnknownFields(k.Push)
+	case *fsmpb.Record_Spilled:
+		return hasUnknownFields(k.Spilled) || k.Spilled.Like != nil && hasUnknownFields(k.Spilled.Like)
+	case *fsmpb.Record_Group:
+		return hasUnknownFields(k.Group)
+	case *fsmpb.Record_Grouped:
+		return hasUnknownFields(k.Grouped)
 	default:
 		return false
 	}

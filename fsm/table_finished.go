@@ -35,7 +35,8 @@ const (
 	maxUnpackedLists = 8
 )
 
-// finishedGroup holds succeeded tasks of one queue. It never changes.
+// finishedGroup holds succeeded tasks of one queue. It never changes, but for kept. Local snapshots have
+// the bytes of tasks: another format of them needs another version of local snapshots.
 type finishedGroup struct {
 	common []finishedCommon
 	extras []*TaskExtras // by task; nil: none has any
@@ -43,6 +44,8 @@ type finishedGroup struct {
 	n      int
 	at     int64  // when the first one was submitted
 	fence  uint64 // of the first one
+
+	kept *keptGroup // on disk; only Snapshot.WriteLocal may look at it, one at a time
 }
 
 // finishedCommon is what many tasks of a group have in common.
@@ -154,6 +157,9 @@ type taskBuffer struct {
 
 	spilled spilledPage // that its payload is a part of
 }
+
+// frozenBuffer returns one for a snapshot.
+func frozenBuffer() *taskBuffer { return &taskBuffer{spilled: spilledPage{frozen: true}} }
 
 // read returns the task with this index and id. It is written to into, or to new memory if that is
 // nil. Its payload and result are a part of the group.

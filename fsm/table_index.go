@@ -13,6 +13,9 @@ func (m *Machine) put(q *queueState, old, t *Task) {
 	m.tasks.Set(t.ID, t)
 	m.rehash(old, t)
 	m.reindex(q, old, t)
+	if t.State == Succeeded && (old == nil || old.State != Succeeded) {
+		m.packFinished(q, t)
+	}
 }
 
 // exchange stores t in place of old, which has other options, other extras or another payload.
@@ -102,9 +105,6 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 	if t.Extras != nil {
 		q.liveBytes += t.liveStepBytes() - old.liveStepBytes()
 		m.indexExtras(old, t)
-	}
-	if t.State == Succeeded && old.State != Succeeded {
-		m.packFinished(q, t)
 	}
 }
 

@@ -29,11 +29,17 @@ const (
 // they usually start and end one after the other, and the memory is soon free. It never changes.
 type packedPages struct {
 	*Options
-	payloads    []byte                 // nil: they are
-	spilled     io.ReaderAt            // there, with
-	sums        *[tableTasks]uint32    // their checksums
+	first        uint64 // the id of the page table's first task
+	*packedTasks        // nil: they are on disk (table_spill.go)
+	payloads     []byte
+	spilled      io.ReaderAt // nil: they are in memory
+	by           *Spill      // that has put them there
+	size         uint32      // of the payloads there
+}
+
+// packedTasks is what each task has of its own. It has no pointers.
+type packedTasks struct {
 	starts      [tableTasks + 1]uint32 // offsets of the payloads; each ends where the next one starts
-	first       uint64                 // the id of the page table's first task
 	submittedAt [tableTasks]int64      // when each was submitted, and eligible
 	hashes      [tableTasks]hash
 }
@@ -63,7 +69,7 @@ func (t *taskTable) pack(number uint64, shouldPack func(*Options) bool, spill *S
 			continue
 		}
 		c := t.own(i)
-		packed := &packedPages{Options: o, first: number << idBits}
+		packed := &packedPages{Options: o, first: number << idBits, packedTasks: new(packedTasks)}
 		if spill == nil {
 			packed.payloads = make([]byte, 0, sizes[o])
 		} else {
@@ -124,22 +130,32 @@ func (packed *packedPages) add(at int, p *page) {
 // write sets t to the task at this index. Its payload is a part of the packed payloads, or of
 // what the buffer has read of the spilled ones; without a buffer it is the task's own.
 func (packed *packedPages) write(t *Task, at int, buffer *spilledPage) {
+	switch {
+	case packed.spilled == nil:
+		packed.describe(t, at, packed.packedTasks)
+		if from, to := packed.starts[at], packed.starts[at+1]; from < to {
+			t.Payload, t.sharesPayload = packed.payloads[from:to:to], true
+		}
+	case buffer == nil:
+		own := new(spilledPage)
+		own.open(packed)
+		packed.describe(t, at, &own.tasks.packedTasks)
+		own.payloads = nil
+		t.Payload = own.read(at, 1)
+	default:
+		buffer.open(packed)
+		packed.describe(t, at, &buffer.tasks.packedTasks)
+		t.Payload = buffer.payload(at)
+		t.sharesPayload = t.Payload != nil
+	}
+}
+
+// describe sets t to the task at this index, without its payload.
+func (packed *packedPages) describe(t *Task, at int, of *packedTasks) {
 	*t = Task{
 		ID: packed.first + uint64(at), Generation: 1, State: Ready,
 		Options: packed.Options, Attempt: &noAttempt, ResultFields: &noResultFields,
-		SubmittedAt: packed.submittedAt[at], EligibleAt: packed.submittedAt[at], submittedHash: packed.hashes[at],
-	}
-	from, to := packed.starts[at], packed.starts[at+1]
-	switch {
-	case from == to:
-	case packed.spilled != nil && buffer == nil:
-		t.Payload = packed.readOne(at)
-	case packed.spilled != nil:
-		page := at / pageTasks
-		begin := packed.starts[page*pageTasks]
-		t.Payload = buffer.read(packed, page)[from-begin : to-begin : to-begin]
-	default:
-		t.Payload, t.sharesPayload = packed.payloads[from:to:to], true
+		SubmittedAt: of.submittedAt[at], EligibleAt: of.submittedAt[at], submittedHash: of.hashes[at],
 	}
 }
 

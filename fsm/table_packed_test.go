@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"math/bits"
 	"runtime"
 	"testing"
@@ -14,17 +15,27 @@ import (
 // TestLongQueue: tasks that were packed while they waited start in order and as they were
 // submitted, also after a restart. Packing has no effect on snapshots.
 func TestLongQueue(t *testing.T) {
-	t.Run("in memory", func(t *testing.T) { longQueue(t, nil) })
-	t.Run("spilled", func(t *testing.T) {
-		disk := new(fakeDisk)
-		longQueue(t, &Spill{Above: 8 * packAfter, Keep: disk.keep})
-		if disk.kept == 0 || disk.read < disk.kept {
-			t.Errorf("%d payloads were spilled and %d read back, want most of them", disk.kept/8, disk.read/8)
-		}
-	})
+	whole := func(spill *Spill) func(*Machine) (*Machine, error) {
+		return func(m *Machine) (*Machine, error) { return spill.Restore(bytes.NewReader(snapshotBytes(t, m))) }
+	}
+	t.Run("in memory", func(t *testing.T) { longQueue(t, nil, whole(nil)) })
+	for _, local := range []bool{false, true} {
+		t.Run(fmt.Sprintf("spilled, local %t", local), func(t *testing.T) {
+			disk := new(fakeDisk)
+			spill := disk.spill(8 * packAfter)
+			restore := whole(spill)
+			if local {
+				restore = func(m *Machine) (*Machine, error) { return disk.restore(t, m, 8*packAfter), nil }
+			}
+			longQueue(t, spill, restore)
+			if disk.kept == 0 || disk.read < disk.kept {
+				t.Errorf("%d bytes were spilled and %d read back, want most of them", disk.kept, disk.read)
+			}
+		})
+	}
 }
 
-func longQueue(t *testing.T, spill *Spill) {
+func longQueue(t *testing.T, spill *Spill, restore func(*Machine) (*Machine, error)) {
 	const tasks = packAfter + 8*tableTasks
 	w := newTable(t)
 	w.m.Spill(spill)
@@ -41,7 +52,7 @@ func longQueue(t *testing.T, spill *Spill) {
 	w.apply(cancelCmd("", id-4*tableTasks)) // in the middle of the packed ones
 	check(t, w.m)
 	var err error
-	if w.m, err = spill.Restore(bytes.NewReader(snapshotBytes(t, w.m))); err != nil {
+	if w.m, err = restore(w.m); err != nil {
 		t.Fatal(err)
 	}
 	if n := countPackedTasks(w.m); n < 4*tableTasks {

@@ -107,7 +107,12 @@ func (t *taskTable) eligibleAt(id uint64) int64 {
 	if p := c.pages[pageOf(id)]; p != nil && p.packed>>at&1 == 0 {
 		return p.tasks[at].EligibleAt
 	}
-	return c.packed[pageOf(id)].submittedAt[pageOf(id)*pageTasks+at]
+	packed := c.packed[pageOf(id)]
+	at += pageOf(id) * pageTasks
+	if packed.spilled != nil {
+		return packed.spilledAt(at)
+	}
+	return packed.submittedAt[at]
 }
 
 // pageOf returns the index of an id's page in its page table.
@@ -188,7 +193,7 @@ func (c *pageTable) unpack(p *page, id uint64) *packedPages {
 func (t *taskTable) Set(id uint64, task *Task) {
 	i, ok := t.find(id >> idBits)
 	if !ok {
-		t.tables = slices.Insert(t.tables, i, numberedTable{id >> idBits, &pageTable{owner: t.owner}})
+		t.insert(i, id>>idBits)
 	}
 	c, p := t.ownPage(i, id)
 	packed, at := c.unpack(p, id), &p.tasks[id%pageTasks]
@@ -196,10 +201,15 @@ func (t *taskTable) Set(id uint64, task *Task) {
 	if packed == nil && *at == nil && !finished {
 		t.n++
 	}
-	if task.sharesPayload && (finished || packed != nil && len(packed.payloads) > maxSharedPayloads || task.keepsPayloadLong(*at)) {
+	if task.sharesPayload && (finished || packed != nil && (packed.spilled != nil || len(packed.payloads) > maxSharedPayloads) || task.keepsPayloadLong(*at)) {
 		task.Payload, task.sharesPayload = bytes.Clone(task.Payload), false
 	}
 	*at = task
+}
+
+// insert inserts an empty page table, which must get a task.
+func (t *taskTable) insert(i int, number uint64) {
+	t.tables = slices.Insert(t.tables, i, numberedTable{number, &pageTable{owner: t.owner}})
 }
 
 // Delete removes a task, which must exist.
@@ -238,8 +248,8 @@ func (t *taskTable) dropEmptyTable(i, changed int) {
 }
 
 // Scan calls f with each task, by id, until it returns false. The record of a packed task is valid
-// only until f returns.
-func (t *taskTable) Scan(f func(id uint64, task *Task) bool) { t.ascend(0, new(taskBuffer), f) }
+// only until f returns. It is for snapshots.
+func (t *taskTable) Scan(f func(id uint64, task *Task) bool) { t.ascend(0, frozenBuffer(), f) }
 
 // Ascend calls f with each task from an id on until it returns false.
 func (t *taskTable) Ascend(from uint64, f func(id uint64, task *Task) bool) { t.ascend(from, nil, f) }

@@ -1,104 +1,224 @@
 package fsm
 
 import (
+	"bytes"
+	"encoding/binary"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"slices"
 )
 
-// Spill has the payloads of packed tasks kept outside of memory while a long queue waits. Only this
-// master's memory sees it: neither hashes nor snapshots differ. Nothing has to survive the process,
-// since the next one reads its table from the snapshot and the log.
+// Spill has packed tasks kept outside of memory while a long queue waits. Only this master sees it:
+// neither hashes nor whole snapshots differ.
 type Spill struct {
 	// Above is how many bytes of payloads of unfinished tasks there are before more are spilled.
 	Above int64
 	// Keep returns where b can be read for as long as the reader is referenced, or nil if b has to
-	// stay in memory.
+	// stay in memory. Without it all stays there.
 	Keep func(b []byte) io.ReaderAt
+	// Open returns the piece that Local.Name has named; nil: local snapshots cannot be read.
+	Open func(name []byte) (io.ReaderAt, error)
+	// Lost is called when the table cannot read back what it needs, maybe in the middle of an entry. It
+	// should not return: the table panics then. Snapshots return the error instead. nil: the table panics.
+	Lost func(*SpillError)
 
-	buffer []byte // the next payloads to keep
+	buffer []byte // the next piece
 }
 
-// maxSpilledBytes limits the payloads of one packedPages that are spilled. All of them are read
-// when its first task starts.
-const maxSpilledBytes = 16 << 20
+const (
+	// maxSpilledBytes limits the payloads of one packedPages that are spilled. All of them are read
+	// when its first task starts.
+	maxSpilledBytes = 16 << 20
+	// spilledTail is the size of what is behind the payloads of a piece on disk: spilledTasks and its
+	// checksum. Local snapshots name pieces, so their format is that of snapshots.
+	spilledTail = spilledStarts + spilledTask*tableTasks + 4
+	// spilledStarts is the size of the offsets that it begins with, and spilledTask that of what follows for
+	// each task.
+	spilledStarts = 4 * (tableTasks + 1)
+	spilledTask   = 8 + 8 + 4
+)
+
+// spilledTasks is what a piece on disk knows of its tasks.
+type spilledTasks struct {
+	packedTasks
+	sums [tableTasks]uint32 // of the payloads
+}
 
 // Spill has the table spill from now on.
 func (m *Machine) Spill(s *Spill) { m.spill = s }
 
-// spilling returns where payloads go now; nil: they stay in memory.
+// spilling returns where tasks go now; nil: they stay in memory.
 func (m *Machine) spilling() *Spill {
-	if m.spill == nil || m.liveBytes < m.spill.Above {
+	if m.spill == nil || m.spill.Keep == nil || m.liveBytes < m.spill.Above {
 		return nil
 	}
 	return m.spill
 }
 
-// keep moves the payloads of packed, which are in the buffer, out of memory. Without room there
-// they stay in memory, unless they are too large to be packed.
+// keep moves packed, whose payloads are in the buffer, out of memory. Without room there it stays
+// in memory, unless the payloads are too large to be packed.
 func (s *Spill) keep(packed *packedPages) bool {
-	s.buffer = packed.payloads
 	for at := 1; at <= tableTasks; at++ { // pages that are not packed here have no bytes
 		packed.starts[at] = max(packed.starts[at], packed.starts[at-1])
 	}
-	if packed.spilled = s.Keep(packed.payloads); packed.spilled == nil {
-		packed.payloads = append([]byte(nil), packed.payloads...)
+	s.buffer = packed.appendTail(packed.payloads)
+	if packed.spilled = s.Keep(s.buffer); packed.spilled == nil {
+		packed.payloads = bytes.Clone(packed.payloads)
 		return len(packed.payloads) <= maxPackedBytes
 	}
-	packed.sums = new([tableTasks]uint32)
-	for at := range packed.sums {
-		packed.sums[at] = crc32.Checksum(packed.payloads[packed.starts[at]:packed.starts[at+1]], castagnoli)
-	}
-	packed.payloads = nil
+	packed.size, packed.by = uint32(len(packed.payloads)), s
+	packed.payloads, packed.packedTasks = nil, nil
 	return true
 }
 
-// rangeOf returns where the payloads of a page are.
-func (packed *packedPages) rangeOf(page int) (from, to int) {
-	return int(packed.starts[page*pageTasks]), int(packed.starts[(page+1)*pageTasks])
+// appendTail appends what is behind the payloads on disk.
+func (packed *packedPages) appendTail(b []byte) []byte {
+	tail := len(b)
+	for _, start := range packed.starts {
+		b = binary.LittleEndian.AppendUint32(b, start)
+	}
+	for at := range tableTasks {
+		b = binary.LittleEndian.AppendUint64(b, uint64(packed.submittedAt[at]))
+		b = binary.LittleEndian.AppendUint64(b, uint64(packed.hashes[at]))
+		b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(packed.payloads[packed.starts[at]:packed.starts[at+1]], castagnoli))
+	}
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[tail:], castagnoli))
+}
+
+// decode is the inverse, for a piece with so many bytes of payloads.
+func (s *spilledTasks) decode(b []byte, size uint32) error {
+	sum := binary.LittleEndian.Uint32(b[spilledTail-4:])
+	if got := crc32.Checksum(b[:spilledTail-4], castagnoli); got != sum {
+		return fmt.Errorf("checksum %x, want %x", got, sum)
+	}
+	for at := range s.starts {
+		s.starts[at], b = binary.LittleEndian.Uint32(b), b[4:]
+	}
+	for at := range tableTasks {
+		s.submittedAt[at] = int64(binary.LittleEndian.Uint64(b))
+		s.hashes[at] = hash(binary.LittleEndian.Uint64(b[8:]))
+		s.sums[at], b = binary.LittleEndian.Uint32(b[16:]), b[20:]
+	}
+	if s.starts[0] != 0 || s.starts[tableTasks] != size || !slices.IsSorted(s.starts[:]) {
+		return fmt.Errorf("it has not %d bytes of payloads", size)
+	}
+	return nil
+}
+
+// spilledAt returns since when a task waits that is on disk. It reads this number alone, without its
+// checksum: whole queues are compared by it again and again, and the start of a task finds the damage.
+func (packed *packedPages) spilledAt(at int) int64 {
+	b := make([]byte, 8)
+	packed.by.mustRead(readAll(packed.spilled, b, int64(packed.size)+spilledStarts+int64(at)*spilledTask))
+	return int64(binary.LittleEndian.Uint64(b))
+}
+
+// check returns an error if b is not the payloads of these tasks.
+func (s *spilledTasks) check(first, tasks int, b []byte) error {
+	for at := first; at < first+tasks; at++ {
+		n := int(s.starts[at+1] - s.starts[at])
+		if sum := crc32.Checksum(b[:n], castagnoli); sum != s.sums[at] {
+			return fmt.Errorf("checksum %x, want %x", sum, s.sums[at])
+		}
+		b = b[n:]
+	}
+	return nil
+}
+
+// SpillError is what the table panics with when it cannot read back what was spilled, since it cannot
+// go on without that. What no snapshot names the next process has from the log.
+type SpillError struct{ Err error }
+
+func (e *SpillError) Error() string {
+	return fmt.Sprintf("waiting tasks cannot be read back from disk: %v: start this master again, and if it ends so once more, empty its data directory and start it with --rejoin", e.Err)
+}
+
+func (e *SpillError) Unwrap() error { return e.Err }
+
+// mustRead ends the table if there is an error.
+func (s *Spill) mustRead(err error) {
+	if err == nil {
+		return
+	}
+	lost := &SpillError{err}
+	if s != nil && s.Lost != nil {
+		s.Lost(lost)
+	}
+	panic(lost)
+}
+
+// readAll reads b at an offset.
+func readAll(r io.ReaderAt, b []byte, at int64) error {
+	if n, err := r.ReadAt(b, at); n < len(b) {
+		return fmt.Errorf("%d of %d bytes: %w", n, len(b), err)
+	}
+	return nil
 }
 
 // spilledPage is the last page whose spilled payloads were read.
 type spilledPage struct {
 	of       *packedPages
-	page     int
+	tasks    *spilledTasks // of it
+	page     int           // -1: none yet
 	payloads []byte
+	frozen   bool // for a snapshot, which is no reason to end the table
 }
 
-// read returns the payloads of a page. They are valid until the next call.
-func (p *spilledPage) read(packed *packedPages, page int) []byte {
-	if p.of != packed || p.page != page {
-		from, to := packed.rangeOf(page)
-		p.payloads = slices.Grow(p.payloads[:0], to-from)[:to-from]
-		n, err := packed.spilled.ReadAt(p.payloads, int64(from))
-		packed.check(page*pageTasks, pageTasks, p.payloads[:n], err)
-		p.of, p.page = packed, page
+func (p *spilledPage) mustRead(packed *packedPages, err error) {
+	by := packed.by
+	if p.frozen {
+		by = nil
 	}
-	return p.payloads
+	by.mustRead(err)
 }
 
-// readOne returns the payload of one task, which the caller may keep.
-func (packed *packedPages) readOne(at int) []byte {
-	b := make([]byte, packed.starts[at+1]-packed.starts[at])
-	n, err := packed.spilled.ReadAt(b, int64(packed.starts[at]))
-	packed.check(at, 1, b[:n], err)
+// open reads what the piece of packed knows of its tasks.
+func (p *spilledPage) open(packed *packedPages) {
+	if p.of != packed {
+		p.mustRead(packed, p.tryOpen(packed))
+	}
+}
+
+func (p *spilledPage) tryOpen(packed *packedPages) error {
+	if p.tasks == nil {
+		p.tasks = new(spilledTasks)
+	}
+	p.of = nil
+	p.payloads = slices.Grow(p.payloads[:0], spilledTail)[:spilledTail]
+	if err := readAll(packed.spilled, p.payloads, int64(packed.size)); err != nil {
+		return err
+	}
+	if err := p.tasks.decode(p.payloads, packed.size); err != nil {
+		return err
+	}
+	p.of, p.page = packed, -1
+	return nil
+}
+
+// payload returns the payload of a task. It is valid until the next call for another page.
+func (p *spilledPage) payload(at int) []byte {
+	if page := at / pageTasks; p.page != page {
+		p.payloads = p.read(page*pageTasks, pageTasks)
+		p.page = page
+	}
+	from, to, begin := p.tasks.starts[at], p.tasks.starts[at+1], p.tasks.starts[p.page*pageTasks]
+	if from == to {
+		return nil
+	}
+	return p.payloads[from-begin : to-begin : to-begin]
+}
+
+// read returns the payloads of tasks. They are in the buffer if that is large enough.
+func (p *spilledPage) read(first, tasks int) []byte {
+	from, to := p.tasks.starts[first], p.tasks.starts[first+tasks]
+	b := slices.Grow(p.payloads[:0], int(to-from))[:to-from]
+	p.mustRead(p.of, readAll(p.of.spilled, b, int64(from)))
+	p.mustRead(p.of, p.tasks.check(first, tasks, b))
 	return b
 }
 
-// check ends the process if b is not the payloads of these tasks: the table cannot go on without them.
-// The next process has them from the snapshot and the log.
-func (packed *packedPages) check(first, tasks int, b []byte, err error) {
-	for at := first; at < first+tasks; at++ {
-		n := min(int(packed.starts[at+1]-packed.starts[at]), len(b))
-		if sum := crc32.Checksum(b[:n], castagnoli); sum != packed.sums[at] {
-			panic(fmt.Sprintf("payloads of waiting tasks cannot be read back from disk: checksum %x, want %x, %v", sum, packed.sums[at], err))
-		}
-		b = b[n:]
-	}
-}
-
-// unspill reads the payloads back that were spilled together with that of a task, which starts.
+// unspill reads the tasks back that were spilled together with one that starts.
 func (t *taskTable) unspill(id uint64) {
 	i, ok := t.find(id >> idBits)
 	if !ok {
@@ -108,15 +228,18 @@ func (t *taskTable) unspill(id uint64) {
 	if spilled == nil || spilled.spilled == nil {
 		return
 	}
-	packed := *spilled
-	packed.spilled, packed.sums, packed.payloads = nil, nil, make([]byte, spilled.starts[tableTasks])
-	n, err := spilled.spilled.ReadAt(packed.payloads, 0)
+	b := make([]byte, int(spilled.size)+spilledTail)
+	spilled.by.mustRead(readAll(spilled.spilled, b, 0))
+	tasks := new(spilledTasks)
+	spilled.by.mustRead(tasks.decode(b[spilled.size:], spilled.size))
+	own := tasks.packedTasks
+	packed := &packedPages{Options: spilled.Options, first: spilled.first, packedTasks: &own, payloads: b[:spilled.size:spilled.size]}
 	c := t.own(i)
 	for page, p := range c.packed {
 		if p == spilled {
-			from, to := packed.rangeOf(page)
-			spilled.check(page*pageTasks, pageTasks, packed.payloads[min(from, n):min(to, n)], err)
-			c.packed[page] = &packed
+			first := page * pageTasks
+			spilled.by.mustRead(tasks.check(first, pageTasks, packed.payloads[own.starts[first]:]))
+			c.packed[page] = packed
 		}
 	}
 }

@@ -3,9 +3,12 @@ package fsm
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
 // fakeDisk keeps payloads for a Spill.
@@ -21,12 +24,56 @@ func (d *fakeDisk) keep(b []byte) io.ReaderAt {
 	}
 	d.pieces = append(d.pieces, bytes.Clone(b))
 	d.kept += len(b)
-	return countingReader{bytes.NewReader(d.pieces[len(d.pieces)-1]), d}
+	return d.piece(len(d.pieces) - 1)
+}
+
+func (d *fakeDisk) piece(i int) io.ReaderAt {
+	return countingReader{bytes.NewReader(d.pieces[i]), d, i}
 }
 
 type countingReader struct {
 	io.ReaderAt
-	disk *fakeDisk
+	disk   *fakeDisk
+	number int
+}
+
+// spill returns a Spill that keeps and finds pieces on the disk.
+func (d *fakeDisk) spill(above int64) *Spill {
+	return &Spill{Above: above, Keep: d.keep, Open: func(name []byte) (io.ReaderAt, error) {
+		i := int(binary.BigEndian.Uint32(name))
+		if i >= len(d.pieces) || d.pieces[i] == nil {
+			return nil, errors.New("no such piece")
+		}
+		return d.piece(i), nil
+	}}
+}
+
+// local returns a table's local snapshot.
+func (d *fakeDisk) local(t reporter, m *Machine) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	n, err := m.Snapshot().WriteLocal(&b, Local{Keep: d.keep, Name: func(piece io.ReaderAt) ([]byte, error) {
+		return binary.BigEndian.AppendUint32(nil, uint32(piece.(countingReader).number)), nil
+	}})
+	if err != nil || n != int64(b.Len()) {
+		t.Fatalf("write a local snapshot: %d of %d bytes, %v", n, b.Len(), err)
+	}
+	return b.Bytes()
+}
+
+// restore returns the table that a table's local snapshot gives.
+func (d *fakeDisk) restore(t reporter, m *Machine, above int64) *Machine {
+	t.Helper()
+	local := d.local(t, m)
+	restored, err := d.spill(above).Restore(bytes.NewReader(local))
+	if err != nil {
+		t.Fatalf("restore a local snapshot: %v", err)
+	}
+	var whole bytes.Buffer
+	if err := d.spill(above).Whole(bytes.NewReader(local), &whole); err != nil || !bytes.Equal(whole.Bytes(), snapshotBytes(t, m)) {
+		t.Fatalf("a local snapshot made whole has %d bytes, the table's other ones, %v", whole.Len(), err)
+	}
+	return restored
 }
 
 func (r countingReader) ReadAt(b []byte, at int64) (int, error) {
@@ -55,7 +102,7 @@ func TestSpilledPayloads(t *testing.T) {
 	for _, full := range []bool{false, true} {
 		disk := &fakeDisk{full: full}
 		w := spilledTable(t, disk, size)
-		want := (tableTasks - pageTasks) * size // the first page lacks id 0
+		want := (tableTasks-pageTasks)*size + spilledTail // the first page lacks id 0
 		if full {
 			want = 0
 		}
@@ -69,21 +116,52 @@ func TestSpilledPayloads(t *testing.T) {
 				t.Errorf("task %d has a payload of %d bytes that begins with %x", id, len(p), p[:8])
 			}
 		}
-		if most := len(ids) * size; disk.read > most {
+		if most := len(ids) * (size + spilledTail); disk.read > most {
 			t.Errorf("%d bytes were read for %d tasks, want at most %d", disk.read, len(ids), most)
+		}
+		disk.read = 0
+		since := w.m.tasks.eligibleAt(100)
+		if disk.read > 8 || !w.m.Ready(100) {
+			t.Errorf("%d bytes were read to know since when task 100 waits", disk.read)
+		}
+		if want := w.task(100).EligibleAt; since != want || since == 0 {
+			t.Errorf("task 100 waits since %d, want %d", since, want)
 		}
 	}
 }
 
-// TestLostPayloads: a table whose payloads have changed on disk does not go on.
+// TestSweepOfSpilledTasks: a sweep reads tasks from disk once, and each keeps its own payload.
+func TestSweepOfSpilledTasks(t *testing.T) {
+	const size = 100
+	disk := new(fakeDisk)
+	w := spilledTable(t, disk, size)
+	disk.read = 0
+	w.do(sweepCmd(&fsmpb.Sweep{What: &fsmpb.TaskFilter{Queue: "bench"}}))
+	if disk.read == 0 || disk.read > disk.kept {
+		t.Errorf("%d bytes were read to cancel tasks that have %d", disk.read, disk.kept)
+	}
+	for id := uint64(1); id <= tableTasks; id++ {
+		if task := w.task(id); task.State != Cancelled || len(task.Payload) != size || binary.BigEndian.Uint64(task.Payload) != id {
+			t.Errorf("task %d is %v with a payload of %x", id, task.State, task.Payload)
+		}
+	}
+}
+
+// TestLostPayloads: a table whose payloads have changed on disk does not go on, and says so before it
+// panics. A snapshot of it returns the error.
 func TestLostPayloads(t *testing.T) {
 	disk := new(fakeDisk)
 	w := spilledTable(t, disk, 300)
 	disk.pieces[0][5000] ^= 1
 	w.task(17) // of another page
+	var lost *SpillError
+	w.m.tasks.tables[0].packed[1].by.Lost = func(err *SpillError) { lost = err }
+	if _, err := w.m.Snapshot().WriteTo(io.Discard); !errors.As(err, new(*SpillError)) || lost != nil {
+		t.Errorf("a snapshot of a damaged payload: %v, the table is told %v", err, lost)
+	}
 	defer func() {
-		if text, _ := recover().(string); !strings.Contains(text, "cannot be read back") {
-			t.Errorf("a damaged payload: %q", text)
+		if err, _ := recover().(*SpillError); err == nil || err != lost || !strings.Contains(err.Error(), "--rejoin") {
+			t.Errorf("a damaged payload: %v, before it %v", err, lost)
 		}
 	}()
 	for id := uint64(pageTasks); id < tableTasks; id++ {

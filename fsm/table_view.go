@@ -30,6 +30,9 @@ func (m *Machine) Task(id uint64) (t *Task, known bool) {
 	return t, id > 0 && id <= m.lastTask
 }
 
+// Ready reports whether a task is ready to start. Unlike Task it reads nothing from disk.
+func (m *Machine) Ready(id uint64) bool { return m.searchIndex.states[Ready].has(id) }
+
 // TasksBefore yields tasks with id < before (0: from the newest), newest first.
 func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {

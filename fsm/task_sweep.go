@@ -77,6 +77,10 @@ func (m *Machine) editSweep(id uint64) *sweepRecord {
 // continueSweeps continues sweeps within the entry's budget. Deferred tasks of batches get their
 // records first.
 func (m *Machine) continueSweeps() {
+	if len(m.activeSweeps) == 0 {
+		return
+	}
+	buffer := new(taskBuffer) // tasks with neighbouring ids are read from disk together
 	for m.budget > 0 && len(m.activeSweeps) > 0 && m.activeBatches.Len() == 0 {
 		rec := m.editSweep(m.activeSweeps[0])
 		id, ok := rec.left.first()
@@ -84,15 +88,14 @@ func (m *Machine) continueSweeps() {
 			m.endSweep(rec)
 			continue
 		}
-		m.sweepOne(rec, id)
+		m.sweepOne(rec, id, m.tasks.read(id, buffer))
 	}
 }
 
-// sweepOne cancels one task of a sweep, unless it has ended.
-func (m *Machine) sweepOne(rec *sweepRecord, id uint64) {
+// sweepOne cancels one task of a sweep, unless it has ended or is gone.
+func (m *Machine) sweepOne(rec *sweepRecord, id uint64, t *Task) {
 	rec.left.remove(id)
-	t, ok := m.tasks.Get(id)
-	if !ok || t.State.Terminal() || t.cancelling() || mutated("W2") && t.State == Running {
+	if t == nil || t.State.Terminal() || t.cancelling() || mutated("W2") && t.State == Running {
 		m.budget--
 		rec.ended++
 		return
@@ -139,7 +142,7 @@ func (m *Machine) removeFromSweeps(id uint64) {
 // reports whether it was one: it must not start.
 func (m *Machine) cancelIfMarked(q *queueState, t *Task) bool {
 	if s := m.sweptBy(t.ID); s != 0 {
-		m.sweepOne(m.editSweep(s), t.ID)
+		m.sweepOne(m.editSweep(s), t.ID, t)
 		return true
 	}
 	if m.inCancelledBatch(t) {

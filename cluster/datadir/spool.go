@@ -24,7 +24,20 @@ func (d *Dir) Spool() (*Spool, error) {
 	return &Spool{f}, nil
 }
 
-// Close removes the file.
+// Share gives a file of this file system one more name and returns it under that, to be read.
+func (d *Dir) Share(path string) (*Spool, error) {
+	name := filepath.Join(d.Path(), SpoolName+NewID()+".tmp")
+	if err := os.Link(path, name); err != nil {
+		return nil, err
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, errors.Join(err, os.Remove(name))
+	}
+	return &Spool{f}, nil
+}
+
+// Close removes the file, or the name that it was shared under.
 func (s *Spool) Close() error { return errors.Join(s.File.Close(), os.Remove(s.Name())) }
 
 // sweep removes the spools of processes that were killed.

@@ -92,6 +92,9 @@ func (w *waiters) restored(m *fsm.Machine) {
 	index, _, _ := m.Position()
 	w.reached(index)
 	for id, list := range w.tasks {
+		if m.Ready(id) {
+			continue
+		}
 		t, known := m.Task(id)
 		if (t != nil && !t.State.Terminal()) || (t == nil && !known) {
 			continue

@@ -57,21 +57,28 @@ func (w *Watch) Add(ctx context.Context, ids []uint64) error {
 	} else if l != w.l {
 		return w.e.notLeader()
 	}
-	var over []*taskWaiter
-	var found []Ended
-	w.e.table.Mu.RLock()
-	for _, x := range waits {
-		t, known := w.e.record(x.id)
-		if t == nil || t.State.Terminal() {
-			over, found = append(over, x), append(found, Ended{ID: x.id, Task: t, Known: known})
-		}
-	}
-	w.e.table.Mu.RUnlock()
+	over, found := w.over(waits)
 	w.e.waiters.dropTasks(over...)
 	for _, e := range found {
 		w.end(e)
 	}
 	return nil
+}
+
+// over returns the waiters whose tasks have ended already, and what is to be said of these.
+func (w *Watch) over(waits []*taskWaiter) (over []*taskWaiter, found []Ended) {
+	w.e.table.Mu.RLock()
+	defer w.e.table.Mu.RUnlock()
+	for _, x := range waits {
+		if w.e.table.M.Ready(x.id) {
+			continue
+		}
+		t, known := w.e.record(x.id)
+		if t == nil || t.State.Terminal() {
+			over, found = append(over, x), append(found, Ended{ID: x.id, Task: t, Known: known})
+		}
+	}
+	return over, found
 }
 
 // addWaiters makes waiters for the ids that are not watched yet.

@@ -424,3 +424,37 @@ func TestSnapshotsWaitForServe(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// local is a LocalSnapshot that counts how often it was made whole.
+type local struct {
+	io.Reader
+	made int
+}
+
+func (l *local) Whole() (io.ReadCloser, int64, error) {
+	l.made++
+	return io.NopCloser(strings.NewReader("abcd")), 4, nil
+}
+
+// TestLocalSnapshotIsMadeWholeForWhoTakesIt: not for a master that is away, nor for one that follows a
+// later leader.
+func TestLocalSnapshotIsMadeWholeForWhoTakesIt(t *testing.T) {
+	a := startAlone(t, false)
+	a.entries(50, "a", 2)
+	s := new(local)
+	if ok, err := a.trySnapshot(50, 9, 50, s, 1); !ok || err != nil || s.made != 1 {
+		t.Errorf("made whole %d times, taken: %v, %v", s.made, ok, err)
+	}
+	a.holds("abcd", 0, 0)
+	if ok, err := a.trySnapshot(49, 9, 49, s, 1); ok || err != nil || s.made != 1 {
+		t.Errorf("a deposed leader's was made whole %d times, taken: %v, %v", s.made-1, ok, err)
+	}
+	gone := listen(t, "n1/a", config())
+	a.to = raft.ServerAddress(gone.Addr())
+	if err := gone.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := a.trySnapshot(50, 19, 50, s, 1); err == nil || s.made != 1 {
+		t.Errorf("it was made whole %d times for a master that is away, %v", s.made-1, err)
+	}
+}

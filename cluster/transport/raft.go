@@ -218,9 +218,36 @@ func (r *Raft) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args 
 	return r.NetworkTransport.RequestPreVote(id, join(id, target), args, resp)
 }
 
+// LocalSnapshot is a snapshot that other masters cannot read as it is.
+type LocalSnapshot interface {
+	// Whole returns one that they can, with its size.
+	Whole() (io.ReadCloser, int64, error)
+}
+
 // InstallSnapshot implements raft.Transport.
 func (r *Raft) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	if local, ok := data.(LocalSnapshot); ok {
+		term, err := r.reach(id, target, args)
+		if err != nil || term > args.Term {
+			resp.Term = term
+			return err
+		}
+		whole, size, err := local.Whole()
+		if err != nil {
+			return fmt.Errorf("make a snapshot for %s: %w", id, err)
+		}
+		defer whole.Close()
+		args.Size, data = size, whole
+	}
 	return r.NetworkTransport.InstallSnapshot(id, join(id, target), args, resp, data)
+}
+
+// reach asks a master for its term, with a heartbeat: Raft tries again and again to send a snapshot to one
+// that is away, and to make it whole takes long.
+func (r *Raft) reach(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest) (term uint64, err error) {
+	var resp raft.AppendEntriesResponse
+	err = r.NetworkTransport.AppendEntries(id, join(id, target), &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term}, &resp)
+	return resp.Term, err
 }
 
 // TimeoutNow implements raft.Transport.

@@ -3324,6 +3324,9 @@ type Record struct {
 	//	*Record_Release
 	//	*Record_Schedule
 	//	*Record_Push
+	//	*Record_Spilled
+	//	*Record_Group
+	//	*Record_Grouped
 	Kind          isRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3492,6 +3495,33 @@ func (x *Record) GetPush() *PushRecord {
 	return nil
 }
 
+func (x *Record) GetSpilled() *SpilledRecord {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_Spilled); ok {
+			return x.Spilled
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetGroup() *GroupRecord {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_Group); ok {
+			return x.Group
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetGrouped() *GroupedRecord {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_Grouped); ok {
+			return x.Grouped
+		}
+	}
+	return nil
+}
+
 type isRecord_Kind interface {
 	isRecord_Kind()
 }
@@ -3552,6 +3582,19 @@ type Record_Push struct {
 	Push *PushRecord `protobuf:"bytes,16,opt,name=push,proto3,oneof"`
 }
 
+type Record_Spilled struct {
+	// Only in a local snapshot.
+	Spilled *SpilledRecord `protobuf:"bytes,1001,opt,name=spilled,proto3,oneof"`
+}
+
+type Record_Group struct {
+	Group *GroupRecord `protobuf:"bytes,1002,opt,name=group,proto3,oneof"`
+}
+
+type Record_Grouped struct {
+	Grouped *GroupedRecord `protobuf:"bytes,1003,opt,name=grouped,proto3,oneof"`
+}
+
 func (*Record_Meta) isRecord_Kind() {}
 
 func (*Record_Task) isRecord_Kind() {}
@@ -3579,6 +3622,312 @@ func (*Record_Release) isRecord_Kind() {}
 func (*Record_Schedule) isRecord_Kind() {}
 
 func (*Record_Push) isRecord_Kind() {}
+
+func (*Record_Spilled) isRecord_Kind() {}
+
+func (*Record_Group) isRecord_Kind() {}
+
+func (*Record_Grouped) isRecord_Kind() {}
+
+// SpilledRecord stands for tasks that wait and that a file of this master has.
+type SpilledRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Like          *TaskRecord            `protobuf:"bytes,1,opt,name=like,proto3" json:"like,omitempty"`          // has the same options
+	First         uint64                 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`       // the id of the first of 256 that there could be
+	Tasks         []byte                 `protobuf:"bytes,3,opt,name=tasks,proto3" json:"tasks,omitempty"`        // a bit for each that there is, the lowest bit of the first byte first
+	Payloads      uint32                 `protobuf:"varint,4,opt,name=payloads,proto3" json:"payloads,omitempty"` // bytes
+	Piece         []byte                 `protobuf:"bytes,5,opt,name=piece,proto3" json:"piece,omitempty"`        // where they are
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SpilledRecord) Reset() {
+	*x = SpilledRecord{}
+	mi := &file_snapshot_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SpilledRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SpilledRecord) ProtoMessage() {}
+
+func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SpilledRecord.ProtoReflect.Descriptor instead.
+func (*SpilledRecord) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *SpilledRecord) GetLike() *TaskRecord {
+	if x != nil {
+		return x.Like
+	}
+	return nil
+}
+
+func (x *SpilledRecord) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *SpilledRecord) GetTasks() []byte {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+func (x *SpilledRecord) GetPayloads() uint32 {
+	if x != nil {
+		return x.Payloads
+	}
+	return 0
+}
+
+func (x *SpilledRecord) GetPiece() []byte {
+	if x != nil {
+		return x.Piece
+	}
+	return nil
+}
+
+// GroupRecord is a group of succeeded tasks. The records behind it say which of them there still are.
+type GroupRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Piece         []byte                 `protobuf:"bytes,1,opt,name=piece,proto3" json:"piece,omitempty"` // where there is a Group
+	Size          uint32                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`  // its bytes there
+	Sum           uint32                 `protobuf:"fixed32,3,opt,name=sum,proto3" json:"sum,omitempty"`   // and their CRC32C
+	Group         []byte                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"` // or the Group
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupRecord) Reset() {
+	*x = GroupRecord{}
+	mi := &file_snapshot_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupRecord) ProtoMessage() {}
+
+func (x *GroupRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
+func (*GroupRecord) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *GroupRecord) GetPiece() []byte {
+	if x != nil {
+		return x.Piece
+	}
+	return nil
+}
+
+func (x *GroupRecord) GetSize() uint32 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *GroupRecord) GetSum() uint32 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
+func (x *GroupRecord) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+// Group is a group of succeeded tasks as memory has it.
+type Group struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Common        []*TaskRecord          `protobuf:"bytes,1,rep,name=common,proto3" json:"common,omitempty"`                             // what many of them have in common
+	Extras        []*TaskRecord          `protobuf:"bytes,2,rep,name=extras,proto3" json:"extras,omitempty"`                             // what few tasks have
+	ExtrasOf      []uint32               `protobuf:"varint,3,rep,packed,name=extras_of,json=extrasOf,proto3" json:"extras_of,omitempty"` // for each task, from 1 on, which extras it has; 0: none
+	Tasks         uint32                 `protobuf:"varint,4,opt,name=tasks,proto3" json:"tasks,omitempty"`
+	At            int64                  `protobuf:"varint,5,opt,name=at,proto3" json:"at,omitempty"`       // when the first one was submitted
+	Fence         uint64                 `protobuf:"varint,6,opt,name=fence,proto3" json:"fence,omitempty"` // of the first one
+	Packed        []byte                 `protobuf:"bytes,7,opt,name=packed,proto3" json:"packed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Group) Reset() {
+	*x = Group{}
+	mi := &file_snapshot_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Group) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Group) ProtoMessage() {}
+
+func (x *Group) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Group.ProtoReflect.Descriptor instead.
+func (*Group) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *Group) GetCommon() []*TaskRecord {
+	if x != nil {
+		return x.Common
+	}
+	return nil
+}
+
+func (x *Group) GetExtras() []*TaskRecord {
+	if x != nil {
+		return x.Extras
+	}
+	return nil
+}
+
+func (x *Group) GetExtrasOf() []uint32 {
+	if x != nil {
+		return x.ExtrasOf
+	}
+	return nil
+}
+
+func (x *Group) GetTasks() uint32 {
+	if x != nil {
+		return x.Tasks
+	}
+	return 0
+}
+
+func (x *Group) GetAt() int64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Group) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *Group) GetPacked() []byte {
+	if x != nil {
+		return x.Packed
+	}
+	return nil
+}
+
+// GroupedRecord says which tasks are in groups, for a range of ids.
+type GroupedRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	First         uint64                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	Groups        []uint32               `protobuf:"varint,2,rep,packed,name=groups,proto3" json:"groups,omitempty"` // for each id from first on the group's number, from 1 on; 0: in none
+	At            []byte                 `protobuf:"bytes,3,opt,name=at,proto3" json:"at,omitempty"`                 // for each of these that is in one, its index there
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupedRecord) Reset() {
+	*x = GroupedRecord{}
+	mi := &file_snapshot_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupedRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupedRecord) ProtoMessage() {}
+
+func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupedRecord.ProtoReflect.Descriptor instead.
+func (*GroupedRecord) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *GroupedRecord) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *GroupedRecord) GetGroups() []uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *GroupedRecord) GetAt() []byte {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
 
 var File_snapshot_proto protoreflect.FileDescriptor
 
@@ -3954,7 +4303,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\amatched\x18\x06 \x01(\x04R\amatched\x12\x1c\n" +
 	"\tcancelled\x18\a \x01(\x04R\tcancelled\x12\x14\n" +
 	"\x05ended\x18\b \x01(\x04R\x05ended\x12\x12\n" +
-	"\x04left\x18\t \x03(\x04R\x04left\"\xef\x05\n" +
+	"\x04left\x18\t \x03(\x04R\x04left\"\x97\a\n" +
 	"\x06Record\x12(\n" +
 	"\x04meta\x18\x01 \x01(\v2\x12.taskraft.fsm.MetaH\x00R\x04meta\x12.\n" +
 	"\x04task\x18\x02 \x01(\v2\x18.taskraft.fsm.TaskRecordH\x00R\x04task\x121\n" +
@@ -3969,8 +4318,34 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05chunk\x18\f \x01(\v2\x19.taskraft.fsm.ChunkRecordH\x00R\x05chunk\x127\n" +
 	"\arelease\x18\r \x01(\v2\x1b.taskraft.fsm.ReleaseRecordH\x00R\arelease\x12:\n" +
 	"\bschedule\x18\x0e \x01(\v2\x1c.taskraft.fsm.ScheduleRecordH\x00R\bschedule\x12.\n" +
-	"\x04push\x18\x10 \x01(\v2\x18.taskraft.fsm.PushRecordH\x00R\x04pushB\x06\n" +
-	"\x04kindB(Z&github.com/taskraft/taskraft/fsm/fsmpbb\x06proto3"
+	"\x04push\x18\x10 \x01(\v2\x18.taskraft.fsm.PushRecordH\x00R\x04push\x128\n" +
+	"\aspilled\x18\xe9\a \x01(\v2\x1b.taskraft.fsm.SpilledRecordH\x00R\aspilled\x122\n" +
+	"\x05group\x18\xea\a \x01(\v2\x19.taskraft.fsm.GroupRecordH\x00R\x05group\x128\n" +
+	"\agrouped\x18\xeb\a \x01(\v2\x1b.taskraft.fsm.GroupedRecordH\x00R\agroupedB\x06\n" +
+	"\x04kind\"\x9b\x01\n" +
+	"\rSpilledRecord\x12,\n" +
+	"\x04like\x18\x01 \x01(\v2\x18.taskraft.fsm.TaskRecordR\x04like\x12\x14\n" +
+	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x14\n" +
+	"\x05tasks\x18\x03 \x01(\fR\x05tasks\x12\x1a\n" +
+	"\bpayloads\x18\x04 \x01(\rR\bpayloads\x12\x14\n" +
+	"\x05piece\x18\x05 \x01(\fR\x05piece\"_\n" +
+	"\vGroupRecord\x12\x14\n" +
+	"\x05piece\x18\x01 \x01(\fR\x05piece\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\rR\x04size\x12\x10\n" +
+	"\x03sum\x18\x03 \x01(\aR\x03sum\x12\x14\n" +
+	"\x05group\x18\x04 \x01(\fR\x05group\"\xdc\x01\n" +
+	"\x05Group\x120\n" +
+	"\x06common\x18\x01 \x03(\v2\x18.taskraft.fsm.TaskRecordR\x06common\x120\n" +
+	"\x06extras\x18\x02 \x03(\v2\x18.taskraft.fsm.TaskRecordR\x06extras\x12\x1b\n" +
+	"\textras_of\x18\x03 \x03(\rR\bextrasOf\x12\x14\n" +
+	"\x05tasks\x18\x04 \x01(\rR\x05tasks\x12\x0e\n" +
+	"\x02at\x18\x05 \x01(\x03R\x02at\x12\x14\n" +
+	"\x05fence\x18\x06 \x01(\x04R\x05fence\x12\x16\n" +
+	"\x06packed\x18\a \x01(\fR\x06packed\"M\n" +
+	"\rGroupedRecord\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x16\n" +
+	"\x06groups\x18\x02 \x03(\rR\x06groups\x12\x0e\n" +
+	"\x02at\x18\x03 \x01(\fR\x02atB(Z&github.com/taskraft/taskraft/fsm/fsmpbb\x06proto3"
 
 var (
 	file_snapshot_proto_rawDescOnce sync.Once
@@ -3984,7 +4359,7 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_snapshot_proto_goTypes = []any{
 	(*Meta)(nil),               // 0: taskraft.fsm.Meta
 	(*TokenRecord)(nil),        // 1: taskraft.fsm.TokenRecord
@@ -4014,52 +4389,56 @@ var file_snapshot_proto_goTypes = []any{
 	(*ScheduleRecord)(nil),     // 25: taskraft.fsm.ScheduleRecord
 	(*SweepRecord)(nil),        // 26: taskraft.fsm.SweepRecord
 	(*Record)(nil),             // 27: taskraft.fsm.Record
-	nil,                        // 28: taskraft.fsm.SessionRecord.LabelsEntry
-	(*SetToken)(nil),           // 29: taskraft.fsm.SetToken
-	(*RetryDead)(nil),          // 30: taskraft.fsm.RetryDead
-	(*Label)(nil),              // 31: taskraft.fsm.Label
-	(*Amount)(nil),             // 32: taskraft.fsm.Amount
-	(*TaskSpec)(nil),           // 33: taskraft.fsm.TaskSpec
-	(*BroadcastSpec)(nil),      // 34: taskraft.fsm.BroadcastSpec
-	(*QueueSettings)(nil),      // 35: taskraft.fsm.QueueSettings
-	(*QueueWeight)(nil),        // 36: taskraft.fsm.QueueWeight
-	(*SetMember)(nil),          // 37: taskraft.fsm.SetMember
-	(*TaskFilter)(nil),         // 38: taskraft.fsm.TaskFilter
+	(*SpilledRecord)(nil),      // 28: taskraft.fsm.SpilledRecord
+	(*GroupRecord)(nil),        // 29: taskraft.fsm.GroupRecord
+	(*Group)(nil),              // 30: taskraft.fsm.Group
+	(*GroupedRecord)(nil),      // 31: taskraft.fsm.GroupedRecord
+	nil,                        // 32: taskraft.fsm.SessionRecord.LabelsEntry
+	(*SetToken)(nil),           // 33: taskraft.fsm.SetToken
+	(*RetryDead)(nil),          // 34: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 35: taskraft.fsm.Label
+	(*Amount)(nil),             // 36: taskraft.fsm.Amount
+	(*TaskSpec)(nil),           // 37: taskraft.fsm.TaskSpec
+	(*BroadcastSpec)(nil),      // 38: taskraft.fsm.BroadcastSpec
+	(*QueueSettings)(nil),      // 39: taskraft.fsm.QueueSettings
+	(*QueueWeight)(nil),        // 40: taskraft.fsm.QueueWeight
+	(*SetMember)(nil),          // 41: taskraft.fsm.SetMember
+	(*TaskFilter)(nil),         // 42: taskraft.fsm.TaskFilter
 }
 var file_snapshot_proto_depIdxs = []int32{
 	3,  // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
 	1,  // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
 	2,  // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
-	29, // 3: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
-	30, // 4: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
+	33, // 3: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
+	34, // 4: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
 	4,  // 5: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
 	5,  // 6: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
-	31, // 7: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
-	31, // 8: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
-	32, // 9: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
+	35, // 7: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
+	35, // 8: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
+	36, // 9: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
 	12, // 10: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
 	13, // 11: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
-	33, // 12: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	33, // 13: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
+	37, // 12: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	37, // 13: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
 	7,  // 14: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
 	8,  // 15: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
-	33, // 16: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	33, // 17: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	33, // 18: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
-	34, // 19: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
-	35, // 20: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
+	37, // 16: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	37, // 17: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	37, // 18: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
+	38, // 19: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
+	39, // 20: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
 	15, // 21: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
 	16, // 22: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
 	16, // 23: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
-	36, // 24: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
-	28, // 25: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
-	32, // 26: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
+	40, // 24: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
+	32, // 25: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
+	36, // 26: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
 	18, // 27: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
-	32, // 28: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
+	36, // 28: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
 	21, // 29: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
-	37, // 30: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
-	33, // 31: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
-	38, // 32: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
+	41, // 30: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
+	37, // 31: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
+	42, // 32: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
 	0,  // 33: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
 	6,  // 34: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
 	14, // 35: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
@@ -4074,11 +4453,17 @@ var file_snapshot_proto_depIdxs = []int32{
 	11, // 44: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
 	25, // 45: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
 	23, // 46: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	28, // 47: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
+	29, // 48: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
+	31, // 49: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
+	6,  // 50: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
+	6,  // 51: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
+	6,  // 52: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -4102,6 +4487,9 @@ func file_snapshot_proto_init() {
 		(*Record_Release)(nil),
 		(*Record_Schedule)(nil),
 		(*Record_Push)(nil),
+		(*Record_Spilled)(nil),
+		(*Record_Group)(nil),
+		(*Record_Grouped)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -4109,7 +4497,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   29,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -79,6 +79,10 @@ func (a *app) runMaster(ctx context.Context) error {
 	m.version = a.version
 	cfg := m.clusterConfig(a.version)
 	cfg.Logger, cfg.Gate, cfg.Owner = log, gate, m.owner
+	cfg.Crash = func(f *cluster.Fault) {
+		log.Error("master stops", "node", m.name, "err", f)
+		os.Exit(report(a.Err, f))
+	}
 	traces := a.tracing(ctx, "master", m.name, log)
 	defer traces.Close()
 	if p := traces.Tracer(); p != nil {

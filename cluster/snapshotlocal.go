@@ -1,0 +1,132 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/taskraft/taskraft/cluster/datadir"
+	"github.com/taskraft/taskraft/cluster/spill"
+	"github.com/taskraft/taskraft/fsm"
+)
+
+// A master's own snapshots of large tables are local: they name tasks that are in files already, and
+// their folder has these files, too, under second names. Nobody else gets such a snapshot. Until
+// feature level 2 an older version may have to start from the directory, and snapshots are whole.
+
+// minLocalTasks is how many tasks a local snapshot must name to be worth it.
+const minLocalTasks = 1 << 14
+
+// localHead is what the file of a local snapshot begins with: zstd, like all snapshots, so that an
+// older version reads that a newer one has written it.
+var localHead = appendRaw(nil, []byte(fsm.LocalHeader))
+
+// localWriter writes local snapshots, one at a time.
+type localWriter struct {
+	store *spill.Store // for groups of succeeded tasks
+	least int
+	log   *slog.Logger
+
+	noLinks bool // the file system has no hard links
+}
+
+// suits reports whether the snapshot is to be local.
+func (l *localWriter) suits(s *fsm.Snapshot) bool {
+	return l != nil && !l.noLinks && s.Level() >= 2 && s.LocalTasks() >= l.least
+}
+
+// write writes a local snapshot to the sink.
+func (l *localWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
+	links := &spill.Links{Dir: sink.folder(), Store: l.store}
+	defer links.Close()
+	c, err := newCompressor(sink)
+	if err != nil {
+		return err
+	}
+	_, err = s.WriteLocal(&headed{compressor: c}, fsm.Local{
+		Keep: l.store.Keep, Name: links.Name,
+	})
+	sink.size += links.Size()
+	if err == nil {
+		err = c.Flush()
+	}
+	if err == nil {
+		err = links.Sync()
+	}
+	if _, ok := errors.AsType[*os.LinkError](err); ok && !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+		l.noLinks = true
+		l.log.Warn("snapshots are written whole: this file system has no hard links", slog.Any("err", err))
+	}
+	return err
+}
+
+// headed is a compressor that leaves the first write as it is.
+type headed struct {
+	*compressor
+	begun bool
+}
+
+func (h *headed) Write(b []byte) (int, error) {
+	if h.begun {
+		return h.compressor.Write(b)
+	}
+	h.begun, h.asIs = true, 1
+	n, err := h.compressor.Write(b)
+	return n, errors.Join(err, h.Flush())
+}
+
+// localSnapshot is one that is open. What is read of it alone is of no use.
+type localSnapshot struct {
+	io.Reader
+	io.Closer
+	store *snapshotStore
+	meta  *raft.SnapshotMeta
+}
+
+// folder is where the snapshot's files are.
+func (l *localSnapshot) folder() string { return filepath.Join(l.store.path, l.meta.ID) }
+
+// localFiles is what the files of local snapshots are opened with.
+type localFiles struct {
+	dir *datadir.Dir // nil: nobody makes later snapshots of the table
+	ctx context.Context
+	log *slog.Logger
+}
+
+// readTable builds a table from a snapshot that a snapshotStore has opened, as it is or as Raft
+// hands it on.
+func readTable(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
+	source := r
+	for {
+		w, ok := source.(raft.ReadCloserWrapper)
+		if !ok {
+			break
+		}
+		source = w.WrappedReadCloser()
+	}
+	l, ok := source.(*localSnapshot)
+	if !ok {
+		return readSnapshot(r, s)
+	}
+	files := &spill.Files{Log: l.store.own.log}
+	if dir := l.store.own.dir; dir != nil {
+		files.Share = dir.Share
+	}
+	if err := files.OpenDir(l.folder()); err != nil {
+		return nil, err
+	}
+	defer files.Close()
+	s.Open = files.Open
+	defer func() { s.Open = nil }()
+	m, err := readSnapshot(r, s)
+	if err == nil {
+		l.store.newest.Store(l.meta.Size + files.Size())
+	}
+	return m, err
+}

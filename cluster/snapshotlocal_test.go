@@ -1,0 +1,400 @@
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/taskraft/taskraft/cluster/datadir"
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/cluster/spill"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+const (
+	// backlogTasks are so many that the last ones are on disk.
+	backlogTasks = 70_000
+	backlogStep  = 500 // at a time
+)
+
+// localSnapshots has a master write what waits to disk, and local snapshots.
+func localSnapshots(_ int, cfg *Config) {
+	cfg.PayloadMemory, cfg.TailBytes = 0, 0
+	cfg.hooks.localTasks = 1
+}
+
+// backlog submits tasks that wait, with payloads that tell them apart, after having ended some others.
+func (c *testCluster) backlog() {
+	c.t.Helper()
+	do := func(cmd *fsmpb.Command) fsm.Result {
+		c.t.Helper()
+		cmd.Principal = "client:test"
+		res, _, err := c.nodes[c.leader()].Propose(c.t.Context(), cmd)
+		if err != nil || res.Outcome != fsm.Accepted {
+			c.t.Fatalf("%T: outcome %v, %v", cmd.Kind, res.Outcome, err)
+		}
+		return res
+	}
+	submit := func(queue string, from, n int) {
+		s := &fsmpb.Submit{}
+		for i := range n {
+			s.Tasks = append(s.Tasks, &fsmpb.TaskSpec{Queue: queue, Kind: "test", Payload: fmt.Appendf(nil, "payload %d", from+i)})
+		}
+		do(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: s}})
+	}
+	submit("ended", 0, backlogStep)
+	session := do(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
+		Worker: "w", Boot: "b", Slots: backlogStep, Queues: []*fsmpb.QueueWeight{{Queue: "ended"}},
+	}}}).Session.ID
+	done := &fsmpb.Complete{Worker: "w", Boot: "b"}
+	for _, t := range do(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: backlogStep}}}).Tasks {
+		done.Items = append(done.Items, &fsmpb.Completion{Task: t.ID, Fence: t.Fence, Digest: 1})
+	}
+	do(&fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: done}})
+	for n := 0; n < backlogTasks; n += backlogStep {
+		submit("work", n, backlogStep)
+	}
+}
+
+// snapshot has a node take a snapshot, and returns its folder.
+func (c *testCluster) snapshot(i int) string {
+	c.t.Helper()
+	if err := c.nodes[i].raftNode.Load().snapshots.take(c.t.Context()); err != nil {
+		c.t.Fatal(err)
+	}
+	list := snapshotsOf(c.t, c.cfgs[i])
+	return list[len(list)-1]
+}
+
+// pieces returns the files of a snapshot that the table shares.
+func pieces(t *testing.T, snapshot string) []string {
+	t.Helper()
+	list, err := filepath.Glob(filepath.Join(snapshot, "tasks-*"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return list
+}
+
+// wantSize fails unless a node takes its newest snapshot for as large as all that it has and names.
+func wantSize(t *testing.T, n *Node, snapshot string) {
+	t.Helper()
+	want := int64(0)
+	for _, file := range append(pieces(t, snapshot), filepath.Join(snapshot, "state.bin")) {
+		info, err := os.Stat(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want += info.Size()
+	}
+	if got := n.raftNode.Load().snapshots.kept.newest.Load(); got != want {
+		t.Errorf("the newest snapshot counts as %d bytes, want %d", got, want)
+	}
+}
+
+// wantPayload fails unless a task near the end of the backlog is as it was submitted.
+func wantPayload(t *testing.T, n *Node) {
+	t.Helper()
+	var got *fsm.Task
+	if _, err := n.Read(t.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { got, _ = m.Task(backlogTasks) }); err != nil {
+		t.Fatal(err)
+	}
+	if got == nil || string(got.Payload) != fmt.Sprintf("payload %d", backlogTasks-backlogStep-1) {
+		t.Errorf("task %d is %+v", backlogTasks, got)
+	}
+}
+
+// TestLocalSnapshots: a master restarts from a snapshot that names files, the next snapshot has the same
+// ones, and a copy of the directory without hard links is as good.
+func TestLocalSnapshots(t *testing.T) {
+	c := newTestCluster(t, 1, localSnapshots)
+	c.startAll()
+	c.backlog()
+	snapshot := c.snapshot(0)
+	wantSize(t, c.nodes[0], snapshot)
+	first := pieces(t, snapshot)
+	if len(first) < 2 {
+		t.Fatalf("the snapshot has the files %v, want those of waiting and of ended tasks", first)
+	}
+	restart := func() {
+		t.Helper()
+		c.submit("")
+		index, want, err := c.nodes[0].StateHash(t.Context(), 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.crash(0)
+		c.startAll()
+		if at, got, err := c.nodes[0].StateHash(t.Context(), index); err != nil || at != index || got != want {
+			t.Errorf("after the restart the hash of entry %d is %x, %v, want %x of %d", at, got, err, want, index)
+		}
+		wantPayload(t, c.nodes[0])
+	}
+	restart()
+	wantSize(t, c.nodes[0], snapshot)
+	snapshot = c.snapshot(0)
+	wantSize(t, c.nodes[0], snapshot)
+	next := pieces(t, snapshot)
+	for _, file := range first {
+		if !sameAsOne(t, file, next) {
+			t.Errorf("%s was written anew", file)
+		}
+	}
+	c.stop(0)
+	dir := filepath.Join(t.TempDir(), "n1")
+	if err := os.CopyFS(dir, os.DirFS(c.cfgs[0].DataDir)); err != nil {
+		t.Fatal(err)
+	}
+	c.cfgs[0].DataDir = dir
+	c.startAll()
+	wantPayload(t, c.nodes[0])
+	restart()
+}
+
+// sameAsOne reports whether a file is one of others under another name.
+func sameAsOne(t *testing.T, path string, others []string) bool {
+	t.Helper()
+	info, err := os.Stat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, other := range others {
+		if o, err := os.Stat(other); err == nil && os.SameFile(info, o) {
+			return true
+		}
+	}
+	return false
+}
+
+// TestLocalSnapshotForOthers: a master without data, a recovery and a backup get the whole table.
+func TestLocalSnapshotForOthers(t *testing.T) {
+	c := newTestCluster(t, 3, localSnapshots)
+	c.startAll()
+	c.backlog()
+	away := c.follower()
+	c.crash(away)
+	for range minTrailing + 1 {
+		c.submit("")
+	}
+	at := c.leader()
+	if len(pieces(t, c.snapshot(at))) == 0 {
+		t.Fatal("the leader's snapshot is whole")
+	}
+	if err := os.RemoveAll(c.cfgs[away].DataDir); err != nil {
+		t.Fatal(err)
+	}
+	c.cfgs[away].Join, c.cfgs[away].Rejoin = c.knock(), true
+	c.start(away)
+	eventually(t, "the master without data gets a snapshot", func() bool {
+		return c.nodes[away].Status().Counters["snapshots_installed"] > 0
+	})
+	c.sameDigest()
+	wantPayload(t, c.nodes[away])
+
+	ended := c.nodes[at]
+	c.crash(at) // first: what it still appends alone is not applied
+	for i := range c.nodes {
+		if i != at {
+			c.crash(i)
+		}
+	}
+	index, _, _ := ended.table.M.Position()
+	want := ended.table.M.Hash()
+	s, err := OpenRecovery(t.Context(), c.cfgs[at].DataDir, "test", discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if got := s.table.Hash(); s.Info.Index != index || got != want {
+		t.Errorf("the recovered table has hash %x at entry %d, want %x at %d", got, s.Info.Index, want, index)
+	}
+	var file bytes.Buffer
+	if err := s.Write(t.Context(), &file); err != nil || file.Len() < backlogTasks/4 {
+		t.Errorf("the backup has %d bytes, %v", file.Len(), err)
+	}
+}
+
+// TestLocalSnapshotsNeedLevel2: an older version may have to start from the directory until then.
+func TestLocalSnapshotsNeedLevel2(t *testing.T) {
+	c := newTestCluster(t, 1, nil)
+	c.startAll()
+	c.leader()
+	l := &localWriter{}
+	newest, err := c.nodes[0].applier.Snapshot()
+	if err != nil || !l.suits(newest.(tableSnapshot).s) {
+		t.Errorf("at the newest level snapshots are whole, %v", err)
+	}
+	if l.suits(fsm.New().Snapshot()) {
+		t.Error("at level 1 snapshots are local")
+	}
+}
+
+// TestDamagedPieces: what a snapshot names may be damaged as the snapshot may. Payloads are read when
+// they are needed.
+func TestDamagedPieces(t *testing.T) {
+	c := newTestCluster(t, 1, localSnapshots)
+	c.startAll()
+	c.backlog()
+	snapshot := c.snapshot(0)
+	c.stop(0)
+	damage(t, snapshot)
+	c.startAll()
+	c.leader()
+	a := c.nodes[0].applier
+	s, err := a.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.(tableSnapshot).write(new(bytes.Buffer)); err == nil {
+		t.Error("a damaged payload was written")
+	} else if _, ok := errors.AsType[*fsm.SpillError](err); !ok {
+		t.Errorf("a damaged payload: %v", err)
+	}
+	c.stop(0)
+	for _, file := range pieces(t, snapshot) {
+		if err := os.Truncate(file, 1000); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, err = Start(t.Context(), c.cfgs[0])
+	wantFault(t, err, FaultDisk)
+}
+
+// TestFailedSyncEndsTheMaster: no later snapshot could name what was written to that file. The next
+// process has it all.
+func TestFailedSyncEndsTheMaster(t *testing.T) {
+	c := newTestCluster(t, 1, localSnapshots)
+	n := c.start(0)
+	c.backlog()
+	n.applier.local.store.Spool = func() (*datadir.Spool, error) {
+		f, err := n.dir.Spool()
+		if err != nil {
+			return nil, err
+		}
+		defer f.File.Close()
+		null, err := syscall.Open(os.DevNull, syscall.O_RDWR, 0) // takes all, and cannot be synced
+		return &datadir.Spool{File: os.NewFile(uintptr(null), f.Name())}, err
+	}
+	if err := n.raftNode.Load().snapshots.take(t.Context()); err == nil {
+		t.Fatal("a snapshot was taken")
+	}
+	if err := ended(t, n, FaultDisk); !errors.Is(err, spill.ErrLost) {
+		t.Errorf("the master ended with %v", err)
+	}
+	c.start(0)
+	c.leader()
+	wantPayload(t, c.nodes[0])
+	c.snapshot(0)
+}
+
+// damage changes a payload near the end of the backlog in the files that a snapshot shares with the table.
+func damage(t *testing.T, snapshot string) {
+	t.Helper()
+	done := false
+	for _, file := range pieces(t, snapshot) {
+		b, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		at := bytes.LastIndex(b, fmt.Appendf(nil, "payload %d", backlogTasks-1000))
+		if at < 0 {
+			continue
+		}
+		b[at] ^= 1
+		if err := os.WriteFile(file, b, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		done = true
+	}
+	if !done {
+		t.Fatal("no file has the payload")
+	}
+}
+
+// damagedTask is the task whose payload damage changes.
+const damagedTask = backlogTasks - 1000 + backlogStep + 1
+
+// TestLostTasksEndTheMaster: whoever needs a task that cannot be read back, a caller or an entry, the
+// master ends as for any fault of its disk.
+func TestLostTasksEndTheMaster(t *testing.T) {
+	crashed := make(chan *Fault)
+	c := newTestCluster(t, 1, func(i int, cfg *Config) {
+		localSnapshots(i, cfg)
+		cfg.Crash = func(f *Fault) {
+			crashed <- f
+			runtime.Goexit() // the process would end
+		}
+	})
+	n := c.start(0)
+	c.backlog()
+	snapshot := c.snapshot(0)
+	damage(t, snapshot)
+	watched := make(chan error, 1)
+	go func() {
+		w, err := n.WatchTasks(t.Context())
+		if err == nil {
+			defer w.Close()
+			err = w.Add(t.Context(), []uint64{damagedTask})
+		}
+		watched <- err
+	}()
+	select {
+	case err := <-watched:
+		if err != nil {
+			t.Fatal(err)
+		}
+	case f := <-crashed:
+		t.Errorf("who only watches a task needs it: %v", f)
+	}
+	cancel := &fsmpb.Command{Principal: "client:test", Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{damagedTask}}}}
+	for what, need := range map[string]func(){
+		"reads": func() {
+			_, _ = n.Read(t.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { m.Task(damagedTask) })
+		},
+		"applies": func() {
+			n.table.Mu.Lock()
+			defer n.table.Mu.Unlock()
+			index, term, now := n.table.M.Position()
+			n.table.M.Apply(index+1, term, &fsm.Entry{Header: fsm.Header{Level: fsm.Level, Term: term, Now: now}, Commands: []*fsmpb.Command{cancel}})
+		},
+	} {
+		go need()
+		select {
+		case f := <-crashed:
+			wantFault(t, f, FaultDisk)
+			if !strings.Contains(f.Error(), "--rejoin") {
+				t.Errorf("who %s: the operator is told %v", what, f)
+			}
+		case <-time.After(patience):
+			t.Fatalf("who %s a damaged task goes on", what)
+		}
+	}
+}
+
+// TestRecoveryOfLostTasks: what the log needs and cannot be read is an error of the recovery.
+func TestRecoveryOfLostTasks(t *testing.T) {
+	c := newTestCluster(t, 1, localSnapshots)
+	c.startAll()
+	c.backlog()
+	snapshot := c.snapshot(0)
+	if _, _, err := c.nodes[0].Propose(t.Context(), &fsmpb.Command{
+		Principal: "client:test", Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{damagedTask}}},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	c.crash(0)
+	damage(t, snapshot)
+	s, err := OpenRecovery(t.Context(), c.cfgs[0].DataDir, "test", discard)
+	if err == nil {
+		s.Close()
+	}
+	wantFault(t, err, FaultDisk)
+}

@@ -1,0 +1,123 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/taskraft/taskraft/cluster/spill"
+	"github.com/taskraft/taskraft/fsm"
+)
+
+// Raft wants to know how large a snapshot is before it sends it. So a local one is made whole twice:
+// first to count the bytes, then on its way. Its master may have no room for a file of them.
+
+// stallLimit is for how long a master may take nothing of the snapshot that it is sent; then another
+// one may have its turn.
+const stallLimit = time.Minute
+
+var (
+	errStalled = errors.New("the other master takes nothing more of the snapshot")
+	errNewer   = errors.New("there is a newer snapshot")
+)
+
+// Whole implements transport.LocalSnapshot: the same table, as every master can read it. One is made at
+// a time, until it is closed or stalls.
+func (l *localSnapshot) Whole() (io.ReadCloser, int64, error) {
+	s := l.store
+	select {
+	case s.sending <- struct{}{}:
+	case <-s.own.ctx.Done():
+		return nil, 0, s.own.ctx.Err()
+	}
+	w, err := l.stream()
+	if err != nil {
+		s.sending.Unlock()
+		return nil, 0, fmt.Errorf("make a whole snapshot: %w", err)
+	}
+	return w, w.size, nil
+}
+
+// stream begins to make the snapshot whole. What it returns holds store.sending.
+func (l *localSnapshot) stream() (w *wholeStream, err error) {
+	s := l.store
+	switch list, err := s.List(); {
+	case err != nil:
+		return nil, err
+	case len(list) == 0 || list[0].ID != l.meta.ID: // the log behind this one may be cut
+		return nil, errNewer
+	}
+	files := &spill.Files{Log: s.own.log}
+	if err := files.OpenDir(l.folder()); err != nil {
+		return nil, err
+	}
+	_, again, err := s.FileSnapshotStore.Open(l.meta.ID)
+	if err != nil {
+		files.Close()
+		return nil, err
+	}
+	var size countingWriter
+	if err := writeWhole(s.own.ctx, &size, l, files); err != nil {
+		files.Close()
+		return nil, errors.Join(err, again.Close())
+	}
+	r, out := io.Pipe()
+	w = &wholeStream{PipeReader: r, size: int64(size), done: make(chan struct{})}
+	go func() {
+		defer close(w.done)
+		defer s.sending.Unlock()
+		defer files.Close()
+		var sent countingWriter
+		err := writeWhole(s.own.ctx, io.MultiWriter(impatient{out}, &sent), again, files)
+		if err == nil && sent != size { // the other master would wait for the rest
+			err = fmt.Errorf("the snapshot has %d bytes, and had %d before", sent, size)
+		}
+		out.CloseWithError(errors.Join(err, again.Close())) // nil: the end
+	}()
+	return w, nil
+}
+
+// writeWhole makes the local snapshot in r whole, compressed.
+func writeWhole(ctx context.Context, w io.Writer, r io.Reader, files *spill.Files) error {
+	plain, end, err := decompress(r)
+	if err != nil {
+		return err
+	}
+	defer end()
+	return compressTo(w, func(w io.Writer) error {
+		return (&fsm.Spill{Open: files.Open}).Whole(plain, ctxWriter{ctx, w})
+	})
+}
+
+// wholeStream is a whole snapshot that is made while it is read.
+type wholeStream struct {
+	*io.PipeReader
+	size int64
+	done chan struct{}
+}
+
+// Close ends it.
+func (w *wholeStream) Close() error {
+	err := w.PipeReader.Close()
+	<-w.done
+	return err
+}
+
+// countingWriter counts bytes.
+type countingWriter int64
+
+func (c *countingWriter) Write(b []byte) (int, error) {
+	*c += countingWriter(len(b))
+	return len(b), nil
+}
+
+// impatient ends a pipe of which nobody reads.
+type impatient struct{ *io.PipeWriter }
+
+func (w impatient) Write(b []byte) (int, error) {
+	t := time.AfterFunc(stallLimit, func() { w.CloseWithError(errStalled) })
+	defer t.Stop()
+	return w.PipeWriter.Write(b)
+}

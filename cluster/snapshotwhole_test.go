@@ -1,0 +1,100 @@
+package cluster
+
+import (
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"github.com/taskraft/taskraft/cluster/transport"
+)
+
+// filesIn returns what is in a data directory.
+func filesIn(t *testing.T, cfg Config) (names []string) {
+	t.Helper()
+	list, err := os.ReadDir(cfg.DataDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range list {
+		names = append(names, e.Name())
+	}
+	return names
+}
+
+// TestWholeSnapshotNeedsNoRoom: a master makes its snapshot whole for another one without a file, which
+// could fill its disk, and for one master at a time.
+func TestWholeSnapshotNeedsNoRoom(t *testing.T) {
+	c := newTestCluster(t, 1, localSnapshots)
+	c.startAll()
+	c.backlog()
+	c.snapshot(0)
+	kept := c.nodes[0].raftNode.Load().snapshots.kept
+	list, err := kept.List()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, want, err := c.nodes[0].StateHash(t.Context(), list[0].Index)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, source, err := kept.Open(list[0].ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer source.Close()
+	before := filesIn(t, c.cfgs[0])
+	whole, _, err := source.(transport.LocalSnapshot).Whole()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer whole.Close()
+	if _, err := io.ReadFull(whole, make([]byte, 10)); err != nil {
+		t.Fatal(err)
+	}
+	if after := filesIn(t, c.cfgs[0]); !slices.Equal(after, before) {
+		t.Errorf("the data directory has %v, and had %v", after, before)
+	}
+	if kept.sending.TryLock() {
+		t.Fatal("another one could be made meanwhile")
+	}
+	if err := whole.Close(); err != nil {
+		t.Fatal(err)
+	}
+
+	_, source, err = kept.Open(list[0].ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer source.Close()
+	again, size, err := source.(transport.LocalSnapshot).Whole()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer again.Close()
+	var n countingWriter
+	m, err := readSnapshot(io.TeeReader(again, &n), nil)
+	if err != nil || m.Hash() != want || int64(n) != size {
+		t.Errorf("%d of %d bytes are another table, %v", n, size, err)
+	}
+	c.submit("")
+	c.snapshot(0)
+	if _, _, err := source.(transport.LocalSnapshot).Whole(); !errors.Is(err, errNewer) {
+		t.Errorf("a snapshot that is not the newest one: %v", err)
+	}
+}
+
+// TestStalledMasterLosesItsTurn: one that takes nothing of a snapshot does not keep others from theirs.
+func TestStalledMasterLosesItsTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, w := io.Pipe()
+		if _, err := (impatient{w}).Write([]byte("a snapshot")); err == nil {
+			t.Error("it was written to nobody")
+		}
+		if _, err := r.Read(make([]byte, 1)); !errors.Is(err, errStalled) {
+			t.Errorf("the end is %v", err)
+		}
+	})
+}

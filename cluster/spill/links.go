@@ -1,0 +1,86 @@
+package spill
+
+import (
+	"encoding/binary"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+
+	"github.com/taskraft/taskraft/cluster/datadir"
+)
+
+// linkName begins the names of files in the directory of a snapshot. Their number follows.
+const linkName = "tasks-"
+
+func linkPath(dir string, number uint64) string {
+	return filepath.Join(dir, fmt.Sprint(linkName, number))
+}
+
+// Links gives the files of pieces one more name each in the directory of a snapshot, which is then
+// readable as long as it is there. Close it when the snapshot is written.
+type Links struct {
+	Dir   string
+	Store *Store // gets the pieces of files that are hardly needed
+
+	files   []link // by number, from 1 on
+	numbers map[*segment]uint64
+	size    int64
+}
+
+// link is a file with the end of the last piece in it that was named.
+type link struct {
+	*segment
+	end int64
+}
+
+// Name returns by what Files.Open finds a piece.
+func (l *Links) Name(r io.ReaderAt) ([]byte, error) {
+	p, ok := r.(*piece)
+	if !ok {
+		return nil, fmt.Errorf("name a piece: it is a %T", r)
+	}
+	defer runtime.KeepAlive(p)
+	if p.sparse() {
+		p.move(l.Store)
+	}
+	number, known := l.numbers[p.segment]
+	if !known {
+		number = uint64(len(l.files) + 1)
+		if err := os.Link(p.file.Name(), linkPath(l.Dir, number)); err != nil {
+			return nil, fmt.Errorf("name a piece: %w", err)
+		}
+		if l.numbers == nil {
+			l.numbers = make(map[*segment]uint64)
+		}
+		p.hold(0)
+		l.numbers[p.segment], l.files = number, append(l.files, link{segment: p.segment})
+	}
+	f := &l.files[number-1]
+	f.end = max(f.end, p.at+p.size)
+	l.size += p.size
+	name := binary.AppendUvarint(nil, number)
+	return binary.AppendUvarint(binary.AppendUvarint(name, uint64(p.at)), uint64(p.size)), nil
+}
+
+// Size returns how many bytes the named pieces have.
+func (l *Links) Size() int64 { return l.size }
+
+// Sync makes the named pieces durable, and the names of their files. After ErrLost it fails for ever.
+func (l *Links) Sync() error {
+	for _, f := range l.files {
+		if err := f.sync(f.end); err != nil {
+			return fmt.Errorf("sync %s: %w", f.file.Name(), err)
+		}
+	}
+	return datadir.SyncDir(l.Dir)
+}
+
+// Close lets go of the files.
+func (l *Links) Close() {
+	for _, f := range l.files {
+		f.release(0)
+	}
+	l.files, l.numbers = nil, nil
+}

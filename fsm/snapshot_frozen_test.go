@@ -1,0 +1,84 @@
+package fsm
+
+import (
+	"bytes"
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// TestFrozenLocalSnapshots restores the local snapshots of each version, with the files that they
+// name (C5). Like the logs beside them, those of a released version never change.
+func TestFrozenLocalSnapshots(t *testing.T) {
+	files, err := filepath.Glob("testdata/v*/snapshot.local")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no frozen local snapshots: %v", err)
+	}
+	for _, file := range files {
+		b, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		next := func() []byte {
+			n, size := binary.Uvarint(b)
+			if size <= 0 || n > uint64(len(b)-size) {
+				t.Fatalf("%s is cut", file)
+			}
+			p := b[size : size+int(n)]
+			b = b[size+int(n):]
+			return p
+		}
+		local, whole, disk := next(), next(), new(fakeDisk)
+		for len(b) > 0 {
+			disk.pieces = append(disk.pieces, next())
+		}
+		m, err := disk.spill(0).Restore(bytes.NewReader(local))
+		if err != nil {
+			t.Fatalf("%s: %v", file, err)
+		}
+		if old := restored(t, whole); m.Hash() != old.Hash() || !bytes.Equal(snapshotBytes(t, m), snapshotBytes(t, old)) {
+			t.Errorf("%s gives another table than the whole snapshot beside it", file)
+		}
+	}
+}
+
+// freezeLocalSnapshot writes a small local snapshot with tasks that wait on disk and groups of
+// succeeded ones, the whole one of the same table, and the pieces.
+func freezeLocalSnapshot(t *testing.T, dir string) {
+	t.Helper()
+	w := newTable(t)
+	w.raise()
+	specs := benchSpecs(2 * tableTasks)
+	for i, s := range specs {
+		s.Payload = binary.BigEndian.AppendUint64(nil, uint64(i))
+		if i%50 == 7 {
+			s.Labels, s.RequestId = []*fsmpb.Label{{Key: "of", Value: "some"}}, string(rune('a'+i/50))
+		}
+	}
+	w.apply(submitCmd(specs...))
+	w.apply(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
+	w.now += Second
+	var items []*fsmpb.Completion
+	for _, task := range w.apply(assignCmd(1, tableTasks)).Results[0].Tasks {
+		items = append(items, &fsmpb.Completion{Task: task.ID, Fence: task.Fence, Digest: 7 * task.ID, Result: []byte("ok")})
+	}
+	w.apply(completeCmd("w/a", items...))
+	packSucceeded(w.m)
+	disk := new(fakeDisk)
+	w.m.tasks.pack(1, func(*Options) bool { return true }, disk.spill(0))
+	w.apply(cancelCmd("", 2*tableTasks-1))
+	local := disk.local(t, w.m)
+	var b []byte
+	for _, p := range append([][]byte{local, snapshotBytes(t, w.m)}, disk.pieces...) {
+		b = append(binary.AppendUvarint(b, uint64(len(p))), p...)
+	}
+	if len(disk.pieces) < 2 {
+		t.Fatalf("the snapshot names %d pieces, want tasks that wait and others", len(disk.pieces))
+	}
+	if err := os.WriteFile(filepath.Join(dir, "snapshot.local"), b, 0o644); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,173 @@
+package fsm
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io"
+	"runtime"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// localTable returns a table with spilled tasks, of which some have changed since, and with groups of
+// succeeded ones, of which some have a label.
+func localTable(tb testing.TB, disk *fakeDisk) *table {
+	tb.Helper()
+	const tasks = packAfter + 64*tableTasks
+	w := newTable(tb)
+	w.raise()
+	w.m.Spill(disk.spill(0))
+	w.apply(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
+	for n := 0; n < tasks; n += benchBatch {
+		specs := benchSpecs(benchBatch)
+		for i, s := range specs {
+			s.Payload, s.Retain = binary.BigEndian.AppendUint64(nil, uint64(n+i)), new(int64(Hour))
+			if i%100 == 7 {
+				s.Labels = []*fsmpb.Label{{Key: "of", Value: "some"}}
+			}
+		}
+		w.apply(submitCmd(specs...))
+		w.now += Millisecond
+	}
+	for range 4 {
+		var items []*fsmpb.Completion
+		for _, task := range w.apply(assignCmd(1, MaxSlots)).Results[0].Tasks {
+			items = append(items, &fsmpb.Completion{Task: task.ID, Fence: task.Fence, Digest: 7 * task.ID, Result: []byte("ok")})
+		}
+		w.apply(completeCmd("w/a", items...))
+		w.now += Second
+	}
+	w.apply(assignCmd(1, 10))
+	for back := range uint64(20) {
+		w.apply(cancelCmd("", w.m.lastTask-40*tableTasks-7*back))
+	}
+	return w
+}
+
+// TestLocalSnapshot: a table that was restored from a local snapshot equals the one that wrote it, and
+// goes on like it. What is on disk is written once.
+func TestLocalSnapshot(t *testing.T) {
+	disk := new(fakeDisk)
+	w := localTable(t, disk)
+	spilled := disk.kept
+	if w.m.Snapshot().LocalTasks() < 20*tableTasks || spilled == 0 {
+		t.Fatalf("%d tasks are named, %d bytes spilled", w.m.Snapshot().LocalTasks(), spilled)
+	}
+	m := disk.restore(t, w.m, 0)
+	groups := disk.kept - spilled
+	if groups == 0 {
+		t.Fatal("no group of succeeded tasks was kept")
+	}
+	check(t, m)
+	want := snapshotBytes(t, w.m)
+	if !bytes.Equal(snapshotBytes(t, m), want) || m.Hash() != w.m.Hash() {
+		t.Fatal("the restored table differs")
+	}
+	for _, m := range []*Machine{w.m, m} {
+		if b := disk.local(t, m); disk.kept != spilled+groups || len(b) > len(want)/2 {
+			t.Errorf("the next snapshot has %d bytes of %d, and %d more on disk", len(b), len(want), disk.kept-spilled-groups)
+		}
+	}
+	other := *w
+	other.m = m
+	for _, w := range []*table{w, &other} {
+		for range 40 {
+			var items []*fsmpb.Completion
+			for _, task := range w.apply(assignCmd(1, MaxSlots)).Results[0].Tasks {
+				items = append(items, &fsmpb.Completion{Task: task.ID, Fence: task.Fence, Digest: 1})
+			}
+			w.apply(completeCmd("w/a", items...))
+		}
+		w.now += 30 * Minute
+		w.apply(tickCmd())
+	}
+	if !bytes.Equal(snapshotBytes(t, w.m), snapshotBytes(t, other.m)) || w.m.Hash() != other.m.Hash() {
+		t.Error("the restored table went on in another way")
+	}
+}
+
+// probe is a writer that finds out how much memory is in use at most while it is written to.
+type probe struct{ most uint64 }
+
+func (p *probe) Write(b []byte) (int, error) {
+	var s runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&s)
+	p.most = max(p.most, s.HeapAlloc)
+	return len(b), nil
+}
+
+// TestWholeSnapshotTakesLittleMemory: who makes a snapshot whole has the table in memory already.
+func TestWholeSnapshotTakesLittleMemory(t *testing.T) {
+	const tasks, size = MaxSlots, 1900
+	disk, w := new(fakeDisk), newTable(t)
+	w.raise()
+	w.apply(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
+	for range 4 {
+		specs := benchSpecs(tasks / 4)
+		for _, s := range specs {
+			s.Payload, s.Retain = make([]byte, size), new(int64(Hour))
+		}
+		w.apply(submitCmd(specs...))
+	}
+	var items []*fsmpb.Completion
+	for _, task := range w.apply(assignCmd(1, MaxSlots)).Results[0].Tasks {
+		items = append(items, &fsmpb.Completion{Task: task.ID, Fence: task.Fence, Digest: 1})
+	}
+	w.apply(completeCmd("w/a", items...))
+	local := disk.local(t, w.m)
+	if disk.kept < tasks*size*9/10 {
+		t.Fatalf("%d bytes of groups are on disk, want those of %d tasks", disk.kept, tasks)
+	}
+	var before, during probe
+	_, _ = before.Write(nil)
+	disk.read = 0
+	if err := disk.spill(0).Whole(bytes.NewReader(local), &during); err != nil {
+		t.Fatal(err)
+	}
+	if took := int64(during.most) - int64(before.most); took > tasks*size/2 {
+		t.Errorf("it took %d bytes of memory for %d of succeeded tasks", took, disk.kept)
+	}
+	if disk.read > disk.kept*5/4 {
+		t.Errorf("%d bytes were read for %d", disk.read, disk.kept)
+	}
+	runtime.KeepAlive(w)
+}
+
+// TestLocalSnapshotWithoutRoom: groups that cannot be kept are a part of the snapshot.
+func TestLocalSnapshotWithoutRoom(t *testing.T) {
+	disk := new(fakeDisk)
+	w := localTable(t, disk)
+	disk.full = true
+	if m := disk.restore(t, w.m, 0); !bytes.Equal(snapshotBytes(t, m), snapshotBytes(t, w.m)) {
+		t.Error("the restored table differs")
+	}
+}
+
+// TestDamagedLocalSnapshot: what is missing or has changed on disk is found out before the table is
+// used, except for payloads, which are not read.
+func TestDamagedLocalSnapshot(t *testing.T) {
+	disk := new(fakeDisk)
+	b := disk.local(t, localTable(t, disk).m)
+	if _, err := Restore(bytes.NewReader(b)); !errors.Is(err, ErrNewer) {
+		t.Errorf("a local snapshot without its files: %v, want ErrNewer", err)
+	}
+	for _, i := range []int{0, len(disk.pieces) - 1} { // tasks that wait, and a group
+		whole := disk.pieces[i]
+		for what, piece := range map[string][]byte{"missing": nil, "short": whole[:len(whole)-1], "changed": append(bytes.Clone(whole[:len(whole)-1]), ^whole[len(whole)-1])} {
+			disk.pieces[i] = piece
+			if m, err := disk.spill(0).Restore(bytes.NewReader(b)); m != nil || !errors.Is(err, ErrCorrupt) {
+				t.Errorf("piece %d is %s: %v, want ErrCorrupt", i, what, err)
+			}
+		}
+		disk.pieces[i] = whole
+	}
+	full := errors.New("disk full")
+	if _, err := localTable(t, disk).m.Snapshot().WriteLocal(io.Discard, Local{
+		Keep: disk.keep, Name: func(io.ReaderAt) ([]byte, error) { return nil, full },
+	}); !errors.Is(err, full) {
+		t.Errorf("a piece without a name: %v", err)
+	}
+}
