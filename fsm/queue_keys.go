@@ -43,8 +43,8 @@ func (t *Task) concurrencyKey() string {
 // dropKey drops a key without tasks.
 func (q *queueState) dropKey(k *concurrencyKey) {
 	delete(q.keys, k.name)
-	if len(q.m.spareKeys) < maxSpareKeys && k.own.ready.tree == nil {
-		k.name = ""
+	if len(q.m.spareKeys) < maxSpareKeys {
+		k.name, k.own.ready.rest = "", nil
 		q.m.spareKeys = append(q.m.spareKeys, k)
 	}
 }

@@ -4,8 +4,6 @@ import (
 	"iter"
 	"math"
 	"math/bits"
-
-	"github.com/tidwall/btree"
 )
 
 // taskKey is the sort key of a task (S9): priority, then time, then id. Where only times matter,
@@ -28,21 +26,12 @@ func (a taskKey) before(b taskKey) bool {
 
 // sortedTasks is a list of tasks by their sort keys. Tasks that are submitted, start or end
 // together have the same time and neighbouring ids, so up to 64 of them share one bucket: most
-// changes set or clear a bit in the bucket that was changed last. The first bucket is beside the
-// tree, which a short list does without. The zero value is ready for use.
+// changes set a bit in the last bucket or clear one in the first. The zero value is ready for use.
 type sortedTasks struct {
-	lowest *idBucket                // the first one; nil: the list is empty
-	tree   *btree.BTreeG[*idBucket] // the others; nil until used
+	lowest idBucket    // the first one; without ids: the list is empty
+	rest   *bucketList // the others; nil until used
 	n      int
-	hint   btree.PathHint
-
-	added, removed *idBucket   // the buckets changed last
-	spare          *idBucket   // not in the list
-	spares         []*idBucket // more of them, at most maxSpares
 }
-
-// maxSpares covers what one entry adds and removes where its tasks are spread over many lists.
-const maxSpares = 8
 
 // idBucket is a bitmap of the ids from 64*base on that have the same priority and time. It is in
 // the list while it is not empty.
@@ -53,13 +42,16 @@ type idBucket struct {
 	ids      uint64
 }
 
+// bucketOf returns a bucket with one task.
+func bucketOf(p taskKey) idBucket { return idBucket{p.priority, p.at, p.id / 64, 1 << (p.id % 64)} }
+
 func (b *idBucket) before(t *idBucket) bool {
 	return taskKey{b.priority, b.at, b.base}.before(taskKey{t.priority, t.at, t.base})
 }
 
-// holds reports whether b is in the list and p belongs into it.
-func (b *idBucket) holds(p taskKey) bool {
-	return b != nil && b.ids != 0 && b.base == p.id/64 && b.at == p.at && b.priority == p.priority
+// same reports whether both have the same place in a list.
+func (b *idBucket) same(t *idBucket) bool {
+	return b.base == t.base && b.at == t.at && b.priority == t.priority
 }
 
 // key returns the sort key of the id with this bit.
@@ -67,92 +59,42 @@ func (b *idBucket) key(bit int) taskKey { return taskKey{b.priority, b.at, 64*b.
 
 func (s *sortedTasks) len() int { return s.n }
 
-// bucketKey returns the spare bucket, set up for looking up p.
-func (s *sortedTasks) bucketKey(p taskKey) *idBucket {
-	if last := len(s.spares) - 1; s.spare == nil && last >= 0 {
-		s.spare, s.spares = s.spares[last], s.spares[:last]
-	} else if s.spare == nil {
-		s.spare = new(idBucket)
-	}
-	*s.spare = idBucket{priority: p.priority, at: p.at, base: p.id / 64}
-	return s.spare
-}
-
 // add adds a task; it may be there already.
 func (s *sortedTasks) add(p taskKey) {
-	if !s.added.holds(p) {
-		s.added = s.bucketFor(p)
+	b, into := bucketOf(p), &s.lowest
+	switch {
+	case s.n == 0:
+		s.lowest, s.n = b, 1
+		return
+	case b.same(into):
+	default:
+		if s.rest == nil {
+			s.rest = new(bucketList)
+		}
+		if b.before(into) {
+			s.lowest, b = b, s.lowest
+		}
+		into = s.rest.ensure(&b)
 	}
-	if bit := uint64(1) << (p.id % 64); s.added.ids&bit == 0 {
-		s.added.ids |= bit
+	if into.ids&b.ids == 0 {
+		into.ids |= b.ids
 		s.n++
 	}
 }
 
-// bucketFor returns the bucket of p, and adds it if needed.
-func (s *sortedTasks) bucketFor(p taskKey) *idBucket {
-	if s.lowest.holds(p) {
-		return s.lowest
-	}
-	b := s.bucketKey(p)
-	if s.lowest == nil {
-		s.lowest, s.spare = b, nil
-		return b
-	}
-	in := b // what the tree gets
-	if b.before(s.lowest) {
-		s.lowest, in = b, s.lowest
-	}
-	if s.tree == nil {
-		s.tree = btree.NewBTreeGOptions((*idBucket).before, btree.Options{NoLocks: true})
-	}
-	s.spare, _ = s.tree.Load(in) // which needs no search at the end, where most are added
-	if s.spare != nil {          // it was there, and b replaces it
-		b.ids, s.spare.ids = s.spare.ids, 0
-	}
-	return b
-}
-
 // remove removes a task; it may be missing.
 func (s *sortedTasks) remove(p taskKey) {
-	if s.n == 0 {
-		return
-	}
-	b := s.removed
-	if s.lowest.holds(p) {
-		b = s.lowest
-	} else if !b.holds(p) {
-		var ok bool
-		if s.tree == nil {
-			return
+	switch b := bucketOf(p); {
+	case !b.same(&s.lowest):
+		if s.rest.remove(&b) {
+			s.n--
 		}
-		if b, ok = s.tree.GetHint(s.bucketKey(p), &s.hint); !ok {
-			return
+	case s.lowest.ids&b.ids != 0:
+		s.n--
+		if s.lowest.ids &^= b.ids; s.lowest.ids == 0 && s.n > 0 {
+			s.lowest = s.rest.takeFirst()
 		}
 	}
-	s.removed = b
-	bit := uint64(1) << (p.id % 64)
-	if b.ids&bit == 0 {
-		return
-	}
-	s.n--
-	if b.ids != bit {
-		b.ids &^= bit
-		return
-	}
-	switch {
-	case b != s.lowest:
-		s.tree.DeleteHint(b, &s.hint)
-	case s.n == 0:
-		s.lowest = nil
-	default:
-		s.lowest, _ = s.tree.PopMin()
-	}
-	b.ids = 0
-	if s.spare != nil && len(s.spares) < maxSpares {
-		s.spares = append(s.spares, s.spare)
-	}
-	s.spare = b
 }
 
 // first returns the first key; its id is 0 if there is none.
@@ -174,9 +116,9 @@ func (s *sortedTasks) firstOf(priority int32) (p taskKey, ok bool) {
 
 // last returns the last key; there must be one.
 func (s *sortedTasks) last() taskKey {
-	b := s.lowest
-	if s.tree != nil && s.tree.Len() > 0 {
-		b, _ = s.tree.Max()
+	b := &s.lowest
+	if !s.rest.empty() {
+		b = s.rest.last()
 	}
 	return b.key(bits.Len64(b.ids) - 1)
 }
@@ -195,8 +137,8 @@ func (s *sortedTasks) from(p taskKey) iter.Seq[taskKey] {
 			}
 			return true
 		}
-		if each(s.lowest) && s.tree != nil {
-			s.tree.Ascend(&idBucket{priority: p.priority, at: p.at, base: p.id / 64}, each)
+		if b := bucketOf(p); s.lowest.before(&b) || each(&s.lowest) {
+			s.rest.ascend(&b, each)
 		}
 	}
 }

@@ -67,3 +67,43 @@ func (a taskKey) compare(b taskKey) int {
 	}
 	return 0
 }
+
+// TestSortedTasksAsQueue: a list that grows over many chunks, is thinned out, and drains from the
+// front keeps its order, and memory only for what is left.
+func TestSortedTasksAsQueue(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(2, 3))
+	var o sortedTasks
+	var want []taskKey
+	for round := range 20 {
+		for i := range rnd.IntN(40 * chunkBuckets) {
+			id := uint64(round*10_000 + i + 1)
+			p := taskKey{at: int64(id) - int64(rnd.IntN(1+round%3*500)), id: id}
+			o.add(p)
+			want = append(want, p)
+		}
+		slices.SortFunc(want, taskKey.compare)
+		want = slices.DeleteFunc(want, func(p taskKey) bool {
+			goes := round%2 == 1 && rnd.IntN(50) > 0
+			if goes {
+				o.remove(p)
+			}
+			return goes
+		})
+		room := 0
+		for _, c := range o.rest.chunks {
+			room += cap(c.all)
+		}
+		if room > 9*len(want)+4*chunkBuckets {
+			t.Fatalf("round %d: room for %d buckets with %d tasks", round, room, len(want))
+		}
+		for n := min(rnd.IntN(2*len(want)+1), len(want)); n > 0; n, want = n-1, want[1:] {
+			if first, _ := o.first(); first != want[0] {
+				t.Fatalf("round %d: the list begins with %v, want %v", round, first, want[0])
+			}
+			o.remove(want[0])
+		}
+		if got := o.keys(); !slices.Equal(got, want) {
+			t.Fatalf("round %d: the list has %v, want %v", round, got, want)
+		}
+	}
+}

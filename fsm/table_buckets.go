@@ -1,0 +1,160 @@
+package fsm
+
+import "slices"
+
+// bucketList is a sorted list of buckets, in chunks. Where tasks are spread over many queues each has
+// a bucket of its own, so there are millions: they lie side by side and have no pointers for the
+// garbage collector to follow. Adding at the end and taking from the front need no search.
+type bucketList struct {
+	chunks []bucketChunk // none is empty, unless it is the only one
+}
+
+// chunkBuckets is how many buckets a chunk has at most: 4 KiB.
+const chunkBuckets = 128
+
+// bucketChunk is a part of a bucketList.
+type bucketChunk struct {
+	all   []idBucket
+	taken int // so many at the front are no longer in the list
+}
+
+func (c *bucketChunk) buckets() []idBucket { return c.all[c.taken:] }
+
+func (c *bucketChunk) last() *idBucket { return &c.all[len(c.all)-1] }
+
+func (l *bucketList) empty() bool { return l == nil || len(l.chunks) == 0 || len(l.chunks[0].all) == 0 }
+
+// last returns the last bucket; there must be one.
+func (l *bucketList) last() *idBucket { return l.chunks[len(l.chunks)-1].last() }
+
+// find returns the chunk and the index in its buckets of the first bucket that is not before b. There
+// must be one.
+func (l *bucketList) find(b *idBucket) (chunk, at int) {
+	for high := len(l.chunks) - 1; chunk < high; {
+		if mid := (chunk + high) / 2; l.chunks[mid].last().before(b) {
+			chunk = mid + 1
+		} else {
+			high = mid
+		}
+	}
+	in := l.chunks[chunk].buckets()
+	for high := len(in) - 1; at < high; {
+		if mid := (at + high) / 2; in[mid].before(b) {
+			at = mid + 1
+		} else {
+			high = mid
+		}
+	}
+	return chunk, at
+}
+
+// ensure returns the bucket that has the place of b, valid until the next change. If there was none,
+// it has no ids and must get some.
+func (l *bucketList) ensure(b *idBucket) *idBucket {
+	switch {
+	case l.empty() || l.last().before(b):
+		c := l.tail()
+		return c.insert(len(c.buckets()), b)
+	case l.last().same(b):
+		return l.last()
+	}
+	chunk, at := l.find(b)
+	c := &l.chunks[chunk]
+	if there := &c.buckets()[at]; there.same(b) {
+		return there
+	}
+	if len(c.buckets()) < chunkBuckets {
+		return c.insert(at, b)
+	}
+	half := c.taken + chunkBuckets/2
+	upper := bucketChunk{all: slices.Clone(c.all[half:])}
+	c.all = c.all[:half]
+	l.chunks = slices.Insert(l.chunks, chunk+1, upper)
+	return l.ensure(b)
+}
+
+// tail returns the last chunk, a new one unless that has room.
+func (l *bucketList) tail() *bucketChunk {
+	switch n := len(l.chunks); {
+	case n == 0:
+		l.chunks = append(l.chunks, bucketChunk{})
+	case len(l.chunks[n-1].buckets()) == chunkBuckets:
+		l.chunks = append(l.chunks, bucketChunk{all: make([]idBucket, 0, chunkBuckets)})
+	}
+	return &l.chunks[len(l.chunks)-1]
+}
+
+// insert inserts a bucket without ids that has the place of b.
+func (c *bucketChunk) insert(at int, b *idBucket) *idBucket {
+	if len(c.all) == cap(c.all) && c.taken > len(c.all)/4 {
+		c.all, c.taken = c.all[:copy(c.all, c.buckets())], 0
+	}
+	c.all = append(c.all, idBucket{})
+	from := c.buckets()[at:]
+	if len(from) > 1 {
+		copy(from[1:], from)
+	}
+	from[0] = idBucket{priority: b.priority, at: b.at, base: b.base}
+	return &from[0]
+}
+
+// remove removes the one id of b, and reports whether it was there.
+func (l *bucketList) remove(b *idBucket) bool {
+	if l.empty() || l.last().before(b) {
+		return false
+	}
+	chunk, at := l.find(b)
+	c := &l.chunks[chunk]
+	there := &c.buckets()[at]
+	if !there.same(b) || there.ids&b.ids == 0 {
+		return false
+	}
+	if there.ids &^= b.ids; there.ids != 0 {
+		return true
+	}
+	c.all = slices.Delete(c.all, c.taken+at, c.taken+at+1)
+	switch left := len(c.buckets()); {
+	case left == 0:
+		l.drop(chunk)
+	case left < cap(c.all)/8 && len(l.chunks) > 1: // a few that stay must not keep the memory of many
+		*c = bucketChunk{all: slices.Clone(c.buckets())}
+	}
+	return true
+}
+
+// takeFirst removes the first bucket; there must be one.
+func (l *bucketList) takeFirst() idBucket {
+	c := &l.chunks[0]
+	b := c.all[c.taken]
+	if c.taken++; c.taken == len(c.all) {
+		l.drop(0)
+	}
+	return b
+}
+
+// drop removes a chunk without buckets. The only one keeps its memory.
+func (l *bucketList) drop(chunk int) {
+	switch {
+	case len(l.chunks) == 1:
+		l.chunks[0] = bucketChunk{all: l.chunks[0].all[:0]}
+	case chunk == 0:
+		l.chunks[0] = bucketChunk{}
+		l.chunks = l.chunks[1:]
+	default:
+		l.chunks = slices.Delete(l.chunks, chunk, chunk+1)
+	}
+}
+
+// ascend calls f with each bucket that is not before b, until it returns false.
+func (l *bucketList) ascend(b *idBucket, f func(*idBucket) bool) {
+	if l.empty() || l.last().before(b) {
+		return
+	}
+	for chunk, at := l.find(b); chunk < len(l.chunks); chunk, at = chunk+1, 0 {
+		for in := l.chunks[chunk].buckets(); at < len(in); at++ {
+			if !f(&in[at]) {
+				return
+			}
+		}
+	}
+}
