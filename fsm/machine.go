@@ -99,14 +99,14 @@ type Machine struct {
 	spill     *Spill // nil: they stay in memory
 
 	// The entry being applied.
-	budget       int         // transitions left
-	commandIndex int32       // of the command being applied
-	principal    string      // of its caller
-	caller       *Token      // its caller's; nil: he has none
-	events       []Event     // the next entry reuses the memory
-	scratch      taskBuffer  // where startTasks reads a packed task
-	queueHeads   []queueHead // memory for startTasks
-	spareKeys    spareKeys   // memory for keyOf
+	budget       int        // transitions left
+	commandIndex int32      // of the command being applied
+	principal    string     // of its caller
+	caller       *Token     // its caller's; nil: he has none
+	events       []Event    // the next entry reuses the memory
+	scratch      taskBuffer // where startTasks reads a packed task
+	queueHeads   queueHeads // memory for startTasks
+	spareKeys    spareKeys  // memory for keyOf
 	keyExtras    keyExtras
 	abandoned    []uint64 // called tasks whose callers were cancelled
 }

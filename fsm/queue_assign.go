@@ -26,9 +26,10 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 	}
 	m.resolveQueues(s)
 	var got []*Task
-	heads := m.heads(s, m.queueHeads[:0])
+	heads := &m.queueHeads
+	heads.find(m, s, n)
 	for len(got) < n && m.budget > 0 {
-		c := m.choose(s, heads)
+		c := m.choose(s, heads.contenders())
 		if c.queue == nil {
 			break
 		}
@@ -39,11 +40,11 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 		t := m.tasks.read(c.task.id, &m.scratch)
 		if at := t.expiry(); at != 0 && at <= m.now {
 			m.expire(c.queue, t)
-			heads = m.heads(s, heads[:0]) // the end of a task may change other queues
+			heads.find(m, s, 0) // the end of a task may change other queues
 			continue
 		}
 		if m.cancelIfMarked(c.queue, t) {
-			heads = m.heads(s, heads[:0])
+			heads.find(m, s, 0)
 			continue
 		}
 		if got == nil {
@@ -57,17 +58,12 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 			break
 		}
 		if len(needs) > 0 {
-			heads = m.heads(s, heads[:0]) // less is free for the tasks of all queues
+			heads.find(m, s, 0) // less is free for the tasks of all queues
 			continue
 		}
-		for i := range heads {
-			if heads[i].queue == c.queue { // the only one that a start changes
-				heads[i] = m.headOf(s, c.queue, heads[i].index)
-			}
-		}
+		heads.advance(m, s, c.queue)
 	}
-	clear(heads)
-	m.queueHeads = heads
+	clear(heads.all)
 	m.scratch.Payload = nil // it would keep the memory of all payloads packed with it
 	if len(got) > 0 {
 		m.editSession(s).AssignedTotal += uint64(len(got))

@@ -1,0 +1,73 @@
+package fsm
+
+import "slices"
+
+// queueHeads are the first tasks of a session's queues while one Assign starts tasks. A start changes
+// only the head of its own queue, and the order of no two others. So for many starts the heads are
+// sorted once, unless a task that runs alone or needs amounts makes the choice depend on all of them.
+type queueHeads struct {
+	all   []queueHead
+	order []int // indexes of all, the best first; empty: they are not sorted
+}
+
+// minSortedStarts is from how many starts on sorting takes fewer comparisons than searching.
+const minSortedStarts = 4
+
+// find looks the heads up, for about so many starts.
+func (h *queueHeads) find(m *Machine, s *sessionState, starts int) {
+	clear(h.all)
+	h.all, h.order = m.heads(s, h.all[:0]), h.order[:0]
+	if starts < minSortedStarts || len(h.all) < 2 || len(s.rec.Has) > 0 ||
+		slices.ContainsFunc(h.all, func(x queueHead) bool { return x.alone.id != 0 }) {
+		return
+	}
+	for i := range h.all {
+		h.insert(m, s, i)
+	}
+}
+
+// contenders returns the heads among which the next task is.
+func (h *queueHeads) contenders() []queueHead {
+	if len(h.order) == 0 {
+		return h.all
+	}
+	return h.all[h.order[0]:][:1]
+}
+
+// advance looks up the head of the queue whose task has started.
+func (h *queueHeads) advance(m *Machine, s *sessionState, q *queueState) {
+	for i, of := 0, h.contenders(); i < len(of); i++ {
+		if of[i].queue == q {
+			of[i] = m.headOf(s, q, of[i].index)
+		}
+	}
+	if len(h.order) == 0 {
+		return
+	}
+	best := h.order[0]
+	if h.all[best].alone.id != 0 { // it was behind the other one of its key
+		h.order = h.order[:0]
+		return
+	}
+	h.order = h.order[:copy(h.order, h.order[1:])]
+	h.insert(m, s, best)
+}
+
+// insert gives a head its place in the order, if it has a task. Where queues get tasks by turns, that
+// is the last place.
+func (h *queueHeads) insert(m *Machine, s *sessionState, i int) {
+	of := func(i int) candidate { return candidate{h.all[i].queue, h.all[i].beside, h.all[i].index} }
+	c := of(i)
+	if c.task.id == 0 {
+		return
+	}
+	low, high := 0, len(h.order)
+	for mid := high - 1; low < high; mid = (low + high) / 2 {
+		if m.startsBefore(s, c, of(h.order[mid])) {
+			high = mid
+		} else {
+			low = mid + 1
+		}
+	}
+	h.order = slices.Insert(h.order, low, i)
+}
