@@ -1,6 +1,7 @@
 package protofast
 
 import (
+	"encoding/binary"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -11,45 +12,62 @@ import (
 type Reader struct {
 	Num protowire.Number // of the present field
 
-	rest  []byte
+	all   []byte
+	from  int // where the present field's bytes begin
+	next  int // and where the field ends
 	typ   protowire.Type
 	value uint64    // of a number
-	bytes []byte    // of bytes; aliases
 	seen  [2]uint64 // bit set of numbers below 128
 	bad   bool
 }
 
 // Read returns a Reader of the message with these bytes.
-func Read(b []byte) Reader { return Reader{rest: b} }
+func Read(b []byte) Reader { return Reader{all: b} }
 
 // Next goes to the next field, if there is one.
 func (r *Reader) Next() bool {
-	if len(r.rest) == 0 || r.bad {
+	b, at := r.all, r.next
+	if at >= len(b) || r.bad {
 		return false
 	}
-	num, typ, n := protowire.ConsumeTag(r.rest)
-	if n < 0 || num >= 128 || r.seen[num/64]&(1<<(num%64)) != 0 {
+	tag, at := varint(b, at)
+	num := tag >> 3
+	seen, bit := &r.seen[num/64%2], uint64(1)<<(num%64)
+	if num == 0 || num >= 128 || *seen&bit != 0 {
 		r.bad = true
 		return false
 	}
-	r.seen[num/64] |= 1 << (num % 64)
-	r.Num, r.typ, r.rest = num, typ, r.rest[n:]
-	switch typ {
-	case protowire.VarintType:
-		r.value, n = protowire.ConsumeVarint(r.rest)
-	case protowire.Fixed64Type:
-		r.value, n = protowire.ConsumeFixed64(r.rest)
-	case protowire.BytesType:
-		r.bytes, n = protowire.ConsumeBytes(r.rest)
+	*seen |= bit
+	r.Num, r.typ = protowire.Number(num), protowire.Type(tag&7)
+	switch {
+	case r.typ == protowire.VarintType:
+		r.value, at = varint(b, at)
+	case r.typ == protowire.BytesType:
+		var size uint64
+		size, r.from = varint(b, at)
+		at = r.from + int(min(size, uint64(len(b))))
+	case r.typ == protowire.Fixed64Type && at+8 <= len(b):
+		r.value, at = binary.LittleEndian.Uint64(b[at:]), at+8
 	default:
-		n = -1
+		at = len(b) + 1
 	}
-	if n < 0 {
-		r.bad = true
-		return false
+	r.next, r.bad = at, at > len(b)
+	return !r.bad
+}
+
+// varint returns the number at an offset and where it ends; if there is none, 0 and an offset beyond
+// the end of b. Unlike protowire.ConsumeVarint it is small enough to be inlined.
+func varint(b []byte, at int) (v uint64, end int) {
+	for shift := uint(0); uint(at) < uint(len(b)); shift += 7 {
+		c := uint64(b[at])
+		if at++; shift == 63 && c > 1 {
+			break
+		}
+		if v |= c & 0x7f << (shift & 63); c < 0x80 {
+			return v, at
+		}
 	}
-	r.rest = r.rest[n:]
-	return true
+	return 0, len(b) + 1
 }
 
 // OK reports whether all fields were read.
@@ -76,16 +94,17 @@ func (r *Reader) Fixed() uint64 {
 	return r.value
 }
 
-// Text returns the present field as a string, last's when it is the same.
+// Text returns the present field as a string, last's when it is the same; last must be UTF-8.
 func (r *Reader) Text(last string) string {
+	b := r.Body()
 	switch {
-	case r.typ != protowire.BytesType || !utf8.Valid(r.bytes):
+	case string(b) == last:
+		return last
+	case !utf8.Valid(b):
 		r.bad = true
 		return ""
-	case string(r.bytes) == last:
-		return last
 	}
-	return string(r.bytes)
+	return string(b)
 }
 
 // Body returns the bytes of the present field, a message as a rule, where they are.
@@ -94,7 +113,7 @@ func (r *Reader) Body() []byte {
 	if r.bad {
 		return nil
 	}
-	return r.bytes
+	return r.all[r.from:r.next]
 }
 
 // Blob returns a copy of the present field's bytes: the whole message must not stay in
@@ -105,7 +124,9 @@ func (r *Reader) Blob() []byte {
 		r.bad = true
 		return nil
 	}
-	return append(make([]byte, 0, len(b)), b...)
+	own := make([]byte, len(b)) // which the compiler does not clear before a copy
+	copy(own, b)
+	return own
 }
 
 // Count returns how many fields of that number the message b has, as far as it can be
@@ -113,11 +134,12 @@ func (r *Reader) Blob() []byte {
 func Count(b []byte, want protowire.Number) (n int, only bool) {
 	only = true
 	for len(b) > 0 {
-		num, typ, tag := protowire.ConsumeTag(b)
-		if tag < 0 {
-			return n, false
+		num, typ, size := protowire.Number(b[0]>>3), protowire.Type(b[0]&7), 0
+		if body, from := varint(b, 1); b[0] < 0x80 && num > 0 && typ == protowire.BytesType && from <= len(b) && body <= uint64(len(b)-from) {
+			size = from + int(body)
+		} else {
+			num, typ, size = protowire.ConsumeField(b)
 		}
-		size := protowire.ConsumeFieldValue(num, typ, b[tag:])
 		if size < 0 {
 			return n, false
 		}
@@ -125,14 +147,14 @@ func Count(b []byte, want protowire.Number) (n int, only bool) {
 			n++
 		}
 		only = only && num == want && typ == protowire.BytesType
-		b = b[tag+size:]
+		b = b[size:]
 	}
 	return n, only
 }
 
 // Item returns the body of the first field of b, which Count has seen, and the rest.
 func Item(b []byte) (body, rest []byte) {
-	_, _, tag := protowire.ConsumeTag(b)
-	body, size := protowire.ConsumeBytes(b[tag:])
-	return body, b[tag+size:]
+	_, at := varint(b, 0)
+	size, at := varint(b, at)
+	return b[at:][:size], b[at:][size:]
 }

@@ -28,7 +28,12 @@ func (w *Writer) Number(num protowire.Number, v uint64) {
 
 // Present appends a varint whatever it is: one that was set to 0 is not an unset one.
 func (w *Writer) Present(num protowire.Number, v uint64) {
-	w.Buf = protowire.AppendVarint(protowire.AppendTag(w.Buf, num, protowire.VarintType), v)
+	w.Buf = binary.AppendUvarint(appendTag(w.Buf, num, protowire.VarintType), v)
+}
+
+// appendTag is protowire.AppendTag, small enough to be inlined.
+func appendTag(b []byte, num protowire.Number, typ protowire.Type) []byte {
+	return binary.AppendUvarint(b, uint64(num)<<3|uint64(typ))
 }
 
 // Bool appends true.
@@ -41,25 +46,29 @@ func (w *Writer) Bool(num protowire.Number, set bool) {
 // Fixed appends 8 bytes unless they are 0.
 func (w *Writer) Fixed(num protowire.Number, v uint64) {
 	if v != 0 {
-		w.Buf = protowire.AppendFixed64(protowire.AppendTag(w.Buf, num, protowire.Fixed64Type), v)
+		w.Buf = binary.LittleEndian.AppendUint64(appendTag(w.Buf, num, protowire.Fixed64Type), v)
 	}
 }
 
 // Text appends a string unless it is empty. It must be UTF-8.
 func (w *Writer) Text(num protowire.Number, s string) {
-	if s == "" {
-		return
+	if s != "" {
+		w.text(num, s)
 	}
+}
+
+// text is apart so that an empty string costs no call.
+func (w *Writer) text(num protowire.Number, s string) {
 	if !utf8.ValidString(s) && w.Err == nil {
 		w.Err = errNotUTF8
 	}
-	w.Buf = protowire.AppendString(protowire.AppendTag(w.Buf, num, protowire.BytesType), s)
+	w.Buf = append(binary.AppendUvarint(appendTag(w.Buf, num, protowire.BytesType), uint64(len(s))), s...)
 }
 
 // Blob appends bytes unless there are none.
 func (w *Writer) Blob(num protowire.Number, b []byte) {
 	if len(b) > 0 {
-		w.Buf = protowire.AppendBytes(protowire.AppendTag(w.Buf, num, protowire.BytesType), b)
+		w.Buf = append(binary.AppendUvarint(appendTag(w.Buf, num, protowire.BytesType), uint64(len(b))), b...)
 	}
 }
 
@@ -69,21 +78,30 @@ const usualWidth = 2
 // Open begins a message in a field, Begin one that has only its length before it. What
 // is appended until Close is its body, from start on.
 func (w *Writer) Open(num protowire.Number) (start int) {
-	w.Buf = protowire.AppendTag(w.Buf, num, protowire.BytesType)
+	w.Buf = appendTag(w.Buf, num, protowire.BytesType)
 	return w.Begin()
 }
 
 // Begin is described at Open.
 func (w *Writer) Begin() (start int) {
-	w.Buf = append(w.Buf, make([]byte, usualWidth)...)
+	w.Buf = append(w.Buf, 0, 0) // usualWidth
 	return len(w.Buf)
 }
 
 // Close writes the length of the message before its body.
 func (w *Writer) Close(start int) {
-	var length [binary.MaxVarintLen64]byte
-	width := binary.PutUvarint(length[:], uint64(len(w.Buf)-start))
-	w.Buf = slices.Replace(w.Buf, start-usualWidth, start, length[:width]...)
+	switch size := len(w.Buf) - start; {
+	case size < 1<<7:
+		w.Buf[start-2] = byte(size)
+		copy(w.Buf[start-1:], w.Buf[start:])
+		w.Buf = w.Buf[:len(w.Buf)-1]
+	case size < 1<<14:
+		w.Buf[start-2], w.Buf[start-1] = byte(size)|0x80, byte(size>>7)
+	default:
+		var length [binary.MaxVarintLen64]byte
+		width := binary.PutUvarint(length[:], uint64(size))
+		w.Buf = slices.Replace(w.Buf, start-usualWidth, start, length[:width]...)
+	}
 }
 
 // Message appends the fields of m by protobuf's encoder.
