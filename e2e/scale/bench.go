@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	payload = 256 // bytes, by default
+	defaultPayload, maxPayload = 256, 1500 // bytes
 	// startTimeout is how long masters may take to have a leader.
 	startTimeout = 30 * time.Second
 )
@@ -51,14 +51,19 @@ func (b *bench) with(ctx context.Context, n int, args []string, use func(context
 }
 
 // withKey is with for a cluster whose key is in a file; "": it has none.
-func (b *bench) withKey(ctx context.Context, n int, keyFile string, args []string, use func(context.Context, *localcluster.Cluster) error) (err error) {
+func (b *bench) withKey(ctx context.Context, n int, keyFile string, args []string, use func(context.Context, *localcluster.Cluster) error) error {
+	return b.withBinary(ctx, b.binary, n, keyFile, args, use)
+}
+
+// withBinary is withKey for any version.
+func (b *bench) withBinary(ctx context.Context, binary string, n int, keyFile string, args []string, use func(context.Context, *localcluster.Cluster) error) (err error) {
 	dir, storage, err := localcluster.Scratch(b.data)
 	if err != nil {
 		return err
 	}
 	b.storage = storage
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	c, err := localcluster.NewCluster(b.binary, dir, n, append([]string{"--log-level", "warn", "--max-payload", "1MiB"}, args...)...)
+	c, err := localcluster.NewCluster(binary, dir, n, append([]string{"--log-level", "warn", "--max-payload", "1MiB"}, args...)...)
 	if err != nil {
 		return err
 	}
@@ -88,7 +93,7 @@ func (b *bench) single(c *localcluster.Cluster) loadgen.Config {
 }
 
 func (b *bench) load(c *localcluster.Cluster, cfg loadgen.Config) loadgen.Config {
-	cfg.Masters, cfg.Payload, cfg.Logger = c.Addrs(), payload, slog.New(slog.DiscardHandler)
+	cfg.Masters, cfg.Payload, cfg.Logger = c.Addrs(), b.payload, slog.New(slog.DiscardHandler)
 	cfg.Warmup, cfg.Duration = b.measure/5, b.measure
 	return cfg
 }

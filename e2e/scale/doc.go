@@ -10,6 +10,7 @@
 //	followers.go  those workers, which follow the leader
 //	reconnect.go  many workers find the next leader after a kill of the leader
 //	variety.go  many queues, payload sizes, numbers of masters
+//	versions.go  what a follower costs, beside one of an earlier version
 //	idle.go     an idle cluster with a hundred workers
 //	http.go     tasks over HTTP
 //	tls.go      with a cluster key and without one, by turns

@@ -27,6 +27,7 @@ var steps = []struct {
 	{"queues", (*bench).queues},
 	{"payload", (*bench).payloads},
 	{"masters", (*bench).masters},
+	{"follower", (*bench).follower},
 	{"idle", (*bench).idle},
 	{"http", (*bench).http},
 	{"tls", (*bench).tls},
@@ -39,7 +40,9 @@ type options struct {
 	command           string // repeats it on any machine: it names no paths
 	only              []string
 	short             bool
-	queued            int // the largest backlog
+	queued            int    // the largest backlog
+	payload           int    // bytes
+	against           string // another version's binary
 	workers           int
 	kills             int
 	measure           time.Duration
@@ -58,7 +61,9 @@ func parse(args []string) (options, error) {
 	flags.StringVar(&o.out, "out", "", "directory for scale.json and scale.svg; steps that do not run keep their figures there")
 	flags.StringVar(&only, "only", "", "which steps, by comma: "+strings.Join(names, ","))
 	flags.BoolVar(&o.short, "short", false, "everything small: about two minutes in all")
-	flags.IntVar(&o.queued, "queued", 1_000_000, "the largest backlog, in tasks of 256 bytes")
+	flags.IntVar(&o.queued, "queued", 1_000_000, "the largest backlog, in tasks")
+	flags.IntVar(&o.payload, "payload", defaultPayload, "bytes of payload of a task, at most 1,500")
+	flags.StringVar(&o.against, "against", "", "the binary of an earlier version, for the step follower")
 	flags.IntVar(&o.workers, "workers", 10_000, "workers in the steps workers and reconnect")
 	flags.IntVar(&o.kills, "kills", 3, "kills of the leader with the largest backlog")
 	flags.DurationVar(&o.measure, "measure", 10*time.Second, "how long a load is measured")
@@ -71,6 +76,9 @@ func parse(args []string) (options, error) {
 	}
 	if o.queued < 1 || o.workers < 1 || o.kills < 0 || o.measure <= 0 {
 		return o, errors.New("queued, workers and measure must be above 0")
+	}
+	if o.payload < 0 || o.payload > maxPayload {
+		return o, fmt.Errorf("payload must be 0 to %d: a call has 500 tasks", maxPayload)
 	}
 	if only == "" {
 		o.only = names
