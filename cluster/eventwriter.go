@@ -27,19 +27,24 @@ func (r *eventWriter) entry(done *fsm.Applied, commands []*fsmpb.Command, now in
 		return
 	}
 	r.enc.Begin(done.Index, done.Term, now)
-	var last *fsm.Event // the one before, if it is like most
+	var last, other *fsm.Event // the encoder's two, if they are like most
 	for i := range done.Events {
 		ev := &done.Events[i]
 		if ev.Kind == fsm.QueueOpened { // time alone does it, also in entries without commands
 			continue
 		}
-		if !isOrdinary(ev) {
-			last = nil
-		} else if last != nil && alike(last, ev) {
+		switch {
+		case !isOrdinary(ev):
+			last, other = nil, nil
+		case last != nil && alike(last, ev):
 			r.enc.Again(ev.Task.ID, ev.Fence, ev.Task.Queue, ev.Task.Kind)
 			continue
-		} else {
-			last = ev
+		case other != nil && alike(other, ev):
+			r.enc.Alternate(ev.Task.ID, ev.Fence, ev.Task.Queue, ev.Task.Kind)
+			last, other = other, last
+			continue
+		default:
+			last, other = ev, last
 		}
 		v := r.enc.Next()
 		command := commands[ev.Command]
@@ -73,7 +78,7 @@ func isOrdinary(ev *fsm.Event) bool {
 		return false
 	}
 	x := ev.Task.Extras
-	return ev.Name == "" && (ev.Fence == 0 || ev.Session != 0) && (x == nil || x.Batch == 0 && x.Schedule == "" && x.Target == nil)
+	return ev.Name == "" && (ev.Fence == 0 || ev.Session != 0) && (x.KeyAtMost() || x.Batch == 0 && x.Schedule == "" && x.Target == nil)
 }
 
 // alike reports whether two ordinary events differ only in what Encoder.Again is given.

@@ -110,7 +110,7 @@ func (m *Machine) admit(q *queueState, t *Task) {
 	}
 	m.put(q, nil, t)
 	m.emit(Event{Kind: TaskSubmitted, Task: t})
-	if t.Extras == nil || len(t.Extras.After) == 0 {
+	if t.Extras.KeyAtMost() || len(t.Extras.After) == 0 {
 		return
 	}
 	if parent, s, hopeless := m.failedParent(t); hopeless {
@@ -210,7 +210,9 @@ func (m *Machine) succeed(q *queueState, old *Task, c *fsmpb.Completion) {
 		m.editSession(s).CompletedTotal++
 	}
 	m.finish(q, old, t, Succeeded, CauseCompleted, "")
-	m.follow(q, &origin{follows: t.ID, maker: m.maker()}, c.GetFollowUp())
+	if next := c.GetFollowUp(); len(next) > 0 {
+		m.follow(q, &origin{follows: t.ID, maker: m.maker()}, next)
+	}
 }
 
 // failure is what a valid attempt reported when it failed.
@@ -342,7 +344,7 @@ func (m *Machine) lose(q *queueState, old *Task, cause Cause) {
 		t.endAttempt(e)
 		m.requeue(q, old, &t, cause)
 	default:
-		e.Fence, e.Worker, e.Boot, e.StartedAt = t.Fence, t.Worker, t.Boot, t.StartedAt
+		t.describeAttempt(&e)
 		t.addEnded(e)
 		a := t.editAttempt()
 		a.Redeemable, a.Session = true, 0
@@ -479,7 +481,7 @@ func (m *Machine) finish(q *queueState, old, t *Task, s State, cause Cause, reas
 	t.State, t.FinishedAt = s, m.now
 	t.setReason(reason)
 	var next []*fsmpb.TaskSpec
-	if t.Extras != nil {
+	if !t.Extras.KeyAtMost() {
 		next = t.takeFollowUps()
 		m.endSteps(t)
 	}
@@ -487,14 +489,14 @@ func (m *Machine) finish(q *queueState, old, t *Task, s State, cause Cause, reas
 	m.emit(Event{Kind: TaskFinished, Cause: cause, Task: t, Fence: old.Fence, Session: old.Session})
 	m.freeRequest(t)
 	m.endParent(t)
-	if t.Extras != nil && t.Extras.Follows != 0 {
+	if !t.Extras.KeyAtMost() && t.Extras.Follows != 0 {
 		m.answerCall(t)
 	}
 	if t.target() != nil {
 		m.targetEnded(q, t)
 	}
 	m.retain(q)
-	if t.Extras == nil {
+	if t.Extras.KeyAtMost() {
 		return
 	}
 	m.follow(q, &origin{follows: t.ID, maker: t.Maker}, next)

@@ -108,7 +108,9 @@ type Machine struct {
 	queueHeads   queueHeads // memory for startTasks
 	spareKeys    spareKeys  // memory for keyOf
 	keyExtras    keyExtras
-	abandoned    []uint64 // called tasks whose callers were cancelled
+	recentKeys   []*concurrencyKey // see keyOfTask
+	recentQueue  *queueState       // see queueNamed
+	abandoned    []uint64          // called tasks whose callers were cancelled
 }
 
 // New returns an empty table.
@@ -184,7 +186,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 		m.now = ownClock()
 	}
 	m.budget = MaxTransitions
-	clear(m.events)
+	stale := len(m.events)
 	m.events = slices.Grow(m.events[:0], expectedEvents(e))
 	if m.fullKeys.Len() > 0 {
 		m.commandIndex = 0
@@ -204,6 +206,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 		m.cancelAbandoned()
 		m.notifyChildren()
 	}
+	clear(m.events[len(m.events):max(len(m.events), stale)]) // they would keep old records
 	a.Events = m.events
 	m.extendChain(a)
 	return a
@@ -330,6 +333,6 @@ func (m *Machine) execute(c *fsmpb.Command) Result {
 }
 
 func (m *Machine) emit(e Event) {
-	e.Command = m.commandIndex
 	m.events = append(m.events, e)
+	m.events[len(m.events)-1].Command = m.commandIndex
 }

@@ -63,12 +63,12 @@ const (
 type Event struct {
 	Kind    EventKind
 	Cause   Cause
-	Outcome Outcome // ReportRefused
-	Command int32   // by which command of the entry
+	Outcome Outcome    // ReportRefused
+	Trim    TrimReason // TaskTrimmed: why
+	Command int32      // by which command of the entry
 	Task    *Task
 	Fence   uint64
 	Session uint64
-	Batch   uint64     // of the events of batches
-	Name    string     // of the queue, schedule, worker, master or token that the event is about
-	Trim    TrimReason // TaskTrimmed: why
+	Batch   uint64 // of the events of batches
+	Name    string // of the queue, schedule, worker, master or token that the event is about
 }

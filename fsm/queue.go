@@ -186,6 +186,15 @@ func (m *Machine) viewQueue(q *queueState) *Queue {
 	return v
 }
 
+// queueNamed returns a queue, or nil. The items of a command are mostly of one queue, so it remembers
+// the last one, and is for Apply alone.
+func (m *Machine) queueNamed(name string) *queueState {
+	if m.recentQueue == nil || m.recentQueue.rec.name != name {
+		m.recentQueue = m.queueStates[name]
+	}
+	return m.recentQueue
+}
+
 // ensureQueue returns the queue of that name, and creates it if needed. The caller has made sure
 // that there is room for it.
 func (m *Machine) ensureQueue(name string) *queueState {

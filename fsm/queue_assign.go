@@ -75,6 +75,11 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 // for a session without any task. One session at a time is cleared for it and gets nothing new;
 // the others continue with the next tasks.
 func (m *Machine) choose(s *sessionState, heads []queueHead) candidate {
+	if len(heads) == 1 && len(s.rec.Has) == 0 && !s.rec.MakesRoom && !s.rec.Clearing {
+		if h := &heads[0]; h.beside.id != 0 && h.alone.id == 0 { // there is no choice, as for most tasks
+			return candidate{h.queue, h.beside, h.index}
+		}
+	}
 	best, solo, makeRoom := m.candidates(s, heads)
 	m.setMakesRoom(s, makeRoom)
 	if solo.queue == nil {

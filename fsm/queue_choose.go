@@ -23,11 +23,12 @@ type queueHead struct {
 	fits, large   taskKey
 }
 
-// headOf returns the first tasks of a queue for a session.
-func (m *Machine) headOf(s *sessionState, q *queueState, index int) queueHead {
-	h := queueHead{queue: q, index: index}
+// findHead looks up the first tasks of the head's queue for a session.
+func (m *Machine) findHead(s *sessionState, h *queueHead) {
+	q := h.queue
+	h.beside, h.alone, h.fits, h.large = taskKey{}, taskKey{}, taskKey{}, taskKey{}
 	if q.eligible == 0 || m.room(q) == 0 {
-		return h
+		return
 	}
 	h.beside, h.alone = m.firstFor(s, q, &q.unrestricted)
 	q.eachMatchingPool(s, func(p *pool) {
@@ -42,7 +43,6 @@ func (m *Machine) headOf(s *sessionState, q *queueState, index int) queueHead {
 			h.large = q.earlier(x, h.large)
 		}
 	})
-	return h
 }
 
 // heads appends the first tasks of those of the session's queues that have any.
@@ -52,7 +52,8 @@ func (m *Machine) heads(s *sessionState, to []queueHead) []queueHead {
 			q = m.queueStates[s.rec.Queues[i].Queue]
 		}
 		if q != nil && q.eligible > 0 {
-			to = append(to, m.headOf(s, q, i))
+			to = append(to, queueHead{queue: q, index: i})
+			m.findHead(s, &to[len(to)-1])
 		}
 	}
 	return to

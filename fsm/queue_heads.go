@@ -38,7 +38,7 @@ func (h *queueHeads) contenders() []queueHead {
 func (h *queueHeads) advance(m *Machine, s *sessionState, q *queueState) {
 	for i, of := 0, h.contenders(); i < len(of); i++ {
 		if of[i].queue == q {
-			of[i] = m.headOf(s, q, of[i].index)
+			m.findHead(s, &of[i])
 		}
 	}
 	if len(h.order) == 0 {

@@ -124,6 +124,7 @@ func (m *Machine) dropQueue(q *queueState) {
 	}
 	m.queues.Delete(name)
 	delete(m.queueStates, name)
+	m.recentQueue = nil
 	m.emit(Event{Kind: QueueRemoved, Name: name})
 }
 

@@ -24,12 +24,29 @@ func (q *queueState) keyOf(name string) *concurrencyKey {
 	} else {
 		k = new(concurrencyKey)
 	}
-	k.name, k.atLimit = name, q.perKey == 0 && name != ""
+	k.name, k.queue, k.atLimit = name, q, q.perKey == 0 && name != ""
 	if q.keys == nil {
 		q.keys = make(map[string]*concurrencyKey)
 	}
 	q.keys[name] = k
 	return k
+}
+
+// keyOfTask is keyOf for a task's key. The number of shared extras finds the one that was used last
+// without hashing its name.
+func (q *queueState) keyOfTask(t *Task) *concurrencyKey {
+	x := t.Extras
+	if x == nil || x.shared == 0 {
+		return q.keyOf(t.concurrencyKey())
+	}
+	for len(q.m.recentKeys) <= int(x.shared) {
+		q.m.recentKeys = append(q.m.recentKeys, nil)
+	}
+	recent := &q.m.recentKeys[x.shared]
+	if k := *recent; k == nil || k.queue != q || k.name != x.ConcurrencyKey {
+		*recent = q.keyOf(x.ConcurrencyKey)
+	}
+	return *recent
 }
 
 // concurrencyKey is empty for tasks that have none.
@@ -43,6 +60,7 @@ func (t *Task) concurrencyKey() string {
 // dropKey drops a key without tasks.
 func (q *queueState) dropKey(k *concurrencyKey) {
 	delete(q.keys, k.name)
+	k.queue = nil
 	if len(q.m.spareKeys) < maxSpareKeys {
 		k.name, k.own.ready.rest = "", nil
 		q.m.spareKeys = append(q.m.spareKeys, k)

@@ -41,7 +41,8 @@ type readyList struct {
 // concurrencyKey is a key in use: by a task that is ready or running.
 type concurrencyKey struct {
 	name    string
-	held    int // RUNNING + STOPPING
+	queue   *queueState // nil: it was dropped
+	held    int         // RUNNING + STOPPING
 	atLimit bool
 	opensAt int64   // its time in Machine.dryKeys; 0: not there
 	surplus int     // its part of queueState.surplus
@@ -149,7 +150,7 @@ func (q *queueState) indexReadyExtras(old, t *Task) {
 	if key := t.concurrencyKey(); key == "" && !q.shares {
 		q.reindexReady(p, old, t)
 	} else {
-		k := q.keyOf(key)
+		k := q.keyOfTask(t)
 		if was {
 			k.laneOf(p, p.listFor(old)).remove(q, k, readyAt(old))
 			p.countTask(-1)
@@ -176,7 +177,7 @@ func (q *queueState) indexReadyExtras(old, t *Task) {
 // under the one with the fewest pools: a session looks under each of its own labels, and so meets
 // few pools that it does not match.
 func (q *queueState) poolOf(x *TaskExtras) *pool {
-	if x == nil || x.pool == "" {
+	if x.KeyAtMost() || x.pool == "" {
 		return &q.unrestricted
 	}
 	if p := q.pools[x.pool]; p != nil {
@@ -235,6 +236,10 @@ func (q *queueState) eachMatchingPool(s *sessionState, f func(*pool)) {
 
 // first returns the first task of a ready list; its id is 0 if there is none.
 func (q *queueState) first(f *readyList) taskKey {
+	if f.firstPerLane.len() == 0 && q.ageing == 0 {
+		it, _ := f.plain.first()
+		return it
+	}
 	return q.earlier(q.firstIn(&f.plain), q.firstIn(&f.firstPerLane))
 }
 

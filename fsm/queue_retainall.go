@@ -43,7 +43,7 @@ func (m *Machine) keepsTooMany() bool {
 func (m *Machine) trimAll(n int) (removed int) {
 	for ; removed < n && m.keepsTooMany(); removed++ {
 		it, _ := m.dueQueues.Min()
-		q := m.queueStates[it.name]
+		q := m.queueNamed(it.name)
 		if q.terminal.len() == 0 { // a tick is to delete the queue
 			break
 		}

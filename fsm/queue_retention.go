@@ -105,7 +105,8 @@ func (q *queueState) trimAt() int64 {
 
 // setTrimDue updates the queue's due time for retention. There is one for all its records.
 func (m *Machine) setTrimDue(q *queueState) {
-	due := q.trimAt()
-	m.setNameDue(dueQueue, q.rec.name, q.trimDueAt, due)
-	q.trimDueAt = due
+	if due := q.trimAt(); due != q.trimDueAt {
+		m.setNameDue(dueQueue, q.rec.name, q.trimDueAt, due)
+		q.trimDueAt = due
+	}
 }

@@ -66,7 +66,9 @@ func (e *encoder) task(t *Task) {
 		e.ended(&t.Ended[i])
 		e.Close(start)
 	}
-	if t.Extras != nil {
+	if t.Extras.KeyAtMost() {
+		e.Text(41, t.concurrencyKey())
+	} else {
 		e.Message(t.Extras.record()) // 37 to 101
 	}
 	e.Bool(110, t.SelfFence)

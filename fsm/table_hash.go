@@ -68,6 +68,9 @@ func (t *Task) hashSubmitted() hash {
 	if t.Extras == nil {
 		return h
 	}
+	if t.Extras.KeyAtMost() {
+		return h + t.Extras.sharedHash - noExtrasHash
+	}
 	return h + t.Extras.hashSubmitted() - noExtrasHash
 }
 
@@ -91,7 +94,7 @@ func (t *Task) hashChanging() hash {
 	h := hash(t.ID).word(uint64(t.State) | uint64(t.Generation)<<8).
 		word(uint64(t.Attempts) | uint64(t.Failures)<<32).word(uint64(t.Crashes) | uint64(t.SoloCrashes)<<32).
 		word(uint64(t.EligibleAt)).word(uint64(t.FinishedAt)).word(uint64(t.ExpiresAt))
-	if a := t.Attempt; a != &noAttempt && *a != noAttempt {
+	if a := t.Attempt; a.Fence != 0 || a != &noAttempt && *a != noAttempt {
 		h = h.word(a.Fence).word(a.Session).word(uint64(a.StartedAt)).word(uint64(a.Deadline)).
 			word(uint64(a.StopCause) | bit(a.Solo)<<8 | bit(a.Redeemable)<<9 | bit(a.SelfFence)<<10)
 	}
@@ -102,7 +105,7 @@ func (t *Task) hashChanging() hash {
 		e := &t.Ended[i]
 		h = h.word(e.Fence).word(e.Digest).word(uint64(e.At)).word(uint64(e.Cause) | uint64(e.Verb)<<8)
 	}
-	if x := t.Extras; x != nil {
+	if x := t.Extras; !x.KeyAtMost() {
 		w := uint64(len(x.After)) | bit(x.Waiting)<<32 | uint64(len(x.Superseded))<<33
 		if w |= uint64(len(x.OnSuccess))<<40 | uint64(len(x.OnDead))<<52; w != 0 {
 			h = h.word(w)

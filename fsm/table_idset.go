@@ -64,6 +64,9 @@ func (s *idSet) locate(base uint64) (int, bool) {
 	if s.at < len(s.blocks) && s.blocks[s.at].base == base {
 		return s.at, true
 	}
+	if len(s.blocks) > 0 && s.blocks[0].base == base { // where the oldest go, while the newest come
+		return 0, true
+	}
 	i, ok := s.find(base)
 	s.at = i
 	return i, ok
@@ -101,7 +104,10 @@ func (s *idSet) add(id uint64) {
 			}
 		}
 		if len(b.list) < listIDs {
-			b.list = slices.Insert(b.list, at, in)
+			if b.list = append(b.list, in); at < len(b.list)-1 {
+				copy(b.list[at+1:], b.list[at:])
+				b.list[at] = in
+			}
 			b.n++
 			s.n++
 			return
@@ -127,6 +133,8 @@ func (s *idSet) remove(id uint64) {
 			return
 		}
 		b.bits[in/64] &^= 1 << (in % 64)
+	} else if len(b.list) > 1 && b.list[0] == in {
+		b.list = b.list[1:]
 	} else {
 		at, ok := slices.BinarySearch(b.list, in)
 		if !ok {
@@ -140,7 +148,7 @@ func (s *idSet) remove(id uint64) {
 	case b.n == 0 && i == len(s.blocks)-1: // the next block reuses its memory
 	case b.n == 0:
 		s.blocks = slices.Delete(s.blocks, i, i+1)
-	case b.bits != nil && b.n <= listIDs/2:
+	case b.bits != nil && b.n <= listIDs/2 && i > 0: // the first one is about to go, or to fill again
 		b.toList()
 	}
 }

@@ -46,7 +46,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 	m.tasks.Delete(t.ID)
 	m.sum -= t.submittedHash + t.hashChanging()
 	q.counts[t.State]--
-	if t.Extras != nil {
+	if !t.Extras.KeyAtMost() {
 		m.dropBroadcast(t)
 		m.indexDependent(t.cancelledWithParent(), false, t)
 	}
@@ -56,7 +56,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 		m.dropDead(t)
 	}
 	m.searchIndex.drop(q, t)
-	if t.Extras != nil && t.Extras.Batch != 0 {
+	if !t.Extras.KeyAtMost() && t.Extras.Batch != 0 {
 		m.trimmedFromBatch(t)
 	}
 }
@@ -80,7 +80,7 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 			m.liveBytes += n
 		}
 	}
-	if t.Extras != nil {
+	if !t.Extras.KeyAtMost() {
 		m.indexUnique(old, t)
 	}
 	if t.Extras != nil && (t.Extras.Broadcast != nil || t.Extras.Target != nil) {
@@ -94,7 +94,9 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 		m.dueIn(t).add(is, t.ID)
 	}
 	m.indexHeld(old, t)
-	m.indexLost(old, t)
+	if old.Redeemable != t.Redeemable {
+		m.indexLost(old, t)
+	}
 	if old.State.Terminal() || t.State.Terminal() {
 		q.indexTerminal(old, t)
 	}
@@ -102,7 +104,7 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 		m.indexDead(old, t)
 	}
 	m.searchIndex.update(q, old, t)
-	if t.Extras != nil {
+	if !t.Extras.KeyAtMost() {
 		q.liveBytes += t.liveStepBytes() - old.liveStepBytes()
 		m.indexExtras(old, t)
 	}
@@ -169,11 +171,9 @@ func (m *Machine) indexHeld(old, t *Task) {
 	}
 }
 
-// indexLost updates the workers' lists of the fences that they may still redeem.
+// indexLost updates the workers' lists of the fences that they may still redeem, of which t has
+// got or lost one.
 func (m *Machine) indexLost(old, t *Task) {
-	if old.Redeemable == t.Redeemable {
-		return
-	}
 	if t.Redeemable {
 		f := m.lostFences[t.Worker]
 		if f == nil {

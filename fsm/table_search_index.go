@@ -37,7 +37,7 @@ func (t *Task) waitsFor() string {
 
 // labels returns the labels that a search can ask for.
 func (t *Task) labels() []Label {
-	if t.Extras == nil {
+	if t.Extras.KeyAtMost() {
 		return nil
 	}
 	return t.Extras.Labels
@@ -121,6 +121,10 @@ func (s *idSets[K]) add(key K, id uint64) {
 }
 
 func (s *idSets[K]) remove(key K, id uint64) {
+	var none K
+	if key == none {
+		return
+	}
 	set := s.of(key)
 	if set == nil {
 		return

@@ -167,10 +167,12 @@ type Superseded struct {
 // withAttempt returns a copy of t with a new attempt. Both are one allocation, since the next
 // change replaces both.
 func (t *Task) withAttempt(a Attempt) *Task {
-	c := &struct {
+	c := new(struct {
 		Task
 		attempt Attempt
-	}{*t, a}
+	})
+	c.Task = *t
+	c.attempt = a
 	c.Attempt = &c.attempt
 	return &c.Task
 }
@@ -181,7 +183,8 @@ func (t *Task) endAttempt(e EndedAttempt) {
 	if t.Redeemable {
 		t.dropLastEnded()
 	}
-	t.addEnded(t.describeAttempt(e))
+	t.describeAttempt(&e)
+	t.addEnded(e)
 	t.clearAttempt()
 }
 
@@ -193,19 +196,21 @@ func (t *Task) withAttemptEnded(e EndedAttempt) *Task {
 		c.endAttempt(e)
 		return &c
 	}
-	c := &struct {
+	c := new(struct {
 		Task
 		ended [1]EndedAttempt
-	}{*t, [1]EndedAttempt{t.describeAttempt(e)}}
+	})
+	c.Task = *t
+	c.ended[0] = e
+	t.describeAttempt(&c.ended[0])
 	c.Ended = c.ended[:]
 	c.clearAttempt()
 	return &c.Task
 }
 
 // describeAttempt adds to e which attempt has ended.
-func (t *Task) describeAttempt(e EndedAttempt) EndedAttempt {
+func (t *Task) describeAttempt(e *EndedAttempt) {
 	e.Fence, e.Worker, e.Boot, e.StartedAt = t.Fence, t.Worker, t.Boot, t.StartedAt
-	return e
 }
 
 // addEnded appends to the ended attempts; beyond KeepEnded the oldest is dropped.
@@ -313,7 +318,7 @@ func (t *Task) size() int64 {
 	for i := range t.Ended {
 		n += len(t.Ended[i].Error)
 	}
-	if t.Extras != nil {
+	if !t.Extras.KeyAtMost() {
 		n += t.Extras.size()
 	}
 	if t.target() == nil { // else it is counted with its broadcast

@@ -81,7 +81,7 @@ func (e *admission) note(spec *fsmpb.TaskSpec) {
 
 // outcome reports whether the queue of a spec has room for what it adds.
 func (e *admission) outcome(spec *fsmpb.TaskSpec, adds queueLength) Outcome {
-	q := e.m.queueStates[queueName(spec.GetQueue())]
+	q := e.m.queueNamed(queueName(spec.GetQueue()))
 	if q == nil || !q.hasLengthLimit() {
 		return Accepted
 	}

@@ -28,7 +28,7 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 		t, o := m.checkFence(r)
 		switch {
 		case o == Accepted:
-			m.succeed(m.queueStates[t.Queue], t, it)
+			m.succeed(m.queueNamed(t.Queue), t, it)
 		case mutated("M18") && o == AlreadyTerminal:
 			late := *t
 			late.editResultFields().Result = it.GetResult()

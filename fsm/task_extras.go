@@ -11,14 +11,20 @@ import (
 // TaskExtras holds the fields that most tasks do not use: a task without any of them has a nil
 // pointer. It is frozen like the Task that it belongs to: an update copies both.
 type TaskExtras struct {
-	Require        []Label  // a session must have all of them; sorted, without duplicates
-	Needs          []Amount // what it takes of its session's amounts; sorted, without duplicates and zeros
+	// Every transition reads these, so they lie together.
 	ConcurrencyKey string
-	UniqueKey      string     // no other task with this key is accepted while this one holds it
-	UntilStart     bool       // it holds the key until it has started, not until it has ended
-	Labels         []Label    // for searches; sorted, without duplicates
 	Broadcast      *Broadcast // set for a broadcast: every matching worker runs it
 	Target         *Target    // set for a target: a broadcast's task for one worker
+	Trace          *Trace     // nil: it is not traced
+	Steps          *Steps     // nil: it has recorded none, and is not parked
+	shared         uint16     // its number in Machine.keyExtras, where it is or was; 0: it may have more than a key
+	sharedHash     hash       // hashSubmitted's result, if it is shared
+
+	Require    []Label  // a session must have all of them; sorted, without duplicates
+	Needs      []Amount // what it takes of its session's amounts; sorted, without duplicates and zeros
+	UniqueKey  string   // no other task with this key is accepted while this one holds it
+	UntilStart bool     // it holds the key until it has started, not until it has ended
+	Labels     []Label  // for searches; sorted, without duplicates
 
 	Schedule string // the schedule that submitted it; "": none
 	FireTime int64  // the nominal time of the schedule; 0: it was triggered
@@ -38,12 +44,11 @@ type TaskExtras struct {
 
 	Follows      uint64 // the task that it is a follow-up of; 0: none
 	FollowsBatch uint64 // the batch that it is a follow-up of; 0: none
-
-	Trace *Trace // nil: it is not traced
-	Steps *Steps // nil: it has recorded none, and is not parked
-
-	shared bool // it was in Machine.keyExtras, or is a copy of one
 }
+
+// KeyAtMost reports that a task with these extras, which may be nil, has none but a concurrency key.
+// False says nothing: it only saves looking at the others.
+func (x *TaskExtras) KeyAtMost() bool { return x == nil || x.shared != 0 }
 
 // Parent is a task that another one waits for: the generation that it had when the other one was
 // submitted.
@@ -53,7 +58,7 @@ type Parent struct {
 }
 
 // waiting reports whether t waits for parents.
-func (t *Task) waiting() bool { return t.Extras != nil && t.Extras.Waiting }
+func (t *Task) waiting() bool { return !t.Extras.KeyAtMost() && t.Extras.Waiting }
 
 // Superseded returns the rejected results of t, oldest first.
 func (t *Task) Superseded() []Superseded {
@@ -76,6 +81,7 @@ func (t *Task) editExtras() *TaskExtras {
 	x := new(TaskExtras)
 	if t.Extras != nil {
 		*x = *t.Extras
+		x.shared = 0
 	}
 	t.Extras = x
 	return x

@@ -19,7 +19,7 @@ func (all keyExtras) of(key string) (x *TaskExtras, ok bool) {
 
 // add has later tasks share the extras of a new one, if it has only a key.
 func (all *keyExtras) add(x *TaskExtras) {
-	if x == nil || x.shared || !x.isOnlyKey() {
+	if x.KeyAtMost() || !x.isOnlyKey() {
 		return
 	}
 	if len(*all) >= maxKeyExtras {
@@ -28,7 +28,7 @@ func (all *keyExtras) add(x *TaskExtras) {
 	if *all == nil {
 		*all = make(keyExtras)
 	}
-	x.shared = true
+	x.shared, x.sharedHash = uint16(len(*all)+1), x.hashSubmitted()
 	(*all)[x.ConcurrencyKey] = x
 }
 

@@ -49,7 +49,7 @@ func TestIsOnlyKey(t *testing.T) {
 	for f := range reflect.TypeFor[TaskExtras]().Fields() {
 		x := TaskExtras{ConcurrencyKey: "k"}
 		switch v := reflect.ValueOf(&x).Elem().FieldByIndex(f.Index); {
-		case f.Name == "ConcurrencyKey" || f.Name == "shared":
+		case f.Name == "ConcurrencyKey" || f.Name == "shared" || f.Name == "sharedHash":
 			continue
 		case f.Name == "pool":
 			x.pool = "labels"

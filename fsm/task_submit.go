@@ -116,7 +116,7 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 // in is nil, unique keys and lengths are checked later.
 func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, in *admission) Outcome {
 	whole := Accepted
-	queues, ids := m.queueStates, 0
+	ids := 0
 	var newQueues map[string]bool
 	var newIDs map[string]uint64 // request id → content digest, within this batch
 	for n := range specs {
@@ -125,7 +125,7 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 			i = order[n]
 		}
 		spec := specs[i]
-		if name := queueName(spec.GetQueue()); queues[name] == nil && !newQueues[name] {
+		if name := queueName(spec.GetQueue()); m.queueNamed(name) == nil && !newQueues[name] {
 			if newQueues == nil {
 				newQueues = make(map[string]bool)
 			}
@@ -181,7 +181,7 @@ func (m *Machine) create(spec *fsmpb.TaskSpec, from *origin) uint64 {
 
 // enter creates the record of a task that has its id already.
 func (m *Machine) enter(id uint64, spec *fsmpb.TaskSpec, from *origin) {
-	q := m.queueStates[queueName(spec.GetQueue())]
+	q := m.queueNamed(queueName(spec.GetQueue()))
 	switch {
 	case q != nil:
 	case from.fallback != nil && !m.hasRoomForQueues(1, from.fallback, nil):
@@ -251,7 +251,7 @@ func (m *Machine) build(id uint64, spec *fsmpb.TaskSpec, q *queueState, from *or
 	if spec.GetExpiresIn() > 0 {
 		t.ExpiresAt = addTime(at, spec.GetExpiresIn())
 	}
-	if t.Extras != nil && len(t.Extras.After) > 0 {
+	if !t.Extras.KeyAtMost() && len(t.Extras.After) > 0 {
 		t.Extras.Waiting = m.countPendingEdges(t) > 0
 	}
 	return t

@@ -44,6 +44,7 @@ type Encoder struct {
 	buf   []byte
 	pair  [2]Event // the present event and the one before, by turns
 	last  int
+	apart uint64 // mask of the fields in which the two differ
 	count int
 }
 
@@ -67,7 +68,8 @@ func (e *Encoder) Next() *Event {
 func (e *Encoder) Add() {
 	last := &e.pair[e.last]
 	e.last = 1 - e.last
-	e.buf = appendEvent(e.buf, &e.pair[e.last], last)
+	e.apart = differences(&e.pair[e.last], last)
+	e.buf = appendEvent(e.buf, e.apart, &e.pair[e.last], last)
 	e.count++
 }
 
@@ -101,11 +103,33 @@ func (e *Encoder) Again(task, fence uint64, queue, kind string) {
 	e.count++
 }
 
+// Alternate is Again for the other one of the last two events that Add has added: in a full queue,
+// ends of tasks and removals of records take turns. Next must not have been called since.
+func (e *Encoder) Alternate(task, fence uint64, queue, kind string) {
+	last := &e.pair[e.last]
+	e.last = 1 - e.last
+	v, mask := &e.pair[e.last], e.apart&^(hasTask|hasFence|hasQueue|hasKind)
+	v.Task, v.Fence, v.Queue, v.Kind = task, fence, queue, kind
+	if task != last.Task {
+		mask |= hasTask
+	}
+	if fence != last.Fence {
+		mask |= hasFence
+	}
+	if queue != last.Queue {
+		mask |= hasQueue
+	}
+	if kind != last.Kind {
+		mask |= hasKind
+	}
+	e.buf = appendEvent(e.buf, mask, v, last)
+	e.count++
+}
+
 // Record returns the record and how many events it has, valid until Begin.
 func (e *Encoder) Record() (record []byte, events int) { return e.buf, e.count }
 
-func appendEvent(b []byte, v, last *Event) []byte {
-	mask := differences(v, last)
+func appendEvent(b []byte, mask uint64, v, last *Event) []byte {
 	b = append(b, byte(v.Type))
 	b = binary.AppendUvarint(b, mask)
 	if mask&hasTask != 0 {

@@ -13,9 +13,15 @@ const (
 // another master takes over. Every master keeps them, guarded by Table.Mu. A record has the slot
 // of its id, and ids are dense, so the slots hold the newest tasks.
 type trimmed struct {
-	slots []*fsm.Task // nil until the first record is trimmed
+	slots []trimmedSlot // nil until the first record is trimmed
 	bytes int
 	hand  int // the next slot to clear when the records take too much memory
+}
+
+// trimmedSlot has a record with its size: when it goes, it has long left the processor's caches.
+type trimmedSlot struct {
+	task *fsm.Task
+	size int
 }
 
 // applied takes in what an entry has trimmed, except what somebody has deleted.
@@ -29,7 +35,7 @@ func (x *trimmed) applied(a *fsm.Applied) {
 
 func (x *trimmed) add(t *fsm.Task) {
 	if x.slots == nil {
-		x.slots = make([]*fsm.Task, trimmedSlots)
+		x.slots = make([]trimmedSlot, trimmedSlots)
 	}
 	x.set(int(t.ID%trimmedSlots), t)
 	for x.bytes > maxTrimmedBytes {
@@ -40,8 +46,9 @@ func (x *trimmed) add(t *fsm.Task) {
 
 // set replaces the record in a slot.
 func (x *trimmed) set(slot int, t *fsm.Task) {
-	x.bytes += trimmedSize(t) - trimmedSize(x.slots[slot])
-	x.slots[slot] = t
+	size := trimmedSize(t)
+	x.bytes += size - x.slots[slot].size
+	x.slots[slot] = trimmedSlot{t, size}
 }
 
 func trimmedSize(t *fsm.Task) int {
@@ -56,7 +63,7 @@ func (x *trimmed) get(id uint64) *fsm.Task {
 	if x.slots == nil {
 		return nil
 	}
-	if t := x.slots[id%trimmedSlots]; t != nil && t.ID == id {
+	if t := x.slots[id%trimmedSlots].task; t != nil && t.ID == id {
 		return t
 	}
 	return nil
