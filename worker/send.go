@@ -80,11 +80,12 @@ func (s *stream) tellState(last *taskraftv1.WorkerMessage) bool {
 	return true
 }
 
-// sendReports sends the reports of batch. The last message also carries what is in
-// last: output, progress, a heartbeat or a goodbye.
+// sendReports sends the reports of batch. The messages also carry what is in
+// last: output, progress, the state of the slots, a heartbeat or a goodbye.
 func (s *stream) sendReports(batch []*attempt, last *taskraftv1.WorkerMessage) error {
 	// Pending output goes first: the rest of an attempt's output is with its report.
 	m, count, bytes := &taskraftv1.WorkerMessage{Progress: last.GetProgress(), Output: last.GetOutput()}, 0, 0
+	m.Withheld = last.Withheld // before any report, whose slot the master would fill at once
 	for _, a := range batch {
 		if count == maxBatch || count > 0 && bytes+a.size() > maxBatchBytes {
 			if err := s.grpc.Send(m); err != nil {
@@ -108,7 +109,7 @@ func (s *stream) sendReports(batch []*attempt, last *taskraftv1.WorkerMessage) e
 		}
 	}
 	m.Heartbeat, m.Stuck, m.Goodbye = last.GetHeartbeat(), last.GetStuck(), last.GetGoodbye()
-	if count == 0 && m.Heartbeat == nil && m.Stuck == nil && !m.Goodbye && len(m.Progress)+len(m.Output) == 0 {
+	if count == 0 && m.Heartbeat == nil && m.Stuck == nil && m.Withheld == nil && !m.Goodbye && len(m.Progress)+len(m.Output) == 0 {
 		return nil
 	}
 	return s.grpc.Send(m)

@@ -1,0 +1,40 @@
+package worker
+
+import (
+	"testing"
+
+	"google.golang.org/grpc"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// tapedStream keeps what a worker sends.
+type tapedStream struct {
+	grpc.BidiStreamingClient[taskraftv1.WorkerMessage, taskraftv1.MasterMessage]
+	sent []*taskraftv1.WorkerMessage
+}
+
+func (s *tapedStream) Send(m *taskraftv1.WorkerMessage) error {
+	s.sent = append(s.sent, m)
+	return nil
+}
+
+// A master learns of withheld slots also without a report, and no later than with the first one.
+func TestWithheldSlotsAreSent(t *testing.T) {
+	for _, tt := range []struct {
+		withheld          uint32
+		reports, messages int
+	}{{2, 0, 1}, {0, 0, 1}, {2, 1, 1}, {2, maxBatch + 1, 2}} {
+		var batch []*attempt
+		for range tt.reports {
+			batch = append(batch, new(attempt))
+		}
+		tape := new(tapedStream)
+		err := (&stream{grpc: tape}).sendReports(batch, &taskraftv1.WorkerMessage{Withheld: &tt.withheld})
+		if err != nil || len(tape.sent) != tt.messages {
+			t.Errorf("%+v: %d messages, %v", tt, len(tape.sent), err)
+		} else if m := tape.sent[0]; m.Withheld == nil || m.GetWithheld() != tt.withheld {
+			t.Errorf("%+v: the first message does not say so", tt)
+		}
+	}
+}
