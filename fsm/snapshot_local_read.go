@@ -3,7 +3,6 @@ package fsm
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"math/bits"
 	"slices"
@@ -69,6 +68,7 @@ func (l *localLoader) spilled(of *loader, r *fsmpb.SpilledRecord) error {
 	if err := tasks.decode(tail, packed.size); err != nil {
 		return fmt.Errorf("tasks that wait: %w: %w", ErrCorrupt, err)
 	}
+	packed.sumPages(tail)
 	of.whole.turn(of.m.tasks, r.First>>idBits)
 	var there [tablePages]uint16
 	for page := range there {
@@ -161,11 +161,8 @@ func (l *localLoader) load(of *loader, i int) (loadedGroup, error) {
 	b := s.bytes
 	if s.kept != nil {
 		b = make([]byte, s.kept.size)
-		if err := readAll(s.kept.piece, b, 0); err != nil {
+		if err := readChecked(s.kept.piece, b, 0, s.kept.sum); err != nil {
 			return loadedGroup{}, fmt.Errorf("ended tasks: %w: %w", ErrCorrupt, err)
-		}
-		if sum := crc32.Checksum(b, castagnoli); sum != s.kept.sum {
-			return loadedGroup{}, fmt.Errorf("ended tasks: %w: checksum %x, want %x", ErrCorrupt, sum, s.kept.sum)
 		}
 	}
 	g, err := l.decode(of, b)

@@ -35,6 +35,8 @@ type packedPages struct {
 	spilled      io.ReaderAt // nil: they are in memory
 	by           *Spill      // that has put them there
 	size         uint32      // of the payloads there
+
+	pageSums [tablePages]uint32 // CRC32C of each page's part of the tail there
 }
 
 // packedTasks is what each task has of its own. It has no pointers.

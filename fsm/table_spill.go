@@ -37,6 +37,8 @@ const (
 	// each task.
 	spilledStarts = 4 * (tableTasks + 1)
 	spilledTask   = 8 + 8 + 4
+	// spilledPageBytes is the same for the tasks of a page.
+	spilledPageBytes = pageTasks * spilledTask
 )
 
 // spilledTasks is what a piece on disk knows of its tasks.
@@ -68,6 +70,7 @@ func (s *Spill) keep(packed *packedPages) bool {
 		return len(packed.payloads) <= maxPackedBytes
 	}
 	packed.size, packed.by = uint32(len(packed.payloads)), s
+	packed.sumPages(s.buffer[packed.size:])
 	packed.payloads, packed.packedTasks = nil, nil
 	return true
 }
@@ -106,12 +109,19 @@ func (s *spilledTasks) decode(b []byte, size uint32) error {
 	return nil
 }
 
-// spilledAt returns since when a task waits that is on disk. It reads this number alone, without its
-// checksum: whole queues are compared by it again and again, and the start of a task finds the damage.
+// sumPages sets pageSums from a tail that is known to be intact.
+func (packed *packedPages) sumPages(tail []byte) {
+	for page := range packed.pageSums {
+		packed.pageSums[page] = crc32.Checksum(tail[spilledStarts+page*spilledPageBytes:][:spilledPageBytes], castagnoli)
+	}
+}
+
+// spilledAt returns since when a task waits that is on disk. Whole queues are compared by it again and
+// again, also by several readers at once: so it reads only its page's part of the tail, and keeps nothing.
 func (packed *packedPages) spilledAt(at int) int64 {
-	b := make([]byte, 8)
-	packed.by.mustRead(readAll(packed.spilled, b, int64(packed.size)+spilledStarts+int64(at)*spilledTask))
-	return int64(binary.LittleEndian.Uint64(b))
+	page, b := at/pageTasks, make([]byte, spilledPageBytes)
+	packed.by.mustRead(readChecked(packed.spilled, b, int64(packed.size)+spilledStarts+int64(page)*spilledPageBytes, packed.pageSums[page]))
+	return int64(binary.LittleEndian.Uint64(b[at%pageTasks*spilledTask:]))
 }
 
 // check returns an error if b is not the payloads of these tasks.
@@ -152,6 +162,17 @@ func (s *Spill) mustRead(err error) {
 func readAll(r io.ReaderAt, b []byte, at int64) error {
 	if n, err := r.ReadAt(b, at); n < len(b) {
 		return fmt.Errorf("%d of %d bytes: %w", n, len(b), err)
+	}
+	return nil
+}
+
+// readChecked is readAll for bytes that must have this CRC32C.
+func readChecked(r io.ReaderAt, b []byte, at int64, sum uint32) error {
+	if err := readAll(r, b, at); err != nil {
+		return err
+	}
+	if got := crc32.Checksum(b, castagnoli); got != sum {
+		return fmt.Errorf("checksum %x, want %x", got, sum)
 	}
 	return nil
 }

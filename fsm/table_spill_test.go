@@ -121,7 +121,7 @@ func TestSpilledPayloads(t *testing.T) {
 		}
 		disk.read = 0
 		since := w.m.tasks.eligibleAt(100)
-		if disk.read > 8 || !w.m.Ready(100) {
+		if disk.read > spilledPageBytes || !w.m.Ready(100) {
 			t.Errorf("%d bytes were read to know since when task 100 waits", disk.read)
 		}
 		if want := w.task(100).EligibleAt; since != want || since == 0 {
@@ -166,5 +166,32 @@ func TestLostPayloads(t *testing.T) {
 	}()
 	for id := uint64(pageTasks); id < tableTasks; id++ {
 		w.task(id)
+	}
+}
+
+// TestLostTime: a time that has changed on disk decides nothing, also in a table that was restored.
+func TestLostTime(t *testing.T) {
+	const id = 100
+	disk := new(fakeDisk)
+	w := spilledTable(t, disk, 8)
+	tables := map[string]*Machine{"spilled": w.m, "restored": disk.restore(t, w.m, 0)}
+	for name, m := range tables {
+		for id := uint64(1); id < tableTasks; id++ {
+			if got, want := m.tasks.eligibleAt(id), w.task(id).EligibleAt; got != want {
+				t.Fatalf("%s: task %d waits since %d, want %d", name, id, got, want)
+			}
+		}
+	}
+	piece := disk.pieces[0]
+	piece[len(piece)-spilledTail+spilledStarts+id*spilledTask] ^= 1
+	for name, m := range tables {
+		t.Run(name, func(t *testing.T) {
+			defer func() {
+				if _, ok := recover().(*SpillError); !ok {
+					t.Error("a damaged time was used")
+				}
+			}()
+			m.tasks.eligibleAt(id)
+		})
 	}
 }
