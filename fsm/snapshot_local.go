@@ -1,12 +1,9 @@
 package fsm
 
 import (
-	"hash/crc32"
 	"io"
 	"math/bits"
 	"slices"
-
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -41,16 +38,10 @@ type Local struct {
 	Name func(piece io.ReaderAt) ([]byte, error)
 }
 
-// keptGroup is where a finishedGroup is on disk.
-type keptGroup struct {
-	piece     io.ReaderAt
-	size, sum uint32
-}
-
 // WriteLocal writes the local snapshot. Only one may be written at a time. The first error of w or
 // Local.Name ends it.
 func (s *Snapshot) WriteLocal(w io.Writer, l Local) (int64, error) {
-	b := &localWriter{blockWriter: blockWriter{w: w}, Local: l, numbers: make(map[*finishedGroup]uint32), buffer: frozenBuffer()}
+	b := &localWriter{blockWriter: blockWriter{w: w}, Local: l, mark: new(byte), numbers: make(map[*finishedGroup]uint32), buffer: frozenBuffer()}
 	s.write(&b.blockWriter, localVersion, func() {
 		for i := range s.tasks.tables {
 			if b.table(&s.tasks.tables[i]); b.Err != nil {
@@ -97,9 +88,12 @@ func (c *pageTable) spilled(page int) uint16 {
 type localWriter struct {
 	blockWriter
 	Local
-	numbers map[*finishedGroup]uint32 // of the groups that were written; 0: its tasks are written as records
+	numbers map[*finishedGroup]uint32 // of the groups that are not kept; 0: its tasks are written as records
+	mark    *byte                     // stands for this snapshot in those that are, without keeping its memory
 	count   uint32
 	buffer  *taskBuffer
+	scratch encoder // has one group after the other
+	grouped fsmpb.GroupedRecord
 }
 
 // name returns the name of a piece.
@@ -164,7 +158,8 @@ func (c *pageTable) sharedBefore(page int) bool {
 // allGrouped writes which tasks are in groups, behind the groups that are new to the snapshot. It
 // returns the bits of these tasks by page.
 func (w *localWriter) allGrouped(c *numberedTable) (grouped [tablePages]uint16) {
-	r := &fsmpb.GroupedRecord{First: c.id(0, 0)}
+	r := &w.grouped
+	r.First, r.Groups, r.At = c.id(0, 0), r.Groups[:0], r.At[:0]
 	for page, f := range c.finished {
 		if f == nil {
 			continue
@@ -188,78 +183,4 @@ func (w *localWriter) allGrouped(c *numberedTable) (grouped [tablePages]uint16) 
 		w.record(taskKind, &fsmpb.Record{Kind: &fsmpb.Record_Grouped{Grouped: r}})
 	}
 	return grouped
-}
-
-// numberOf returns the number of a group, which is written if it is new to the snapshot.
-func (w *localWriter) numberOf(g *finishedGroup) uint32 {
-	number, known := w.numbers[g]
-	if known {
-		return number
-	}
-	if g.hasSteps() {
-		w.numbers[g] = 0
-		return 0
-	}
-	w.count++
-	w.numbers[g] = w.count
-	r := new(fsmpb.GroupRecord)
-	if g.kept == nil {
-		b := g.encode()
-		if piece := w.Keep(b); piece != nil {
-			g.kept = &keptGroup{piece, uint32(len(b)), crc32.Checksum(b, castagnoli)}
-		} else {
-			r.Group = b
-		}
-	}
-	if g.kept != nil {
-		r.Piece, r.Size, r.Sum = w.name(g.kept.piece), g.kept.size, g.kept.sum
-	}
-	w.record(taskKind, &fsmpb.Record{Kind: &fsmpb.Record_Group{Group: r}})
-	return w.count
-}
-
-// hasSteps reports whether a task of g has recorded steps. Its record shows that in its options, too.
-func (g *finishedGroup) hasSteps() bool {
-	for _, x := range g.extras {
-		if x != nil && x.Steps != nil {
-			return true
-		}
-	}
-	return false
-}
-
-// Field numbers of fsmpb.Group.
-const (
-	groupCommon = 1
-	groupExtras = 2
-)
-
-// encode returns g as a fsmpb.Group.
-func (g *finishedGroup) encode() []byte {
-	var e encoder
-	like := func(field protowire.Number, t Task) {
-		start := e.Open(field)
-		e.task(&t)
-		e.Close(start)
-	}
-	for _, c := range g.common {
-		like(groupCommon, Task{Options: c.options, Attempt: &Attempt{Worker: c.worker, Boot: c.boot}, ResultFields: &ResultFields{ResultContentType: c.resultType}})
-	}
-	rest := &fsmpb.Group{Tasks: uint32(g.n), At: g.at, Fence: g.fence, Packed: g.tasks}
-	var last *TaskExtras
-	n := uint32(0)
-	for _, x := range g.extras {
-		if x == nil {
-			rest.ExtrasOf = append(rest.ExtrasOf, 0)
-			continue
-		}
-		if x != last {
-			like(groupExtras, Task{Options: &Options{}, Attempt: &noAttempt, ResultFields: &noResultFields, Extras: x})
-			last = x
-			n++
-		}
-		rest.ExtrasOf = append(rest.ExtrasOf, n)
-	}
-	e.Message(rest)
-	return e.Buf
 }

@@ -142,7 +142,7 @@ func (l *localLoader) group(of *loader, r *fsmpb.GroupRecord) error {
 		if err != nil {
 			return err
 		}
-		s.kept = &keptGroup{piece, r.Size, r.Sum}
+		s.kept = &keptGroup{piece: piece, size: r.Size, sum: r.Sum}
 	}
 	l.groups = append(l.groups, s)
 	if of.whole != nil {
@@ -183,7 +183,7 @@ func (l *localLoader) load(of *loader, i int) (loadedGroup, error) {
 	return g, nil
 }
 
-// decode is the inverse of finishedGroup.encode.
+// decode is the inverse of encoder.group.
 func (l *localLoader) decode(of *loader, b []byte) (g loadedGroup, err error) {
 	var r fsmpb.Group
 	if err := proto.Unmarshal(b, &r); err != nil {

@@ -1,0 +1,70 @@
+package fsm
+
+import (
+	"bytes"
+	"io"
+	"runtime"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// groupedTable returns a table of succeeded tasks, a few with a label.
+func groupedTable(tb testing.TB) *table {
+	tb.Helper()
+	w := newTable(tb)
+	w.raise()
+	w.apply(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
+	for range 8 {
+		specs := benchSpecs(500)
+		for _, s := range specs {
+			s.Payload, s.Retain = make([]byte, 200), new(int64(Hour))
+		}
+		specs[7].Labels = []*fsmpb.Label{{Key: "of", Value: "some"}}
+		w.apply(submitCmd(specs...))
+		var items []*fsmpb.Completion
+		for _, task := range w.apply(assignCmd(1, MaxSlots)).Results[0].Tasks {
+			items = append(items, &fsmpb.Completion{Task: task.ID, Fence: task.Fence, Digest: 1})
+		}
+		w.apply(completeCmd("w/a", items...))
+	}
+	return w
+}
+
+// TestGroupBytes: a group has the bytes that protobuf's encoder gives it.
+func TestGroupBytes(t *testing.T) {
+	disk := new(fakeDisk)
+	disk.restore(t, groupedTable(t).m, 0)
+	for i, b := range disk.pieces {
+		var g fsmpb.Group
+		if err := proto.Unmarshal(b, &g); err != nil {
+			t.Fatal(err)
+		}
+		if want, err := (proto.MarshalOptions{Deterministic: true}).Marshal(&g); err != nil || !bytes.Equal(b, want) {
+			t.Errorf("group %d has other bytes, %v", i, err)
+		}
+	}
+}
+
+// TestGroupsShareABuffer: a snapshot allocates much less than its new groups have.
+func TestGroupsShareABuffer(t *testing.T) {
+	s, piece, kept := groupedTable(t).m.Snapshot(), bytes.NewReader(nil), uint64(0)
+	if _, err := s.WriteTo(io.Discard); err != nil { // protobuf sets itself up
+		t.Fatal(err)
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err := s.WriteLocal(io.Discard, Local{
+		Keep: func(b []byte) io.ReaderAt {
+			kept += uint64(len(b))
+			return piece
+		},
+		Name: func(io.ReaderAt) ([]byte, error) { return nil, nil },
+	})
+	runtime.ReadMemStats(&after)
+	if took := after.TotalAlloc - before.TotalAlloc; err != nil || took > kept/2 {
+		t.Errorf("%d bytes were allocated for groups of %d, %v", took, kept, err)
+	}
+}
