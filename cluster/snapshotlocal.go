@@ -33,7 +33,8 @@ type localWriter struct {
 	least int
 	log   *slog.Logger
 
-	noLinks bool // the file system has no hard links
+	turn    uint32 // counts the snapshots
+	noLinks bool   // the file system has no hard links
 }
 
 // suits reports whether the snapshot is to be local.
@@ -49,9 +50,15 @@ func (l *localWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 	if err != nil {
 		return err
 	}
+	l.turn++
+	var damaged error
 	_, err = s.WriteLocal(&headed{compressor: c}, fsm.Local{
-		Keep: l.store.Keep, Name: links.Name,
+		Keep: l.store.Keep, Name: links.Name, Turn: l.turn,
+		Damaged: func(err error) { damaged = err },
 	})
+	if damaged != nil {
+		l.log.Warn("succeeded tasks were damaged on disk and are written anew", slog.Any("err", damaged))
+	}
 	sink.size += links.Size()
 	if err == nil {
 		err = c.Flush()

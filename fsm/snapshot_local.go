@@ -36,6 +36,12 @@ type Local struct {
 	// Name returns the name by which Spill.Open finds a piece that one of the two has returned. It sees
 	// to it that the piece lasts as long as the snapshot.
 	Name func(piece io.ReaderAt) ([]byte, error)
+	// Turn counts the snapshots. It says which share of the groups that were kept before is read back;
+	// with CheckAll all are. A damaged one is kept anew.
+	Turn     uint32
+	CheckAll bool
+	// Damaged, unless it is nil, is told of each such group.
+	Damaged func(error)
 }
 
 // WriteLocal writes the local snapshot. Only one may be written at a time. The first error of w or

@@ -4,11 +4,15 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"io"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
+
+// checkTurns is in how many snapshots each kept group is read back once.
+const checkTurns = 32
 
 // keptGroup is where a finishedGroup is on disk.
 type keptGroup struct {
@@ -38,6 +42,9 @@ func (w *localWriter) numberOf(g *finishedGroup) uint32 {
 // writeGroup gives a group the next number and writes its record.
 func (w *localWriter) writeGroup(g *finishedGroup) {
 	w.count++
+	if g.kept != nil && w.foundDamaged(g.kept) {
+		g.kept = nil
+	}
 	if g.kept == nil {
 		w.scratch.Buf = w.scratch.Buf[:0]
 		w.scratch.group(g)
@@ -54,6 +61,20 @@ func (w *localWriter) writeGroup(g *finishedGroup) {
 		w.numbers[g], r.Group = w.count, w.scratch.Buf
 	}
 	w.record(taskKind, &fsmpb.Record{Kind: &fsmpb.Record_Group{Group: r}})
+}
+
+// foundDamaged reads a group back if it is its turn. That goes by its checksum, which unlike its number
+// is the same in each snapshot.
+func (w *localWriter) foundDamaged(k *keptGroup) bool {
+	if !w.CheckAll && k.sum%checkTurns != w.Turn%checkTurns {
+		return false
+	}
+	w.scratch.Buf = slices.Grow(w.scratch.Buf[:0], int(k.size))[:k.size]
+	err := readChecked(k.piece, w.scratch.Buf, 0, k.sum)
+	if err != nil && w.Damaged != nil {
+		w.Damaged(err)
+	}
+	return err != nil
 }
 
 // hasSteps reports whether a task of g has recorded steps. Its record shows that in its options, too.

@@ -68,3 +68,25 @@ func TestGroupsShareABuffer(t *testing.T) {
 		t.Errorf("%d bytes were allocated for groups of %d, %v", took, kept, err)
 	}
 }
+
+// TestDamagedGroupsAreKeptAnew: each snapshot reads a few groups back, and in the end none names a
+// damaged one.
+func TestDamagedGroupsAreKeptAnew(t *testing.T) {
+	disk, w := new(fakeDisk), groupedTable(t)
+	disk.local(t, w.m)
+	size, damaged := disk.kept, 0
+	for _, piece := range disk.pieces[10:] {
+		piece[100] ^= 1
+		damaged += len(piece)
+	}
+	for disk.turn = range checkTurns {
+		disk.read = 0
+		if disk.local(t, w.m); disk.read > size/8 {
+			t.Errorf("snapshot %d read %d of %d bytes", disk.turn, disk.read, size)
+		}
+	}
+	if disk.kept != size+damaged {
+		t.Errorf("%d bytes were kept anew, want %d", disk.kept-size, damaged)
+	}
+	disk.restore(t, w.m, 0)
+}

@@ -16,6 +16,7 @@ type fakeDisk struct {
 	pieces     [][]byte
 	kept, read int // bytes
 	full       bool
+	turn       uint32
 }
 
 func (d *fakeDisk) keep(b []byte) io.ReaderAt {
@@ -52,7 +53,7 @@ func (d *fakeDisk) spill(above int64) *Spill {
 func (d *fakeDisk) local(t reporter, m *Machine) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	n, err := m.Snapshot().WriteLocal(&b, Local{Keep: d.keep, Name: func(piece io.ReaderAt) ([]byte, error) {
+	n, err := m.Snapshot().WriteLocal(&b, Local{Turn: d.turn, Keep: d.keep, Name: func(piece io.ReaderAt) ([]byte, error) {
 		return binary.BigEndian.AppendUint32(nil, uint32(piece.(countingReader).number)), nil
 	}})
 	if err != nil || n != int64(b.Len()) {
