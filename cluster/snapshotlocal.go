@@ -42,6 +42,13 @@ func (l *localWriter) suits(s *fsm.Snapshot) bool {
 	return l != nil && !l.noLinks && s.Level() >= 2 && s.LocalTasks() >= l.least
 }
 
+// skip is called for a snapshot that is whole. Only local ones move pieces out of sparse files, so a few
+// groups would keep theirs for as long as they last.
+func (l *localWriter) skip(s *fsm.Snapshot) {
+	s.ForgetKept()
+	l.store.Seal()
+}
+
 // write writes a local snapshot to the sink.
 func (l *localWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 	links := &spill.Links{Dir: sink.folder(), Store: l.store}

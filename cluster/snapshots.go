@@ -36,6 +36,8 @@ func (f tableSnapshot) Persist(sink raft.SnapshotSink) error {
 	write := func() error { return f.write(sink) }
 	if own, ok := sink.(*snapshotSink); ok && f.local.suits(f.s) {
 		write = func() error { return f.local.write(f.s, own) }
+	} else if f.local != nil {
+		f.local.skip(f.s)
 	}
 	if err := write(); err != nil {
 		if lost, ok := errors.AsType[*fsm.SpillError](err); ok {

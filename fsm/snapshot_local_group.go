@@ -77,6 +77,23 @@ func (w *localWriter) foundDamaged(k *keptGroup) bool {
 	return err != nil
 }
 
+// ForgetKept lets go of what Local.Keep has returned for the table's groups, so that their files can go:
+// the next local snapshot keeps them anew. It must not be called while one is written.
+func (s *Snapshot) ForgetKept() {
+	for _, c := range s.tasks.tables {
+		for _, f := range c.finished {
+			if f == nil {
+				continue
+			}
+			for _, g := range f.groups {
+				if g != nil && g.kept != nil {
+					g.kept = nil
+				}
+			}
+		}
+	}
+}
+
 // hasSteps reports whether a task of g has recorded steps. Its record shows that in its options, too.
 func (g *finishedGroup) hasSteps() bool {
 	for _, x := range g.extras {

@@ -38,9 +38,7 @@ func (s *Store) Keep(b []byte) io.ReaderAt {
 		return nil
 	}
 	if s.open != nil && s.open.size+int64(len(b)) > segmentBytes {
-		s.open.fill()
-		s.open.release(0)
-		s.open = nil
+		s.Seal()
 	}
 	if s.open == nil {
 		file, err := s.Spool()
@@ -55,6 +53,16 @@ func (s *Store) Keep(b []byte) io.ReaderAt {
 	p := s.open.piece(s.open.size, int64(len(b)))
 	s.open.size += int64(len(b))
 	return p
+}
+
+// Seal ends the file that is being filled, so that it goes with its last piece. It must not overlap
+// with Keep.
+func (s *Store) Seal() {
+	if s.open != nil {
+		s.open.fill()
+		s.open.release(0)
+		s.open = nil
+	}
 }
 
 func (s *Store) failed(err error) io.ReaderAt {
