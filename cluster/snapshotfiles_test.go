@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"os"
 	"path/filepath"
 	"runtime"
 	"testing"
@@ -34,4 +35,42 @@ func TestWholeSnapshotsFreeFiles(t *testing.T) {
 		runtime.GC()
 		return len(spoolsOf(t, c.cfgs[0])) == 0
 	})
+}
+
+// TestRemovedSpools: snapshots stay local when the files of the table lose their names. Without room to
+// move their pieces, one is whole.
+func TestRemovedSpools(t *testing.T) {
+	c := newTestCluster(t, 1, localSnapshots)
+	n := c.start(0)
+	c.backlog()
+	c.snapshot(0)
+	remove := func() {
+		t.Helper()
+		for _, file := range spoolsOf(t, c.cfgs[0]) {
+			if err := os.Remove(file); err != nil && !os.IsNotExist(err) {
+				t.Fatal(err)
+			}
+		}
+	}
+	wantLocal := func(want bool) {
+		t.Helper()
+		c.submit("")
+		if got := len(pieces(t, c.snapshot(0))) > 0; got != want {
+			t.Fatalf("the snapshot is local: %t, want %t", got, want)
+		}
+	}
+	remove()
+	wantLocal(true)
+	remove()
+	n.applier.local.store.Full = func() bool { return true }
+	if err := n.raftNode.Load().snapshots.take(t.Context()); err == nil {
+		t.Fatal("a file without a name was linked")
+	}
+	wantLocal(false)
+	n.applier.local.store.Full = func() bool { return false }
+	wantLocal(true)
+	c.crash(0)
+	c.startAll()
+	c.leader()
+	wantPayload(t, c.nodes[0])
 }

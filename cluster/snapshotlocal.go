@@ -35,11 +35,12 @@ type localWriter struct {
 
 	turn    uint32 // counts the snapshots
 	noLinks bool   // the file system has no hard links
+	unnamed bool   // a piece could not be moved out of a file without a name: the next snapshot is whole
 }
 
 // suits reports whether the snapshot is to be local.
 func (l *localWriter) suits(s *fsm.Snapshot) bool {
-	return l != nil && !l.noLinks && s.Level() >= 2 && s.LocalTasks() >= l.least
+	return l != nil && !l.noLinks && !l.unnamed && s.Level() >= 2 && s.LocalTasks() >= l.least
 }
 
 // skip is called for a snapshot that is whole. Only local ones move pieces out of sparse files, so a few
@@ -47,6 +48,7 @@ func (l *localWriter) suits(s *fsm.Snapshot) bool {
 func (l *localWriter) skip(s *fsm.Snapshot) {
 	s.ForgetKept()
 	l.store.Seal()
+	l.unnamed = false
 }
 
 // write writes a local snapshot to the sink.
@@ -73,7 +75,11 @@ func (l *localWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 	if err == nil {
 		err = links.Sync()
 	}
-	if _, ok := errors.AsType[*os.LinkError](err); ok && !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+	switch _, ok := errors.AsType[*os.LinkError](err); {
+	case !ok, errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case errors.Is(err, os.ErrNotExist):
+		l.unnamed = true
+	default:
 		l.noLinks = true
 		l.log.Warn("snapshots are written whole: this file system has no hard links", slog.Any("err", err))
 	}

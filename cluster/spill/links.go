@@ -2,6 +2,7 @@ package spill
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -22,7 +23,7 @@ func linkPath(dir string, number uint64) string {
 // readable as long as it is there. Close it when the snapshot is written.
 type Links struct {
 	Dir   string
-	Store *Store // gets the pieces of files that are hardly needed
+	Store *Store // gets the pieces of files that are hardly needed, or have no name any more
 
 	files   []link // by number, from 1 on
 	numbers map[*segment]uint64
@@ -45,23 +46,40 @@ func (l *Links) Name(r io.ReaderAt) ([]byte, error) {
 	if p.sparse() {
 		p.move(l.Store)
 	}
-	number, known := l.numbers[p.segment]
-	if !known {
-		number = uint64(len(l.files) + 1)
-		if err := os.Link(p.file.Name(), linkPath(l.Dir, number)); err != nil {
-			return nil, fmt.Errorf("name a piece: %w", err)
+	number, err := l.link(p.segment)
+	// A file that has lost its name can be read, but not linked. Twice: the store's may be one, too.
+	for moves := 0; moves < 2 && errors.Is(err, os.ErrNotExist); moves++ {
+		if p.segment == l.Store.open {
+			l.Store.Seal()
 		}
-		if l.numbers == nil {
-			l.numbers = make(map[*segment]uint64)
-		}
-		p.hold(0)
-		l.numbers[p.segment], l.files = number, append(l.files, link{segment: p.segment})
+		p.move(l.Store)
+		number, err = l.link(p.segment)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("name a piece: %w", err)
 	}
 	f := &l.files[number-1]
 	f.end = max(f.end, p.at+p.size)
 	l.size += p.size
 	name := binary.AppendUvarint(nil, number)
 	return binary.AppendUvarint(binary.AppendUvarint(name, uint64(p.at)), uint64(p.size)), nil
+}
+
+// link returns the number of a file, which gets its name in the directory if it has none yet.
+func (l *Links) link(s *segment) (uint64, error) {
+	if number, known := l.numbers[s]; known {
+		return number, nil
+	}
+	number := uint64(len(l.files) + 1)
+	if err := os.Link(s.file.Name(), linkPath(l.Dir, number)); err != nil {
+		return 0, err
+	}
+	if l.numbers == nil {
+		l.numbers = make(map[*segment]uint64)
+	}
+	s.hold(0)
+	l.numbers[s], l.files = number, append(l.files, link{segment: s})
+	return number, nil
 }
 
 // Size returns how many bytes the named pieces have.
