@@ -34,6 +34,7 @@ type snapshotStore struct {
 	newest atomic.Int64 // bytes of the newest snapshot and of what it names, 0 if there is none
 
 	sending chanmutex.Mutex // held while a local snapshot is made whole
+	held    int64           // maxHeldBytes, but in tests
 
 	mu   sync.Mutex
 	open map[string]bool // directories of sinks in use
@@ -45,7 +46,7 @@ const unfinished = ".tmp"
 // openSnapshots opens the snapshots folder in parent, whose lock the caller holds.
 // kept is called with the index of every snapshot that is durably in place.
 func openSnapshots(parent string, kept func(index uint64) error, log hclog.Logger) (*snapshotStore, error) {
-	s := &snapshotStore{path: filepath.Join(parent, "snapshots"), kept: kept, log: log, sending: chanmutex.New(), open: map[string]bool{}}
+	s := &snapshotStore{path: filepath.Join(parent, "snapshots"), kept: kept, log: log, sending: chanmutex.New(), held: maxHeldBytes, open: map[string]bool{}}
 	s.sweep() // first: opening writes, which takes space
 	if err := removeForeign(s.path); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)

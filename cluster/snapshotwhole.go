@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,8 +12,12 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Raft wants to know how large a snapshot is before it sends it. So a local one is made whole twice:
-// first to count the bytes, then on its way. Its master may have no room for a file of them.
+// Raft wants to know how large a snapshot is before it sends it. So a large local one is made whole
+// twice: first to count the bytes, then on its way. Its master may have no room for a file of them.
+
+// maxHeldBytes is the size up to which the counted bytes stay in memory and are sent. Raft's deadline
+// goes by the size, so for a table that compresses well it leaves no time to make them again.
+const maxHeldBytes = 32 << 20
 
 // stallLimit is for how long a master may take nothing of the snapshot that it is sent; then another
 // one may have its turn.
@@ -58,22 +63,18 @@ func (l *localSnapshot) stream() (w *wholeStream, err error) {
 		files.Close()
 		return nil, err
 	}
-	var size countingWriter
-	if err := writeWhole(s.own.ctx, &size, l, files); err != nil {
+	first := &holdingWriter{most: s.held}
+	if err := writeWhole(s.own.ctx, first, l, files); err != nil {
 		files.Close()
 		return nil, errors.Join(err, again.Close())
 	}
 	r, out := io.Pipe()
-	w = &wholeStream{PipeReader: r, size: int64(size), done: make(chan struct{})}
+	w = &wholeStream{PipeReader: r, size: first.size, done: make(chan struct{})}
 	go func() {
 		defer close(w.done)
 		defer s.sending.Unlock()
 		defer files.Close()
-		var sent countingWriter
-		err := writeWhole(s.own.ctx, io.MultiWriter(impatient{out}, &sent), again, files)
-		if err == nil && sent != size { // the other master would wait for the rest
-			err = fmt.Errorf("the snapshot has %d bytes, and had %d before", sent, size)
-		}
+		err := first.repeat(impatient{out}, func(w io.Writer) error { return writeWhole(s.own.ctx, w, again, files) })
 		out.CloseWithError(errors.Join(err, again.Close())) // nil: the end
 	}()
 	return w, nil
@@ -103,6 +104,39 @@ func (w *wholeStream) Close() error {
 	err := w.PipeReader.Close()
 	<-w.done
 	return err
+}
+
+// holdingWriter counts bytes, and holds them unless there are more than most.
+type holdingWriter struct {
+	size, most int64
+	frames     [][]byte
+}
+
+func (h *holdingWriter) Write(b []byte) (int, error) {
+	if h.size += int64(len(b)); h.size <= h.most {
+		h.frames = append(h.frames, bytes.Clone(b))
+	} else {
+		h.frames = nil
+	}
+	return len(b), nil
+}
+
+// repeat writes the bytes to w. If they are not held, anew makes them.
+func (h *holdingWriter) repeat(w io.Writer, anew func(io.Writer) error) error {
+	if h.size > h.most {
+		var sent countingWriter
+		err := anew(io.MultiWriter(w, &sent))
+		if err == nil && int64(sent) != h.size { // the other master would wait for the rest
+			err = fmt.Errorf("the snapshot has %d bytes, and had %d before", sent, h.size)
+		}
+		return err
+	}
+	for _, frame := range h.frames {
+		if _, err := w.Write(frame); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // countingWriter counts bytes.

@@ -32,6 +32,7 @@ func TestWholeSnapshotNeedsNoRoom(t *testing.T) {
 	c.backlog()
 	c.snapshot(0)
 	kept := c.nodes[0].raftNode.Load().snapshots.kept
+	kept.held = 100 // it is made twice
 	list, err := kept.List()
 	if err != nil {
 		t.Fatal(err)
@@ -97,4 +98,53 @@ func TestStalledMasterLosesItsTurn(t *testing.T) {
 			t.Errorf("the end is %v", err)
 		}
 	})
+}
+
+// openNewest opens a node's newest snapshot, which is local.
+func openNewest(t *testing.T, n *Node) *localSnapshot {
+	t.Helper()
+	kept := n.raftNode.Load().snapshots.kept
+	list, err := kept.List()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, source, err := kept.Open(list[0].ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = source.Close() })
+	return source.(*localSnapshot)
+}
+
+// receiveWhole reads a snapshot as another master would.
+func receiveWhole(l *localSnapshot) error {
+	whole, _, err := l.Whole()
+	if err != nil {
+		return err
+	}
+	defer whole.Close()
+	_, err = readSnapshot(whole, nil)
+	return err
+}
+
+// atEnd is an empty reader that tells when it is reached. Behind a snapshot, that is when the first pass
+// has read all pieces but those of the last page table.
+type atEnd func()
+
+func (f atEnd) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
+
+// TestSmallSnapshotIsMadeWholeOnce: nothing is read from disk while Raft's deadline runs.
+func TestSmallSnapshotIsMadeWholeOnce(t *testing.T) {
+	c := newTestCluster(t, 1, localSnapshots)
+	n := c.start(0)
+	c.backlog()
+	snapshot := c.snapshot(0)
+	l := openNewest(t, n)
+	l.Reader = io.MultiReader(l.Reader, atEnd(func() { damage(t, snapshot) }))
+	if err := receiveWhole(l); err != nil {
+		t.Error(err)
+	}
 }
