@@ -72,6 +72,7 @@ func (n *Node) startRaft() (*raftNode, error) {
 		return nil, &Fault{Kind: FaultDisk, Err: err}
 	}
 	snaps.own = localFiles{n.dir, n.ctx, n.log}
+	snaps.renew, snaps.fatal = n.renewSnapshot, n.fail
 	tr, err := n.port.Raft(log)
 	if err != nil {
 		return nil, fmt.Errorf("open raft transport: %w", err)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/hashicorp/raft"
@@ -32,6 +33,8 @@ type localWriter struct {
 	store *spill.Store // for groups of succeeded tasks
 	least int
 	log   *slog.Logger
+
+	checkAll atomic.Bool // all groups are read back, not a share
 
 	turn    uint32 // counts the snapshots
 	noLinks bool   // the file system has no hard links
@@ -62,7 +65,7 @@ func (l *localWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 	l.turn++
 	var damaged error
 	_, err = s.WriteLocal(&headed{compressor: c}, fsm.Local{
-		Keep: l.store.Keep, Name: links.Name, Turn: l.turn,
+		Keep: l.store.Keep, Name: links.Name, Turn: l.turn, CheckAll: l.checkAll.Load(),
 		Damaged: func(err error) { damaged = err },
 	})
 	if damaged != nil {

@@ -35,6 +35,9 @@ type snapshotStore struct {
 
 	sending chanmutex.Mutex // held while a local snapshot is made whole
 	held    int64           // maxHeldBytes, but in tests
+	renew   func() error    // takes a snapshot in place of a damaged one
+	renewed atomic.Bool     // that was done, and none was sent since
+	fatal   func(*Fault)
 
 	mu   sync.Mutex
 	open map[string]bool // directories of sinks in use
@@ -90,6 +93,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	r := bufio.NewReader(source)
 	if head, _ := r.Peek(len(localHead)); !bytes.Equal(head, localHead) {
+		s.renewed.Store(false) // this one names nothing that could be damaged
 		return meta, struct {
 			io.Reader
 			io.Closer

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"time"
 
 	"github.com/taskraft/taskraft/cluster/spill"
@@ -48,24 +49,14 @@ func (l *localSnapshot) Whole() (io.ReadCloser, int64, error) {
 // stream begins to make the snapshot whole. What it returns holds store.sending.
 func (l *localSnapshot) stream() (w *wholeStream, err error) {
 	s := l.store
-	switch list, err := s.List(); {
-	case err != nil:
-		return nil, err
-	case len(list) == 0 || list[0].ID != l.meta.ID: // the log behind this one may be cut
-		return nil, errNewer
-	}
-	files := &spill.Files{Log: s.own.log}
-	if err := files.OpenDir(l.folder()); err != nil {
-		return nil, err
-	}
-	_, again, err := s.FileSnapshotStore.Open(l.meta.ID)
+	files, again, err := l.reopen()
 	if err != nil {
-		files.Close()
 		return nil, err
 	}
 	first := &holdingWriter{most: s.held}
 	if err := writeWhole(s.own.ctx, first, l, files); err != nil {
 		files.Close()
+		s.madeWhole(err)
 		return nil, errors.Join(err, again.Close())
 	}
 	r, out := io.Pipe()
@@ -76,8 +67,61 @@ func (l *localSnapshot) stream() (w *wholeStream, err error) {
 		defer files.Close()
 		err := first.repeat(impatient{out}, func(w io.Writer) error { return writeWhole(s.own.ctx, w, again, files) })
 		out.CloseWithError(errors.Join(err, again.Close())) // nil: the end
+		s.madeWhole(err)
 	}()
 	return w, nil
+}
+
+// reopen opens the snapshot's files, and the snapshot once more. It must be the newest one after that: the
+// log behind another one may be cut, and Raft may have been removing its files, which is no damage.
+func (l *localSnapshot) reopen() (*spill.Files, io.ReadCloser, error) {
+	s := l.store
+	_, again, err := s.FileSnapshotStore.Open(l.meta.ID)
+	if err != nil {
+		return nil, nil, err
+	}
+	files := &spill.Files{Log: s.own.log}
+	if err := files.OpenDir(l.folder()); err != nil {
+		return nil, nil, errors.Join(err, again.Close())
+	}
+	list, err := s.List()
+	if err == nil && (len(list) == 0 || list[0].ID != l.meta.ID) {
+		err = errNewer
+	}
+	if err != nil {
+		files.Close()
+		return nil, nil, errors.Join(err, again.Close())
+	}
+	return files, again, nil
+}
+
+// madeWhole acts on how making a snapshot whole has ended, with sending held. After damage, Raft's next
+// try finds a new snapshot: memory may have the tasks intact, or not need them any more. If that has not
+// helped the master ends, so that one leads that can give others a copy.
+func (s *snapshotStore) madeWhole(err error) {
+	switch _, lost := errors.AsType[*fsm.SpillError](err); {
+	case err == nil:
+		s.renewed.Store(false)
+	case !lost && !errors.Is(err, fsm.ErrCorrupt):
+	case s.renewed.Swap(true):
+		s.fatal(&Fault{Kind: FaultDisk, Err: fmt.Errorf("make a whole snapshot: %w", err)})
+	default:
+		s.own.log.Warn("snapshot is damaged and is taken anew", slog.Any("err", err))
+		if err := s.renew(); err != nil {
+			s.own.log.Warn("snapshot not taken", slog.Any("err", err))
+		}
+	}
+}
+
+// renewSnapshot takes a snapshot that names no damaged group.
+func (n *Node) renewSnapshot() error {
+	r := n.raftNode.Load()
+	if r == nil {
+		return errors.New("raft does not run")
+	}
+	n.applier.local.checkAll.Store(true)
+	defer n.applier.local.checkAll.Store(false)
+	return r.snapshots.take(n.ctx)
 }
 
 // writeWhole makes the local snapshot in r whole, compressed.

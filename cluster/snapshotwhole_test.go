@@ -148,3 +148,55 @@ func TestSmallSnapshotIsMadeWholeOnce(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestDamageEndsTheSender: a leader that cannot give others a copy makes way, whichever pass finds it out.
+func TestDamageEndsTheSender(t *testing.T) {
+	for _, pass := range []string{"first", "second"} {
+		t.Run(pass, func(t *testing.T) {
+			c := newTestCluster(t, 1, localSnapshots)
+			n := c.start(0)
+			c.backlog()
+			snapshot := c.snapshot(0)
+			l := openNewest(t, n)
+			if pass == "first" {
+				damage(t, snapshot)
+			} else {
+				l.store.held = 0
+				l.Reader = io.MultiReader(l.Reader, atEnd(func() { damage(t, snapshot) }))
+			}
+			if receiveWhole(l) == nil || receiveWhole(openNewest(t, n)) == nil {
+				t.Fatal("a damaged payload was sent")
+			}
+			_ = ended(t, n, FaultDisk)
+		})
+	}
+}
+
+// TestSenderHealsGroups: neither damage to what memory has intact nor a snapshot that is being removed
+// ends a leader, however often.
+func TestSenderHealsGroups(t *testing.T) {
+	c := newTestCluster(t, 1, func(_ int, cfg *Config) { cfg.hooks.localTasks = 1 })
+	n := c.start(0)
+	c.backlog()
+	c.snapshot(0)
+	for range 2 {
+		old := openNewest(t, n)
+		file := pieces(t, old.folder())[0]
+		if err := os.Truncate(file, 0); err != nil {
+			t.Fatal(err)
+		}
+		if receiveWhole(openNewest(t, n)) == nil {
+			t.Fatal("a damaged group was sent")
+		}
+		if err := os.Remove(file); err != nil {
+			t.Fatal(err)
+		}
+		if err := receiveWhole(old); !errors.Is(err, errNewer) {
+			t.Fatalf("a snapshot that is being removed: %v", err)
+		}
+		if err := receiveWhole(openNewest(t, n)); err != nil {
+			t.Fatal(err)
+		}
+		c.submit("")
+	}
+}
