@@ -1,0 +1,102 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/localcluster"
+	"github.com/taskraft/taskraft/worker"
+)
+
+// TestBacklogOnDisk: tasks that wait in the files of local snapshots outlive the leader, all masters and
+// one disk, and each then runs with its own payload.
+func TestBacklogOnDisk(t *testing.T) {
+	c := newCluster(t, "--payload-memory", "1MiB", "--snapshot-bytes", "64KiB", "--tail-bytes", "1MiB")
+	ctx, submitter := within(t, 2*time.Minute), newClient(t, c.Addrs())
+	payloads := make(map[uint64]string)
+	submit := func() {
+		tasks := make([]client.Task, 500) // in more entries than stay behind a snapshot
+		for i := range tasks {
+			tasks[i] = client.Task{Queue: "backlog", Payload: fmt.Appendf(nil, "payload %056d", len(payloads)+i)}
+		}
+		receipts, err := submitter.SubmitMany(ctx, tasks)
+		must(t, err)
+		for i, r := range receipts {
+			payloads[r.ID] = string(tasks[i].Payload)
+		}
+	}
+	for len(payloads) < 90_000 { // 65,536 stay in memory, and a local snapshot names at least 16,384
+		submit()
+	}
+	for _, m := range c.Masters() {
+		must(t, localcluster.Poll(ctx, 50*time.Millisecond, m.Name+" has a local snapshot", func() bool {
+			files, err := filepath.Glob(filepath.Join(c.Dir(), m.Name, "snapshots", "*[0-9]", "tasks-*"))
+			return err == nil && len(files) > 0
+		}))
+	}
+
+	leader, err := c.Leader(ctx)
+	must(t, err)
+	must(t, leader.Kill())
+	submit()
+	must(t, leader.Start())
+	must(t, c.Rejoined(ctx, leader))
+
+	for _, m := range c.Masters() {
+		must(t, m.Kill())
+	}
+	must(t, c.Start())
+	submit()
+
+	followers, err := c.Followers(ctx)
+	must(t, err)
+	lost := followers[0]
+	must(t, lost.Kill())
+	must(t, lost.Wipe())
+	must(t, lost.Start())
+	must(t, c.Rejoined(ctx, lost))
+	voters(t, c, "n1", "n2", "n3")
+	status, err := lost.Status(ctx)
+	must(t, err)
+	if status.GetCounters()["snapshots_installed"] == 0 {
+		t.Errorf("%s was sent no snapshot", lost.Name)
+	}
+	_, _, err = c.Digest(ctx)
+	must(t, err)
+
+	runBacklog(t, c, payloads)
+	_, _, err = c.Digest(ctx)
+	must(t, err)
+}
+
+// runBacklog works until each of these tasks has run, and fails if one has another payload.
+func runBacklog(t *testing.T, c *localcluster.Cluster, payloads map[uint64]string) {
+	t.Helper()
+	ctx, stop := context.WithCancel(within(t, time.Minute))
+	defer stop()
+	var mu sync.Mutex
+	ran := make(map[uint64]bool)
+	must(t, worker.Run(ctx, worker.Config{
+		Masters: c.Addrs(), Slots: 1000, Queues: []worker.Queue{{Name: "backlog"}},
+		Default: func(_ context.Context, task *worker.Task) (worker.Result, error) {
+			mu.Lock()
+			defer mu.Unlock()
+			if want, ok := payloads[task.ID]; !ok || string(task.Payload) != want {
+				t.Errorf("task %d has the payload %q, want %q", task.ID, task.Payload, want)
+				stop()
+			}
+			if ran[task.ID] = true; len(ran) == len(payloads) {
+				stop()
+			}
+			return worker.Result{}, nil
+		},
+	}))
+	if len(ran) != len(payloads) {
+		t.Errorf("%d of %d tasks have run", len(ran), len(payloads))
+	}
+}
