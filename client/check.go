@@ -19,6 +19,23 @@ func (t *Task) check(prefix string) []Field {
 	if t.Delay != 0 && !t.RunAt.IsZero() {
 		bad = append(bad, field(prefix+"run_at", "got both delay and run_at, want one"))
 	}
+	if t.Broadcast != nil || len(t.OnSuccess)+len(t.OnDead)+len(t.Require)+len(t.Labels)+len(t.Needs) > 0 {
+		bad = t.checkParts(bad, prefix)
+	}
+	if isText(t.Queue) && isText(t.Kind) && isText(t.ContentType) && isText(t.RequestID) &&
+		isText(t.ConcurrencyKey) && isText(t.UniqueKey) && isText(t.Traceparent) && isText(t.Tracestate) {
+		return bad
+	}
+	return checkText(bad, prefix+"queue", t.Queue, prefix+"kind", t.Kind, prefix+"content_type", t.ContentType, prefix+"request_id", t.RequestID,
+		prefix+"concurrency_key", t.ConcurrencyKey, prefix+"unique_key", t.UniqueKey,
+		prefix+"traceparent", t.Traceparent, prefix+"tracestate", t.Tracestate)
+}
+
+// isText reports whether s is UTF-8. Most of a task's strings are empty, and then it makes no call.
+func isText(s string) bool { return s == "" || utf8.ValidString(s) }
+
+// checkParts appends what is wrong with the lists and maps of t, which most tasks do without.
+func (t *Task) checkParts(bad []Field, prefix string) []Field {
 	bad = append(bad, checkItems(prefix+"on_success", t.OnSuccess)...)
 	bad = append(bad, checkItems(prefix+"on_dead", t.OnDead)...)
 	bad = append(bad, t.Broadcast.check(prefix)...)
@@ -31,13 +48,7 @@ func (t *Task) check(prefix string) []Field {
 	for name := range t.Needs {
 		bad = checkText(bad, prefix+"needs", name)
 	}
-	if utf8.ValidString(t.Queue) && utf8.ValidString(t.Kind) && utf8.ValidString(t.ContentType) && utf8.ValidString(t.RequestID) &&
-		utf8.ValidString(t.ConcurrencyKey) && utf8.ValidString(t.UniqueKey) && utf8.ValidString(t.Traceparent) && utf8.ValidString(t.Tracestate) {
-		return bad
-	}
-	return checkText(bad, prefix+"queue", t.Queue, prefix+"kind", t.Kind, prefix+"content_type", t.ContentType, prefix+"request_id", t.RequestID,
-		prefix+"concurrency_key", t.ConcurrencyKey, prefix+"unique_key", t.UniqueKey,
-		prefix+"traceparent", t.Traceparent, prefix+"tracestate", t.Tracestate)
+	return bad
 }
 
 // checkItems checks the tasks of a list.

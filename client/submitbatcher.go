@@ -31,11 +31,20 @@ type queuedSubmit struct {
 	size int
 }
 
-// sentSubmit is in a call. The batcher keeps the task: the submitter may give up,
+// sentSubmits are those of one call. The batcher keeps their tasks: a submitter may give up,
 // and drop its own, before the call ends.
-type sentSubmit struct {
-	submitter
-	task Task
+type sentSubmits struct {
+	submitters []submitter
+	tasks      []Task
+}
+
+// spareSubmits holds empty sentSubmits, for their memory.
+var spareSubmits = sync.Pool{New: func() any { return new(sentSubmits) }}
+
+func (s *sentSubmits) reset() {
+	clear(s.submitters)
+	clear(s.tasks)
+	s.submitters, s.tasks = s.submitters[:0], s.tasks[:0]
 }
 
 // submitBatcher sends many submits in few calls. There is no timer: a call takes
@@ -122,13 +131,12 @@ func (b *submitBatcher) close() {
 
 // run makes calls until nothing is queued.
 func (b *submitBatcher) run() {
-	for {
-		batch := b.take()
-		if batch == nil {
-			return
-		}
+	batch := spareSubmits.Get().(*sentSubmits)
+	defer spareSubmits.Put(batch)
+	for b.take(batch) {
 		began := time.Now()
-		b.send(batch)
+		b.send(batch.submitters, batch.tasks)
+		batch.reset()
 		b.note(began)
 		runtime.Gosched() // callers that were just answered can submit again, into the next call
 	}
@@ -141,46 +149,49 @@ func (b *submitBatcher) note(began time.Time) {
 	b.took = time.Since(began)
 }
 
-// take returns the next batch, without submits whose context has ended. Nil: the
+// take fills an empty batch, without submits whose context has ended. False: the
 // queue is empty, and the calling goroutine no longer counts as a call.
-func (b *submitBatcher) take() []sentSubmit {
+func (b *submitBatcher) take(batch *sentSubmits) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for len(b.queue) > 0 {
-		var batch []sentSubmit
 		n, bytes := 0, 0
-		for ; n < len(b.queue) && len(batch) < maxBatch; n++ {
+		for ; n < len(b.queue) && len(batch.tasks) < maxBatch; n++ {
 			s := b.queue[n]
-			if len(batch) > 0 && bytes+s.size > maxPayload {
+			if len(batch.tasks) > 0 && bytes+s.size > maxPayload {
 				break
 			}
 			if t, wanted := s.sending(); wanted {
-				batch = append(batch, sentSubmit{s.submitter, t})
+				batch.submitters, batch.tasks = append(batch.submitters, s.submitter), append(batch.tasks, t)
 				bytes += s.size
 			}
 		}
 		clear(b.queue[:n])
-		b.queue = b.queue[n:]
-		if len(batch) > 0 {
+		if n == len(b.queue) {
+			b.queue = b.queue[:0]
+		} else {
+			b.queue = b.queue[n:]
+		}
+		if len(batch.tasks) > 0 {
 			b.began = time.Now()
-			return batch
+			return true
 		}
 	}
 	b.queue = nil
 	b.inFlight--
-	return nil
+	return false
 }
 
 // send submits a batch. A batch is accepted whole or not at all, so one that is
 // refused is cut in two, until only the tasks that cause the refusal are refused.
-func (b *submitBatcher) send(batch []sentSubmit) {
-	receipts, err := b.submitAll(batch)
+func (b *submitBatcher) send(batch []submitter, tasks []Task) {
+	receipts, err := b.submitAll(tasks)
 	switch {
 	case err == nil:
 		var handles []*Handle
 		for i, s := range batch {
 			s.accept(receipts[i])
-			if h, ok := s.submitter.(*Handle); ok {
+			if h, ok := s.(*Handle); ok {
 				handles = append(handles, h)
 			}
 		}
@@ -189,8 +200,8 @@ func (b *submitBatcher) send(batch []sentSubmit) {
 		}
 	case len(batch) > 1 && mayBeOneTask(err):
 		half := len(batch) / 2
-		b.send(batch[:half])
-		b.send(batch[half:])
+		b.send(batch[:half], tasks[:half])
+		b.send(batch[half:], tasks[half:])
 	default:
 		for _, s := range batch {
 			s.refuse(err)
@@ -198,17 +209,13 @@ func (b *submitBatcher) send(batch []sentSubmit) {
 	}
 }
 
-func (b *submitBatcher) submitAll(batch []sentSubmit) ([]Receipt, error) {
-	if len(batch) == 1 { // errors then name its fields without an index
-		if bad := b.c.check(&batch[0].task, ""); bad != nil {
+func (b *submitBatcher) submitAll(tasks []Task) ([]Receipt, error) {
+	if len(tasks) == 1 { // errors then name its fields without an index
+		if bad := b.c.check(&tasks[0], ""); bad != nil {
 			return nil, invalid("submit", bad...)
 		}
-		r, err := b.c.submitOne(b.c.life, &batch[0].task)
+		r, err := b.c.submitOne(b.c.life, &tasks[0])
 		return []Receipt{r}, b.explain(err)
-	}
-	tasks := make([]Task, len(batch))
-	for i, s := range batch {
-		tasks[i] = s.task
 	}
 	receipts, err := b.c.SubmitMany(b.c.life, tasks)
 	return receipts, b.explain(err)

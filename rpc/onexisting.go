@@ -16,30 +16,30 @@ import (
 )
 
 // onExisting checks what a submit does to the task that has its unique key. The rest of out is filled.
-func (v *violations) onExisting(prefix string, in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
+func (v *violations) onExisting(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	on := in.GetOnExisting()
 	out.Replace = on == taskraftv1.OnExisting_ON_EXISTING_REPLACE
 	switch {
 	case on < 0 || on > taskraftv1.OnExisting_ON_EXISTING_REPLACE:
-		v.add(prefix+"on_existing", "unknown value %d, want ON_EXISTING_KEEP or ON_EXISTING_REPLACE", on)
+		v.add("on_existing", "unknown value %d, want ON_EXISTING_KEEP or ON_EXISTING_REPLACE", on)
 	case on != 0 && out.UniqueKey == "":
-		v.add(prefix+"on_existing", "given without a unique_key")
+		v.add("on_existing", "given without a unique_key")
 	case out.Replace && len(out.After)+len(out.AfterItems) > 0:
-		v.add(prefix+"on_existing", "a task that replaces another cannot wait for parents: they may wait for that one")
+		v.add("on_existing", "a task that replaces another cannot wait for parents: they may wait for that one")
 	case out.Replace && in.GetBroadcast() != nil:
-		v.add(prefix+"on_existing", "a broadcast replaces no other task")
+		v.add("on_existing", "a broadcast replaces no other task")
 	}
 	if in.GetAtLatest() == nil {
 		return
 	}
-	out.AtLatest = v.duration(prefix+"at_latest", in.GetAtLatest(), time.Millisecond, year)
+	out.AtLatest = v.duration("at_latest", in.GetAtLatest(), time.Millisecond, year)
 	switch {
 	case !out.Replace:
-		v.add(prefix+"at_latest", "given without on_existing REPLACE")
+		v.add("at_latest", "given without on_existing REPLACE")
 	case out.AtLatest != 0 && out.AtLatest < out.Delay:
-		v.add(prefix+"at_latest", "got %v, want at least the delay %v", time.Duration(out.AtLatest), time.Duration(out.Delay))
+		v.add("at_latest", "got %v, want at least the delay %v", time.Duration(out.AtLatest), time.Duration(out.Delay))
 	case out.AtLatest != 0 && out.RunAt > time.Now().Add(time.Duration(out.AtLatest)).UnixNano():
-		v.add(prefix+"at_latest", "got %v, and run_at is later than that", time.Duration(out.AtLatest))
+		v.add("at_latest", "got %v, and run_at is later than that", time.Duration(out.AtLatest))
 	}
 }
 

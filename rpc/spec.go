@@ -34,59 +34,65 @@ const (
 // spec checks one TaskSpec and turns it into the log's. prefix names the place
 // in the request ("" or "tasks[17].").
 func (s *Server) spec(v *violations, prefix string, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
-	return s.fill(new(fsmpb.TaskSpec), v, prefix, in)
+	before := len(v.first)
+	out := s.fill(new(fsmpb.TaskSpec), v, in)
+	for _, f := range v.first[before:] {
+		f.Field = prefix + f.Field
+	}
+	return out
 }
 
-// fill is spec with the place for what it returns, which is empty.
-func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, prefix string, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
+// fill is spec with the place for what it returns, which is empty. Fields are named without a prefix:
+// putting it before each of them would cost more than their checks.
+func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
 	if in == nil {
-		v.add(prefix+"task", "missing")
+		v.add("task", "missing")
 		return nil
 	}
 	out.Queue, out.Kind, out.Payload, out.ContentType = in.GetQueue(), in.GetKind(), in.GetPayload(), in.GetContentType()
 	out.RequestId, out.ConcurrencyKey = in.GetRequestId(), in.GetConcurrencyKey()
 	if in.GetCmd() != "" {
-		v.commandLine(prefix+"cmd", in, out)
+		v.commandLine("cmd", in, out)
 	}
 	if out.Queue == "" {
 		out.Queue = fsm.DefaultQueue
 	}
-	v.queue(prefix+"queue", out.Queue)
+	v.queue("queue", out.Queue)
 	if len(out.Payload) > s.cfg.MaxPayload {
-		v.add(prefix+"payload", "got %d bytes, want at most %d", len(out.Payload), s.cfg.MaxPayload)
+		v.add("payload", "got %d bytes, want at most %d", len(out.Payload), s.cfg.MaxPayload)
 	}
-	v.text(prefix+"kind", out.Kind, maxKind)
-	v.text(prefix+"content_type", out.ContentType, maxContentType)
-	v.text(prefix+"request_id", out.RequestId, maxID)
-	v.text(prefix+"concurrency_key", out.ConcurrencyKey, maxID)
-	v.unique(prefix, in, out)
-	out.Require = v.require(prefix+"require", in.GetRequire())
-	out.Labels = v.require(prefix+"labels", in.GetLabels())
-	out.Needs = s.needs(v, prefix+"needs", in.GetNeeds())
-	out.Priority = v.priority(prefix+"priority", in.Priority)
-	out.MaxAttempts = v.attempts(prefix+"max_attempts", in.MaxAttempts)
+	v.text("kind", out.Kind, maxKind)
+	v.text("content_type", out.ContentType, maxContentType)
+	v.text("request_id", out.RequestId, maxID)
+	v.text("concurrency_key", out.ConcurrencyKey, maxID)
+	v.unique(in, out)
+	out.Require = v.require("require", in.GetRequire())
+	out.Labels = v.require("labels", in.GetLabels())
+	out.Needs = s.needs(v, "needs", in.GetNeeds())
+	out.Priority = v.priority("priority", in.Priority)
+	out.MaxAttempts = v.attempts("max_attempts", in.MaxAttempts)
 	switch start := in.GetStart().(type) {
 	case *taskraftv1.TaskSpec_Delay:
-		out.Delay = v.duration(prefix+"delay", start.Delay, 0, year)
+		out.Delay = v.duration("delay", start.Delay, 0, year)
 	case *taskraftv1.TaskSpec_RunAt:
-		out.RunAt = v.runAt(prefix+"run_at", start.RunAt)
+		out.RunAt = v.runAt("run_at", start.RunAt)
 	}
 	if d := in.GetTimeout(); d != nil {
-		out.Timeout = new(v.duration(prefix+"timeout", d, time.Millisecond, maxTimeout))
+		out.Timeout = new(v.duration("timeout", d, time.Millisecond, maxTimeout))
 	}
-	out.BackoffBase, out.BackoffMax = v.backoff(prefix+"backoff", in.GetBackoff())
-	out.ExpiresIn = v.duration(prefix+"expires_in", in.GetExpiresIn(), time.Millisecond, year)
+	out.BackoffBase, out.BackoffMax = v.backoff("backoff", in.GetBackoff())
+	out.ExpiresIn = v.duration("expires_in", in.GetExpiresIn(), time.Millisecond, year)
 	if d := in.GetRetain(); d != nil {
-		out.Retain = new(v.duration(prefix+"retain", d, time.Second, year))
+		out.Retain = new(v.duration("retain", d, time.Second, year))
 	}
-	v.relations(prefix, in, out)
-	out.OnSuccess = s.followUps(v, prefix+"on_success", in.GetOnSuccess())
-	out.OnDead = s.followUps(v, prefix+"on_dead", in.GetOnDead())
-	out.Broadcast = v.broadcast(prefix+"broadcast", in.GetBroadcast())
+	v.relations(in, out)
+	out.OnSuccess = s.followUps(v, "on_success", in.GetOnSuccess())
+	out.OnDead = s.followUps(v, "on_dead", in.GetOnDead())
+	out.Broadcast = v.broadcast("broadcast", in.GetBroadcast())
 	if out.Broadcast != nil && (len(out.Require)+len(out.Needs) > 0 || out.ConcurrencyKey != "") {
-		v.add(prefix+"broadcast", "contradicts require, needs and concurrency_key: its selector says which workers get it, each once")
+		v.add("broadcast", "contradicts require, needs and concurrency_key: its selector says which workers get it, each once")
 	}
-	v.onExisting(prefix, in, out)
+	v.onExisting(in, out)
 	if out.RequestId != "" {
 		out.ContentDigest = specDigest(out)
 	}
@@ -94,20 +100,20 @@ func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, prefix string, in *tas
 }
 
 // relations checks what a task waits for.
-func (v *violations) relations(prefix string, in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
+func (v *violations) relations(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	out.After, out.AfterItems = in.GetAfter(), in.GetAfterItems()
 	if n := len(out.After) + len(out.AfterItems); n > fsm.MaxParents {
-		v.add(prefix+"after", "got %d parents, want at most %d", n, fsm.MaxParents)
+		v.add("after", "got %d parents, want at most %d", n, fsm.MaxParents)
 	}
 	if slices.Contains(out.After, 0) {
-		v.add(prefix+"after", "got 0, want task ids of 1 or more")
+		v.add("after", "got 0, want task ids of 1 or more")
 	}
 	switch p := in.GetAfterPolicy(); p {
 	case taskraftv1.AfterPolicy_AFTER_POLICY_UNSPECIFIED, taskraftv1.AfterPolicy_AFTER_CANCEL:
 	case taskraftv1.AfterPolicy_AFTER_RUN:
 		out.AfterRun = true
 	default:
-		v.add(prefix+"after_policy", "unknown value %d, want AFTER_CANCEL or AFTER_RUN", p)
+		v.add("after_policy", "unknown value %d, want AFTER_CANCEL or AFTER_RUN", p)
 	}
 }
 
@@ -173,7 +179,7 @@ func (s *Server) items(v *violations, all []fsmpb.TaskSpec, first int, in []*tas
 	out := make([]*fsmpb.TaskSpec, len(in))
 	for i, spec := range in {
 		before := len(v.first)
-		out[i] = s.fill(&all[i], v, "", spec)
+		out[i] = s.fill(&all[i], v, spec)
 		for _, f := range v.first[before:] {
 			f.Field = fmt.Sprintf("tasks[%d].%s", first+i, f.Field)
 		}
@@ -186,7 +192,7 @@ func (v *violations) text(field, s string, most int) {
 		v.add(field, "got %d bytes, want at most %d", len(s), most)
 		return
 	}
-	if strings.ContainsFunc(s, control) {
+	if s != "" && strings.ContainsFunc(s, control) {
 		v.add(field, "got %s, want no control characters", quoted(s))
 	}
 }
@@ -194,14 +200,14 @@ func (v *violations) text(field, s string, most int) {
 func control(r rune) bool { return r < ' ' || r == 0x7f }
 
 // unique checks the unique key and until when it is kept.
-func (v *violations) unique(prefix string, in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
+func (v *violations) unique(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	out.UniqueKey = in.GetUniqueKey()
-	v.text(prefix+"unique_key", out.UniqueKey, maxID)
+	v.text("unique_key", out.UniqueKey, maxID)
 	switch until := in.GetUniqueUntil(); {
 	case until < 0 || until > taskraftv1.UniqueUntil_UNIQUE_UNTIL_START:
-		v.add(prefix+"unique_until", "unknown value %d, want UNIQUE_UNTIL_TERMINAL or UNIQUE_UNTIL_START", until)
+		v.add("unique_until", "unknown value %d, want UNIQUE_UNTIL_TERMINAL or UNIQUE_UNTIL_START", until)
 	case until != 0 && out.UniqueKey == "":
-		v.add(prefix+"unique_until", "given without a unique_key")
+		v.add("unique_until", "given without a unique_key")
 	default:
 		out.UniqueUntilStart = until == taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
 	}

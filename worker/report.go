@@ -48,11 +48,14 @@ func (r *report) verb() Verb {
 // size is about how many bytes the report takes in a message.
 func (r *report) size() int {
 	const fixed = 32
-	follow := 0
-	for _, spec := range r.complete.GetFollowUp() {
-		follow += proto.Size(spec)
+	if r.complete == nil {
+		return fixed + len(r.fail.GetResult()) + len(r.fail.GetError()) + proto.Size(r.fail.GetPark()) + len(r.release.GetDetail())
 	}
-	return fixed + follow + len(r.complete.GetResult()) + len(r.fail.GetResult()) + len(r.fail.GetError()) + proto.Size(r.fail.GetPark()) + len(r.release.GetDetail())
+	n := fixed + len(r.complete.GetResult())
+	for _, spec := range r.complete.GetFollowUp() {
+		n += proto.Size(spec)
+	}
+	return n
 }
 
 // reportOf turns a handler's return into a report.

@@ -51,17 +51,17 @@ func (a *attemptSet) begin(listed map[uint64]struct{}) {
 }
 
 func (a *attemptSet) add(fence uint64) {
-	if !a.has(fence) {
-		a.fences[fence] = struct{}{}
+	before := len(a.fences)
+	if a.fences[fence] = struct{}{}; len(a.fences) > before {
 		a.hash ^= splitmix64(fence)
 	}
 }
 
 func (a *attemptSet) remove(fence uint64) bool {
-	if !a.has(fence) {
+	before := len(a.fences)
+	if delete(a.fences, fence); len(a.fences) == before {
 		return false
 	}
-	delete(a.fences, fence)
 	a.hash ^= splitmix64(fence)
 	return true
 }
