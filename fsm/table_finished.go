@@ -45,7 +45,7 @@ type finishedGroup struct {
 	at     int64  // when the first one was submitted
 	fence  uint64 // of the first one
 
-	kept *keptGroup // on disk; only Snapshot.WriteLocal may look at it, one at a time
+	kept *keptGroup // on disk; only Snapshot.WriteLocal and ForgetKept may look at it, one at a time
 }
 
 // finishedCommon is what many tasks of a group have in common.

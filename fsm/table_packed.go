@@ -139,11 +139,7 @@ func (packed *packedPages) write(t *Task, at int, buffer *spilledPage) {
 			t.Payload, t.sharesPayload = packed.payloads[from:to:to], true
 		}
 	case buffer == nil:
-		own := new(spilledPage)
-		own.open(packed)
-		packed.describe(t, at, &own.tasks.packedTasks)
-		own.payloads = nil
-		t.Payload = own.read(at, 1)
+		packed.by.mustRead(packed.readSpilled(t, at))
 	default:
 		buffer.open(packed)
 		packed.describe(t, at, &buffer.tasks.packedTasks)
@@ -154,10 +150,14 @@ func (packed *packedPages) write(t *Task, at int, buffer *spilledPage) {
 
 // describe sets t to the task at this index, without its payload.
 func (packed *packedPages) describe(t *Task, at int, of *packedTasks) {
+	packed.describeBy(t, at, of.submittedAt[at], of.hashes[at])
+}
+
+func (packed *packedPages) describeBy(t *Task, at int, submittedAt int64, submitted hash) {
 	*t = Task{
 		ID: packed.first + uint64(at), Generation: 1, State: Ready,
 		Options: packed.Options, Attempt: &noAttempt, ResultFields: &noResultFields,
-		SubmittedAt: of.submittedAt[at], EligibleAt: of.submittedAt[at], submittedHash: of.hashes[at],
+		SubmittedAt: submittedAt, EligibleAt: submittedAt, submittedHash: submitted,
 	}
 }
 

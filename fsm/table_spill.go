@@ -116,12 +116,40 @@ func (packed *packedPages) sumPages(tail []byte) {
 	}
 }
 
-// spilledAt returns since when a task waits that is on disk. Whole queues are compared by it again and
-// again, also by several readers at once: so it reads only its page's part of the tail, and keeps nothing.
-func (packed *packedPages) spilledAt(at int) int64 {
+// tailOf returns what the tail has of one task. Lists and comparisons of queues ask again and again,
+// also several at once: so it reads only the part of the task's page, and keeps nothing.
+func (packed *packedPages) tailOf(at int) ([]byte, error) {
 	page, b := at/pageTasks, make([]byte, spilledPageBytes)
-	packed.by.mustRead(readChecked(packed.spilled, b, int64(packed.size)+spilledStarts+int64(page)*spilledPageBytes, packed.pageSums[page]))
-	return int64(binary.LittleEndian.Uint64(b[at%pageTasks*spilledTask:]))
+	err := readChecked(packed.spilled, b, int64(packed.size)+spilledStarts+int64(page)*spilledPageBytes, packed.pageSums[page])
+	return b[at%pageTasks*spilledTask:][:spilledTask], err
+}
+
+// spilledAt returns since when a task waits that is on disk.
+func (packed *packedPages) spilledAt(at int) int64 {
+	b, err := packed.tailOf(at)
+	packed.by.mustRead(err)
+	return int64(binary.LittleEndian.Uint64(b))
+}
+
+// readSpilled sets t to one task that is on disk. The checksum of its payload vouches for its offsets.
+func (packed *packedPages) readSpilled(t *Task, at int) error {
+	b, err := packed.tailOf(at)
+	if err != nil {
+		return err
+	}
+	packed.describeBy(t, at, int64(binary.LittleEndian.Uint64(b)), hash(binary.LittleEndian.Uint64(b[8:])))
+	sum := binary.LittleEndian.Uint32(b[16:])
+	if err := readAll(packed.spilled, b[:8], int64(packed.size)+4*int64(at)); err != nil {
+		return err
+	}
+	from, to := binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:])
+	if from > to || to > packed.size {
+		return fmt.Errorf("a payload from %d to %d of %d bytes", from, to, packed.size)
+	}
+	if from < to {
+		t.Payload = make([]byte, to-from)
+	}
+	return readChecked(packed.spilled, t.Payload, int64(from), sum)
 }
 
 // check returns an error if b is not the payloads of these tasks.

@@ -12,6 +12,7 @@ type queueDemand struct {
 	reserved     int        // tasks taken by assignments planned or in flight
 	push, pull   roundRobin
 	consumers    int // subscriptions, in a round robin or not
+	countedAt    int // its index in what expectSubmitted returned last, if it is there
 	applySeq     uint64
 	toRecheck    bool
 	toSpread     bool

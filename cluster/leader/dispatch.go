@@ -154,12 +154,13 @@ func (l *leadership) dropPlan(c *consumer) {
 // slot, and removes them if not.
 func (l *leadership) updateRoundRobins(c *consumer) {
 	room := c.free() > 0
+	if len(c.subscriptions) == 0 || room == (c.subscriptions[0].next != nil) { // all are in, or none
+		return
+	}
 	for i := range c.subscriptions {
-		s := &c.subscriptions[i]
-		switch in := s.next != nil; {
-		case room && !in:
+		if s := &c.subscriptions[i]; room {
 			s.roundRobin().push(s)
-		case !room && in:
+		} else {
 			s.roundRobin().remove(s)
 		}
 	}
@@ -217,11 +218,10 @@ func (l *leadership) expectSubmitted(specs []*fsmpb.TaskSpec) []taskCount {
 			if !q.ability.Runs(class) {
 				continue
 			}
-			if i := slices.IndexFunc(got, func(tc taskCount) bool { return tc.queue == q }); i >= 0 {
-				got[i].n += n
-			} else {
-				got = append(got, taskCount{q, n})
+			if q.countedAt >= len(got) || got[q.countedAt].queue != q {
+				q.countedAt, got = len(got), append(got, taskCount{queue: q})
 			}
+			got[q.countedAt].n += n
 		}
 	}
 	for _, tc := range got {
