@@ -149,6 +149,9 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 // folder of snapshots, but not the names of the files in their own directory: without
 // these there is an empty snapshot after a power cut, and no log before it any more.
 func (s *snapshotSink) Close() error {
+	if err := s.trickle(); err != nil {
+		return errors.Join(err, s.Cancel())
+	}
 	err := s.SnapshotSink.Close()
 	if err == nil {
 		err = datadir.SyncDir(filepath.Join(s.store.path, s.ID()))
@@ -159,6 +162,15 @@ func (s *snapshotSink) Close() error {
 	}
 	s.store.ended(s.ID())
 	return err
+}
+
+// trickle writes out the file that Raft is about to sync.
+func (s *snapshotSink) trickle() error {
+	f, err := os.Open(filepath.Join(s.folder(), "state.bin"))
+	if err != nil {
+		return nil // Raft closes a sink twice; and its sync does without this
+	}
+	return errors.Join(datadir.Trickle(f), f.Close())
 }
 
 // Cancel implements raft.SnapshotSink.

@@ -37,6 +37,14 @@ func (d *Dir) Share(path string) (*Spool, error) {
 	return &Spool{f}, nil
 }
 
+// Sync makes what was written durable, without holding up the log.
+func (s *Spool) Sync() error {
+	if err := Trickle(s.File); err != nil {
+		return err
+	}
+	return s.File.Sync()
+}
+
 // Close removes the file, or the name that it was shared under.
 func (s *Spool) Close() error { return errors.Join(s.File.Close(), os.Remove(s.Name())) }
 

@@ -1,0 +1,31 @@
+package datadir
+
+import (
+	"errors"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// trickleBytes is how much Trickle gives the disk at a time.
+const trickleBytes = 1 << 20
+
+// Trickle has what was written to a file go to the disk, a little at a time. Call it before the sync
+// of a large file: that alone would give the disk all at once, and every sync of the log would wait
+// behind it. It makes nothing durable. An error counts as that of a sync: the next one may not repeat it.
+func Trickle(f *os.File) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	for at := int64(0); at < info.Size(); at += trickleBytes {
+		err := unix.SyncFileRange(int(f.Fd()), at, trickleBytes, unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER)
+		switch {
+		case errors.Is(err, errors.ErrUnsupported), err == unix.EPERM, err == unix.EINVAL, err == unix.EINTR:
+			return nil // as in some sandboxes: the sync does it all
+		case err != nil:
+			return &os.PathError{Op: "sync_file_range", Path: f.Name(), Err: err}
+		}
+	}
+	return nil
+}
