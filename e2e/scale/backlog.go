@@ -71,8 +71,7 @@ func (b *bench) backlog(ctx context.Context) error {
 			for i, o := range seen[n] {
 				all[i] = value(o, seen[0][i])
 			}
-			slices.Sort(all)
-			return all[len(all)/2]
+			return middle(all)
 		}
 		b.note(costAt(n), median(func(o, _ turn) float64 { return o.micros() }), "µs")
 		b.note(fmt.Sprintf("lifecycles/s with %s queued", count(n)), median(func(o, _ turn) float64 { return o.perSecond }), "/s")

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	defaultPayload, maxPayload = 256, 1500 // bytes
+	payload = 256 // bytes, by default
 	// startTimeout is how long masters may take to have a leader.
 	startTimeout = 30 * time.Second
 )
@@ -24,6 +24,7 @@ type bench struct {
 	options
 	began   time.Time
 	step    string
+	key     string // file with a cluster key, for the steps with TLS
 	storage string
 	figures []figure
 }
@@ -93,7 +94,7 @@ func (b *bench) single(c *localcluster.Cluster) loadgen.Config {
 }
 
 func (b *bench) load(c *localcluster.Cluster, cfg loadgen.Config) loadgen.Config {
-	cfg.Masters, cfg.Payload, cfg.Logger = c.Addrs(), b.payload, slog.New(slog.DiscardHandler)
+	cfg.Masters, cfg.Payload, cfg.Logger = c.Addrs(), payload, slog.New(slog.DiscardHandler)
 	cfg.Warmup, cfg.Duration = b.measure/5, b.measure
 	return cfg
 }

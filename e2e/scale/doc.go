@@ -5,6 +5,7 @@
 //	bench.go    what the steps share: clusters, loads, figures
 //	backlog.go  cost of a lifecycle against the number of queued tasks
 //	large.go    a large backlog: memory, restart, snapshots, lists, kill -9
+//	huge.go     a backlog on disk, with TLS and default settings
 //	snapwatch.go  when snapshots are written
 //	crowd.go    many idle workers
 //	followers.go  those workers, which follow the leader

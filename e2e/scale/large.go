@@ -140,19 +140,30 @@ func (b *bench) restart(ctx context.Context, c *localcluster.Cluster) error {
 	if err != nil {
 		return err
 	}
-	m := followers[0]
+	took, err := restarted(ctx, c, followers[0], false)
+	if err == nil {
+		b.judge("restart of a master until it has caught up", took.Seconds(), "s", b.million(atMost(8)))
+	}
+	return err
+}
+
+// restarted kills a master, and returns how long it takes from its start until it has caught up. A wiped
+// one has lost its data.
+func restarted(ctx context.Context, c *localcluster.Cluster, m *localcluster.Master, wiped bool) (time.Duration, error) {
 	if err := m.Kill(); err != nil {
-		return err
+		return 0, err
+	}
+	if wiped {
+		if err := m.Wipe(); err != nil {
+			return 0, err
+		}
 	}
 	began := time.Now()
 	if err := m.Start(); err != nil {
-		return err
+		return 0, err
 	}
-	if err := c.Rejoined(ctx, m); err != nil {
-		return err
-	}
-	b.judge("restart of a master until it has caught up", time.Since(began).Seconds(), "s", b.million(atMost(8)))
-	return nil
+	err := c.Rejoined(ctx, m)
+	return time.Since(began), err
 }
 
 // beat is a load well below what the masters can do, of single submits in a queue
@@ -186,10 +197,17 @@ func (b *bench) snapshots(ctx context.Context, c *localcluster.Cluster) error {
 
 // gaps kills the leader with -9 under that load.
 func (b *bench) gaps(ctx context.Context, c *localcluster.Cluster) error {
+	return b.longestGap(ctx, c, "")
+}
+
+// longestGap is gaps for a cluster whose key is in a file.
+func (b *bench) longestGap(ctx context.Context, c *localcluster.Cluster, keyFile string) error {
 	if b.kills == 0 {
 		return nil
 	}
-	gaps, err := b.killed(ctx, c, b.beat(c), b.kills)
+	cfg := b.beat(c)
+	cfg.Caller.ClusterKeyFile = keyFile
+	gaps, err := b.killed(ctx, c, cfg, b.kills)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -22,6 +23,7 @@ var steps = []struct {
 }{
 	{"backlog", (*bench).backlog},
 	{"large", (*bench).large},
+	{"huge", (*bench).huge},
 	{"workers", (*bench).crowd},
 	{"reconnect", (*bench).reconnect},
 	{"queues", (*bench).queues},
@@ -41,7 +43,6 @@ type options struct {
 	only              []string
 	short             bool
 	queued            int    // the largest backlog
-	payload           int    // bytes
 	against           string // another version's binary
 	workers           int
 	kills             int
@@ -61,8 +62,7 @@ func parse(args []string) (options, error) {
 	flags.StringVar(&o.out, "out", "", "directory for scale.json and scale.svg; steps that do not run keep their figures there")
 	flags.StringVar(&only, "only", "", "which steps, by comma: "+strings.Join(names, ","))
 	flags.BoolVar(&o.short, "short", false, "everything small: about two minutes in all")
-	flags.IntVar(&o.queued, "queued", 1_000_000, "the largest backlog, in tasks")
-	flags.IntVar(&o.payload, "payload", defaultPayload, "bytes of payload of a task, at most 1,500")
+	flags.IntVar(&o.queued, "queued", 1_000_000, "the largest backlog, in tasks of 256 bytes; the step huge has five times as many of 1 KiB")
 	flags.StringVar(&o.against, "against", "", "the binary of an earlier version, for the step follower")
 	flags.IntVar(&o.workers, "workers", 10_000, "workers in the steps workers and reconnect")
 	flags.IntVar(&o.kills, "kills", 3, "kills of the leader with the largest backlog")
@@ -76,9 +76,6 @@ func parse(args []string) (options, error) {
 	}
 	if o.queued < 1 || o.workers < 1 || o.kills < 0 || o.measure <= 0 {
 		return o, errors.New("queued, workers and measure must be above 0")
-	}
-	if o.payload < 0 || o.payload > maxPayload {
-		return o, fmt.Errorf("payload must be 0 to %d: a call has 500 tasks", maxPayload)
 	}
 	if only == "" {
 		o.only = names
@@ -117,7 +114,15 @@ func main() {
 }
 
 func run(ctx context.Context, o options) error {
-	b := &bench{options: o, began: time.Now()}
+	dir, err := os.MkdirTemp("", "scale-*")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	b := &bench{options: o, began: time.Now(), key: filepath.Join(dir, "cluster.key")}
+	if err := b.makeKey(ctx, b.key); err != nil {
+		return err
+	}
 	var failed error
 	for _, s := range steps {
 		if failed != nil || !slices.Contains(o.only, s.name) {

@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/taskraft/taskraft/internal/loadgen"
@@ -30,15 +27,6 @@ type secured struct {
 
 // tls compares clusters that have a key with ones that speak plain text.
 func (b *bench) tls(ctx context.Context) error {
-	dir, err := os.MkdirTemp("", "scale-*")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	key := filepath.Join(dir, "cluster.key")
-	if err := b.makeKey(ctx, key); err != nil {
-		return err
-	}
 	turns := tlsTurns
 	if b.short {
 		turns = 1
@@ -48,7 +36,7 @@ func (b *bench) tls(ctx context.Context) error {
 		for _, on := range []bool{i%2 == 0, i%2 != 0} {
 			file := ""
 			if on {
-				file = key
+				file = b.key
 			}
 			s, err := b.security(ctx, file)
 			if err != nil {
@@ -63,8 +51,7 @@ func (b *bench) tls(ctx context.Context) error {
 		for _, s := range seen[on] {
 			all = append(all, value(s))
 		}
-		slices.Sort(all)
-		return all[len(all)/2]
+		return middle(all)
 	}
 	for _, f := range []struct {
 		what, unit string
@@ -84,7 +71,7 @@ func (b *bench) tls(ctx context.Context) error {
 		}
 		b.judge(f.what+", TLS", tls, f.unit, want)
 	}
-	for name, file := range map[string]string{"plain text": "", "TLS": key} { // this needs no turns
+	for name, file := range map[string]string{"plain text": "", "TLS": b.key} { // this needs no turns
 		err := b.withKey(ctx, 3, file, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 			memory, err := b.perWorker(ctx, c)
 			if err == nil {

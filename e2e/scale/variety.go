@@ -3,33 +3,54 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/taskraft/taskraft/internal/localcluster"
 )
 
 // queues spreads the batched load over a hundred queues, and over ten thousand concurrency keys,
-// instead of one queue.
+// instead of one queue, with TLS. Each is compared with the one queue of the same turn.
 func (b *bench) queues(ctx context.Context) error {
-	for _, spread := range []struct {
+	spreads := []struct {
 		name         string
 		queues, keys int
-	}{{"1 queue", 1, 0}, {"100 queues", 100, 0}, {"10000 keys", 1, 10_000}} {
-		err := b.with(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
+		rates, costs []float64
+	}{{name: "100 queues", queues: 100}, {name: "1 queue", queues: 1}, {name: "10000 keys", queues: 1, keys: 10_000}}
+	one := &spreads[1] // between the others, so that it is near to both in time
+	for i := range turns * len(spreads) {
+		if b.short && i == len(spreads) {
+			break
+		}
+		s := &spreads[i%len(spreads)]
+		err := b.withKey(ctx, 3, b.key, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 			cfg := b.batched(c)
-			cfg.Queues, cfg.Keys = spread.queues, spread.keys
+			cfg.Queues, cfg.Keys, cfg.Caller.ClusterKeyFile = s.queues, s.keys, b.key
 			o, err := b.put(ctx, c, cfg)
-			if err == nil {
-				b.note("lifecycles/s in "+spread.name, o.perSecond, "/s")
-				b.note("masters' CPU per lifecycle in "+spread.name, float64(o.cost)/1e3, "µs")
-			}
+			s.rates, s.costs = append(s.rates, o.perSecond), append(s.costs, float64(o.cost)/1e3)
+			b.say("%s: %.0f lifecycles/s", s.name, o.perSecond)
 			return err
 		})
 		if err != nil {
 			return err
 		}
 	}
+	for _, s := range spreads {
+		b.note("lifecycles/s in "+s.name, middle(s.rates), "/s")
+		b.note("masters' CPU per lifecycle in "+s.name, middle(s.costs), "µs")
+		if s.name == one.name {
+			continue
+		}
+		shares := make([]float64, len(s.rates))
+		for i := range shares {
+			shares[i] = 100 * s.rates[i] / one.rates[i]
+		}
+		b.judge("lifecycles/s in "+s.name+" against 1 queue", middle(shares), "%", atLeast(75))
+	}
 	return nil
 }
+
+// middle returns the median.
+func middle(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
 
 // payloads gives the tasks other sizes; a call carries at most 256 KiB or one task.
 func (b *bench) payloads(ctx context.Context) error {

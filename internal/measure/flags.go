@@ -7,7 +7,7 @@ import (
 )
 
 // places are the flags of the measuring programs that name files of one machine.
-var places = []string{"taskraft", "data", "out"}
+var places = []string{"taskraft", "against", "data", "out"}
 
 // Flags returns the flags that were set, as a published figure names them: without those
 // that name places on this machine.
