@@ -130,7 +130,7 @@ func DefaultConfig() Config {
 		SnapshotAge:   time.Hour,
 		TailBytes:     64 << 20,
 		EventBytes:    events.DefaultConfig().DiskBytes,
-		PayloadMemory: 64 << 20,
+		PayloadMemory: 32 << 20,
 		QueueDepth:    16384,
 		Logger:        slog.Default(),
 	}

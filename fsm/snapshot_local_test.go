@@ -150,11 +150,13 @@ func TestLocalSnapshotWithoutRoom(t *testing.T) {
 // used, except for payloads, which are not read.
 func TestDamagedLocalSnapshot(t *testing.T) {
 	disk := new(fakeDisk)
-	b := disk.local(t, localTable(t, disk).m)
+	w := localTable(t, disk)
+	waiting := len(disk.pieces) - 1
+	b := disk.local(t, w.m)
 	if _, err := Restore(bytes.NewReader(b)); !errors.Is(err, ErrNewer) {
 		t.Errorf("a local snapshot without its files: %v, want ErrNewer", err)
 	}
-	for _, i := range []int{0, len(disk.pieces) - 1} { // tasks that wait, and a group
+	for _, i := range []int{waiting, len(disk.pieces) - 1} { // tasks that wait, and a group
 		whole := disk.pieces[i]
 		for what, piece := range map[string][]byte{"missing": nil, "short": whole[:len(whole)-1], "changed": append(bytes.Clone(whole[:len(whole)-1]), ^whole[len(whole)-1])} {
 			disk.pieces[i] = piece

@@ -11,6 +11,8 @@ const (
 	// packAfter is the number of ready tasks in a queue from which on new ones are packed: except
 	// for urgent ones, they will not start soon.
 	packAfter = 256 * tableTasks
+	// spillAfter takes its place in a queue that alone has more bytes of payloads than stay in memory.
+	spillAfter = 16 * tableTasks
 	// maxPackedBytes limits the payloads of one packedPages. Large payloads need no packing: there
 	// are few of them per byte.
 	maxPackedBytes = 1 << 20
@@ -32,6 +34,7 @@ type packedPages struct {
 	first        uint64 // the id of the page table's first task
 	*packedTasks        // nil: they are on disk (table_spill.go)
 	payloads     []byte
+	offset       uint32      // of payloads among those that packedTasks counts
 	spilled      io.ReaderAt // nil: they are in memory
 	by           *Spill      // that has put them there
 	size         uint32      // of the payloads there
@@ -135,7 +138,7 @@ func (packed *packedPages) write(t *Task, at int, buffer *spilledPage) {
 	switch {
 	case packed.spilled == nil:
 		packed.describe(t, at, packed.packedTasks)
-		if from, to := packed.starts[at], packed.starts[at+1]; from < to {
+		if from, to := packed.starts[at]-packed.offset, packed.starts[at+1]-packed.offset; from < to {
 			t.Payload, t.sharesPayload = packed.payloads[from:to:to], true
 		}
 	case buffer == nil:

@@ -267,7 +267,8 @@ func (p *spilledPage) read(first, tasks int) []byte {
 	return b
 }
 
-// unspill reads the tasks back that were spilled together with one that starts.
+// unspill reads the tasks back that were spilled together with one that starts: in parts so small
+// that their payloads need not be copied once more.
 func (t *taskTable) unspill(id uint64) {
 	i, ok := t.find(id >> idBits)
 	if !ok {
@@ -277,17 +278,23 @@ func (t *taskTable) unspill(id uint64) {
 	if spilled == nil || spilled.spilled == nil {
 		return
 	}
-	b := make([]byte, int(spilled.size)+spilledTail)
-	spilled.by.mustRead(readAll(spilled.spilled, b, 0))
-	tasks := new(spilledTasks)
-	spilled.by.mustRead(tasks.decode(b[spilled.size:], spilled.size))
-	own := tasks.packedTasks
-	packed := &packedPages{Options: spilled.Options, first: spilled.first, packedTasks: &own, payloads: b[:spilled.size:spilled.size]}
-	c := t.own(i)
-	for page, p := range c.packed {
-		if p == spilled {
-			first := page * pageTasks
-			spilled.by.mustRead(tasks.check(first, pageTasks, packed.payloads[own.starts[first]:]))
+	var r spilledPage
+	r.open(spilled)
+	c, starts := t.own(i), &r.tasks.starts
+	for first, end := 0, 0; first < tablePages; first = end {
+		if end++; c.packed[first] != spilled {
+			continue
+		}
+		from := starts[first*pageTasks]
+		for end < tablePages && c.packed[end] == spilled && starts[(end+1)*pageTasks]-from <= maxSharedPayloads {
+			end++
+		}
+		r.payloads = nil
+		packed := &packedPages{
+			Options: spilled.Options, first: spilled.first, packedTasks: &r.tasks.packedTasks,
+			payloads: r.read(first*pageTasks, (end-first)*pageTasks), offset: from,
+		}
+		for page := first; page < end; page++ {
 			c.packed[page] = packed
 		}
 	}

@@ -196,3 +196,56 @@ func TestLostTime(t *testing.T) {
 		})
 	}
 }
+
+// TestLargePayloadsSpillEarly: a queue that alone has more bytes than stay in memory need not have many
+// tasks for them to go to disk, and they start with their own payloads. A small queue beside it stays.
+func TestLargePayloadsSpillEarly(t *testing.T) {
+	disk := new(fakeDisk)
+	w := newTable(t)
+	w.m.Spill(disk.spill(1 << 20))
+	payload := func(id uint64) []byte { return bytes.Repeat(binary.BigEndian.AppendUint64(nil, id), int(id%700)) }
+	fill := func(queue string, payload func(uint64) []byte) {
+		for range 2 * spillAfter / tableTasks {
+			specs := benchSpecs(tableTasks)
+			for i, s := range specs {
+				s.Queue, s.Payload = queue, payload(w.m.lastTask+uint64(i)+1)
+			}
+			w.apply(submitCmd(specs...))
+		}
+	}
+	fill("large", payload)
+	fill("small", func(uint64) []byte { return []byte("x") })
+	if n := w.m.Snapshot().LocalTasks(); n < spillAfter || n > spillAfter+tableTasks {
+		t.Fatalf("%d tasks are on disk, want those of one queue behind its first %d", n, spillAfter)
+	}
+	w.apply(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "large"}}}))
+	for range 2 * spillAfter / tableTasks {
+		var items []*fsmpb.Completion
+		for _, task := range w.apply(assignCmd(1, tableTasks)).Results[0].Tasks {
+			if !bytes.Equal(task.Payload, payload(task.ID)) {
+				t.Fatalf("task %d starts with another payload", task.ID)
+			}
+			items = append(items, &fsmpb.Completion{Task: task.ID, Fence: task.Fence})
+		}
+		w.apply(completeCmd("w/a", items...))
+	}
+	if n := w.m.EndedTasks(); n != 2*spillAfter {
+		t.Errorf("%d tasks have run, want %d", n, 2*spillAfter)
+	}
+	check(t, w.m)
+}
+
+// TestLostOffsets: a single task is not read by offsets that have changed on disk.
+func TestLostOffsets(t *testing.T) {
+	const id = 100
+	disk := new(fakeDisk)
+	packed := spilledTable(t, disk, 8).m.tasks.tables[0].packed[pageOf(id)]
+	offsets := disk.pieces[0][packed.size+4*id:]
+	for bit := range 64 {
+		offsets[bit/8] ^= 1 << (bit % 8)
+		if err := packed.readSpilled(new(Task), id); err == nil {
+			t.Errorf("bit %d has changed unnoticed", bit)
+		}
+		offsets[bit/8] ^= 1 << (bit % 8)
+	}
+}

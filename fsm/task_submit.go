@@ -208,7 +208,8 @@ func (m *Machine) enter(id uint64, spec *fsmpb.TaskSpec, from *origin) {
 // hasLongBacklog reports whether the queue of these options has so many ready tasks that, except
 // for urgent ones, new ones will not start soon.
 func (m *Machine) hasLongBacklog(o *Options) bool {
-	return m.queueStates[o.Queue].counts[Ready] >= packAfter
+	q, s := m.queueStates[o.Queue], m.spilling()
+	return q.counts[Ready] >= packAfter || s != nil && q.counts[Ready] >= spillAfter && q.liveBytes >= s.Above
 }
 
 // optionsOf returns the options of a new task: from the spec, else from the queue, else the

@@ -14,6 +14,8 @@ const (
 	hugePayload = 1 << 10
 	// hugeTimes is how many times -queued the huge backlog has.
 	hugeTimes = 5
+	// hugeSlots complete no more than is submitted meanwhile: with more the backlog shrinks.
+	hugeSlots = 500
 )
 
 // huge measures a backlog that is many times the masters' memory, with TLS and default settings. An
@@ -53,7 +55,7 @@ func (b *bench) huge(ctx context.Context) error {
 func (b *bench) behind(ctx context.Context, n int, measure time.Duration, filled func(context.Context, *localcluster.Cluster) error) (perSecond float64, err error) {
 	err = b.withKey(ctx, 3, b.key, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 		cfg := b.batched(c)
-		cfg.Producers, cfg.Slots, cfg.Payload, cfg.Duration, cfg.Caller.ClusterKeyFile = keepingUp, fewerSlots, hugePayload, measure, b.key
+		cfg.Slots, cfg.Payload, cfg.Duration, cfg.Caller.ClusterKeyFile = hugeSlots, hugePayload, measure, b.key
 		if n > 0 {
 			cfg.Backlog, cfg.Fill = n, true
 			cfg.Filled = func(ctx context.Context) error {
