@@ -70,7 +70,7 @@
 //	task_*           submit, reports on attempts (attempt, handback), cancel, sweep (bulk cancel),
 //	                 retry of dead tasks (dead), delete; parents, follow-ups, request ids,
 //	                 unique keys and limits of length (unique); what handlers have done (steps)
-//	queue_*          which task a session gets (assign, choose), ready lists (pool, class, keys),
+//	queue_*          which task a session gets (assign, choose, heads), ready lists (pool, class, keys),
 //	                 rate limits, settings, retention (retainall: over all queues)
 //	batch_*          batches; staging in chunks
 //	broadcast_*      one task for every matching worker; its targets

@@ -78,6 +78,11 @@ func TestRecordsReadBack(t *testing.T) {
 				*v = *last
 				v.Task, v.Fence, v.Queue, v.Kind = task, fence, queue, kind
 				again.Again(task, fence, queue, kind)
+			} else if other := &again.pair[1-again.last]; other.Type != 0 && sub > 0 && rng.IntN(2) == 0 {
+				task, fence, queue, kind := v.Task, v.Fence, v.Queue, v.Kind
+				*v = *other
+				v.Task, v.Fence, v.Queue, v.Kind = task, fence, queue, kind
+				again.Alternate(task, fence, queue, kind)
 			} else {
 				*again.Next() = *v
 				again.Add()

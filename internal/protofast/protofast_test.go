@@ -2,6 +2,7 @@ package protofast
 
 import (
 	"bytes"
+	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -94,6 +95,30 @@ func TestCount(t *testing.T) {
 	} {
 		if n, only := Count(c.b, 1); n != c.n || only != c.only {
 			t.Errorf("%s: %d, %t, want %d, %t", name, n, only, c.n, c.only)
+		}
+	}
+}
+
+// TestAgreesWithProtowire: numbers and fields end where protowire says, also overlong and cut ones.
+func TestAgreesWithProtowire(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	some := []byte{0x80, 0xff, 0x8a, 0, 1, 2, 8, 9, 10, 0x7f}
+	for range 100_000 {
+		b := make([]byte, 1+rng.IntN(13))
+		for i := range b {
+			b[i] = some[rng.IntN(1+rng.IntN(len(some)))]
+		}
+		want, n := protowire.ConsumeVarint(b)
+		if got, end := varint(b, 0); n < 0 && end <= len(b) || n >= 0 && (got != want || end != n) {
+			t.Fatalf("%x begins with %d up to %d, want %d up to %d", b, got, end, want, n)
+		}
+		num, typ, n := protowire.ConsumeField(b)
+		r := Read(b)
+		if ok := r.Next(); ok != (n > 0 && num < 128 && typ <= protowire.BytesType) || ok && (r.Num != num || r.next != n) {
+			t.Fatalf("%x: field %d up to %d (%t), want %d up to %d", b, r.Num, r.next, ok, num, n)
+		}
+		if count, _ := Count(b, num); count > 0 != (n > 0) {
+			t.Fatalf("%x: %d fields are counted, the first has %d bytes", b, count, n)
 		}
 	}
 }
