@@ -14,6 +14,7 @@ BIN     := bin/taskraft
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 GOBUILD := scripts/compiling.sh '1 to 2 minutes' env CGO_ENABLED=0 go build -v -trimpath -ldflags '$(LDFLAGS)'
+PGO     := -pgo cmd/taskraft/cpu.pgo
 TIMED   := @scripts/timed.sh
 
 # What targets may be told, as in `make fuzz FUZZTIME=10m`; also BENCHARGS, SCALEARGS, TESTARGS.
@@ -28,7 +29,7 @@ help: ## print this help
 
 .PHONY: build
 build: ## build the static binary bin/taskraft
-	$(TIMED) build $(GOBUILD) -o $(BIN) ./cmd/taskraft
+	$(TIMED) build $(GOBUILD) $(PGO) -o $(BIN) ./cmd/taskraft
 
 .PHONY: tools
 tools: ## install the development tools that are missing (.tools/, protoc, a C compiler)
@@ -132,7 +133,7 @@ sdk-typescript: build ## the TypeScript SDK: types, unit tests, and the cases of
 # The demo's last line is its result, so it prints its own time before that.
 .PHONY: demo
 demo: build ## three masters, three workers, 300 real tasks, one kill -9 of the leader
-	@$(GOBUILD) -o bin/demo ./e2e/demo
+	@$(GOBUILD) $(PGO) -o bin/demo ./e2e/demo
 	@bin/demo -taskraft $(BIN)
 
 .PHONY: release
@@ -159,7 +160,7 @@ bench-scale: build ## how cost grows with backlog, workers, queues, payloads, ma
 # With its symbols, which perf needs.
 .PHONY: bench-budget
 bench-budget: ## microseconds of CPU per lifecycle, stage by stage; needs perf (BENCHARGS='--batch 500 …')
-	@env CGO_ENABLED=0 go build -o bin/symbols/taskraft ./cmd/taskraft
+	@env CGO_ENABLED=0 go build $(PGO) -o bin/symbols/taskraft ./cmd/taskraft
 	$(TIMED) bench-budget go run ./e2e/budget bin/symbols/taskraft $(or $(BENCHARGS),--producers 64 --batch 1 --slots 64)
 
 .PHONY: bench-idle
@@ -170,6 +171,10 @@ bench-idle: build ## what an idle cluster with 100 workers uses: 20 s of CPU, an
 .PHONY: bench-compare
 bench-compare: tools ## Go benchmarks of the tree against BASE (default HEAD), by benchstat
 	$(TIMED) bench-compare scripts/bench-compare.sh $(BASE)
+
+.PHONY: profile
+profile: ## record anew the CPU profile by which the binary is optimised
+	$(TIMED) profile scripts/profile.sh
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME (default 20s)

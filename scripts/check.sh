@@ -43,7 +43,7 @@ generated() {
 # Code under build tags, which ./... leaves out: only the packages that have some.
 tagged() {
 	local tag dirs status=0
-	for tag in vnext chaos mutant; do
+	for tag in vnext chaos mutant profile; do
 		mapfile -t dirs < <(grep -rlE --include='*.go' "^//go:build .*\b$tag\b" cluster cmd client e2e fsm internal outbox rpc verify web worker |
 			xargs -r dirname | sort -u | sed 's|^|./|')
 		if ((${#dirs[@]} == 0)); then

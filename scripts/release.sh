@@ -54,7 +54,7 @@ for platform in "${platforms[@]}"; do
 	echo "release: $name" >&2
 	mkdir "$scratch/$name"
 	cp -r "$common"/. "$scratch/$name"
-	GOOS=$os GOARCH=$arch go build -trimpath -ldflags "-s -w -X main.version=$version" -o "$scratch/$name/$binary" ./cmd/taskraft
+	GOOS=$os GOARCH=$arch go build -trimpath -pgo cmd/taskraft/cpu.pgo -ldflags "-s -w -X main.version=$version" -o "$scratch/$name/$binary" ./cmd/taskraft
 	cyclonedx-gomod bin -json -noserial -notimestamp -version "$version" -output "dist/$name.cdx.json" "$scratch/$name/$binary" 2>"$scratch/sbom.log" ||
 		{ cat "$scratch/sbom.log" >&2 && exit 1; }
 	find "$scratch/$name" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +

@@ -1,0 +1,40 @@
+//go:build profile
+
+package main
+
+import (
+	"errors"
+	"log"
+	"os"
+	"path/filepath"
+	"runtime/pprof"
+	"time"
+)
+
+// A build with this tag is for scripts/profile.sh: each of its processes leaves a CPU profile of some
+// seconds under load beside the binary.
+func init() {
+	const warmup, lasts = 8 * time.Second, 15 * time.Second
+	time.AfterFunc(warmup, func() {
+		if err := profile(lasts); err != nil {
+			log.Fatalf("profile: %v", err)
+		}
+	})
+}
+
+func profile(lasts time.Duration) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(filepath.Dir(self), "*.pprof")
+	if err != nil {
+		return err
+	}
+	if err := pprof.StartCPUProfile(f); err != nil {
+		return errors.Join(err, f.Close())
+	}
+	<-time.After(lasts)
+	pprof.StopCPUProfile()
+	return f.Close()
+}

@@ -1,0 +1,18 @@
+#!/usr/bin/env bash
+# profile.sh: records cmd/taskraft/cpu.pgo, by which make build and make release have the compiler
+# optimise. It is not called default.pgo: vet and the tests would then compile everything twice.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+CGO_ENABLED=0 go build -trimpath -tags profile -o "$scratch/taskraft" ./cmd/taskraft
+
+load() { "$scratch/taskraft" bench --start 3 --duration 23s "$@" >/dev/null; }
+batches=(--producers 8 --batch 500 --slots 4000)
+load
+load "${batches[@]}"
+load "${batches[@]}" --queues 100
+load "${batches[@]}" --keys 10000
+# With a binary that is named so, the profile has no path of this machine.
+(cd "$scratch" && go tool pprof -proto -output all taskraft ./*.pprof)
+cp "$scratch/all" cmd/taskraft/cpu.pgo
