@@ -36,6 +36,7 @@ func (c *Client) submit(ctx context.Context, t *Task) (Receipt, error) {
 	c.batcher.submit(s, len(t.Payload))
 	select {
 	case a := <-s.done:
+		s.resuming.done()
 		s.recycle()
 		return a.receipt, a.err
 	case <-ctx.Done():
@@ -49,6 +50,8 @@ type submission struct {
 	task  Task
 	state atomic.Uint32 // a stage: queued, sent, or over when the caller has given up
 	done  chan submitted
+
+	resuming *resuming // of its call, which sets it before it answers
 }
 
 type submitted struct {
@@ -67,7 +70,7 @@ func newSubmission(ctx context.Context, t Task) *submission {
 
 // recycle takes back a submission whose answer was received.
 func (s *submission) recycle() {
-	s.ctx, s.task = nil, Task{}
+	s.ctx, s.task, s.resuming = nil, Task{}, nil
 	submissions.Put(s)
 }
 

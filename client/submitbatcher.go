@@ -47,7 +47,7 @@ func (s *sentSubmits) reset() {
 	s.submitters, s.tasks = s.submitters[:0], s.tasks[:0]
 }
 
-// submitBatcher sends many submits in few calls. There is no timer: a call takes
+// submitBatcher sends many submits in few calls. A call takes
 // the submits that arrived while earlier calls were under way, so a lone submit never
 // waits.
 type submitBatcher struct {
@@ -134,10 +134,17 @@ func (b *submitBatcher) run() {
 	batch := spareSubmits.Get().(*sentSubmits)
 	defer spareSubmits.Put(batch)
 	for b.take(batch) {
-		began := time.Now()
+		began, callers := time.Now(), newResuming()
+		for _, s := range batch.submitters {
+			if s, waits := s.(*submission); waits {
+				s.resuming = callers
+				callers.add()
+			}
+		}
 		b.send(batch.submitters, batch.tasks)
 		batch.reset()
 		b.note(began)
+		callers.wait()
 		runtime.Gosched() // callers that were just answered can submit again, into the next call
 	}
 }
