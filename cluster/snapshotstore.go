@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -33,10 +34,10 @@ type snapshotStore struct {
 
 	newest atomic.Int64 // bytes of the newest snapshot and of what it names, 0 if there is none
 
-	sending chanmutex.Mutex // held while a local snapshot is made whole
-	held    int64           // maxHeldBytes, but in tests
-	renew   func() error    // takes a snapshot in place of a damaged one
-	renewed atomic.Bool     // that was done, and none was sent since
+	sending chanmutex.Mutex           // held while a local snapshot is made whole
+	held    int64                     // maxHeldBytes, but in tests
+	renew   func() error              // takes a snapshot in place of a damaged one
+	renewed atomic.Pointer[time.Time] // when damage had a snapshot taken anew; nil: one was sent since
 	fatal   func(*Fault)
 
 	mu   sync.Mutex
@@ -93,7 +94,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	r := bufio.NewReader(source)
 	if head, _ := r.Peek(len(localHead)); !bytes.Equal(head, localHead) {
-		s.renewed.Store(false) // this one names nothing that could be damaged
+		s.renewed.Store(nil) // this one names nothing that could be damaged
 		return meta, struct {
 			io.Reader
 			io.Closer

@@ -20,6 +20,9 @@ import (
 // goes by the size, so for a table that compresses well it leaves no time to make them again.
 const maxHeldBytes = 32 << 20
 
+// sameDamage is for how long after a snapshot was taken anew damage means that this has not helped.
+const sameDamage = time.Hour
+
 // stallLimit is for how long a master may take nothing of the snapshot that it is sent; then another
 // one may have its turn.
 const stallLimit = time.Minute
@@ -99,17 +102,21 @@ func (l *localSnapshot) reopen() (*spill.Files, io.ReadCloser, error) {
 // try finds a new snapshot: memory may have the tasks intact, or not need them any more. If that has not
 // helped the master ends, so that one leads that can give others a copy.
 func (s *snapshotStore) madeWhole(err error) {
+	renewed := s.renewed.Load()
 	switch _, lost := errors.AsType[*fsm.SpillError](err); {
 	case err == nil:
-		s.renewed.Store(false)
+		s.renewed.Store(nil)
 	case !lost && !errors.Is(err, fsm.ErrCorrupt):
-	case s.renewed.Swap(true):
+	case renewed != nil && time.Since(*renewed) < sameDamage:
 		s.fatal(&Fault{Kind: FaultDisk, Err: fmt.Errorf("make a whole snapshot: %w", err)})
 	default:
 		s.own.log.Warn("snapshot is damaged and is taken anew", slog.Any("err", err))
 		if err := s.renew(); err != nil {
 			s.own.log.Warn("snapshot not taken", slog.Any("err", err))
+			pause(s.own.ctx, snapshotRetry)
+			return
 		}
+		s.renewed.Store(new(time.Now()))
 	}
 }
 

@@ -60,9 +60,9 @@ func (t *Task) concurrencyKey() string {
 // dropKey drops a key without tasks.
 func (q *queueState) dropKey(k *concurrencyKey) {
 	delete(q.keys, k.name)
-	k.queue = nil
+	k.queue, k.own.ready.rest = nil, nil // recentKeys may keep it
 	if len(q.m.spareKeys) < maxSpareKeys {
-		k.name, k.own.ready.rest = "", nil
+		k.name = ""
 		q.m.spareKeys = append(q.m.spareKeys, k)
 	}
 }

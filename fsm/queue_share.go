@@ -232,6 +232,7 @@ func (q *queueState) moveToPlain() {
 			ln.list.plain = ln.ready
 		}
 		delete(q.keys, "")
+		*k = concurrencyKey{}
 	}
 }
 
