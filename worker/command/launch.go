@@ -67,11 +67,18 @@ func (c *children) launch(start func()) {
 }
 
 // launchAlone runs start on a thread of its own, which may be changed for ever: it ends once ended
-// is closed.
+// is closed. That is never the first thread: it cannot end, and the kernel takes it for the whole
+// process, which a program that is confined together with it could signal and look into.
 func launchAlone(start func(), ended <-chan struct{}) {
 	done := make(chan struct{})
 	go func() {
-		runtime.LockOSThread() // and never unlocked: Go then ends the thread with this goroutine
+		runtime.LockOSThread() // and not unlocked once it is changed: Go then ends the thread with this goroutine
+		if onFirstThread() {
+			launchAlone(start, ended) // which gets another one while this one is held
+			runtime.UnlockOSThread()
+			close(done)
+			return
+		}
 		start()
 		close(done)
 		<-ended
