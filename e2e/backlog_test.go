@@ -16,7 +16,7 @@ import (
 // TestBacklogOnDisk: tasks that wait in the files of local snapshots outlive the leader, all masters and
 // one disk, and each then runs with its own payload.
 func TestBacklogOnDisk(t *testing.T) {
-	c := newCluster(t, "--payload-memory", "1MiB", "--snapshot-bytes", "64KiB", "--tail-bytes", "1MiB")
+	c := newCluster(t, "--payload-memory", "4MiB", "--snapshot-bytes", "64KiB", "--tail-bytes", "1MiB")
 	ctx, submitter := within(t, 2*time.Minute), newClient(t, c.Addrs())
 	payloads := make(map[uint64]string)
 	submit := func() {
@@ -30,7 +30,9 @@ func TestBacklogOnDisk(t *testing.T) {
 			payloads[r.ID] = string(tasks[i].Payload)
 		}
 	}
-	for len(payloads) < 90_000 { // 65,536 stay in memory, and a local snapshot names at least 16,384
+	// 65,536 fill the memory for payloads, and a local snapshot names at least 16,384 more: so by the first
+	// one the log is cut, and a master without data needs a snapshot.
+	for len(payloads) < 90_000 {
 		submit()
 	}
 	for _, m := range c.Masters() {
