@@ -108,6 +108,9 @@ func (s *snapshotStore) madeWhole(err error) {
 		s.renewed.Store(nil)
 	case !lost && !errors.Is(err, fsm.ErrCorrupt):
 	case renewed != nil && time.Since(*renewed) < sameDamage:
+		if !lost { // which says itself what to do
+			err = fmt.Errorf("%w: a new one is damaged, too: check the disk, then empty this master's data directory and start it with --rejoin if other masters have the table", err)
+		}
 		s.fatal(&Fault{Kind: FaultDisk, Err: fmt.Errorf("make a whole snapshot: %w", err)})
 	default:
 		s.own.log.Warn("snapshot is damaged and is taken anew", slog.Any("err", err))

@@ -46,7 +46,7 @@ func (b *bench) follower(ctx context.Context) error {
 			return err
 		}
 		if leader, err := c.Leader(ctx); err != nil || leader == ours || leader == theirs {
-			return errors.Join(err, errors.New("the leader changed"))
+			return errors.Join(err, errors.New("the leader changed while followers were compared: run it again on an idle machine"))
 		}
 		b.note("follower's CPU per lifecycle, earlier version", 1e6*earlier.Seconds()/float64(o.Completed), "µs")
 		b.note("follower's CPU per lifecycle", 1e6*now.Seconds()/float64(o.Completed), "µs")
