@@ -39,6 +39,7 @@
 //	clusters.go       a Client for each of several clusters
 //	submit.go         one submit
 //	submitbatcher.go  few calls for many submits
+//	resuming.go       callers that the next of these calls waits for
 //	handle.go         one submit and its task, asynchronously
 //	runall.go         many tasks, one iteration over their results
 //	watch.go          one stream for the ends of many tasks

@@ -47,9 +47,8 @@ func (s *sentSubmits) reset() {
 	s.submitters, s.tasks = s.submitters[:0], s.tasks[:0]
 }
 
-// submitBatcher sends many submits in few calls. A call takes
-// the submits that arrived while earlier calls were under way, so a lone submit never
-// waits.
+// submitBatcher sends many submits in few calls. A call takes the submits that arrived while earlier
+// calls were under way and their callers woke up, so a lone submit never waits.
 type submitBatcher struct {
 	c *Client
 

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// backlogTasks are so many that the last ones are on disk.
+	// backlogTasks are so many that most are on disk.
 	backlogTasks = 70_000
 	backlogStep  = 500 // at a time
 )
