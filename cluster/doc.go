@@ -10,7 +10,6 @@
 //	 ├ replica            the engine's entries and reads → Raft                 replica.go
 //	 ├ applier            committed entries → the table (raft.FSM)              applier.go
 //	 │  └ eventWriter     what entries did → the ring of events                 eventwriter.go, events.go
-//	 ├ parallelAppender   entries go to followers while the leader writes them  parallelappend.go
 //	 ├ peers              what masters ask and tell each other                  peers.go, peerhandlers.go
 //	 ├ successors         which master is next, and how leadership gets there  successors.go, leadershiptransfer.go
 //	 ├ members            forming a cluster, joining, adding, removing          formation.go, join.go, membership.go

@@ -45,9 +45,8 @@ type Config struct {
 	OnResume func(hung time.Duration)
 	OnFatal  func(err error)
 
-	// Storing is given entries before StoreLogs writes them, with the term of the
-	// entry before them, 0 when that is not known. It must not keep them.
-	Storing func(prev uint64, logs []*raft.Log)
+	// Storing is given entries before StoreLogs writes them, with their checksums. It must not change them.
+	Storing func(logs []*raft.Log)
 	// Stored is called when StoreLogs has stored entries, before it returns.
 	Stored func()
 
@@ -110,7 +109,7 @@ func (c *Config) setDefaults() {
 		c.BeforeWrite = func() error { return nil }
 	}
 	if c.Storing == nil {
-		c.Storing = func(uint64, []*raft.Log) {}
+		c.Storing = func([]*raft.Log) {}
 	}
 	if c.Stored == nil {
 		c.Stored = func() {}

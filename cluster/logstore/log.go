@@ -85,8 +85,7 @@ func (s *Store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{l
 
 // StoreLogs stores entries durably, all or none. Their indexes must
 // continue the log, unless it is empty. Entries without a checksum get one, in place;
-// those with one, which come from a leader, must be undamaged. Those that StoreParallel
-// stored are not written again.
+// those with one, which come from a leader, must be undamaged.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
@@ -96,23 +95,16 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	}
 	s.appendMu.Lock()
 	defer s.appendMu.Unlock()
-	missing, err := s.takeParallel(logs)
+	err := s.write("store entries", func() error {
+		if err := s.admit(logs); err != nil {
+			return err
+		}
+		s.cfg.Storing(logs)
+		return s.entries.StoreLogs(logs)
+	})
 	if err != nil {
 		return err
 	}
-	if len(missing) > 0 {
-		err := s.write("store entries", func() error {
-			if err := s.admit(logs); err != nil {
-				return err
-			}
-			s.cfg.Storing(s.lastTerm, missing)
-			return s.entries.StoreLogs(missing)
-		})
-		if err != nil {
-			return err
-		}
-	}
-	s.lastTerm = logs[len(logs)-1].Term
 	s.mu.Lock()
 	for _, l := range logs {
 		s.span.add(l.Index, entrySize(l))
@@ -176,10 +168,6 @@ func (s *Store) DeleteRange(lo, hi uint64) error {
 	case hi == sp.last():
 		defer s.appendMu.Unlock()
 		if err := s.allowReplacing(lo, sp.first); err != nil {
-			return err
-		}
-		s.lastTerm = 0
-		if err := s.dropParallel(); err != nil {
 			return err
 		}
 		return s.deleteBack(lo, hi)

@@ -34,8 +34,6 @@ type Store struct {
 	deleteBytes   int64
 
 	appendMu chanmutex.Mutex // one change at the end of the log at a time
-	lastTerm uint64          // of the last entry; 0: not known
-	parallel parallelEntries
 
 	mu   sync.RWMutex // guards span
 	span span
@@ -135,9 +133,6 @@ type Stats struct {
 	FsyncP50, FsyncP99 time.Duration
 	Writes             uint64
 	Hung               bool // a write is over its deadline
-	// ParallelStored counts the entries that StoreParallel stored, ParallelUsed those
-	// of them that Raft brought later: both since the store was opened.
-	ParallelStored, ParallelUsed uint64
 }
 
 // Stats returns the present figures.
@@ -146,7 +141,6 @@ func (s *Store) Stats() Stats {
 	s.mu.RLock()
 	st.First, st.Last, st.Bytes = s.span.first, s.span.last(), s.span.since(0)
 	s.mu.RUnlock()
-	st.ParallelStored, st.ParallelUsed = s.parallel.stored.Load(), s.parallel.used.Load()
 	st.FileBytes = s.fileBytes()
 	st.FsyncP50, st.FsyncP99, st.Writes = s.latency.percentiles()
 	st.Hung = s.guard.hung.Load() > 0

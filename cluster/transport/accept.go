@@ -145,18 +145,10 @@ func (p *Port) alive(who Caller) bool {
 func (p *Port) serve(c *conn) {
 	switch c.kind {
 	case KindRaft:
-		p.mu.Lock()
-		tr := p.raft
-		p.mu.Unlock()
-		if tr == nil || !tr.stream.deliver(c) {
-			c.Close()
-		}
+		p.serveRaft(c)
 	case KindWatch:
 		// Silent for life: no deadline, nothing written, and the watcher says nothing.
 		_, _ = io.ReadFull(c, make([]byte, 1))
-		c.Close()
-	case KindFeed:
-		p.serveFeed(c)
 		c.Close()
 	case KindPeer, KindIdentify:
 		p.serveCalls(c)

@@ -120,8 +120,8 @@ func TestCloseEndsWhoWaitsInAPipeline(t *testing.T) {
 	}
 	sent, ended := make(chan struct{}, 64), make(chan error, 1)
 	go func() { // nothing reads p.Consumer()
-		for {
-			args := &raft.AppendEntriesRequest{Term: 1, Entries: entries(1)}
+		for prev := uint64(0); ; prev++ {
+			args := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: prev, Entries: []*raft.Log{{Index: prev + 1, Term: 1}}}
 			if _, err := p.AppendEntries(args, new(raft.AppendEntriesResponse)); err != nil {
 				ended <- err
 				return

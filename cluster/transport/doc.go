@@ -1,6 +1,6 @@
 // Package transport is everything on the Raft port of a master.
 //
-// One TCP listener serves five kinds of connection. Each begins with a hello
+// One TCP listener serves four kinds of connection. Each begins with a hello
 // that names the cluster, the caller, the callee and the caller's process (its
 // boot id); the answer names the answering side in the same way, and both sides
 // close the connection unless all of it matches. Raft itself dials addresses and
@@ -13,7 +13,6 @@
 //	peer      Call / Handle                    refused        yes
 //	watch     nothing; its end is the message  refused        yes
 //	identify  Call / Handle(..., Anyone, ...)  yes            yes
-//	feed      Feed.Send to Config.OnFeed       refused        yes
 //
 // # Use
 //
@@ -60,6 +59,10 @@
 // followers have been told is not repeated beside them (heartbeat.go, append.go). A snapshot
 // that brings nothing is answered here and never reaches Raft, which would throw its log
 // away for it (install.go).
+//
+// To a follower that is in step, entries go in a form of our own (appendwire.go, sender.go,
+// appendserve.go): while the leader still writes them, and to those beyond a majority
+// several at a time (thrifty.go). A follower of an older version gets the library's pipeline.
 //
 // # Observed death
 //

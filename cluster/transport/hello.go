@@ -10,13 +10,12 @@ import (
 // Kind is what a connection carries.
 type Kind uint8
 
-// The kinds of connection.
+// The kinds of connection. Older versions offer a fifth, and do without it when it is refused.
 const (
 	KindRaft Kind = iota + 1
 	KindPeer
 	KindWatch
 	KindIdentify
-	KindFeed
 )
 
 func (k Kind) String() string {
@@ -29,8 +28,6 @@ func (k Kind) String() string {
 		return "watch"
 	case KindIdentify:
 		return "identify"
-	case KindFeed:
-		return "feed"
 	}
 	return fmt.Sprintf("kind %d", uint8(k))
 }
@@ -83,7 +80,7 @@ func readHello(r io.Reader) (hello, error) {
 	var h hello
 	tag, err := readFrame(r, &h.cluster, &h.caller, &h.callee, &h.boot, &h.addr)
 	h.kind = Kind(tag)
-	if err == nil && (h.kind < KindRaft || h.kind > KindFeed || h.boot == "") {
+	if err == nil && (h.kind < KindRaft || h.kind > KindIdentify || h.boot == "") {
 		err = errGarbage
 	}
 	return h, err

@@ -31,9 +31,6 @@ type Config struct {
 	// Beat is the time between Raft's heartbeats to a follower, a fifth of its
 	// HeartbeatTimeout; 0 sends each when Raft asks for it.
 	Beat time.Duration
-	// OnFeed gets what other masters of the cluster send by Feed, one at a time from
-	// each; b is its own. Default: it is dropped.
-	OnFeed func(from Caller, b []byte)
 	// Gate says which connections are TLS; nil: none is.
 	Gate *trust.Gate
 	// Owner is the only user of this machine, besides root, whose masters are answered and called; nil: all are.
@@ -98,9 +95,6 @@ func New(cfg Config) (*Port, error) {
 	}
 	if cfg.HandshakeTimeout <= 0 {
 		cfg.HandshakeTimeout = 3 * time.Second
-	}
-	if cfg.OnFeed == nil {
-		cfg.OnFeed = func(Caller, []byte) {}
 	}
 	if cfg.OnRefused == nil {
 		cfg.OnRefused = func(*RefusedError) {}

@@ -16,6 +16,9 @@ import (
 	"github.com/taskraft/taskraft/internal/aligned"
 )
 
+// rpcTimeout bounds each step of an RPC.
+const rpcTimeout = 3 * time.Second
+
 // Raft is hashicorp/raft's transport over the port. It joins server id and
 // address before every dial, so each connection is checked against the server
 // that Raft means; bounds AppendEntries by bytes; keeps heartbeats off the
@@ -31,8 +34,9 @@ type Raft struct {
 	pacer  heartbeatPacer
 	close  sync.Once
 
-	whole  chan received
-	newest atomic.Pointer[arrival] // nil: no snapshot has begun to come in
+	appends chan raft.RPC // of serveAppends
+	whole   chan received
+	newest  atomic.Pointer[arrival] // nil: no snapshot has begun to come in
 
 	mu    sync.Mutex
 	pipes map[*pipeline]struct{} // nil: closed
@@ -78,9 +82,10 @@ func (p *Port) Raft(log hclog.Logger) (*Raft, error) {
 	s := newStream(p)
 	r := &Raft{
 		stream: s, id: raft.ServerID(p.server), addr: JoinAddr(p.server, p.cfg.Advertise),
-		rpcs: make(chan raft.RPC), done: make(chan struct{}), whole: make(chan received), pipes: map[*pipeline]struct{}{},
+		rpcs: make(chan raft.RPC), done: make(chan struct{}),
+		appends: make(chan raft.RPC), whole: make(chan received), pipes: map[*pipeline]struct{}{},
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: s, Logger: log, MaxPool: 3, MaxRPCsInFlight: 2, Timeout: 3 * time.Second,
+			Stream: s, Logger: log, MaxPool: 3, MaxRPCsInFlight: 2, Timeout: rpcTimeout,
 			MsgpackUseNewTimeFormat: true,
 		}),
 	}
@@ -95,16 +100,9 @@ func (r *Raft) pump(replica Replica) {
 	for open := true; open; {
 		select {
 		case rpc := <-r.NetworkTransport.Consumer():
-			switch args := rpc.Command.(type) {
-			case *raft.AppendEntriesRequest:
-				limitCommit(args)
-				continueSnapshot(args, replica)
-				open = r.hand(rpc)
-			case *raft.InstallSnapshotRequest:
-				r.receive(rpc, args, replica)
-			default:
-				open = r.hand(rpc)
-			}
+			open = r.pass(rpc, replica)
+		case rpc := <-r.appends:
+			open = r.pass(rpc, replica)
 		case s := <-r.whole:
 			open = r.install(s.rpc, replica)
 			go s.spool.Close() // it was read, and its disk may hang
@@ -112,6 +110,19 @@ func (r *Raft) pump(replica Replica) {
 			return
 		}
 	}
+}
+
+// pass hands an RPC on; false when the transport is closed.
+func (r *Raft) pass(rpc raft.RPC, replica Replica) bool {
+	switch args := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		limitCommit(args)
+		continueSnapshot(args, replica)
+	case *raft.InstallSnapshotRequest:
+		r.receive(rpc, args, replica)
+		return true
+	}
+	return r.hand(rpc)
 }
 
 // Consumer returns the incoming RPCs, heartbeats among them.
@@ -149,7 +160,11 @@ func (r *Raft) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
 
 // AppendEntriesPipeline implements raft.Transport.
 func (r *Raft) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	p, err := r.NetworkTransport.AppendEntriesPipeline(id, join(id, target))
+	var p raft.AppendPipeline
+	p, err := r.newSender(id, join(id, target))
+	if errors.Is(err, errOlderFollower) {
+		p, err = r.NetworkTransport.AppendEntriesPipeline(id, join(id, target))
+	}
 	if err != nil {
 		return nil, err
 	}

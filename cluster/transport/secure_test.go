@@ -39,25 +39,12 @@ func secured(g *trust.Gate) Config {
 func TestAllKindsAreSecured(t *testing.T) {
 	ctx := within(t)
 	k := newKey(t)
-	fed := make(chan string, 1)
-	n2cfg := secured(gateOf(t, k))
-	n2cfg.OnFeed = func(_ Caller, b []byte) { fed <- string(b) }
-	n1, n2 := listen(t, "n1/a", secured(gateOf(t, k))), listen(t, "n2/b", n2cfg)
+	n1, n2 := listen(t, "n1/a", secured(gateOf(t, k))), listen(t, "n2/b", secured(gateOf(t, k)))
 	if err := ping(ctx, n1, n2.self()); err != nil {
 		t.Errorf("call: %v", err)
 	}
 	if err := n1.Call(ctx, Peer{Addr: n2.Addr()}, "identify", struct{}{}, nil); err != nil {
 		t.Errorf("identify: %v", err)
-	}
-	feed, err := n1.Feed(ctx, n2.self())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := feed.Send(append(BeginFeed(nil), "entry"...)); err != nil {
-		t.Errorf("feed: %v", err)
-	}
-	if got := <-fed; got != "entry" {
-		t.Errorf("fed %q", got)
 	}
 	w, err := n1.Watch(ctx, n2.self())
 	if err != nil {
@@ -73,7 +60,7 @@ func TestAllKindsAreSecured(t *testing.T) {
 	}()
 	for name, cfg := range map[string]Config{"another key": secured(gateOf(t, newKey(t))), "no key": config()} {
 		stranger := listen(t, "n3/c", cfg)
-		for _, kind := range []Kind{KindRaft, KindPeer, KindWatch, KindIdentify, KindFeed} {
+		for _, kind := range []Kind{KindRaft, KindPeer, KindWatch, KindIdentify} {
 			if _, _, err := stranger.dial(ctx, kind, n2.self()); err == nil {
 				t.Errorf("a %s connection with %s was let in", kind, name)
 			}

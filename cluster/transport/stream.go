@@ -26,7 +26,7 @@ func newStream(p *Port) *stream {
 }
 
 // deliver hands an admitted connection to Accept and reports whether it was taken.
-func (s *stream) deliver(c *conn) bool {
+func (s *stream) deliver(c net.Conn) bool {
 	select {
 	case s.conns <- c:
 		select {

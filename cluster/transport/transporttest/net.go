@@ -53,14 +53,20 @@ func (n *Net) set(addr string, f fault) {
 	}
 	n.faults[addr] = f
 	for c := range n.conns {
-		switch {
-		case c.addr != addr:
-		case f == reject, c.lossy && f == none:
-			c.reset = true
-			c.Conn.Close()
-		case f == drop:
-			c.lossy = true
+		if c.addr == addr {
+			c.suffer(f)
 		}
+	}
+}
+
+// suffer is called with net.mu held.
+func (c *conn) suffer(f fault) {
+	switch {
+	case f == reject, c.lossy && f == none:
+		c.reset = true
+		c.Conn.Close()
+	case f == drop:
+		c.lossy = true
 	}
 }
 
@@ -87,8 +93,9 @@ func (n *Net) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	c := &conn{Conn: nc, net: n, addr: addr}
 	n.mu.Lock()
+	defer n.mu.Unlock()
 	n.conns[c] = struct{}{}
-	n.mu.Unlock()
+	c.suffer(n.faults[addr]) // one that began during the dial
 	return c, nil
 }
 

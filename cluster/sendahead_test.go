@@ -3,6 +3,9 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"os"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,30 +15,41 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// used counts what followers had on disk before Raft brought it.
-func (c *testCluster) used() (n uint64) {
-	for _, x := range c.nodes {
-		if x != nil {
-			n += x.store.Stats().ParallelUsed
-		}
+// watchedDisk calls a function before each sync, once there is one.
+type watchedDisk struct{ syncing atomic.Pointer[func()] }
+
+func (*watchedDisk) Writing(*os.File, []byte, int64) error { return nil }
+func (*watchedDisk) SyncingNames(string) error             { return nil }
+
+func (d *watchedDisk) Syncing(*os.File) error {
+	if f := d.syncing.Load(); f != nil {
+		(*f)()
 	}
-	return n
+	return nil
 }
 
-// Followers write while the leader does, also under the next leader; what a follower
-// has not got that way it gets from Raft.
-func TestEntriesRunAhead(t *testing.T) {
-	c := newTestCluster(t, 3, nil)
+// Followers have an entry that their leader has not synced yet, also under the next leaders.
+func TestFollowersWriteWhileTheLeaderDoes(t *testing.T) {
+	var disks [3]watchedDisk
+	c := newTestCluster(t, len(disks), func(i int, cfg *Config) { cfg.hooks.disk = &disks[i] })
 	c.startAll()
 	for term := range 3 {
-		before, sent := c.used(), 0
-		eventually(t, "entries run ahead", func() bool {
-			c.submit(fmt.Sprintf("t%d-%d", term, sent))
+		at, nodes := c.leader(), slices.Clone(c.nodes)
+		var ahead atomic.Bool
+		disks[at].syncing.Store(new(func() {
+			own := nodes[at].store.Stats().Last
+			for i := 0; i < 50 && !ahead.Load() && pause(t.Context(), time.Millisecond); i++ {
+				ahead.Store(slices.ContainsFunc(nodes, func(n *Node) bool { return n.store.Stats().Last > own }))
+			}
+		}))
+		sent := 0
+		eventually(t, "a follower is ahead of its leader", func() bool {
 			sent++
-			return c.used() > before+20
+			c.submit(fmt.Sprintf("t%d-%d", term, sent))
+			return ahead.Load()
 		})
+		disks[at].syncing.Store(nil)
 		c.sameDigest()
-		at := c.leader()
 		c.crash(at)
 		c.submit(fmt.Sprintf("t%d-after", term))
 		c.start(at)
@@ -78,7 +92,7 @@ func (c *testCluster) orphan(i int, requestID string) {
 	if err := errors.Join(leader.Adopt("x"), leader.StoreLog(l)); err != nil {
 		c.t.Fatal(err)
 	}
-	if err := s.StoreParallel(logstore.EncodeParallel(nil, last.Term, []*raft.Log{l})); err != nil {
+	if err := s.StoreLog(l); err != nil {
 		c.t.Fatal(err)
 	}
 }

@@ -1,0 +1,70 @@
+package transport
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// serveRaft serves a raft connection by its first byte, or hands it to the library.
+func (p *Port) serveRaft(c *conn) {
+	first := make([]byte, 1)
+	_, err := io.ReadFull(c, first)
+	p.mu.Lock()
+	tr := p.raft
+	p.mu.Unlock()
+	switch {
+	case err != nil || tr == nil:
+	case first[0] == appendMark:
+		if err := tr.serveAppends(c); err != nil && !hungUp(err) {
+			p.log.Debug("connection for entries ended", "peer", c.peer.ID, "err", err)
+		}
+	case tr.stream.deliver(&begun{c, io.MultiReader(bytes.NewReader(first), c)}):
+		return
+	}
+	c.Close()
+}
+
+// begun is a connection of which something was read already.
+type begun struct {
+	net.Conn
+	all io.Reader
+}
+
+func (b *begun) Read(p []byte) (int, error) { return b.all.Read(p) }
+
+// serveAppends has Raft answer a leader's requests, one after the other, until the connection ends.
+func (r *Raft) serveAppends(c *conn) error {
+	from := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.peer.ID), Addr: []byte(JoinAddr(c.peer.ID, c.peer.Addr))}
+	in, out := bufio.NewReader(c), append(make([]byte, 0, answerSize), appendMark)
+	answers := make(chan raft.RPCResponse, 1)
+	for {
+		_ = c.SetWriteDeadline(time.Now().Add(rpcTimeout)) // one that is closed fails the write
+		if _, err := c.Write(out); err != nil {
+			return err
+		}
+		args, err := readRequest(in)
+		if err != nil {
+			return err
+		}
+		args.RPCHeader = from
+		select {
+		case r.appends <- raft.RPC{Command: args, RespChan: answers}:
+		case <-r.done:
+			return nil
+		}
+		select {
+		case a := <-answers:
+			if a.Error != nil {
+				return a.Error
+			}
+			out = appendAnswer(out[:0], a.Response.(*raft.AppendEntriesResponse))
+		case <-r.done:
+			return nil
+		}
+	}
+}

@@ -1,0 +1,308 @@
+package transport
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// fakeFollower answers a sender in virtual time.
+type fakeFollower struct {
+	*sender
+	far   net.Conn
+	takes atomic.Int64 // to answer, in ns
+	term  atomic.Uint64
+
+	mu       sync.Mutex
+	requests []*raft.AppendEntriesRequest
+	matched  uint64 // as Raft was told
+	failures []raft.AppendFuture
+}
+
+func (f *fakeFollower) serve(t *testing.T) {
+	requests := make(chan *raft.AppendEntriesRequest, 100) // a socket's buffer
+	go func() {
+		defer close(requests)
+		for in := bufio.NewReader(f.far); ; {
+			args, err := readRequest(in)
+			if err != nil {
+				return
+			}
+			f.mu.Lock()
+			f.requests = append(f.requests, args)
+			f.mu.Unlock()
+			requests <- args
+		}
+	}()
+	end := uint64(1)
+	for args := range requests {
+		if args.PrevLogEntry != end {
+			t.Errorf("%s has entry %d and gets what follows %d", f.to, end, args.PrevLogEntry)
+		}
+		end += uint64(len(args.Entries))
+		if !sleepUnless(time.Duration(f.takes.Load()), f.closed) {
+			return
+		}
+		term := max(f.term.Load(), args.Term)
+		_, _ = f.far.Write(appendAnswer(nil, &raft.AppendEntriesResponse{Term: term, Success: term == args.Term}))
+	}
+}
+
+func sleepUnless(d time.Duration, end <-chan struct{}) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-end:
+		return false
+	}
+}
+
+// got returns how many requests with entries have come, and the last entry.
+func (f *fakeFollower) got() (requests int, last uint64) {
+	synctest.Wait()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, args := range f.requests {
+		if n := len(args.Entries); n > 0 {
+			requests, last = requests+1, args.Entries[n-1].Index
+		}
+	}
+	return requests, last
+}
+
+// fakeLeader does to senders what Raft does.
+type fakeLeader struct {
+	t         *testing.T
+	tr        *Raft
+	followers []*fakeFollower
+	members   raft.Configuration
+	last      uint64
+	answered  chan struct{}
+}
+
+const fakeTerm = 2
+
+// newFakeLeader returns one whose followers have entry 1 and take so long to answer.
+func newFakeLeader(t *testing.T, takes ...time.Duration) *fakeLeader {
+	port, err := New(config())
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := &fakeLeader{t: t, tr: &Raft{stream: newStream(port), pipes: map[*pipeline]struct{}{}}, last: 1, answered: make(chan struct{}, 1)}
+	l.members.Servers = []raft.Server{{ID: "leader"}}
+	for i, d := range takes {
+		near, far := net.Pipe()
+		f := &fakeFollower{far: far}
+		if f.sender, err = l.tr.startSender(raft.ServerID(fmt.Sprint("f", i)), near); err != nil {
+			t.Fatal(err)
+		}
+		f.takes.Store(int64(d))
+		t.Cleanup(func() { f.Close() })
+		go f.serve(t)
+		go l.consume(f)
+		l.tr.pipes[&pipeline{AppendPipeline: f.sender}] = struct{}{}
+		l.followers, l.members.Servers = append(l.followers, f), append(l.members.Servers, raft.Server{ID: f.to})
+	}
+	l.ask(nil)
+	time.Sleep(time.Second)
+	return l
+}
+
+func (l *fakeLeader) consume(f *fakeFollower) {
+	for {
+		select {
+		case q := <-f.Consumer():
+			f.mu.Lock()
+			if logs := q.Request().Entries; !q.Response().Success {
+				f.failures = append(f.failures, q)
+			} else if len(logs) > 0 {
+				f.matched = logs[len(logs)-1].Index
+			}
+			f.mu.Unlock()
+			select {
+			case l.answered <- struct{}{}:
+			default:
+			}
+		case <-f.closed:
+			return
+		}
+	}
+}
+
+func (l *fakeLeader) CommitIndex() uint64 {
+	var matched []uint64
+	for i, f := range l.followers {
+		f.mu.Lock()
+		if l.members.Servers[i+1].Suffrage == raft.Voter {
+			matched = append(matched, f.matched)
+		}
+		f.mu.Unlock()
+	}
+	slices.Sort(matched)
+	return matched[len(matched)/2]
+}
+
+func (l *fakeLeader) GetConfiguration() raft.ConfigurationFuture { return l }
+func (l *fakeLeader) Configuration() raft.Configuration          { return l.members }
+func (*fakeLeader) Error() error                                 { return nil }
+func (*fakeLeader) Index() uint64                                { return 0 }
+
+// begin begins to write a new entry.
+func (l *fakeLeader) begin(size int) []*raft.Log {
+	logs := []*raft.Log{{Index: l.last + 1, Term: fakeTerm, Data: make([]byte, size)}}
+	l.tr.Storing(l, logs)
+	return logs
+}
+
+// ask asks to send entries that are written.
+func (l *fakeLeader) ask(logs []*raft.Log) {
+	for _, f := range l.followers {
+		args := &raft.AppendEntriesRequest{Term: fakeTerm, PrevLogEntry: l.last, PrevLogTerm: fakeTerm, Entries: logs}
+		if _, err := f.AppendEntries(args, nil); err != nil {
+			l.t.Errorf("append for %s: %v", f.to, err)
+		}
+	}
+	l.last += uint64(len(logs))
+}
+
+// commit commits n small entries, one after the other, and returns the longest time that one took.
+func (l *fakeLeader) commit(n int) (longest time.Duration) {
+	for range n {
+		began := time.Now()
+		for l.ask(l.begin(100)); l.CommitIndex() < l.last; {
+			<-l.answered
+		}
+		longest = max(longest, time.Since(began))
+	}
+	return longest
+}
+
+// An entry leaves once: before it is written if it is small. Raft hears of the answer only when it has
+// asked: it would look for the entry before the next one in a log that lacks it.
+func TestSendAhead(t *testing.T) {
+	for size, ahead := range map[int]bool{100: true, maxAheadBytes - entryHead: true, maxAheadBytes: false} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newFakeLeader(t, time.Millisecond)
+			logs := l.begin(size)
+			time.Sleep(time.Second)
+			if n, _ := l.followers[0].got(); (n == 1) != ahead || l.CommitIndex() != 0 {
+				t.Errorf("%d bytes, not written yet: %d requests, commit index %d", size, n, l.CommitIndex())
+			}
+			l.ask(logs)
+			time.Sleep(time.Second)
+			if n, _ := l.followers[0].got(); n != 1 || l.CommitIndex() != 2 {
+				t.Errorf("%d bytes, written: %d requests, commit index %d; want 1 and 2", size, n, l.CommitIndex())
+			}
+		})
+	}
+}
+
+// Raft's main loop never waits for a follower, and sends none an entry of another term or behind a gap.
+func TestNotSentAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newFakeLeader(t, time.Second/2)
+		f, began := l.followers[0], time.Now()
+		l.tr.Storing(l, []*raft.Log{{Index: 2, Term: fakeTerm + 1}})
+		l.tr.Storing(l, []*raft.Log{{Index: 3, Term: fakeTerm}})
+		if n, _ := f.got(); n != 0 {
+			t.Errorf("%d requests that do not continue the pipeline", n)
+		}
+		for range maxUnanswered {
+			l.ask(l.begin(1))
+		}
+		logs := l.begin(1)
+		if n, _ := f.got(); n != maxUnanswered || time.Since(began) > 0 {
+			t.Errorf("%d requests after %s, want %d at once", n, time.Since(began), maxUnanswered)
+		}
+		l.ask(logs)
+		if _, last := f.got(); last != l.last {
+			t.Errorf("the follower has entry %d of %d", last, l.last)
+		}
+	})
+}
+
+// Whatever goes wrong, Raft hears of it and leaves the pipeline.
+func TestSenderFails(t *testing.T) {
+	for name, tt := range map[string]struct {
+		fault func(*fakeFollower)
+		term  uint64
+	}{
+		"a later term":        {func(f *fakeFollower) { f.term.Store(7) }, 7},
+		"no answer":           {func(f *fakeFollower) { f.takes.Store(int64(time.Hour)) }, 0},
+		"the connection ends": {func(f *fakeFollower) { time.AfterFunc(time.Microsecond, func() { f.far.Close() }) }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newFakeLeader(t, time.Millisecond)
+				f := l.followers[0]
+				tt.fault(f)
+				l.ask(l.begin(1))
+				time.Sleep(rpcTimeout)
+				synctest.Wait()
+				if len(f.failures) != 1 || f.matched != 0 || f.failures[0].Response().Term != tt.term || (f.failures[0].Error() == nil) != (tt.term != 0) {
+					t.Errorf("failures %+v, matched %d", f.failures, f.matched)
+				}
+				_, err := f.AppendEntries(&raft.AppendEntriesRequest{Term: fakeTerm, PrevLogEntry: l.last}, nil)
+				if !errors.Is(err, raft.ErrPipelineShutdown) {
+					t.Errorf("the next call: %v", err)
+				}
+			})
+		})
+	}
+}
+
+// A follower of an older version gives every raft connection to the library.
+func TestOlderFollower(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	older := raft.NewNetworkTransport(olderStream{ln}, 1, time.Second, io.Discard)
+	defer older.Close()
+	tr, err := listen(t, "n1/a", config()).Raft(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := tr.AppendEntriesPipeline("n2/b", raft.ServerAddress(ln.Addr().String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	logs := entries(3)
+	if _, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 1, Entries: logs}, new(raft.AppendEntriesResponse)); err != nil {
+		t.Fatal(err)
+	}
+	rpc := <-older.Consumer()
+	rpc.Respond(&raft.AppendEntriesResponse{Success: len(rpc.Command.(*raft.AppendEntriesRequest).Entries) == 1}, nil)
+	if f := <-p.Consumer(); f.Error() != nil || !f.Response().Success {
+		t.Errorf("answer %+v, error %v", f.Response(), f.Error())
+	}
+}
+
+// olderStream admits whoever says hello.
+type olderStream struct{ net.Listener }
+
+func (olderStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (s olderStream) Accept() (net.Conn, error) {
+	c, err := s.Listener.Accept()
+	if err == nil {
+		_, err = readHello(c)
+	}
+	if err == nil {
+		err = answer{cluster: cluster1, server: "n2/b", boot: "old"}.write(c)
+	}
+	return c, err
+}

@@ -1,0 +1,97 @@
+package transport
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	quick = 400 * time.Microsecond
+	slow  = 700 * time.Microsecond
+)
+
+// Who gets every entry at once, and that the others get all within holdFor without delaying any.
+func TestThrifty(t *testing.T) {
+	const n = 200
+	for _, tt := range []struct {
+		name     string
+		takes    []time.Duration
+		nonvoter int // from 1
+		pause    time.Duration
+		each     []bool
+	}{
+		{name: "three masters", takes: []time.Duration{slow, quick}, each: []bool{false, true}},
+		{name: "five", takes: []time.Duration{quick, slow, slow, quick}, each: []bool{true, false, false, true}},
+		{name: "two", takes: []time.Duration{quick}, each: []bool{true}},
+		{name: "the quickest has no vote", takes: []time.Duration{quick / 2, slow, quick}, nonvoter: 1, each: []bool{false, false, true}},
+		{name: "slow disks", takes: []time.Duration{2 * quickAnswer, 2 * quickAnswer}, each: []bool{true, true}},
+		{name: "few entries", takes: []time.Duration{slow, quick}, pause: holdFor, each: []bool{true, true}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newFakeLeader(t, tt.takes...)
+				if tt.nonvoter > 0 {
+					l.members.Servers[tt.nonvoter].Suffrage = raft.Nonvoter
+				}
+				var majority time.Duration
+				for i, each := range tt.each {
+					if each && (majority == 0 || tt.takes[i] < majority) {
+						majority = tt.takes[i]
+					}
+				}
+				for range n {
+					if took := l.commit(1); took != majority {
+						t.Fatalf("entry %d took %s, want %s", l.last, took, majority)
+					}
+					time.Sleep(tt.pause)
+				}
+				time.Sleep(holdFor)
+				for i, f := range l.followers {
+					if requests, last := f.got(); last != l.last || tt.each[i] && requests != n || !tt.each[i] && requests > n/10 {
+						t.Errorf("follower %d has entry %d of %d, by %d requests", i, last, l.last, requests)
+					}
+				}
+			})
+		})
+	}
+}
+
+// A follower that stalls delays one entry by a few usual commits, and is then a spare one.
+func TestSpareFollowerStandsIn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newFakeLeader(t, quick, slow)
+		l.commit(30)
+		l.followers[0].takes.Store(int64(time.Second))
+		if took, most := l.commit(1), 2*quick+time.Millisecond+slow; took > most {
+			t.Errorf("the first entry took %s, want at most %s", took, most)
+		}
+		if took := l.commit(10); took != slow {
+			t.Errorf("the next ones took up to %s, want %s", took, slow)
+		}
+	})
+}
+
+// A change of the members waits for nobody, and neither do many bytes.
+func TestNotHeldBack(t *testing.T) {
+	for name, log := range map[string]raft.Log{
+		"members": {Type: raft.LogConfiguration},
+		"bytes":   {Data: make([]byte, maxHeldBytes)},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newFakeLeader(t, quick, slow)
+			l.commit(10)
+			if _, last := l.followers[1].got(); last == l.last {
+				t.Fatal("nothing is held back")
+			}
+			log.Index, log.Term = l.last+1, fakeTerm
+			l.tr.Storing(l, []*raft.Log{&log})
+			l.ask([]*raft.Log{&log})
+			if _, last := l.followers[1].got(); last != l.last {
+				t.Errorf("%s: the spare follower has entry %d of %d", name, last, l.last)
+			}
+		})
+	}
+}
