@@ -25,6 +25,12 @@ func (s Space) Low() bool {
 		s.TotalInodes > 0 && s.FreeInodes < inodeWatermark
 }
 
+// Tight reports whether half of the free space would be low: nothing is to be kept in reserve then.
+func (s Space) Tight() bool {
+	s.Free /= 2
+	return s.Low()
+}
+
 // Space measures the directory's file system now.
 func (d *Dir) Space() (Space, error) {
 	s, err := d.space(d.path)

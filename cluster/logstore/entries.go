@@ -194,3 +194,11 @@ func (s *Store) fileBytes() int64 {
 	}
 	return n
 }
+
+// Shed gives back disk space that is kept for later entries: all of it, or what was not needed for a
+// while. It does not wait for that.
+func (s *Store) Shed(all bool) {
+	if s.wal != nil {
+		s.wal.Shed(all)
+	}
+}

@@ -24,7 +24,7 @@ type Log struct {
 	dir     string
 	id      ID
 	size    int64
-	spare   spare
+	spares  spares
 	tornOff int64 // bytes that Open dropped
 
 	wmu    chanmutex.Mutex // one write at a time
@@ -57,7 +57,7 @@ func (l *Log) Last() uint64 {
 func (l *Log) Files() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	n := l.spare.bytes()
+	n := l.spares.bytes()
 	for _, s := range l.segments {
 		n += s.size
 	}
@@ -112,7 +112,7 @@ func (l *Log) Append(logs []*raft.Log) error {
 func (l *Log) write(tail *segment, kind uint32) (int64, error) {
 	at := tail.end
 	l.buf = finish(l.buf, kind, tail.salt, at)
-	if err := l.put(tail.file, l.buf, at); err != nil {
+	if err := l.put(tail, at); err != nil {
 		return 0, fmt.Errorf("write log: %w", err)
 	}
 	if err := tail.fillAhead(at + int64(len(l.buf))); err != nil {
@@ -143,13 +143,16 @@ func (l *Log) room(size int64) (*segment, error) {
 		h.next = 0
 	}
 	h.size = max(l.size, segmentHead+size+frameSize(0))
-	path, err := l.spare.take(l.dir, h.size)
+	path, written, err := l.spares.take(h.size)
 	if err != nil {
 		return nil, err
 	}
 	next, err := beginSegment(l.dir, path, h, l.syncNames)
 	if err != nil {
 		return nil, err
+	}
+	if written {
+		next.used = next.size
 	}
 	l.buf = begin(l.buf)
 	if _, err := l.write(tail, kindSeal); err != nil { // from now on, without the next one the log is not whole
@@ -158,7 +161,7 @@ func (l *Log) room(size int64) (*segment, error) {
 	l.mu.Lock()
 	l.segments = append(l.segments, next)
 	l.mu.Unlock()
-	l.spare.prepare(l.dir, l.size)
+	l.spares.prepare()
 	return next, nil
 }
 
@@ -260,25 +263,32 @@ func (l *Log) dropped(kind uint32, index uint64) {
 	}
 }
 
-// free removes the oldest files while they hold nothing. The tail stays: it may
+// free lets go of the oldest files while they hold nothing. The tail stays: it may
 // hold what deletes entries of the others.
 func (l *Log) free() error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
-	for {
-		l.mu.Lock()
-		if len(l.segments) == 1 || len(l.segments[0].offsets) > 0 {
-			l.mu.Unlock()
-			return nil
-		}
-		old := l.segments[0]
-		l.segments = l.segments[1:]
-		l.mu.Unlock()
-		if err := errors.Join(old.file.Close(), l.spare.put(l.dir, old, l.size, l.syncNames)); err != nil {
-			return fmt.Errorf("free log segment: %w", err)
-		}
+	l.mu.Lock()
+	n := 0
+	for n < len(l.segments)-1 && len(l.segments[n].offsets) == 0 {
+		n++
 	}
+	old := l.segments[:n]
+	l.segments = l.segments[n:]
+	l.mu.Unlock()
+	var err error
+	for _, s := range old {
+		err = errors.Join(err, s.file.Close())
+	}
+	if err = errors.Join(err, l.spares.put(old, l.syncNames)); err != nil {
+		return fmt.Errorf("free log segment: %w", err)
+	}
+	return nil
 }
+
+// Shed gives back the space of files that are kept for later segments: all but one, or else one that was
+// not needed for some minutes. It does not wait for that, and must not overlap with Close.
+func (l *Log) Shed(all bool) { l.spares.shed(all) }
 
 // Mark makes it durable that everything before was durable: from here on damage
 // to the last batch is told from a torn write. It does nothing if the last frame
@@ -302,7 +312,8 @@ func (l *Log) Mark() error {
 func (l *Log) Close() error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
-	l.spare.wait()
+	l.spares.shed(true) // an older version would keep them for ever
+	l.spares.wg.Wait()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var errs []error

@@ -59,32 +59,11 @@ func TestNamesSurviveAPowerCut(t *testing.T) {
 	must(t, p.SyncingNames(l.dir))
 	for i := uint64(1); i <= 400; i++ {
 		must(t, l.Append(batch(i, i, 200)))
-		if i%10 == 0 && i > 20 {
-			l.spare.wait()
-			l.spare.size = 0 // it could not be made
+		if i%50 == 0 {
 			must(t, l.DropFront(i-20))
 		}
 	}
 	if p.cuts < 20 {
 		t.Errorf("%d power cuts, want more", p.cuts)
-	}
-}
-
-// TestSpareStaysWhileItIsPut: while a segment's file becomes the spare, none is made in
-// its place, which may fail and leave nothing.
-func TestSpareStaysWhileItIsPut(t *testing.T) {
-	dir := t.TempDir()
-	const size = 4096
-	must(t, os.WriteFile(filepath.Join(dir, segmentName(1)), make([]byte, size), 0o600))
-	var s spare
-	must(t, s.put(dir, &segment{head: head{number: 1, size: size}}, size, func() error {
-		s.prepare(dir, 1<<62) // cannot be made
-		s.wait()
-		return nil
-	}))
-	if path, err := s.take(dir, size); err != nil {
-		t.Errorf("the spare is gone: %v", err)
-	} else if _, err := os.Stat(path); err != nil {
-		t.Errorf("the spare is gone: %v", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/hashicorp/raft"
 
@@ -31,7 +32,7 @@ func Create(dir string, size int64) (ID, error) {
 	if err := os.Mkdir(making, 0o700); err != nil {
 		return id, fmt.Errorf("create log: %w", err)
 	}
-	spare := filepath.Join(making, spareName)
+	spare := filepath.Join(making, begunName)
 	if err := makeSpare(spare, size); err != nil {
 		return id, err
 	}
@@ -99,7 +100,7 @@ func Open(dir string, size int64, check func(*raft.Log) error) (_ *Log, err erro
 	if err != nil {
 		return nil, err
 	}
-	l := &Log{dir: dir, size: size, wmu: chanmutex.New()}
+	l := &Log{dir: dir, size: size, spares: spares{dir: dir, size: size}, wmu: chanmutex.New()}
 	defer func() {
 		if err != nil {
 			for _, s := range l.segments {
@@ -125,10 +126,14 @@ func Open(dir string, size int64, check func(*raft.Log) error) (_ *Log, err erro
 }
 
 func removeSpares(dir string) error {
-	for _, name := range []string{spareName, begunName} {
-		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
-			return fmt.Errorf("remove spare log segment: %w", err)
+	files, err := os.ReadDir(dir)
+	for _, f := range files {
+		if name := f.Name(); name == begunName || name == spareName || strings.HasPrefix(name, spareName+"-") {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, name)))
 		}
+	}
+	if err != nil {
+		return fmt.Errorf("remove spare log segment: %w", err)
 	}
 	return nil
 }

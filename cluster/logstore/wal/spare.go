@@ -7,83 +7,110 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 )
 
-// spare is the file that the next segment is made of, allocated beforehand: an
-// append that fills a segment does not wait for the file system to find room.
-type spare struct {
-	wg sync.WaitGroup
+// spareFor is how long files are kept that no segment has needed.
+const spareFor = 10 * time.Minute
 
-	mu      sync.Mutex
-	size    int64 // 0: there is none
-	putting bool  // a file has the spare's name, which is not durable yet
+// spares are the files that the next segments are made of. Those of segments that are not needed any more
+// are kept, since the log is about to grow as large again: a sync of blocks that were written before takes
+// half as long, and a file system that discards what is freed holds up every sync meanwhile, for a tenth of
+// a second with 256 MiB. If there is none, one is allocated beforehand.
+type spares struct {
+	dir  string
+	size int64
+	wg   sync.WaitGroup
+
+	mu    sync.Mutex
+	files []spareFile // oldest first
 }
 
-// take returns the path of a file of that size, which is the caller's: the spare,
-// or one made now.
-func (s *spare) take(dir string, size int64) (string, error) {
+type spareFile struct {
+	path    string
+	since   time.Time
+	written bool // it was a segment
+}
+
+// take returns the path of a file of that size, which is the caller's: a spare one, or one made now.
+// written is whether its blocks were.
+func (s *spares) take(size int64) (path string, written bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	path := filepath.Join(dir, begunName)
-	if s.size != size {
-		return path, makeSpare(path, size)
+	path = filepath.Join(s.dir, begunName)
+	if size != s.size || len(s.files) == 0 {
+		return path, false, makeSpare(path, size)
 	}
-	s.size = 0
-	if err := os.Rename(filepath.Join(dir, spareName), path); err != nil {
-		return "", fmt.Errorf("begin log segment: %w", err)
+	f := s.files[len(s.files)-1]
+	s.files = s.files[:len(s.files)-1]
+	if err := os.Rename(f.path, path); err != nil {
+		return "", false, fmt.Errorf("begin log segment: %w", err)
 	}
-	return path, nil
+	return path, f.written, nil
 }
 
-// prepare makes a spare in the background. A failure is not reported: take tries
+// prepare makes a spare in the background, if there is none. A failure is not reported: take tries
 // again, where it can be told.
-func (s *spare) prepare(dir string, size int64) {
+func (s *spares) prepare() {
 	s.wg.Go(func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.size == 0 && !s.putting && makeSpare(filepath.Join(dir, spareName), size) == nil {
-			s.size = size
+		if path := filepath.Join(s.dir, spareName); len(s.files) == 0 && makeSpare(path, s.size) == nil {
+			s.files = append(s.files, spareFile{path, time.Now(), false})
 		}
 	})
 }
 
-// put keeps the file of a segment that is not needed any more as the spare, or
-// removes it. A spare must not come back under its old name: with the next segment's
-// header in it, it would be damage. So its name is durable before it gets one, and it
-// cannot be taken meanwhile.
-func (s *spare) put(dir string, old *segment, size int64, syncNames func() error) error {
-	kept, err := s.keep(filepath.Join(dir, segmentName(old.number)), dir, old.size == size)
-	if !kept || err != nil {
+// put takes the files of segments that are closed, oldest first. A spare must not come back under its
+// old name: with the next segment's header in it, it would be damage. So none can be taken before its new
+// name is durable.
+func (s *spares) put(old []*segment, syncNames func() error) error {
+	var kept []spareFile
+	for _, o := range old {
+		from, to := filepath.Join(s.dir, segmentName(o.number)), filepath.Join(s.dir, fmt.Sprintf("%s-%x", spareName, o.number))
+		if o.size == s.size && os.Rename(from, to) == nil {
+			kept = append(kept, spareFile{to, time.Now(), true})
+		} else if err := os.Remove(from); err != nil {
+			return err
+		}
+	}
+	if len(kept) == 0 {
+		return nil
+	}
+	if err := syncNames(); err != nil {
 		return err
 	}
-	err = syncNames() // without the lock: others ask for the size
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.putting = false
-	if err == nil {
-		s.size = size
-	}
-	return err
+	s.files = append(s.files, kept...)
+	return nil
 }
 
-// keep gives a file the spare's name if it is wanted and there is no spare, or removes it.
-func (s *spare) keep(path, dir string, wanted bool) (kept bool, err error) {
+// shed removes, in the background, all spares or the oldest one if it was not needed for long. One stays in
+// any case. What cannot be removed goes with the next Open.
+func (s *spares) shed(all bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.size != 0 || !wanted {
-		return false, os.Remove(path)
+	if len(s.files) < 2 || !all && time.Since(s.files[0].since) < spareFor {
+		return
 	}
-	err = os.Rename(path, filepath.Join(dir, spareName))
-	s.putting = err == nil
-	return s.putting, err
+	n := 1
+	if all {
+		n = len(s.files) - 1
+	}
+	gone := s.files[:n]
+	s.files = s.files[n:]
+	s.wg.Go(func() {
+		for _, f := range gone {
+			_ = os.Remove(f.path)
+		}
+	})
 }
 
-func (s *spare) wait() { s.wg.Wait() }
-
-func (s *spare) bytes() int64 {
+func (s *spares) bytes() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.size
+	return s.size * int64(len(s.files))
 }
 
 func makeSpare(path string, size int64) (err error) {

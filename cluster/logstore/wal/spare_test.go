@@ -1,0 +1,92 @@
+package wal
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// filesOf returns the files of a log once nothing is done to them any more.
+func filesOf(t *testing.T, l *Log) (all []os.FileInfo, spare int) {
+	t.Helper()
+	l.spares.wg.Wait()
+	names, err := filepath.Glob(filepath.Join(l.dir, "*"))
+	must(t, err)
+	for _, name := range names {
+		info, err := os.Stat(name)
+		must(t, err)
+		if all = append(all, info); filepath.Ext(name) != suffix {
+			spare++
+		}
+	}
+	return all, spare
+}
+
+// cycle appends ten segments of entries, and deletes all but the last entry.
+func cycle(t *testing.T, l *Log) {
+	t.Helper()
+	for range 30 {
+		must(t, l.Append(batch(l.Last()+1, l.Last()+1, small/4)))
+	}
+	must(t, l.DropFront(l.Last()-1))
+}
+
+// A log that grows and is cut, again and again, does so in the same files.
+func TestFilesAreUsedAgain(t *testing.T) {
+	l := open(t, create(t, small), small)
+	cycle(t, l)
+	cycle(t, l)
+	before, _ := filesOf(t, l)
+	for _, f := range before { // while they are open, no other file gets their numbers
+		held, err := os.Open(filepath.Join(l.dir, f.Name()))
+		must(t, err)
+		defer held.Close()
+	}
+	for range 5 {
+		cycle(t, l)
+	}
+	after, _ := filesOf(t, l)
+	for _, f := range after {
+		if !slices.ContainsFunc(before, func(g os.FileInfo) bool { return os.SameFile(f, g) }) {
+			t.Errorf("%s is a new file", f.Name())
+		}
+	}
+	if len(after) != len(before) || l.Files() != int64(len(after))*small {
+		t.Errorf("%d files of %d bytes, there were %d", len(after), l.Files(), len(before))
+	}
+	last := l.Last()
+	if l = reopen(t, l); l.First() != last || l.Last() != last {
+		t.Errorf("entries %d to %d, want %d alone", l.First(), l.Last(), last)
+	}
+}
+
+func TestSparesAreShed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := open(t, create(t, small), small)
+		want := func(when string, n int) {
+			t.Helper()
+			if _, got := filesOf(t, l); got != n {
+				t.Errorf("%s: %d spare files, want %d", when, got, n)
+			}
+		}
+		cycle(t, l)
+		cycle(t, l)
+		_, all := filesOf(t, l)
+		l.Shed(false)
+		want("at once", all)
+		time.Sleep(spareFor)
+		l.Shed(false)
+		want("after a while", all-1)
+		l.Shed(true)
+		want("on a full disk", 1)
+		cycle(t, l)
+		must(t, l.Close())
+		want("closed", 1)
+		must(t, os.WriteFile(filepath.Join(l.dir, spareName+"-1"), nil, 0o600))
+		l = open(t, l.dir, small)
+		want("opened", 0)
+	})
+}
