@@ -122,7 +122,12 @@ func Open(dir string, size int64, check func(*raft.Log) error) (_ *Log, err erro
 	if err := errors.Join(removeSpares(dir), freeNames(dir)); err != nil {
 		return nil, err
 	}
-	return l, l.free()
+	if err := l.free(); err != nil {
+		return nil, err
+	}
+	tail := l.segments[len(l.segments)-1]
+	tail.direct = openDirect(filepath.Join(dir, segmentName(tail.number)), tail, nil)
+	return l, nil
 }
 
 func removeSpares(dir string) error {
