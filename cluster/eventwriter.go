@@ -34,13 +34,13 @@ func (r *eventWriter) entry(done *fsm.Applied, commands []*fsmpb.Command, now in
 			continue
 		}
 		switch {
-		case !isOrdinary(ev):
+		case !ev.Ordinary:
 			last, other = nil, nil
 		case last != nil && alike(last, ev):
-			r.enc.Again(ev.Task.ID, ev.Fence, ev.Task.Queue, ev.Task.Kind)
+			r.enc.Again(ev.ID, ev.Fence, ev.Options.Queue, ev.Options.Kind)
 			continue
 		case other != nil && alike(other, ev):
-			r.enc.Alternate(ev.Task.ID, ev.Fence, ev.Task.Queue, ev.Task.Kind)
+			r.enc.Alternate(ev.ID, ev.Fence, ev.Options.Queue, ev.Options.Kind)
 			last, other = other, last
 			continue
 		default:
@@ -65,27 +65,9 @@ func (r *eventWriter) entry(done *fsm.Applied, commands []*fsmpb.Command, now in
 	}
 }
 
-// isOrdinary reports whether an event is one of those that most tasks have: submitted, assigned,
-// succeeded, trimmed, without a batch, a schedule or a broadcast.
-func isOrdinary(ev *fsm.Event) bool {
-	switch ev.Kind {
-	case fsm.TaskSubmitted, fsm.TaskAssigned, fsm.TaskTrimmed:
-	case fsm.TaskFinished:
-		if ev.Task.State != fsm.Succeeded {
-			return false
-		}
-	default:
-		return false
-	}
-	x := ev.Task.Extras
-	return ev.Name == "" && (ev.Fence == 0 || ev.Session != 0) && (x.KeyAtMost() || x.Batch == 0 && x.Schedule == "" && x.Target == nil)
-}
-
 // alike reports whether two ordinary events differ only in what Encoder.Again is given.
 func alike(a, b *fsm.Event) bool {
-	return a.Kind == b.Kind && a.Cause == b.Cause && a.Command == b.Command && a.Session == b.Session && a.Trim == b.Trim &&
-		(a.Fence == 0) == (b.Fence == 0) &&
-		a.Task.State == b.Task.State && a.Task.Attempts == b.Task.Attempts && a.Task.Generation == b.Task.Generation
+	return a.Kind == b.Kind && a.Command == b.Command && a.Session == b.Session && a.Trim == b.Trim
 }
 
 // ofTask fills in what happened to a task.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"log/slog"
 	"math/rand/v2"
 	"strconv"
@@ -58,50 +59,66 @@ func TestEntryWithoutCommands(t *testing.T) {
 	}
 }
 
-// TestAlike: of two events that are alike, Encoder.Again makes one into the other.
-func TestAlike(t *testing.T) {
-	rng := rand.New(rand.NewPCG(3, 4))
-	event := func(id uint64, of [13]int) *fsm.Event {
-		session := uint64(of[0])
-		task := &fsm.Task{
-			ID: id, State: fsm.Succeeded - fsm.State(of[1]), Generation: uint32(of[2]), Attempts: uint32(of[3]),
-			Options: &fsm.Options{Queue: strconv.Itoa(rng.IntN(2)), Kind: strconv.Itoa(rng.IntN(2))},
-			Attempt: &fsm.Attempt{Fence: id, Worker: strconv.Itoa(of[0])}, ResultFields: &fsm.ResultFields{Error: strconv.Itoa(of[4])},
-		}
-		if of[5] > 0 {
-			task.Extras = &fsm.TaskExtras{Batch: uint64(of[6]), Schedule: strings.Repeat("s", of[7]), ConcurrencyKey: "k"}
-			if of[6]+of[7] == 0 {
-				task.Extras.Target = &fsm.Target{Broadcast: id}
+// TestQuickEventsAreTheSame records entries of ordinary tasks and of others among them, once with and once
+// without the quick way.
+func TestQuickEventsAreTheSame(t *testing.T) {
+	rng, m := rand.New(rand.NewPCG(3, 4)), fsm.New()
+	quick, plain := eventWriter{ring: memoryRing()}, eventWriter{ring: memoryRing()}
+	index, ordinary := uint64(0), 0
+	apply := func(commands ...*fsmpb.Command) *fsm.Applied {
+		index++
+		now := int64(1_750_000_000+index) * fsm.Second
+		done := m.Apply(index, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: now}, Commands: commands})
+		quick.entry(done, commands, now)
+		for i := range done.Events {
+			if done.Events[i].Ordinary {
+				done.Events[i].Ordinary, ordinary = false, ordinary+1
 			}
 		}
-		return &fsm.Event{
-			Kind: fsm.EventKind(rng.IntN(int(fsm.TaskTrimmed)) + 1), Cause: fsm.Cause(of[8]), Trim: fsm.TrimReason(of[9]), Command: int32(of[10]),
-			Task: task, Fence: id * uint64(of[11]), Session: session, Name: strings.Repeat("n", of[12]),
+		plain.entry(done, commands, now)
+		got, _ := quick.enc.Record()
+		if want, _ := plain.enc.Record(); !bytes.Equal(got, want) {
+			t.Fatalf("entry %d:\n got %x\nwant %x", index, got, want)
+		}
+		return done
+	}
+	queues, workers := []*fsmpb.QueueWeight{{Queue: "a"}, {Queue: "b"}}, []string{"v", "w"}
+	apply(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "a", Settings: &fsmpb.QueueSettings{RetainCount: new(uint64(20))}}}})
+	for _, w := range workers {
+		apply(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{Worker: w, Boot: "x", Slots: 40, Queues: queues}}})
+	}
+	var next []*fsmpb.Command
+	for range 500 {
+		submit := &fsmpb.Submit{}
+		for range 1 + rng.IntN(30) {
+			submit.Tasks = append(submit.Tasks, &fsmpb.TaskSpec{
+				Queue: queues[rng.IntN(8)/7].Queue, Kind: strconv.Itoa(rng.IntN(8) / 7), Retain: new(int64(10 * fsm.Second)),
+				Delay: int64(rng.IntN(8) / 7), MaxAttempts: new(uint32(1 + rng.IntN(2))), ConcurrencyKey: strings.Repeat("k", rng.IntN(20)/19),
+			})
+		}
+		if rng.IntN(8) == 0 {
+			submit.Batch = &fsmpb.BatchSpec{}
+		}
+		next = append(next, &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{}}}, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: submit}})
+		for i := range workers {
+			next = append(next, &fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: uint64(i + 1), N: 12}}})
+		}
+		results := apply(next...).Results[len(next)-len(workers):]
+		next = nil
+		for i, w := range workers {
+			done, failed := &fsmpb.Complete{Worker: w, Boot: "x"}, &fsmpb.Fail{Worker: w, Boot: "x"}
+			for _, task := range results[i].Tasks {
+				if rng.IntN(8) == 0 {
+					failed.Items = append(failed.Items, &fsmpb.Failure{Task: task.ID, Fence: task.Fence, Error: "no"})
+				} else {
+					done.Items = append(done.Items, &fsmpb.Completion{Task: task.ID, Fence: task.Fence})
+				}
+			}
+			next = append(next, &fsmpb.Command{Principal: w, Kind: &fsmpb.Command_Complete{Complete: done}}, &fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: failed}})
 		}
 	}
-	pairs := 0
-	for range 100_000 {
-		var of [13]int
-		for i := range of {
-			of[i] = rng.IntN(2)
-		}
-		a := event(1, of)
-		of[rng.IntN(len(of))] = rng.IntN(2)
-		b := event(2, of)
-		if !isOrdinary(a) || !isOrdinary(b) || !alike(a, b) {
-			continue
-		}
-		pairs++
-		var got, want events.Event
-		ofTask(&got, a, &fsmpb.Command{})
-		ofTask(&want, b, &fsmpb.Command{})
-		got.Task, got.Fence, got.Queue, got.Kind = b.Task.ID, b.Fence, b.Task.Queue, b.Task.Kind
-		if got != want {
-			t.Fatalf("%+v is taken to be like %+v", got, want)
-		}
-	}
-	if pairs < 100 {
-		t.Errorf("only %d pairs are alike", pairs)
+	if ordinary < 10_000 {
+		t.Errorf("only %d events are ordinary", ordinary)
 	}
 }
 
@@ -153,6 +170,7 @@ func BenchmarkEvents(b *testing.B) {
 						ID: 1_000_000 + i, State: fsm.Succeeded, Generation: 1, Attempts: 1, Attempt: &worker, ResultFields: &fsm.ResultFields{},
 						Options: &fsm.Options{Queue: "bench-" + strconv.Itoa(int(i)%queues), Kind: "noop"},
 					}
+					ev.ID, ev.Options, ev.Ordinary = ev.Task.ID, ev.Task.Options, true
 					if ev.Session != 0 {
 						ev.Fence = 2_000_000 + i
 					}

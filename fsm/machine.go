@@ -333,6 +333,9 @@ func (m *Machine) execute(c *fsmpb.Command) Result {
 }
 
 func (m *Machine) emit(e Event) {
+	e.Command = m.commandIndex
+	if e.Task != nil {
+		e.describe()
+	}
 	m.events = append(m.events, e)
-	m.events[len(m.events)-1].Command = m.commandIndex
 }

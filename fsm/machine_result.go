@@ -71,4 +71,31 @@ type Event struct {
 	Session uint64
 	Batch   uint64 // of the events of batches
 	Name    string // of the queue, schedule, worker, master or token that the event is about
+
+	// Of Task, for those who look at every event: by the end of a large entry its records have left the
+	// processor's cache.
+	ID      uint64
+	Options *Options
+	// Ordinary is set for what most tasks go through: submitted and ready, assigned for the first time,
+	// succeeded in that attempt, trimmed after that; without a batch, a schedule or a broadcast.
+	Ordinary bool
+}
+
+// describe fills in what the event says of its task.
+func (e *Event) describe() {
+	t := e.Task
+	e.ID, e.Options = t.ID, t.Options
+	state, attempts := Succeeded, uint32(1)
+	switch {
+	case e.Kind == TaskSubmitted:
+		state, attempts = Ready, 0
+	case e.Kind == TaskAssigned && e.Cause == CauseNone:
+		state = Running
+	case e.Kind == TaskFinished && e.Session != 0, e.Kind == TaskTrimmed:
+	default:
+		return
+	}
+	x := t.Extras
+	e.Ordinary = t.State == state && t.Attempts == attempts && t.Generation == 1 &&
+		(x.KeyAtMost() || x.Batch == 0 && x.Schedule == "" && x.Target == nil && x.Broadcast == nil)
 }

@@ -7,6 +7,9 @@ import "slices"
 // garbage collector to follow. Adding at the end and taking from the front need no search.
 type bucketList struct {
 	chunks []bucketChunk // none is empty, unless it is the only one
+
+	// Where the last search of a change ended: the next one is mostly for the same bucket.
+	chunk, at int
 }
 
 // chunkBuckets is how many buckets a chunk has at most: 4 KiB.
@@ -48,17 +51,29 @@ func (l *bucketList) find(b *idBucket) (chunk, at int) {
 	return chunk, at
 }
 
+// recent returns the bucket that was searched for last if it has the place of b, or nil.
+func (l *bucketList) recent(b *idBucket) *idBucket {
+	if l.chunk < len(l.chunks) {
+		if in := l.chunks[l.chunk].buckets(); l.at < len(in) && in[l.at].same(b) {
+			return &in[l.at]
+		}
+	}
+	return nil
+}
+
 // ensure returns the bucket that has the place of b, valid until the next change. If there was none,
 // it has no ids and must get some.
 func (l *bucketList) ensure(b *idBucket) *idBucket {
-	switch {
-	case l.empty() || l.last().before(b):
+	if there := l.recent(b); there != nil {
+		return there
+	}
+	if l.empty() || l.last().before(b) {
 		c := l.tail()
-		return c.insert(len(c.buckets()), b)
-	case l.last().same(b):
-		return l.last()
+		l.chunk, l.at = len(l.chunks)-1, len(c.buckets())
+		return c.insert(l.at, b)
 	}
 	chunk, at := l.find(b)
+	l.chunk, l.at = chunk, at
 	c := &l.chunks[chunk]
 	if there := &c.buckets()[at]; there.same(b) {
 		return there
@@ -100,10 +115,16 @@ func (c *bucketChunk) insert(at int, b *idBucket) *idBucket {
 
 // remove removes the one id of b, and reports whether it was there.
 func (l *bucketList) remove(b *idBucket) bool {
-	if l.empty() || l.last().before(b) {
+	if l == nil {
 		return false
 	}
-	chunk, at := l.find(b)
+	if l.recent(b) == nil {
+		if l.empty() || l.last().before(b) {
+			return false
+		}
+		l.chunk, l.at = l.find(b)
+	}
+	chunk, at := l.chunk, l.at
 	c := &l.chunks[chunk]
 	there := &c.buckets()[at]
 	if !there.same(b) || there.ids&b.ids == 0 {

@@ -161,7 +161,7 @@ func (m *Machine) extendChain(a *Applied) {
 		e := &a.Events[i]
 		id := e.Batch
 		if e.Task != nil {
-			id = e.Task.ID
+			id = e.ID
 		}
 		h = h.word(uint64(e.Kind) | uint64(e.Cause)<<8).word(id).word(e.Fence ^ e.Session<<32)
 	}

@@ -190,9 +190,9 @@ func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 // noteEvent follows one change in the table.
 func (l *leadership) noteEvent(m *fsm.Machine, ev *fsm.Event) {
 	if ev.Task != nil {
-		l.queueChanged(ev.Task.Queue)
-		l.live.changed(ev.Task.ID)
-		if isTarget(ev.Task) {
+		l.queueChanged(ev.Options.Queue)
+		l.live.changed(ev.ID)
+		if !ev.Ordinary && isTarget(ev.Task) {
 			l.recheckWorker(ev.Task.Extras.Target.Worker)
 		}
 	}
