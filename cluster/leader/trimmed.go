@@ -4,6 +4,7 @@ import "github.com/taskraft/taskraft/fsm"
 
 const (
 	trimmedSlots    = 1 << 16
+	trimmedMarks    = 8
 	maxTrimmedBytes = 16 << 20
 	trimmedOverhead = 256 // of a record beside its payload and result
 )
@@ -16,6 +17,9 @@ type trimmed struct {
 	slots []trimmedSlot // nil until the first record is trimmed
 	bytes int
 	hand  int // the next slot to clear when the records take too much memory
+
+	count int                     // records that were trimmed
+	marks [trimmedMarks + 1]int64 // when, at equal steps of that count; the first is trimmedSlots records ago or more
 }
 
 // trimmedSlot has a record with its size: when it goes, it has long left the processor's caches.
@@ -24,11 +28,22 @@ type trimmedSlot struct {
 	size int
 }
 
-// applied takes in what an entry has trimmed, except what somebody has deleted.
+// applied takes in what an entry has trimmed, except what somebody has deleted, and what ended before as many
+// others were trimmed as there are slots: the table has kept that longer than they would have.
 func (x *trimmed) applied(a *fsm.Applied) {
 	for i := range a.Events {
-		if ev := &a.Events[i]; ev.Kind == fsm.TaskTrimmed && ev.Trim != fsm.TrimDeleted {
+		ev := &a.Events[i]
+		if ev.Kind != fsm.TaskTrimmed || ev.Trim == fsm.TrimDeleted {
+			continue
+		}
+		if x.count++; x.count%(trimmedSlots/trimmedMarks) == 0 {
+			copy(x.marks[:], x.marks[1:])
+			x.marks[trimmedMarks] = a.Stamp
+		}
+		if ev.Task.FinishedAt >= x.marks[0] {
 			x.add(ev.Task)
+		} else if x.bytes > 0 {
+			x.set(int(ev.ID%trimmedSlots), nil)
 		}
 	}
 }

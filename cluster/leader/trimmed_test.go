@@ -85,3 +85,22 @@ func TestTrimmedRecordsMakeRoom(t *testing.T) {
 		t.Error("it is still kept")
 	}
 }
+
+// A record is there, in the table or here, until trimmedSlots others were trimmed after its end. What the
+// table keeps for longer takes no memory here.
+func TestOnlyRecentRecordsAreKept(t *testing.T) {
+	for kept, want := range map[uint64]bool{0: true, trimmedSlots - 1: true, fsm.DefaultRetainCount: false} {
+		var x trimmed
+		const n = 3 * trimmedSlots
+		for id := uint64(1); id <= n; id++ {
+			task := &fsm.Task{ID: id, FinishedAt: int64(id), ResultFields: new(fsm.ResultFields)}
+			x.applied(&fsm.Applied{Stamp: int64(id + kept), Events: []fsm.Event{{Kind: fsm.TaskTrimmed, Trim: fsm.TrimCount, Task: task, ID: id}}})
+			if want && x.get(id) == nil {
+				t.Fatalf("record %d of a queue that keeps %d is gone", id, kept)
+			}
+		}
+		if (x.bytes > 0) != want {
+			t.Errorf("%d bytes for a queue that keeps %d", x.bytes, kept)
+		}
+	}
+}
