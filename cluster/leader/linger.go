@@ -9,6 +9,9 @@ const (
 	// minStreak is the number of entries in a row after which all callers must have
 	// returned before the next entry waits for them.
 	minStreak = 8
+	// missCosts is how many of them a miss takes back. Independent callers, which return by chance, then
+	// hardly ever get that far, while those in a loop soon share an entry again after one was late.
+	missCosts = 3
 	// maxAwaited is the most answers of an entry whose callers are waited for: with more,
 	// enough commands come together anyway.
 	maxAwaited = 128
@@ -21,8 +24,8 @@ const (
 // with short tasks. If the first command to arrive had an entry of its own, all others
 // would wait until that was through, and each entry costs every master a write. So if
 // recent callers returned at once, entry after entry, the next entry waits for them. If
-// one does not return, the entry waits for it once, and then not again before a new
-// streak.
+// one does not return, the entry waits for it once, and then not again before all have
+// returned a few times.
 type linger struct {
 	callerReturns   returnRecord  // of callers of propose
 	reportReturns   returnRecord  // of streams that were given tasks: each task returns as a report
@@ -35,7 +38,7 @@ type linger struct {
 type returnRecord struct {
 	expected uint64 // callers answered by the last entry
 	before   uint64 // arrivals before those answers
-	streak   int    // entries in a row after which all returned
+	streak   int    // entries after which all returned, less the misses
 }
 
 // answered notes that an entry has answered so many callers, after so many arrivals in
@@ -46,7 +49,7 @@ func (r *returnRecord) answered(answered int, arrived uint64) {
 	case arrived-r.before >= r.expected:
 		r.streak = min(r.streak+1, minStreak)
 	default:
-		r.streak = 0
+		r.streak = max(r.streak-missCosts, 0)
 	}
 	r.expected, r.before = uint64(answered), arrived
 }
@@ -56,10 +59,10 @@ func (r *returnRecord) missing(arrived uint64) bool {
 	return r.streak == minStreak && arrived-r.before < r.expected
 }
 
-// forgetMissing stops waiting for missing callers until they have a new streak.
+// forgetMissing stops waiting for missing callers until their streak is whole again.
 func (r *returnRecord) forgetMissing(arrived uint64) {
 	if r.missing(arrived) {
-		r.expected, r.streak = 0, 0
+		r.expected, r.streak = 0, minStreak-missCosts
 	}
 }
 
