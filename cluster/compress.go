@@ -11,26 +11,36 @@ import (
 const (
 	// frameBytes is how much of a snapshot is compressed at a time.
 	frameBytes = 1 << 20
-	// unpacked is how many frames follow as they are one that compressing made less than
-	// a quarter shorter: payloads are most of a large table, and those that are images,
-	// compressed or encrypted take as long to compress as all else.
+	// unpacked is how many frames follow as they are one that was not worth compressing: payloads are most
+	// of a large table, and those that are images, compressed or encrypted take as long to compress as all else.
 	unpacked = 15
+)
+
+// worth is to how many percent of its length a frame must shrink to be worth compressing.
+type worth int
+
+const (
+	// forOthers is for what crosses a network, or is kept for long.
+	forOthers worth = 75
+	// forOneself is for a master's own snapshots, of which a busy one writes one every few seconds.
+	forOneself worth = 50
 )
 
 // compressor writes what it is given as zstd frames (RFC 8878), which any version of
 // this program and of zstd reads.
 type compressor struct {
-	w    io.Writer
-	z    *zstd.Encoder
-	in   []byte // the frame that is being filled
-	out  []byte
-	asIs int // so many frames more
+	w     io.Writer
+	z     *zstd.Encoder
+	worth worth
+	in    []byte // the frame that is being filled
+	out   []byte
+	asIs  int // so many frames more
 }
 
 // newCompressor returns one of a single goroutine. Flush ends what was written.
-func newCompressor(w io.Writer) (*compressor, error) {
+func newCompressor(w io.Writer, worth worth) (*compressor, error) {
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(frameBytes))
-	return &compressor{w: w, z: z, in: make([]byte, 0, frameBytes)}, err
+	return &compressor{w: w, z: z, worth: worth, in: make([]byte, 0, frameBytes)}, err
 }
 
 func (c *compressor) Write(b []byte) (n int, err error) {
@@ -55,7 +65,7 @@ func (c *compressor) Flush() error {
 		c.out = appendRaw(c.out[:0], c.in)
 	} else {
 		c.out = c.z.EncodeAll(c.in, c.out[:0])
-		if len(c.out) > len(c.in)/4*3 {
+		if len(c.out) > len(c.in)*int(c.worth)/100 {
 			c.asIs = unpacked
 		}
 	}
@@ -65,8 +75,8 @@ func (c *compressor) Flush() error {
 }
 
 // compressTo compresses what write writes.
-func compressTo(w io.Writer, write func(io.Writer) error) error {
-	c, err := newCompressor(w)
+func compressTo(w io.Writer, worth worth, write func(io.Writer) error) error {
+	c, err := newCompressor(w, worth)
 	if err != nil {
 		return err
 	}

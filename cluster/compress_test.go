@@ -26,7 +26,7 @@ func TestCompressorRepeatsItself(t *testing.T) {
 	}
 	var first, second bytes.Buffer
 	for _, out := range []*bytes.Buffer{&first, &second} {
-		if err := compressTo(out, func(w io.Writer) error {
+		if err := compressTo(out, forOthers, func(w io.Writer) error {
 			_, err := w.Write(in)
 			return err
 		}); err != nil {
@@ -61,7 +61,7 @@ func TestCompressor(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
-			c, err := newCompressor(&out)
+			c, err := newCompressor(&out, forOthers)
 			if err != nil {
 				t.Fatal(err)
 			}

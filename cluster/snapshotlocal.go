@@ -58,7 +58,7 @@ func (l *localWriter) skip(s *fsm.Snapshot) {
 func (l *localWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 	links := &spill.Links{Dir: sink.folder(), Store: l.store}
 	defer links.Close()
-	c, err := newCompressor(sink)
+	c, err := newCompressor(sink, forOneself)
 	if err != nil {
 		return err
 	}

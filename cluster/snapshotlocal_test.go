@@ -253,7 +253,7 @@ func TestDamagedPieces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.(tableSnapshot).write(new(bytes.Buffer)); err == nil {
+	if err := s.(tableSnapshot).write(new(bytes.Buffer), forOthers); err == nil {
 		t.Error("a damaged payload was written")
 	} else if _, ok := errors.AsType[*fsm.SpillError](err); !ok {
 		t.Errorf("a damaged payload: %v", err)

@@ -81,7 +81,7 @@ func TestLocalSnapshotSurvivesPowerCuts(t *testing.T) {
 	}
 	whole, err := os.Create(filepath.Join(t.TempDir(), "whole"))
 	if err == nil {
-		err = errors.Join(s.(tableSnapshot).write(whole), whole.Close())
+		err = errors.Join(s.(tableSnapshot).write(whole, forOthers), whole.Close())
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -33,7 +33,7 @@ type tableSnapshot struct {
 // not take the cores from the work. After a restart the log brings events from the
 // snapshot on: those before it are handed to the kernel first.
 func (f tableSnapshot) Persist(sink raft.SnapshotSink) error {
-	write := func() error { return f.write(sink) }
+	write := func() error { return f.write(sink, forOneself) }
 	if own, ok := sink.(*snapshotSink); ok && f.local.suits(f.s) {
 		write = func() error { return f.local.write(f.s, own) }
 	} else if f.local != nil {
@@ -53,8 +53,8 @@ func (f tableSnapshot) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
-func (f tableSnapshot) write(w io.Writer) error {
-	return compressTo(w, func(w io.Writer) error {
+func (f tableSnapshot) write(w io.Writer, worth worth) error {
+	return compressTo(w, worth, func(w io.Writer) error {
 		_, err := f.s.WriteTo(w)
 		return err
 	})

@@ -141,7 +141,7 @@ func writeWhole(ctx context.Context, w io.Writer, r io.Reader, files *spill.File
 		return err
 	}
 	defer end()
-	return compressTo(w, func(w io.Writer) error {
+	return compressTo(w, forOthers, func(w io.Writer) error {
 		return (&fsm.Spill{Open: files.Open}).Whole(plain, ctxWriter{ctx, w})
 	})
 }
