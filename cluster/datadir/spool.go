@@ -10,7 +10,10 @@ import (
 // Spool is a file for what is too large for memory and needed by this process alone.
 // Closing it removes it. It keeps its name until then, since not every file system lets
 // a file without one be written.
-type Spool struct{ *os.File }
+type Spool struct {
+	*os.File
+	behind writeBehind
+}
 
 // SpoolName is what a spool's name begins with; no other file's does.
 const SpoolName = "spool-"
@@ -21,7 +24,7 @@ func (d *Dir) Spool() (*Spool, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Spool{f}, nil
+	return &Spool{File: f}, nil
 }
 
 // Share gives a file of this file system one more name and returns it under that, to be read.
@@ -34,7 +37,14 @@ func (d *Dir) Share(path string) (*Spool, error) {
 	if err != nil {
 		return nil, errors.Join(err, os.Remove(name))
 	}
-	return &Spool{f}, nil
+	return &Spool{File: f}, nil
+}
+
+// WriteAt is for files that grow at their end and are likely to be synced: they go to the disk meanwhile.
+func (s *Spool) WriteAt(b []byte, at int64) (int, error) {
+	n, err := s.File.WriteAt(b, at)
+	s.behind.grown(s.File, at+int64(n))
+	return n, err
 }
 
 // Sync makes what was written durable, without holding up the log.

@@ -7,9 +7,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// trickleBytes is how much Trickle gives the disk at a time.
-const trickleBytes = 1 << 20
-
 // Trickle has what was written to a file go to the disk, a little at a time. Call it before the sync
 // of a large file: that alone would give the disk all at once, and every sync of the log would wait
 // behind it. It makes nothing durable. An error counts as that of a sync: the next one may not repeat it.
@@ -28,4 +25,12 @@ func Trickle(f *os.File) error {
 		}
 	}
 	return nil
+}
+
+// startWriting has the disk begin with a part of a file. It does not wait, and so leaves it to the next sync
+// to report what failed.
+func startWriting(f *os.File, at, size int64) {
+	if raw, err := f.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _ = unix.SyncFileRange(int(fd), at, size, unix.SYNC_FILE_RANGE_WRITE) })
+	}
 }
