@@ -57,6 +57,23 @@ func TestFollowersWriteWhileTheLeaderDoes(t *testing.T) {
 	c.sameDigest()
 }
 
+// A leader whose disk stalls, but not for so long that it gives up, goes on afterwards.
+func TestLeaderGoesOnAfterASlowSync(t *testing.T) {
+	var disks [3]watchedDisk
+	c := newTestCluster(t, len(disks), func(i int, cfg *Config) { cfg.hooks.disk = &disks[i] })
+	c.startAll()
+	c.submit("before")
+	c.sameDigest()
+	disk := &disks[c.leader()]
+	disk.syncing.Store(new(func() {
+		disk.syncing.Store(nil)
+		pause(t.Context(), 1500*time.Millisecond)
+	}))
+	c.submit("slow")
+	c.submit("after")
+	c.sameDigest()
+}
+
 // orphan puts an entry on the disk of a stopped master as its leader would have
 // sent it ahead before it died: a submit of a task, or what no leader sends again.
 func (c *testCluster) orphan(i int, requestID string) {

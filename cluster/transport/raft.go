@@ -163,6 +163,7 @@ func (r *Raft) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress
 	var p raft.AppendPipeline
 	p, err := r.newSender(id, join(id, target))
 	if errors.Is(err, errOlderFollower) {
+		r.stream.port.log.Debug("entries go by the library's pipeline", "peer", id, "err", err)
 		p, err = r.NetworkTransport.AppendEntriesPipeline(id, join(id, target))
 	}
 	if err != nil {

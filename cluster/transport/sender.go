@@ -42,12 +42,12 @@ type sender struct {
 	c       net.Conn
 	answers chan raft.AppendFuture
 	window  chan struct{} // has an item for each unanswered request
-	asked   chan struct{} // Raft has asked for more
 	closed  chan struct{}
 	close   sync.Once
 
 	writing chanmutex.Mutex // requests leave in the order in which they are made
 	buf     []byte
+	telling chanmutex.Mutex // answers reach Raft in the order in which they came
 
 	mu         sync.Mutex
 	term       uint64      // 0 before Raft's first call
@@ -57,6 +57,7 @@ type sender struct {
 	held       *request    // the next request; nil: none is due
 	newest     *request    // held or sent
 	unanswered []*request  // oldest first
+	untold     []*request  // answered, but Raft does not know yet; oldest first
 	pace                   // when requests go
 	release    *time.Timer // sends what is held
 }
@@ -103,9 +104,9 @@ func (r *Raft) newSender(id raft.ServerID, target raft.ServerAddress) (*sender, 
 func (r *Raft) startSender(id raft.ServerID, c net.Conn) (*sender, error) {
 	s := &sender{
 		to: id, c: c, answers: make(chan raft.AppendFuture), window: make(chan struct{}, maxUnanswered),
-		asked: make(chan struct{}, 1), closed: make(chan struct{}), writing: chanmutex.New(),
+		closed: make(chan struct{}), writing: chanmutex.New(), telling: chanmutex.New(),
 	}
-	s.release = time.AfterFunc(never, s.releaseHeld)
+	s.release = time.AfterFunc(time.Hour, s.releaseHeld)
 	s.release.Stop()
 	if !r.stream.port.spawn(s.receive) {
 		c.Close()
@@ -147,11 +148,11 @@ func (s *sender) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEn
 		s.hold(unsent)
 	}
 	newest := s.newest
-	due := s.held != nil && (!s.spare || s.held.bytes > maxHeldBytes || len(args.Entries) == 0)
+	due := s.held != nil && (!s.deferred || s.held.bytes > maxHeldBytes || len(args.Entries) == 0)
+	answered := len(s.untold) > 0
 	s.mu.Unlock()
-	select {
-	case s.asked <- struct{}{}:
-	default:
+	if answered {
+		s.tell()
 	}
 	if due {
 		s.flush()
@@ -248,7 +249,8 @@ func (s *sender) write(within time.Duration) {
 	}
 }
 
-// receive hands the follower's answers to Raft until one fails.
+// receive takes the follower's answers until one fails. It never waits for Raft to ask for an entry: the
+// goroutine that would do so may itself be waiting for an answer, with a request that has no entries.
 func (s *sender) receive() {
 	defer s.Close()
 	var b [answerSize]byte
@@ -262,15 +264,13 @@ func (s *sender) receive() {
 			q.answer = decodeAnswer(&b)
 		}
 		close(q.done)
-		if q.answer.Success && !s.awaitAsked(q.last()) {
-			return
-		}
-		select {
-		case s.answers <- q:
-		case <-s.closed:
-			return
-		}
+		s.mu.Lock()
 		if !q.answer.Success {
+			s.untold = nil // it does not wait behind them
+		}
+		s.untold = append(s.untold, q)
+		s.mu.Unlock()
+		if s.tell(); !q.answer.Success {
 			return
 		}
 	}
@@ -298,21 +298,29 @@ func (s *sender) answered() *request {
 	return q
 }
 
-// awaitAsked waits until Raft has asked to send an entry; false: the sender is closed.
-func (s *sender) awaitAsked(index uint64) bool {
-	for {
-		s.mu.Lock()
-		asked := s.askedFor >= index
-		s.mu.Unlock()
-		if asked {
-			return true
-		}
+// tell hands Raft the answers that it may know.
+func (s *sender) tell() {
+	s.telling.Lock()
+	defer s.telling.Unlock()
+	for q := s.nextToTell(); q != nil; q = s.nextToTell() {
 		select {
-		case <-s.asked:
+		case s.answers <- q:
 		case <-s.closed:
-			return false
+			return
 		}
 	}
+}
+
+// nextToTell takes the oldest untold answer, unless it accepts entries that Raft has not asked to send.
+func (s *sender) nextToTell() *request {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.untold) == 0 || s.untold[0].answer.Success && s.untold[0].last() > s.askedFor {
+		return nil
+	}
+	q := s.untold[0]
+	s.untold = slices.Delete(s.untold, 0, 1)
+	return q
 }
 
 // Consumer implements raft.AppendPipeline.

@@ -306,3 +306,24 @@ func (s olderStream) Accept() (net.Conn, error) {
 	}
 	return c, err
 }
+
+// While its main loop waits for a slow disk, Raft goes on repeating its commit index, from the goroutine
+// that alone can ask for the entry that went ahead.
+func TestLeaderWritesSlowly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newFakeLeader(t, time.Millisecond)
+		logs := l.begin(1)
+		for range 5 * maxUnanswered {
+			time.Sleep(time.Second / 2)
+			l.ask(nil)
+		}
+		if l.CommitIndex() != 0 {
+			t.Errorf("commit index %d before the entry is written", l.CommitIndex())
+		}
+		l.ask(logs)
+		if synctest.Wait(); l.CommitIndex() != 2 {
+			t.Errorf("commit index %d, want 2", l.CommitIndex())
+		}
+		l.commit(3)
+	})
+}

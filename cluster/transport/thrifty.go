@@ -10,14 +10,13 @@ import (
 
 // A commit needs a majority. While small entries follow each other within a millisecond or two, each costs
 // a follower a request, a sync and several wake-ups, and those beyond the majority spend that for
-// nothing. So the followers that answer fastest get every entry at once, and the spare ones get those of
+// nothing. So the followers that answer fastest get every entry at once, and the reserve gets those of
 // some milliseconds in one request, which is known as thrifty replication. What is
 // acknowledged is on the disks of a majority as ever. If an entry is not committed about when it should be,
-// the spare ones get it, too, and the slow follower soon is a spare one itself.
+// the reserve gets it, too, and the slow follower soon is in the reserve itself.
 
 const (
-	// holdFor is the least time between two requests to a spare follower, and the longest that an entry
-	// waits for one.
+	// holdFor is the longest that an entry waits for a request to a follower in reserve.
 	holdFor = 10 * time.Millisecond
 	// quickAnswer is the time within which a majority must answer for anything to be held back. Where
 	// network or disks are slower, few requests would be saved, and it gains more to have all followers race.
@@ -32,10 +31,10 @@ type Leader interface {
 
 // pace is what decides when a sender's requests go. It is guarded by sender.mu.
 type pace struct {
-	usual  time.Duration // from a request to its answer, smoothed; 0: not known
-	sentAt time.Time     // of the last request
-	spare  bool          // the newest entries are held back
-	leader Leader        // set with spare
+	usual    time.Duration // from a request to its answer, smoothed; 0: not known
+	sentAt   time.Time     // of the last request
+	deferred bool          // the newest entries are held back
+	leader   Leader        // set with deferred
 }
 
 // noteAnswer takes in how long an answer took.
@@ -115,14 +114,14 @@ func (s *sender) expectedDelay(logs []*raft.Log, now time.Time) time.Duration {
 func (s *sender) holdsBack(leader Leader, patience time.Duration, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	left, was := holdFor-now.Sub(s.sentAt), s.spare
-	switch s.spare, s.leader = patience > 0 && left > 0, leader; {
-	case s.spare:
+	left, was := holdFor-now.Sub(s.sentAt), s.deferred
+	switch s.deferred, s.leader = patience > 0 && left > 0, leader; {
+	case s.deferred:
 		s.release.Reset(min(left, patience))
 	case was:
 		s.release.Stop()
 	}
-	return s.spare
+	return s.deferred
 }
 
 // releaseHeld sends what is held, unless it is committed and may wait for more.
@@ -134,7 +133,7 @@ func (s *sender) releaseHeld() {
 		s.mu.Unlock()
 		return
 	}
-	s.spare = false
+	s.deferred = false
 	s.commit = max(s.commit, s.leader.CommitIndex())
 	s.mu.Unlock()
 	s.flush()

@@ -59,8 +59,8 @@ func TestThrifty(t *testing.T) {
 	}
 }
 
-// A follower that stalls delays one entry by a few usual commits, and is then a spare one.
-func TestSpareFollowerStandsIn(t *testing.T) {
+// A follower that stalls delays one entry by a few usual commits, and is then in reserve.
+func TestReserveFollowerStandsIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newFakeLeader(t, quick, slow)
 		l.commit(30)
@@ -90,7 +90,7 @@ func TestNotHeldBack(t *testing.T) {
 			l.tr.Storing(l, []*raft.Log{&log})
 			l.ask([]*raft.Log{&log})
 			if _, last := l.followers[1].got(); last != l.last {
-				t.Errorf("%s: the spare follower has entry %d of %d", name, last, l.last)
+				t.Errorf("%s: the follower in reserve has entry %d of %d", name, last, l.last)
 			}
 		})
 	}
