@@ -20,9 +20,10 @@ const (
 type worth int
 
 const (
-	// forOthers is for what crosses a network, or is kept for long.
+	// forOthers is for what is made to cross a network, or to be kept for long.
 	forOthers worth = 75
-	// forOneself is for a master's own snapshots, of which a busy one writes one every few seconds.
+	// forOneself is for a master's own snapshots, of which a busy one writes one every few seconds. Few of
+	// them are ever sent.
 	forOneself worth = 50
 )
 

@@ -12,7 +12,7 @@ import (
 // spoolsOf returns the files in which a master has tasks.
 func spoolsOf(t *testing.T, cfg Config) []string {
 	t.Helper()
-	list, err := filepath.Glob(filepath.Join(cfg.DataDir, datadir.SpoolName+"*"))
+	list, err := filepath.Glob(filepath.Join(cfg.DataDir, datadir.SpoolName+"*.tmp"))
 	if err != nil {
 		t.Fatal(err)
 	}

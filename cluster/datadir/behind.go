@@ -23,7 +23,7 @@ func (w *writeBehind) grown(f *os.File, size int64) {
 		return
 	}
 	w.begun = to
-	go func() {
+	go func() { // nobody waits for it: the disk may hang, and a closed file ends it
 		defer w.busy.Store(false)
 		startWriting(f, from, to-from)
 	}()

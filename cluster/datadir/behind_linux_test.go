@@ -2,8 +2,8 @@ package datadir
 
 import (
 	"os"
+	"runtime"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -34,7 +34,7 @@ func TestGrowingSpoolGoesToDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		for spool.behind.busy.Load() {
-			time.Sleep(time.Millisecond)
+			runtime.Gosched()
 		}
 	}
 	if left := unwritten(t, spool.File); left > 2*trickleBytes {

@@ -15,7 +15,7 @@ type Spool struct {
 	behind writeBehind
 }
 
-// SpoolName is what a spool's name begins with; no other file's does.
+// SpoolName is what a spool's name begins with. Such files are removed when the directory is opened.
 const SpoolName = "spool-"
 
 // Spool returns an empty one.
@@ -41,6 +41,7 @@ func (d *Dir) Share(path string) (*Spool, error) {
 }
 
 // WriteAt is for files that grow at their end and are likely to be synced: they go to the disk meanwhile.
+// Calls must not overlap.
 func (s *Spool) WriteAt(b []byte, at int64) (int, error) {
 	n, err := s.File.WriteAt(b, at)
 	s.behind.grown(s.File, at+int64(n))

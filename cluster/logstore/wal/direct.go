@@ -1,7 +1,10 @@
 package wal
 
 import (
+	"io"
 	"os"
+	"sync"
+	"sync/atomic"
 	"unsafe"
 )
 
@@ -10,6 +13,9 @@ const (
 	blockBytes = 4 << 10
 	// directBytes is the most that is written at a time.
 	directBytes = 1 << 20
+	// readBytes is the least that is read at a time: entries are read in their order, at a start and for
+	// a follower that catches up, and most are small.
+	readBytes = 128 << 10
 )
 
 // direct is the tail's file, opened past the kernel's cache. What is written is hardly ever read again,
@@ -17,7 +23,12 @@ const (
 // While a segment is open so, all its reads and writes are: the cache could miss a write.
 type direct struct {
 	file *os.File
-	buf  []byte // begins with the block in which the log ends
+	buf  []byte       // begins with the block in which the log ends
+	end  atomic.Int64 // of what is written; nothing before it changes any more
+
+	mu     sync.Mutex
+	window []byte // what was read last
+	from   int64  // where that begins
 }
 
 // openDirect opens a segment so, with a buffer that may be nil. It returns nil where that cannot be done.
@@ -36,7 +47,9 @@ func openDirect(path string, s *segment, buf []byte) *direct {
 		_ = f.Close()
 		return nil
 	}
-	return &direct{f, buf}
+	d := &direct{file: f, buf: buf}
+	d.end.Store(s.end)
+	return d
 }
 
 // blockOf returns where the block of a byte begins, and blockEnd where the block before one ends.
@@ -51,6 +64,7 @@ func alignedBytes(n int64) []byte {
 // write writes b at the end of the log, and zeros from there to until, the end of a block. With zeros
 // beyond the block in which b ends, all must be less than directBytes.
 func (d *direct) write(b []byte, at, until int64) error {
+	defer d.end.Store(at + int64(len(b)))
 	from, begun := blockOf(at), int(at%blockBytes)
 	for ; until-from > directBytes; from, begun = from+directBytes, 0 {
 		b = b[copy(d.buf[begun:], b):]
@@ -65,12 +79,22 @@ func (d *direct) write(b []byte, at, until int64) error {
 	return err
 }
 
-// ReadAt implements io.ReaderAt.
+// ReadAt implements io.ReaderAt for what is written.
 func (d *direct) ReadAt(b []byte, at int64) (int, error) {
-	from := blockOf(at)
-	blocks := alignedBytes(blockEnd(at+int64(len(b))) - from)
-	if _, err := d.file.ReadAt(blocks, from); err != nil {
-		return 0, err
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if until := at + int64(len(b)); at < d.from || until > d.from+int64(len(d.window)) {
+		end := d.end.Load()
+		if until > end {
+			return 0, io.EOF
+		}
+		from := blockOf(at)
+		until = min(max(until, from+readBytes), end)
+		blocks := alignedBytes(blockEnd(until) - from)
+		if _, err := d.file.ReadAt(blocks, from); err != nil {
+			return 0, err
+		}
+		d.window, d.from = blocks[:until-from], from
 	}
-	return copy(b, blocks[at-from:]), nil
+	return copy(b, d.window[at-d.from:]), nil
 }

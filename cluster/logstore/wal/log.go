@@ -319,8 +319,7 @@ func (l *Log) Mark() error {
 func (l *Log) Close() error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
-	l.spares.shed(true) // an older version would keep them for ever
-	l.spares.wg.Wait()
+	_ = l.spares.remove() // or else the next Open does
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var errs []error

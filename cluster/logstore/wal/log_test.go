@@ -204,13 +204,14 @@ func TestRefusesHoles(t *testing.T) {
 func TestModel(t *testing.T) {
 	for seed := range uint64(8) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		l := open(t, create(t, small), small)
+		size := int64(small) << (seed % 2 * 4) // of one block, and of several
+		l := open(t, create(t, size), size)
 		var want []*raft.Log
 		next := 1 + rng.Uint64N(5)
 		for range 200 {
 			switch op := rng.IntN(12); {
 			case op < 7:
-				logs := batch(next, next+rng.Uint64N(4), rng.IntN(700))
+				logs := batch(next, next+rng.Uint64N(4), rng.IntN(int(size)/6))
 				for _, e := range logs {
 					e.Term += seed
 				}

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/hashicorp/raft"
 
@@ -119,7 +118,7 @@ func Open(dir string, size int64, check func(*raft.Log) error) (_ *Log, err erro
 	if err := l.whole(); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(removeSpares(dir), freeNames(dir)); err != nil {
+	if err := errors.Join(l.spares.remove(), freeNames(dir)); err != nil {
 		return nil, err
 	}
 	if err := l.free(); err != nil {
@@ -128,19 +127,6 @@ func Open(dir string, size int64, check func(*raft.Log) error) (_ *Log, err erro
 	tail := l.segments[len(l.segments)-1]
 	tail.direct = openDirect(filepath.Join(dir, segmentName(tail.number)), tail, nil)
 	return l, nil
-}
-
-func removeSpares(dir string) error {
-	files, err := os.ReadDir(dir)
-	for _, f := range files {
-		if name := f.Name(); name == begunName || name == spareName || strings.HasPrefix(name, spareName+"-") {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, name)))
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("remove spare log segment: %w", err)
-	}
-	return nil
 }
 
 // freeNames gives directories that are named like segments another name: a new segment

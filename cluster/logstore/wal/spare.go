@@ -6,9 +6,16 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
+
+	"github.com/taskraft/taskraft/cluster/datadir"
 )
+
+// keptName begins the names of spares that were segments. They lie beside the log's directory, where every
+// version removes them at its start: the first one refuses a log with files that it does not know.
+const keptName = datadir.SpoolName + "log-"
 
 // spareFor is how long files are kept that no segment has needed.
 const spareFor = 10 * time.Minute
@@ -43,8 +50,8 @@ func (s *spares) take(size int64) (path string, written bool, err error) {
 	}
 	f := s.files[len(s.files)-1]
 	s.files = s.files[:len(s.files)-1]
-	if err := os.Rename(f.path, path); err != nil {
-		return "", false, fmt.Errorf("begin log segment: %w", err)
+	if os.Rename(f.path, path) != nil { // somebody has removed it
+		return path, false, makeSpare(path, size)
 	}
 	return path, f.written, nil
 }
@@ -66,8 +73,9 @@ func (s *spares) prepare() {
 // name is durable.
 func (s *spares) put(old []*segment, syncNames func() error) error {
 	var kept []spareFile
+	beside := filepath.Dir(s.dir)
 	for _, o := range old {
-		from, to := filepath.Join(s.dir, segmentName(o.number)), filepath.Join(s.dir, fmt.Sprintf("%s-%x", spareName, o.number))
+		from, to := filepath.Join(s.dir, segmentName(o.number)), filepath.Join(beside, fmt.Sprint(keptName, o.number))
 		if o.size == s.size && os.Rename(from, to) == nil {
 			kept = append(kept, spareFile{to, time.Now(), true})
 		} else if err := os.Remove(from); err != nil {
@@ -77,7 +85,7 @@ func (s *spares) put(old []*segment, syncNames func() error) error {
 	if len(kept) == 0 {
 		return nil
 	}
-	if err := syncNames(); err != nil {
+	if err := errors.Join(datadir.SyncDir(beside), syncNames()); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -105,6 +113,26 @@ func (s *spares) shed(all bool) {
 			_ = os.Remove(f.path)
 		}
 	})
+}
+
+// remove removes all, also those of an earlier process.
+func (s *spares) remove() error {
+	s.wg.Wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.files = nil
+	beside := filepath.Dir(s.dir)
+	files, err := os.ReadDir(beside)
+	for _, f := range files {
+		if strings.HasPrefix(f.Name(), keptName) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(beside, f.Name())))
+		}
+	}
+	err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, spareName)), os.RemoveAll(filepath.Join(s.dir, begunName)))
+	if err != nil {
+		return fmt.Errorf("remove spare log segment: %w", err)
+	}
+	return nil
 }
 
 func (s *spares) bytes() int64 {

@@ -15,7 +15,9 @@ func filesOf(t *testing.T, l *Log) (all []os.FileInfo, spare int) {
 	l.spares.wg.Wait()
 	names, err := filepath.Glob(filepath.Join(l.dir, "*"))
 	must(t, err)
-	for _, name := range names {
+	kept, err := filepath.Glob(filepath.Join(filepath.Dir(l.dir), keptName+"*"))
+	must(t, err)
+	for _, name := range append(names, kept...) {
 		info, err := os.Stat(name)
 		must(t, err)
 		if all = append(all, info); filepath.Ext(name) != suffix {
@@ -42,6 +44,9 @@ func TestFilesAreUsedAgain(t *testing.T) {
 	before, _ := filesOf(t, l)
 	for _, f := range before { // while they are open, no other file gets their numbers
 		held, err := os.Open(filepath.Join(l.dir, f.Name()))
+		if err != nil {
+			held, err = os.Open(filepath.Join(filepath.Dir(l.dir), f.Name()))
+		}
 		must(t, err)
 		defer held.Close()
 	}
@@ -84,9 +89,37 @@ func TestSparesAreShed(t *testing.T) {
 		want("on a full disk", 1)
 		cycle(t, l)
 		must(t, l.Close())
-		want("closed", 1)
-		must(t, os.WriteFile(filepath.Join(l.dir, spareName+"-1"), nil, 0o600))
+		want("closed", 0)
+		must(t, os.WriteFile(filepath.Join(filepath.Dir(l.dir), keptName+"1"), nil, 0o600))
 		l = open(t, l.dir, small)
 		want("opened", 0)
 	})
+}
+
+// The first version refuses a log with other files than these, and an upgrade may be undone after a crash.
+func TestFirstVersionKnowsAllNames(t *testing.T) {
+	l := open(t, create(t, small), small)
+	cycle(t, l)
+	if _, spare := filesOf(t, l); spare < 2 {
+		t.Fatalf("%d spare files", spare)
+	}
+	files, err := os.ReadDir(l.dir)
+	must(t, err)
+	for _, f := range files {
+		if _, segment := parseName(f.Name()); !segment && f.Name() != "spare" && f.Name() != "begun" {
+			t.Errorf("%s is in the log's directory", f.Name())
+		}
+	}
+}
+
+// Whoever has a full disk may remove what looks needless.
+func TestSparesMayBeRemoved(t *testing.T) {
+	l := open(t, create(t, small), small)
+	cycle(t, l)
+	l.spares.wg.Wait()
+	for _, f := range l.spares.files {
+		must(t, os.Remove(f.path))
+	}
+	cycle(t, l)
+	holds(t, reopen(t, l), batch(60, 60, small/4))
 }
