@@ -8,6 +8,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/trust"
 )
 
 // TestFinalizeAsksEveryMember: the level stays where it is unless every member answers
@@ -57,5 +58,29 @@ func TestRaisedAboveThisVersion(t *testing.T) {
 	})
 	if err := ended(t, n, FaultIdentity); !errors.Is(err, fsm.ErrNewer) || !strings.Contains(err.Error(), "raised to 3") {
 		t.Errorf("ended with %v", err)
+	}
+}
+
+// After a start of all masters the first leader has applied nothing yet. Its cluster is no new one for that,
+// and the way back to the older version stays open.
+func TestRestartDoesNotFinalize(t *testing.T) {
+	key, err := trust.ParseKey(trust.NewKey())
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Gate = gateOf(t, key, cfg.Name) })
+	c.adoptLocked()
+	c.start(0)
+	c.start(1) // and the third is silent
+	c.submit("before")
+	c.start(2)
+	c.sameDigest()
+	for i := range c.nodes {
+		c.crash(i)
+	}
+	c.startAll()
+	c.submit("after")
+	if got := c.nodes[c.leader()].FeatureLevel(); got != 1 {
+		t.Errorf("the table is at level %d, want 1", got)
 	}
 }

@@ -17,6 +17,7 @@ type Config struct {
 	TraceEvents      func(TraceEvent)
 	Logger           *slog.Logger
 	Wall             func() time.Time
-	// Found returns the commands that the first entry of a new cluster's log holds.
+	// Found returns the commands that the first entry of a new cluster's log holds. It is asked whenever
+	// nothing is applied yet, which is also so after a start of all masters: then it returns none.
 	Found func() []*fsmpb.Command
 }

@@ -110,7 +110,7 @@ func (e *Engine) Begin(term uint64) error {
 	level := e.table.M.FeatureLevel()
 	e.table.Mu.RUnlock()
 	var first []*fsmpb.Command
-	if now == 0 && e.cfg.Found != nil { // no command was ever applied
+	if now == 0 && e.cfg.Found != nil { // no command is applied
 		first = e.cfg.Found()
 	}
 	e.clock.beginTerm(now, e.replicator.PeerClocks())
