@@ -1,8 +1,8 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -36,10 +36,9 @@ func abilityOf(rec *sessionRecord) *Ability {
 		refused = append(refused, class.record())
 	}
 	slices.Sort(refused)
-	a.key = strings.Join(rec.Kinds, "\x00") + "\x01" + strings.Join(rec.Programs, "\x00") + "\x01" + strings.Join(refused, "\x00")
+	a.key = fmt.Sprintf("%q %q %q %t", rec.Kinds, rec.Programs, refused, rec.Steps) // quoted: a kind may be empty
 	a.classes = classesOf(rec.Kinds, rec.Programs)
 	if a.steps {
-		a.key += "\x01"
 		for _, c := range a.classes {
 			c.Steps = true
 			a.classes = append(a.classes, c)
@@ -65,7 +64,7 @@ func classesOf(kinds, programs []string) (all []Class) {
 	return all
 }
 
-// Key is equal for equal abilities; "" for a nil one.
+// Key is equal for equal abilities, and only for those; "" for a nil one.
 func (a *Ability) Key() string {
 	if a == nil {
 		return ""

@@ -59,6 +59,25 @@ func TestExitWhenNothingRunnableIsLeft(t *testing.T) {
 	})
 }
 
+// TestEmptyKindIsNotAllKinds: a worker that runs only tasks without a kind does not hide the
+// others from one that runs everything.
+func TestEmptyKindIsNotAllKinds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil)
+		defer r.close()
+		r.raise()
+		plain := hello("plain", "b", 4, "q")
+		plain.Kinds = []string{""}
+		r.attach(plain)
+		r.attach(hello("all", "b", 4, "q"))
+		r.apply(submitKind("q", "mail", 1))
+		synctest.Wait()
+		if held := r.session("all").Held; held != 1 {
+			t.Errorf("the worker that runs everything holds %d tasks, want 1", held)
+		}
+	})
+}
+
 func TestTasksGoToWhoRunsTheirKind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
