@@ -288,6 +288,21 @@ func TestNoIdleWork(t *testing.T) {
 	}
 }
 
+// awaitQuiet waits until the entries in flight are settled, and the tasks that a rate lets through
+// one by one have started: at most one for each slot.
+func (r *rig) awaitQuiet() {
+	r.t.Helper()
+	for range 10 {
+		n := r.raft.count()
+		time.Sleep(40 * time.Millisecond)
+		synctest.Wait()
+		if r.raft.count() == n {
+			return
+		}
+	}
+	r.t.Fatal("entries do not end")
+}
+
 // loseLeadership has some entries fail, applied or not, and begins another term.
 func (r *rig) loseLeadership(rnd *rand.Rand) {
 	r.raft.fail(ErrUncertain, rnd.IntN(2) == 0)
@@ -391,9 +406,7 @@ func idleWork(t *testing.T, rnd *rand.Rand) {
 			time.Sleep(time.Duration(rnd.IntN(3000)) * time.Microsecond)
 		}
 		if step%50 == 49 {
-			synctest.Wait()
-			time.Sleep(20 * time.Millisecond) // all entries in flight are settled
-			synctest.Wait()
+			r.awaitQuiet()
 			r.noIdleWork()
 			n := r.raft.count()
 			time.Sleep(400 * time.Millisecond)
