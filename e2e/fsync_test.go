@@ -59,7 +59,7 @@ func audit(t *testing.T, binary string) (acks int, unsynced []string) {
 	}
 	cl := newClient(t, c.Addrs())
 	var calls []submission
-	for i := range 20 {
+	for i := range 80 { // they fill several blocks of the log
 		s := submission{mark: fmt.Sprintf("audited-submit-%03d.", i), call: time.Now()}
 		_, err := cl.Submit(within(t, 30*time.Second), client.Task{Queue: "audit", Kind: "none", Payload: []byte(s.mark)})
 		must(t, err)
@@ -108,13 +108,14 @@ func (s submission) syncedIn(log []syscallLine) bool {
 }
 
 // trace attaches strace to a running master until the master ends, and returns the
-// prefix of its output, one file for each thread.
+// prefix of its output, one file for each thread. A write may begin with nearly a block of
+// earlier entries, so several blocks of it are shown.
 func trace(t *testing.T, m *localcluster.Master) string {
 	t.Helper()
 	prefix := filepath.Join(t.TempDir(), m.Name)
 	p, err := localcluster.Start(localcluster.Spec{
 		Name: "strace-" + m.Name, Path: "strace", Log: prefix + ".log",
-		Args: []string{"-ff", "-o", prefix, "-ttt", "-T", "-y", "-s", "4096", "-e", "trace=pwrite64,fdatasync,fsync", "-p", strconv.Itoa(m.Process().PID())},
+		Args: []string{"-ff", "-o", prefix, "-ttt", "-T", "-y", "-s", "16384", "-e", "trace=pwrite64,fdatasync,fsync", "-p", strconv.Itoa(m.Process().PID())},
 	})
 	must(t, err)
 	t.Cleanup(func() {

@@ -239,7 +239,7 @@ func same(a, b string) bool {
 
 // undo puts back, in the copy of a log, what was there before a write.
 func undo(log, to string, p patch, from int) error {
-	files, err := filepath.Glob(filepath.Join(log, "*"))
+	files, err := filepath.Glob(filepath.Join(log, "*.wal"))
 	if err != nil {
 		return err
 	}
@@ -297,5 +297,8 @@ type persistentFiles struct{ fs.FS }
 // ReadDir implements fs.ReadDirFS.
 func (l persistentFiles) ReadDir(name string) ([]fs.DirEntry, error) {
 	list, err := fs.ReadDir(l.FS, name)
-	return slices.DeleteFunc(list, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), datadir.SpoolName) }), err
+	return slices.DeleteFunc(list, func(e fs.DirEntry) bool {
+		spare := name == "wal" && filepath.Ext(e.Name()) != ".wal"
+		return spare || strings.HasPrefix(e.Name(), datadir.SpoolName)
+	}), err
 }
