@@ -59,7 +59,7 @@ func audit(t *testing.T, binary string) (acks int, unsynced []string) {
 	}
 	cl := newClient(t, c.Addrs())
 	var calls []submission
-	for i := range 80 { // they fill several blocks of the log
+	for i := range 80 {
 		s := submission{mark: fmt.Sprintf("audited-submit-%03d.", i), call: time.Now()}
 		_, err := cl.Submit(within(t, 30*time.Second), client.Task{Queue: "audit", Kind: "none", Payload: []byte(s.mark)})
 		must(t, err)
@@ -108,8 +108,8 @@ func (s submission) syncedIn(log []syscallLine) bool {
 }
 
 // trace attaches strace to a running master until the master ends, and returns the
-// prefix of its output, one file for each thread. A write may begin with nearly a block of
-// earlier entries, so several blocks of it are shown.
+// prefix of its output, one file for each thread. A follower may write many entries at once,
+// so much of each write is shown.
 func trace(t *testing.T, m *localcluster.Master) string {
 	t.Helper()
 	prefix := filepath.Join(t.TempDir(), m.Name)

@@ -21,23 +21,24 @@ type Disk interface {
 // Attend has d watch the log from now on. Call it before any write.
 func (l *Log) Attend(d Disk) { l.disk = d }
 
-// put writes the frame in buf at the end of the tail, and zeros behind it.
-func (l *Log) put(s *segment) error {
+// put writes the frame in buf, and zeros to the end of its last page: for a part of a page that it does not
+// have in memory, the kernel would first read the rest.
+func (l *Log) put(s *segment, at int64) error {
 	if l.disk != nil {
-		if err := l.disk.Writing(s.file, l.buf, s.end); err != nil {
+		if err := l.disk.Writing(s.file, l.buf, at); err != nil {
 			return err
 		}
 	}
-	n := len(l.buf)
-	until := s.fillAhead(int64(n))
-	if s.direct != nil {
-		return s.direct.write(l.buf, s.end, until)
-	}
-	l.buf = append(l.buf, make([]byte, until-s.end-int64(n))...)
-	_, err := s.file.WriteAt(l.buf, s.end)
+	n := int64(len(l.buf))
+	end := min((at+n+pageBytes-1)/pageBytes*pageBytes, s.size)
+	l.buf = append(l.buf, ahead[:end-at-n]...)
+	_, err := s.file.WriteAt(l.buf, at)
 	l.buf = l.buf[:n]
 	return err
 }
+
+// pageBytes is the size of a page, and of a block of most file systems.
+const pageBytes = 4 << 10
 
 func (l *Log) sync(f *os.File) error {
 	if mutant.On("M2") { // S18

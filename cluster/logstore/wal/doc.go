@@ -18,8 +18,7 @@
 //
 // All numbers are little-endian. The tag is the segment's random salt combined
 // with the frame's place: what a reused file held before is never taken for a
-// frame. Zeros are written some way ahead of small ones (segment.fillAhead). On ext4 and XFS the
-// tail is written past the kernel's cache (direct.go).
+// frame. Zeros are written some way ahead of small ones (segment.fillAhead).
 //
 // # A torn write and a rotten disk
 //

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -113,7 +112,10 @@ func (l *Log) Append(logs []*raft.Log) error {
 func (l *Log) write(tail *segment, kind uint32) (int64, error) {
 	at := tail.end
 	l.buf = finish(l.buf, kind, tail.salt, at)
-	if err := l.put(tail); err != nil {
+	if err := l.put(tail, at); err != nil {
+		return 0, fmt.Errorf("write log: %w", err)
+	}
+	if err := tail.fillAhead(at + int64(len(l.buf))); err != nil {
 		return 0, fmt.Errorf("write log: %w", err)
 	}
 	if err := l.sync(tail.file); err != nil {
@@ -156,19 +158,10 @@ func (l *Log) room(size int64) (*segment, error) {
 	if _, err := l.write(tail, kindSeal); err != nil { // from now on, without the next one the log is not whole
 		return nil, errors.Join(err, next.file.Close())
 	}
-	var buf []byte
-	sealed := tail.direct
-	if sealed != nil {
-		buf = sealed.buf
-	}
-	next.direct = openDirect(filepath.Join(l.dir, segmentName(next.number)), next, buf)
 	l.mu.Lock()
-	l.segments, tail.direct = append(l.segments, next), nil
+	l.segments = append(l.segments, next)
 	l.mu.Unlock()
 	l.spares.prepare()
-	if sealed != nil {
-		return next, sealed.file.Close()
-	}
 	return next, nil
 }
 
@@ -203,7 +196,7 @@ func (l *Log) holder(index uint64) *segment {
 func (s *segment) read(index uint64, out *raft.Log) error {
 	at := int64(s.offsets[index-s.base])
 	var b [entryHead]byte
-	if _, err := s.reader().ReadAt(b[:], at); err != nil {
+	if _, err := s.file.ReadAt(b[:], at); err != nil {
 		return fmt.Errorf("read entry %d: %w", index, err)
 	}
 	n := entryLen(b[:])
@@ -211,7 +204,7 @@ func (s *segment) read(index uint64, out *raft.Log) error {
 		return fmt.Errorf("entry %d has %d bytes, more than its file: %w", index, n, ErrDamaged)
 	}
 	whole := make([]byte, n)
-	if _, err := s.reader().ReadAt(whole, at); err != nil {
+	if _, err := s.file.ReadAt(whole, at); err != nil {
 		return fmt.Errorf("read entry %d: %w", index, err)
 	}
 	return decodeEntry(whole, index, out)
@@ -324,7 +317,7 @@ func (l *Log) Close() error {
 	defer l.mu.Unlock()
 	var errs []error
 	for _, s := range l.segments {
-		errs = append(errs, s.close())
+		errs = append(errs, s.file.Close())
 	}
 	return errors.Join(errs...)
 }

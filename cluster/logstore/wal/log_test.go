@@ -167,16 +167,16 @@ func TestBlocksAreWrittenAhead(t *testing.T) {
 	if tail().used == first || len(ahead()) > 0 {
 		t.Errorf("written up to byte %d and then nothing, the log ends at %d, with %q behind it", first, tail().end, ahead())
 	}
-	for blockEnd(tail().end) < tail().used {
+	for tail().end < tail().used {
 		add(100 << 10)
 	}
-	if tail().used != blockEnd(tail().end) {
+	if tail().used != tail().end {
 		t.Errorf("a large frame, which ends at byte %d, was written ahead up to %d", tail().end, tail().used)
 	}
 	// What is left of a torn write, and of the file's last use, is overwritten.
 	_, err := tail().file.WriteAt(bytes.Repeat([]byte("old"), 100), tail().end+2000)
 	must(t, err)
-	add(blockBytes)
+	add(500)
 	if len(ahead()) > 0 {
 		t.Errorf("%q behind the log's end", ahead())
 	}

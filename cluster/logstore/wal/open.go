@@ -121,12 +121,7 @@ func Open(dir string, size int64, check func(*raft.Log) error) (_ *Log, err erro
 	if err := errors.Join(l.spares.remove(), freeNames(dir)); err != nil {
 		return nil, err
 	}
-	if err := l.free(); err != nil {
-		return nil, err
-	}
-	tail := l.segments[len(l.segments)-1]
-	tail.direct = openDirect(filepath.Join(dir, segmentName(tail.number)), tail, nil)
-	return l, nil
+	return l, l.free()
 }
 
 // freeNames gives directories that are named like segments another name: a new segment

@@ -69,10 +69,9 @@ func readHead(f io.ReaderAt) (h head, err error) {
 // segment is one file. Its offsets are guarded by Log.mu.
 type segment struct {
 	head
-	file   *os.File
-	direct *direct // of the tail, where that can be; it changes with Log.mu and Log.wmu held
-	end    int64   // where the next frame goes
-	used   int64   // up to here each block was written before, as far as is known
+	file *os.File
+	end  int64 // where the next frame goes
+	used int64 // up to here each block was written before, as far as is known
 
 	base    uint64   // index of the first entry that is still part of the log
 	offsets []uint32 // of the entries in the file
@@ -111,39 +110,27 @@ func (s *segment) dropThrough(index uint64) {
 	}
 }
 
-// aheadBytes is what is written behind a frame before it is needed.
-const aheadBytes = 256 << 10
+// ahead is what is written behind a frame before it is needed.
+var ahead = make([]byte, 256<<10)
 
-// fillAhead returns up to where zeros are to follow the next frame. They fill its last block, whose rest the
-// kernel would read else. A first write into allocated blocks changes the file's metadata: the sync after
+// fillAhead fills what follows a small frame, which ends there, with zeros, unless that was
+// done. A first write into allocated blocks changes the file's metadata: the sync after
 // it waits for the file system's journal, now and then for hundreds of milliseconds.
-// So behind a small frame one sync pays for the next hundreds; large frames would gain nothing, and filling
+// So one sync pays for the next hundreds; large frames would gain nothing, and filling
 // the whole file at once costs more than it saves.
-func (s *segment) fillAhead(frame int64) (until int64) {
-	until = blockEnd(s.end + frame)
-	if until > s.used && frame < aheadBytes/4 {
-		until += aheadBytes
+func (s *segment) fillAhead(end int64) error {
+	if end <= s.used {
+		return nil
 	}
-	until = min(until, s.size)
-	s.used = max(s.used, until)
-	return until
-}
-
-// reader returns what the segment is read by. Called with Log.mu held.
-func (s *segment) reader() io.ReaderAt {
-	if s.direct != nil {
-		return s.direct
+	until := end
+	if end-s.end < int64(len(ahead))/4 {
+		until = min(end+int64(len(ahead)), s.size)
 	}
-	return s.file
-}
-
-// close closes the files.
-func (s *segment) close() error {
-	err := s.file.Close()
-	if s.direct != nil {
-		err = errors.Join(err, s.direct.file.Close())
+	if _, err := s.file.WriteAt(ahead[:until-end], end); err != nil {
+		return err
 	}
-	return err
+	s.used = until
+	return nil
 }
 
 const (

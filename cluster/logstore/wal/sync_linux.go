@@ -25,14 +25,3 @@ func allocate(f *os.File, size int64) error {
 	}
 	return os.NewSyscallError("fallocate", err)
 }
-
-// openUncached opens a file for direct reads and writes; nil: it cannot be. Other file systems than these
-// refuse that, pretend it, or make it slow.
-func openUncached(path string) *os.File {
-	var fs unix.Statfs_t
-	if unix.Statfs(path, &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC {
-		return nil
-	}
-	f, _ := os.OpenFile(path, os.O_RDWR|unix.O_DIRECT, 0)
-	return f
-}

@@ -9,6 +9,3 @@ func datasync(f *os.File) error { return f.Sync() }
 
 // allocate gives the file its size.
 func allocate(f *os.File, size int64) error { return f.Truncate(size) }
-
-// openUncached returns nil: files are read and written through the system's cache.
-func openUncached(string) *os.File { return nil }
