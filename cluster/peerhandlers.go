@@ -48,6 +48,12 @@ func (n *Node) handleDeathReport(_ context.Context, from transport.Caller, r dea
 	return struct{}{}, nil
 }
 
+// handleStands tells another observer of a death whether this node stands for election.
+func (n *Node) handleStands(_ context.Context, _ transport.Caller, after death) (bool, error) {
+	m := n.raftNode.Load()
+	return m != nil && m.failover.stands(after), nil
+}
+
 // handleServing takes the news that a new leader serves.
 func (n *Node) handleServing(_ context.Context, from transport.Caller, s serving) (struct{}, error) {
 	if n.raftNode.Load() == nil {

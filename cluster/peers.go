@@ -22,6 +22,7 @@ const (
 	methodPing     = "ping"
 	methodTerm     = "confirm-term"
 	methodDeath    = "death-report"
+	methodStands   = "stands"
 	methodServing  = "serving"
 	methodHash     = "state-hash"
 	methodDiverged = "diverged"
@@ -316,6 +317,14 @@ func (p *peers) confirmTerm(ctx context.Context, to raft.Server, term uint64) er
 // report tells a voter of the leader's death.
 func (p *peers) report(ctx context.Context, to raft.Server, d deathReport) error {
 	return p.port.Call(ctx, peerOf(to), methodDeath, d, nil)
+}
+
+// stands reports whether a voter says that it stands for election after a death. The first version
+// does not know the question.
+func (p *peers) stands(ctx context.Context, to raft.Server, after death) bool {
+	var yes bool
+	err := p.port.Call(ctx, peerOf(to), methodStands, after, &yes)
+	return err == nil && yes
 }
 
 // identify asks the master at an address for its identity.
