@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -70,6 +71,9 @@ func sound(b []byte, n int) bool {
 	return binary.LittleEndian.Uint32(b[12:]) == frameSum(b[:12], b[frameHead:frameHead+n]) || mutant.On("M21")
 }
 
+// blank is what most of a new segment is. No frame begins there: its first 8 bytes have its kind.
+var blank [4 << 10]byte
+
 // scanner looks at what is behind the last sound frame.
 type scanner struct {
 	file io.ReaderAt
@@ -89,6 +93,10 @@ func (sc *scanner) run() (soundAt, tornEnd int64, err error) {
 			return 0, 0, fmt.Errorf("read byte %d: %w", at, err)
 		}
 		for i := 0; i+frameHead <= n && i < window; i += pad {
+			if i%len(blank) == 0 && bytes.HasPrefix(buf[i:n], blank[:]) {
+				i += len(blank) - pad
+				continue
+			}
 			place := at + int64(i)
 			length, ok := plausible(buf[i:], sc.salt, place, sc.size)
 			if !ok {
