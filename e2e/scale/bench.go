@@ -74,14 +74,13 @@ func (b *bench) withBinary(ctx context.Context, binary string, n int, keyFile st
 	}
 	started, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if _, err := c.Leader(started); err == nil {
+	if _, err = c.Leader(started); err == nil {
 		err = use(ctx, c)
-		if err == nil {
-			return nil
-		}
+	}
+	if err != nil {
 		return fmt.Errorf("%w\n%s", err, c.Logs())
 	}
-	return fmt.Errorf("%w\n%s", err, c.Logs())
+	return nil
 }
 
 // batched and single are the two loads; both keep the masters busy.
