@@ -102,6 +102,7 @@ type Config struct {
 type hooks struct {
 	beforeWrite   func() error
 	writeDeadline time.Duration
+	leastStagger  time.Duration
 	space         func() (datadir.Space, error)
 	probe         func(dir string) (fs string, fsyncP50 time.Duration, err error)
 	dial          func(ctx context.Context, addr string) (net.Conn, error)

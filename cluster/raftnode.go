@@ -34,7 +34,8 @@ func (n *Node) newRaftNode(r *raft.Raft, tr *transport.Raft, snaps *snapshotStor
 		},
 		failover: &failover{
 			raft: r, transport: tr, port: n.port, peers: n.peers, log: n.log, fsyncP99: n.fsyncP99, votedIn: n.store.VotedIn,
-			bell: leader.NewBell(), arrived: leader.NewBell(), reports: map[death]map[raft.ServerID]logEnd{},
+			least: cmp.Or(n.cfg.hooks.leastStagger, leastStagger),
+			bell:  leader.NewBell(), arrived: leader.NewBell(), reports: map[death]map[raft.ServerID]logEnd{},
 		},
 		snapshots: &snapshotter{
 			raft: r, self: n.peers.self, store: n.store, kept: snaps, low: &n.disk.low, log: n.log,
