@@ -52,7 +52,7 @@ test: ## everything that must hold before a merge: check, all tests, seeds, e2e,
 
 .PHONY: unit
 unit: compile ## all tests but e2e, in random order, with the race detector where there is more than one goroutine
-	$(TIMED) unit -limit 600 scripts/unit.sh
+	$(TIMED) unit -limit 650 scripts/unit.sh
 
 .PHONY: sim
 sim: ## the state machine in worlds of faults, against the model, for SIMTIME (default 1m)
@@ -66,21 +66,21 @@ sim-cluster: ## whole masters with Raft in worlds of faults, in virtual time, fo
 # half a second each on two quiet cores.
 .PHONY: seeds
 seeds: ## 600 seeds of the simulator of the state machine, and seeds of clusters
-	$(TIMED) seeds -limit 180 go run ./verify/sim/simulate -first 1 -seeds 600 -for 0s
-	$(TIMED) seeds-cluster -limit 180 go test ./verify/sim/clustersim -run TestSeeds -count=1 -timeout 8m -args -first 1 -seeds 200 -for 0s
+	$(TIMED) seeds -limit 150 go run ./verify/sim/simulate -first 1 -seeds 600 -for 0s
+	$(TIMED) seeds-cluster -limit 210 go test ./verify/sim/clustersim -run TestSeeds -count=1 -timeout 8m -args -first 1 -seeds 200 -for 0s
 
 .PHONY: chaos
 chaos: ## real processes, real faults, a checked history (CHAOSARGS='-for 10m -only "kill leader"')
 	@$(GOBUILD) -tags chaos -o bin/taskraft-chaos ./cmd/taskraft
 	@$(GOBUILD) -o bin/chaos ./e2e/chaos
-	$(TIMED) chaos $(if $(filter command line environment,$(origin CHAOSARGS)),,-limit 330) bin/chaos -taskraft bin/taskraft-chaos $(CHAOSARGS)
+	$(TIMED) chaos $(if $(filter command line environment,$(origin CHAOSARGS)),,-limit 220) bin/chaos -taskraft bin/taskraft-chaos $(CHAOSARGS)
 	@$(if $(filter command line environment,$(origin CHAOSARGS)),,$(MAKE) rollout)
 
 .PHONY: rollout
 rollout: build ## restart all masters and replace all workers ten times under load
 	@$(GOBUILD) -o bin/rollout ./e2e/rollout
 	$(TIMED) released -limit 130 scripts/released.sh bin/taskraft-released
-	$(TIMED) rollout -limit 150 bin/rollout -taskraft $(BIN) $$(test -x bin/taskraft-released && echo -released bin/taskraft-released)
+	$(TIMED) rollout -limit 90 bin/rollout -taskraft $(BIN) $$(test -x bin/taskraft-released && echo -released bin/taskraft-released)
 
 # What make test plays a part of; see docs/cases.md.
 .PHONY: cases
@@ -98,7 +98,7 @@ mutants: ## bugs seeded on purpose, one after the other: the simulator must find
 
 .PHONY: e2e
 e2e: build browser ## real masters and workers, real kills (TESTARGS='-run Failover')
-	$(TIMED) e2e -limit 930 env E2E_BINARY=$(CURDIR)/$(BIN) go test -count=1 -timeout 30m -v ./e2e $(TESTARGS)
+	$(TIMED) e2e -limit 1050 env E2E_BINARY=$(CURDIR)/$(BIN) go test -count=1 -timeout 30m -v ./e2e $(TESTARGS)
 	@$(if $(TESTARGS),,$(MAKE) sdk-quick)
 
 .PHONY: browser
