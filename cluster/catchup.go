@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -18,15 +19,20 @@ import (
 // A follower's table is behind the leader's: by milliseconds as a rule, and by up to an hour
 // after a restart, which begins at the last snapshot. Something that is missing from it may
 // exist. Before a master gives a final "no" that rests on its own table, it therefore catches up.
+// Until it has caught up once, it gives no "yes" either: a token in its table may have been revoked.
 
-// catchUpRetry is the pause before a leader that did not answer is asked again.
-const catchUpRetry = 50 * time.Millisecond
+const (
+	// catchUpRetry is the pause before a leader that did not answer is asked again.
+	catchUpRetry = 50 * time.Millisecond
+	// catchUpEvery is how often a master catches up although no caller needs it, to renew TableAge.
+	catchUpEvery = 15 * time.Second
+)
 
 // catchUp lets concurrent callers share one question to the leader.
 type catchUp struct {
 	asking chanmutex.Mutex
-	rounds atomic.Uint64 // questions begun
-	done   atomic.Bool   // the node has caught up at least once
+	rounds atomic.Uint64             // questions begun
+	last   atomic.Pointer[time.Time] // when the last successful CatchUp began; nil: there was none
 
 	// Under asking: the last round that was answered, and its answer.
 	round, index uint64
@@ -35,6 +41,7 @@ type catchUp struct {
 // CatchUp returns nil once this node's table has every change that was acknowledged before the
 // call. Otherwise it returns a *leader.NotLeaderError when ctx ends: only a leader can know.
 func (n *Node) CatchUp(ctx context.Context) error {
+	began := time.Now()
 	index, err := n.acknowledgedIndex(ctx)
 	if err == nil {
 		_, err = n.engine.Read(ctx, leader.ReadOptions{Level: leader.Stale, MinIndex: index}, func(*fsm.Machine) {})
@@ -42,29 +49,37 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	if err != nil {
 		return n.replica.notLeader()
 	}
-	n.catchUp.done.Store(true)
+	n.catchUp.last.Store(&began)
 	return nil
 }
 
 // CaughtUp reports whether this node has caught up with a leader since it started. Until then
 // its table may be older than one that it has already shown.
-func (n *Node) CaughtUp() bool {
-	if n.catchUp.done.Load() {
-		return true
+func (n *Node) CaughtUp() bool { return n.TableAge() != unknownAge }
+
+const unknownAge = time.Duration(math.MaxInt64)
+
+// TableAge returns how long ago this node's table was last known to have every acknowledged change:
+// 0 on the leader, and the longest duration until CaughtUp. Contact with the leader does not count,
+// because heartbeats also reach a master that is hours behind.
+func (n *Node) TableAge() time.Duration {
+	if l, _ := n.leader.Get(); l.Self {
+		return 0
 	}
-	l, _ := n.leader.Get()
-	return l.Self
+	if at := n.catchUp.last.Load(); at != nil {
+		return time.Since(*at)
+	}
+	return unknownAge
 }
 
-// catchUpOnce makes CaughtUp true as soon as it can be.
-func (n *Node) catchUpOnce(ctx context.Context) {
-	for ctx.Err() == nil && !n.catchUp.done.Load() {
+// keepCaughtUp catches up as soon as it can, and then regularly, until ctx ends.
+func (n *Node) keepCaughtUp(ctx context.Context) {
+	for wait := time.Duration(0); pause(ctx, wait); {
 		attempt, cancel := context.WithTimeout(ctx, confirmTimeout)
-		err := n.CatchUp(attempt)
-		cancel()
-		if err != nil {
-			pause(ctx, catchUpRetry)
+		if wait = catchUpEvery; n.CatchUp(attempt) != nil {
+			wait = catchUpRetry
 		}
+		cancel()
 	}
 }
 

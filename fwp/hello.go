@@ -107,7 +107,7 @@ func (c *conn) letIn(g greeting) error {
 			shown.Authorization = []string{"Bearer " + password}
 		}
 	}
-	who, err := c.s.cfg.Callers.IdentifyWithin(shown, patience) // the libraries do not retry
+	who, err := c.s.cfg.Callers.Verify(shown, patience) // the libraries do not retry
 	if r, isRefusal := errors.AsType[*auth.Refusal](err); isRefusal {
 		return refused(r.Message)
 	}

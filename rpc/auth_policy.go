@@ -110,7 +110,7 @@ var needs = map[string]need{
 	"/taskraft.v1.TokenService/RenewToken":  {role: rights.Admin, in: everywhere, audited: true},
 	"/taskraft.v1.TokenService/RemoveToken": {role: rights.Admin, in: everywhere, audited: true},
 	"/taskraft.v1.TokenService/ListTokens":  {role: rights.Admin, in: everywhere},
-	"/taskraft.v1.TokenService/WhoAmI":      {in: anyToken},
+	"/taskraft.v1.TokenService/WhoAmI":      {in: validToken},
 
 	"/grpc.health.v1.Health/Check": {open: true},
 	"/grpc.health.v1.Health/List":  {in: anyToken},
@@ -122,7 +122,11 @@ var needs = map[string]need{
 
 // check returns an error unless who asks may have a message's answer.
 func (n need) check(a *asking) error {
-	a.role = n.role
+	if a.role = n.role; n.role != "" { // some scopes leave the role to the handler
+		if err := validToken(a); err != nil {
+			return err
+		}
+	}
 	return n.in(a)
 }
 

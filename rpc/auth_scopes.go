@@ -27,7 +27,10 @@ type asking struct {
 // moved to another queue counts as made before the move.
 type scope func(a *asking) error
 
+// anyToken also accepts a token that may have been revoked without this master's knowledge.
 func anyToken(*asking) error { return nil }
+
+func validToken(a *asking) error { return a.call.Caller().Verified() }
 
 func keyOnly(a *asking) error { return auth.ErrKeyOnly(a.call.Caller().Token) }
 

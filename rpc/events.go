@@ -76,6 +76,11 @@ func (v *violations) events(q eventQuery) (cluster.EventsFrom, events.Filter) {
 
 // feed returns this master's events once it has applied an entry.
 func (s *Server) feed(ctx context.Context, from cluster.EventsFrom, filter events.Filter, minIndex uint64) (*events.Stream, error) {
+	if !s.node.CaughtUp() { // its events would end too early, and "now" would be in the past
+		if err := s.catchUp(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if minIndex > 0 {
 		if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale, MinIndex: minIndex}, func(*fsm.Machine) {}); err != nil {
 			return nil, err

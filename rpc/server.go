@@ -101,7 +101,7 @@ type Server struct {
 func NewServer(node *cluster.Node, cfg Config) *Server {
 	s := &Server{node: node, cfg: cfg, limiter: newConnLimiter(cfg.Gate, cfg.Owner), health: health.NewServer()}
 	s.callers = auth.New(auth.Config{
-		Gate: cfg.Gate, Tokens: node.Tokens, Age: func() time.Duration { return node.Position().Age }, Logger: cfg.Logger, Audit: cfg.Audit,
+		Gate: cfg.Gate, Tokens: node.Tokens, Age: node.TableAge, Logger: cfg.Logger, Audit: cfg.Audit,
 		Leads: func() bool { l, _ := node.Leader(); return l.Self }, Table: node,
 	})
 	node.LimitSchedules(func(t *fsm.Token) time.Duration { return s.callers.Take(t, 1, false) })

@@ -7,40 +7,59 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const (
-	// catchUpWithin is how long a stale read waits for this master to catch up with the leader.
-	catchUpWithin = 300 * time.Millisecond
-	// findsLeaderWithin is how long after its start a master is expected to find the leader.
-	findsLeaderWithin = 3 * time.Second
-)
+// catchUpWithin is how long a stale read waits for this master to catch up with the leader.
+const catchUpWithin = 300 * time.Millisecond
 
 // readFresh carries out a read, and keeps a follower from misleading its caller with a stale table.
-// Before it reports that something does not exist, and before any answer from the table that it
-// started with, it catches up and reads again. If it cannot catch up, it sends the caller to the
-// leader. Only when there is no leader, so that nobody knows better, does the stale answer stand. Even
-// then it denies nothing from the table that it started with, which lacks all changes since its snapshot.
+//
+// The table that a master starts with lacks all changes since its snapshot, so no answer comes from
+// it. Later, the master catches up and reads again before it reports that something does not exist,
+// unless there is no leader that could know better.
 func (s *Server) readFresh(ctx context.Context, req any, read func() (any, error)) (any, error) {
+	caughtUp := s.node.CaughtUp()
+	if _, changes := req.(numberedRequest); changes && !caughtUp { // its checks read the table, too
+		l, _ := s.node.Leader()
+		return nil, s.notLeader(l)
+	}
 	if _, ok := req.(interface{ GetConsistency() taskraftv1.Consistency }); !ok {
 		return read()
 	}
-	caughtUp := s.node.CaughtUp()
 	resp, err := read()
-	missing := status.Code(err) == codes.NotFound && reasonOf(err) != reason.Forgotten
-	if !missing && (err != nil || caughtUp) {
+	if caughtUp && !s.leaderMayHave(err) || !fromTable(err) {
 		return resp, err
 	}
-	l, _ := s.node.Leader()
-	if l.Self || l.Name == "" && (caughtUp || !missing && time.Since(s.node.Status().Started) > findsLeaderWithin) {
-		return resp, err
-	}
-	limited, cancel := context.WithTimeout(ctx, catchUpWithin)
-	defer cancel()
-	if err := s.node.CatchUp(limited); err != nil {
+	if err := s.catchUp(ctx); err != nil {
 		return nil, s.statusOf(err)
 	}
 	return read()
+}
+
+// fromTable reports whether the outcome of a read, which may be nil, can depend on this master's table.
+func fromTable(err error) bool {
+	if err == nil {
+		return true
+	}
+	why := reasonOf(err)
+	return why != reason.NotLeader && why != reason.NoLeader && !auth.Temporary(err) && status.Code(err) != codes.InvalidArgument
+}
+
+// leaderMayHave reports whether err denies something that another master, as the leader, may have.
+func (s *Server) leaderMayHave(err error) bool {
+	if status.Code(err) != codes.NotFound || reasonOf(err) == reason.Forgotten {
+		return false
+	}
+	l, _ := s.node.Leader()
+	return l.Name != "" && !l.Self
+}
+
+// catchUp gives this master a moment to catch up. Its error sends the caller to the leader.
+func (s *Server) catchUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
+	defer cancel()
+	return s.node.CatchUp(ctx)
 }

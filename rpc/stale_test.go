@@ -57,19 +57,13 @@ func TestMasterWithoutQuorumDeniesNothing(t *testing.T) {
 	}
 	defer conn.Close()
 	tasks := v1.NewTaskServiceClient(conn)
-	// Until it answers lists from its own table, the master still expects a leader.
-	for {
-		_, err := tasks.ListTasks(t.Context(), &v1.ListTasksRequest{Filter: "archived=false", Consistency: v1.Consistency_STALE})
-		if err == nil {
-			break
-		}
-		if reasonOf(err) != reason.NoLeader {
-			t.Fatal(err)
-		}
-	}
+	_, list := tasks.ListTasks(t.Context(), &v1.ListTasksRequest{Filter: "archived=false"})
+	_, events := v1.NewEventServiceClient(conn).ListEvents(t.Context(), &v1.ListEventsRequest{})
 	_, get := tasks.GetTask(t.Context(), &v1.GetTaskRequest{Id: 1, Consistency: v1.Consistency_STALE})
 	_, queue := v1.NewQueueServiceClient(conn).GetQueue(t.Context(), &v1.GetQueueRequest{Name: "q", Consistency: v1.Consistency_STALE})
-	if reasonOf(get) != reason.NoLeader || reasonOf(queue) != reason.NoLeader {
-		t.Errorf("got %v and %v, want %s", get, queue, reason.NoLeader)
+	for what, err := range map[string]error{"tasks": list, "events": events, "a task": get, "a queue": queue} {
+		if reasonOf(err) != reason.NoLeader {
+			t.Errorf("%s: got %v, want %s", what, err, reason.NoLeader)
+		}
 	}
 }

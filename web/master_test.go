@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -29,6 +30,8 @@ type master struct {
 	node   *cluster.Node
 	conn   grpc.ClientConnInterface
 	server *web.Server
+	cfg    cluster.Config
+	stop   func()
 	// polls counts those of the worker that fails tasks.
 	polls int
 	// saw is called with every answer.
@@ -88,12 +91,19 @@ func startWith(t *testing.T, n int, gate func() *trust.Gate) []*master {
 
 func runMaster(t *testing.T, peers []cluster.Peer, i int, gate *trust.Gate) *master {
 	t.Helper()
-	edge := listen(t)
 	cfg := cluster.DefaultConfig()
 	cfg.Name, cfg.DataDir = peers[i].Name, t.TempDir()
-	cfg.Bind, cfg.GRPC, cfg.HTTP = peers[i].Raft, fmt.Sprintf("127.0.0.1:%d", i+1), edge.Addr().String()
+	cfg.Bind, cfg.GRPC = peers[i].Raft, fmt.Sprintf("127.0.0.1:%d", i+1)
 	cfg.Peers, cfg.Gate = peers, gate
 	cfg.Logger = slog.New(slog.DiscardHandler)
+	return runConfigured(t, cfg)
+}
+
+// runConfigured runs a master on a new HTTP port, until it is stopped or the test ends.
+func runConfigured(t *testing.T, cfg cluster.Config) *master {
+	t.Helper()
+	edge, gate := listen(t), cfg.Gate
+	cfg.HTTP = edge.Addr().String()
 	node, err := cluster.Start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -106,7 +116,7 @@ func runMaster(t *testing.T, peers []cluster.Peer, i int, gate *trust.Gate) *mas
 	})
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(edge) }()
-	t.Cleanup(func() {
+	stop := sync.OnceFunc(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		if err := node.Stop(ctx); err != nil {
@@ -118,7 +128,8 @@ func runMaster(t *testing.T, peers []cluster.Peer, i int, gate *trust.Gate) *mas
 			t.Errorf("serve: %v", err)
 		}
 	})
-	return &master{t: t, addr: cfg.HTTP, node: node, conn: calls.Local(), server: server}
+	t.Cleanup(stop)
+	return &master{t: t, cfg: cfg, stop: stop, addr: cfg.HTTP, node: node, conn: calls.Local(), server: server}
 }
 
 func listen(t *testing.T) net.Listener {

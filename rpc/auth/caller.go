@@ -43,6 +43,8 @@ func (c *Caller) May(role rights.Role, queue string) bool {
 	switch {
 	case c.Token == nil:
 		return true
+	case c.outdated:
+		return false
 	case queue == Every:
 		return c.Token.Rights.Everywhere(role)
 	case queue == Some:
@@ -51,10 +53,18 @@ func (c *Caller) May(role rights.Role, queue string) bool {
 	return c.Token.Rights.May(role, queue)
 }
 
+// Verified returns a temporary *Refusal if this master cannot know whether the caller's token is still valid.
+func (c *Caller) Verified() error {
+	if c.outdated {
+		return byTable{errCatchingUp}
+	}
+	return nil
+}
+
 // Want returns nil if the caller May, and otherwise a *Refusal.
 func (c *Caller) Want(role rights.Role, queue string) error {
-	if c.outdated {
-		return errOutdated
+	if err := c.Verified(); err != nil {
+		return err
 	}
 	if c.May(role, queue) {
 		return nil

@@ -18,7 +18,8 @@ type Config struct {
 	Gate *trust.Gate
 	// Tokens returns the present tokens, and a channel that is closed when they change.
 	Tokens func() (*fsm.Tokens, <-chan struct{})
-	// Age returns how long ago this master has heard a leader: its tokens are as old.
+	// Age returns how long ago the tokens were last known to be up to date. After a start, that is
+	// longer than any limit until the master has caught up.
 	Age func() time.Duration
 	// Leads reports whether this master leads.
 	Leads func() bool
@@ -65,8 +66,8 @@ func (a *Callers) Close() {
 	a.exposures.close()
 }
 
-// maxAge is for how long a master that hears no leader believes the tokens that it knows. Then they
-// allow only what any token does.
+// maxAge is for how long a master that cannot catch up with a leader believes the tokens that it
+// knows. Then they allow only the cluster's status, which an operator needs to find out what is wrong.
 const maxAge = 5 * time.Minute
 
 // Identify returns who makes a call, or a *Refusal. Before it rejects a token on the evidence of
@@ -121,20 +122,28 @@ func (a *Callers) unnamed(s *Shown) (*Caller, error) {
 	return nil, errNobody
 }
 
+// tokens returns this master's tokens, and whether they are too old to rely on. It reads the age
+// first: the master may catch up in between.
+func (a *Callers) tokens() (known *fsm.Tokens, outdated bool) {
+	outdated = a.cfg.Age() > maxAge
+	known, _ = a.cfg.Tokens()
+	return known, outdated
+}
+
 func (a *Callers) byID(s Shown) (*Caller, error) {
-	known, _ := a.cfg.Tokens()
+	known, outdated := a.tokens()
 	t := known.WithID(s.Who.Token)
 	if t == nil {
 		return nil, a.missing(known.RemovedWithID(s.Who.Token), nil, s.Who.Token)
 	}
-	return a.holder(t, s, func(x fsm.TokenSecret) bool { return x.ID == s.Who.Token })
+	return a.holder(t, s, outdated, func(x fsm.TokenSecret) bool { return x.ID == s.Who.Token })
 }
 
 func (a *Callers) bySum(line string, s Shown) (*Caller, error) {
-	known, _ := a.cfg.Tokens()
+	known, outdated := a.tokens()
 	sum := trust.SumOf(line)
 	if t := known.WithSum(sum); t != nil {
-		return a.holder(t, s, func(x fsm.TokenSecret) bool { return x.Sum == sum })
+		return a.holder(t, s, outdated, func(x fsm.TokenSecret) bool { return x.Sum == sum })
 	}
 	token, err := trust.ParseToken(line)
 	if err != nil {
@@ -156,12 +165,12 @@ func (a *Callers) missing(was *fsm.RemovedToken, t *trust.Token, id trust.Pin) e
 // holder returns the holder of a token, if it is taken from there. The table removes tokens and
 // secrets that have expired: its clock counts, and not this master's. A secret ends with the cluster
 // key that it is for, whoever sends it.
-func (a *Callers) holder(t *fsm.Token, s Shown, shown func(fsm.TokenSecret) bool) (*Caller, error) {
+func (a *Callers) holder(t *fsm.Token, s Shown, outdated bool, shown func(fsm.TokenSecret) bool) (*Caller, error) {
 	if i := slices.IndexFunc(t.Secrets, shown); a.cfg.Gate != nil && (i < 0 || !a.cfg.Gate.Trusts(t.Secrets[i].ClusterKey)) {
 		return nil, keyRemoved(t.Name)
 	}
 	if len(t.From) > 0 && !within(s.Addr, t.From) {
 		return nil, byTable{elsewhere(t.Name, s.Addr)}
 	}
-	return &Caller{Token: t, shown: s, outdated: a.cfg.Age() > maxAge}, nil
+	return &Caller{Token: t, shown: s, outdated: outdated}, nil
 }

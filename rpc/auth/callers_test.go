@@ -20,15 +20,17 @@ func TestOutdatedTokens(t *testing.T) {
 	})
 	defer a.Close()
 	any := func(fsm.TokenSecret) bool { return true }
-	c, err := a.holder(token, Shown{}, any)
+	_, outdated := a.tokens()
+	c, err := a.holder(token, Shown{}, outdated, any)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Want(rights.Watch, "mail"); err != errOutdated || c.Made(7) {
+	if err := c.Want(rights.Watch, "mail"); !Temporary(err) || c.Made(7) {
 		t.Errorf("after 6 minutes without a leader: %v", err)
 	}
 	a.cfg.Age = func() time.Duration { return 0 }
-	if c, err = a.holder(token, Shown{}, any); err != nil || c.Want(rights.Watch, "mail") != nil || !c.Made(7) {
+	_, outdated = a.tokens()
+	if c, err = a.holder(token, Shown{}, outdated, any); err != nil || c.Want(rights.Watch, "mail") != nil || !c.Made(7) {
 		t.Errorf("with a leader: %v", err)
 	}
 }
@@ -51,7 +53,7 @@ func TestTokenOfRemovedKey(t *testing.T) {
 	defer a.Close()
 	token := &fsm.Token{Name: "ci", Secrets: []fsm.TokenSecret{{Sum: [32]byte{1}}, {Sum: [32]byte{2}, ClusterKey: key.Pin()}}}
 	for i, want := range []bool{false, true, false} {
-		_, err := a.holder(token, Shown{}, func(s fsm.TokenSecret) bool { return s.Sum == [32]byte{byte(i + 1)} })
+		_, err := a.holder(token, Shown{}, false, func(s fsm.TokenSecret) bool { return s.Sum == [32]byte{byte(i + 1)} })
 		if (err == nil) != want {
 			t.Errorf("secret %d: %v", i, err)
 		}

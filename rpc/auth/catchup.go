@@ -71,6 +71,19 @@ func (a *Callers) catchUp(limit time.Duration) error {
 	return nil
 }
 
+// Verify is IdentifyWithin for a login, whose success already says that the token is valid. It also
+// catches up before it accepts a token on the evidence of an outdated table.
+func (a *Callers) Verify(s Shown, limit time.Duration) (*Caller, error) {
+	c, err := a.IdentifyWithin(s, limit)
+	if err != nil || !c.outdated {
+		return c, err
+	}
+	if err := a.catchUp(limit); err != nil {
+		return nil, err
+	}
+	return a.identify(s)
+}
+
 // Authorize is Caller.Want, but catches up with the leader before it denies a role. It must not be
 // called while the table is locked.
 func (a *Callers) Authorize(c *Caller, role rights.Role, queue string) error {

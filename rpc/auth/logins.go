@@ -149,7 +149,7 @@ func (l *Logins) LogIn(code string, from net.Addr) (cookie string, c *Caller, en
 	if cookie, err = s.encrypt(l.callers.cfg.Gate.Party, forBrowser); err != nil {
 		return "", nil, end, err
 	}
-	c, err = l.callers.Identify(Shown{Secure: true, Session: cookie, Addr: from})
+	c, err = l.callers.Verify(Shown{Secure: true, Session: cookie, Addr: from}, catchUpWithin)
 	if Temporary(err) {
 		putBack() // the same code works once this master has caught up
 	}

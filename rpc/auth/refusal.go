@@ -23,9 +23,8 @@ type Refusal struct {
 func (r *Refusal) Error() string { return r.Message }
 
 var (
-	errNobody   = &Refusal{Reason: reason.NoClusterKey, Message: "authentication required: this cluster is locked, and the call has no token. Create one with taskraft token create, and send it in TASKRAFT_TOKEN or an Authorization: Bearer header"}
-	errOutdated = &Refusal{Reason: reason.NoLeader, Message: "this master has not heard from a leader for 5 minutes and cannot tell whether the token is still valid: try another master"}
-	errDamaged  = &Refusal{Reason: reason.TokenRefused, Message: "the token is truncated or corrupted: copy the whole line again"}
+	errNobody  = &Refusal{Reason: reason.NoClusterKey, Message: "authentication required: this cluster is locked, and the call has no token. Create one with taskraft token create, and send it in TASKRAFT_TOKEN or an Authorization: Bearer header"}
+	errDamaged = &Refusal{Reason: reason.TokenRefused, Message: "the token is truncated or corrupted: copy the whole line again"}
 
 	errTwoIdentities = &Refusal{Reason: reason.TokenRefused, Message: "the call has two sets of credentials: send a token either as a bearer token or as a certificate, and never together with the cluster key"}
 )

@@ -23,6 +23,7 @@ type replica struct {
 	leaders  *fsm.Tokens // nil: cut off
 	asked    int
 	awaits   bool
+	age      time.Duration // until it has caught up
 	caughtUp atomic.Bool
 }
 
@@ -38,13 +39,20 @@ func (r *replica) CatchUp(ctx context.Context) error {
 
 func (r *replica) CaughtUp() bool { return r.caughtUp.Load() }
 
+func (r *replica) Age() time.Duration {
+	if r.CaughtUp() {
+		return 0
+	}
+	return r.age
+}
+
 func (r *replica) AwaitsRestore() bool { return r.awaits }
 
 func (r *replica) callers(own *fsm.Tokens, leads bool) *Callers {
 	r.own.Store(own)
 	return New(Config{
 		Logger: slog.New(slog.DiscardHandler), Table: r, Leads: func() bool { return leads },
-		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return r.own.Load(), nil }, Age: func() time.Duration { return 0 },
+		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return r.own.Load(), nil }, Age: r.Age,
 	})
 }
 
@@ -168,5 +176,32 @@ func TestUnknownTokenBeforeRestore(t *testing.T) {
 	defer a.Close()
 	if _, err := a.Identify(app); !Temporary(err) {
 		t.Errorf("got %v", err)
+	}
+}
+
+// An outdated table accepts a token only after it has caught up.
+func TestOutdatedTableGrantsNothing(t *testing.T) {
+	for how, use := range map[string]func(a *Callers) error{
+		"a login": func(a *Callers) error {
+			_, err := a.Verify(app, time.Second)
+			return err
+		},
+		"a call": func(a *Callers) error {
+			c, err := a.Identify(app)
+			if err != nil || c.May(rights.Read, "mail") {
+				return errors.New("want a caller without roles")
+			}
+			return a.Authorize(c, rights.Read, "mail")
+		},
+	} {
+		for leaders, want := range map[*fsm.Tokens]string{withApp("read"): "", nil: reason.NoLeader, new(fsm.Tokens): reason.TokenRefused} {
+			synctest.Test(t, func(t *testing.T) {
+				a := (&replica{leaders: leaders, age: maxAge + 1}).callers(withApp("read"), false)
+				defer a.Close()
+				if err := use(a); reasonFor(err) != want || (err == nil) != (want == "") {
+					t.Errorf("%s: got %v, want reason %q", how, err, want)
+				}
+			})
+		}
 	}
 }

@@ -39,6 +39,8 @@ type Node interface {
 	ClusterID() string
 	Status() cluster.Status
 	Position() leader.Position
+	CaughtUp() bool
+	CatchUp(context.Context) error
 	Leader() (leader.Leader, <-chan struct{})
 	Members(context.Context) []cluster.Member
 	Read(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error)
@@ -164,12 +166,17 @@ func (h *Handler) Close() {
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.headers(w, r)
-	if _, pattern := h.mux.Handler(r); pattern == "" {
+	_, pattern := h.mux.Handler(r)
+	if pattern == "" {
 		if has := h.methods(r); len(has) > 0 {
 			problem.Methods(w, r, has...)
 			return
 		}
 		h.fail(w, r, http.StatusNotFound, "Page not found.")
+		return
+	}
+	if showsTable(pattern) && !h.caughtUp(r.Context()) {
+		h.showCatchingUp(w, r)
 		return
 	}
 	if from := addrOf(r); from != nil { // calls have it, as those over gRPC do

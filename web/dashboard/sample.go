@@ -172,7 +172,7 @@ func (s *sampler) attempts(e *cluster.Endings) *history.Attempts {
 // behind reports whether the table is not that of the present.
 func (s *sampler) behind(ctx context.Context) bool {
 	pos, status := s.h.cfg.Node.Position(), s.h.cfg.Node.Status()
-	if pos.Age > longestAge || status.Commit > status.Applied+mostWaiting {
+	if !s.h.cfg.Node.CaughtUp() || pos.Age > longestAge || status.Commit > status.Applied+mostWaiting {
 		return true
 	}
 	for _, m := range s.h.members.get(ctx, s.h.cfg.Node) {

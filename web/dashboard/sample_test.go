@@ -31,8 +31,10 @@ type table struct {
 	alone   bool // no leader is known
 }
 
-func (n *table) ClusterID() string      { return "c1" }
-func (n *table) Status() cluster.Status { return cluster.Status{} }
+func (n *table) ClusterID() string             { return "c1" }
+func (n *table) CaughtUp() bool                { return true }
+func (n *table) CatchUp(context.Context) error { return nil }
+func (n *table) Status() cluster.Status        { return cluster.Status{} }
 func (n *table) Position() leader.Position {
 	return leader.Position{Term: 1, Index: n.index, Age: n.age}
 }

@@ -48,10 +48,12 @@ func (h *Handler) inspect(ctx context.Context) *sight {
 	}
 	s.found.Masters(&s.cluster)
 	s.found.Workers(workers)
-	if queues, err := h.allQueues(ctx); err == nil { // else this master has just stopped
-		s.found.Queues(queues)
+	if h.cfg.Node.CaughtUp() {
+		if queues, err := h.allQueues(ctx); err == nil { // else this master has just stopped
+			s.found.Queues(queues)
+		}
+		s.alerts = h.alerts(ctx)
 	}
-	s.alerts = h.alerts(ctx)
 	s.took = time.Since(began)
 	s.found.Finish()
 	return s

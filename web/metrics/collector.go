@@ -21,6 +21,7 @@ import (
 type Node interface {
 	Status() cluster.Status
 	Position() leader.Position
+	CaughtUp() bool
 	Members(context.Context) []cluster.Member
 	Read(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error)
 	QueueLatencies(func(*leader.QueueLatencies))
@@ -52,7 +53,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	output(s, &st.Output)
 	s.gauge("backup_age_seconds", "Age of the newest state that can be restored from the backup store; 0 on followers and without a store (node).", st.BackupAge.Seconds())
 	s.gauge("backup_full_age_seconds", "Age of the newest full backup in the backup store; 0 on followers and without a store (node).", st.FullBackupAge.Seconds())
-	c.table(s)
+	if c.node.CaughtUp() { // else counters would go back, and tasks that finished long ago would fire alerts
+		c.table(s)
+	}
 	c.queueLatencies(s)
 }
 

@@ -62,5 +62,6 @@ func (sampleNode) QueueLatencies(visit func(*leader.QueueLatencies)) {
 func (sampleNode) Position() leader.Position                { return leader.Position{} }
 func (sampleNode) Members(context.Context) []cluster.Member { return make([]cluster.Member, 1) }
 func (sampleNode) CommitLatencies() leader.Histogram        { return leader.Histogram{} }
+func (sampleNode) CaughtUp() bool                           { return true }
 func (sampleNode) Now() int64                               { return 0 }
 func (sampleNode) EventStats() cluster.EventStats           { return cluster.EventStats{} }

@@ -1,0 +1,37 @@
+package dashboard
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// catchUpWithin is how long a page waits for a master that has just started.
+const catchUpWithin = time.Second
+
+// showsTable reports whether a route answers from this master's table. Forms are sent to the leader.
+func showsTable(pattern string) bool {
+	switch pattern {
+	case "GET /ui/cluster", "GET /ui/live", "GET /ui/charts", "GET /ui/login", "GET /ui/static/":
+		return false
+	}
+	return strings.HasPrefix(pattern, "GET ")
+}
+
+// caughtUp reports whether this master has caught up since its start, or does so in a moment.
+func (h *Handler) caughtUp(ctx context.Context) bool {
+	if h.cfg.Node.CaughtUp() {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
+	defer cancel()
+	return h.cfg.Node.CatchUp(ctx) == nil
+}
+
+// showCatchingUp stands in for a page until the master can show it.
+func (h *Handler) showCatchingUp(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Refresh", "3")
+	h.fail(w, r, http.StatusServiceUnavailable,
+		"This master has not caught up with a leader since it started, so its state is out of date. The Cluster page shows the other masters.")
+}

@@ -1,0 +1,72 @@
+package web_test
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/taskraft/taskraft/internal/trust"
+)
+
+// A master starts alone, from a snapshot with a token that was revoked and a task that was cancelled since.
+func TestRestartedMasterVouchesForNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	t.Parallel()
+	k := startKeyed(t, 3)
+	revoked, valid := k.give("old", "read"), k.give("new", "read")
+	task := "/v1/tasks/" + k.make("/v1/tasks", "{}", "id")
+	k.follow(k.masters[1])
+	if _, _, err := k.masters[1].node.Compact(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	k.make(task+":cancel", "{}", "")
+	if status, body := k.ask(k.root, k.masters[0], "", "DELETE", "/v1/tokens/old", ""); status != http.StatusOK {
+		t.Fatal(body)
+	}
+	for _, i := range []int{2, 1, 0} {
+		k.masters[i].stop()
+	}
+	restart := func(m *master) *master {
+		m.cfg.Gate = trust.NewGate(partyOf(t, trust.Master, k.key), false)
+		return runConfigured(t, m.cfg)
+	}
+	m := restart(k.masters[1])
+	task += "?consistency=STALE"
+
+	for _, c := range []struct {
+		token, path string // no token: the cluster key
+		status      int
+	}{
+		{revoked, task, 503},
+		{revoked, "/v1/whoami", 503},
+		{revoked, "/metrics", 503},
+		{valid, "/v1/cluster/status", 200},
+		{"", task, 503},
+		{"", "/ui/queues", 503},
+		{"", "/ui/cluster", 200},
+		{"", "/metrics", 200},
+	} {
+		client := k.anybody
+		if c.token == "" {
+			client = k.root
+		}
+		// A request that counts as forwarded does not wait for a leader.
+		resp := k.open(client, m, c.token, "GET", c.path, "", "Taskraft-Forwarded", "test")
+		body, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if err != nil || resp.StatusCode != c.status || strings.Contains(string(body), "(table).") {
+			t.Errorf("%s, with a token %t: %s %.300s, %v; want %d and no metrics of the table", c.path, c.token != "", resp.Status, body, err, c.status)
+		}
+	}
+
+	restart(k.masters[0])
+	if status, body := k.ask(k.anybody, m, revoked, "GET", task, ""); status != http.StatusUnauthorized {
+		t.Errorf("with a leader, the revoked token gets %d %s", status, body)
+	}
+	if _, body := k.ask(k.anybody, m, valid, "GET", task, ""); !strings.Contains(body, "CANCELLED") {
+		t.Errorf("with a leader, the valid token gets %s", body)
+	}
+}
