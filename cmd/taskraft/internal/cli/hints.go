@@ -35,6 +35,10 @@ func (a *app) printHint(hint, arg string) {
 		case "{same}":
 			a.printRerun(strings.Fields(rest))
 		case "taskraft":
+			if strings.HasPrefix(rest, "token allow ") { // pasted, it would run with the token that was just denied
+				a.info("  hint: ask an administrator to run: %s", line)
+				continue
+			}
 			words, err := shellquote.Split(strings.ReplaceAll(rest, "{arg}", shellquote.Join(arg)))
 			if (err != nil || !a.printCommand(a.onSameCluster(words))) && !strings.Contains(rest, "{arg}") {
 				a.info("  hint: %s", line) // a sentence about a command, or a command of a newer version
@@ -74,10 +78,9 @@ func (a *app) commandLine() commandLine { return splitCommandLine(Commands(""), 
 // onSameCluster adds this run's connection flags to another command.
 func (a *app) onSameCluster(words []string) []string {
 	ours, theirs := a.commandLine(), splitCommandLine(Commands(""), words)
-	grants := theirs.cmd.CommandPath() == "taskraft token allow" // which the rejected token cannot do for itself
 	inherited := slices.DeleteFunc(ours.options, func(o option) bool {
 		_, set := theirs.get(o.name)
-		return set || grants && o.name == "--token-file" || !slices.Contains(connectionFlags, o.name) || findFlag(theirs.cmd, o.name) == nil
+		return set || !slices.Contains(connectionFlags, o.name) || findFlag(theirs.cmd, o.name) == nil
 	})
 	if len(inherited) == 0 || slices.Contains(words, "--help") || ours.cmd.Name() == "dev" { // its --masters is a number
 		return words

@@ -43,7 +43,7 @@ func TestLogin(t *testing.T) {
 			t.Errorf("whoami does not say %q:\n%s", want, who.out)
 		}
 	}
-	runIn(t, env, "", "token", "create", "x", "--may", "work").wantCode(t, exitConflict, "create token: ada may not do this\n  try: taskraft token allow ada --may admin\n")
+	runIn(t, env, "", "token", "create", "x", "--may", "work").wantCode(t, exitConflict, "create token: ada may not do this\n  hint: ask an administrator to run: taskraft token allow ada --may admin\n")
 	if got := runIn(t, env, "", "__complete", "context", "d"); !strings.HasPrefix(got.out, "default\n") {
 		t.Errorf("context d is completed to %q", got.out)
 	}

@@ -146,7 +146,7 @@ func (a *app) changeSchedules(ctx context.Context, c *client.Client, change sche
 	}
 	w := warnings{app: a}
 	defer w.end()
-	list := a.newAppliedList()
+	list := a.newAppliedList(change.dryRun)
 	for i, s := range change.apply {
 		w.add(s.at, s.doubts)
 		callCtx, cancel := a.call(ctx)
@@ -223,10 +223,16 @@ func checkSchedules(all []fileSchedule) ([]*taskraftv1.ScheduleSpec, error) {
 	return specs, nil
 }
 
-func (a *app) newAppliedList() *show.List[appliedSchedule] {
+func (a *app) newAppliedList(dryRun bool) *show.List[appliedSchedule] {
+	result := func(r appliedSchedule) string {
+		if dryRun && r.Result != unchanged {
+			return "would be " + r.Result
+		}
+		return r.Result
+	}
 	return show.NewList(a.printer(), "schedules", func(r appliedSchedule) string { return r.Schedule }, []show.Column[appliedSchedule]{
 		{Head: "SCHEDULE", Cell: func(r appliedSchedule) string { return r.Schedule }},
-		{Head: "RESULT", Cell: func(r appliedSchedule) string { return r.Result }},
+		{Head: "RESULT", Cell: result},
 		{Head: "CRON", Cell: func(r appliedSchedule) string { return r.Cron }},
 		{Head: "ZONE", Cell: func(r appliedSchedule) string { return orUTC(r.TimeZone) }},
 		{Head: "PAUSED", Cell: func(r appliedSchedule) string { return yes(r.Paused) }, Tint: func(appliedSchedule) int { return show.Yellow }},

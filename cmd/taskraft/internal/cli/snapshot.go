@@ -119,7 +119,8 @@ type backupView struct {
 	File string `json:"file"`
 	Size int64  `json:"size"`
 	backup.Info
-	Counts *backupCounts `json:"counts,omitempty"`
+	Counts   *backupCounts   `json:"counts,omitempty"`
+	Contents *backupContents `json:"contents,omitempty"`
 }
 
 type backupCounts struct {
@@ -133,19 +134,21 @@ func (v *backupView) describe(w io.Writer) error {
 	if v.Counts != nil {
 		counts = fmt.Sprintf("%s in %s, %s: all blocks and records read", plural(v.Counts.Tasks, "task"), plural(v.Counts.Queues, "queue"), plural(v.Counts.Sessions, "session"))
 	}
-	return show.Fields(w,
+	fields := []string{
 		"file", fmt.Sprintf("%s, %d bytes, checksum valid", v.File, v.Size),
 		"cluster", v.ClusterID,
 		"entry", fmt.Sprintf("%d of term %d, written by %s %s", v.Index, v.Term, v.Master, v.Version),
 		"taken", v.TakenAt.Local().Format(time.RFC3339),
 		"table", counts,
-	)
+	}
+	return show.Fields(w, append(fields, v.Contents.fields()...)...)
 }
 
-func (a *app) snapshotInspectCommand(name, short string, whole bool) *cobra.Command {
+func (a *app) snapshotInspectCommand(name, short string, verify bool) *cobra.Command {
 	var from storeChoice
-	rows, long := a.config.outputRows(), ""
-	if whole {
+	rows, long := a.config.outputRows(), `Show where and when a backup was taken, its queues with their tasks by state, and its
+schedules. This reads the whole backup, and needs no running cluster.`
+	if verify {
 		rows = concat(a.replayRows(&from), rows)
 		long = `Verify a backup's checksum, blocks and records.
 
@@ -165,15 +168,20 @@ their checksums, and replay the log as a restore would. This needs no running cl
 			}
 			defer f.Close()
 			v := &backupView{File: args[0], Size: archive.Size, Info: archive.Info}
-			if whole {
-				scratch := spill.NewTemp()
-				defer scratch.Close()
-				m, err := archive.Table(ctx, &fsm.Spill{Keep: scratch.Keep})
-				if err != nil {
-					return cmp.Or(ctx.Err(), backupFailure(args[0], err))
-				}
+			scratch := spill.NewTemp()
+			defer scratch.Close()
+			m, err := archive.Table(ctx, &fsm.Spill{Keep: scratch.Keep})
+			switch {
+			case err == nil:
 				v.Counts = new(backupCounts)
 				v.Counts.Tasks, v.Counts.Sessions, v.Counts.Queues = m.Counts()
+				if !verify {
+					v.Contents = contentsOf(m)
+				}
+			case verify || ctx.Err() != nil:
+				return cmp.Or(ctx.Err(), backupFailure(args[0], err))
+			default: // the header still says which version can read it
+				a.warn("cannot list the backup's contents: %v", err)
 			}
 			return a.printer().Object(v, v.File, v.describe)
 		},

@@ -122,7 +122,7 @@ func (w *workerConfig) endRows() settings.Table {
 			Doc: "how long the masters wait for a heartbeat before requeuing this worker's tasks (default the masters' --session-ttl, 10s)", Example: "10s",
 		}),
 		inWorker("journal", settings.Row{
-			Flag: "journal", Arg: "FILE", Value: settings.Path(&w.journal), Doc: "append a JSON line to this file for every outcome that a master confirms",
+			Flag: "journal", Arg: "FILE", Value: settings.Path(&w.journal), Doc: "append a JSON line to this file for every outcome that a master confirms; the file can be rotated at any time",
 		}),
 	}
 }
