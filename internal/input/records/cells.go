@@ -108,10 +108,7 @@ func (r *cellReader) skipToData() (line int, cells []string, err error) {
 		if line <= r.header.line || !slices.ContainsFunc(cells, filled) || r.header.repeated(cells) {
 			continue
 		}
-		if strings.HasPrefix(cells[0], string(fence)) && !slices.ContainsFunc(cells[1:], filled) {
-			return 0, nil, wrong(line, "a Markdown code fence: remove it")
-		}
-		return line, cells, nil
+		return line, cells, r.header.checkRow(line, cells)
 	}
 }
 

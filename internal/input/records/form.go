@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
 // form is how the records of a text are written down.
@@ -19,6 +21,7 @@ const (
 	formJSON
 	formYAML
 	formTable
+	formTOML // recognized only to be rejected by name
 )
 
 // fence stands around code that was copied out of Markdown.
@@ -52,6 +55,8 @@ func (o Options) form(head []byte, whole bool) form {
 		return formUnknown
 	case slices.Contains(tableEndings, ending):
 		return formTable
+	case syntaxhint.TOML(head) && !o.hasHeader(head):
+		return formTOML
 	case lines[0][0] == '{' || lines[0][0] == '[':
 		if (commented(head) || flow.Match(bytes.Join(lines, []byte("\n")))) && !slices.Contains(jsonEndings, ending) {
 			return formYAML
@@ -71,6 +76,12 @@ func (o Options) form(head []byte, whole bool) form {
 		return formTable // of one column, which has no separator
 	}
 	return formUnknown
+}
+
+// hasHeader reports whether a text has a table's header, perhaps below a title.
+func (o Options) hasHeader(head []byte) bool {
+	_, err := o.findHeader(head)
+	return err == nil
 }
 
 // significant returns the lines that are neither empty nor comments, without white space around them.

@@ -6,10 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
+
+	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
 // errCut: the text ends where more must come.
 var errCut = errors.New("the text ends inside a task or a list of tasks")
+
+// curlyQuote matches JSON that has a typographic quote outside its strings.
+var curlyQuote = regexp.MustCompile(`^([^"]|"([^"\\]|\\.)*")*[“”„‘’]`)
 
 // jsonText reads the values of a stream, or the elements of one list.
 type jsonText struct {
@@ -89,6 +95,9 @@ func (j *jsonText) fault(err error) error {
 		err = errCut
 	}
 	if _, ok := errors.AsType[*json.SyntaxError](err); ok {
+		if rest, _ := io.ReadAll(j.dec.Buffered()); curlyQuote.Match(rest) {
+			err = errors.New(syntaxhint.CurlyQuotes)
+		}
 		err = fmt.Errorf("JSON: %w", err)
 	}
 	return j.text.fault(err)

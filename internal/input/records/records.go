@@ -101,7 +101,9 @@ func (o Options) reader(text *text) (next, error) {
 	case formJSON:
 		return newJSON(text, o.opens(head)), nil
 	case formYAML:
-		return newYAML(text, o), nil
+		return newYAML(text, o, head), nil
+	case formTOML:
+		return nil, wrong(0, "this looks like TOML or INI (key = value): write it as YAML (key: value), JSON or CSV")
 	case formTable:
 		return newTable(text, o, head)
 	default:

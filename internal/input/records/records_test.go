@@ -212,6 +212,23 @@ func TestRefusals(t *testing.T) {
 		{"Markdown behind a table", "kind,text\na,b\n```\n", "", 3, "Markdown"},
 		{"comments of JavaScript", "// tasks\n[]", "x.json", 1, "JSON: invalid character '/'"},
 		{"tabs in YAML", "kind: a\npayload:\n\tto: b\n", "", 3, "not tabs"},
+		{"a tab below a value", "kind: a\n\ttext: b\n", "", 2, "not tabs"},
+		{"cron without quotes", "kind: a\ncron: */5 * * * *\n", "", 2, "begins with * or & must be quoted"},
+		{"@daily without quotes", "kind: a\ncron: @daily\n", "", 2, "must be quoted"},
+		{"curly quotes around a setting", "kind: a\ncron: “*/5 * * * *”\n", "", 2, "curly quotes"},
+		{"curly quotes around a colon", "kind: a\ntext: “to: b”\n", "", 2, "curly quotes"},
+		{"curly quotes in JSON", "{\"kind\":\"a\"}\n{\"kind\": “b”}\n", "", 2, "curly quotes"},
+		{"curly quotes within a string", `{"kind":"“a”",}`, "", 1, "invalid character"},
+		{"a path of Windows", `text: "C:\Users"`, "", 1, "backslash"},
+		{"TOML", "[[tasks]]\nkind = \"a\"\n", "", 0, "TOML"},
+		{"TOML without a section", "# a\nkind = \"a\"\n", "x.yaml", 0, "TOML"},
+		{"footer", "kind,text\na,b\n(1 row)\n", "", 3, "footer"},
+		{"footer of one column", "kind\na\nb\n\n2 rows selected.\n", "", 5, "footer"},
+		{"footer from a spreadsheet", "kind;text\na;b\n(1 rows affected);\n", "", 3, "footer"},
+		{"rule", "kind,text\n----,----\na,b\n", "", 2, "horizontal rule"},
+		{"comment", "kind,text\na,b\n#later\nc,d\n", "", 3, "comment"},
+		{"note", "kind,text\na,b\nExported on Monday\n", "", 3, "1 of the header's 2 cells"},
+		{"another separator", "kind,text\na,b\nc;d\n", "", 3, "1 of the header's 2 cells"},
 		{"payload and its parts", "payload,payload.to\nx,y\n", "", 2, "payload.to: given together with payload"},
 		{"a quote in a cell", "kind,text\na,say \"hi\"\n", "", 2, "double each inner quote"},
 		{"broken UTF-16", wide("\ufeff{\"kind\":\"", true) + "\x00\xd8" + wide("\"}", true), "", 1, "broken UTF-16"},
@@ -230,6 +247,23 @@ func TestRefusals(t *testing.T) {
 	for _, text := range []string{"", " \n", "\ufeff", "# nothing\n", "---\n---\n"} {
 		if _, err := read(text, options); !errors.Is(err, ErrNone) {
 			t.Errorf("%q: error %v, want %v", text, err, ErrNone)
+		}
+	}
+}
+
+// TestDoubtfulRecords: a record that may be a mistake is read with a warning.
+func TestDoubtfulRecords(t *testing.T) {
+	for text, want := range map[string]string{
+		"kind,a,b\nx,y\n":             "2 of the header's 3 cells",
+		"kind,a\n# first, the mail\n": "no comments",
+		"payload: {to: “ann”}\n":      "curly quotes",
+		"payload: {to: '“ann”'}\n":    "",
+		"a,kind,,\n#ff0000,paint\n":   "",
+	} {
+		for r, err := range Read(strings.NewReader(text), options) {
+			if got := strings.Join(r.Doubts, "\n"); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
+				t.Errorf("%q: warnings %q, error %v, want %q", text, got, err, want)
+			}
 		}
 	}
 }

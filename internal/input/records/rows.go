@@ -81,7 +81,7 @@ func rowReader(in io.Reader, name string, wanted []string) (func() (Row, error),
 	case len(lines) == 0 && errors.Is(err, io.EOF):
 		return nil, io.EOF
 	case slices.Contains(yamlEndings, ending):
-		return objectRows(newYAML(t, o)), nil
+		return objectRows(newYAML(t, o, head)), nil
 	case slices.Contains(jsonEndings, ending), !slices.Contains(tableEndings, ending) && len(lines) > 0 && bytes.ContainsAny(lines[0][:1], "{["):
 		return objectRows(newJSON(t, o.opens(head))), nil
 	}
@@ -168,7 +168,7 @@ func tableRows(r *cellReader, doubts []string) (func() (Row, error), error) {
 		if err != nil {
 			return Row{}, err
 		}
-		row := Row{Line: line, Names: names, Doubts: doubts}
+		row := Row{Line: line, Names: names, Doubts: append(doubts, commentDoubts(cells)...)}
 		doubts = nil
 		for i, cell := range cells {
 			cell = strings.TrimSpace(cell)
@@ -203,7 +203,7 @@ func objectRows(read next) func() (Row, error) {
 		if r.Data[0] != '{' {
 			return Row{Line: r.Line, Names: []string{""}, Values: []string{textOf(r.Data)}}, nil
 		}
-		row := Row{Line: r.Line}
+		row := Row{Line: r.Line, Doubts: r.Doubts}
 		members := json.NewDecoder(bytes.NewReader(r.Data))
 		for _, err = members.Token(); err == nil && members.More(); {
 			var name json.Token

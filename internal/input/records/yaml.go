@@ -1,27 +1,28 @@
 package records
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
-	"regexp"
-	"strconv"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
 // yamlText reads documents one by one; a list in one has a record in each element.
 type yamlText struct {
 	text    *text
+	head    []byte // the beginning of the text, to explain errors
 	dec     *yaml.Decoder
 	options Options
 	rest    []*yaml.Node // of the list that is read
 	room    int          // what the document may still grow to, in bytes
 }
 
-func newYAML(t *text, o Options) next {
-	y := &yamlText{text: t, dec: yaml.NewDecoder(t), options: o}
+func newYAML(t *text, o Options, head []byte) next {
+	y := &yamlText{text: t, head: bytes.Clone(head), dec: yaml.NewDecoder(t), options: o}
 	return y.next
 }
 
@@ -44,7 +45,7 @@ func (y *yamlText) next() (Record, error) {
 	if err != nil {
 		return Record{}, wrong(node.Line, "%w", err)
 	}
-	return y.text.whole(Record{Line: node.Line, Data: data})
+	return y.text.whole(Record{Line: node.Line, Data: data, Doubts: e.doubts})
 }
 
 // document reads the next one. One without content, as behind a last separator, has no record.
@@ -71,20 +72,6 @@ func (y *yamlText) document() error {
 	return nil
 }
 
-// hints say what is meant by errors that name only what the parser has seen.
-var hints = map[string]string{
-	"found character that cannot start any token":     ": indent with spaces, not tabs, and quote text that begins with @ or `",
-	"found a tab character that violates indentation": ": indent with spaces",
-	"mapping values are not allowed in this context":  ": quote text that contains a colon, and put a plain space after each key's colon",
-}
-
-var (
-	// faultLine is how errors of package yaml begin.
-	faultLine = regexp.MustCompile(`^yaml: line (\d+): `)
-	// early are errors for which yaml v3.0.6 names the line before.
-	early = regexp.MustCompile(`^did not find expected (node content|'-' indicator|key|',' or|<)`)
-)
-
 func (y *yamlText) fault(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.EOF
@@ -92,13 +79,6 @@ func (y *yamlText) fault(err error) error {
 	if y.text.err != nil {
 		return y.text.fault(err)
 	}
-	message, line := strings.TrimPrefix(err.Error(), "yaml: "), 1
-	if m := faultLine.FindStringSubmatch(err.Error()); m != nil {
-		line, _ = strconv.Atoi(m[1])
-		message = err.Error()[len(m[0]):]
-		if early.MatchString(message) {
-			line++
-		}
-	}
-	return wrong(min(line, max(y.text.line, 1)), "YAML: %s%s", message, hints[message])
+	line, cause := syntaxhint.YAML(err, y.head)
+	return wrong(min(line, max(y.text.line, 1)), "YAML: %s", cause)
 }

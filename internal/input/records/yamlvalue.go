@@ -2,11 +2,14 @@ package records
 
 import (
 	"encoding/json"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
 const (
@@ -42,6 +45,7 @@ type expansion struct {
 	aliases int // that this value is within
 	options Options
 	reading reading
+	doubts  []string
 }
 
 // under returns the value of a key. What it is read as holds for all that is in it.
@@ -87,6 +91,12 @@ func (e *expansion) value(n *yaml.Node) (any, error) {
 	case yaml.MappingNode:
 		return e.object(n)
 	default:
+		if n.Style == 0 && e.aliases == 0 && syntaxhint.CurlyQuoted(n.Value) {
+			if e.reading == byKey && e.options.Texts != nil { // a setting, such as a cron expression, and not free text
+				return nil, wrong(n.Line, "%.60s: %s", n.Value, syntaxhint.CurlyQuotes)
+			}
+			e.doubts = append(e.doubts, fmt.Sprintf("%.60s keeps its quotes, because %s", n.Value, syntaxhint.CurlyQuotes))
+		}
 		return scalar(n, e.reading == asTexts)
 	}
 }

@@ -127,7 +127,7 @@ func TestRefusals(t *testing.T) {
 		`{"run_at": "2026-12-24 18:00"}`:                       `run_at: got "2026-12-24 18:00": a time without a zone, want 2026-12-24T18:00:00Z`,
 		`{"run_at": "2026-12-24T18:00:00Z", "delay": "5m"}`:    `delay: given together with run_at, want one of them`,
 		`{"priority": "high"}`:                                 `priority: got "high", want a whole number`,
-		`{"priority": 99999999999}`:                            `priority: got 99999999999, want a whole number, at most`,
+		`{"priority": 99999999999}`:                            `priority: got 99999999999, want a whole number from -100 to 100`,
 		`{"priority": ""}`:                                     `priority: got "", want a whole number`,
 		`{"after": ""}`:                                        `after: got "", want a list like [7, 8]`,
 		`{"after": "7 8"}`:                                     `after: got "7 8", want a list`,

@@ -20,8 +20,8 @@ var scalars = map[protoreflect.Kind]struct {
 }{
 	protoreflect.StringKind:  {new(wrapperspb.StringValue), "text"},
 	protoreflect.BoolKind:    {new(wrapperspb.BoolValue), "true or false"},
-	protoreflect.Int32Kind:   {new(wrapperspb.Int32Value), "a whole number, at most 2147483647"},
-	protoreflect.Uint32Kind:  {new(wrapperspb.UInt32Value), "a whole number from 0 to 4294967295"},
+	protoreflect.Int32Kind:   {new(wrapperspb.Int32Value), "a whole number"},
+	protoreflect.Uint32Kind:  {new(wrapperspb.UInt32Value), "a whole number, 0 or more"},
 	protoreflect.Int64Kind:   {new(wrapperspb.Int64Value), "a whole number"},
 	protoreflect.Uint64Kind:  {new(wrapperspb.UInt64Value), "a whole number, 0 or more"},
 	protoreflect.Fixed64Kind: {new(wrapperspb.UInt64Value), "a whole number, 0 or more"},
@@ -68,6 +68,11 @@ func (r *reader) scalar(at string, raw []byte, f protoreflect.FieldDescriptor) (
 		if n, ok := map[string]string{`"all"`: "0", `"any"`: "1"}[string(raw)]; ok {
 			raw = []byte(n)
 		}
+	}
+	if f.Name() == "priority" {
+		kind.want = "a whole number from -100 to 100"
+	} else if number(f.Kind()) && len(raw) > 9 && strings.Trim(string(raw), `"0123456789`) == "" {
+		kind.want = "a smaller number" // the field's limit is far below that of its type
 	}
 	m := kind.wrapper.ProtoReflect().New()
 	if err := protojson.Unmarshal(clean(raw, f.Kind()), m.Interface()); err != nil {

@@ -208,6 +208,10 @@ func TestConfigFiles(t *testing.T) {
 		{"", "two documents", "log:\n  level: info\n---\nlog:\n  level: info\n", exitUsage, []string{"more than one document"}},
 		{"", "list at the top", "- a\n", exitUsage, []string{":1: not a mapping"}},
 		{"", "broken", "master: {name: n1\n", exitUsage, []string{"line "}},
+		{"", "tab", "log:\n  level: info\n\tformat: json\n", exitUsage, []string{"line 3: a tab"}},
+		{"", "curly quotes", "master:\n  session_ttl: “10s”\n", exitUsage, []string{"curly quotes"}},
+		{"", "TOML", "# n1\r\n[master]\r\nname = \"n1\"\r\n", exitUsage, []string{"looks like TOML"}},
+		{"", "variable in a path", "master:\n  data_dir: $HOME/data\n", exitUsage, []string{"data_dir", "$HOME is not expanded"}},
 		{"", "peers as a mapping", "master:\n  peers: {n1: 127.0.0.1:7401}\n", exitOK, nil},
 	}
 	for _, tt := range tests {

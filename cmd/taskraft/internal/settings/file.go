@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
 const maxFile = 1 << 20
@@ -72,6 +74,9 @@ func parseFile(name string, data []byte, all Table) (*File, []Problem) {
 	if at := invalidUTF8(data); at >= 0 {
 		return nil, []Problem{{Where: name, Problem: fmt.Sprintf("not UTF-8 at byte %d", at), Do: "save it as UTF-8"}}
 	}
+	if syntaxhint.TOML(data) {
+		return nil, []Problem{{Where: name, Problem: "looks like TOML or INI (key = value)", Want: "YAML (key: value)", Do: "see taskraft config show -o yaml"}}
+	}
 	dec := yaml.NewDecoder(bytes.NewReader(data))
 	var doc yaml.Node
 	switch err := dec.Decode(&doc); {
@@ -79,7 +84,8 @@ func parseFile(name string, data []byte, all Table) (*File, []Problem) {
 		f.Warnings = append(f.Warnings, name+" is empty: using defaults")
 		return f, nil
 	case err != nil:
-		return nil, []Problem{{Where: name, Problem: strings.TrimPrefix(err.Error(), "yaml: "), Do: "fix the YAML syntax"}}
+		line, cause := syntaxhint.YAML(err, data)
+		return nil, []Problem{{Where: name, Problem: fmt.Sprintf("line %d: %s", line, cause), Do: "fix the YAML syntax"}}
 	}
 	if !errors.Is(dec.Decode(new(yaml.Node)), io.EOF) {
 		return nil, []Problem{{Where: name, Problem: "more than one document", Want: "one", Do: "keep only one"}}

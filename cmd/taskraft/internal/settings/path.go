@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
+
+	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
 type pathValue struct{ p *string }
@@ -22,11 +25,37 @@ func (v pathValue) Set(texts []string) error {
 	if name == "" || strings.ContainsRune(name, 0) {
 		return &Invalid{Problem: "not a path", Want: "the name of a file or directory"}
 	}
+	if err := checkLiteral(name); err != nil {
+		return err
+	}
 	*v.p = name
 	return nil
 }
 
 func (v pathValue) String() string { return *v.p }
+
+// variable matches a path up to the end of the first element that has $NAME, ${NAME}, $(NAME) or %NAME%.
+// Within an element, $ followed by a lower-case letter is more likely part of a name.
+var variable = regexp.MustCompile(`^.*?(\$[A-Z_]\w*|\B\$[a-z]\w*|\$\{[^}]+\}|\$\([^)]+\)|%[A-Za-z_]\w{2,}%)[^/\\]*`)
+
+// checkLiteral rejects a path that was meant to be expanded or unquoted, unless a file of that very name
+// exists. Expanding it would move a master that already has its data there to an empty directory.
+func checkLiteral(name string) error {
+	missing := func(name string) bool {
+		_, err := os.Lstat(name)
+		return err != nil
+	}
+	if m := variable.FindStringSubmatch(name); m != nil && missing(m[0]) {
+		return &Invalid{
+			Problem: "the variable " + m[1] + " is not expanded", Want: "the full path, or ~ for the home directory",
+			Do: "replace " + m[1] + " with its value",
+		}
+	}
+	if syntaxhint.CurlyQuoted(name) && missing(name) {
+		return &Invalid{Problem: "has curly quotes around it", Want: "straight quotes, or none", Do: "remove them"}
+	}
+	return nil
+}
 
 type pathsValue struct{ p *[]string }
 

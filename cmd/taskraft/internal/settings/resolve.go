@@ -10,6 +10,8 @@ import (
 
 	"github.com/kballard/go-shellquote"
 	"github.com/spf13/pflag"
+
+	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
 // Input is everything that values are resolved from.
@@ -197,6 +199,9 @@ func (r *Row) problem(texts []string, o Origin, err error) Problem {
 		if bad.Do != "" {
 			p.Do = bad.Do
 		}
+	}
+	if slices.ContainsFunc(texts, syntaxhint.CurlyQuoted) && !strings.Contains(p.Problem, "quotes") {
+		p.Do = syntaxhint.CurlyQuotes
 	}
 	return p
 }

@@ -1,0 +1,60 @@
+package records
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var (
+	// footer is the row count that database clients print below a result.
+	footer = regexp.MustCompile(`(?i)^(\(\d+ (rows?|row\(s\)|zeilen?|lignes?|filas?)( \pL+)?\)|\d+ (rows?|records?|row\(s\)|record\(s\)) (selected|affected|returned|fetched|in set)\b.*)$`)
+	// rule is the line that they print below the header.
+	rule    = regexp.MustCompile(`^\s*[-=+:]{3,}\s*$`)
+	comment = regexp.MustCompile(`^\s*(#|//|--)\s`)
+)
+
+// width is the number of cells up to the last named column.
+func (h header) width() int {
+	n := len(h.cells)
+	for n > 0 && !filled(h.cells[n-1]) {
+		n--
+	}
+	return n
+}
+
+// checkRow rejects a line that is no row of the table, and would otherwise become a task.
+func (h header) checkRow(line int, cells []string) error {
+	first := strings.TrimSpace(cells[0])
+	alone, short := !slices.ContainsFunc(cells[1:], filled), len(cells) < h.width()
+	switch {
+	case alone && strings.HasPrefix(first, string(fence)):
+		return wrong(line, "a Markdown code fence: remove it")
+	case alone && footer.MatchString(first):
+		return wrong(line, "%.40q looks like the footer of an export: remove it", first)
+	case !slices.ContainsFunc(cells, func(cell string) bool { return filled(cell) && !rule.MatchString(cell) }):
+		return wrong(line, "a horizontal rule: remove it")
+	case short && (strings.HasPrefix(first, "#") || comment.MatchString(first)):
+		return wrong(line, "%.40q looks like a comment: remove it, or add the missing separators if it is data", first)
+	case short && len(cells) == 1 && strings.ContainsAny(first, " "+separators):
+		return wrong(line, "the row has 1 of the header's %d cells: add the missing separators (%q), or remove the row", h.width(), h.comma)
+	}
+	return nil
+}
+
+// commentDoubts warns of a complete row that may be a comment.
+func commentDoubts(cells []string) []string {
+	if !comment.MatchString(cells[0]) {
+		return nil
+	}
+	return []string{fmt.Sprintf("%.40q is read as data: a table has no comments below its header", cells[0])}
+}
+
+// shortDoubts warns of a row with too few cells. People omit empty cells at the end, but a file can also be cut off.
+func (h header) shortDoubts(cells []string) []string {
+	if len(cells) >= h.width() {
+		return nil
+	}
+	return []string{fmt.Sprintf("the row has %d of the header's %d cells, so the rest is read as empty: add the missing separators, or remove the row", len(cells), h.width())}
+}

@@ -1,0 +1,83 @@
+package syntaxhint
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// CurlyQuotes is the message for quotes that a word processor or a web page has replaced.
+const CurlyQuotes = `curly quotes do not quote text: replace them with straight quotes (")`
+
+var (
+	curlyQuoted = regexp.MustCompile(`^([“„«][^“”„«»]*[”“»]|[‘‚][^‘’]*[’‘])$`)
+	// toml matches a text that begins with key = value, after any comments and [sections].
+	toml = regexp.MustCompile(`^\x{feff}?(\s*(#.*|\[\[?[\w.-]+\]\]?[ \t\r]*(#.*)?)\n)*\s*[\w.-]+( += *\S|=["'\[\w/])`)
+	// faultLine is how errors of package yaml begin.
+	faultLine = regexp.MustCompile(`^line (\d+): `)
+	// early are errors for which yaml v3.0.6 names the line before.
+	early = regexp.MustCompile(`^did not find expected (node content|'-' indicator|key|',' or|<)`)
+)
+
+// CurlyQuoted reports whether one pair of typographic quotes encloses all of s.
+func CurlyQuoted(s string) bool { return curlyQuoted.MatchString(s) }
+
+// TOML reports whether a text begins like a TOML or INI file.
+func TOML(text []byte) bool { return toml.Match(text) }
+
+const (
+	tabs = "a tab in the indentation: indent with spaces, not tabs"
+	star = `text that begins with * or & must be quoted, as in cron: "*/5 * * * *"`
+)
+
+// byLine recognizes mistakes in the line of an error. The first match counts.
+var byLine = []struct {
+	pattern *regexp.Regexp
+	cause   string
+}{
+	{regexp.MustCompile(`^ *\t`), tabs},
+	{regexp.MustCompile(`^ *\x{a0}|:\x{a0}`), "a non-breaking space: replace it with a plain space"},
+	{regexp.MustCompile(`^[^"']*(^|[:,\[{-])\s*[“„‘«]|^[^"]*"[^"]*”[^"]*$`), CurlyQuotes},
+	{regexp.MustCompile("^[^\"']*[:-] +[@`%]"), "text that begins with @, % or ` must be quoted, as in cron: \"@daily\""},
+}
+
+// byMessage explains errors by the parser's words alone.
+var byMessage = map[string]string{
+	"did not find expected alphabetic or numeric character":        star,
+	"found a tab character that violates indentation":              tabs,
+	"found a tab character where an indentation space is expected": tabs,
+	"found character that cannot start any token":                  "unexpected character: indent with spaces, not tabs, and quote text that begins with @ or `",
+	"mapping values are not allowed in this context":               "unexpected colon: check the indentation, quote text that contains a colon, and put a plain space after each key's colon",
+	"found unexpected end of stream":                               "a quote is never closed",
+	"found unknown escape character":                               backslash,
+	"did not find expected hexdecimal number":                      backslash,
+}
+
+const backslash = "a backslash within double quotes begins an escape: use single quotes, or double the backslash"
+
+// YAML returns the line, from 1, and the cause of an error of the YAML parser. text is the file, or its
+// beginning. Without a known cause it returns the parser's words.
+func YAML(err error, text []byte) (line int, cause string) {
+	line, cause = 1, strings.TrimPrefix(err.Error(), "yaml: ")
+	if m := faultLine.FindStringSubmatch(cause); m != nil {
+		line, _ = strconv.Atoi(m[1])
+		if cause = cause[len(m[0]):]; early.MatchString(cause) {
+			line++
+		}
+	}
+	lines := strings.Split(string(text), "\n")
+	for n := line; byMessage[cause] == tabs && n <= len(lines); n++ { // the parser names the value before the tab
+		if byLine[0].pattern.MatchString(lines[n-1]) {
+			return n, tabs
+		}
+	}
+	for _, mistake := range byLine {
+		if line <= len(lines) && mistake.pattern.MatchString(lines[line-1]) {
+			return line, mistake.cause
+		}
+	}
+	if known, ok := byMessage[cause]; ok {
+		return line, known
+	}
+	return line, cause
+}
