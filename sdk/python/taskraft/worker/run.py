@@ -27,6 +27,7 @@ from .lanes import Loop, ThreadLane
 from .link import Link
 from .processes import Limits, Processes
 from .report import Report, failed, released
+from .signals import handled
 from .table import Slots
 
 log = logging.getLogger("taskraft")
@@ -278,15 +279,13 @@ class Worker:
             signals.append(closed)
         self._waited_for, self._signals = True, []
         self._asked.clear()
-        before = {s: signal.signal(s, self._signal) for s in signals}
         try:
-            self.start()
-            self._asked.wait()
-            self.stop()
+            with handled(signals, self._signal):
+                self.start()
+                self._asked.wait()
+                self.stop()
         finally:
             self._waited_for = False
-            for s, handler in before.items():
-                signal.signal(s, handler)
         if self._error is not None:
             raise self._error
 

@@ -24,6 +24,7 @@ from .. import handler, logs
 from ..attempt import Attempt
 from ..buffer import WINDOW
 from ..report import Report, failed, raised
+from ..signals import install
 from ..tracebacks import describe
 from . import forward
 from .setup import Setup
@@ -40,14 +41,10 @@ def serve(pipe: Connection, setup: Setup) -> None:
     if sys.platform != "win32":
         os.setsid()
         os.set_inheritable(pipe.fileno(), False)
-        os.register_at_fork(after_in_child=_default_signals)
-    _Child(pipe, setup).run()
-
-
-def _default_signals() -> None:
-    for number in _SIGNALS:
-        if getattr(signal.getsignal(number), "__func__", None) is _Child.on_signal:
-            signal.signal(number, signal.SIG_DFL)
+    child = _Child(pipe, setup)
+    # Not SIG_IGN, which the programs that a handler starts would inherit.
+    install(_SIGNALS, child.on_signal)
+    child.run()
 
 
 class _Child:
@@ -63,9 +60,6 @@ class _Child:
         self._mid_message = False  # the main thread is writing to the pipe
 
     def run(self) -> None:
-        # Not SIG_IGN, which the programs that a handler starts would inherit.
-        for number in _SIGNALS:
-            signal.signal(number, self.on_signal)
         threading.Thread(target=self._listen, name="taskraft-pipe", daemon=True).start()
         logs.add_task_fields()
         while (job := self._jobs.get()) is not None:
