@@ -44,11 +44,11 @@ func (b *outputBuffer) uploadAgain() {
 
 // answeredIn notes the term of the leader that has answered a call. The answer can come before the stream
 // is replaced, and a push worker has no stream.
-func (b *outputBuffer) answeredIn(term uint64) {
+func (b *outputBuffer) answeredIn(cluster string, term uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if term > b.uploads.term {
-		b.uploads.term = term
+	if u := b.uploads; term > u.term || cluster != "" && cluster != u.cluster { // terms start over after a restore
+		u.cluster, u.term = cluster, term
 		b.uploadAgain()
 	}
 }

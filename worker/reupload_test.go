@@ -30,7 +30,7 @@ func TestUploadedOutputIsSentAgain(t *testing.T) {
 				t.Cleanup(b.startUploads(t.Context(), func(_ context.Context, chunks []*taskraftv1.OutputChunk) []*taskraftv1.OutputLimit {
 					got = append(got, chunks...)
 					if tt.streamless {
-						b.answeredIn(term)
+						b.answeredIn("c1", term)
 					}
 					return []*taskraftv1.OutputLimit{{Fence: 1, Offset: 1 << 20}}
 				}))

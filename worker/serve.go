@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/taskraft/taskraft/internal/leaderconn"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -44,11 +43,12 @@ type executor struct {
 	left chan struct{} // closed: the goodbye was sent to the leader
 	once sync.Once
 
-	mu      sync.Mutex
-	cluster string    // of the first leader that called
-	term    uint64    // the latest
-	heard   time.Time // when a leader last called
-	told    slotState // since the last Describe
+	mu       sync.Mutex
+	cluster  string    // whose leaders it serves
+	rejected string    // the last other cluster that called
+	term     uint64    // the latest of that cluster
+	heard    time.Time // when a leader last called
+	told     slotState // since the last Describe
 
 	outcomes sync.Mutex // OnOutcome is called once at a time
 }
@@ -60,18 +60,25 @@ func (w *worker) serve(ctx context.Context) error {
 	server := newPushServer(w.party)
 	taskraftv1.RegisterTaskExecutorServer(server, x)
 	w.reached = x.reached
-	ends := make(chan error, 2)
+	ends := make(chan error, 3)
 	var helpers sync.WaitGroup
 	helpers.Go(func() { ends <- server.Serve(w.cfg.Push.Listener) })
 	ctx, cancel := context.WithCancel(ctx)
-	helpers.Go(func() {
-		err := w.register(ctx)
-		if err == nil && w.party.HasToken() {
-			err = w.watchRights(ctx, askEvery)
-		}
+	fail := func(err error) {
 		if err != nil && ctx.Err() == nil {
 			ends <- err
 		}
+	}
+	helpers.Go(func() {
+		cluster, err := w.register(ctx)
+		if err != nil {
+			fail(err)
+			return
+		}
+		if w.party.HasToken() {
+			helpers.Go(func() { fail(w.watchRights(ctx, askEvery)) })
+		}
+		fail(w.stayRegistered(ctx, cluster))
 	})
 	var err error
 	select {
@@ -93,20 +100,6 @@ func (x *executor) stop(server *grpc.Server) {
 	server.GracefulStop()
 }
 
-// register puts the worker's address on the list, as soon as a leader can be found.
-func (w *worker) register(ctx context.Context) error {
-	addr := w.cfg.Push.addr()
-	err := w.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		_, err := taskraftv1.NewWorkerServiceClient(conn).AddWorker(ctx, &taskraftv1.AddWorkerRequest{Push: addr, Self: true})
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("register %s: %w", addr, leaderconn.Refused(err))
-	}
-	w.log.Info("registered", "worker", w.cfg.ID, "addr", addr, "master", w.follow.Leader().GetGrpc())
-	return nil
-}
-
 // reached reports whether a leader is likely to call soon.
 func (x *executor) reached() bool {
 	x.mu.Lock()
@@ -119,18 +112,19 @@ func (x *executor) reached() bool {
 func (x *executor) admit(from *taskraftv1.Caller, boot string) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	if err := x.admitCluster(from.GetClusterId()); err != nil {
+		return err
+	}
 	switch {
 	case boot != x.w.boot:
 		return status.Errorf(codes.FailedPrecondition, "this is process %s, not %s", x.w.boot, boot)
-	case x.cluster != "" && from.GetClusterId() != x.cluster:
-		return status.Errorf(codes.FailedPrecondition, "this worker serves cluster %s", x.cluster)
 	case from.GetTerm() < x.term:
 		return status.Errorf(codes.FailedPrecondition, "a leader of term %d has called, this is one of term %d", x.term, from.GetTerm())
 	}
 	if from.GetTerm() > x.term {
 		x.w.log.Info("called by a new leader", "worker", x.w.cfg.ID, "term", from.GetTerm())
 	}
-	x.cluster, x.term, x.heard = from.GetClusterId(), from.GetTerm(), time.Now()
+	x.term, x.heard = from.GetTerm(), time.Now()
 	return nil
 }
 

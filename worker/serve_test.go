@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -25,6 +26,9 @@ type leader struct {
 	t    *testing.T
 	boot string
 	from *taskraftv1.Caller
+
+	masters    *masters
+	registered chan string
 }
 
 // startPush starts a push worker, waits until it has registered and describes it.
@@ -38,7 +42,7 @@ func startPush(t *testing.T, cfg Config) (*run, *leader) {
 			return nil, status.Error(codes.Unimplemented, "the test expects a registration")
 		}
 		registered <- add.GetPush()
-		return &taskraftv1.AddWorkerResponse{}, nil
+		return &taskraftv1.AddWorkerResponse{Position: ms.Position(1)}, nil
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -55,7 +59,8 @@ func startPush(t *testing.T, cfg Config) (*run, *leader) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	ld := &leader{TaskExecutorClient: taskraftv1.NewTaskExecutorClient(conn), t: t, from: &taskraftv1.Caller{ClusterId: "c", Term: 5}}
+	ld := &leader{TaskExecutorClient: taskraftv1.NewTaskExecutorClient(conn), t: t, from: &taskraftv1.Caller{ClusterId: "c1", Term: 5}}
+	ld.masters, ld.registered = ms, registered
 	ld.boot = ld.describe().GetBootId()
 	return r, ld
 }
@@ -115,7 +120,7 @@ func TestPushExecutionsAreJoined(t *testing.T) {
 	if held := ld.describe().GetHeld(); len(held) != 1 || held[0] != 101 {
 		t.Fatalf("it holds %v", held)
 	}
-	ld.from = &taskraftv1.Caller{ClusterId: "c", Term: 6} // the next leader
+	ld.from = &taskraftv1.Caller{ClusterId: "c1", Term: 6} // the next leader
 	close(release)
 	for range 2 {
 		resp, err := ld.do(t.Context(), 101)
@@ -130,6 +135,24 @@ func TestPushExecutionsAreJoined(t *testing.T) {
 	r.wantSettled(Settled{Task: 1, Fence: 101, Attempt: 1, Queue: "q", Verb: VerbComplete, Outcome: taskraftv1.Outcome_ACCEPTED})
 	if held := ld.describe().GetHeld(); len(held) != 0 {
 		t.Errorf("after its outcome it holds %v", held)
+	}
+	leave(r, ld)
+}
+
+// After a restore, a push worker registers with the new cluster and serves only that, although its term is lower.
+func TestPushFollowsRestore(t *testing.T) {
+	r, ld := startPush(t, Config{Default: echoHandler})
+	old := ld.from
+	ld.masters.Restore("c2", ld.masters.Masters[0])
+	select {
+	case <-ld.registered:
+	case <-time.After(testTimeout):
+		t.Fatal("the worker does not register with the new cluster")
+	}
+	ld.from = &taskraftv1.Caller{ClusterId: "c2", Term: 1}
+	ld.describe()
+	if _, err := ld.Describe(t.Context(), &taskraftv1.DescribeRequest{Caller: old}); status.Code(err) != codes.FailedPrecondition {
+		t.Errorf("a call from the old cluster: %v", err)
 	}
 	leave(r, ld)
 }
@@ -155,7 +178,7 @@ func TestPushRefusals(t *testing.T) {
 		from *taskraftv1.Caller
 		boot string
 	}{
-		{"lower term", &taskraftv1.Caller{ClusterId: "c", Term: 4}, ld.boot},
+		{"lower term", &taskraftv1.Caller{ClusterId: "c1", Term: 4}, ld.boot},
 		{"another cluster", &taskraftv1.Caller{ClusterId: "d", Term: 9}, ld.boot},
 		{"another process", good, "b2"},
 	} {

@@ -31,8 +31,9 @@ type uploader struct {
 	waiting []*attemptOutput
 	bytes   int // of all uploads
 
-	again map[uint64][]*taskraftv1.OutputChunk // by fence: what the next leader may lack
-	term  uint64                               // of the leader that answered last
+	again   map[uint64][]*taskraftv1.OutputChunk // by fence: what the next leader may lack
+	term    uint64                               // of the leader that answered last
+	cluster string                               // of that leader
 }
 
 // startUploads gives the buffer an uploader, and returns a function that waits for it once life has ended.
@@ -132,6 +133,6 @@ func (w *worker) writeOutput(ctx context.Context, chunks []*taskraftv1.OutputChu
 	if err != nil && ctx.Err() == nil && status.Code(err) != codes.Unimplemented { // older masters store no output
 		w.log.Warn("output was rejected", "worker", w.cfg.ID, "err", leaderconn.Refused(err))
 	}
-	w.table.output.answeredIn(resp.GetPosition().GetTerm())
+	w.table.output.answeredIn(resp.GetPosition().GetClusterId(), resp.GetPosition().GetTerm())
 	return resp.GetLimits()
 }

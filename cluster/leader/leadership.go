@@ -101,6 +101,7 @@ func (l *leadership) reload(m *fsm.Machine) {
 	l.nextDue = m.NextDueSparing(l.spareBefore)
 	l.nextDueChanged.Ring()
 	l.schedulesChanged.Ring()
+	l.pushesChanged.Ring()
 }
 
 // close shuts the gate and fails waiting proposals. With a leader or a cause it ends the
