@@ -97,6 +97,9 @@ func (s *Server) read(ctx context.Context, f func(*fsm.Machine)) error { return 
 func (s *Server) readTold(ctx context.Context, f func(*fsm.Machine)) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	if err := s.awaitRestore(ctx); err != nil {
+		return err
+	}
 	return s.readFrom(ctx, s.told.Load(), f)
 }
 
@@ -117,8 +120,24 @@ func (s *Server) readFrom(ctx context.Context, index uint64, f func(*fsm.Machine
 func (s *Server) catchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	if err := s.awaitRestore(ctx); err != nil {
+		return err
+	}
 	if s.cfg.Node.CatchUp(ctx) != nil {
 		return &problem{Reason: reason.NoLeader, Detail: "this master has not caught up with a leader: send the command again"}
+	}
+	return nil
+}
+
+// awaitRestore waits for an expected restore. Until then the table is empty, and a command such as ACK or
+// MUTATE would find no job and report success.
+func (s *Server) awaitRestore(ctx context.Context) error {
+	for s.cfg.Node.AwaitsRestore() {
+		select {
+		case <-time.After(again):
+		case <-ctx.Done():
+			return &problem{Reason: reason.NoLeader, Detail: "the cluster is waiting for a backup to be restored: send the command again"}
+		}
 	}
 	return nil
 }
