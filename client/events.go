@@ -52,10 +52,16 @@ type EventQuery struct {
 type CompactedError struct {
 	Since  string
 	Oldest uint64 // the oldest log entry whose events some master retains
-	err    error
+	// Restored is true if the cluster was restored or replaced after Since. Its state may then lack
+	// changes whose events you have already seen.
+	Restored bool
+	err      error
 }
 
 func (e *CompactedError) Error() string {
+	if e.Restored {
+		return fmt.Sprintf("read events: the cluster was restored or replaced after %s, and has different events; its oldest entry is %d", e.Since, e.Oldest)
+	}
 	return fmt.Sprintf("read events: events after %s are no longer retained; the oldest entry is %d", e.Since, e.Oldest)
 }
 
@@ -158,7 +164,9 @@ func (r *eventReader) stream(ctx context.Context, conn grpc.ClientConnInterface)
 func (r *eventReader) take(m *taskraftv1.WatchEventsResponse) (over bool, err error) {
 	id := m.GetPosition().GetClusterId()
 	if r.cluster != "" && id != r.cluster {
-		return true, status.Error(codes.FailedPrecondition, "the masters now belong to a different cluster, with different events")
+		r.last = status.Error(codes.FailedPrecondition, "the masters now belong to a different cluster, with different events")
+		r.compacted = &CompactedError{Since: r.req.Since, Oldest: m.GetOldestIndex(), Restored: true}
+		return true, nil
 	}
 	r.cluster = id
 	for _, e := range m.GetEvents() {
@@ -189,8 +197,8 @@ func (r *eventReader) missing(conn grpc.ClientConnInterface, err error) error {
 		r.oldest = oldest
 	}
 	r.last = err
-	if r.gone[conn] || len(r.c.follow.Masters()) == 1 {
-		r.compacted = &CompactedError{Since: r.req.Since, Oldest: r.oldest}
+	if restored := e.Metadata[reason.MetaRestored] != ""; restored || r.gone[conn] || len(r.c.follow.Masters()) == 1 {
+		r.compacted = &CompactedError{Since: r.req.Since, Oldest: r.oldest, Restored: restored}
 		return nil
 	}
 	r.gone[conn] = true

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"time"
 
 	"github.com/taskraft/taskraft/cluster/events"
 	"github.com/taskraft/taskraft/cluster/leader"
@@ -32,6 +31,7 @@ func (n *Node) openRing(owner string) {
 // EventsFrom is a place to read events from. Any master has its own ring.
 type EventsFrom struct {
 	Cursor events.Cursor
+	Issued bool // a master wrote the cursor, so it has a mark; otherwise it is a plain log index
 	Oldest bool // or the oldest that is kept
 	Now    bool // or what happens from now on
 }
@@ -52,36 +52,6 @@ func (n *Node) Events(from EventsFrom, f events.Filter) (*events.Stream, error) 
 		from.Cursor = events.Cursor{Index: last + 1}
 	}
 	return r.Stream(from.Cursor, f), nil
-}
-
-const (
-	// foreignCursorWithin is how long a master takes to find out whether a cursor is ahead of its cluster.
-	foreignCursorWithin = time.Second
-	// foreignCursorLead is how far a cursor of this cluster may be ahead: a follower can apply a few
-	// entries before the leader has.
-	foreignCursorLead = 64
-)
-
-// CheckCursor returns a *events.CompactedError for a cursor that a restored cluster has not reached.
-// Such a cursor comes from the cluster that the backup was taken of. Its reader would otherwise wait,
-// and miss every event until this log is as long as the old one.
-func (n *Node) CheckCursor(ctx context.Context, c events.Cursor) error {
-	ahead := func() bool {
-		n.table.Mu.RLock()
-		defer n.table.Mu.RUnlock()
-		index, _, _ := n.table.M.Position()
-		return n.table.M.RestoreID() != "" && c.Index > index+foreignCursorLead
-	}
-	if !ahead() {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, foreignCursorWithin)
-	defer cancel()
-	if err := n.CatchUp(ctx); err != nil || !ahead() {
-		return err
-	}
-	oldest, _ := n.EventRange()
-	return &events.CompactedError{Oldest: oldest}
 }
 
 // MoreEvents is s.More with the errors of this package: ErrStopped when the node stops.

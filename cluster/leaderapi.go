@@ -31,6 +31,9 @@ func (n *Node) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, lea
 // Read calls f with the table under the read lock once the level is met. f must
 // be quick and must not keep the machine; frozen records may be kept.
 func (n *Node) Read(ctx context.Context, o leader.ReadOptions, f func(*fsm.Machine)) (leader.Position, error) {
+	if err := n.checkMinIndex(ctx, o.MinIndex); err != nil {
+		return leader.Position{}, err
+	}
 	p, err := n.engine.Read(ctx, o, f)
 	if err == nil && o.Level == leader.Stale {
 		p.Age = n.Position().Age

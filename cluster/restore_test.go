@@ -16,7 +16,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/backup"
 	"github.com/taskraft/taskraft/cluster/datadir"
-	"github.com/taskraft/taskraft/cluster/events"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -131,12 +130,6 @@ func TestAwaitedAndPausedRestore(t *testing.T) {
 	}
 	if n.AwaitsRestore() || n.FeatureLevel() != fsm.Level {
 		t.Errorf("afterwards it waits: %v, at feature level %d", n.AwaitsRestore(), n.FeatureLevel())
-	}
-	if err := n.CheckCursor(t.Context(), events.Cursor{Index: n.Position().Index + 1}); err != nil {
-		t.Errorf("a cursor of this cluster: %v", err)
-	}
-	if _, ok := errors.AsType[*events.CompactedError](n.CheckCursor(t.Context(), events.Cursor{Index: 5000})); !ok {
-		t.Error("a cursor of the old cluster is waited for")
 	}
 	_, err := n.Read(t.Context(), leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 		for q := range m.QueuesAfter("") {

@@ -52,7 +52,7 @@ func (v *violations) events(q eventQuery) (cluster.EventsFrom, events.Filter) {
 		if err != nil {
 			v.add("since", "got %s, want INDEX, INDEX.SUB, oldest or now", quoted(q.GetSince()))
 		}
-		from.Cursor = c
+		from.Cursor, from.Issued = c, strings.Contains(q.GetSince(), ".")
 	}
 	f := events.Filter{Task: q.GetTask(), Queue: q.GetQueue(), Worker: q.GetWorkerId(), Batch: q.GetBatch()}
 	if f.Queue != "" {
@@ -75,7 +75,7 @@ func (v *violations) events(q eventQuery) (cluster.EventsFrom, events.Filter) {
 }
 
 // feed returns this master's events once it has applied an entry.
-func (s *Server) feed(ctx context.Context, from cluster.EventsFrom, filter events.Filter, minIndex uint64) (*events.Stream, error) {
+func (s *Server) feed(ctx context.Context, from cluster.EventsFrom, filter events.Filter, minIndex uint64) (*cluster.Feed, error) {
 	if !s.node.CaughtUp() { // its events would end too early, and "now" would be in the past
 		if err := s.catchUp(ctx); err != nil {
 			return nil, err
@@ -86,10 +86,7 @@ func (s *Server) feed(ctx context.Context, from cluster.EventsFrom, filter event
 			return nil, err
 		}
 	}
-	if err := s.node.CheckCursor(ctx, from.Cursor); err != nil {
-		return nil, err
-	}
-	return s.node.Events(from, filter)
+	return s.node.Feed(ctx, from, filter)
 }
 
 // ListEvents returns a page of this master's events.
@@ -113,7 +110,7 @@ func (s *Server) ListEvents(ctx context.Context, req *taskraftv1.ListEventsReque
 		if _, last := s.node.EventRange(); feed.Cursor().Index > last && (len(out.Events) > 0 || wait == 0) {
 			break
 		}
-		switch err := s.node.MoreEvents(waiting, feed); {
+		switch err := feed.More(waiting); {
 		case err != nil && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
 			return s.endEvents(out, feed), nil
 		case err != nil:
@@ -130,8 +127,8 @@ func (s *Server) ListEvents(ctx context.Context, req *taskraftv1.ListEventsReque
 	return s.endEvents(out, feed), nil
 }
 
-func (s *Server) endEvents(out *taskraftv1.ListEventsResponse, feed *events.Stream) *taskraftv1.ListEventsResponse {
-	out.Next, out.Position = feed.Cursor().String(), s.position(s.node.Position())
+func (s *Server) endEvents(out *taskraftv1.ListEventsResponse, feed *cluster.Feed) *taskraftv1.ListEventsResponse {
+	out.Next, out.Position = feed.Format(feed.Cursor()), s.position(s.node.Position())
 	out.OldestIndex, _ = s.node.EventRange()
 	return out
 }
@@ -147,7 +144,7 @@ type eventPage struct {
 func (p *eventPage) full() bool { return len(p.events) >= p.most || p.bytes > maxEventBytes }
 
 // collect adds what is at hand.
-func (p *eventPage) collect(feed *events.Stream) error {
+func (p *eventPage) collect(feed *cluster.Feed) error {
 	for !p.full() {
 		e, err := feed.Event()
 		if e == nil || err != nil {
@@ -156,7 +153,7 @@ func (p *eventPage) collect(feed *events.Stream) error {
 		if !p.mine.event(e.Queue) {
 			continue
 		}
-		row := event(e)
+		row := event(e, feed.Format(e.Cursor()))
 		p.events, p.bytes = append(p.events, row), p.bytes+proto.Size(row)
 	}
 	return nil
@@ -195,7 +192,7 @@ func (s *Server) WatchEvents(req *taskraftv1.WatchEventsRequest, stream grpc.Ser
 type eventStream struct {
 	s      *Server
 	stream grpc.ServerStreamingServer[taskraftv1.WatchEventsResponse]
-	feed   *events.Stream
+	feed   *cluster.Feed
 	limit  int64 // 0: none
 	until  uint64
 	count  int64 // sent
@@ -226,7 +223,7 @@ func (t *eventStream) run(ctx context.Context) error {
 func (t *eventStream) more(ctx context.Context) error {
 	ctx, cancel := context.WithDeadline(ctx, t.sent.Add(eventQuiet))
 	defer cancel()
-	return t.s.node.MoreEvents(ctx, t.feed)
+	return t.feed.More(ctx)
 }
 
 // page sends the events of a page of the ring.
@@ -259,13 +256,13 @@ func (t *eventStream) send(list []*taskraftv1.Event) error {
 	t.sent = time.Now()
 	oldest, _ := t.s.node.EventRange()
 	return t.stream.Send(&taskraftv1.WatchEventsResponse{
-		Events: list, Cursor: t.feed.Cursor().String(), OldestIndex: oldest, Position: t.s.position(t.s.node.Position()),
+		Events: list, Cursor: t.feed.Format(t.feed.Cursor()), OldestIndex: oldest, Position: t.s.position(t.s.node.Position()),
 	})
 }
 
-func event(e *events.Event) *taskraftv1.Event {
+func event(e *events.Event, cursor string) *taskraftv1.Event {
 	out := &taskraftv1.Event{
-		Cursor: e.Cursor().String(), Index: e.Index, Term: e.Term, Time: timestamp(e.Now), Type: e.Type.String(), Principal: e.Principal,
+		Cursor: cursor, Index: e.Index, Term: e.Term, Time: timestamp(e.Now), Type: e.Type.String(), Principal: e.Principal,
 		Task: e.Task, Generation: e.Generation, State: taskraftv1.TaskState(e.State), Queue: e.Queue, Kind: e.Kind,
 		Attempt: e.Attempt, Fence: e.Fence, Session: e.Session, WorkerId: e.Worker,
 		Cause: e.Cause.String(), Error: e.Error, Reason: e.Reason,

@@ -73,6 +73,10 @@ func (s *Server) statusOf(err error) error {
 		return callerRefused(r)
 	}
 	if gone, ok := errors.AsType[*events.CompactedError](err); ok {
+		if gone.Restored {
+			return statusError(codes.OutOfRange, reason.Compacted, gone.Error(),
+				map[string]string{reason.MetaOldest: strconv.FormatUint(gone.Oldest, 10), reason.MetaRestored: "true"})
+		}
 		return compacted(gone, gone.Oldest)
 	}
 	if gone, ok := errors.AsType[*cluster.HashGoneError](err); ok {

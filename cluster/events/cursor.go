@@ -52,3 +52,19 @@ func parseNumber(s string, bits int) (uint64, error) {
 	}
 	return strconv.ParseUint(s, 10, bits)
 }
+
+// Mark tells the cursors of a restored cluster from those of other clusters, whose logs have the same indexes.
+// Readers see it as the millions of SUB, which keeps the format and the order that clients rely on. It is 0
+// in a cluster that was not restored.
+type Mark uint32
+
+// markUnit is far more than the events of one entry.
+const markUnit = 1_000_000
+
+// Marked returns the cursor as readers see it.
+func (c Cursor) Marked(m Mark) Cursor { return Cursor{c.Index, c.Sub + uint32(m)*markUnit} }
+
+// Unmarked is the inverse of Marked.
+func (c Cursor) Unmarked() (Cursor, Mark) {
+	return Cursor{c.Index, c.Sub % markUnit}, Mark(c.Sub / markUnit)
+}

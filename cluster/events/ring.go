@@ -40,9 +40,14 @@ var ErrClosed = errors.New("the ring of events is closed")
 // CompactedError says that the events behind a place are not kept any more.
 type CompactedError struct {
 	Oldest uint64 // entry from which on all are
+	// Restored is true if the place is from before a restore, and so not in this log at all.
+	Restored bool
 }
 
 func (e *CompactedError) Error() string {
+	if e.Restored {
+		return fmt.Sprintf("compacted: this log position is from before a restore, or from another cluster; this cluster's events begin at entry %d", e.Oldest)
+	}
 	return fmt.Sprintf("compacted: the oldest entry whose events are retained is %d", e.Oldest)
 }
 

@@ -173,7 +173,8 @@ const (
 	TokenNotFound = "TOKEN_NOT_FOUND"
 	// Compacted: OUT_OF_RANGE. This master no longer retains the events at the cursor. The metadata
 	// key "oldest" has its oldest entry. Continue from there, try another master, or read the
-	// current state and continue from its index.
+	// current state and continue from its index. If the key "restored" is set, the cursor or min_index
+	// is from before a restore.
 	Compacted = "COMPACTED"
 )
 
@@ -325,6 +326,9 @@ const (
 
 // MetaOldest is the metadata key of Compacted: an entry's index, decimal.
 const MetaOldest = "oldest"
+
+// MetaRestored is a metadata key of Compacted. It is "true" if the position is from before a restore.
+const MetaRestored = "restored"
 
 // The metadata keys of NotLeader.
 const (

@@ -115,7 +115,7 @@ func (h *Handler) eventsOf(r *http.Request, p *eventPage) (*eventsBack, error) {
 		}
 	}
 	if before, err := events.ParseCursor(r.URL.Query().Get("before")); err == nil {
-		b.at = before
+		b.at, _ = before.Unmarked()
 	}
 	return b, b.start()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/taskraft/taskraft/cluster"
@@ -29,15 +30,19 @@ type eventsBack struct {
 	at     events.Cursor                 // everything from here on was looked at
 	oldest uint64
 	span   uint64
+	mark   events.Mark   // of the API's cursors
 	filter events.Filter // as ask
 }
 
 // start has the API check what is wanted, and finds the newest event, unless reading begins elsewhere.
 func (b *eventsBack) start() error {
 	b.ask.Since, b.ask.PageSize = "now", 1
-	if _, err := b.h.events.ListEvents(b.ctx, b.ask); err != nil {
+	resp, err := b.h.events.ListEvents(b.ctx, b.ask)
+	if err != nil {
 		return err
 	}
+	next, _ := events.ParseCursor(resp.GetNext()) // this master wrote it
+	_, b.mark = next.Unmarked()
 	b.filter = events.Filter{Task: b.ask.GetTask(), Queue: b.ask.GetQueue(), Worker: b.ask.GetWorkerId(), Batch: b.ask.GetBatch()}
 	for _, name := range b.ask.GetTypes() {
 		b.filter.Want(events.TypeOf(name))
@@ -115,7 +120,7 @@ func (b *eventsBack) scan(from, to events.Cursor) (places []events.Cursor, err e
 // fetch asks the API for the events at these places: it leaves out what the viewer may not read.
 func (b *eventsBack) fetch(places []events.Cursor) (out []*taskraftv1.Event, err error) {
 	for len(places) > 0 {
-		b.ask.Since = events.Cursor{Index: places[0].Index, Sub: places[0].Sub - 1}.String()
+		b.ask.Since = events.Cursor{Index: places[0].Index, Sub: places[0].Sub - 1}.Marked(b.mark).String()
 		b.ask.PageSize = int32(min(len(places), savedPage))
 		if b.by != nil { // those between them are not wanted
 			b.ask.PageSize = 1
@@ -126,7 +131,7 @@ func (b *eventsBack) fetch(places []events.Cursor) (out []*taskraftv1.Event, err
 		}
 		left := len(places)
 		for _, e := range resp.GetEvents() {
-			if len(places) > 0 && e.GetCursor() == places[0].String() {
+			if len(places) > 0 && e.GetCursor() == places[0].Marked(b.mark).String() {
 				out, places = append(out, e), places[1:]
 			}
 		}
@@ -142,7 +147,7 @@ func (h *Handler) entryAt(ctx context.Context, t time.Time) (events.Cursor, erro
 	low, last := h.cfg.Node.EventRange()
 	for high := last + 1; low < high; {
 		mid := low + (high-low)/2
-		resp, err := h.events.ListEvents(ctx, &taskraftv1.ListEventsRequest{Since: events.Cursor{Index: mid}.String(), PageSize: 1})
+		resp, err := h.events.ListEvents(ctx, &taskraftv1.ListEventsRequest{Since: strconv.FormatUint(mid, 10), PageSize: 1})
 		if err != nil {
 			return events.Cursor{}, err
 		}

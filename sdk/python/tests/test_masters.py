@@ -169,3 +169,15 @@ def test_after_a_fork_the_child_counts_anew() -> None:
         os.waitpid(child, 0)
         ours, theirs = (headers["Taskraft-Call"] for _, _, headers, _ in one.requests)
         assert ours.split()[0] != theirs.split()[0] and theirs.split()[1:] == ["1", "1"]
+
+
+def test_events_stop_at_another_cluster() -> None:
+    def page(mock: Mock) -> tuple[int, dict[str, object]]:
+        position = {"cluster_id": "old" if len(mock.requests) == 1 else "new"}
+        return 200, {"events": [{"cursor": "5.1"}], "next": "6.0", "position": position}
+
+    with Mock(page) as mock:
+        events = taskraft.Client(taskraft.Settings((mock.address,))).events_sync(follow=True)
+        assert next(events).cursor == "5.1"
+        with pytest.raises(taskraft.Refused, match="COMPACTED"):
+            next(events)

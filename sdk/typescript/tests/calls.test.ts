@@ -246,3 +246,13 @@ test("responses are read in any pieces", () => {
     assert.throws(() => parse(text, 100), /does not respond with HTTP/);
   }
 });
+
+test("events stop at another cluster", async (t) => {
+  const page = ({ requests }: Mock): Said => {
+    return [200, { events: [{ cursor: "5.1" }], next: "6.0", position: { cluster_id: requests.length === 1 ? "old" : "new" } }];
+  };
+  const mock = await open(t, Mock.open(page));
+  const events = new Client({ masters: [mock.address] }).events()[Symbol.asyncIterator]();
+  assert.equal((await events.next()).value?.cursor, "5.1");
+  await assert.rejects(events.next(), { reason: "COMPACTED" });
+});

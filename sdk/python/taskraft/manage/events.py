@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
+from typing import Any
 
 from ..background import may_block
+from ..errors import Refused
 from ..options import Duration
 from ..pages import query
 from ..records import Event
@@ -32,7 +34,8 @@ class EventCalls(Calls):
         """Yields events in order, without gaps or duplicates, also across a failover.
 
         since is "oldest", "now" or the cursor of an event. Without follow it stops at the events
-        that existed when it began. timeout is for the whole iteration.
+        that existed when it began. timeout is for the whole iteration. If events are gone, also
+        because the cluster was restored, it raises Refused with the reason COMPACTED.
         """
         if follow:
             may_block("async for … in events(…)", if_blocking=True)
@@ -43,10 +46,12 @@ class EventCalls(Calls):
             with until(end):
                 latest = await masters.read("/v1/queues?page_size=1&consistency=LINEARIZABLE")
             present = int(latest["position"]["index"])
+        cluster = ""
         while True:
             place = query(since=since, min_index=present, wait=f"{wait}s", page_size=1000)
             with until(end):
                 page = await masters.read(f"/v1/events?{place}&{which}", wait=wait)
+            cluster = _same_cluster(cluster, page)
             for event in map(Event, page.get("events", ())):
                 if not follow and event.index > present:
                     return
@@ -56,3 +61,13 @@ class EventCalls(Calls):
                 return
 
     events_sync = blocking_iterator(events)
+
+
+def _same_cluster(before: str, page: dict[str, Any]) -> str:
+    """Returns the id of a page's cluster. A cursor means nothing in another cluster's log."""
+    cluster: str = page.get("position", {}).get("cluster_id", "")
+    if before and cluster != before:
+        detail = "the cluster was restored or replaced, and has different events"
+        metadata = {"oldest": page.get("oldest_index", "1"), "restored": "true"}
+        raise Refused(410, {"reason": "COMPACTED", "detail": detail, "metadata": metadata})
+    return cluster

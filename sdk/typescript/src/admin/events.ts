@@ -3,6 +3,7 @@
 import { boolean, integer, listOf, type Shape, text } from "../checks.js";
 import { toRecord } from "../convert.js";
 import { toSeconds } from "../durations.js";
+import { Refused } from "../errors.js";
 import { Limit, REQUEST, type RequestOptions } from "../limit.js";
 import type { Masters } from "../masters.js";
 import type { EventRecord } from "../records.js";
@@ -44,12 +45,18 @@ export async function* events(masters: Masters, options: EventOptions): AsyncGen
   let { since = "oldest" } = options;
   // A follower may lag, so the end of the log is asked of the leader. A new cursor is returned without waiting.
   const last = wait ? Infinity : await lastIndex(masters, request);
+  let cluster: string | undefined;
   for (let first = true; ; first = false) {
     const waits = wait && !first ? LONG_WAIT : 0;
     const parameters = { ...filter, since, wait: `${waits}s`, min_index: wait ? undefined : last };
     const limit = waits ? new Limit({ signal }, Infinity) : masters.limit(request);
     const how = { wait: waits, patience: toSeconds(timeout), limit };
     const page = (await masters.call("GET", `/v1/events?${query(parameters)}`, undefined, how)).json();
+    cluster ??= page.position?.cluster_id;
+    if (page.position?.cluster_id !== cluster) {
+      const detail = "the cluster was restored or replaced, and has different events";
+      throw new Refused(410, { reason: "COMPACTED", detail, metadata: { oldest: page.oldest_index ?? "1", restored: "true" } });
+    }
     yield* ((page.events ?? []) as Json[]).map((event) => toRecord<EventRecord>("Event", event));
     if (!wait && (page.next === since || parseInt(page.next) > last)) {
       return;

@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/taskraft/taskraft/cluster/events"
+)
+
+// A restored cluster has a new log, in which the old cluster's indexes mean something else. A reader that
+// continued at its old position would miss events, or wait for ever, so it gets an error.
+
+const (
+	// foreignWithin is how long a master takes to find out whether a position is from another log.
+	foreignWithin = time.Second
+	// foreignLead is how far a position of this cluster may be ahead: a follower can apply a few entries
+	// before the leader has.
+	foreignLead = 64
+)
+
+// logIdentity is what a table says about the log that it follows.
+type logIdentity struct {
+	index      uint64
+	mark       events.Mark
+	restored   bool
+	restorable bool
+}
+
+func (n *Node) logIdentity() logIdentity {
+	n.table.Mu.RLock()
+	defer n.table.Mu.RUnlock()
+	m := n.table.M
+	index, _, _ := m.Position()
+	return logIdentity{index: index, mark: 0, restored: m.RestoreID() != "", restorable: m.NeverUsed()}
+}
+
+// foreign reports whether a position is from another log, provided that the table is up to date.
+func (id logIdentity) foreign(from EventsFrom) bool {
+	_, mark := from.Cursor.Unmarked()
+	return from.Issued && mark != id.mark || id.restored && from.Cursor.Index > id.index+foreignLead
+}
+
+// tableReplaced is called with table.Mu held for writing.
+func (n *Node) tableReplaced() {
+	n.engine.Restored()
+	if n.table.M.RestoreID() != "" {
+		n.endUnrestored()
+	}
+}
+
+func (n *Node) foreignError() error {
+	oldest, _ := n.EventRange()
+	return &events.CompactedError{Oldest: oldest, Restored: true}
+}
+
+func (n *Node) catchUpBriefly(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, foreignWithin)
+	defer cancel()
+	return n.CatchUp(ctx)
+}
+
+// checkMinIndex returns a *events.CompactedError for an index that is far beyond the log of a restored cluster.
+func (n *Node) checkMinIndex(ctx context.Context, index uint64) error {
+	at := EventsFrom{Cursor: events.Cursor{Index: index}}
+	if index > 0 && n.logIdentity().foreign(at) && n.catchUpBriefly(ctx) == nil && n.logIdentity().foreign(at) {
+		return n.foreignError()
+	}
+	return nil
+}
+
+// Feed is a stream of events for a client. It never continues across a restore. Close it after use.
+type Feed struct {
+	*events.Stream
+	node *Node
+	log  logIdentity // when it was opened
+}
+
+// Feed is Events for a position that a client has given. Errors: *events.CompactedError for a position in
+// another log, and *NotLeaderError if this master cannot tell.
+func (n *Node) Feed(ctx context.Context, from EventsFrom, f events.Filter) (*Feed, error) {
+	id := n.logIdentity()
+	if id.foreign(from) || n.applier.staging.Load() { // this master may have yet to apply the restore
+		if err := n.catchUpBriefly(ctx); err != nil {
+			return nil, err
+		}
+		if id = n.logIdentity(); id.foreign(from) {
+			return nil, n.foreignError()
+		}
+	}
+	from.Cursor, _ = from.Cursor.Unmarked()
+	s, err := n.Events(from, f)
+	if err != nil {
+		return nil, err
+	}
+	return &Feed{s, n, id}, nil
+}
+
+// More is Node.MoreEvents. It returns a *events.CompactedError as soon as a backup is restored.
+func (f *Feed) More(ctx context.Context) error {
+	if !f.log.restorable {
+		return f.node.MoreEvents(ctx, f.Stream)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(f.node.unrestored, cancel)()
+	err := f.node.MoreEvents(ctx, f.Stream)
+	now := f.node.logIdentity()
+	if now.restored {
+		return f.node.foreignError()
+	}
+	f.log.restorable = now.restorable
+	return err
+}
+
+// Format returns a cursor of this feed as clients see it.
+func (f *Feed) Format(c events.Cursor) string { return c.Marked(f.log.mark).String() }
