@@ -99,7 +99,7 @@ test: ## the gate before a merge, which CI runs: the stages below, without their
 test-all: ## every test of every stage, without reruns, before a release; needs root
 	@TEST_GATE= scripts/stage.sh -group test-all $(MAKE) -k TIER=all test-stages $(LONG_STAGES)
 
-LONG_STAGES := python314 sdk-failover package-test cases mutants fuzz sim sim-cluster chaos-long
+LONG_STAGES := python314 sdk-failover package-test cases mutants fuzz sim sim-released sim-cluster chaos-long
 
 # One installation for all stages, so that the only question comes at the start. -k continues after
 # a build that fails.
@@ -234,6 +234,10 @@ fuzz: ## every fuzz target for FUZZTIME (default 20s)
 sim: ## new seeds of the state machine, compared with the model, for SIMTIME (default 1m)
 	$(LONG) sim go run ./verify/sim/simulate -for $(SIMTIME) -cover
 
+.PHONY: sim-released
+sim-released: ## this version and the newest release decide alike on new seeds of each other's simulator (TESTARGS='SEEDS FIRST')
+	$(LONG) sim-released scripts/sim-released.sh $(or $(TESTARGS),300)
+
 .PHONY: sim-cluster
 sim-cluster: ## new seeds of whole clusters with Raft, in virtual time, for SIMTIME
 	$(LONG) sim-cluster go test ./verify/sim/clustersim -run TestSeeds -count=1 -timeout 0 -v -args -first $$RANDOM$$RANDOM -for $(SIMTIME) -cover
@@ -307,6 +311,10 @@ outbox-relay: ## build bin/taskraft-outbox, the relay of the transactional outbo
 .PHONY: release
 release: ## fill dist/ with archives, packages, wheels, npm packages, images and the chart (VERSION=v1.0.0, MINISIGN_KEY=FILE to sign them)
 	$(TIMED) release scripts/release.sh $(VERSION)
+
+.PHONY: freeze
+freeze: ## register a released commit, and add the test data that its code writes (COMMIT=v1.1.0)
+	$(TIMED) freeze scripts/freeze.sh $(COMMIT)
 
 .PHONY: clean
 clean: ## remove build output and all local data (not .tools)

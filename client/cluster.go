@@ -169,7 +169,7 @@ func (c *Client) SetRetention(ctx context.Context, count uint64) (uint64, error)
 }
 
 // SetArchive sets how long after it finishes a task is kept in the archive. Zero turns the archive off,
-// and deletes it. It requires feature level 3.
+// and deletes it. It requires feature level 4.
 func (c *Client) SetArchive(ctx context.Context, retain time.Duration) error {
 	err := c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := taskraftv1.NewClusterServiceClient(conn).SetArchive(ctx, &taskraftv1.SetArchiveRequest{Retain: durationpb.New(retain)})

@@ -11,7 +11,7 @@ const (
 	// Replace debounces: if the existing task has never started, it gets the payload, options and
 	// start time of the new submit, and keeps its id. After a burst of submits, only the last one
 	// runs. If the task has started, a new task is created, and no older one of the key runs after it.
-	// Below feature level 3, Replace then behaves like Keep.
+	// Below feature level 4, Replace then behaves like Keep.
 	Replace
 )
 

@@ -64,19 +64,19 @@ type QueueSettings struct {
 	NoSelfFence bool
 
 	// RequireSignalRole, if true, lets only tokens with the role signal or admin send signals to the
-	// queue's tasks: neither their submitter nor an operator. It requires feature level 3.
+	// queue's tasks: neither their submitter nor an operator. It requires feature level 4.
 	RequireSignalRole *bool
 
 	// Ordered makes the tasks of each ConcurrencyKey run one at a time in the order of their ids, also
-	// across retries. It requires feature level 3.
+	// across retries. It requires feature level 4.
 	Ordered Ordering
 
 	// KeepOutput is how many bytes from the beginning of each attempt's output are stored, in addition
-	// to its last 64 KiB. The default is 1 MiB, and 0 stores none. It requires feature level 3.
+	// to its last 64 KiB. The default is 1 MiB, and 0 stores none. It requires feature level 4.
 	KeepOutput *uint64
 
 	// Archive selects the tasks that go to the archive when retention removes them. With ArchivePayloads
-	// false, they go there without payloads, results and steps. Both require feature level 3.
+	// false, they go there without payloads, results and steps. Both require feature level 4.
 	Archive         Archiving
 	ArchivePayloads *bool
 

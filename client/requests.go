@@ -35,7 +35,7 @@ func (c *Client) ForgetRequests(ctx context.Context, ids ...string) (time.Time, 
 
 // ReleaseBatches tells the masters that you are done with batches that you submitted. It frees the idempotency
 // keys of the batches in requests, so that submitting such a batch again creates a new one. It ends
-// [Batch.KeepResults] for the batches in results. It requires feature level 3.
+// [Batch.KeepResults] for the batches in results. It requires feature level 4.
 func (c *Client) ReleaseBatches(ctx context.Context, requests, results []uint64) error {
 	_, err := change(ctx, c, "release batches", func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ForgetRequestsResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).ForgetRequests(ctx, &taskraftv1.ForgetRequestsRequest{BatchRequests: requests, BatchResults: results, Call: call})

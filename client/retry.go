@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -17,11 +18,11 @@ type RetryOptions struct {
 	// workflow that has gone on without it. RetryDeadWith ignores it.
 	AtOnce bool
 	// FromStep redoes the workflow step with this name, and all that the handler did after it, under
-	// new step keys. It requires feature level 3. RetryDeadWith rejects it.
+	// new step keys. It requires feature level 4. RetryDeadWith rejects it.
 	FromStep string
 	// Changes are options for the new generation. RetryDeadWith rejects them: use RetryAll.
 	Changes Changes
-	// Payload replaces the task's payload. It requires feature level 3, and only RetryWith takes it.
+	// Payload replaces the task's payload. It requires feature level 4, and only RetryWith takes it.
 	Payload *Payload
 }
 
@@ -54,7 +55,7 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 		return nil, invalid(op, bad...)
 	}
 	if o.FromStep != "" || changes != nil || payload != nil { // an older master would ignore them
-		if err := c.requireLeaderLevel(ctx, op, 3); err != nil {
+		if err := c.requireLeaderLevel(ctx, op, feature.Updates); err != nil {
 			return nil, err
 		}
 	}
@@ -69,7 +70,7 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 
 // RetryAll retries the tasks that match a filter, in the order of their ids: DEAD ones, unless the filter
 // names CANCELLED. It returns their number, and an id for [Client.Sweep]. A task that cannot be retried is
-// skipped. Of the options it takes Dependents and Changes. It requires feature level 3.
+// skipped. Of the options it takes Dependents and Changes. It requires feature level 4.
 func (c *Client) RetryAll(ctx context.Context, filter string, o RetryOptions) (sweep, count uint64, err error) {
 	return c.retryAll(ctx, "retry tasks", filter, o, false)
 }
@@ -88,7 +89,7 @@ func (c *Client) retryAll(ctx context.Context, op, filter string, o RetryOptions
 	if bad = checkText(bad, "filter", filter); bad != nil {
 		return 0, 0, invalid(op, bad...)
 	}
-	if err := c.requireLeaderLevel(ctx, op, 3); err != nil {
+	if err := c.requireLeaderLevel(ctx, op, feature.Updates); err != nil {
 		return 0, 0, err
 	}
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTasksResponse, error) {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -57,7 +58,7 @@ func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceip
 		return ScheduleReceipt{}, invalid(op, bad...)
 	}
 	if s.Jitter != 0 { // an older master would ignore it
-		if err := c.requireLeaderLevel(ctx, op, 3); err != nil {
+		if err := c.requireLeaderLevel(ctx, op, feature.ScheduleRuns); err != nil {
 			return ScheduleReceipt{}, err
 		}
 	}
@@ -145,7 +146,7 @@ func (c *Client) TriggerScheduleAt(ctx context.Context, name string, fireTime ti
 	}
 	req := taskraftv1.TriggerScheduleRequest{Name: name}
 	if !fireTime.IsZero() { // an older master would ignore it
-		if err := c.requireLeaderLevel(ctx, op, 3); err != nil {
+		if err := c.requireLeaderLevel(ctx, op, feature.ScheduleRuns); err != nil {
 			return 0, err
 		}
 		req.FireTime = timestamppb.New(fireTime)

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -18,7 +19,7 @@ func (c *Client) Signal(ctx context.Context, id uint64, name string, v any) erro
 	return err
 }
 
-// Signal is a signal with its options, which require feature level 3.
+// Signal is a signal with its options, which require feature level 4.
 type Signal struct {
 	Task      uint64
 	UniqueKey string // instead of Task: the unfinished task that holds this key
@@ -44,7 +45,7 @@ func (c *Client) SendSignal(ctx context.Context, s Signal) (uint64, error) {
 		return 0, fmt.Errorf("%s: %w", op, err)
 	}
 	if s.UniqueKey+s.RequestID != "" {
-		if err := c.requireLeaderLevel(ctx, op, 3); err != nil {
+		if err := c.requireLeaderLevel(ctx, op, feature.Workflows); err != nil {
 			return 0, err
 		}
 	}

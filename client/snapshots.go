@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -77,7 +78,7 @@ type RestoreOptions struct {
 func (c *Client) RestoreSnapshotWith(ctx context.Context, r io.ReadSeeker, o RestoreOptions) (*taskraftv1.RestoreSnapshotResponse, error) {
 	const op = "restore snapshot"
 	if o.Paused { // older masters would ignore the option, and start the tasks
-		if err := c.requireLeaderLevel(ctx, op, 3); err != nil {
+		if err := c.requireLeaderLevel(ctx, op, feature.LoggedRestore); err != nil {
 			return nil, err
 		}
 	}

@@ -9,11 +9,12 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // Changes are new options for an existing task. A zero field leaves its option unchanged. Changes
-// require feature level 3.
+// require feature level 4.
 type Changes struct {
 	Queue    string // moves the task, which keeps its id and its other options
 	Priority *int32
@@ -59,7 +60,7 @@ func (c *Client) Update(ctx context.Context, id uint64, changes Changes) (*taskr
 	if bad != nil {
 		return nil, invalid(op, bad...)
 	}
-	if err := c.requireLeaderLevel(ctx, op, 3); err != nil {
+	if err := c.requireLeaderLevel(ctx, op, feature.Updates); err != nil {
 		return nil, err
 	}
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateTaskResponse, error) {
@@ -86,7 +87,7 @@ func (c *Client) updateAll(ctx context.Context, op, filter string, changes Chang
 	if bad = checkText(bad, "filter", filter); bad != nil {
 		return 0, 0, invalid(op, bad...)
 	}
-	if err := c.requireLeaderLevel(ctx, op, 3); err != nil {
+	if err := c.requireLeaderLevel(ctx, op, feature.Updates); err != nil {
 		return 0, 0, err
 	}
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateTasksResponse, error) {

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
-	"fmt"
 	"io"
 	"io/fs"
 	"net"
@@ -37,8 +36,7 @@ type frozenFacts struct {
 
 // TestFrozenDirectories opens the data directories that each version has left, with
 // either log store: a start finds the table as it was, entry for entry (C5), and works
-// on. Those of a released version never change; before the first release, a change of
-// format freezes them anew: go test ./cluster -run FrozenDirectories -freeze.
+// on. Those of a released version never change: make freeze writes them, once.
 func TestFrozenDirectories(t *testing.T) {
 	l, err := net.Listen("tcp", strings.TrimSuffix(frozenAddr, "17401")+"0")
 	if err != nil {
@@ -87,7 +85,7 @@ func openFrozen(t *testing.T, dir string, want frozenFacts) {
 		t.Errorf("the directory holds %+v, want %+v", got, want)
 	}
 	n := startFrozen(t, dir, "")
-	if own := n.applier.hashes.at(want.Index); own.Hash != want.Hash {
+	if own, _ := n.applier.hashes.until(want.Index); own.Hash != want.Hash {
 		t.Errorf("started with state hash %016x at %d, want %016x", own.Hash, own.Index, want.Hash)
 	}
 	if res, _, err := n.Propose(t.Context(), oneTask("later")); err != nil || len(res.IDs) != 1 || int(res.IDs[0]) <= want.Tasks {
@@ -162,31 +160,10 @@ func freezeDirectory(t *testing.T, store string) {
 	life.first()
 	eventually(t, "a snapshot is taken", func() bool { return n.raftNode.Load().raft.Snapshot().Error() == nil })
 	life.second()
+	log := logstore.Config{Path: n.dir.LogPath(), Owner: n.dir.Identity().Owner(), Logger: testLogger(t)}
 	n.shutdown(nil)
-
-	s, err := OpenRecovery(t.Context(), dir, "test", testLogger(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	facts := frozenFacts{Index: s.Info.Index, Hash: s.table.Hash()}
-	facts.Tasks, facts.Sessions, facts.Queues = s.Counts()
-	owner, log := s.dir.Identity().Owner(), s.dir.LogPath()
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	everyKind(t, logstore.Config{Path: log, Owner: owner, Logger: testLogger(t)})
-	b, _ := json.MarshalIndent(facts, "", "  ")
-	to := fmt.Sprintf("testdata/v%d", fsm.Level)
-	err = os.MkdirAll(to, 0o755)
-	if err == nil {
-		err = os.WriteFile(filepath.Join(to, store+".json"), append(b, '\n'), 0o644)
-	}
-	if err == nil {
-		err = pack(dir, filepath.Join(to, store+".tar.zst"))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	everyKind(t, log)
+	keepFrozen(t, dir, store)
 }
 
 // everyKind fails unless the log holds every kind of command.

@@ -2,28 +2,25 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/output"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
 // Propose orders one command and waits for its result. Errors: *NotLeaderError
 // (not applied), ErrUncertain (may be applied), ErrOverloaded, ErrDiskLow (not
-// applied), ErrLevel for tokens. Refusals of the state machine are in the Result. It fills in
+// applied), *LevelError. Refusals of the state machine are in the Result. It fills in
 // the caller's token, as all calls here do: see leader.WithToken.
 func (n *Node) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, leader.Position, error) {
-	if (cmd.GetSetToken() != nil || cmd.GetRemoveToken() != nil) && n.FeatureLevel() < 2 {
-		if l, _ := n.leader.Get(); !l.Self { // its table may be behind
-			return fsm.Result{}, leader.Position{}, n.replica.notLeader()
-		}
-		return fsm.Result{}, leader.Position{}, fmt.Errorf("%w: tokens need feature level 2: see taskraft cluster finalize", ErrLevel)
-	}
-	if cmd.GetCall().GetDigest() != 0 && n.applier.level.Load() < 3 {
+	if cmd.GetCall().GetDigest() != 0 && n.applier.level.Load() < feature.CallDigests {
 		cmd.Call.Digest = 0 // older masters do not know the field
+	}
+	if err := n.checkLevel(cmd); err != nil {
+		return fsm.Result{}, leader.Position{}, err
 	}
 	return n.engine.Propose(ctx, cmd)
 }

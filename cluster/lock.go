@@ -16,6 +16,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/transport"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/trust"
 )
@@ -147,7 +148,9 @@ func (n *Node) presentLock() fsm.Lock {
 // recordLock has the table say that the cluster is locked, once its level allows that, where
 // so far only its masters remember it.
 func (n *Node) recordLock(ctx context.Context) {
-	due := func() bool { return n.FeatureLevel() >= 2 && n.tableLock().Changes == 0 && n.lock.kept.Load().Locked }
+	due := func() bool {
+		return n.FeatureLevel() >= feature.Lock && n.tableLock().Changes == 0 && n.lock.kept.Load().Locked
+	}
 	if !due() || !n.changing.TryLock() {
 		return
 	}
@@ -179,7 +182,7 @@ const lockedWithin = 10 * time.Second
 // ErrChangeUnderWay, ErrLock, ErrLevel, and those of Propose.
 func (n *Node) SetLock(ctx context.Context, locked, dryRun bool) error {
 	return n.change(func(*raftNode) error {
-		if n.FeatureLevel() < 2 {
+		if n.FeatureLevel() < feature.Lock {
 			return fmt.Errorf("%w: that needs feature level 2: see taskraft cluster finalize", ErrLevel)
 		}
 		lacking := func(about masterInfo) string {

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// describe sets the field that level 4 has added to a member's record, and keeps what
+// describe sets the field that the next level has added to a member's record, and keeps what
 // Led has written there.
 func (n *Node) describe(m *fsmpb.SetMember, of masterInfo) {
 	if n.FeatureLevel() < fsm.Level {
@@ -19,7 +19,7 @@ func (n *Node) describe(m *fsmpb.SetMember, of masterInfo) {
 	m.Version, m.LedTerm = of.Version, n.record(m.GetName()).GetLedTerm()
 }
 
-// noteLed writes the command that level 4 has added, once in each term that this node
+// noteLed writes the command that the next level has added, once in each term that this node
 // leads.
 func (n *Node) noteLed(ctx context.Context) {
 	l, _ := n.leader.Get()

@@ -14,12 +14,11 @@ import (
 	"github.com/taskraft/taskraft/cluster/output"
 	"github.com/taskraft/taskraft/cluster/transport"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 const (
 	methodOutput = "output"
-	// outputLevel is the feature level from which output is stored.
-	outputLevel = 3
 	// outputMargin is above the archive's, so that output is the first to go when the disk fills.
 	outputMargin = archiveMargin + 128<<20
 	// goneStep is how many tasks are looked up under one lock, and the widest gap within one search of the archive.
@@ -54,7 +53,7 @@ func (n *Node) openOutput(clusterID string) {
 }
 
 func (n *Node) outputPeers() (peers []output.Peer) {
-	if n.applier.level.Load() < outputLevel {
+	if n.applier.level.Load() < feature.Output {
 		return nil
 	}
 	for _, s := range n.peers.others() {

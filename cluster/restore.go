@@ -14,6 +14,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/spill"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 // This file is the leader's side of a restore: it checks the backup and appends it to the log
@@ -21,8 +22,6 @@ import (
 // master has the backup, and a leader that dies then comes back with a table that was never committed.
 
 const (
-	// restoreLevel is the feature level from which masters read the entries of a restore.
-	restoreLevel = 3
 	// restorePartsInFlight is how many parts may wait for their commit at the same time.
 	restorePartsInFlight = 16
 )
@@ -90,7 +89,7 @@ func (n *Node) restore(ctx context.Context, r io.Reader, o RestoreOptions) (Rest
 	if err != nil || retry {
 		return about, err
 	}
-	if level := max(restoreLevel, about.Level); n.FeatureLevel() < level {
+	if level := max(feature.LoggedRestore, about.Level); n.FeatureLevel() < level {
 		if err := n.Finalize(ctx, level, false); err != nil {
 			return about, err
 		}

@@ -18,11 +18,12 @@ import (
 	"github.com/taskraft/taskraft/cluster/datadir"
 	"github.com/taskraft/taskraft/cluster/spill"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 // A master's own snapshots of large tables are local: they name tasks that are in files already, and
 // their folder has these files, too, under second names. Nobody else gets such a snapshot. Until
-// fsm.LocalLevel an older version may have to start from the directory, and snapshots are whole.
+// feature.PackedStorage an older version may have to start from the directory, and snapshots are whole.
 
 // minLocalBytes is how much a local snapshot must name to be worth it.
 const minLocalBytes = 4 << 20
@@ -52,7 +53,7 @@ type localWriter struct {
 
 // suits reports whether the snapshot is to be local.
 func (l *localWriter) suits(s *fsm.Snapshot) bool {
-	return l != nil && !l.noLinks && !l.unnamed && s.Level() >= fsm.LocalLevel && s.LocalBytes() >= l.least
+	return l != nil && !l.noLinks && !l.unnamed && s.Level() >= feature.PackedStorage && s.LocalBytes() >= l.least
 }
 
 // skip is called for a snapshot that is whole. Like a local one, it sees to it that a few blocks do not

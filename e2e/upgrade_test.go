@@ -10,11 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 )
 
+var nextLevel = strconv.Itoa(feature.Newest + 1)
+
 // nextVersion builds the imagined next version: the build tag vnext adds a command and
-// a field at feature level 4.
+// a field at the next feature level.
 func nextVersion(t *testing.T) string {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "taskraft-next")
@@ -66,12 +69,12 @@ func TestF37RollingUpgrade(t *testing.T) {
 	must(t, n3.Start())
 	must(t, c.Rejoined(within(t, time.Minute), n3))
 
-	if out := cli(t, c, "cluster", "finalize"); !strings.Contains(out, "--level 4") {
+	if out := cli(t, c, "cluster", "finalize"); !strings.Contains(out, "--level "+nextLevel) {
 		t.Errorf("nothing is offered:\n%s", out)
 	}
-	cli(t, c, "cluster", "finalize", "--level", "4")
+	cli(t, c, "cluster", "finalize", "--level", nextLevel)
 	for _, m := range c.Masters() {
-		awaitLevel(t, m, 4)
+		awaitLevel(t, m, feature.Newest+1)
 	}
 	noted(t, c)
 	steady(t, c, tally)
@@ -105,7 +108,7 @@ func restart(t *testing.T, c *localcluster.Cluster, m *localcluster.Master, to s
 // reason, and whatever level the table has must stay.
 func refusedLevel(t *testing.T, c *localcluster.Cluster, why string) {
 	t.Helper()
-	cmd := exec.CommandContext(within(t, time.Minute), binary, "cluster", "finalize", "--level", "4", "--masters", strings.Join(c.Addrs(), ","))
+	cmd := exec.CommandContext(within(t, time.Minute), binary, "cluster", "finalize", "--level", nextLevel, "--masters", strings.Join(c.Addrs(), ","))
 	out, err := cmd.CombinedOutput()
 	exit, ok := errors.AsType[*exec.ExitError](err)
 	if !ok || exit.ExitCode() != 6 || !strings.Contains(string(out), why) {
@@ -113,7 +116,7 @@ func refusedLevel(t *testing.T, c *localcluster.Cluster, why string) {
 	}
 	leader, err := c.Leader(within(t, time.Minute))
 	must(t, err)
-	awaitLevel(t, leader, 3)
+	awaitLevel(t, leader, feature.Newest)
 }
 
 func awaitLevel(t *testing.T, m *localcluster.Master, level uint32) {
@@ -125,7 +128,7 @@ func awaitLevel(t *testing.T, m *localcluster.Master, level uint32) {
 	}))
 }
 
-// noted waits until a leader has written the command that level 4 adds.
+// noted waits until a leader has written the command that the next level adds.
 func noted(t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	must(t, localcluster.Poll(within(t, time.Minute), 50*time.Millisecond, "a leader writes the new command", func() bool {

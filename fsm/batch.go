@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -51,7 +52,7 @@ type batchRecord struct {
 	followUp  []*fsmpb.TaskSpec // nil once they are submitted
 	onSuccess []*fsmpb.TaskSpec
 
-	keepsTasks bool // it was opened at level 3, and pins the inputs of its tasks and follow-ups
+	keepsTasks bool // it was opened at level 4, and pins the inputs of its tasks and follow-ups
 
 	keepResults     int64 // see batch_results.go
 	resultsReleased bool
@@ -158,7 +159,7 @@ func (m *Machine) addBatch(spec *fsmpb.BatchSpec) *batchState {
 	}
 	b := &batchState{rec: &batchRecord{
 		epoch: m.epoch, id: m.lastBatch, name: spec.GetName(), requestID: spec.GetRequestId(), maker: m.maker(), digest: spec.GetContentDigest(),
-		openedAt: m.now, touchedAt: m.now, followUp: spec.GetFollowUp(), onSuccess: spec.GetOnSuccess(), keepsTasks: m.atLevel(3),
+		openedAt: m.now, touchedAt: m.now, followUp: spec.GetFollowUp(), onSuccess: spec.GetOnSuccess(), keepsTasks: m.atLevel(feature.Workflows),
 		keepResults: max(spec.GetKeepResults(), 0),
 	}}
 	m.indexBatch(b)

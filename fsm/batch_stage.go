@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -101,7 +102,7 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 }
 
 // addChunk adds tasks to a batch. Their queues are created now, so that the commit can rely on
-// them. Before level 3, parents that have succeeded are removed from the specs: their records may be
+// them. Before level 4, parents that have succeeded are removed from the specs: their records may be
 // gone by the time of the commit.
 func (m *Machine) addChunk(b *batchState, digest uint64, specs []*fsmpb.TaskSpec) {
 	rec := m.editBatch(b)
@@ -150,7 +151,7 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 			r.Outcome = RequestIDConflict
 			return r
 		}
-	case b.rec.total != c.GetTotal() || b.rec.total == 0 && !m.atLevel(2):
+	case b.rec.total != c.GetTotal() || b.rec.total == 0 && !m.atLevel(feature.EmptyBatches):
 		r.Outcome = RequestIDConflict
 		return r
 	case b.rec.maxParentItem > b.rec.total:

@@ -155,7 +155,7 @@ func TestEntryGolden(t *testing.T) {
 			if c.Token == 0 { // set_token shows these two
 				whole.Token, whole.TokenRevision = 1, 1
 			}
-			setLevel3Fields(whole) // TestLevel3Golden shows them
+			setLaterFields(whole) // TestLevel4Golden shows them
 			everyFieldSet(t, whole.ProtoReflect(), map[protoreflect.FullName]bool{})
 			checkGolden(t, name, c)
 		})
@@ -191,8 +191,8 @@ func checkGolden(t *testing.T, name string, c *fsmpb.Command) {
 	}
 }
 
-// setLevel3Fields sets the fields that level 3 has added to the commands of earlier levels.
-func setLevel3Fields(c *fsmpb.Command) {
+// setLaterFields sets the fields that levels 3 and 4 have added to the commands of earlier levels.
+func setLaterFields(c *fsmpb.Command) {
 	c.Call.Digest = 0x0102030405060708
 	if s := c.GetSetQueue().GetSettings(); s != nil {
 		s.RetainDead, s.RetainDeadCount, s.RetainDeadBytes = new(int64(9)), new(uint64(10)), new(uint64(11))
@@ -255,11 +255,11 @@ func setLevel3Fields(c *fsmpb.Command) {
 	deadlines(c.ProtoReflect())
 }
 
-func TestLevel3Golden(t *testing.T) {
+func TestLevel4Golden(t *testing.T) {
 	for _, name := range []string{"set_queue", "submit", "fail", "checkpoint", "signal", "retry", "sweep", "set_schedule", "trigger_schedule", "tick", "delete", "delete_queue"} {
 		c := proto.CloneOf(everyCommand()[name])
-		setLevel3Fields(c)
-		checkGolden(t, name+"_level3", c)
+		setLaterFields(c)
+		checkGolden(t, name+"_level4", c)
 	}
 }
 

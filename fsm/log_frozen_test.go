@@ -25,8 +25,7 @@ type frozenStory struct {
 
 // TestFrozenLogs applies the logs that each version's stories wrote, and restores their
 // snapshots: what an old version decided, this one decides, entry by entry (C5). Files
-// of a released version never change; before the first release, a change of what is
-// written or decided freezes them anew: go test ./fsm -run FrozenLogs -freeze.
+// of a released version never change: make freeze writes them, once.
 func TestFrozenLogs(t *testing.T) {
 	if *freeze {
 		freezeStories(t)
@@ -45,12 +44,10 @@ func TestFrozenLogs(t *testing.T) {
 			readFrozen(t, b).play(t, seen)
 		})
 	}
-	if _, err := os.Stat("testdata/v3"); err != nil { // until level 3 is frozen, stories alone have its commands
-		seen["update"], seen["set_archive"] = true, true
-	}
 	kinds := (&fsmpb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range kinds.Len() {
-		if name := string(kinds.Get(i).Name()); !seen[name] {
+		_, unreleased := os.Stat(fmt.Sprintf("testdata/v%d", levelOfField(kinds.Get(i))))
+		if name := string(kinds.Get(i).Name()); !seen[name] && unreleased == nil {
 			t.Errorf("no frozen log has a %s: tell its story and freeze it", name)
 		}
 	}

@@ -5,6 +5,7 @@ package fsm
 import (
 	"fmt"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -12,13 +13,7 @@ import (
 // fields to the log raises it by one, and writes none of them while Machine.FeatureLevel is lower:
 // older masters may be in the cluster. The build tag vnext makes a binary of such a version, for
 // tests of upgrades (docs/operate/upgrade.md).
-//
-//	1  the first released format
-//	2  sessions say which kinds and programs they can run; see the uses of Machine.atLevel
-//	3  dead letters have their own retention, a call number is bound to its content, a backup is
-//	   restored through the log, workflows have several waits, safe retries and inputs, and a token's
-//	   broadcasts and schedules stay within its permissions
-const Level = 3
+const Level = feature.Newest
 
 // unknownInNext and applyNextLevel are where a version with the tag vnext has its commands.
 func unknownInNext(*fsmpb.Command) bool { return false }

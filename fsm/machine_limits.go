@@ -55,9 +55,9 @@ const (
 	stepByteSlack = 1 << 20
 
 	maxQueuesAtLevel1     = 10_000
-	maxRequestIDsAtLevel2 = 2_000_000
-	maxStepsAtLevel2      = 1000
-	maxStepBytesAtLevel2  = 1 << 20
+	maxUnpackedRequestIDs = 2_000_000
+	maxBasicSteps         = 1000
+	maxBasicStepBytes     = 1 << 20
 
 	SoloAfterCrashes = 2 // from then on a task runs alone in its session
 	PoisonCrashes    = 3 // crashes while alone that make it Dead

@@ -150,7 +150,7 @@ func TestRequestIDsAreBounded(t *testing.T) {
 	}
 	w := newTable(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{RequestId: "z"}))
-	for i := range maxRequestIDsAtLevel2 - 2 {
+	for i := range maxUnpackedRequestIDs - 2 {
 		w.m.requests.add(&request{id: "r" + strconv.Itoa(i), task: 1, createdAt: w.now})
 		w.m.requests.tidy()
 	}
@@ -165,7 +165,7 @@ func TestRequestIDsAreBounded(t *testing.T) {
 	}
 	w.raise()
 	if r := w.do(submitCmd(&fsmpb.TaskSpec{RequestId: "s2"})); r.Outcome != Accepted {
-		t.Errorf("one more at level 3: %+v", r)
+		t.Errorf("one more at level 4: %+v", r)
 	}
 }
 

@@ -1,6 +1,10 @@
 package fsm
 
-import "math"
+import (
+	"math"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+)
 
 // Which task a session gets next (S9): among its queues that may start tasks, and in these among
 // the tasks whose required labels it has, whose needs fit into what is free of its amounts, and whose
@@ -31,7 +35,7 @@ func (m *Machine) findHead(s *sessionState, h *queueHead) {
 		return
 	}
 	open := m.mayStartIn(s, q)
-	if !open && !(len(s.rec.Has) > 0 && m.atLevel(3) && m.opensSoon(q)) {
+	if !open && !(len(s.rec.Has) > 0 && m.atLevel(feature.Reservations) && m.opensSoon(q)) {
 		return
 	}
 	h.beside, h.alone = m.firstFor(s, q, &q.unrestricted)
@@ -73,7 +77,7 @@ func (m *Machine) candidates(s *sessionState, heads []queueHead) (best, solo can
 	var reserved reservation
 	switch {
 	case !shares:
-	case m.atLevel(3):
+	case m.atLevel(feature.Reservations):
 		if reserved = m.reservationOf(s); reserved.queue == nil {
 			reserved = m.newReservation(s, heads)
 		}
@@ -277,7 +281,7 @@ func (m *Machine) Assignable(session uint64, limit int) int {
 	if best.queue == nil {
 		return least
 	}
-	return max(min(m.countMatching(s, room, makeRoom.on && !m.atLevel(3)), room), least)
+	return max(min(m.countMatching(s, room, makeRoom.on && !m.atLevel(feature.Reservations)), room), least)
 }
 
 // countMatching counts the tasks that may run beside others in the session, until there are

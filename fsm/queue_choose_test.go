@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -64,7 +65,7 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 		switch {
 		case t.State == Ready && len(t.needs()) > 0 && t.EligibleAt <= m.now-ClearAfter && c.seat(t) >= 0:
 			return nil, false // tasks that need less may be held back for it
-		case t.State == Ready && len(t.needs()) > 0 && m.atLevel(3) && m.makingRoom.Len() > 0:
+		case t.State == Ready && len(t.needs()) > 0 && m.atLevel(feature.Reservations) && m.makingRoom.Len() > 0:
 			return nil, false // a reservation may have passed to it
 		case t.target() != nil && t.State == Ready && t.target().Until <= m.now:
 			return nil, false // with it its broadcast may end, and with that a batch

@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -16,7 +17,7 @@ import (
 
 // maxQueues returns how many queues the table may have.
 func (m *Machine) maxQueues() int {
-	if !m.atLevel(2) {
+	if !m.atLevel(feature.QueueRemoval) {
 		return maxQueuesAtLevel1
 	}
 	return MaxQueues
@@ -34,7 +35,7 @@ func (q *queueState) records() int64 {
 
 // updateIdle notes since when the queue is idle. Whatever may change that calls it.
 func (m *Machine) updateIdle(q *queueState) {
-	if !m.atLevel(2) || q == nil {
+	if !m.atLevel(feature.QueueRemoval) || q == nil {
 		return
 	}
 	switch idle := m.isIdle(q); {

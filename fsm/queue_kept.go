@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/taskraft/taskraft/fsm/feature"
+
 // A queue keeps the records of its finished tasks in several lists, which are limited separately, so that
 // nothing but another DEAD task evicts one. Before feature level 3 all records are in the first list.
 
@@ -32,7 +34,7 @@ type keptRecords struct {
 // classOf returns the class of a task's record. Targets are removed with their broadcast, so they
 // have its class.
 func (m *Machine) classOf(t *Task) recordClass {
-	if !m.atLevel(3) {
+	if !m.atLevel(feature.DeadRetention) {
 		return ordinaryRecord
 	}
 	if x := t.target(); x != nil {

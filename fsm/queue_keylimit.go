@@ -4,9 +4,11 @@ import (
 	"math"
 	"strconv"
 	"strings"
+
+	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// From level 3 on, a concurrency key of the form "limit=8:name" carries its own limit, which takes the
+// From level 4 on, a concurrency key of the form "limit=8:name" carries its own limit, which takes the
 // place of the default of 1. The limit is a part of the key, so all of the key's tasks agree on it, and
 // it needs no record that could outlive them. A max_running_per_key that the queue sets still caps it.
 
@@ -19,7 +21,7 @@ func KeyWithLimit(name string, limit int) string {
 
 // limitOf returns how many tasks of a key may run at a time.
 func (q *queueState) limitOf(key string) int {
-	if !strings.HasPrefix(key, keyLimitPrefix) || !q.m.atLevel(3) {
+	if !strings.HasPrefix(key, keyLimitPrefix) || !q.m.atLevel(feature.KeyLimits) {
 		return q.perKey
 	}
 	number, _, named := strings.Cut(key[len(keyLimitPrefix):], ":")
@@ -44,7 +46,7 @@ func (q *queueState) applyKeyLimits() {
 	}
 }
 
-// beginKeyLimits gives existing keys their own limits when level 3 begins.
+// beginKeyLimits gives existing keys their own limits when level 4 begins.
 func (m *Machine) beginKeyLimits() {
 	for _, q := range m.queueStates { // order-free: each queue has its own keys
 		q.updateKeys()

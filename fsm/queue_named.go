@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/taskraft/taskraft/fsm/feature"
+
 // Monitoring shows the counters of at most MaxNamedQueues queues by name, and those of all others
 // as one sum. While queues come and go, neither may jump: so it is decided when a queue is made
 // whether it is one of them, and the sum goes on counting what removed queues had. Every master
@@ -10,7 +12,7 @@ type queueTotals struct{ submitted, trimmed uint64 }
 
 // nameQueue decides whether a new queue is counted by name.
 func (m *Machine) nameQueue(q *queueState) {
-	if m.atLevel(2) && m.namedQueues < MaxNamedQueues {
+	if m.atLevel(feature.NamedQueues) && m.namedQueues < MaxNamedQueues {
 		m.editQueue(q).named = true
 		m.namedQueues++
 	}
@@ -18,7 +20,7 @@ func (m *Machine) nameQueue(q *queueState) {
 
 // countUnnamed adds to the sum if the queue is not counted by name.
 func (m *Machine) countUnnamed(q *queueState, submitted, trimmed uint64) {
-	if m.atLevel(2) && !q.rec.named {
+	if m.atLevel(feature.NamedQueues) && !q.rec.named {
 		m.unnamed.submitted += submitted
 		m.unnamed.trimmed += trimmed
 	}

@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/fsmpb"
+import (
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
 
 // Beside the limits of each queue there is one on the records of ended tasks over all queues, from
 // level 2 on. Above it, the queue whose next record is due first loses that one: first those that
@@ -39,7 +42,7 @@ func (m *Machine) EndedTasks() (n int) {
 // keepsTooMany reports whether there are more records of a class than are kept over all queues, and
 // one that can be removed.
 func (m *Machine) keepsTooMany(class recordClass) bool {
-	return m.atLevel(2) && class != neededRecord && m.dueQueues[class].Len() > 0 && uint64(m.kept[class]) > m.RetainCount()
+	return m.atLevel(feature.ClusterRetention) && class != neededRecord && m.dueQueues[class].Len() > 0 && uint64(m.kept[class]) > m.RetainCount()
 }
 
 // trimAll removes at most n records above what is kept over all queues, and returns how many.

@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/taskraft/taskraft/fsm/feature"
+
 // trimsPerFinish is how many old records the end of a task may remove in the same entry; ticks
 // remove the rest. It is above 1 so that a queue at its limit in bytes shrinks even under load.
 // These removals do not count as transitions: the leader that plans an entry need not know how
@@ -95,7 +97,7 @@ func (m *Machine) discard(q *queueState, t *Task, why TrimReason) {
 	rec := m.editQueue(q)
 	rec.trimmed++
 	m.countUnnamed(q, 0, 1)
-	if why != TrimAge && m.atLevel(2) {
+	if why != TrimAge && m.atLevel(feature.ClusterRetention) {
 		rec.trimmedBy[why]++
 	}
 	m.drop(q, t)

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -123,16 +124,21 @@ func (m *Machine) finalize(c *fsmpb.Finalize) Result {
 // raiseLevel sets the feature level, and converts the table for each level that it passes.
 func (m *Machine) raiseLevel(level uint16) {
 	was := m.level
-	if was < 3 && level >= 3 {
+	passes := func(needed uint16) bool { return was < needed && needed <= level }
+	if passes(feature.ErrorTitles) {
 		m.finishDeadRetries()
 	}
 	m.level = level
-	if was < 2 && level >= 2 {
+	if passes(feature.QueueRemoval) {
 		m.beginLevel2()
 	}
-	if was < 3 && level >= 3 {
+	if passes(feature.DeadRetention) {
 		m.separateDeadLetters()
+	}
+	if passes(feature.KeyLimits) {
 		m.beginKeyLimits()
+	}
+	if passes(feature.ErrorTitles) {
 		m.regroupDead()
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -168,7 +169,7 @@ func (c *generator) settings() *fsmpb.SetQueue {
 		return q
 	}
 	q.Settings = &fsmpb.QueueSettings{}
-	if c.m.atLevel(3) && c.one(4) {
+	if c.m.atLevel(feature.OrderedQueues) && c.one(4) {
 		q.Settings.Ordered, q.Unset = new(uint32(c.n(0, 2))), []uint32{10}
 		return q
 	}
@@ -186,7 +187,7 @@ func (c *generator) settings() *fsmpb.SetQueue {
 		q.Settings.MaxTasks, q.Settings.MaxBytes = new(uint64(c.n(3, 12))), new(uint64(c.n(0, 20)))
 	case 0:
 		q.Settings.RetainCount, q.Settings.RetainBytes = new(uint64(c.n(0, 5))), proto.Uint64(9)
-		if c.m.atLevel(3) && c.one(2) {
+		if c.m.atLevel(feature.DeadRetention) && c.one(2) {
 			q.Settings.RetainDead, q.Settings.RetainDeadCount, q.Settings.RetainDeadBytes = new(c.n(0, 60)*Second), new(uint64(c.n(0, 5))), new(uint64(c.n(0, 60)))
 		}
 	case 1:
@@ -434,7 +435,7 @@ func (c *generator) anyCommand() *fsmpb.Command {
 		}
 	case 16:
 		cmd = &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{c.id()}, Dependents: c.one(2), AtOnce: c.one(4)}}}
-		if c.m.atLevel(3) && c.one(2) {
+		if c.m.atLevel(feature.Updates) && c.one(2) {
 			cmd.GetRetry().Change = c.change()
 			if c.one(2) {
 				cmd = changeCmd(c.change(), c.id(), c.id())
@@ -468,7 +469,7 @@ func (c *generator) anyCommand() *fsmpb.Command {
 		cmd = c.schedule()
 	case 35:
 		cmd = sweepCmd(&fsmpb.Sweep{What: c.filter(), Reason: c.pick("", "swept")})
-		if c.m.atLevel(3) && c.one(2) {
+		if c.m.atLevel(feature.Updates) && c.one(2) {
 			cmd.GetSweep().Action, cmd.GetSweep().Change = uint32(c.n(1, 2)), c.change()
 		}
 	case 36:

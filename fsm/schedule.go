@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -27,8 +28,8 @@ type Overlap uint8
 const (
 	OverlapAllow     Overlap = iota
 	OverlapSkip              // this time makes no task
-	OverlapCancelOld         // the others are cancelled; from level 3 on, its task waits until they have stopped
-	OverlapQueue             // level 3: its task waits until the others have finished
+	OverlapCancelOld         // the others are cancelled; from level 4 on, its task waits until they have stopped
+	OverlapQueue             // level 4: its task waits until the others have finished
 )
 
 const lastOverlap = OverlapQueue
@@ -65,7 +66,7 @@ type Schedule struct {
 	OverlapsTotal uint64 // fire times without a task because an earlier one had not ended
 	RefusedTotal  uint64 // fire times whose task the table refused
 
-	History []Run // oldest first, at most KeepRuns; from level 3 on
+	History []Run // oldest first, at most KeepRuns; from level 4 on
 	LastRun Run   // the task that finished last; its Task is 0 if none has
 
 	cancelBelow uint64 // unfinished tasks with smaller ids are to be cancelled; 0: none
@@ -80,7 +81,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 		Misfire: Misfire(c.GetMisfire()), MaxMisfires: c.GetMaxMisfires(), Overlap: Overlap(c.GetOverlap()),
 		Jitter: max(c.GetJitter(), 0), Paused: c.GetPaused(), CreatedAt: m.now, Maker: m.maker(),
 	}
-	if exists && m.atLevel(2) {
+	if exists && m.atLevel(feature.LastingPause) {
 		s.Paused = old.Paused || s.Paused && c.GetReplace()
 	}
 	switch {
@@ -101,7 +102,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 }
 
 // scheduleTemplate returns the spec of a schedule's tasks, without the fields that only make sense
-// for a single task. Before level 3 it had no follow-ups either.
+// for a single task. Before level 4 it had no follow-ups either.
 func (m *Machine) scheduleTemplate(spec *fsmpb.TaskSpec) *fsmpb.TaskSpec {
 	if spec == nil {
 		return new(fsmpb.TaskSpec)
@@ -109,7 +110,7 @@ func (m *Machine) scheduleTemplate(spec *fsmpb.TaskSpec) *fsmpb.TaskSpec {
 	if spec.RequestId != "" || spec.RunAt != 0 || len(spec.After)+len(spec.AfterItems)+len(spec.OnSuccess)+len(spec.OnDead)+len(spec.Traceparent) > 0 {
 		spec = proto.CloneOf(spec)
 		spec.After, spec.AfterItems, spec.AfterRun = nil, nil, false
-		if !m.atLevel(3) {
+		if !m.atLevel(feature.ScheduleRuns) {
 			spec.OnSuccess, spec.OnDead = nil, nil
 		}
 		spec.RequestId, spec.ContentDigest, spec.RunAt = "", 0, 0

@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -50,7 +51,7 @@ func (m *Machine) fireOne(it *fsmpb.FireItem) (Outcome, uint64) {
 	default:
 		// Times that are caught up fire together, so the policy skip would leave only one of them.
 		behind := late || s.CaughtUp > 0 || next != 0 && next <= m.now
-		queued := behind && s.Misfire == MisfireAll && s.Overlap == OverlapSkip && m.atLevel(3)
+		queued := behind && s.Misfire == MisfireAll && s.Overlap == OverlapSkip && m.atLevel(feature.ScheduleRuns)
 		s.PlanFrom = at
 		s.CaughtUp++
 		var ids []uint64

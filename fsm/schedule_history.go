@@ -5,10 +5,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From level 3 on a schedule keeps a history of its own, which outlives the records of its tasks.
+// From level 4 on a schedule keeps a history of its own, which outlives the records of its tasks.
 
 const (
 	// KeepRuns is the length of a schedule's history.
@@ -39,7 +40,7 @@ type endedRun struct {
 // endRun notes that a task of a schedule has finished. The schedule learns of it after the command, which
 // may be changing that very schedule.
 func (m *Machine) endRun(t *Task) {
-	if t.schedule() == "" || !m.atLevel(3) {
+	if t.schedule() == "" || !m.atLevel(feature.ScheduleRuns) {
 		return
 	}
 	why := cmp.Or(t.Error, t.Reason)
@@ -67,7 +68,7 @@ func (m *Machine) settleRuns() {
 
 // recordSkip adds a fire time without a task to the history of s, which is not stored yet.
 func (m *Machine) recordSkip(s *Schedule, at int64, why Outcome) {
-	if !m.atLevel(3) {
+	if !m.atLevel(feature.ScheduleRuns) {
 		return
 	}
 	if n := len(s.History); n > 0 && s.History[n-1].Skipped == why {

@@ -1,13 +1,15 @@
 package fsm
 
-// From level 3 on, the tasks of a schedule run one at a time unless its overlap policy is OverlapAllow
+import "github.com/taskraft/taskraft/fsm/feature"
+
+// From level 4 on, the tasks of a schedule run one at a time unless its overlap policy is OverlapAllow
 // (S30). A task that comes while another one is unfinished is held: it is Waiting, without parents. When
 // only held tasks are left, the oldest is released.
 
 // runMustWait reports whether a task that joins the schedule's unfinished tasks now is held. s is nil if
 // the schedule was deleted.
 func (m *Machine) runMustWait(s *Schedule) bool {
-	return s != nil && s.Overlap != OverlapAllow && m.scheduleTasks[s.Name].len() > 0 && m.atLevel(3)
+	return s != nil && s.Overlap != OverlapAllow && m.scheduleTasks[s.Name].len() > 0 && m.atLevel(feature.ScheduleRuns)
 }
 
 // retriedRunMustWait is runMustWait for a finished task that is retried. A task with a concurrency key

@@ -8,6 +8,7 @@ import (
 	"github.com/tidwall/btree"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -110,7 +111,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (n int64, err error) {
 	}()
 	s.write(b, snapshotVersion, func() {
 		s.tasks.Scan(func(_ uint64, t *Task) bool { return b.task(t) })
-		sorter := requestSorter{to: b, byTime: s.meta.Level >= 3}
+		sorter := requestSorter{to: b, byTime: s.meta.Level >= feature.PackedStorage}
 		s.requests.Scan(func(_ uint64, r *request) bool { return sorter.add(r) })
 		sorter.flush()
 	})

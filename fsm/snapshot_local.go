@@ -17,9 +17,6 @@ import (
 // localVersion is the version of local snapshots; no whole one has it.
 const localVersion = 3
 
-// LocalLevel is the feature level from which on every binary that may run reads localVersion.
-const LocalLevel = 3
-
 // LocalHeaders are what local snapshots begin with, by version. A header is written by itself.
 var LocalHeaders = [...]string{snapshotMagic + "\x00\x02", snapshotMagic + "\x00\x03"}
 

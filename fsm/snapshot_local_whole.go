@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"io"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -36,6 +37,6 @@ func (w *wholeWriter) copy(l *loader, k recordKind, r *fsmpb.Record, raw []byte)
 	if err := l.record(r); err != nil {
 		return err
 	}
-	w.requests.byTime = l.m.atLevel(3)
+	w.requests.byTime = l.m.atLevel(feature.PackedStorage)
 	return w.Err
 }

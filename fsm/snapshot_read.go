@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -416,7 +417,7 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 			total += uint64(n)
 		}
 		conserved = conserved && total == rec.submitted+uint64(rec.moved) // S16
-		conserved = conserved && (rec.idleSince != 0) == (l.m.atLevel(2) && l.m.isIdle(q))
+		conserved = conserved && (rec.idleSince != 0) == (l.m.atLevel(feature.QueueRemoval) && l.m.isIdle(q))
 		return true
 	})
 	if !conserved || trimmed != 0 {

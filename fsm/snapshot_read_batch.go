@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -15,7 +16,7 @@ func (l *loader) batch(r *fsmpb.BatchRecord) error {
 	end := r.First + r.Total
 	if r.Id <= last || r.Id > l.m.lastBatch || twice || r.Unpacked > r.Total || end < r.First || r.TouchedAt <= 0 ||
 		committed != (r.First != 0) || !committed && (r.Unpacked != 0 || r.FinishedAt != 0 || r.CancelledAt != 0) ||
-		committed && (r.Total == 0 && !l.m.atLevel(2) || end > l.m.lastTask+1 || r.Widest > r.Total) ||
+		committed && (r.Total == 0 && !l.m.atLevel(feature.EmptyBatches) || end > l.m.lastTask+1 || r.Widest > r.Total) ||
 		r.CancelledAt != 0 && (r.CancelFrom < r.First || r.CancelFrom > end) {
 		return errInconsistent
 	}

@@ -5,11 +5,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// A whole snapshot has the request ids in alphabetical order up to level 2, so writing and reading it
-// needs all of them in memory. From level 3 on there may be ten times as many, and they are in the order
+// A whole snapshot has the request ids in alphabetical order up to level 3, so writing and reading it
+// needs all of them in memory. From level 4 on there may be ten times as many, and they are in the order
 // of their creation, as the table has them: only those of one instant are sorted by id.
 
 // recordRequest is the field number of Record.request.
@@ -55,7 +56,7 @@ func (s *requestSorter) flush() {
 // request loads the record of a request.
 func (l *loader) request(record *fsmpb.RequestRecord) error {
 	r := &request{id: record.RequestId, task: record.Task, digest: record.ContentDigest, createdAt: record.CreatedAt, maker: record.Maker}
-	if l.version != localVersion && (l.version == localVersion2 || !l.m.atLevel(3)) {
+	if l.version != localVersion && (l.version == localVersion2 || !l.m.atLevel(feature.PackedStorage)) {
 		sorted := len(l.requests) == 0 || l.requests[len(l.requests)-1].id < r.id
 		l.requests = append(l.requests, r)
 		return consistentIf(sorted)

@@ -106,7 +106,7 @@ type Options struct {
 	QueueRetain bool   // its submitter named no Retain: as a dead letter it is kept as long as its queue says; never before level 3
 	HasSteps    bool   // other than signals; the only option that a transition changes
 
-	CompleteOutput bool // its workers are told to lose none of its output; never before level 3
+	CompleteOutput bool // its workers are told to lose none of its output; never before level 4
 }
 
 // Attempt is the attempt that runs a task (Running, Stopping) or, if Redeemable, the last one: it

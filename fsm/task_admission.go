@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/fsmpb"
+import (
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
 
 // admission checks tasks that are to be added together: which of their unique keys are taken, by
 // the table or by an earlier one of them, and how full their queues become.
@@ -99,7 +102,7 @@ func (e *admission) outcome(spec *fsmpb.TaskSpec, adds queueLength) Outcome {
 	}
 	e.queues[q] = e.queues[q].plus(adds)
 	all := e.queues[q]
-	if adds.tasks == 0 && e.m.atLevel(3) { // max_tasks is no reason to keep an older payload
+	if adds.tasks == 0 && e.m.atLevel(feature.LastVersionWins) { // max_tasks is no reason to keep an older payload
 		all.tasks = -(q.unfinished() - q.targets.tasks)
 	}
 	if adds.tasks == 0 && adds.bytes <= 0 || q.fitsLength(all) {

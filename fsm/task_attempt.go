@@ -5,6 +5,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
@@ -52,9 +53,9 @@ func (m *Machine) failed(c *fsmpb.Fail) Result {
 		r := attemptReport{c.GetWorker(), c.GetBoot(), it.GetTask(), it.GetFence(), VerbFail, it.GetDigest()}
 		t, o := m.checkFence(r)
 		switch {
-		case o == Accepted && it.GetRestart() != nil && m.atLevel(3):
+		case o == Accepted && it.GetRestart() != nil && m.atLevel(feature.Workflows):
 			m.restart(m.queueStates[t.Queue], t, r.digest, it.GetRestart())
-		case o == Accepted && it.GetSuspend() != nil && m.atLevel(3):
+		case o == Accepted && it.GetSuspend() != nil && m.atLevel(feature.Workflows):
 			m.park(m.queueStates[t.Queue], t, r.digest, it.GetSuspend())
 		case o == Accepted && it.GetPark() != nil:
 			m.park(m.queueStates[t.Queue], t, r.digest, &fsmpb.Suspend{Start: []*fsmpb.Park{it.GetPark()}})

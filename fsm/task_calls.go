@@ -4,10 +4,11 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// A called task lives with its caller. It is cancelled when the caller finishes, and from level 3 on
+// A called task lives with its caller. It is cancelled when the caller finishes, and from level 4 on
 // a retry of the caller resumes it with its steps (S25). A called task beyond the limit of its group
 // is held: it is Waiting, without parents, until an earlier one of the group has ended.
 
@@ -48,7 +49,7 @@ func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, from [
 		spec, o := from[i].GetCall(), &origin{follows: caller.ID, maker: caller.Maker, fallback: q}
 		clearTaskIdentity(spec)
 		spec.After, spec.AfterItems = nil, nil
-		if m.atLevel(3) {
+		if m.atLevel(feature.Workflows) {
 			o.maker, o.called, o.held = m.maker(), true, held[w.Task]
 			o.nested = spec.GetConcurrencyKey() != "" && spec.GetConcurrencyKey() == caller.concurrencyKey() && queueName(spec.GetQueue()) == caller.Queue
 			if !from[i].GetNoInherit() {
@@ -137,12 +138,12 @@ func (m *Machine) endCall(s *Steps, w *Wait, called *Task) {
 		step.Error = Cancelled.String() + ": its record was removed"
 	case called.State != Succeeded:
 		step.Error = Clip(called.State.String()+": "+cmp.Or(called.Error, called.Reason), MaxError)
-		if m.atLevel(3) && len(step.Error) > omittedError && s.bytes+len(step.Error) > copiedBytes {
+		if m.atLevel(feature.Workflows) && len(step.Error) > omittedError && s.bytes+len(step.Error) > copiedBytes {
 			step.Error, step.Omitted = Clip(step.Error, omittedError), true
 		}
 	case s.bytes+len(called.Result) <= copiedBytes:
 		step.Result, step.ContentType = called.Result, called.ResultContentType
-	case m.atLevel(3):
+	case m.atLevel(feature.Workflows):
 		step.Omitted = true
 	default:
 		step.Error = ErrorTooLarge

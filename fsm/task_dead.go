@@ -8,12 +8,13 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/traceback"
 )
 
 // Dead tasks stay in the table until retention removes them. They are grouped by queue, kind and
-// the title of the error (package traceback). Below feature level 3, its Fingerprint takes the place of
+// the title of the error (package traceback). Below feature level 4, its Fingerprint takes the place of
 // the title.
 
 // DeadGroup is a group of dead tasks; a copy.
@@ -43,12 +44,12 @@ func deadTitle(t *Task) string {
 	return traceback.Title(t.Error)
 }
 
-// deadKey is the id of a dead task's group from feature level 3 on.
+// deadKey is the id of a dead task's group from feature level 4 on.
 func deadKey(t *Task) uint64 { return GroupID(t.Queue, t.Kind, deadTitle(t)) }
 
 // deadText is deadTitle at the table's feature level.
 func (m *Machine) deadText(t *Task) string {
-	if t.Error != "" && !m.atLevel(3) {
+	if t.Error != "" && !m.atLevel(feature.ErrorTitles) {
 		return Fingerprint(t.Error)
 	}
 	return deadTitle(t)
@@ -97,7 +98,7 @@ func (m *Machine) finishDeadRetries() {
 	m.budget = budget
 }
 
-// regroupDead moves every dead task to its group of feature level 3.
+// regroupDead moves every dead task to its group of feature level 4.
 func (m *Machine) regroupDead() {
 	for _, id := range m.groupOfDead.Keys() {
 		t, _ := m.tasks.Get(id)

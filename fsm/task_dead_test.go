@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestLevel3RegroupsDeadTasks raises the level while a bulk retry refers to a group by its old id.
-func TestLevel3RegroupsDeadTasks(t *testing.T) {
+// TestLevel4RegroupsDeadTasks raises the level while a bulk retry refers to a group by its old id.
+func TestLevel4RegroupsDeadTasks(t *testing.T) {
 	const many = MaxTransitions + 500
 	w := newTable(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: 500, Queues: []*fsmpb.QueueWeight{{Queue: DefaultQueue, Weight: 1}}}))
@@ -37,11 +37,11 @@ func TestLevel3RegroupsDeadTasks(t *testing.T) {
 	}
 	w.do(retryDeadCmd(&fsmpb.RetryDead{Group: GroupID(DefaultQueue, "", "no host db.example")}))
 	if got := groups(); len(got) != 3 {
-		t.Fatalf("before level 3, and during the retry: got the groups %q, want three", got)
+		t.Fatalf("before level 4, and during the retry: got the groups %q, want three", got)
 	}
 	w.raise()
 	if got, want := groups(), []string{"2 cannot read #"}; !slices.Equal(got, want) {
-		t.Errorf("at level 3: got the groups %q, want %q", got, want)
+		t.Errorf("at level 4: got the groups %q, want %q", got, want)
 	}
 	check(t, w.m)
 }

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -46,7 +47,7 @@ type TaskExtras struct {
 	Follows      uint64 // the task that it is a follow-up of; 0: none
 	FollowsBatch uint64 // the batch that it is a follow-up of; 0: none
 
-	// From level 3 on.
+	// From level 4 on.
 	TimeLimit     int64  // how long a generation may take; 0: any time
 	TimeLimitAt   int64  // when that passes
 	BatchFirst    uint64 // the tasks of FollowsBatch
@@ -174,7 +175,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *
 	if from.followsBatch != nil {
 		x.FollowsBatch = from.followsBatch.id
 	}
-	if m.atLevel(3) {
+	if m.atLevel(feature.Workflows) {
 		x.ReadsInputs = parents > 0 || x.FollowsBatch != 0 || x.Follows != 0 && !x.Called
 		x.FollowUpBytes = int32(m.followUpBytes(spec))
 		if b := from.followsBatch; b != nil {

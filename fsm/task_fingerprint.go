@@ -5,7 +5,7 @@ import "strings"
 // maxFingerprint is how many bytes of an error are compared.
 const maxFingerprint = 256
 
-// Fingerprint returns what dead tasks are grouped by below feature level 3: in their error, numbers,
+// Fingerprint returns what dead tasks are grouped by below feature level 4: in their error, numbers,
 // hexadecimal words of eight digits or more and quoted parts become "#", and white space becomes one
 // blank. It looks only at the first bytes, in one pass.
 func Fingerprint(text string) string {

@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -21,15 +22,18 @@ func (m *Machine) follow(q *queueState, from *origin, specs []*fsmpb.TaskSpec) {
 // keepFor keeps retention from removing a task that is about to finish, until followTask has submitted
 // these follow-ups, which then need it themselves.
 func (m *Machine) keepFor(t *Task, next []*fsmpb.TaskSpec) {
-	if len(next) > 0 {
+	if len(next) > 0 && m.atLevel(feature.Workflows) {
 		m.repinTask(t.ID, noPin, firmPin)
 	}
 }
 
 // followTask submits the follow-ups of a task that has finished.
 func (m *Machine) followTask(q *queueState, t *Task, maker uint64, next []*fsmpb.TaskSpec) {
-	if len(next) > 0 {
-		m.follow(q, &origin{follows: t.ID, maker: maker}, next)
+	if len(next) == 0 {
+		return
+	}
+	m.follow(q, &origin{follows: t.ID, maker: maker}, next)
+	if m.atLevel(feature.Workflows) {
 		m.repinTask(t.ID, firmPin, noPin)
 	}
 }
@@ -71,7 +75,7 @@ func (t *Task) takeFollowUps() []*fsmpb.TaskSpec {
 
 // followUpBytes is what the follow-ups of a spec count towards its queue's max_bytes.
 func (m *Machine) followUpBytes(spec *fsmpb.TaskSpec) (n int64) {
-	if len(spec.GetOnSuccess())+len(spec.GetOnDead()) == 0 || !m.atLevel(3) {
+	if len(spec.GetOnSuccess())+len(spec.GetOnDead()) == 0 || !m.atLevel(feature.Workflows) {
 		return 0
 	}
 	for _, next := range slices.Concat(spec.GetOnSuccess(), spec.GetOnDead()) {

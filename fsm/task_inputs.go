@@ -9,7 +9,7 @@ import (
 )
 
 // A task's inputs are the tasks that came before it: its parents, the task that it follows, or the
-// tasks of the batch that it follows. From level 3 on, retention keeps their records for it, and
+// tasks of the batch that it follows. From level 4 on, retention keeps their records for it, and
 // those of called tasks for their caller (S26). Who needs a record pins it:
 //
 //	firmly    while it is unfinished: no limit removes the record
@@ -128,7 +128,7 @@ func (m *Machine) repinCalled(ended []uint64, open []*Wait, was, is pin) {
 		m.repinTask(id, was, is)
 	}
 	for _, w := range open {
-		if w.Fence != 0 { // else it was started before level 3
+		if w.Fence != 0 { // else it was started before level 4
 			m.repinTask(w.Task, was, is)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -12,7 +13,7 @@ import (
 // what the last one said. The task keeps its id and what others have made of it: who waits for it,
 // what it waits for, its signals, its schedule and its maker.
 //
-// From level 3 on the last version wins (S28). A task that has started cannot take a new payload, so the
+// From level 4 on the last version wins (S28). A task that has started cannot take a new payload, so the
 // submit creates a task, and marks all older ones of the key that could still run:
 //
 //	waits for an attempt      it is cancelled
@@ -67,7 +68,7 @@ func (m *Machine) indexVersion(old, t *Task) {
 // olderThan returns the older versions that a spec replaces, by id. Those that the caller may not
 // cancel are none of its business.
 func (m *Machine) olderThan(spec *fsmpb.TaskSpec) (older []*Task) {
-	if !m.atLevel(3) || !mayReplace(spec) {
+	if !m.atLevel(feature.LastVersionWins) || !mayReplace(spec) {
 		return nil
 	}
 	for id := range m.olderVersions[spec.GetUniqueKey()].from(0) {
@@ -84,7 +85,7 @@ func (m *Machine) replacedBy(spec *fsmpb.TaskSpec) *Task {
 		return nil
 	}
 	t, ok := m.tasks.Get(m.TaskOfUniqueKey(spec.GetUniqueKey()))
-	if !ok || !t.isVersion() || !m.atLevel(3) && !t.neverStarted() {
+	if !ok || !t.isVersion() || !m.atLevel(feature.LastVersionWins) && !t.neverStarted() {
 		return nil
 	}
 	return t
@@ -113,7 +114,7 @@ func (m *Machine) cancelSwept(specs []*fsmpb.TaskSpec) {
 // or Accepted, with a new one. OutcomeNone means that the spec is an ordinary submit.
 func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *origin) (Outcome, uint64) {
 	holder := m.replacedBy(spec)
-	if holder == nil && (!m.atLevel(3) || !mayReplace(spec) || m.TaskOfUniqueKey(spec.GetUniqueKey()) != 0) {
+	if holder == nil && (!m.atLevel(feature.LastVersionWins) || !mayReplace(spec) || m.TaskOfUniqueKey(spec.GetUniqueKey()) != 0) {
 		return OutcomeNone, 0
 	}
 	older := m.olderThan(spec)

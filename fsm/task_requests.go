@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
@@ -20,8 +21,8 @@ type request struct {
 func (r *request) expiry() int64 { return addTime(r.createdAt, KeepRequestID) }
 
 func (m *Machine) maxRequestIDs() int {
-	if !m.atLevel(3) {
-		return maxRequestIDsAtLevel2
+	if !m.atLevel(feature.PackedStorage) {
+		return maxUnpackedRequestIDs
 	}
 	return MaxRequestIDs
 }

@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -13,7 +14,7 @@ import (
 func (m *Machine) retry(c *fsmpb.Retry) Result {
 	r := Result{Outcome: Accepted, Outcomes: make([]Outcome, len(c.GetTasks()))}
 	how := retrying{atOnce: c.GetAtOnce()}
-	if m.atLevel(3) {
+	if m.atLevel(feature.Workflows) {
 		how.from = c.GetFromStep()
 	}
 	for i, id := range c.GetTasks() {
@@ -91,7 +92,7 @@ func (m *Machine) indexDependent(was, is bool, t *Task) {
 // not run without it; 0: none. A parent whose record is trimmed does not count: nobody can retry
 // it. Before level 2 a retried task did not wait.
 func (m *Machine) unsuccessfulParent(t *Task) uint64 {
-	if !m.atLevel(2) || t.State != Cancelled || t.Extras == nil || t.Extras.AfterRun {
+	if !m.atLevel(feature.RetryDependents) || t.State != Cancelled || t.Extras == nil || t.Extras.AfterRun {
 		return 0
 	}
 	for _, p := range t.Extras.After {
@@ -105,7 +106,7 @@ func (m *Machine) unsuccessfulParent(t *Task) uint64 {
 // waitAgain has t, a copy that is retried, wait for the present generations of its parents. It
 // reports whether one of them has not finished.
 func (m *Machine) waitAgain(t *Task) bool {
-	if !m.atLevel(2) || t.Extras == nil || len(t.Extras.After) == 0 {
+	if !m.atLevel(feature.RetryDependents) || t.Extras == nil || len(t.Extras.After) == 0 {
 		return false
 	}
 	x := t.editExtras()

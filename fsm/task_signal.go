@@ -6,15 +6,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
 // signal records what somebody sends to a task, whether it waits for that already or not. Before
-// level 3 a task takes one signal of a name.
+// level 4 a task takes one signal of a name.
 func (m *Machine) signal(c *fsmpb.Signal) Result {
 	id := c.GetTask()
-	if c.GetUniqueKey() != "" && m.atLevel(3) {
+	if c.GetUniqueKey() != "" && m.atLevel(feature.Workflows) {
 		id = m.TaskOfUniqueKey(c.GetUniqueKey())
 	}
 	t, o := m.find(id)
@@ -23,7 +24,7 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 		return Result{Outcome: o}
 	case !m.callerSignals(t):
 		return Result{Outcome: NotPermitted}
-	case m.atLevel(3) && t.Steps().hasSignal(c.GetName(), c.GetRequestId()):
+	case m.atLevel(feature.Workflows) && t.Steps().hasSignal(c.GetName(), c.GetRequestId()):
 		o = Duplicate
 	case t.State.Terminal(), t.cancelling():
 		o = AlreadyTerminal
@@ -32,15 +33,15 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	default:
 		o = m.recordSignal(t, c)
 	}
-	if !m.atLevel(3) {
+	if !m.atLevel(feature.Workflows) {
 		return Result{Outcome: o}
 	}
 	return Result{Outcome: o, IDs: []uint64{id}}
 }
 
-// callerSignals reports whether the caller may signal a task. Before level 3 only the edge checks that.
+// callerSignals reports whether the caller may signal a task. Before level 4 only the edge checks that.
 func (m *Machine) callerSignals(t *Task) bool {
-	return !m.atLevel(3) || m.callerMay(rights.Signal, t.Queue) ||
+	return !m.atLevel(feature.Workflows) || m.callerMay(rights.Signal, t.Queue) ||
 		m.callerOperates(t) && !m.queueStates[t.Queue].rec.settings.GetRequireSignalRole()
 }
 
@@ -69,7 +70,7 @@ func receiptOf(name, requestID string) string {
 func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal) Outcome {
 	step := Step{StepKey: StepKey{Kind: StepSignal, Name: c.GetName()}, Result: c.GetPayload(), ContentType: c.GetContentType()}
 	s := old.Steps()
-	if m.atLevel(3) {
+	if m.atLevel(feature.Workflows) {
 		step.Index, step.RequestID = s.nextSignal(step.Name, m.now), c.GetRequestId()
 		if m.caller != nil {
 			step.Sender = m.caller.Name
@@ -82,7 +83,7 @@ func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal) Outcome {
 	case w != nil && s.bytes <= MaxStepBytes+stepByteSlack: // a full queue needs its signals to drain
 	case !m.hasRoomForStep(s, step.size()):
 		return StepsFull
-	case m.atLevel(3) && limit != nil && uint64(q.liveBytes-q.targets.bytes)+uint64(step.size()) > *limit:
+	case m.atLevel(feature.Workflows) && limit != nil && uint64(q.liveBytes-q.targets.bytes)+uint64(step.size()) > *limit:
 		return QueueFull
 	}
 	t, s := m.editForArrival(old)

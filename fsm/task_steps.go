@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -21,10 +22,10 @@ const (
 	StepSleep                       // a time that has passed
 	StepSignal                      // what somebody has sent
 	StepCall                        // another task
-	StepFailure                     // level 3: a failed try of the StepRun of that name
-	StepBackoff                     // level 3: the time that has passed after that try
+	StepFailure                     // level 4: a failed try of the StepRun of that name
+	StepBackoff                     // level 4: the time that has passed after that try
 	_                               // the API's number for repeated signals
-	StepRestart                     // level 3: the input with which the handler has begun anew
+	StepRestart                     // level 4: the input with which the handler has begun anew
 )
 
 const lastStepKind = StepRestart
@@ -49,7 +50,7 @@ type Step struct {
 	Fence       uint64 // of the attempt that recorded it; 0: it has arrived from outside
 	Task        uint64 // that was called
 
-	// From level 3 on.
+	// From level 4 on.
 	LastFence uint64 // when it arrived: only attempts with a greater fence have seen it
 	Ends      *Wait  // nil: nothing waited for it; of a step that ran beside a failure: when it began
 	Sender    string // of a signal: the name of the token
@@ -188,7 +189,7 @@ func (t *Task) classSteps(q *queueState) {
 }
 
 // endSteps ends what t, a copy that has just finished, waits for, and drops what it needs no more.
-// From level 3 on, a task that can be retried remembers its open calls.
+// From level 4 on, a task that can be retried remembers its open calls.
 func (m *Machine) endSteps(t *Task) {
 	s := t.Steps()
 	m.abandon(s.Calls)
@@ -200,7 +201,7 @@ func (m *Machine) endSteps(t *Task) {
 		}
 		t.rewrite(done, nil)
 	case len(s.Waits)+len(s.Calls) == 0:
-	case m.atLevel(3):
+	case m.atLevel(feature.Workflows):
 		t.rewrite(s.Done, s.Calls)
 	default:
 		t.rewrite(s.Done, nil)
@@ -224,7 +225,7 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 	outcomes := make([]Outcome, len(c.GetItems()))
 	for i, it := range c.GetItems() {
 		t, o := m.checkFence(attemptReport{worker: c.GetWorker(), boot: c.GetBoot(), task: it.GetTask(), fence: it.GetFence()})
-		starts := len(it.GetStart()) > 0 && m.atLevel(3)
+		starts := len(it.GetStart()) > 0 && m.atLevel(feature.Workflows)
 		switch {
 		case o == Accepted && starts:
 			o = m.startWaitsBeside(t, it.GetStart())
@@ -232,7 +233,7 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 			o = m.recordStep(t, it)
 		case o == Conflict: // the attempt has ended by a report
 			o = t.staleOutcome()
-		case t != nil && t.State == Stopping && t.Fence == it.GetFence() && !starts && m.atLevel(3):
+		case t != nil && t.State == Stopping && t.Fence == it.GetFence() && !starts && m.atLevel(feature.Workflows):
 			m.recordStep(t, it) // its effect has happened, and a retry must not repeat it
 		}
 		outcomes[i] = o
@@ -243,23 +244,23 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 // recordStep records a step of a task's present attempt.
 func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 	s := Step{StepKey: StepKey{Kind: StepRun, Name: c.GetName()}, Result: c.GetResult(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence()}
-	if c.GetError() != "" && m.atLevel(3) {
+	if c.GetError() != "" && m.atLevel(feature.Workflows) {
 		s.Kind, s.Index, s.Error = StepFailure, c.GetIndex(), Clip(c.GetError(), MaxError)
 	}
 	steps := old.Steps()
 	if o := steps.compare(&s); o != Accepted {
 		return o
 	}
-	if m.atLevel(3) && (steps.Len() >= MaxSteps+stepSlack || steps.bytes > MaxStepBytes+stepByteSlack) || !m.atLevel(3) && !m.hasRoomForStep(steps, s.size()) {
+	if m.atLevel(feature.Workflows) && (steps.Len() >= MaxSteps+stepSlack || steps.bytes > MaxStepBytes+stepByteSlack) || !m.atLevel(feature.Workflows) && !m.hasRoomForStep(steps, s.size()) {
 		return StepsFull
 	}
-	if m.atLevel(3) {
+	if m.atLevel(feature.Workflows) {
 		s.Ends = steps.beganBefore(&s, c.GetConcurrentFailures())
 	}
 	q, t := m.queueStates[old.Queue], *old
 	if t.State != Stopping { // it gets on, so what went wrong before was not for good
 		t.Crashes, t.SoloCrashes = 0, 0
-		if m.atLevel(3) {
+		if m.atLevel(feature.Workflows) {
 			t.Failures = 0
 		}
 	}
@@ -283,8 +284,8 @@ func (s *Steps) compare(step *Step) Outcome {
 
 // hasRoomForStep reports whether one more step of that size is within a task's limits.
 func (m *Machine) hasRoomForStep(s *Steps, size int) bool {
-	if m.atLevel(3) {
+	if m.atLevel(feature.Workflows) {
 		return s.Len() < MaxSteps && s.bytes+size <= MaxStepBytes
 	}
-	return len(s.Done) < maxStepsAtLevel2 && s.bytes+size <= maxStepBytesAtLevel2
+	return len(s.Done) < maxBasicSteps && s.bytes+size <= maxBasicStepBytes
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -17,7 +18,7 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 	if s.Len() == 0 {
 		return
 	}
-	if !m.atLevel(3) {
+	if !m.atLevel(feature.Workflows) {
 		t.rewrite(slices.DeleteFunc(slices.Clone(s.Done), func(d Step) bool { return d.Error != "" }), nil)
 		t.classSteps(q)
 		return
@@ -118,7 +119,7 @@ func (s *Steps) failingSteps() map[string]int {
 
 // act is when a handler began something.
 type act struct {
-	fence    uint64 // of its attempt; 0: not known, it was before level 3
+	fence    uint64 // of its attempt; 0: not known, it was before level 4
 	at       int64
 	position int // in Steps.Done, if that says when it began; else -1
 }

@@ -41,7 +41,7 @@ func TestRetryResumesTheCalledTask(t *testing.T) {
 	}
 }
 
-// Tasks that parked at level 2 go on at level 3, and their retry resumes the called task, too.
+// Tasks that parked at level 2 go on at level 4, and their retry resumes the called task, too.
 func TestCallsOfLevel2GoOn(t *testing.T) {
 	w := flows{newTable(t), t}
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: Level}), finalizeCmd(2))

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -97,10 +98,10 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	if r.Outcome == Accepted && !m.roomForBatch() {
 		r.Outcome = BatchesFull
 	}
-	if len(specs) == 0 && m.atLevel(2) && !m.hasRoomForFollowUps(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()) {
+	if len(specs) == 0 && m.atLevel(feature.EmptyBatches) && !m.hasRoomForFollowUps(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()) {
 		r.Outcome = QueuesFull
 	}
-	if r.Outcome != Accepted || len(specs) == 0 && !m.atLevel(2) {
+	if r.Outcome != Accepted || len(specs) == 0 && !m.atLevel(feature.EmptyBatches) {
 		return r
 	}
 	b := m.addBatch(c.Batch)
@@ -217,7 +218,7 @@ func (m *Machine) optionsOf(spec *fsmpb.TaskSpec, q *queueRecord, maker uint64) 
 		BackoffBase: firstSet(spec.BackoffBase, d.BackoffBase, DefaultBackoffBase),
 		BackoffMax:  firstSet(spec.BackoffMax, d.BackoffMax, DefaultBackoffMax),
 		Retain:      max(firstSet(spec.Retain, d.Retain, DefaultRetain), 0),
-		QueueRetain: spec.Retain == nil && m.atLevel(3),
+		QueueRetain: spec.Retain == nil && m.atLevel(feature.DeadRetention),
 		Program:     spec.GetProgram(),
 		Maker:       maker,
 

@@ -11,7 +11,7 @@ import (
 // set of ids, and from then on none of them starts. They are cancelled by id, as many per entry as
 // its budget allows, the rest by ticks.
 //
-// From level 3 on a sweep may update or retry its tasks instead. That keeps none of them from starting,
+// From level 4 on a sweep may update or retry its tasks instead. That keeps none of them from starting,
 // and a task that cannot be updated or retried when its turn comes is skipped.
 
 // SweepAction is what a sweep does to its tasks.

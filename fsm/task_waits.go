@@ -5,12 +5,13 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
 // A handler may wait for times, signals and called tasks. A wait is open from when an attempt starts
 // it until its step arrives, whatever the task's state is meanwhile. A task that has nothing else to
-// do is parked: it takes no slot until one of its waits ends. Before level 3 a task has one wait, and
+// do is parked: it takes no slot until one of its waits ends. Before level 4 a task has one wait, and
 // only while it is parked.
 
 const (
@@ -30,7 +31,7 @@ type Wait struct {
 	Until int64  // 0: no end
 	Task  uint64 // that was called
 
-	// From level 3 on.
+	// From level 4 on.
 	Fence  uint64 // of the attempt that started it
 	Group  string // the calls of a group wake their task when all of them have ended
 	Limit  uint32 // so many calls of the group run at once; 0: all
@@ -150,7 +151,7 @@ func (m *Machine) arrive(s *Steps, step Step, w *Wait) {
 	if w != nil {
 		s.close(w)
 	}
-	if m.atLevel(3) {
+	if m.atLevel(feature.Workflows) {
 		step.LastFence, step.Ends = m.lastFence, w
 	}
 	s.add(step)
@@ -172,7 +173,7 @@ func (m *Machine) endTimers(s *Steps) {
 func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 	t := *old
 	s := t.editSteps()
-	if m.atLevel(3) {
+	if m.atLevel(feature.Workflows) {
 		m.endTimers(s)
 	}
 	return &t, s
@@ -243,7 +244,7 @@ func (m *Machine) newWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, 
 		switch key := m.waitKey(p); {
 		case state[key] == done:
 			arrived = true
-		case state[key] == unknown && (!m.atLevel(3) || canBeAwaited(p)):
+		case state[key] == unknown && (!m.atLevel(feature.Workflows) || canBeAwaited(p)):
 			state[key] = open
 			fresh = append(fresh, p)
 		}
@@ -264,7 +265,7 @@ func canBeAwaited(p *fsmpb.Park) bool {
 // waitKey returns the key of a wait.
 func (m *Machine) waitKey(p *fsmpb.Park) StepKey {
 	key := StepKey{Kind: StepKind(p.GetKind()), Name: p.GetName()}
-	if m.atLevel(3) {
+	if m.atLevel(feature.Workflows) {
 		key.Index = p.GetIndex()
 	}
 	return key
@@ -272,8 +273,8 @@ func (m *Machine) waitKey(p *fsmpb.Park) StepKey {
 
 // hasRoomForWaits reports whether a task may start these waits. There is always room for their steps.
 func (m *Machine) hasRoomForWaits(s *Steps, fresh []*fsmpb.Park) bool {
-	if !m.atLevel(3) {
-		return len(s.Done) < maxStepsAtLevel2 && s.bytes <= maxStepBytesAtLevel2
+	if !m.atLevel(feature.Workflows) {
+		return len(s.Done) < maxBasicSteps && s.bytes <= maxBasicStepBytes
 	}
 	waits, size := len(s.Waits), s.bytes
 	for _, p := range fresh {
@@ -298,7 +299,7 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park) []*Wait
 		case p.GetPatience() > 0 || w.Kind != StepSignal:
 			w.Until = addTime(m.now, max(p.GetPatience(), 0))
 		}
-		if m.atLevel(3) {
+		if m.atLevel(feature.Workflows) {
 			w.Fence, t.Failures = fence, 0
 			if w.Task != 0 && p.GetGroup() != "" {
 				w.Group, w.Limit = p.GetGroup(), p.GetLimit()
@@ -341,7 +342,7 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 	t.endAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
 	t.ResultFields = &noResultFields
 	waits := m.startWaits(&t, old.Fence, fresh)
-	if m.atLevel(3) {
+	if m.atLevel(feature.Workflows) {
 		if len(fresh) > 0 {
 			t.Crashes, t.SoloCrashes = 0, 0
 		}

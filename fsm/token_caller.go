@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
@@ -94,14 +95,14 @@ func (m *Machine) mayWork(s *sessionState, queue string) bool {
 }
 
 // reaches reports whether a broadcast, or its target, may run in a session. The worker's token must
-// allow the broadcast's queue. From level 3 on, the token that submitted it must not get further than
+// allow the broadcast's queue. From level 4 on, the token that submitted it must not get further than
 // its ordinary tasks could: the worker serves the broadcast's queue, or another one in which that token
 // may submit such a task now.
 func (m *Machine) reaches(t *Task, s *sessionState) bool {
 	if !m.mayWork(s, t.Queue) {
 		return false
 	}
-	if t.Maker == 0 || !m.atLevel(3) {
+	if t.Maker == 0 || !m.atLevel(feature.TokenReach) {
 		return true
 	}
 	role, maker := roleToSubmit(t.Kind), m.allTokens.Numbered(t.Maker)
@@ -125,7 +126,7 @@ func (m *Machine) makerMayFire(s *Schedule) bool {
 }
 
 func (m *Machine) mayFire(maker *Token, s *Schedule) bool {
-	return !m.atLevel(3) || !slices.ContainsFunc(
+	return !m.atLevel(feature.TokenReach) || !slices.ContainsFunc(
 		slices.Concat([]*fsmpb.TaskSpec{s.Task}, s.Task.GetOnSuccess(), s.Task.GetOnDead()),
 		func(spec *fsmpb.TaskSpec) bool {
 			return !maker.Rights.May(roleToSubmit(spec.GetKind()), queueName(spec.GetQueue()))
@@ -135,7 +136,7 @@ func (m *Machine) mayFire(maker *Token, s *Schedule) bool {
 // callerControls reports whether the caller may replace or delete a schedule. The edge has checked that
 // too, but the name may have passed to another token's schedule since.
 func (m *Machine) callerControls(s *Schedule) bool {
-	return !m.atLevel(3) || m.callerMay(rights.Operate, queueName(s.Task.GetQueue())) || s.Maker == m.caller.Number
+	return !m.atLevel(feature.TokenReach) || m.callerMay(rights.Operate, queueName(s.Task.GetQueue())) || s.Maker == m.caller.Number
 }
 
 // mayGoOn reports whether the token of a session's worker may work on all queues that the session

@@ -19,7 +19,7 @@ const MaxAmounts = 8
 // session at a time is cleared for it.
 const ClearAfter = Minute
 
-// shouldMakeRoom is the rule before level 3 (see worker_reservation.go). It reports whether the session
+// shouldMakeRoom is the rule before level 4 (see worker_reservation.go). It reports whether the session
 // gets no tasks that need amounts, so that a large one will fit: that one is first and has waited for
 // long, and no other session of its queue does the same. The tasks that need nothing go on.
 func (m *Machine) shouldMakeRoom(s *sessionState, heads []queueHead) bool {
@@ -49,7 +49,7 @@ func (m *Machine) alreadyMakingRoom(q *queueState) bool {
 	return found
 }
 
-// makingRoom is whether a session makes room and, from level 3 on, for which task.
+// makingRoom is whether a session makes room and, from level 4 on, for which task.
 type makingRoom struct {
 	on   bool
 	task uint64

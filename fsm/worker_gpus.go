@@ -3,9 +3,11 @@ package fsm
 import (
 	"math/bits"
 	"slices"
+
+	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// From level 3 on, the amount named GPU is more than counted: a session's GPUs are numbered, and each
+// From level 4 on, the amount named GPU is more than counted: a session's GPUs are numbered, and each
 // attempt that needs some gets numbers that no other handler of the session has (S32).
 
 const (
@@ -37,7 +39,7 @@ func (t *Task) gpus() GPUs {
 // enough, because its needs fit.
 func (m *Machine) giveGPUs(s *sessionState, t *Task) {
 	i := slices.IndexFunc(t.needs(), func(a Amount) bool { return a.Name == GPU })
-	if i < 0 || !m.atLevel(3) {
+	if i < 0 || !m.atLevel(feature.GPUs) {
 		return
 	}
 	var given GPUs

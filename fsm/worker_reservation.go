@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// From level 3 on, a session makes room by reserving itself for one task (S31). A reservation lasts
+// From level 4 on, a session makes room by reserving itself for one task (S31). A reservation lasts
 // until that task has started, whatever the rate limit of its queue and the turns of other queues do
 // meanwhile. While it lasts:
 //

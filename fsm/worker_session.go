@@ -24,7 +24,7 @@ type Session struct {
 	Beats     bool   // pull: its process sends heartbeats
 	Clearing  bool   // it gets no tasks until it is empty, so that one can run alone
 	MakesRoom bool   // it gets no tasks that need amounts, until a large one fits
-	RoomFor   uint64 // that task, from level 3 on
+	RoomFor   uint64 // that task, from level 4 on
 	Host      string
 	PID       uint32
 	Version   string

@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/taskraft/taskraft/fsm/feature"
+
 // closeSession ends a session that was closed by its worker, or whose heartbeats have stopped.
 func (m *Machine) closeSession(id uint64, cause Cause) Result {
 	s := m.sessionStates[id]
@@ -9,7 +11,7 @@ func (m *Machine) closeSession(id uint64, cause Cause) Result {
 	if m.isForeign(s.rec.Worker) {
 		return Result{Outcome: OtherToken}
 	}
-	if cause == CauseExpired && s.rec.Draining && m.atLevel(2) {
+	if cause == CauseExpired && s.rec.Draining && m.atLevel(feature.TaskMatching) {
 		cause = CauseLeft
 	}
 	m.endSession(s, cause)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -98,7 +99,7 @@ func signalled(a *asking) error {
 	if m.GetUniqueKey() != "" {
 		return nil
 	}
-	if a.s.atLevel(a.ctx, levelOfWorkflows) {
+	if a.s.atLevel(a.ctx, feature.Workflows) {
 		a.role = rights.Signal // which a refusal names: it is the smaller role, and suffices in every queue
 	}
 	return a.task(m.GetId(), true, rights.Signal, rights.Operate)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -107,8 +108,8 @@ func (a *asking) mayReplace(m *taskraftv1.CreateScheduleRequest) error {
 	if err := a.read(func(t *fsm.Machine) { old = t.Schedule(m.GetName()) }); err != nil {
 		return err
 	}
-	// Only from level 3 on does the table notice if the name passes to another token meanwhile.
-	if own := old == nil || a.call.Caller().Made(old.Maker); own && a.s.node.FeatureLevel() >= 3 {
+	// Only from level 4 on does the table notice if the name passes to another token meanwhile.
+	if own := old == nil || a.call.Caller().Made(old.Maker); own && a.s.node.FeatureLevel() >= feature.TokenReach {
 		return nil
 	}
 	err := a.call.Want(rights.Operate, queueOf(m.GetSpec().GetTask().GetQueue()))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -108,7 +109,7 @@ func (in *batchInput) next() (*batchChunk, error) {
 		v.add("tasks", "got %d tasks, want 1 to %d in one message", n, fsm.MaxBatch)
 		return nil, v.err()
 	}
-	if len(tasks) == 0 && !in.s.atLevel(in.stream.Context(), 2) {
+	if len(tasks) == 0 && !in.s.atLevel(in.stream.Context(), feature.EmptyBatches) {
 		v.add("tasks", "got none, want 1 or more until the cluster has feature level 2 (taskraft cluster finalize)")
 		return nil, v.err()
 	}
@@ -244,7 +245,7 @@ func (s *Server) batchSpec(v *violations, b *taskraftv1.BatchSpec) *fsmpb.BatchS
 // keepResults checks how long a batch holds its results. Below its feature level the option is dropped.
 func (s *Server) keepResults(v *violations, b *taskraftv1.BatchSpec) int64 {
 	keep := v.duration("batch.keep_results", b.GetKeepResults(), time.Second, maxKeepResults)
-	if keep == 0 || s.belowLevel(v, levelOfOutput) {
+	if keep == 0 || s.belowLevel(v, feature.Output) {
 		return 0
 	}
 	return keep

@@ -7,12 +7,10 @@ import (
 
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
-
-// levelOfArchive is the feature level from which a cluster can have an archive.
-const levelOfArchive = 3
 
 // SetArchive sets how long the archive keeps tasks.
 func (s *Server) SetArchive(ctx context.Context, req *taskraftv1.SetArchiveRequest) (*taskraftv1.SetArchiveResponse, error) {
@@ -26,8 +24,8 @@ func (s *Server) SetArchive(ctx context.Context, req *taskraftv1.SetArchiveReque
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, levelOfArchive) {
-		return nil, tooEarly("the archive")
+	if !s.atLevel(ctx, feature.Archive) {
+		return nil, tooEarly(feature.Archive, "the archive")
 	}
 	cmd := command(ctx, nil, nil)
 	cmd.Kind = &fsmpb.Command_SetArchive{SetArchive: set}

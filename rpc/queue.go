@@ -2,14 +2,10 @@ package rpc
 
 import (
 	"context"
-	"fmt"
-
-	"google.golang.org/grpc/codes"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
-	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -56,9 +52,6 @@ func (s *Server) ResumeQueue(ctx context.Context, req *taskraftv1.ResumeQueueReq
 func (s *Server) UpdateQueue(ctx context.Context, req *taskraftv1.UpdateQueueRequest) (*taskraftv1.UpdateQueueResponse, error) {
 	var v violations
 	set, unset := v.settings(req.GetSettings(), req.GetUpdateMask())
-	if level, name := levelOfSettings(set, unset); level > 0 && !s.atLevel(ctx, level) {
-		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, fmt.Sprintf("the setting %s requires feature level %d: see taskraft cluster finalize", name, level), nil)
-	}
 	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), &fsmpb.SetQueue{Settings: set, Unset: unset}, v)
 	if err != nil {
 		return nil, err

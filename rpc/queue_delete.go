@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -23,7 +23,7 @@ func (s *Server) DeleteQueue(ctx context.Context, req *taskraftv1.DeleteQueueReq
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, 2) {
+	if !s.atLevel(ctx, feature.QueueRemoval) {
 		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "deleting queues requires feature level 2: see taskraft cluster finalize", nil)
 	}
 	deletion := &fsmpb.DeleteQueue{Queue: req.GetName(), Records: req.GetRecords()}
@@ -61,17 +61,4 @@ func queueInUse(name string, counts []uint64) error {
 		}
 	}
 	return statusError(codes.FailedPrecondition, reason.QueueInUse, "queue "+name+" is in use; "+strings.Join(why, ", "), meta)
-}
-
-// atLevel reports whether the table has reached a feature level. It never goes back, so what needs
-// the level can be proposed from then on. A master whose table may lag behind lets the proposal find
-// out.
-func (s *Server) atLevel(ctx context.Context, level uint16) (reached bool) {
-	look := func(m *fsm.Machine) { reached = m.FeatureLevel() >= level }
-	for _, how := range []leader.Level{leader.Stale, leader.Linearizable} {
-		if _, err := s.node.Read(ctx, leader.ReadOptions{Level: how}, look); reached || err != nil {
-			return true
-		}
-	}
-	return false
 }

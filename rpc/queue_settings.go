@@ -143,25 +143,6 @@ func (v *violations) rate(field string, r *taskraftv1.RateLimit) *fsmpb.RateLimi
 	return out
 }
 
-// settingLevels are the settings that masters of the first feature level do not know.
-var settingLevels = map[protoreflect.Name]uint16{
-	"share": 2, "weights": 2, "rate_per_key": 2, "retain_dead": 3, "retain_dead_count": 3, "retain_dead_bytes": 3,
-	"require_signal_role": 3, "ordered": 3, "keep_output": levelOfOutput,
-	"archive": 3, "archive_payloads": 3,
-}
-
-// levelOfSettings returns the feature level that a change needs, and a setting that needs it.
-func levelOfSettings(set *fsmpb.QueueSettings, unset []uint32) (level uint16, name protoreflect.Name) {
-	m := set.ProtoReflect()
-	fields := m.Descriptor().Fields()
-	for i := range fields.Len() {
-		if f := fields.Get(i); settingLevels[f.Name()] > level && (m.Has(f) || slices.Contains(unset, uint32(f.Number()))) {
-			level, name = settingLevels[f.Name()], f.Name()
-		}
-	}
-	return level, name
-}
-
 // settings converts a queue's settings.
 func settings(s *fsmpb.QueueSettings) *taskraftv1.QueueSettings {
 	out := &taskraftv1.QueueSettings{

@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -140,8 +141,8 @@ func (s *Server) TriggerSchedule(ctx context.Context, req *taskraftv1.TriggerSch
 	trigger := &fsmpb.TriggerSchedule{Schedule: req.GetName()}
 	cmd.Kind = &fsmpb.Command_TriggerSchedule{TriggerSchedule: trigger}
 	if req.GetFireTime() != nil {
-		if !s.atLevel(ctx, levelOfRuns) {
-			return nil, tooEarly("a manual run with a fire time")
+		if !s.atLevel(ctx, feature.ScheduleRuns) {
+			return nil, tooEarly(feature.ScheduleRuns, "a manual run with a fire time")
 		}
 		trigger.FireTimes = []int64{v.fireTime("fire_time", req.GetFireTime()).UnixNano()}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/cron"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -33,8 +34,8 @@ func (s *Server) BackfillSchedule(ctx context.Context, req *taskraftv1.BackfillS
 		return nil, s.statusOf(err)
 	case found == nil:
 		return nil, refusal(fsm.NoSchedule, map[string]string{"schedule": req.GetName()})
-	case !s.atLevel(ctx, levelOfRuns):
-		return nil, tooEarly("a backfill")
+	case !s.atLevel(ctx, feature.ScheduleRuns):
+		return nil, tooEarly(feature.ScheduleRuns, "a backfill")
 	}
 	times, err := backfillTimes(found, start, end)
 	if err != nil {

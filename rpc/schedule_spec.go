@@ -10,6 +10,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/cron"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -43,9 +44,7 @@ var (
 )
 
 const (
-	// levelOfRuns is the feature level of queued runs, jitter, follow-ups of schedules and backfills.
-	levelOfRuns = 3
-	maxJitter   = 24 * time.Hour
+	maxJitter = 24 * time.Hour
 )
 
 // scheduleSpec checks a schedule and turns it into the log's command.
@@ -99,8 +98,8 @@ func (s *Server) scheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *fsmpb
 		{"spec.task.on_success", "a callback of a schedule's task", len(out.Task.GetOnSuccess()) > 0},
 		{"spec.task.on_dead", "a callback of a schedule's task", len(out.Task.GetOnDead()) > 0},
 	} {
-		if use.used && s.belowLevel(v, levelOfRuns) {
-			v.add(use.field, "%s", earlyText(use.what))
+		if use.used && s.belowLevel(v, feature.ScheduleRuns) {
+			v.add(use.field, "%s", earlyText(feature.ScheduleRuns, use.what))
 		}
 	}
 	return out

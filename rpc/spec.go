@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/grpccodec"
 	"github.com/taskraft/taskraft/internal/slab"
@@ -100,7 +101,7 @@ func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpe
 	}
 	// After the digest, so that a client can repeat a submit in order to wait for it. Below its level the
 	// option is dropped: whoever reads the output is told what is missing.
-	out.CompleteOutput = in.GetCompleteOutput() && !s.belowLevel(v, levelOfOutput)
+	out.CompleteOutput = in.GetCompleteOutput() && !s.belowLevel(v, feature.Output)
 	return out
 }
 
@@ -111,8 +112,8 @@ func (s *Server) deadline(v *violations, in *taskraftv1.TaskSpec, out *fsmpb.Tas
 		v.add("deadline", "cannot be combined with broadcast, which has a deadline of its own")
 	case out.Deadline != 0 && out.Deadline <= out.Delay:
 		v.add("deadline", "got %v, want more than the delay of %v: both count from the submit", time.Duration(out.Deadline), time.Duration(out.Delay))
-	case s.belowLevel(v, levelOfWorkflows):
-		v.add("deadline", "%s", earlyText("a deadline"))
+	case s.belowLevel(v, feature.Workflows):
+		v.add("deadline", "%s", earlyText(feature.Workflows, "a deadline"))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -52,7 +53,7 @@ func (v *violations) replacesNothing(field string, spec *taskraftv1.TaskSpec, wh
 
 // mayReplace refuses tasks that replace others while older masters may be in the cluster.
 func (s *Server) mayReplace(ctx context.Context, specs []*fsmpb.TaskSpec) error {
-	if !slices.ContainsFunc(specs, (*fsmpb.TaskSpec).GetReplace) || s.atLevel(ctx, 2) {
+	if !slices.ContainsFunc(specs, (*fsmpb.TaskSpec).GetReplace) || s.atLevel(ctx, feature.Debounce) {
 		return nil
 	}
 	return statusError(codes.FailedPrecondition, reason.LevelRefused,

@@ -6,11 +6,9 @@ import (
 	"strings"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
-
-// levelOfAmounts is the feature level from which on tasks have needs.
-const levelOfAmounts = 2
 
 const earlyNeeds = "resource requests (needs) require feature level 2: see taskraft cluster finalize"
 
@@ -36,7 +34,7 @@ func (v *violations) amounts(field string, in map[string]uint64) []*fsmpb.Amount
 
 // needs checks what a task needs. Masters of an older level would start it anywhere.
 func (s *Server) needs(v *violations, field string, in map[string]uint64) []*fsmpb.Amount {
-	if len(in) > 0 && s.belowLevel(v, levelOfAmounts) {
+	if len(in) > 0 && s.belowLevel(v, feature.Resources) {
 		v.add(field, earlyNeeds)
 	}
 	return v.amounts(field, in)

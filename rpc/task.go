@@ -15,6 +15,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/grpccodec"
 	"github.com/taskraft/taskraft/internal/slab"
@@ -75,7 +76,7 @@ func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksReq
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if until != 0 && !s.atLevel(ctx, 2) {
+	if until != 0 && !s.atLevel(ctx, feature.ForgetRequests) {
 		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "a submit deadline (until) requires feature level 2: see taskraft cluster finalize", nil)
 	}
 	if err := s.mayReplace(ctx, specs); err != nil {
@@ -255,7 +256,7 @@ func (s *Server) KillTask(ctx context.Context, req *taskraftv1.KillTaskRequest) 
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, 2) {
+	if !s.atLevel(ctx, feature.Kill) {
 		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "killing tasks requires feature level 2: see taskraft cluster finalize", nil)
 	}
 	cmd.Kind = &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: []uint64{req.GetId()}, Reason: req.GetReason()}}
@@ -277,11 +278,11 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if req.GetFromStep() != "" && !s.atLevel(ctx, levelOfWorkflows) {
-		return nil, tooEarly("a retry from a step")
+	if req.GetFromStep() != "" && !s.atLevel(ctx, feature.Workflows) {
+		return nil, tooEarly(feature.Workflows, "a retry from a step")
 	}
-	if change != nil && !s.atLevel(ctx, levelOfUpdates) {
-		return nil, tooEarly("a retry with changes")
+	if change != nil && !s.atLevel(ctx, feature.Updates) {
+		return nil, tooEarly(feature.Updates, "a retry with changes")
 	}
 	switch r, archived, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, req.GetId()); {
 	case archived:
@@ -295,7 +296,7 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 		}
 	}
 	retry := &fsmpb.Retry{Tasks: []uint64{req.GetId()}, FromStep: req.GetFromStep(), Change: change}
-	if s.atLevel(ctx, 2) {
+	if s.atLevel(ctx, feature.RetryDependents) {
 		retry.Dependents, retry.AtOnce = req.GetDependents(), req.GetAtOnce()
 	}
 	cmd.Kind = &fsmpb.Command_Retry{Retry: retry}

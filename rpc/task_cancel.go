@@ -4,12 +4,10 @@ import (
 	"context"
 	"strconv"
 
-	"google.golang.org/grpc/codes"
-
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
-	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -31,8 +29,8 @@ func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksReq
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if what.WaitsFor != "" && !s.atLevel(ctx, levelOfSteps) { // older masters do not know the term
-		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, needsLevel, nil)
+	if what.WaitsFor != "" && !s.atLevel(ctx, feature.Steps) { // older masters do not know the term
+		return nil, tooEarly(feature.Steps, "a filter by wait")
 	}
 	if len(what.States) == 0 {
 		what.States = live

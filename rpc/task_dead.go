@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -105,7 +106,7 @@ func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest
 	if req.GetValidateOnly() {
 		return &taskraftv1.RetryDeadResponse{Count: forecast.Retried, Position: at}, nil
 	}
-	filter.Dependents = req.GetDependents() && s.atLevel(ctx, 2)
+	filter.Dependents = req.GetDependents() && s.atLevel(ctx, feature.RetryDependents)
 	cmd.Kind = &fsmpb.Command_RetryDead{RetryDead: filter}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {

@@ -15,7 +15,6 @@ const (
 	maxOffset       = 1 << 62
 	followPage      = 512 << 10 // bytes of output in one response
 
-	levelOfOutput = 3 // of complete_output, keep_output and keep_results
 )
 
 // FollowTask streams the changes of one task until it has ended.

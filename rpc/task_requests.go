@@ -9,6 +9,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -45,10 +46,10 @@ func (s *Server) ForgetRequests(ctx context.Context, req *taskraftv1.ForgetReque
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if len(req.GetBatchRequests())+len(req.GetBatchResults()) > 0 && !s.atLevel(ctx, 3) {
-		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "releasing batches requires feature level 3: see taskraft cluster finalize", nil)
+	if len(req.GetBatchRequests())+len(req.GetBatchResults()) > 0 && !s.atLevel(ctx, feature.Output) {
+		return nil, tooEarly(feature.Output, "releasing batches")
 	}
-	if !s.atLevel(ctx, 2) {
+	if !s.atLevel(ctx, feature.ForgetRequests) {
 		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "releasing request ids requires feature level 2: see taskraft cluster finalize", nil)
 	}
 	cmd.Kind = &fsmpb.Command_ForgetRequests{ForgetRequests: &fsmpb.ForgetRequests{

@@ -11,6 +11,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/archive"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -162,8 +163,8 @@ func (s *Server) forSweep(ctx context.Context, f *taskFilter) (*fsmpb.TaskFilter
 		return nil, violated("filter", "archived=true: bulk operations do not apply to archived tasks, but a retry by id does")
 	case !f.scans():
 		return f.TaskFilter, nil
-	case !s.atLevel(ctx, levelOfArchive):
-		return nil, tooEarly("a bulk operation with text= or unique=")
+	case !s.atLevel(ctx, feature.Archive):
+		return nil, tooEarly(feature.Archive, "a bulk operation with text= or unique=")
 	}
 	var ids []uint64
 	_, low, _, err := s.scanTable(ctx, &taskSearch{filter: f}, math.MaxInt64, func(_ *waitReasons, t *fsm.Task) bool {

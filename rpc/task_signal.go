@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -26,11 +27,11 @@ func (s *Server) SignalTask(ctx context.Context, req *taskraftv1.SignalTaskReque
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, levelOfSteps) {
-		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, needsLevel, nil)
+	if !s.atLevel(ctx, feature.Steps) {
+		return nil, tooEarly(feature.Steps, "a signal")
 	}
-	if req.GetUniqueKey()+req.GetRequestId() != "" && !s.atLevel(ctx, levelOfWorkflows) {
-		return nil, tooEarly("a signal's unique_key or request_id")
+	if req.GetUniqueKey()+req.GetRequestId() != "" && !s.atLevel(ctx, feature.Workflows) {
+		return nil, tooEarly(feature.Workflows, "a signal's unique_key or request_id")
 	}
 	if err := s.take(ctx, false, 1); err != nil {
 		return nil, err

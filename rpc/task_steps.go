@@ -4,11 +4,9 @@ import (
 	"context"
 	"strconv"
 
-	"google.golang.org/grpc/codes"
-
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
-	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -16,21 +14,7 @@ const (
 	maxStepName   = 128
 	maxStepResult = 64 << 10
 	stepOverhead  = 64 // about what a step takes in a message beside its own bytes
-	levelOfSteps  = 2
-	needsLevel    = "steps and signals need feature level 2: see taskraft cluster finalize"
-
-	// levelOfWorkflows has several waits, failed tries, repeated signals, inputs and deadlines.
-	levelOfWorkflows = 3
 )
-
-func earlyText(what string) string {
-	return what + " needs feature level 3: see taskraft cluster finalize"
-}
-
-// tooEarly refuses something that needs levelOfWorkflows.
-func tooEarly(what string) error {
-	return statusError(codes.FailedPrecondition, reason.LevelRefused, earlyText(what), nil)
-}
 
 // RecordSteps records what running attempts have done.
 func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsRequest) (*taskraftv1.RecordStepsResponse, error) {
@@ -60,11 +44,11 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, levelOfSteps) {
-		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, needsLevel, nil)
+	if !s.atLevel(ctx, feature.Steps) {
+		return nil, tooEarly(feature.Steps, "a step")
 	}
-	if failures && !s.atLevel(ctx, levelOfWorkflows) {
-		return nil, tooEarly("a step's retry policy")
+	if failures && !s.atLevel(ctx, feature.Workflows) {
+		return nil, tooEarly(feature.Workflows, "a step's retry policy")
 	}
 	outcomes, pos, err := s.checkpoint(ctx, c)
 	if err != nil {

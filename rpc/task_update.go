@@ -12,13 +12,11 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/cmdpayload"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
-
-// levelOfUpdates is the feature level from which tasks can be changed, and retried by a filter.
-const levelOfUpdates = 3
 
 // UpdateTask changes a waiting task.
 func (s *Server) UpdateTask(ctx context.Context, req *taskraftv1.UpdateTaskRequest) (*taskraftv1.UpdateTaskResponse, error) {
@@ -29,8 +27,8 @@ func (s *Server) UpdateTask(ctx context.Context, req *taskraftv1.UpdateTaskReque
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, levelOfUpdates) {
-		return nil, tooEarly("updating a task")
+	if !s.atLevel(ctx, feature.Updates) {
+		return nil, tooEarly(feature.Updates, "updating a task")
 	}
 	cmd.Kind = &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: []uint64{req.GetId()}, Change: change}}
 	_, t, pos, err := s.decide(ctx, cmd, req.GetId())
@@ -52,8 +50,8 @@ func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksReq
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, levelOfUpdates) {
-		return nil, tooEarly("updating tasks")
+	if !s.atLevel(ctx, feature.Updates) {
+		return nil, tooEarly(feature.Updates, "updating tasks")
 	}
 	sweep, count, pos, err := s.sweep(ctx, cmd, what, &fsmpb.Sweep{Action: uint32(fsm.SweepUpdate), Change: change}, req.GetValidateOnly())
 	if err != nil {
@@ -72,8 +70,8 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, levelOfUpdates) {
-		return nil, tooEarly("a retry by filter")
+	if !s.atLevel(ctx, feature.Updates) {
+		return nil, tooEarly(feature.Updates, "a retry by filter")
 	}
 	sweep, count, pos, err := s.sweep(ctx, cmd, what, retry, req.GetValidateOnly())
 	if err != nil {

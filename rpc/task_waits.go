@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -30,8 +31,8 @@ func (s *Server) StartWaits(ctx context.Context, req *taskraftv1.StartWaitsReque
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, levelOfWorkflows) {
-		return nil, tooEarly("starting waits")
+	if !s.atLevel(ctx, feature.Workflows) {
+		return nil, tooEarly(feature.Workflows, "starting waits")
 	}
 	setPrograms(fsmpb.CallsOf(start))
 	outcomes, pos, err := s.checkpoint(ctx, &fsmpb.Checkpoint{
@@ -51,7 +52,7 @@ func suspends(f *taskraftv1.Failure) bool {
 
 // suspended converts such a report of a worker that has called.
 func (s *Server) suspended(ctx context.Context, f *taskraftv1.Failure) (*fsmpb.Failure, error) {
-	level := uint32(levelOfWorkflows)
+	level := uint32(feature.Workflows)
 	for level > 1 && !s.atLevel(ctx, uint16(level)) {
 		level--
 	}
@@ -70,10 +71,10 @@ func (s *Server) suspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Failure
 	var v violations
 	item, p := new(fsmpb.Failure), f.GetPark()
 	switch {
-	case level < levelOfSteps:
-		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: needsLevel})
-	case level < levelOfWorkflows && (f.GetSuspend() != nil || f.GetRestart() != nil || needsWorkflows(p)):
-		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText("this kind of wait")})
+	case level < feature.Steps:
+		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.Steps, "a wait")})
+	case level < feature.Workflows && (f.GetSuspend() != nil || f.GetRestart() != nil || needsWorkflows(p)):
+		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.Workflows, "this kind of wait")})
 	case f.GetRestart() != nil:
 		item.Restart = s.restart(&v, f.GetRestart())
 	case f.GetSuspend() != nil:
@@ -94,14 +95,14 @@ func (s *Server) suspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Failure
 	return item, nil
 }
 
-// needsWorkflows reports whether a wait uses anything that masters of level 2 do not know.
+// needsWorkflows reports whether a wait uses anything that only feature.Workflows has.
 func needsWorkflows(p *taskraftv1.Park) bool {
 	return p.GetKind() > taskraftv1.StepKind_STEP_CALL || p.GetIndex()|p.GetLimit() != 0 || p.GetGroup() != "" || p.GetNoInherit() ||
 		p.GetCall().GetDeadline() != nil
 }
 
 // suspensionDigest is what the fence of a suspension stands for. That of a single wait is as masters
-// of level 2 compute it, since a worker may repeat its report to one of them.
+// below feature.Workflows compute it, since a worker may repeat its report to one of them.
 func suspensionDigest(item *fsmpb.Failure, p *taskraftv1.Park) uint64 {
 	if out := item.Park; out != nil {
 		sum := digest([]byte("park"), []byte{byte(out.Kind)}, []byte(out.Name), strconv.AppendInt(nil, out.Patience, 10))

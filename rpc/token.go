@@ -9,6 +9,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -165,7 +166,7 @@ func (s *Server) takesTokens(ctx context.Context) error {
 		return statusError(codes.FailedPrecondition, reason.NoTokens,
 			"tokens require a cluster key, and the masters have none: create one with taskraft key new, and set --cluster-key-file", nil)
 	}
-	if !s.atLevel(ctx, 2) {
+	if !s.atLevel(ctx, feature.Tokens) {
 		return statusError(codes.FailedPrecondition, reason.LevelRefused, "tokens require feature level 2: see taskraft cluster finalize", nil)
 	}
 	return nil
@@ -189,8 +190,8 @@ func (s *Server) token(ctx context.Context, name string) (t *fsm.Token, err erro
 func (s *Server) setToken(ctx context.Context, set *fsmpb.SetToken) (*taskraftv1.Token, *taskraftv1.Position, error) {
 	may, _ := rights.Parse(set.GetRights())
 	newer := slices.IndexFunc(may, func(g rights.Grant) bool { return g.Role == rights.Signal || g.Role == rights.Backup })
-	if newer >= 0 && !s.atLevel(ctx, levelOfWorkflows) {
-		return nil, nil, tooEarly("the role " + string(may[newer].Role))
+	if newer >= 0 && !s.atLevel(ctx, feature.NarrowRoles) {
+		return nil, nil, tooEarly(feature.NarrowRoles, "the role "+string(may[newer].Role))
 	}
 	return s.changeToken(ctx, set.GetName(), &fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}})
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
@@ -35,7 +36,7 @@ type violations struct {
 	first []*errdetails.BadRequest_FieldViolation // at most maxListed
 	more  int
 
-	atLevel [levelOfWorkflows + 1]*bool // whether the cluster has reached a feature level; nil: not asked yet
+	atLevel [feature.Newest + 1]*bool // whether the cluster has reached a feature level; nil: not asked yet
 }
 
 func (v *violations) add(field, format string, args ...any) {

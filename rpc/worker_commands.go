@@ -4,14 +4,12 @@ import (
 	"encoding/json"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
 // maxProgram is the longest name of a program that tasks and workers are matched by, in bytes.
 const maxProgram = 4096
-
-// levelOfClasses is the feature level from which on the log has what sessions can run.
-const levelOfClasses = 2
 
 // namePrograms writes into specs which programs they run, so that only workers that run them get
 // the tasks. That happens after the digests of their contents were taken: a repeated call must have
@@ -21,7 +19,7 @@ func (s *Server) namePrograms(specs ...*fsmpb.TaskSpec) {
 		if spec.GetKind() != fsm.KindCommand && len(spec.GetOnSuccess())+len(spec.GetOnDead()) == 0 {
 			continue
 		}
-		if s.node.FeatureLevel() >= levelOfClasses {
+		if s.node.FeatureLevel() >= feature.TaskMatching {
 			setPrograms(specs[i:])
 		}
 		return

@@ -18,6 +18,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/grpccodec"
 	"github.com/taskraft/taskraft/internal/trust"
@@ -141,7 +142,7 @@ func (w *pushWorker) report(level uint32, t *fsm.Task, resp *taskraftv1.DoTaskRe
 		if err = w.edge.completion(r.Done, x.Completion); err == nil {
 			err = refuseEarlyOptions(level, r.Done.FollowUp)
 		}
-		if err == nil && level >= levelOfClasses {
+		if err == nil && level >= feature.TaskMatching {
 			setPrograms(r.Done.FollowUp)
 		}
 	case *taskraftv1.DoTaskResponse_Failure:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -73,7 +74,7 @@ func (s *Server) failed(level uint32, t *fsm.Task, f *taskraftv1.Failure) (attem
 		item, err := s.suspension(level, f)
 		return attemptEnd{failed: item}, err
 	}
-	if level >= levelOfClasses && refuses(f) {
+	if level >= feature.TaskMatching && refuses(f) {
 		return s.handedBack(level, t, &taskraftv1.Handback{
 			Task: f.GetTask(), Fence: f.GetFence(), Reason: taskraftv1.HandbackReason_CANNOT_RUN, Detail: f.GetError(),
 		})
@@ -95,7 +96,7 @@ func (s *Server) handedBack(level uint32, t *fsm.Task, h *taskraftv1.Handback) (
 	default: // a newer reason is at least a hand-back
 		return attemptEnd{back: handback(h.GetTask(), h.GetFence())}, nil
 	}
-	if level < levelOfClasses {
+	if level < feature.TaskMatching {
 		item, err := s.failure(&taskraftv1.Failure{Task: h.GetTask(), Fence: h.GetFence(), Error: h.GetDetail()})
 		return attemptEnd{failed: item}, err
 	}

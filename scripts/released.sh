@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # released.sh: the released versions, whose APIs, workers and data must keep working with every later
-# version. They come from this repository's history, which a shallow clone lacks.
+# version. scripts/releases.txt lists them, and scripts/freeze.sh adds one. They come from this
+# repository's history, which a shallow clone lacks.
 #
 #   released.sh --list         prints the released commits that this clone has, oldest first, and
 #                              reports the others as skipped
@@ -8,7 +9,7 @@
 #   released.sh FILE [COMMIT]  builds its binary into FILE (default: of the oldest release)
 set -euo pipefail
 cd "$(dirname "$0")/.."
-releases=(d7f5709 8a39d44)
+read -ra releases <<<"$(awk '!/^#/ { printf "%s ", $1 }' scripts/releases.txt)"
 
 present() {
 	git cat-file -e "$1^{commit}" 2>/dev/null && return

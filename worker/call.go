@@ -35,7 +35,7 @@ func StartTask(ctx context.Context, name string, t *taskraftv1.TaskSpec) *Future
 // calls are named name/0, name/1 and so on. The task is woken only when all of them have finished,
 // so wait for them with [All]. Definition.FanOut in package task is the typed form.
 func StartTasks(ctx context.Context, name string, tasks []*taskraftv1.TaskSpec, limit int) []*Future[Result] {
-	err := needLevel3(ctx, "a fan-out")
+	err := needWorkflows(ctx, "a fan-out")
 	if err == nil && limit < 0 {
 		err = Permanent(fmt.Errorf("the limit of fan-out %q is %d, want 0 or more", name, limit))
 	}

@@ -125,7 +125,7 @@ func Select(ctx context.Context, futures ...Waitable) (int, error) {
 	}
 	h, err := historyOf(ctx)
 	if err == nil && len(futures) > 1 {
-		err = needLevel3(ctx, "selecting among several waits")
+		err = needWorkflows(ctx, "selecting among several waits")
 	}
 	if err != nil {
 		return -1, err

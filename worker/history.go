@@ -14,11 +14,11 @@ const (
 	maxStepName   = 128
 	maxStepResult = 64 << 10
 
-	// A task's history, below feature level 3 and from it on.
-	maxStepsAtLevel2     = 1000
-	maxStepBytesAtLevel2 = 1 << 20
-	maxSteps             = 20_000
-	maxStepBytes         = 2 << 20
+	// A task's history, below feature level 4 and from it on.
+	maxBasicSteps     = 1000
+	maxBasicStepBytes = 1 << 20
+	maxSteps          = 20_000
+	maxStepBytes      = 2 << 20
 )
 
 var errNoHandler = errors.New("steps, waits and inputs require a handler's context")
@@ -168,11 +168,11 @@ func (h *history) reserve(ctx context.Context, name string, n int) error {
 	h.count += n
 	count, bytes := h.count, h.bytes
 	h.mu.Unlock()
-	if count <= maxStepsAtLevel2 && bytes < maxStepBytesAtLevel2 {
+	if count <= maxBasicSteps && bytes < maxBasicStepBytes {
 		return nil
 	}
-	most, mostBytes := maxStepsAtLevel2, maxStepBytesAtLevel2
-	current, err := recorderOf(ctx).atLevel3(ctx)
+	most, mostBytes := maxBasicSteps, maxBasicStepBytes
+	current, err := recorderOf(ctx).hasWorkflows(ctx)
 	if current {
 		most, mostBytes = maxSteps, maxStepBytes
 	}

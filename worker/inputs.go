@@ -31,7 +31,7 @@ type Input struct {
 // reads them a page at a time. Definition.Inputs in package task is the typed form.
 func Inputs(ctx context.Context) iter.Seq2[Input, error] {
 	return func(yield func(Input, error) bool) {
-		if err := needLevel3(ctx, "reading a task's inputs"); err != nil {
+		if err := needWorkflows(ctx, "reading a task's inputs"); err != nil {
 			yield(Input{}, err)
 			return
 		}

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/leaderconn"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -20,33 +21,33 @@ func (r *recorder) ask(ctx context.Context, call leaderconn.Call) error {
 	return leaderconn.Refused(err)
 }
 
-// atLevel3 reports whether the cluster has feature level 3. A level is never lowered, so only a
+// hasWorkflows reports whether the cluster has feature level 4. A level is never lowered, so only a
 // negative answer has to be asked for again.
-func (r *recorder) atLevel3(ctx context.Context) (bool, error) {
-	if r.level3.Load() {
+func (r *recorder) hasWorkflows(ctx context.Context) (bool, error) {
+	if r.workflows.Load() {
 		return true, nil
 	}
 	err := r.ask(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		status, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
-		if status.GetFeatureLevel() >= 3 {
-			r.level3.Store(true)
+		if status.GetFeatureLevel() >= feature.Workflows {
+			r.workflows.Store(true)
 		}
 		return err
 	})
 	if err != nil {
 		return false, fmt.Errorf("read the cluster's feature level: %w", err)
 	}
-	return r.level3.Load(), nil
+	return r.workflows.Load(), nil
 }
 
-// needLevel3 returns a permanent error if the cluster lacks a feature.
-func needLevel3(ctx context.Context, feature string) error {
+// needWorkflows returns a permanent error if the cluster lacks a feature.
+func needWorkflows(ctx context.Context, what string) error {
 	if attemptOf(ctx) == nil {
 		return errNoHandler
 	}
-	ok, err := recorderOf(ctx).atLevel3(ctx)
+	ok, err := recorderOf(ctx).hasWorkflows(ctx)
 	if err == nil && !ok {
-		err = Permanent(fmt.Errorf("%s needs feature level 3: upgrade the masters and run taskraft cluster finalize", feature))
+		err = Permanent(fmt.Errorf("%s needs feature level %d: upgrade the masters and run taskraft cluster finalize", what, feature.Workflows))
 	}
 	return err
 }

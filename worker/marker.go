@@ -87,7 +87,7 @@ func (h *history) markStart(ctx context.Context, name string) error {
 	if !needed {
 		return nil
 	}
-	if ok, err := recorderOf(ctx).atLevel3(ctx); !ok {
+	if ok, err := recorderOf(ctx).hasWorkflows(ctx); !ok {
 		return err
 	}
 	if err := h.reserve(ctx, name, 1); err != nil {

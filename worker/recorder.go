@@ -26,7 +26,7 @@ type recorder struct {
 	w    *worker
 	life context.Context // ends with the worker
 
-	level3 atomic.Bool // the cluster is known to have feature level 3
+	workflows atomic.Bool // the cluster is known to have feature level 4
 
 	mu      sync.Mutex
 	waiting []*recording

@@ -15,7 +15,7 @@ import (
 func Restart(ctx context.Context, payload []byte, contentType string) error {
 	h, err := historyOf(ctx)
 	if err == nil {
-		err = needLevel3(ctx, "a restart")
+		err = needWorkflows(ctx, "a restart")
 	}
 	if err != nil {
 		return err

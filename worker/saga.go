@@ -218,7 +218,7 @@ func (s *Saga) forget(undos ...*undo) {
 // stop ends the saga's other branches, and records that it is compensating.
 func (s *Saga) stop(cause error) error {
 	ctx, h := s.ctx, s.history
-	if ok, err := recorderOf(ctx).atLevel3(ctx); !ok {
+	if ok, err := recorderOf(ctx).hasWorkflows(ctx); !ok {
 		return err
 	}
 	h.mu.Lock()

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	maxSleepAtLevel2 = 365 * 24 * time.Hour
-	maxSleep         = 100 * maxSleepAtLevel2
+	maxBasicSleep = 365 * 24 * time.Hour
+	maxSleep      = 100 * maxBasicSleep
 )
 
 // Sleep is a durable timer: it waits for d, up to 100 years, without occupying a slot. The handler
@@ -49,8 +49,8 @@ func checkWait(ctx context.Context, name string, d time.Duration) error {
 	switch {
 	case d > maxSleep:
 		return Permanent(fmt.Errorf("wait %q lasts %d days, want at most 100 years", name, d/(24*time.Hour)))
-	case d > maxSleepAtLevel2:
-		return needLevel3(ctx, "a wait of more than a year")
+	case d > maxBasicSleep:
+		return needWorkflows(ctx, "a wait of more than a year")
 	}
 	return nil
 }

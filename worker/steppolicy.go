@@ -86,7 +86,7 @@ func (h *history) try(ctx context.Context, name string, policy *StepPolicy, reco
 			return err
 		}
 	}
-	if err := needLevel3(ctx, "a step's retry policy"); err != nil {
+	if err := needWorkflows(ctx, "a step's retry policy"); err != nil {
 		return err
 	}
 	ran := false

@@ -71,7 +71,7 @@ func (h *history) start(ctx context.Context, name string, parks ...*taskraftv1.P
 		return nil
 	}
 	if parks[0].GetNoInherit() {
-		if err := needLevel3(ctx, "a call without inheritance"); err != nil {
+		if err := needWorkflows(ctx, "a call without inheritance"); err != nil {
 			return err
 		}
 	}
@@ -135,7 +135,7 @@ func (h *history) cancel(ids ...stepID) {
 	}
 }
 
-// flush starts waits while the attempt continues. Below feature level 3 they are left
+// flush starts waits while the attempt continues. Below feature level 4 they are left
 // for the suspension.
 func (h *history) flush(ctx context.Context) error {
 	h.mu.Lock()
@@ -145,7 +145,7 @@ func (h *history) flush(ctx context.Context) error {
 		return nil
 	}
 	r, t := recorderOf(ctx), TaskOf(ctx)
-	if ok, err := r.atLevel3(ctx); !ok {
+	if ok, err := r.hasWorkflows(ctx); !ok {
 		return err
 	}
 	h.flushing.Lock()
@@ -236,7 +236,7 @@ func suspension(ctx context.Context, e *parkError) (*taskraftv1.Failure, error) 
 	alone := len(h.open) == 0 && len(s.GetStart()) == 1 && plainPark(s.GetStart()[0])
 	h.mu.Unlock()
 	if !alone {
-		ok, err := recorderOf(ctx).atLevel3(ctx)
+		ok, err := recorderOf(ctx).hasWorkflows(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -246,13 +246,13 @@ func suspension(ctx context.Context, e *parkError) (*taskraftv1.Failure, error) 
 		}
 	}
 	if len(s.GetStart()) == 0 || !plainPark(s.GetStart()[0]) {
-		return nil, needLevel3(ctx, "waiting for a second signal of one name")
+		return nil, needWorkflows(ctx, "waiting for a second signal of one name")
 	}
-	f.Park = s.GetStart()[0] // below level 3, several waits take turns
+	f.Park = s.GetStart()[0] // below level 4, several waits take turns
 	return f, nil
 }
 
-// plainPark reports whether masters at feature level 2 know a wait.
+// plainPark reports whether masters below feature.Workflows know a wait.
 func plainPark(p *taskraftv1.Park) bool {
 	return p.GetKind() != taskraftv1.StepKind_STEP_BACKOFF && p.GetIndex() == 0 && p.GetGroup() == "" && !p.GetNoInherit()
 }

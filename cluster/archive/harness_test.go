@@ -32,8 +32,8 @@ func inWorld(t *testing.T, test func(*testing.T, *world)) {
 
 func newWorld(t testing.TB) *world {
 	w := &world{t: t, m: fsm.New(), rng: rand.New(rand.NewPCG(1, 2))}
-	w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", Level: 3}}})
-	w.do(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: 3}}})
+	w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", Level: fsm.Level}}})
+	w.do(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}})
 	w.retain(fsm.DefaultArchiveFor)
 	return w
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -30,9 +31,6 @@ type Hello struct {
 	Withheld        int      // of the slots, those that it has for other clusters at the moment
 }
 
-// levelOfClasses is the feature level from which on the log has what sessions can run.
-const levelOfClasses = 2
-
 // Attached is the first message to the worker.
 type Attached struct {
 	Session        uint64
@@ -57,7 +55,7 @@ func (l *leadership) openCommand(ctx context.Context, h Hello, takeover, pull bo
 		Slots: uint32(h.Slots), Ttl: int64(l.e.ttl(h)), Held: h.Held, Takeover: takeover, Pull: pull,
 		Host: h.Host, Pid: h.PID, Version: h.Version, Push: h.Push,
 	}
-	if l.featureLevel() >= levelOfClasses {
+	if l.featureLevel() >= feature.TaskMatching {
 		open.Kinds, open.Programs, open.Steps, open.Stuck = h.Kinds, h.Programs, h.Steps, h.Stuck
 		open.Has = h.Has
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -212,7 +213,7 @@ func (l *leadership) addExpired(d *draft) {
 			s.expiring = false
 			continue
 		}
-		if s.draining && l.level >= levelOfClasses { // the entry that says so may have failed
+		if s.draining && l.level >= feature.TaskMatching { // the entry that says so may have failed
 			cmd := updateCommand(l.ctx, s.worker, &fsmpb.UpdateSession{Session: s.id, Draining: true})
 			l.byClass[classSession] = append(l.byClass[classSession], entryCommand{cmd: cmd})
 			d.add(len(cmd.GetPrincipal())+24, 1)

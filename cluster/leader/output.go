@@ -117,7 +117,7 @@ func ownOutput(m *fsm.Machine, worker string, chunks []Output, acknowledged bool
 	return own, rules
 }
 
-// outputLimit is 0 below feature level 3, which has neither complete output nor an archive.
+// outputLimit is 0 below feature level 4, which has neither complete output nor an archive.
 func outputLimit(m *fsm.Machine, t *fsm.Task) uint64 {
 	switch {
 	case t.CompleteOutput:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/mutant"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -251,7 +252,7 @@ func (s *Stream) Heartbeat(seq uint64, count int, hash uint64) {
 		s.outbox.again = true
 		l.e.count.mismatches.Add(1)
 	}
-	if s.unrecorded && l.level >= levelOfClasses { // the level was raised since it attached
+	if s.unrecorded && l.level >= feature.TaskMatching { // the level was raised since it attached
 		s.outbox.again = true
 	}
 	switch {

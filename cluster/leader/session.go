@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/mutant"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 // sessions is what the leader knows about the table's sessions, and when it last heard
@@ -223,7 +224,7 @@ const leaveGrace = time.Second
 // run, they must: no other worker may have them before that. A push worker is called again,
 // and found dead soon enough.
 func (l *leadership) streamClosed(m *fsm.Machine, s *session) {
-	if l.level < levelOfClasses || !s.draining || s.stream != nil || s.pushAddr != "" || l.byID[s.id] != s {
+	if l.level < feature.TaskMatching || !s.draining || s.stream != nil || s.pushAddr != "" || l.byID[s.id] != s {
 		return
 	}
 	for t := range m.Held(s.id) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -216,7 +217,7 @@ func (s *Stream) Drain(ctx context.Context) error {
 // are void.
 func (s *Stream) Stuck(ctx context.Context, fences []uint64) error {
 	s.setStuck(fences)
-	if s.l.featureLevel() < levelOfClasses {
+	if s.l.featureLevel() < feature.TaskMatching {
 		return nil
 	}
 	err := s.change(ctx, updateCommand(ctx, s.session.worker, &fsmpb.UpdateSession{

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 // A million tasks that are due at once keep Ticks busy for many seconds. A Tick that takes all of its
@@ -11,8 +12,7 @@ import (
 // else happens, Ticks are short, but long enough to keep up with what that causes.
 
 const (
-	levelOfTickLimits = 3
-	leastTick         = 256 // transitions
+	leastTick = 256 // transitions
 	// otherWorkLasts is for how long after other work more of it is expected.
 	otherWorkLasts = time.Second
 )
@@ -33,7 +33,7 @@ func (s *tickShare) countOtherWork(d *draft, now time.Duration) {
 func (l *leadership) tickLimit(d *draft) uint32 {
 	other := l.otherWork
 	l.otherWork = 0
-	if l.level < levelOfTickLimits || d.transitions == 0 && len(l.planned)+len(l.queuesToSpread) == 0 && l.e.mono() >= l.otherWorkUntil {
+	if l.level < feature.TickLimits || d.transitions == 0 && len(l.planned)+len(l.queuesToSpread) == 0 && l.e.mono() >= l.otherWorkUntil {
 		return 0
 	}
 	return uint32(min(max(2*other, leastTick), fsm.MaxTransitions/2))

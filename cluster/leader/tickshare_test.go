@@ -12,7 +12,7 @@ import (
 func TestTicksShareEntries(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		level3 bool
+		raised bool
 		delay  time.Duration
 		want   uint32
 	}{
@@ -24,7 +24,7 @@ func TestTicksShareEntries(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t, nil)
 				defer r.close()
-				if tt.level3 {
+				if tt.raised {
 					r.raise()
 				}
 				c := submitTo("reminders", 500)

@@ -11,11 +11,12 @@
 package fsmpb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -738,11 +739,11 @@ type Command_ForgetRequests struct {
 }
 
 type Command_Update struct {
-	Update *Update `protobuf:"bytes,75,opt,name=update,proto3,oneof"` // level 3
+	Update *Update `protobuf:"bytes,75,opt,name=update,proto3,oneof"` // level 4
 }
 
 type Command_SetArchive struct {
-	SetArchive *SetArchive `protobuf:"bytes,90,opt,name=set_archive,json=setArchive,proto3,oneof"` // level 3
+	SetArchive *SetArchive `protobuf:"bytes,90,opt,name=set_archive,json=setArchive,proto3,oneof"` // level 4
 }
 
 func (*Command_Submit) isCommand_Kind() {}
@@ -1004,8 +1005,8 @@ type TaskSpec struct {
 	Replace          bool                   `protobuf:"varint,61,opt,name=replace,proto3" json:"replace,omitempty"`                                             // level 2: the waiting task of its unique key becomes this one
 	AtLatest         int64                  `protobuf:"varint,62,opt,name=at_latest,json=atLatest,proto3" json:"at_latest,omitempty"`                           // level 2: counted from the task's first submit, it is not put off beyond this; 0: no bound
 	Needs            []*Amount              `protobuf:"bytes,63,rep,name=needs,proto3" json:"needs,omitempty"`                                                  // level 2: what it takes of its session's amounts while it runs
-	Deadline         int64                  `protobuf:"varint,64,opt,name=deadline,proto3" json:"deadline,omitempty"`                                           // level 3: counted from its submit, it is dead unless it has finished; 0: never
-	CompleteOutput   bool                   `protobuf:"varint,65,opt,name=complete_output,json=completeOutput,proto3" json:"complete_output,omitempty"`         // level 3: its workers are told to lose none of its output
+	Deadline         int64                  `protobuf:"varint,64,opt,name=deadline,proto3" json:"deadline,omitempty"`                                           // level 4: counted from its submit, it is dead unless it has finished; 0: never
+	CompleteOutput   bool                   `protobuf:"varint,65,opt,name=complete_output,json=completeOutput,proto3" json:"complete_output,omitempty"`         // level 4: its workers are told to lose none of its output
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1286,7 +1287,7 @@ type BatchSpec struct {
 	ContentDigest uint64                 `protobuf:"fixed64,3,opt,name=content_digest,json=contentDigest,proto3" json:"content_digest,omitempty"` // of the whole, compared under one request_id
 	FollowUp      []*TaskSpec            `protobuf:"bytes,4,rep,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"`                  // submitted in the entry in which the last task ends
 	OnSuccess     []*TaskSpec            `protobuf:"bytes,5,rep,name=on_success,json=onSuccess,proto3" json:"on_success,omitempty"`               // the same, once all have succeeded
-	KeepResults   int64                  `protobuf:"varint,6,opt,name=keep_results,json=keepResults,proto3" json:"keep_results,omitempty"`        // level 3: retention spares its tasks until this long after its end
+	KeepResults   int64                  `protobuf:"varint,6,opt,name=keep_results,json=keepResults,proto3" json:"keep_results,omitempty"`        // level 4: retention spares its tasks until this long after its end
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2105,8 +2106,8 @@ type Failure struct {
 	Result        []byte                 `protobuf:"bytes,8,opt,name=result,proto3" json:"result,omitempty"`                            // what the attempt produced before it failed
 	ContentType   string                 `protobuf:"bytes,9,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	Park          *Park                  `protobuf:"bytes,10,opt,name=park,proto3" json:"park,omitempty"`       // level 2: it waits, and has not failed; only the digest counts beside it
-	Suspend       *Suspend               `protobuf:"bytes,11,opt,name=suspend,proto3" json:"suspend,omitempty"` // level 3: the same, for any number of waits
-	Restart       *Restart               `protobuf:"bytes,12,opt,name=restart,proto3" json:"restart,omitempty"` // level 3: it runs again without its steps; only the digest counts beside it
+	Suspend       *Suspend               `protobuf:"bytes,11,opt,name=suspend,proto3" json:"suspend,omitempty"` // level 4: the same, for any number of waits
+	Restart       *Restart               `protobuf:"bytes,12,opt,name=restart,proto3" json:"restart,omitempty"` // level 4: it runs again without its steps; only the digest counts beside it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2346,10 +2347,10 @@ type Park struct {
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                             // of that step
 	Patience      int64                  `protobuf:"varint,3,opt,name=patience,proto3" json:"patience,omitempty"`                    // ns: how long at most, of a sleep how long; 0: for ever
 	Call          *TaskSpec              `protobuf:"bytes,4,opt,name=call,proto3" json:"call,omitempty"`                             // the task that it waits for, which is submitted by this
-	Index         uint32                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`                          // level 3: of a signal or a backoff
-	Group         string                 `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`                           // level 3: the calls of a group wake their task when all of them have ended
-	Limit         uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                          // level 3: so many calls of the group run at once; 0: all
-	NoInherit     bool                   `protobuf:"varint,8,opt,name=no_inherit,json=noInherit,proto3" json:"no_inherit,omitempty"` // level 3: the call does not take its caller's priority, labels and trace
+	Index         uint32                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`                          // level 4: of a signal or a backoff
+	Group         string                 `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`                           // level 4: the calls of a group wake their task when all of them have ended
+	Limit         uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                          // level 4: so many calls of the group run at once; 0: all
+	NoInherit     bool                   `protobuf:"varint,8,opt,name=no_inherit,json=noInherit,proto3" json:"no_inherit,omitempty"` // level 4: the call does not take its caller's priority, labels and trace
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2508,10 +2509,10 @@ type StepDone struct {
 	Name        string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Result      []byte                 `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`
 	ContentType string                 `protobuf:"bytes,5,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	Error       string                 `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`  // level 3: set if it is a failed try of the step
-	Index       uint32                 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"` // level 3: which try, from 0
-	Start       []*Park                `protobuf:"bytes,8,rep,name=start,proto3" json:"start,omitempty"`  // level 3: instead of a step, waits that begin now
-	// Level 3: the step began before this many of its attempt's latest failed tries were recorded.
+	Error       string                 `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`  // level 4: set if it is a failed try of the step
+	Index       uint32                 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"` // level 4: which try, from 0
+	Start       []*Park                `protobuf:"bytes,8,rep,name=start,proto3" json:"start,omitempty"`  // level 4: instead of a step, waits that begin now
+	// Level 4: the step began before this many of its attempt's latest failed tries were recorded.
 	ConcurrentFailures uint32 `protobuf:"varint,9,opt,name=concurrent_failures,json=concurrentFailures,proto3" json:"concurrent_failures,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -2617,8 +2618,8 @@ type Signal struct {
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Payload       []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
 	ContentType   string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	UniqueKey     string                 `protobuf:"bytes,5,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"` // level 3: instead of task
-	RequestId     string                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // level 3: a task takes one signal of a name with it
+	UniqueKey     string                 `protobuf:"bytes,5,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"` // level 4: instead of task
+	RequestId     string                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // level 4: a task takes one signal of a name with it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2942,8 +2943,8 @@ type Retry struct {
 	Tasks         []uint64               `protobuf:"varint,1,rep,packed,name=tasks,proto3" json:"tasks,omitempty"`
 	Dependents    bool                   `protobuf:"varint,80,opt,name=dependents,proto3" json:"dependents,omitempty"`            // level 2: with those that their failure cancelled, and so on
 	AtOnce        bool                   `protobuf:"varint,81,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`      // level 2: not after their parents
-	FromStep      string                 `protobuf:"bytes,82,opt,name=from_step,json=fromStep,proto3" json:"from_step,omitempty"` // level 3: this step is done again, and all that followed from it
-	Change        *Change                `protobuf:"bytes,83,opt,name=change,proto3" json:"change,omitempty"`                     // level 3
+	FromStep      string                 `protobuf:"bytes,82,opt,name=from_step,json=fromStep,proto3" json:"from_step,omitempty"` // level 4: this step is done again, and all that followed from it
+	Change        *Change                `protobuf:"bytes,83,opt,name=change,proto3" json:"change,omitempty"`                     // level 4
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3179,8 +3180,8 @@ func (x *Change) GetProgram() string {
 type Delete struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tasks         []uint64               `protobuf:"varint,1,rep,packed,name=tasks,proto3" json:"tasks,omitempty"`
-	Archived      bool                   `protobuf:"varint,2,opt,name=archived,proto3" json:"archived,omitempty"`                   // level 3: those that retention has removed are erased from the archive
-	RequestId     string                 `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // level 3: of such a task
+	Archived      bool                   `protobuf:"varint,2,opt,name=archived,proto3" json:"archived,omitempty"`                   // level 4: those that retention has removed are erased from the archive
+	RequestId     string                 `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // level 4: of such a task
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3240,8 +3241,8 @@ func (x *Delete) GetRequestId() string {
 type ForgetRequests struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestIds    []string               `protobuf:"bytes,1,rep,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"`
-	BatchRequests []uint64               `protobuf:"varint,2,rep,packed,name=batch_requests,json=batchRequests,proto3" json:"batch_requests,omitempty"` // From level 3 on: committed batches whose request ids are freed.
-	BatchResults  []uint64               `protobuf:"varint,3,rep,packed,name=batch_results,json=batchResults,proto3" json:"batch_results,omitempty"`    // From level 3 on: committed batches that stop holding their results.
+	BatchRequests []uint64               `protobuf:"varint,2,rep,packed,name=batch_requests,json=batchRequests,proto3" json:"batch_requests,omitempty"` // From level 4 on: committed batches whose request ids are freed.
+	BatchResults  []uint64               `protobuf:"varint,3,rep,packed,name=batch_results,json=batchResults,proto3" json:"batch_results,omitempty"`    // From level 4 on: committed batches that stop holding their results.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3297,15 +3298,15 @@ func (x *ForgetRequests) GetBatchResults() []uint64 {
 	return nil
 }
 
-// Sweep cancels all tasks that match, and have not ended, at its index. From level 3 on it may update
+// Sweep cancels all tasks that match, and have not ended, at its index. From level 4 on it may update
 // or retry the tasks that match instead.
 type Sweep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	What          *TaskFilter            `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	Action        uint32                 `protobuf:"varint,3,opt,name=action,proto3" json:"action,omitempty"`         // level 3: fsm.SweepAction
-	Change        *Change                `protobuf:"bytes,4,opt,name=change,proto3" json:"change,omitempty"`          // level 3
-	Dependents    bool                   `protobuf:"varint,5,opt,name=dependents,proto3" json:"dependents,omitempty"` // level 3: as in Retry
+	Action        uint32                 `protobuf:"varint,3,opt,name=action,proto3" json:"action,omitempty"`         // level 4: fsm.SweepAction
+	Change        *Change                `protobuf:"bytes,4,opt,name=change,proto3" json:"change,omitempty"`          // level 4
+	Dependents    bool                   `protobuf:"varint,5,opt,name=dependents,proto3" json:"dependents,omitempty"` // level 4: as in Retry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3390,7 +3391,7 @@ type TaskFilter struct {
 	First         uint64                 `protobuf:"varint,10,opt,name=first,proto3" json:"first,omitempty"` // ids
 	Last          uint64                 `protobuf:"varint,11,opt,name=last,proto3" json:"last,omitempty"`
 	WaitsFor      string                 `protobuf:"bytes,12,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // level 2: parked for a step of this name
-	Runs          []uint64               `protobuf:"varint,13,rep,packed,name=runs,proto3" json:"runs,omitempty"`                 // level 3: only these ids, as pairs of a gap and a length
+	Runs          []uint64               `protobuf:"varint,13,rep,packed,name=runs,proto3" json:"runs,omitempty"`                 // level 4: only these ids, as pairs of a gap and a length
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4057,7 +4058,7 @@ type Tick struct {
 	// Timeouts that fell due up to this time wait: nobody led then, and the workers
 	// could not report.
 	SpareBefore   int64  `protobuf:"varint,1,opt,name=spare_before,json=spareBefore,proto3" json:"spare_before,omitempty"`
-	Most          uint32 `protobuf:"varint,2,opt,name=most,proto3" json:"most,omitempty"` // level 3: transitions; 0: all that the entry has left
+	Most          uint32 `protobuf:"varint,2,opt,name=most,proto3" json:"most,omitempty"` // level 4: transitions; 0: all that the entry has left
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4180,7 +4181,7 @@ type DeleteQueue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Records       bool                   `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`   // with the records of its ended tasks
-	Archived      bool                   `protobuf:"varint,3,opt,name=archived,proto3" json:"archived,omitempty"` // level 3: its tasks are erased from the archive, even if the queue is gone
+	Archived      bool                   `protobuf:"varint,3,opt,name=archived,proto3" json:"archived,omitempty"` // level 4: its tasks are erased from the archive, even if the queue is gone
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4261,11 +4262,11 @@ type QueueSettings struct {
 	RetainDead        *int64                 `protobuf:"varint,19,opt,name=retain_dead,json=retainDead,proto3,oneof" json:"retain_dead,omitempty"`                                             // level 3: as retain, for dead letters
 	RetainDeadCount   *uint64                `protobuf:"varint,20,opt,name=retain_dead_count,json=retainDeadCount,proto3,oneof" json:"retain_dead_count,omitempty"`                            // level 3
 	RetainDeadBytes   *uint64                `protobuf:"varint,21,opt,name=retain_dead_bytes,json=retainDeadBytes,proto3,oneof" json:"retain_dead_bytes,omitempty"`                            // level 3
-	RequireSignalRole *bool                  `protobuf:"varint,22,opt,name=require_signal_role,json=requireSignalRole,proto3,oneof" json:"require_signal_role,omitempty"`                      // level 3: neither submitters nor operators may signal
-	Ordered           *uint32                `protobuf:"varint,30,opt,name=ordered,proto3,oneof" json:"ordered,omitempty"`                                                                     // level 3: fsm.Ordering
-	KeepOutput        *uint64                `protobuf:"varint,40,opt,name=keep_output,json=keepOutput,proto3,oneof" json:"keep_output,omitempty"`                                             // level 3: bytes of an attempt's output; the table only stores it
-	Archive           *uint32                `protobuf:"varint,50,opt,name=archive,proto3,oneof" json:"archive,omitempty"`                                                                     // level 3: fsm.Archiving
-	ArchivePayloads   *bool                  `protobuf:"varint,51,opt,name=archive_payloads,json=archivePayloads,proto3,oneof" json:"archive_payloads,omitempty"`                              // level 3; none: true
+	RequireSignalRole *bool                  `protobuf:"varint,22,opt,name=require_signal_role,json=requireSignalRole,proto3,oneof" json:"require_signal_role,omitempty"`                      // level 4: neither submitters nor operators may signal
+	Ordered           *uint32                `protobuf:"varint,30,opt,name=ordered,proto3,oneof" json:"ordered,omitempty"`                                                                     // level 4: fsm.Ordering
+	KeepOutput        *uint64                `protobuf:"varint,40,opt,name=keep_output,json=keepOutput,proto3,oneof" json:"keep_output,omitempty"`                                             // level 4: bytes of an attempt's output; the table only stores it
+	Archive           *uint32                `protobuf:"varint,50,opt,name=archive,proto3,oneof" json:"archive,omitempty"`                                                                     // level 4: fsm.Archiving
+	ArchivePayloads   *bool                  `protobuf:"varint,51,opt,name=archive_payloads,json=archivePayloads,proto3,oneof" json:"archive_payloads,omitempty"`                              // level 4; none: true
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -5260,7 +5261,7 @@ type SetSchedule struct {
 	Overlap       uint32                 `protobuf:"varint,7,opt,name=overlap,proto3" json:"overlap,omitempty"` // fsm.Overlap
 	Replace       bool                   `protobuf:"varint,8,opt,name=replace,proto3" json:"replace,omitempty"`
 	Paused        bool                   `protobuf:"varint,9,opt,name=paused,proto3" json:"paused,omitempty"`
-	Jitter        int64                  `protobuf:"varint,10,opt,name=jitter,proto3" json:"jitter,omitempty"` // level 3: the task of a fire time is delayed by less than this
+	Jitter        int64                  `protobuf:"varint,10,opt,name=jitter,proto3" json:"jitter,omitempty"` // level 4: the task of a fire time is delayed by less than this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5466,8 +5467,8 @@ func (x *DeleteSchedule) GetSchedule() string {
 type TriggerSchedule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedule      string                 `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	FireTimes     []int64                `protobuf:"varint,2,rep,packed,name=fire_times,json=fireTimes,proto3" json:"fire_times,omitempty"` // level 3: one task for each; none: one without a fire time
-	Backfill      bool                   `protobuf:"varint,3,opt,name=backfill,proto3" json:"backfill,omitempty"`                           // level 3: the overlap policy neither skips the tasks nor cancels others for them
+	FireTimes     []int64                `protobuf:"varint,2,rep,packed,name=fire_times,json=fireTimes,proto3" json:"fire_times,omitempty"` // level 4: one task for each; none: one without a fire time
+	Backfill      bool                   `protobuf:"varint,3,opt,name=backfill,proto3" json:"backfill,omitempty"`                           // level 4: the overlap policy neither skips the tasks nor cancels others for them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6188,78 +6189,81 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
-var file_log_proto_goTypes = []any{
-	(*Commands)(nil),        // 0: taskraft.fsm.Commands
-	(*Command)(nil),         // 1: taskraft.fsm.Command
-	(*Call)(nil),            // 2: taskraft.fsm.Call
-	(*Submit)(nil),          // 3: taskraft.fsm.Submit
-	(*TaskSpec)(nil),        // 4: taskraft.fsm.TaskSpec
-	(*BatchSpec)(nil),       // 5: taskraft.fsm.BatchSpec
-	(*OpenBatch)(nil),       // 6: taskraft.fsm.OpenBatch
-	(*StageBatch)(nil),      // 7: taskraft.fsm.StageBatch
-	(*CommitBatch)(nil),     // 8: taskraft.fsm.CommitBatch
-	(*CancelBatch)(nil),     // 9: taskraft.fsm.CancelBatch
-	(*RetryDead)(nil),       // 10: taskraft.fsm.RetryDead
-	(*Label)(nil),           // 11: taskraft.fsm.Label
-	(*Amount)(nil),          // 12: taskraft.fsm.Amount
-	(*BroadcastSpec)(nil),   // 13: taskraft.fsm.BroadcastSpec
-	(*Assign)(nil),          // 14: taskraft.fsm.Assign
-	(*Complete)(nil),        // 15: taskraft.fsm.Complete
-	(*Completion)(nil),      // 16: taskraft.fsm.Completion
-	(*Fail)(nil),            // 17: taskraft.fsm.Fail
-	(*Failure)(nil),         // 18: taskraft.fsm.Failure
-	(*Suspend)(nil),         // 19: taskraft.fsm.Suspend
-	(*Restart)(nil),         // 20: taskraft.fsm.Restart
-	(*Park)(nil),            // 21: taskraft.fsm.Park
-	(*Checkpoint)(nil),      // 22: taskraft.fsm.Checkpoint
-	(*StepDone)(nil),        // 23: taskraft.fsm.StepDone
-	(*Signal)(nil),          // 24: taskraft.fsm.Signal
-	(*Release)(nil),         // 25: taskraft.fsm.Release
-	(*Handback)(nil),        // 26: taskraft.fsm.Handback
-	(*Cancel)(nil),          // 27: taskraft.fsm.Cancel
-	(*Kill)(nil),            // 28: taskraft.fsm.Kill
-	(*Retry)(nil),           // 29: taskraft.fsm.Retry
-	(*Update)(nil),          // 30: taskraft.fsm.Update
-	(*Change)(nil),          // 31: taskraft.fsm.Change
-	(*Delete)(nil),          // 32: taskraft.fsm.Delete
-	(*ForgetRequests)(nil),  // 33: taskraft.fsm.ForgetRequests
-	(*Sweep)(nil),           // 34: taskraft.fsm.Sweep
-	(*TaskFilter)(nil),      // 35: taskraft.fsm.TaskFilter
-	(*QueueWeight)(nil),     // 36: taskraft.fsm.QueueWeight
-	(*OpenSession)(nil),     // 37: taskraft.fsm.OpenSession
-	(*UpdateSession)(nil),   // 38: taskraft.fsm.UpdateSession
-	(*StuckSlots)(nil),      // 39: taskraft.fsm.StuckSlots
-	(*PollHeld)(nil),        // 40: taskraft.fsm.PollHeld
-	(*CloseSession)(nil),    // 41: taskraft.fsm.CloseSession
-	(*ExpireSession)(nil),   // 42: taskraft.fsm.ExpireSession
-	(*Tick)(nil),            // 43: taskraft.fsm.Tick
-	(*SetQueue)(nil),        // 44: taskraft.fsm.SetQueue
-	(*DeleteQueue)(nil),     // 45: taskraft.fsm.DeleteQueue
-	(*QueueSettings)(nil),   // 46: taskraft.fsm.QueueSettings
-	(*RateLimit)(nil),       // 47: taskraft.fsm.RateLimit
-	(*DrainWorker)(nil),     // 48: taskraft.fsm.DrainWorker
-	(*RemoveWorker)(nil),    // 49: taskraft.fsm.RemoveWorker
-	(*SetPush)(nil),         // 50: taskraft.fsm.SetPush
-	(*SetMember)(nil),       // 51: taskraft.fsm.SetMember
-	(*RemoveMember)(nil),    // 52: taskraft.fsm.RemoveMember
-	(*Finalize)(nil),        // 53: taskraft.fsm.Finalize
-	(*SetRetention)(nil),    // 54: taskraft.fsm.SetRetention
-	(*SetArchive)(nil),      // 55: taskraft.fsm.SetArchive
-	(*SetLock)(nil),         // 56: taskraft.fsm.SetLock
-	(*SetToken)(nil),        // 57: taskraft.fsm.SetToken
-	(*TokenSecret)(nil),     // 58: taskraft.fsm.TokenSecret
-	(*RemoveToken)(nil),     // 59: taskraft.fsm.RemoveToken
-	(*SetSchedule)(nil),     // 60: taskraft.fsm.SetSchedule
-	(*PauseSchedule)(nil),   // 61: taskraft.fsm.PauseSchedule
-	(*DeleteSchedule)(nil),  // 62: taskraft.fsm.DeleteSchedule
-	(*TriggerSchedule)(nil), // 63: taskraft.fsm.TriggerSchedule
-	(*Fire)(nil),            // 64: taskraft.fsm.Fire
-	(*FireItem)(nil),        // 65: taskraft.fsm.FireItem
-	nil,                     // 66: taskraft.fsm.OpenSession.LabelsEntry
-	nil,                     // 67: taskraft.fsm.UpdateSession.LabelsEntry
-	nil,                     // 68: taskraft.fsm.QueueSettings.WeightsEntry
-}
+var (
+	file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+	file_log_proto_goTypes  = []any{
+		(*Commands)(nil),        // 0: taskraft.fsm.Commands
+		(*Command)(nil),         // 1: taskraft.fsm.Command
+		(*Call)(nil),            // 2: taskraft.fsm.Call
+		(*Submit)(nil),          // 3: taskraft.fsm.Submit
+		(*TaskSpec)(nil),        // 4: taskraft.fsm.TaskSpec
+		(*BatchSpec)(nil),       // 5: taskraft.fsm.BatchSpec
+		(*OpenBatch)(nil),       // 6: taskraft.fsm.OpenBatch
+		(*StageBatch)(nil),      // 7: taskraft.fsm.StageBatch
+		(*CommitBatch)(nil),     // 8: taskraft.fsm.CommitBatch
+		(*CancelBatch)(nil),     // 9: taskraft.fsm.CancelBatch
+		(*RetryDead)(nil),       // 10: taskraft.fsm.RetryDead
+		(*Label)(nil),           // 11: taskraft.fsm.Label
+		(*Amount)(nil),          // 12: taskraft.fsm.Amount
+		(*BroadcastSpec)(nil),   // 13: taskraft.fsm.BroadcastSpec
+		(*Assign)(nil),          // 14: taskraft.fsm.Assign
+		(*Complete)(nil),        // 15: taskraft.fsm.Complete
+		(*Completion)(nil),      // 16: taskraft.fsm.Completion
+		(*Fail)(nil),            // 17: taskraft.fsm.Fail
+		(*Failure)(nil),         // 18: taskraft.fsm.Failure
+		(*Suspend)(nil),         // 19: taskraft.fsm.Suspend
+		(*Restart)(nil),         // 20: taskraft.fsm.Restart
+		(*Park)(nil),            // 21: taskraft.fsm.Park
+		(*Checkpoint)(nil),      // 22: taskraft.fsm.Checkpoint
+		(*StepDone)(nil),        // 23: taskraft.fsm.StepDone
+		(*Signal)(nil),          // 24: taskraft.fsm.Signal
+		(*Release)(nil),         // 25: taskraft.fsm.Release
+		(*Handback)(nil),        // 26: taskraft.fsm.Handback
+		(*Cancel)(nil),          // 27: taskraft.fsm.Cancel
+		(*Kill)(nil),            // 28: taskraft.fsm.Kill
+		(*Retry)(nil),           // 29: taskraft.fsm.Retry
+		(*Update)(nil),          // 30: taskraft.fsm.Update
+		(*Change)(nil),          // 31: taskraft.fsm.Change
+		(*Delete)(nil),          // 32: taskraft.fsm.Delete
+		(*ForgetRequests)(nil),  // 33: taskraft.fsm.ForgetRequests
+		(*Sweep)(nil),           // 34: taskraft.fsm.Sweep
+		(*TaskFilter)(nil),      // 35: taskraft.fsm.TaskFilter
+		(*QueueWeight)(nil),     // 36: taskraft.fsm.QueueWeight
+		(*OpenSession)(nil),     // 37: taskraft.fsm.OpenSession
+		(*UpdateSession)(nil),   // 38: taskraft.fsm.UpdateSession
+		(*StuckSlots)(nil),      // 39: taskraft.fsm.StuckSlots
+		(*PollHeld)(nil),        // 40: taskraft.fsm.PollHeld
+		(*CloseSession)(nil),    // 41: taskraft.fsm.CloseSession
+		(*ExpireSession)(nil),   // 42: taskraft.fsm.ExpireSession
+		(*Tick)(nil),            // 43: taskraft.fsm.Tick
+		(*SetQueue)(nil),        // 44: taskraft.fsm.SetQueue
+		(*DeleteQueue)(nil),     // 45: taskraft.fsm.DeleteQueue
+		(*QueueSettings)(nil),   // 46: taskraft.fsm.QueueSettings
+		(*RateLimit)(nil),       // 47: taskraft.fsm.RateLimit
+		(*DrainWorker)(nil),     // 48: taskraft.fsm.DrainWorker
+		(*RemoveWorker)(nil),    // 49: taskraft.fsm.RemoveWorker
+		(*SetPush)(nil),         // 50: taskraft.fsm.SetPush
+		(*SetMember)(nil),       // 51: taskraft.fsm.SetMember
+		(*RemoveMember)(nil),    // 52: taskraft.fsm.RemoveMember
+		(*Finalize)(nil),        // 53: taskraft.fsm.Finalize
+		(*SetRetention)(nil),    // 54: taskraft.fsm.SetRetention
+		(*SetArchive)(nil),      // 55: taskraft.fsm.SetArchive
+		(*SetLock)(nil),         // 56: taskraft.fsm.SetLock
+		(*SetToken)(nil),        // 57: taskraft.fsm.SetToken
+		(*TokenSecret)(nil),     // 58: taskraft.fsm.TokenSecret
+		(*RemoveToken)(nil),     // 59: taskraft.fsm.RemoveToken
+		(*SetSchedule)(nil),     // 60: taskraft.fsm.SetSchedule
+		(*PauseSchedule)(nil),   // 61: taskraft.fsm.PauseSchedule
+		(*DeleteSchedule)(nil),  // 62: taskraft.fsm.DeleteSchedule
+		(*TriggerSchedule)(nil), // 63: taskraft.fsm.TriggerSchedule
+		(*Fire)(nil),            // 64: taskraft.fsm.Fire
+		(*FireItem)(nil),        // 65: taskraft.fsm.FireItem
+		nil,                     // 66: taskraft.fsm.OpenSession.LabelsEntry
+		nil,                     // 67: taskraft.fsm.UpdateSession.LabelsEntry
+		nil,                     // 68: taskraft.fsm.QueueSettings.WeightsEntry
+	}
+)
+
 var file_log_proto_depIdxs = []int32{
 	1,  // 0: taskraft.fsm.Commands.commands:type_name -> taskraft.fsm.Command
 	2,  // 1: taskraft.fsm.Command.call:type_name -> taskraft.fsm.Call

@@ -10,11 +10,12 @@
 package fsmpb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -54,7 +55,7 @@ type Meta struct {
 	RemovedTokens    []*RemovedTokenRecord `protobuf:"bytes,112,rep,name=removed_tokens,json=removedTokens,proto3" json:"removed_tokens,omitempty"` // oldest first
 	RetainCount      uint64                `protobuf:"varint,120,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`      // SetRetention.count
 	RestoreId        []byte                `protobuf:"bytes,130,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`             // level 3: the restore that made this table from a backup
-	Archive          *ArchiveRecord        `protobuf:"bytes,140,opt,name=archive,proto3" json:"archive,omitempty"`                                  // level 3; none: there never was an archive
+	Archive          *ArchiveRecord        `protobuf:"bytes,140,opt,name=archive,proto3" json:"archive,omitempty"`                                  // level 4; none: there never was an archive
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -889,7 +890,7 @@ type TaskRecord struct {
 	Schedule          string                 `protobuf:"bytes,70,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	FireTime          int64                  `protobuf:"varint,71,opt,name=fire_time,json=fireTime,proto3" json:"fire_time,omitempty"`
 	Needs             []*Amount              `protobuf:"bytes,72,rep,name=needs,proto3" json:"needs,omitempty"`
-	Gpus              uint64                 `protobuf:"varint,73,opt,name=gpus,proto3" json:"gpus,omitempty"` // level 3: a bit for each GPU of its latest attempt
+	Gpus              uint64                 `protobuf:"varint,73,opt,name=gpus,proto3" json:"gpus,omitempty"` // level 4: a bit for each GPU of its latest attempt
 	Broadcast         *BroadcastRecord       `protobuf:"bytes,80,opt,name=broadcast,proto3" json:"broadcast,omitempty"`
 	Target            *TargetRecord          `protobuf:"bytes,81,opt,name=target,proto3" json:"target,omitempty"` // its payload is its broadcast's
 	Batch             uint64                 `protobuf:"varint,55,opt,name=batch,proto3" json:"batch,omitempty"`
@@ -906,13 +907,13 @@ type TaskRecord struct {
 	Program           string                 `protobuf:"bytes,112,opt,name=program,proto3" json:"program,omitempty"`
 	Maker             uint64                 `protobuf:"varint,113,opt,name=maker,proto3" json:"maker,omitempty"`                                         // a token's number
 	QueueRetain       bool                   `protobuf:"varint,114,opt,name=queue_retain,json=queueRetain,proto3" json:"queue_retain,omitempty"`          // level 3: its submitter named no retain
-	CompleteOutput    bool                   `protobuf:"varint,116,opt,name=complete_output,json=completeOutput,proto3" json:"complete_output,omitempty"` // level 3
+	CompleteOutput    bool                   `protobuf:"varint,116,opt,name=complete_output,json=completeOutput,proto3" json:"complete_output,omitempty"` // level 4
 	Steps             []*StepRecord          `protobuf:"bytes,120,rep,name=steps,proto3" json:"steps,omitempty"`                                          // in the order in which they were recorded
 	Wait              *WaitRecord            `protobuf:"bytes,121,opt,name=wait,proto3" json:"wait,omitempty"`                                            // the first that it is parked for
-	MoreWaits         []*WaitRecord          `protobuf:"bytes,122,rep,name=more_waits,json=moreWaits,proto3" json:"more_waits,omitempty"`                 // level 3: the others, or all if it is not parked
-	WakeAt            int64                  `protobuf:"varint,123,opt,name=wake_at,json=wakeAt,proto3" json:"wake_at,omitempty"`                         // level 3
-	Round             uint32                 `protobuf:"varint,124,opt,name=round,proto3" json:"round,omitempty"`                                         // level 3
-	// Level 3. These are written with the fields 37 to 101.
+	MoreWaits         []*WaitRecord          `protobuf:"bytes,122,rep,name=more_waits,json=moreWaits,proto3" json:"more_waits,omitempty"`                 // level 4: the others, or all if it is not parked
+	WakeAt            int64                  `protobuf:"varint,123,opt,name=wake_at,json=wakeAt,proto3" json:"wake_at,omitempty"`                         // level 4
+	Round             uint32                 `protobuf:"varint,124,opt,name=round,proto3" json:"round,omitempty"`                                         // level 4
+	// Level 4. These are written with the fields 37 to 101.
 	Called        bool   `protobuf:"varint,90,opt,name=called,proto3" json:"called,omitempty"`
 	ReadsInputs   bool   `protobuf:"varint,91,opt,name=reads_inputs,json=readsInputs,proto3" json:"reads_inputs,omitempty"`
 	BatchFirst    uint64 `protobuf:"varint,92,opt,name=batch_first,json=batchFirst,proto3" json:"batch_first,omitempty"` // the tasks of follows_batch
@@ -1520,7 +1521,7 @@ type StepRecord struct {
 	At          int64                  `protobuf:"varint,6,opt,name=at,proto3" json:"at,omitempty"`
 	Fence       uint64                 `protobuf:"varint,7,opt,name=fence,proto3" json:"fence,omitempty"` // of the attempt that recorded it; 0: none did
 	Task        uint64                 `protobuf:"varint,8,opt,name=task,proto3" json:"task,omitempty"`   // that was called
-	// Level 3.
+	// Level 4.
 	Index         uint32      `protobuf:"varint,9,opt,name=index,proto3" json:"index,omitempty"`
 	LastFence     uint64      `protobuf:"varint,10,opt,name=last_fence,json=lastFence,proto3" json:"last_fence,omitempty"`
 	Sender        string      `protobuf:"bytes,11,opt,name=sender,proto3" json:"sender,omitempty"`
@@ -1666,7 +1667,7 @@ type WaitRecord struct {
 	Since int64                  `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
 	Until int64                  `protobuf:"varint,4,opt,name=until,proto3" json:"until,omitempty"` // 0: no end
 	Task  uint64                 `protobuf:"varint,5,opt,name=task,proto3" json:"task,omitempty"`   // that was called
-	// Level 3.
+	// Level 4.
 	Index         uint32 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
 	Fence         uint64 `protobuf:"varint,7,opt,name=fence,proto3" json:"fence,omitempty"`
 	Group         string `protobuf:"bytes,8,opt,name=group,proto3" json:"group,omitempty"`
@@ -1800,9 +1801,9 @@ type BatchRecord struct {
 	OnSuccess       []*TaskSpec            `protobuf:"bytes,19,rep,name=on_success,json=onSuccess,proto3" json:"on_success,omitempty"`
 	Widest          uint64                 `protobuf:"varint,20,opt,name=widest,proto3" json:"widest,omitempty"`                                          // 1 + the greatest place that its tasks wait for
 	Maker           uint64                 `protobuf:"varint,21,opt,name=maker,proto3" json:"maker,omitempty"`                                            // a token's number
-	KeepsTasks      bool                   `protobuf:"varint,22,opt,name=keeps_tasks,json=keepsTasks,proto3" json:"keeps_tasks,omitempty"`                // level 3: for its follow-ups
-	KeepResults     int64                  `protobuf:"varint,23,opt,name=keep_results,json=keepResults,proto3" json:"keep_results,omitempty"`             // level 3
-	ResultsReleased bool                   `protobuf:"varint,24,opt,name=results_released,json=resultsReleased,proto3" json:"results_released,omitempty"` // level 3: keep_results has passed
+	KeepsTasks      bool                   `protobuf:"varint,22,opt,name=keeps_tasks,json=keepsTasks,proto3" json:"keeps_tasks,omitempty"`                // level 4: for its follow-ups
+	KeepResults     int64                  `protobuf:"varint,23,opt,name=keep_results,json=keepResults,proto3" json:"keep_results,omitempty"`             // level 4
+	ResultsReleased bool                   `protobuf:"varint,24,opt,name=results_released,json=resultsReleased,proto3" json:"results_released,omitempty"` // level 4: keep_results has passed
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2341,7 +2342,7 @@ type QueueRecord struct {
 	Spent          []*KeyTimeRecord `protobuf:"bytes,91,rep,name=spent,proto3" json:"spent,omitempty"`                                          // level 2: when the tokens are earned that keys have taken, by key
 	DeadEvicted    uint64           `protobuf:"varint,100,opt,name=dead_evicted,json=deadEvicted,proto3" json:"dead_evicted,omitempty"`         // level 3: dead letters that were removed before their time, for lack of room
 	DeadEvictedAt  int64            `protobuf:"varint,101,opt,name=dead_evicted_at,json=deadEvictedAt,proto3" json:"dead_evicted_at,omitempty"` // level 3: when the last one was
-	Moved          int64            `protobuf:"zigzag64,102,opt,name=moved,proto3" json:"moved,omitempty"`                                      // level 3: tasks that were moved into it, less those that were moved out
+	Moved          int64            `protobuf:"zigzag64,102,opt,name=moved,proto3" json:"moved,omitempty"`                                      // level 4: tasks that were moved into it, less those that were moved out
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2652,7 +2653,7 @@ type SessionRecord struct {
 	Has            []*Amount           `protobuf:"bytes,72,rep,name=has,proto3" json:"has,omitempty"`
 	MakesRoom      bool                `protobuf:"varint,73,opt,name=makes_room,json=makesRoom,proto3" json:"makes_room,omitempty"` // gets no tasks that need amounts, until a large one fits
 	StuckNeeds     []*StuckNeedsRecord `protobuf:"bytes,74,rep,name=stuck_needs,json=stuckNeeds,proto3" json:"stuck_needs,omitempty"`
-	RoomFor        uint64              `protobuf:"varint,75,opt,name=room_for,json=roomFor,proto3" json:"room_for,omitempty"` // level 3: the task that it is reserved for
+	RoomFor        uint64              `protobuf:"varint,75,opt,name=room_for,json=roomFor,proto3" json:"room_for,omitempty"` // level 4: the task that it is reserved for
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2930,7 +2931,7 @@ type StuckNeedsRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Fence         uint64                 `protobuf:"varint,1,opt,name=fence,proto3" json:"fence,omitempty"`
 	Needs         []*Amount              `protobuf:"bytes,2,rep,name=needs,proto3" json:"needs,omitempty"`
-	Gpus          uint64                 `protobuf:"varint,3,opt,name=gpus,proto3" json:"gpus,omitempty"` // level 3
+	Gpus          uint64                 `protobuf:"varint,3,opt,name=gpus,proto3" json:"gpus,omitempty"` // level 4
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3420,7 +3421,7 @@ type ScheduleRecord struct {
 	OverlapsTotal uint64                 `protobuf:"varint,22,opt,name=overlaps_total,json=overlapsTotal,proto3" json:"overlaps_total,omitempty"`
 	RefusedTotal  uint64                 `protobuf:"varint,23,opt,name=refused_total,json=refusedTotal,proto3" json:"refused_total,omitempty"`
 	Maker         uint64                 `protobuf:"varint,24,opt,name=maker,proto3" json:"maker,omitempty"` // a token's number
-	// Level 3.
+	// Level 4.
 	Jitter        int64        `protobuf:"varint,25,opt,name=jitter,proto3" json:"jitter,omitempty"`
 	History       []*RunRecord `protobuf:"bytes,26,rep,name=history,proto3" json:"history,omitempty"` // oldest first
 	LastRun       *RunRecord   `protobuf:"bytes,27,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`
@@ -3755,7 +3756,7 @@ type SweepRecord struct {
 	// The ids whose turn has not come: so many that are not among them, then so many
 	// that are, and so on.
 	Left []uint64 `protobuf:"varint,9,rep,packed,name=left,proto3" json:"left,omitempty"`
-	// Level 3: as in Sweep.
+	// Level 4: as in Sweep.
 	Action        uint32  `protobuf:"varint,10,opt,name=action,proto3" json:"action,omitempty"`
 	Change        *Change `protobuf:"bytes,11,opt,name=change,proto3" json:"change,omitempty"`
 	Dependents    bool    `protobuf:"varint,12,opt,name=dependents,proto3" json:"dependents,omitempty"`
@@ -5198,58 +5199,61 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
-var file_snapshot_proto_goTypes = []any{
-	(*Meta)(nil),               // 0: taskraft.fsm.Meta
-	(*ArchiveRecord)(nil),      // 1: taskraft.fsm.ArchiveRecord
-	(*Erasure)(nil),            // 2: taskraft.fsm.Erasure
-	(*TokenRecord)(nil),        // 3: taskraft.fsm.TokenRecord
-	(*RemovedTokenRecord)(nil), // 4: taskraft.fsm.RemovedTokenRecord
-	(*DeadRetry)(nil),          // 5: taskraft.fsm.DeadRetry
-	(*EndedFence)(nil),         // 6: taskraft.fsm.EndedFence
-	(*SupersededResult)(nil),   // 7: taskraft.fsm.SupersededResult
-	(*TaskRecord)(nil),         // 8: taskraft.fsm.TaskRecord
-	(*StepRecord)(nil),         // 9: taskraft.fsm.StepRecord
-	(*WaitRecord)(nil),         // 10: taskraft.fsm.WaitRecord
-	(*BatchRecord)(nil),        // 11: taskraft.fsm.BatchRecord
-	(*ChunkRecord)(nil),        // 12: taskraft.fsm.ChunkRecord
-	(*ReleaseRecord)(nil),      // 13: taskraft.fsm.ReleaseRecord
-	(*BroadcastRecord)(nil),    // 14: taskraft.fsm.BroadcastRecord
-	(*TargetRecord)(nil),       // 15: taskraft.fsm.TargetRecord
-	(*QueueRecord)(nil),        // 16: taskraft.fsm.QueueRecord
-	(*RoundsRecord)(nil),       // 17: taskraft.fsm.RoundsRecord
-	(*KeyTimeRecord)(nil),      // 18: taskraft.fsm.KeyTimeRecord
-	(*SessionRecord)(nil),      // 19: taskraft.fsm.SessionRecord
-	(*StuckNeedsRecord)(nil),   // 20: taskraft.fsm.StuckNeedsRecord
-	(*WorkerRecord)(nil),       // 21: taskraft.fsm.WorkerRecord
-	(*RequestRecord)(nil),      // 22: taskraft.fsm.RequestRecord
-	(*CallRecord)(nil),         // 23: taskraft.fsm.CallRecord
-	(*ClientRecord)(nil),       // 24: taskraft.fsm.ClientRecord
-	(*PushRecord)(nil),         // 25: taskraft.fsm.PushRecord
-	(*MemberRecord)(nil),       // 26: taskraft.fsm.MemberRecord
-	(*ScheduleRecord)(nil),     // 27: taskraft.fsm.ScheduleRecord
-	(*RunRecord)(nil),          // 28: taskraft.fsm.RunRecord
-	(*SweepRecord)(nil),        // 29: taskraft.fsm.SweepRecord
-	(*Record)(nil),             // 30: taskraft.fsm.Record
-	(*BlockRecord)(nil),        // 31: taskraft.fsm.BlockRecord
-	(*RowsRecord)(nil),         // 32: taskraft.fsm.RowsRecord
-	(*SpilledRecord)(nil),      // 33: taskraft.fsm.SpilledRecord
-	(*GroupRecord)(nil),        // 34: taskraft.fsm.GroupRecord
-	(*Group)(nil),              // 35: taskraft.fsm.Group
-	(*GroupedRecord)(nil),      // 36: taskraft.fsm.GroupedRecord
-	nil,                        // 37: taskraft.fsm.SessionRecord.LabelsEntry
-	(*SetToken)(nil),           // 38: taskraft.fsm.SetToken
-	(*RetryDead)(nil),          // 39: taskraft.fsm.RetryDead
-	(*Label)(nil),              // 40: taskraft.fsm.Label
-	(*Amount)(nil),             // 41: taskraft.fsm.Amount
-	(*TaskSpec)(nil),           // 42: taskraft.fsm.TaskSpec
-	(*BroadcastSpec)(nil),      // 43: taskraft.fsm.BroadcastSpec
-	(*QueueSettings)(nil),      // 44: taskraft.fsm.QueueSettings
-	(*QueueWeight)(nil),        // 45: taskraft.fsm.QueueWeight
-	(*SetMember)(nil),          // 46: taskraft.fsm.SetMember
-	(*TaskFilter)(nil),         // 47: taskraft.fsm.TaskFilter
-	(*Change)(nil),             // 48: taskraft.fsm.Change
-}
+var (
+	file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+	file_snapshot_proto_goTypes  = []any{
+		(*Meta)(nil),               // 0: taskraft.fsm.Meta
+		(*ArchiveRecord)(nil),      // 1: taskraft.fsm.ArchiveRecord
+		(*Erasure)(nil),            // 2: taskraft.fsm.Erasure
+		(*TokenRecord)(nil),        // 3: taskraft.fsm.TokenRecord
+		(*RemovedTokenRecord)(nil), // 4: taskraft.fsm.RemovedTokenRecord
+		(*DeadRetry)(nil),          // 5: taskraft.fsm.DeadRetry
+		(*EndedFence)(nil),         // 6: taskraft.fsm.EndedFence
+		(*SupersededResult)(nil),   // 7: taskraft.fsm.SupersededResult
+		(*TaskRecord)(nil),         // 8: taskraft.fsm.TaskRecord
+		(*StepRecord)(nil),         // 9: taskraft.fsm.StepRecord
+		(*WaitRecord)(nil),         // 10: taskraft.fsm.WaitRecord
+		(*BatchRecord)(nil),        // 11: taskraft.fsm.BatchRecord
+		(*ChunkRecord)(nil),        // 12: taskraft.fsm.ChunkRecord
+		(*ReleaseRecord)(nil),      // 13: taskraft.fsm.ReleaseRecord
+		(*BroadcastRecord)(nil),    // 14: taskraft.fsm.BroadcastRecord
+		(*TargetRecord)(nil),       // 15: taskraft.fsm.TargetRecord
+		(*QueueRecord)(nil),        // 16: taskraft.fsm.QueueRecord
+		(*RoundsRecord)(nil),       // 17: taskraft.fsm.RoundsRecord
+		(*KeyTimeRecord)(nil),      // 18: taskraft.fsm.KeyTimeRecord
+		(*SessionRecord)(nil),      // 19: taskraft.fsm.SessionRecord
+		(*StuckNeedsRecord)(nil),   // 20: taskraft.fsm.StuckNeedsRecord
+		(*WorkerRecord)(nil),       // 21: taskraft.fsm.WorkerRecord
+		(*RequestRecord)(nil),      // 22: taskraft.fsm.RequestRecord
+		(*CallRecord)(nil),         // 23: taskraft.fsm.CallRecord
+		(*ClientRecord)(nil),       // 24: taskraft.fsm.ClientRecord
+		(*PushRecord)(nil),         // 25: taskraft.fsm.PushRecord
+		(*MemberRecord)(nil),       // 26: taskraft.fsm.MemberRecord
+		(*ScheduleRecord)(nil),     // 27: taskraft.fsm.ScheduleRecord
+		(*RunRecord)(nil),          // 28: taskraft.fsm.RunRecord
+		(*SweepRecord)(nil),        // 29: taskraft.fsm.SweepRecord
+		(*Record)(nil),             // 30: taskraft.fsm.Record
+		(*BlockRecord)(nil),        // 31: taskraft.fsm.BlockRecord
+		(*RowsRecord)(nil),         // 32: taskraft.fsm.RowsRecord
+		(*SpilledRecord)(nil),      // 33: taskraft.fsm.SpilledRecord
+		(*GroupRecord)(nil),        // 34: taskraft.fsm.GroupRecord
+		(*Group)(nil),              // 35: taskraft.fsm.Group
+		(*GroupedRecord)(nil),      // 36: taskraft.fsm.GroupedRecord
+		nil,                        // 37: taskraft.fsm.SessionRecord.LabelsEntry
+		(*SetToken)(nil),           // 38: taskraft.fsm.SetToken
+		(*RetryDead)(nil),          // 39: taskraft.fsm.RetryDead
+		(*Label)(nil),              // 40: taskraft.fsm.Label
+		(*Amount)(nil),             // 41: taskraft.fsm.Amount
+		(*TaskSpec)(nil),           // 42: taskraft.fsm.TaskSpec
+		(*BroadcastSpec)(nil),      // 43: taskraft.fsm.BroadcastSpec
+		(*QueueSettings)(nil),      // 44: taskraft.fsm.QueueSettings
+		(*QueueWeight)(nil),        // 45: taskraft.fsm.QueueWeight
+		(*SetMember)(nil),          // 46: taskraft.fsm.SetMember
+		(*TaskFilter)(nil),         // 47: taskraft.fsm.TaskFilter
+		(*Change)(nil),             // 48: taskraft.fsm.Change
+	}
+)
+
 var file_snapshot_proto_depIdxs = []int32{
 	5,  // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
 	3,  // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord

@@ -40,6 +40,7 @@ var layers = []layer{
 		},
 		why: "the state machine decides the same on every master only if nothing but its input reaches it (C4)",
 	},
+	{dir: "fsm/feature", mine: []string{}, foreign: []string{}, std: []string{}, why: "every package may import it"},
 	{dir: "fsm/traceback", mine: []string{}, foreign: []string{}, std: []string{"cmp", "slices", "strings"}, why: "the state machine groups errors with it"},
 	{dir: "fsm/fsmpb", foreign: []string{"google.golang.org/protobuf"}, why: "log and snapshot messages stand alone"},
 	{dir: "cluster", mine: []string{"fsm", "fsm/fsmpb", "cluster/…", "internal/aligned", "internal/localuser", "internal/sleep", "internal/trust"}, why: "the cluster orders commands; it knows nothing of its users"},
@@ -160,7 +161,7 @@ var layers = []layer{
 		why: "it measures what callers see, by every protocol",
 	},
 	{
-		dir: "e2e/rollout", mine: []string{"client", "worker", "rpc/taskraftv1", "internal/lab/localcluster"},
+		dir: "e2e/rollout", mine: []string{"internal/trust", "client", "worker", "rpc/taskraftv1", "internal/lab/localcluster"},
 		why: "it replaces masters and workers as users do",
 	},
 	{
@@ -265,6 +266,8 @@ func layerOf(dir string) (layer, bool) {
 
 func (l layer) allows(from, imported string) bool {
 	switch {
+	case imported == module+"/fsm/feature": // constants that SDKs and masters share
+		return !within(from, "verify/model") && !within(from, "verify/checker")
 	case within(imported, module):
 		mine := strings.TrimPrefix(strings.TrimPrefix(imported, module), "/")
 		return within(mine, from) || slices.ContainsFunc(l.mine, func(allowed string) bool {
@@ -316,7 +319,7 @@ func TestSDKsLinkNoServer(t *testing.T) {
 					seen[next] = true
 					todo = append(todo, next)
 				}
-				if next == "fsm/rights" { // words, which masters and push workers read alike
+				if next == "fsm/rights" || next == "fsm/feature" { // names, which masters and SDKs share
 					continue
 				}
 				for _, banned := range []string{"cluster", "fsm", "cmd", "web", "tasktest"} {

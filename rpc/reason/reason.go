@@ -202,7 +202,7 @@ const (
 	// TaskEnded: FAILED_PRECONDITION. The task has finished or is being cancelled, so it accepts no
 	// signals.
 	TaskEnded = "TASK_ENDED"
-	// SignalTaken: ALREADY_EXISTS. Below feature level 3, a task accepts one signal per name. It has
+	// SignalTaken: ALREADY_EXISTS. Below feature level 4, a task accepts one signal per name. It has
 	// already received a different one, or has stopped waiting for it.
 	SignalTaken = "SIGNAL_TAKEN"
 	// SignalDenied: PERMISSION_DENIED. The token may not signal the task. It needs the role `signal` in

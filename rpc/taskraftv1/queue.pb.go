@@ -9,14 +9,15 @@
 package taskraftv1
 
 import (
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
+
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	fieldmaskpb "google.golang.org/protobuf/types/known/fieldmaskpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
 )
 
 const (
@@ -175,20 +176,20 @@ type QueueSettings struct {
 	// count towards retain_bytes. Needs feature level 3.
 	RetainDeadBytes *uint64 `protobuf:"varint,112,opt,name=retain_dead_bytes,json=retainDeadBytes,proto3,oneof" json:"retain_dead_bytes,omitempty"`
 	// Only tokens with the role signal or admin may signal the queue's tasks: neither their submitter
-	// nor an operator. Needs feature level 3.
+	// nor an operator. Needs feature level 4.
 	RequireSignalRole *bool `protobuf:"varint,113,opt,name=require_signal_role,json=requireSignalRole,proto3,oneof" json:"require_signal_role,omitempty"`
 	// Run the tasks of each concurrency key one at a time in the order of their ids (FIFO), also across
-	// retries. It cannot be combined with a max_running_per_key other than 1. Needs feature level 3.
+	// retries. It cannot be combined with a max_running_per_key other than 1. Needs feature level 4.
 	Ordered *Ordering `protobuf:"varint,120,opt,name=ordered,proto3,enum=taskraft.v1.Ordering,oneof" json:"ordered,omitempty"`
 	// How many bytes from the beginning of each attempt's output are stored, in addition to its last
 	// 64 KiB. The default is 1 MiB, the maximum is 1 GiB, and 0 stores none. It applies while the
-	// archive is on, to tasks without complete_output. Needs feature level 3.
+	// archive is on, to tasks without complete_output. Needs feature level 4.
 	KeepOutput *uint64 `protobuf:"varint,130,opt,name=keep_output,json=keepOutput,proto3,oneof" json:"keep_output,omitempty"`
 	// Which tasks go to the archive when retention removes them. The default is all, except those for
-	// which the task or the queue sets a retention period. Needs feature level 3.
+	// which the task or the queue sets a retention period. Needs feature level 4.
 	Archive *Archiving `protobuf:"varint,150,opt,name=archive,proto3,enum=taskraft.v1.Archiving,oneof" json:"archive,omitempty"`
 	// Whether archived tasks keep their payloads, results and steps. The default is true. Needs feature
-	// level 3.
+	// level 4.
 	ArchivePayloads *bool `protobuf:"varint,151,opt,name=archive_payloads,json=archivePayloads,proto3,oneof" json:"archive_payloads,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1891,42 +1892,45 @@ func file_taskraft_v1_queue_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_queue_proto_rawDescData
 }
 
-var file_taskraft_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_taskraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
-var file_taskraft_v1_queue_proto_goTypes = []any{
-	(Archiving)(0),                // 0: taskraft.v1.Archiving
-	(Ordering)(0),                 // 1: taskraft.v1.Ordering
-	(*QueueSettings)(nil),         // 2: taskraft.v1.QueueSettings
-	(*RateLimit)(nil),             // 3: taskraft.v1.RateLimit
-	(*Queue)(nil),                 // 4: taskraft.v1.Queue
-	(*BlockedKey)(nil),            // 5: taskraft.v1.BlockedKey
-	(*Unserved)(nil),              // 6: taskraft.v1.Unserved
-	(*DeleteQueueRequest)(nil),    // 7: taskraft.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),   // 8: taskraft.v1.DeleteQueueResponse
-	(*ListQueuesRequest)(nil),     // 9: taskraft.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),    // 10: taskraft.v1.ListQueuesResponse
-	(*GetQueueRequest)(nil),       // 11: taskraft.v1.GetQueueRequest
-	(*GetQueueResponse)(nil),      // 12: taskraft.v1.GetQueueResponse
-	(*PauseQueueRequest)(nil),     // 13: taskraft.v1.PauseQueueRequest
-	(*PauseQueueResponse)(nil),    // 14: taskraft.v1.PauseQueueResponse
-	(*ResumeQueueRequest)(nil),    // 15: taskraft.v1.ResumeQueueRequest
-	(*ResumeQueueResponse)(nil),   // 16: taskraft.v1.ResumeQueueResponse
-	(*UpdateQueueRequest)(nil),    // 17: taskraft.v1.UpdateQueueRequest
-	(*UpdateQueueResponse)(nil),   // 18: taskraft.v1.UpdateQueueResponse
-	(*PurgeQueueRequest)(nil),     // 19: taskraft.v1.PurgeQueueRequest
-	(*PurgeQueueResponse)(nil),    // 20: taskraft.v1.PurgeQueueResponse
-	nil,                           // 21: taskraft.v1.QueueSettings.WeightsEntry
-	nil,                           // 22: taskraft.v1.Unserved.RequireEntry
-	nil,                           // 23: taskraft.v1.Unserved.NeedsEntry
-	(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
-	(*Backoff)(nil),               // 25: taskraft.v1.Backoff
-	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
-	(TaskState)(0),                // 27: taskraft.v1.TaskState
-	(*Call)(nil),                  // 28: taskraft.v1.Call
-	(*Position)(nil),              // 29: taskraft.v1.Position
-	(Consistency)(0),              // 30: taskraft.v1.Consistency
-	(*fieldmaskpb.FieldMask)(nil), // 31: google.protobuf.FieldMask
-}
+var (
+	file_taskraft_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+	file_taskraft_v1_queue_proto_msgTypes  = make([]protoimpl.MessageInfo, 22)
+	file_taskraft_v1_queue_proto_goTypes   = []any{
+		Archiving(0),                  // 0: taskraft.v1.Archiving
+		Ordering(0),                   // 1: taskraft.v1.Ordering
+		(*QueueSettings)(nil),         // 2: taskraft.v1.QueueSettings
+		(*RateLimit)(nil),             // 3: taskraft.v1.RateLimit
+		(*Queue)(nil),                 // 4: taskraft.v1.Queue
+		(*BlockedKey)(nil),            // 5: taskraft.v1.BlockedKey
+		(*Unserved)(nil),              // 6: taskraft.v1.Unserved
+		(*DeleteQueueRequest)(nil),    // 7: taskraft.v1.DeleteQueueRequest
+		(*DeleteQueueResponse)(nil),   // 8: taskraft.v1.DeleteQueueResponse
+		(*ListQueuesRequest)(nil),     // 9: taskraft.v1.ListQueuesRequest
+		(*ListQueuesResponse)(nil),    // 10: taskraft.v1.ListQueuesResponse
+		(*GetQueueRequest)(nil),       // 11: taskraft.v1.GetQueueRequest
+		(*GetQueueResponse)(nil),      // 12: taskraft.v1.GetQueueResponse
+		(*PauseQueueRequest)(nil),     // 13: taskraft.v1.PauseQueueRequest
+		(*PauseQueueResponse)(nil),    // 14: taskraft.v1.PauseQueueResponse
+		(*ResumeQueueRequest)(nil),    // 15: taskraft.v1.ResumeQueueRequest
+		(*ResumeQueueResponse)(nil),   // 16: taskraft.v1.ResumeQueueResponse
+		(*UpdateQueueRequest)(nil),    // 17: taskraft.v1.UpdateQueueRequest
+		(*UpdateQueueResponse)(nil),   // 18: taskraft.v1.UpdateQueueResponse
+		(*PurgeQueueRequest)(nil),     // 19: taskraft.v1.PurgeQueueRequest
+		(*PurgeQueueResponse)(nil),    // 20: taskraft.v1.PurgeQueueResponse
+		nil,                           // 21: taskraft.v1.QueueSettings.WeightsEntry
+		nil,                           // 22: taskraft.v1.Unserved.RequireEntry
+		nil,                           // 23: taskraft.v1.Unserved.NeedsEntry
+		(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
+		(*Backoff)(nil),               // 25: taskraft.v1.Backoff
+		(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+		TaskState(0),                  // 27: taskraft.v1.TaskState
+		(*Call)(nil),                  // 28: taskraft.v1.Call
+		(*Position)(nil),              // 29: taskraft.v1.Position
+		Consistency(0),                // 30: taskraft.v1.Consistency
+		(*fieldmaskpb.FieldMask)(nil), // 31: google.protobuf.FieldMask
+	}
+)
+
 var file_taskraft_v1_queue_proto_depIdxs = []int32{
 	24, // 0: taskraft.v1.QueueSettings.timeout:type_name -> google.protobuf.Duration
 	25, // 1: taskraft.v1.QueueSettings.backoff:type_name -> taskraft.v1.Backoff

@@ -97,7 +97,7 @@ func (m *Table) setStuck(s *session, fences []uint64) {
 // amounts does not fit, smaller ones go on for a while. Then one session of the queue makes room for
 // it, and starts only tasks that need nothing.
 func (m *Table) beside(s *session) func(*Task) bool {
-	if m.level >= 3 {
+	if m.level >= 4 {
 		return m.besideReserved(s)
 	}
 	free := m.free(s)

@@ -29,7 +29,7 @@ type Batch struct {
 	followUp, onSuccess []*fsmpb.TaskSpec
 	gone                map[string]int64
 
-	// What it needs of retention, from level 3 on.
+	// What it needs of retention, from level 4 on.
 	keeps   bool
 	related bool   // some of its tasks depend on others
 	entered uint64 // of made: those that are complete
@@ -130,7 +130,7 @@ func (m *Table) addBatch(spec *fsmpb.BatchSpec) *Batch {
 	m.lastBatch++
 	b := &Batch{
 		ID: m.lastBatch, Maker: m.caller.number(), request: spec.GetRequestId(), touched: m.now, gone: make(map[string]int64),
-		followUp: spec.GetFollowUp(), onSuccess: spec.GetOnSuccess(), keeps: m.level >= 3, keepResults: spec.GetKeepResults(),
+		followUp: spec.GetFollowUp(), onSuccess: spec.GetOnSuccess(), keeps: m.level >= 4, keepResults: spec.GetKeepResults(),
 	}
 	m.batches[b.ID] = b
 	return b
@@ -252,7 +252,7 @@ func (m *Table) stage(b *Batch, c *fsmpb.StageBatch, r *Result) {
 	}
 }
 
-// addChunk adds tasks to a batch. Before level 3, parents that have succeeded need not be there any more.
+// addChunk adds tasks to a batch. Before level 4, parents that have succeeded need not be there any more.
 func (m *Table) addChunk(b *Batch, c *fsmpb.StageBatch) {
 	c = proto.CloneOf(c)
 	b.chunks, b.Total, b.touched = append(b.chunks, c), b.Total+uint64(len(c.GetTasks())), m.now

@@ -13,7 +13,7 @@ import (
 func (m *Table) group(t *Task) uint64 {
 	text := t.Reason
 	switch {
-	case t.Error != "" && m.level >= 3:
+	case t.Error != "" && m.level >= 4:
 		text = title(t.Error)
 	case t.Error != "":
 		text = fingerprint(t.Error)
@@ -25,7 +25,7 @@ func (m *Table) group(t *Task) uint64 {
 	return max(h.Sum64(), 1)
 }
 
-// variableParts matches what errors of one group may differ in below level 3: quoted parts,
+// variableParts matches what errors of one group may differ in below level 4: quoted parts,
 // hexadecimal words and numbers.
 var variableParts = regexp.MustCompile(`"[^"]*"|'[^']*'|` + "`[^`]*`" + `|\b0x\w+|\b[0-9A-Fa-f-]{8,}\b|[0-9]+`)
 

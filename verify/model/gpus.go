@@ -7,7 +7,7 @@ const numberedGPUs = 64
 
 // giveGPUs gives a task that starts the lowest numbers that no handler of the session has.
 func (m *Table) giveGPUs(s *session, t *Task) {
-	if m.level < 3 || t.needs["gpu"] == 0 {
+	if m.level < 4 || t.needs["gpu"] == 0 {
 		return
 	}
 	t.GPUs = nil

@@ -1,6 +1,6 @@
 package model
 
-// From feature level 3 on, retention keeps the records that other tasks can read or resume (S26).
+// From feature level 4 on, retention keeps the records that other tasks can read or resume (S26).
 
 // demand is how much a record is needed.
 type demand int
@@ -15,7 +15,7 @@ const (
 func (m *Table) findNeeds() {
 	clear(m.needed)
 	clear(m.neededBatches)
-	if m.level < 3 {
+	if m.level < 4 {
 		return
 	}
 	raise := func(of map[uint64]demand, id uint64, how demand) {

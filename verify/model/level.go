@@ -25,7 +25,7 @@ func (m *Table) finalize(c *fsmpb.Finalize) Result {
 	if !ok {
 		return Result{Outcome: "LEVEL_REFUSED"}
 	}
-	if m.level < 3 && c.GetLevel() >= 3 { // groups of dead tasks get other ids
+	if m.level < 4 && c.GetLevel() >= 4 { // groups of dead tasks get other ids
 		m.finishDeadRetries()
 	}
 	m.level = c.GetLevel()

@@ -88,7 +88,7 @@ func (m *Table) after(t *Task, s *fsmpb.TaskSpec, at place) {
 		return
 	}
 	t.afterRun, t.pending, t.parents = s.GetAfterRun(), make(map[uint64]bool), parentsOf(s, at)
-	t.reads = m.level >= 3
+	t.reads = m.level >= 4
 	hopeless, how := uint64(0), ""
 	for _, id := range t.parents {
 		p := m.tasks[id]

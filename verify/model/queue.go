@@ -105,12 +105,12 @@ func (u usage) room(m *Table, q *queue, key string) bool {
 
 var keyWithLimit = regexp.MustCompile(`^limit=0*([1-9][0-9]*):`)
 
-// keyLimit is how many tasks of a concurrency key may run. From level 3 on, a key such as
+// keyLimit is how many tasks of a concurrency key may run. From level 4 on, a key such as
 // "limit=8:name" replaces the default, but neither a limit that the queue sets nor that of an ordered queue.
 func (m *Table) keyLimit(q *queue, key string) int {
 	ofQueue := int(pick(nil, q.set.MaxRunningPerKey, 1))
 	found := keyWithLimit.FindStringSubmatch(key)
-	if m.level < 3 || found == nil || q.set.GetOrdered() != unordered {
+	if m.level < 4 || found == nil || q.set.GetOrdered() != unordered {
 		return ofQueue
 	}
 	own, err := strconv.ParseInt(found[1], 10, 32)

@@ -12,7 +12,7 @@ import (
 type deed struct {
 	position int
 	fence    uint64
-	wait     *wait // nil: it is no wait, or one from before level 3 that has ended
+	wait     *wait // nil: it is no wait, or one from before level 4 that has ended
 }
 
 func (t *Task) deedAt(i int) deed {
@@ -106,7 +106,7 @@ func (t *Task) goBack(name string) {
 	t.round++
 }
 
-// retrySteps lets a retried task try again what has failed. From level 3 on that is only what its
+// retrySteps lets a retried task try again what has failed. From level 4 on that is only what its
 // handler has not handled, and a call goes on with the same task (S25).
 func (m *Table) retrySteps(t *Task) {
 	var kept []step
@@ -114,7 +114,7 @@ func (m *Table) retrySteps(t *Task) {
 	for i, s := range t.steps {
 		called := m.tasks[s.task]
 		switch {
-		case m.level < 3 && s.error != "":
+		case m.level < 4 && s.error != "":
 		case (s.kind == aFailure || s.kind == aBackoff) && t.stuckAt(s.name):
 		case s.kind == aSignal && s.error != "" && !t.handled(i):
 		case s.kind == aCall && s.error != "" && s.fence == 0 && called != nil && !t.handled(i):

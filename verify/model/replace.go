@@ -23,7 +23,7 @@ func (t *Task) untouched() bool {
 
 // givesWay reports whether a debounced submit takes a task's place in some way.
 func (m *Table) givesWay(t *Task) bool {
-	return t.untouched() || m.level >= 3 && t.broadcast == nil && t.Batch == 0
+	return t.untouched() || m.level >= 4 && t.broadcast == nil && t.Batch == 0
 }
 
 // goesOn reports whether an older version is left to finish: a worker has it, or it is a workflow that
@@ -71,7 +71,7 @@ func (m *Table) heldKey(s *fsmpb.TaskSpec, becomes map[string]*fsmpb.TaskSpec, a
 	return m.takes(added, queue, more), 0
 }
 
-// debounce makes a submit the last version of its key (S28), from level 3 on. A holder that has never
+// debounce makes a submit the last version of its key (S28), from level 4 on. A holder that has never
 // started becomes it, unless it could then overtake an older version. Otherwise a new task does. Older
 // versions are marked; those that go on are waited for, and the other unfinished ones are cancelled.
 func (m *Table) debounce(s *fsmpb.TaskSpec) (outcome string, id uint64) {

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From level 3 on a session is reserved for a large task, as docs/guides/routing.md describes it.
+// From level 4 on a session is reserved for a large task, as docs/guides/routing.md describes it.
 
 func (s *session) stopMakingRoom() { s.makesRoom, s.roomFor = false, 0 }
 

@@ -30,7 +30,7 @@ func (m *Table) unfinishedRuns(schedule string) []*Task {
 // exclusive reports whether a schedule promises that its tasks do not overlap.
 func (m *Table) exclusive(schedule string) bool {
 	s := m.schedules[schedule]
-	return m.level >= 3 && s != nil && s.set.GetOverlap() != overlapAllow
+	return m.level >= 4 && s != nil && s.set.GetOverlap() != overlapAllow
 }
 
 // waitsItsTurn reports whether a task that the schedule gets now, new or retried, must wait for others.
@@ -39,13 +39,13 @@ func (m *Table) waitsItsTurn(schedule string) bool {
 }
 
 func (m *Table) noteRun(t *Task) {
-	if t.Schedule != "" && m.level >= 3 {
+	if t.Schedule != "" && m.level >= 4 {
 		m.finishedRuns = append(m.finishedRuns, finishedRun{t.Schedule, Run{FireTime: t.FireTime, At: m.now, Task: t.ID, State: t.State}})
 	}
 }
 
 func (m *Table) noteSkip(s *Schedule, at int64, why string) {
-	if m.level < 3 {
+	if m.level < 4 {
 		return
 	}
 	run := Run{FireTime: at, At: m.now, Skipped: why, Count: 1}

@@ -56,7 +56,7 @@ func (m *Table) setSchedule(c *fsmpb.SetSchedule) Result {
 	bare := set.Task // what belongs to one task alone is not every task's
 	bare.RequestId, bare.ContentDigest, bare.RunAt, bare.Traceparent, bare.Tracestate = "", 0, 0, nil, ""
 	bare.After, bare.AfterItems, bare.AfterRun = nil, nil, false
-	if m.level < 3 {
+	if m.level < 4 {
 		bare.OnSuccess, bare.OnDead = nil, nil
 	}
 	s := m.schedules[c.GetSchedule()]
@@ -165,7 +165,7 @@ func (m *Table) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id uint
 		}
 		// A schedule that makes up for all its times loses none to a run that it has just made up for.
 		alone := !late && s.InARow == 0 && (next == 0 || next > m.now)
-		lineUp := m.level >= 3 && !alone && s.set.GetMisfire() == misfireAll && s.set.GetOverlap() == overlapSkip
+		lineUp := m.level >= 4 && !alone && s.set.GetMisfire() == misfireAll && s.set.GetOverlap() == overlapSkip
 		s.From = at
 		s.InARow++
 		var ids []uint64
@@ -277,7 +277,7 @@ func (m *Table) launch(s *Schedule, times []int64, byHand, lineUp bool) (outcome
 		if t.heldBack = held; held {
 			t.State = Scheduled
 		}
-		if m.level < 3 {
+		if m.level < 4 {
 			s.exclusiveAfter = t.ID
 		}
 		s.LastTask, ids = t.ID, append(ids, t.ID)
@@ -287,12 +287,12 @@ func (m *Table) launch(s *Schedule, times []int64, byHand, lineUp bool) (outcome
 	return "ACCEPTED", ids
 }
 
-// forbidden reports whether a schedule's token could no longer submit its task. At level 3 a time then
+// forbidden reports whether a schedule's token could no longer submit its task. At level 4 a time then
 // makes none.
 func (m *Table) forbidden(s *Schedule) bool {
 	task := s.set.GetTask()
 	for _, spec := range slices.Concat(task.GetOnSuccess(), task.GetOnDead(), []*fsmpb.TaskSpec{task}) {
-		if m.level >= 3 && !m.numbered(s.Maker).may(submitRole(spec.GetKind()), cmp.Or(spec.GetQueue(), "default")) {
+		if m.level >= 4 && !m.numbered(s.Maker).may(submitRole(spec.GetKind()), cmp.Or(spec.GetQueue(), "default")) {
 			return true
 		}
 	}

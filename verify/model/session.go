@@ -20,7 +20,7 @@ type session struct {
 	clearing     bool     // drains so that a task can run alone
 	amounts      amounts
 	makesRoom    bool                // for a large task: it gets none that needs amounts
-	roomFor      uint64              // the task that it is reserved for, from level 3 on
+	roomFor      uint64              // the task that it is reserved for, from level 4 on
 	keptGPUs     map[uint64][]uint32 // like kept
 	kept         map[uint64]amounts  // what handlers keep that do not return, by their fences
 	hadMore      bool                // its process has said that it has less than before

@@ -34,7 +34,7 @@ type step struct {
 	fence, task   uint64
 	at            int64
 
-	// From level 3 on.
+	// From level 4 on.
 	newest          uint64 // the newest fence when it came from outside
 	wait            *wait  // that it has ended
 	sender, request string
@@ -95,7 +95,7 @@ func (t *Task) stepBytes() (n int) {
 
 // hasStepRoom reports whether a task has room for a step of so many bytes.
 func (m *Table) hasStepRoom(t *Task, size int) bool {
-	if m.level < 3 {
+	if m.level < 4 {
 		return len(t.steps) < 1000 && t.stepBytes()+size <= 1<<20
 	}
 	if len(t.steps)+len(t.waits) > 900 || t.stepBytes()+size > 1<<19 {
@@ -105,7 +105,7 @@ func (m *Table) hasStepRoom(t *Task, size int) bool {
 }
 
 // checkpoint records what attempts have done. The fence decides, as it does for completions; but a
-// refused step is no sign that an attempt has stopped. From level 3 on, what an attempt has done while
+// refused step is no sign that an attempt has stopped. From level 4 on, what an attempt has done while
 // it should stop is recorded all the same.
 func (m *Table) checkpoint(c *fsmpb.Checkpoint) Result {
 	if m.foreign(c.GetWorker()) {
@@ -116,7 +116,7 @@ func (m *Table) checkpoint(c *fsmpb.Checkpoint) Result {
 		t, current, outcome := m.checkFence(report{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "step", 0})
 		switch {
 		case current && t.State == Stopping:
-			if m.level >= 3 && len(i.GetStart()) == 0 {
+			if m.level >= 4 && len(i.GetStart()) == 0 {
 				m.record(t, i)
 			}
 			if outcome = "STALE_TIMED_OUT"; t.Stop == "cancelled" {
@@ -140,10 +140,10 @@ func (m *Table) checkpoint(c *fsmpb.Checkpoint) Result {
 	return r
 }
 
-// progress forgives a task that gets on its crashes, and from level 3 on its failures.
+// progress forgives a task that gets on its crashes, and from level 4 on its failures.
 func (m *Table) progress(t *Task) {
 	t.Crashes, t.Solo = 0, 0
-	if m.level >= 3 {
+	if m.level >= 4 {
 		t.Failures = 0
 	}
 }
@@ -179,7 +179,7 @@ func (m *Table) admitStep(t *Task, s step) string {
 	return "ACCEPTED"
 }
 
-// signal gives a task what it waits for, or will wait for. From level 3 on the signals of a name are
+// signal gives a task what it waits for, or will wait for. From level 4 on the signals of a name are
 // numbered, and the table decides who may send one.
 func (m *Table) signal(c *fsmpb.Signal) Result {
 	id := c.GetTask()
@@ -192,7 +192,7 @@ func (m *Table) signal(c *fsmpb.Signal) Result {
 	}
 	var r Result
 	s := step{label: label{kind: aSignal, name: c.GetName()}, result: string(c.GetPayload()), request: c.GetRequestId()}
-	if m.level >= 3 {
+	if m.level >= 4 {
 		byDefault := m.caller.number() == t.Maker || m.caller.may("operate", t.Queue)
 		if !m.caller.may("signal", t.Queue) && (!byDefault || m.queues[t.Queue].set.GetRequireSignalRole()) {
 			return Result{Outcome: "NOT_PERMITTED"}
@@ -211,7 +211,7 @@ func (m *Table) signal(c *fsmpb.Signal) Result {
 		r.Outcome = "NO_HANDLER"
 	default:
 		before := m.catchUp(t)
-		for m.level >= 3 && t.known(s.label) != nil {
+		for m.level >= 4 && t.known(s.label) != nil {
 			s.index++
 		}
 		if r.Outcome = m.admitStep(t, s); r.Outcome == "ACCEPTED" {
@@ -229,7 +229,7 @@ func (m *Table) endSteps(t *Task) {
 		m.later = append(m.later, chore{"cancel", w.task})
 	}
 	t.waits, t.parked, t.wakeAt, t.heldBack = t.calls(), false, 0, false
-	if t.State == Succeeded || m.level < 3 { // no retry resumes them
+	if t.State == Succeeded || m.level < 4 { // no retry resumes them
 		t.waits = nil
 	}
 	if t.State == Succeeded { // nobody needs the results

@@ -136,7 +136,7 @@ func (m *Table) submit(c *fsmpb.Submit) Result {
 			r.Outcomes[i], r.IDs[i] = "EXISTING", old.task
 			continue
 		}
-		if t := m.holder(s.GetUniqueKey()); m.level >= 3 && s.GetUniqueKey() != "" && replaces(s) && (t == nil || m.givesWay(t)) {
+		if t := m.holder(s.GetUniqueKey()); m.level >= 4 && s.GetUniqueKey() != "" && replaces(s) && (t == nil || m.givesWay(t)) {
 			r.Outcomes[i], r.IDs[i] = m.debounce(s)
 			continue
 		}
@@ -239,7 +239,7 @@ func (m *Table) follow(specs []*fsmpb.TaskSpec, task, batch, maker uint64) {
 		s = proto.CloneOf(s)
 		s.RequestId, s.UniqueKey, s.UniqueUntilStart, s.After, s.AfterItems = "", "", false, nil, nil
 		t := m.enter(s)
-		t.Follows, t.FollowsBatch, t.Maker, t.reads = task, batch, maker, m.level >= 3
+		t.Follows, t.FollowsBatch, t.Maker, t.reads = task, batch, maker, m.level >= 4
 		m.admit(t)
 	}
 }

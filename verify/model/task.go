@@ -93,7 +93,7 @@ type Task struct {
 	wakeAt   int64
 	round    uint32
 	heldBack bool        // it is a called task that waits for room in its group, or a schedule's that waits for its turn
-	child    bool        // a workflow has called it, from level 3 on
+	child    bool        // a workflow has called it, from level 4 on
 	received [][2]string // the names and request ids of the signals that earlier rounds received
 
 	reads   bool  // retention keeps its parents, or what it follows

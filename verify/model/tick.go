@@ -182,7 +182,7 @@ func (m *Table) tick(c *fsmpb.Tick) Result {
 	for again := true; again && !m.cut; {
 		records := len(m.tasks)
 		m.tickOnce(c)
-		freed := m.level >= 3 && len(m.tasks) != records // what the removed ones needed may go now
+		freed := m.level >= 4 && len(m.tasks) != records // what the removed ones needed may go now
 		released := !m.cut && m.releaseResults()
 		again = freed || released || len(m.notifying) > 0 || m.nextDue(c.GetSpareBefore()) != nil
 	}

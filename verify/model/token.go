@@ -81,10 +81,10 @@ func (m *Table) works(s *session, queue string) bool {
 	return n == 0 || m.numbered(n) != nil && m.numbered(n).may("work", queue)
 }
 
-// mayReceive reports whether permissions let a session run a broadcast. At level 3, one that a token
+// mayReceive reports whether permissions let a session run a broadcast. At level 4, one that a token
 // has submitted is only for workers of its queue, and of the queues where that token could submit the task.
 func (m *Table) mayReceive(s *session, t *Task) bool {
-	allowed := m.level < 3 || t.Maker == 0
+	allowed := m.level < 4 || t.Maker == 0
 	role := submitRole(t.Kind)
 	for _, q := range s.queues {
 		if sender := m.numbered(t.Maker); q.GetQueue() == t.Queue || sender != nil && sender.may(role, q.GetQueue()) {
@@ -101,11 +101,11 @@ func submitRole(kind string) string {
 	return "submit"
 }
 
-// guarded reports whether the caller cannot replace or delete a schedule: at level 3 that takes the
+// guarded reports whether the caller cannot replace or delete a schedule: at level 4 that takes the
 // token that has set it, or the role operate in its queue.
 func (m *Table) guarded(s *Schedule) bool {
 	queue := cmp.Or(s.set.GetTask().GetQueue(), "default")
-	return m.level >= 3 && m.caller != nil && m.caller.Number != s.Maker && !m.caller.may("operate", queue)
+	return m.level >= 4 && m.caller != nil && m.caller.Number != s.Maker && !m.caller.may("operate", queue)
 }
 
 // hidden reports whether the caller may not learn of a task: he has neither made nor replaced it, and

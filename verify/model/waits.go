@@ -15,7 +15,7 @@ type wait struct {
 	since, until int64 // until 0: no end
 	task         uint64
 
-	// From level 3 on.
+	// From level 4 on.
 	fence  uint64 // of the attempt that began it
 	group  string
 	limit  int
@@ -80,7 +80,7 @@ func (m *Table) deliver(t *Task, s step) {
 	if w != nil {
 		m.closeWait(t, w)
 	}
-	if s.at = m.now; m.level >= 3 {
+	if s.at = m.now; m.level >= 4 {
 		s.newest, s.wait = m.lastFence, w
 	}
 	t.steps = append(slices.Clip(t.steps), s)
@@ -97,11 +97,11 @@ func (m *Table) endTimers(t *Task) {
 	}
 }
 
-// catchUp comes before a step from outside: from level 3 on, times that have passed come first. It
+// catchUp comes before a step from outside: from level 4 on, times that have passed come first. It
 // returns how many steps there were.
 func (m *Table) catchUp(t *Task) int {
 	before := len(t.steps)
-	if m.level >= 3 {
+	if m.level >= 4 {
 		m.endTimers(t)
 	}
 	return before
@@ -151,7 +151,7 @@ func (m *Table) beginWaits(t *Task, fence uint64, asked []*fsmpb.Park) (all []be
 		} else if p.GetPatience() > 0 || l.kind != aSignal {
 			w.until = m.now + p.GetPatience()
 		}
-		if m.level >= 3 {
+		if m.level >= 4 {
 			w.fence, w.group, w.limit, t.Failures = fence, p.GetGroup(), int(p.GetLimit()), 0
 		}
 		m.touch(t)
@@ -165,7 +165,7 @@ func (t *Task) beyondLimit(w *wait) bool {
 	return w.limit > 0 && slices.Index(t.callsIn(w.group), w) >= w.limit
 }
 
-// submitCalled creates the tasks of new calls. From level 3 on they belong to the worker, and take the
+// submitCalled creates the tasks of new calls. From level 4 on they belong to the worker, and take the
 // caller's priority and labels.
 func (m *Table) submitCalled(caller *Task, all []begun) {
 	held := make(map[uint64]bool)
@@ -178,7 +178,7 @@ func (m *Table) submitCalled(caller *Task, all []begun) {
 		}
 		s := proto.CloneOf(b.asked.GetCall())
 		s.RequestId, s.UniqueKey, s.UniqueUntilStart, s.After, s.AfterItems = "", "", false, nil, nil
-		if m.level >= 3 && !b.asked.GetNoInherit() {
+		if m.level >= 4 && !b.asked.GetNoInherit() {
 			if s.Priority == nil && caller.Priority != 0 {
 				s.Priority = new(caller.Priority)
 			}
@@ -189,7 +189,7 @@ func (m *Table) submitCalled(caller *Task, all []begun) {
 			}
 		}
 		t := m.enterAs(b.task, s, m.now)
-		if t.Follows, t.Maker = caller.ID, caller.Maker; m.level >= 3 {
+		if t.Follows, t.Maker = caller.ID, caller.Maker; m.level >= 4 {
 			t.Maker, t.child = m.caller.number(), true
 			t.nested = t.Key == caller.Key && t.Queue == caller.Queue
 		}
@@ -222,7 +222,7 @@ func (m *Table) park(t *Task, digest uint64, start, cancel []*fsmpb.Park) {
 		}
 	}
 	all, there := m.beginWaits(t, fence, start)
-	if m.level >= 3 {
+	if m.level >= 4 {
 		if len(all) > 0 {
 			m.progress(t)
 		}
@@ -260,7 +260,7 @@ func (m *Table) answerCall(caller *Task, w *wait) {
 		s.error = "CANCELLED: its record was removed"
 	case t.State != Succeeded:
 		s.error = t.State + ": " + cmp.Or(t.Error, t.Reason)
-	case m.level >= 3 && m.hasStepRoom(caller, len(t.Result)), caller.stepBytes()+len(t.Result) <= 1<<20:
+	case m.level >= 4 && m.hasStepRoom(caller, len(t.Result)), caller.stepBytes()+len(t.Result) <= 1<<20:
 		s.result = string(t.Result)
 	default:
 		s.error = "its result is too large for the steps of one task"

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/verify/model"
 )
@@ -13,7 +14,7 @@ import (
 func (c *client) batch() *fsmpb.Command {
 	env := c.env
 	id := c.someBatch()
-	if env.table.FeatureLevel() >= 3 && env.chance(0.05) {
+	if env.has(feature.Output) && env.chance(0.05) {
 		return &fsmpb.Command{Kind: &fsmpb.Command_ForgetRequests{ForgetRequests: &fsmpb.ForgetRequests{BatchRequests: []uint64{id}, BatchResults: []uint64{id - id%2}}}}
 	}
 	have := env.table.Batch(id)
@@ -63,7 +64,7 @@ func (c *client) batchSpec(kind string) *fsmpb.BatchSpec {
 	if c.env.chance(0.4) {
 		s.OnSuccess = []*fsmpb.TaskSpec{c.followUp()}
 	}
-	if c.env.atLevel3() && c.env.chance(0.3) {
+	if c.env.has(feature.Output) && c.env.chance(0.3) {
 		s.KeepResults = int64(1+c.env.rng.IntN(20)) * second
 	}
 	return s

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -59,7 +60,7 @@ func (c *client) nextCommand() *fsmpb.Command {
 			return &fsmpb.Command{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: c.some()}}}
 		}
 		return c.retry()
-	case env.atLevel3() && env.chance(env.cfg.updates):
+	case env.has(feature.Updates) && env.chance(env.cfg.updates):
 		return c.update()
 	case env.chance(env.cfg.bulk):
 		return c.bulk()
@@ -67,12 +68,12 @@ func (c *client) nextCommand() *fsmpb.Command {
 		return c.operate()
 	case env.cfg.broadcasts && env.chance(0.04):
 		return c.changeBroadcasts()
-	case env.hasSteps() && env.chance(0.1), env.hasSteps() && env.atLevel3() && env.chance(0.2):
+	case env.hasSteps() && env.chance(0.1), env.hasSteps() && env.has(feature.Workflows) && env.chance(0.2):
 		return c.signal()
 	case env.cfg.schedules && env.chance(0.1):
 		return c.schedule()
 	case env.chance(0.02):
-		return &fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: c.some(), Archived: env.atLevel3() && env.chance(0.5)}}}
+		return &fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: c.some(), Archived: env.has(feature.Archive) && env.chance(0.5)}}}
 	case env.atLevel2() && env.chance(0.02):
 		return &fsmpb.Command{Kind: &fsmpb.Command_ForgetRequests{ForgetRequests: &fsmpb.ForgetRequests{RequestIds: []string{c.requestID(), c.requestID()}}}}
 	case len(c.parents) > 0 && env.chance(0.1):
@@ -168,7 +169,7 @@ func (c *client) spec() *fsmpb.TaskSpec {
 	if env.chance(0.1) {
 		s.ExpiresIn = 1 + env.rng.Int64N(3*second)
 	}
-	if env.atLevel3() && env.chance(0.1) {
+	if env.has(feature.Workflows) && env.chance(0.1) {
 		s.Deadline = 1 + env.rng.Int64N(6*second)
 	}
 	if env.chance(0.2) {
@@ -224,7 +225,7 @@ func (c *client) call(command *fsmpb.Command) {
 		return
 	}
 	c.seq++
-	one := &call{seq: c.seq, with: c.with, command: command, digested: c.env.atLevel3()}
+	one := &call{seq: c.seq, with: c.with, command: command, digested: c.env.has(feature.CallDigests)}
 	command.Principal = "client:sim"
 	c.open = append(c.open, one)
 	c.say(one, false)
@@ -300,7 +301,7 @@ func (c *client) repeatAnswered() {
 		return
 	}
 	sign(command, token)
-	if c.env.atLevel3() && c.env.chance(0.3) {
+	if c.env.has(feature.CallDigests) && c.env.chance(0.3) {
 		c.impersonate(one, command)
 		return
 	}

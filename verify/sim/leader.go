@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -132,7 +133,7 @@ func (env *simEnv) flush(answered bool) {
 	lazy := env.cfg.large > 0 && env.chance(0.4) // so that more happens between two ticks
 	if due := env.table.NextDueSparing(spare); due != 0 && due <= now && !lazy || env.chance(0.01) {
 		tick := &fsmpb.Tick{SpareBefore: spare}
-		if env.table.FeatureLevel() >= 3 && env.index%3 == 0 {
+		if env.has(feature.TickLimits) && env.index%3 == 0 {
 			tick.Most = fsm.MaxTransitions / 2
 		}
 		batch = append(batch, proposal{&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: tick}}, nil})

@@ -4,10 +4,36 @@ import (
 	"fmt"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// raiseLevel raises the table's feature level: mostly at the start, as new clusters do, or later, as
+// raise brings the table to the newest feature level: at once, as in a new cluster, or while work is
+// under way, as at the end of an upgrade. Most upgrades begin at the level before it.
+func (env *simEnv) raise() {
+	if env.cfg.oldLevel {
+		return
+	}
+	after := int64(0)
+	if env.chance(0.5) {
+		after = env.rng.Int64N(env.cfg.length)
+	}
+	if after%4 != 0 {
+		env.after(after/8, func() { env.finalize(fsm.Level - 1) })
+	}
+	env.after(after, func() { env.finalize(fsm.Level) })
+}
+
+func (env *simEnv) finalize(level uint32) {
+	if env.has(uint16(level)) {
+		return
+	}
+	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: level}}}, nil)
+	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: level}}}, nil)
+	env.after(5*second, func() { env.finalize(level) }) // for the case that the leader dies
+}
+
+// raiseLevel raises the table's feature level to 2: mostly at the start, as new clusters do, or later, as
 // after an upgrade.
 func (env *simEnv) raiseLevel() {
 	raise := func() {
@@ -41,7 +67,7 @@ func (env *simEnv) changeRetention() {
 			count := uint64(env.rng.IntN(100) * env.rng.IntN(4)) // 0: the default
 			env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: &fsmpb.SetRetention{Count: count}}}, nil)
 		}
-		if env.atLevel3() {
+		if env.has(feature.Archive) {
 			set := &fsmpb.SetArchive{Retain: int64(env.rng.IntN(3)) * fsm.Hour}
 			env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: set}}, nil)
 		}
@@ -70,6 +96,9 @@ func (env *simEnv) changeShares() {
 	})
 }
 
+// has reports whether commands of a feature may be proposed.
+func (env *simEnv) has(level uint16) bool { return env.table.FeatureLevel() >= level }
+
 // atLevel2 reports whether commands of feature level 2 may be proposed.
 func (env *simEnv) atLevel2() bool { return env.table.FeatureLevel() >= 2 }
 
@@ -79,7 +108,7 @@ func (c *client) retry() *fsmpb.Command {
 	if c.env.atLevel2() {
 		r.Dependents, r.AtOnce = c.env.chance(0.5), c.env.chance(0.2)
 	}
-	if c.env.atLevel3() && c.env.cfg.updates > 0 && c.env.chance(0.5) {
+	if c.env.has(feature.Updates) && c.env.cfg.updates > 0 && c.env.chance(0.5) {
 		r.Change = c.changeWithPayload()
 	}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: r}}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -15,7 +16,7 @@ func (env *simEnv) changeOrdering() {
 		return
 	}
 	change := func() {
-		if !env.atLevel3() {
+		if !env.has(feature.OrderedQueues) {
 			return
 		}
 		set := &fsmpb.QueueSettings{Ordered: new([]uint32{0, 1, 1, 2, 2}[env.rng.IntN(5)])}

@@ -10,28 +10,6 @@ import (
 // What feature level 2 brings: workers that name what they can run, hand tasks back with a reason
 // and have slots that are stuck.
 
-// raise brings the table to the newest feature level: at once, as in a new cluster, or while work
-// is under way, as at the end of an upgrade.
-func (env *simEnv) raise() {
-	if env.cfg.oldLevel {
-		return
-	}
-	after := int64(0)
-	if env.chance(0.5) {
-		after = env.rng.Int64N(env.cfg.length)
-	}
-	env.after(after, env.finalize)
-}
-
-func (env *simEnv) finalize() {
-	if env.table.FeatureLevel() >= fsm.Level {
-		return
-	}
-	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: fsm.Level}}}, nil)
-	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}}, nil)
-	env.after(5*second, env.finalize) // for the case that the leader dies
-}
-
 // needs gives a task a kind that not every worker runs.
 func (env *simEnv) needs(s *fsmpb.TaskSpec) {
 	if !env.cfg.kinds || env.chance(0.5) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/verify/model"
 )
@@ -167,7 +168,7 @@ func (c *client) schedule() *fsmpb.Command {
 		return &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{s.LastRun.Task}}}}
 	}
 	trigger := &fsmpb.TriggerSchedule{Schedule: name}
-	if env.atLevel3() && env.chance(0.5) {
+	if env.has(feature.ScheduleRuns) && env.chance(0.5) {
 		trigger.Backfill, trigger.FireTimes = env.chance(0.6), []int64{epoch - 9*second}
 		for n := env.rng.Int64N(4); n > 0 && trigger.Backfill; n-- {
 			trigger.FireTimes = append(trigger.FireTimes, epoch-n*second)
@@ -200,14 +201,14 @@ func (c *client) rule(name string) *fsmpb.SetSchedule {
 	if env.cfg.unique && name == "s1" {
 		s.Task.UniqueKey = "u1"
 	}
-	if env.atLevel3() {
-		env.drawLevel3(s)
+	if env.has(feature.ScheduleRuns) {
+		env.drawRunOptions(s)
 	}
 	return s
 }
 
-// drawLevel3 gives a schedule the options of feature level 3, at times.
-func (env *simEnv) drawLevel3(s *fsmpb.SetSchedule) {
+// drawRunOptions gives a schedule the options of feature level 4, at times.
+func (env *simEnv) drawRunOptions(s *fsmpb.SetSchedule) {
 	if env.chance(0.3) {
 		s.Overlap = uint32(fsm.OverlapQueue)
 	}
@@ -225,7 +226,7 @@ func (env *simEnv) drawLevel3(s *fsmpb.SetSchedule) {
 	}
 }
 
-// countRuns counts what happens to the tasks of schedules from feature level 3 on.
+// countRuns counts what happens to the tasks of schedules from feature level 4 on.
 func (env *simEnv) countRuns(e fsm.Event, c *fsmpb.Command) {
 	t := e.Task
 	if t == nil || t.Extras == nil || t.Extras.Schedule == "" {

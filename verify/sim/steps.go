@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -36,7 +37,7 @@ func (env *simEnv) checkSteps(t *fsm.Task) {
 // takeSteps lets an attempt record steps before it ends, or wait instead.
 func (o *worker) takeSteps(j *job, t *fsm.Task) {
 	o.env.checkSteps(t)
-	if o.env.hasSteps() && o.env.atLevel3() && o.steps && !j.releases() && o.env.chance(0.6) {
+	if o.env.hasSteps() && o.env.has(feature.Workflows) && o.steps && !j.releases() && o.env.chance(0.6) {
 		o.runWorkflow(j, t)
 		return
 	}
@@ -82,7 +83,7 @@ func (o *worker) wait(name string) *fsmpb.Park {
 // signal sends something to a task that may wait for it.
 func (c *client) signal() *fsmpb.Command {
 	s := &fsmpb.Signal{Task: c.some()[0], Name: fmt.Sprint("s", c.env.rng.IntN(maxSteps)), Payload: fmt.Append(nil, c.env.rng.IntN(2))}
-	if c.env.atLevel3() {
+	if c.env.has(feature.Workflows) {
 		return c.steerWorkflow(s)
 	}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: s}}

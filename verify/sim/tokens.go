@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/verify/model"
 )
@@ -38,7 +39,7 @@ func (env *simEnv) changeToken(name string) {
 	}
 	may := [][]string{{"work", "submit", "watch"}, {"work", "submit"}, {"work:a", "submit", "watch:b"}, {"admin"}, {"submit:a,b", "work:b*"}}
 	set := &fsmpb.SetToken{Name: name, Rights: may[env.rng.IntN(len(may))]}
-	if env.atLevel3() && env.chance(0.3) {
+	if env.has(feature.NarrowRoles) && env.chance(0.3) {
 		set.Rights = append(set.Rights, "signal:a", "backup")
 	}
 	line := func(expires int64) *fsmpb.TokenSecret {

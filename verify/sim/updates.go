@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -80,7 +81,7 @@ func (env *simEnv) drawContent(s *fsmpb.TaskSpec) {
 func (env *simEnv) changeSettings() {
 	env.every(6*second, func() {
 		set := new(fsmpb.QueueSettings)
-		if env.cfg.lengths && env.atLevel3() {
+		if env.cfg.lengths && env.has(feature.Updates) {
 			set.MaxTasks = new(2 + env.rng.Uint64N(30))
 			if !env.cfg.steps && env.chance(0.5) { // the model does not know the size of steps
 				set.MaxBytes = new(env.rng.Uint64N(100))

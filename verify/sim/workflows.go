@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Workflows of feature level 3, and what operators do to them. A handler has the steps e0, e1 and so on,
+// Workflows of feature level 4, and what operators do to them. A handler has the steps e0, e1 and so on,
 // each with an effect, and between them it waits for several things at once.
 
 const (

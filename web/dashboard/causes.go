@@ -10,6 +10,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/traceback"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -162,7 +163,7 @@ type deadCache struct {
 	groups []*fsm.DeadGroup
 }
 
-// allDeadGroups returns every group, with the title that it has from feature level 3 on. The caller must
+// allDeadGroups returns every group, with the title that it has from feature level 4 on. The caller must
 // not change them.
 func (h *Handler) allDeadGroups(ctx context.Context) []*fsm.DeadGroup {
 	c := &h.deadCache
@@ -177,7 +178,7 @@ func (h *Handler) allDeadGroups(ctx context.Context) []*fsm.DeadGroup {
 		more = false
 		h.table(ctx, func(m *fsm.Machine) {
 			for g := range first(m.DeadGroups(new(fsmpb.RetryDead), after), groupsAtOnce) {
-				if m.FeatureLevel() < 3 {
+				if m.FeatureLevel() < feature.ErrorTitles {
 					g.Error = traceback.Title(g.Message)
 				}
 				g.Error = cmp.Or(g.Error, noMessage)

@@ -31,7 +31,7 @@ func (p *taskPage) Bulk() (out []bulkAction) {
 		}
 	}
 	switch {
-	case f.DeadQuery() != "" && (p.counts == nil || p.counts["DEAD"] > 0): // this works below feature level 3 too
+	case f.DeadQuery() != "" && (p.counts == nil || p.counts["DEAD"] > 0): // this works below feature level 4 too
 		out = append(out, bulkAction{"filter.retry", "Retry all that match", f.DeadQuery()})
 	case len(f.States) == 0:
 		add("filter.again", "Retry all that failed", "DEAD")

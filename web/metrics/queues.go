@@ -7,6 +7,7 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 // perQueue is one series for each queue.
@@ -36,7 +37,7 @@ func (c *collector) queues(s sink, now int64) {
 	byTable, n := false, 0
 	rest := &fsm.Queue{Name: leader.Other}
 	_, _ = c.node.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
-		if byTable = m.FeatureLevel() >= 2; byTable {
+		if byTable = m.FeatureLevel() >= feature.NamedQueues; byTable {
 			rest.SubmittedTotal, rest.TrimmedTotal = m.UnnamedTotals()
 		}
 	})

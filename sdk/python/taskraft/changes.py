@@ -15,7 +15,7 @@ _KEYWORDS = {"queue": "to_queue", "timeout": "task_timeout"}  # where they diffe
 
 
 class Changes(TypedDict, total=False):
-    """What an update or a retry changes. See docs/guides/updating.md. Needs feature level 3."""
+    """What an update or a retry changes. See docs/guides/updating.md. Needs feature level 4."""
 
     to_queue: str  # moves the task, which keeps its id and its other options
     priority: int

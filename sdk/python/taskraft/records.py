@@ -432,21 +432,21 @@ class QueueSettings(Record):
     towards retain_bytes. Needs feature level 3."""
     require_signal_role: Field[bool | None] = optional(bool)
     """Only tokens with the role signal or admin may signal the queue's tasks: neither their
-    submitter nor an operator. Needs feature level 3."""
+    submitter nor an operator. Needs feature level 4."""
     ordered: Field[Ordering | None] = optional(unchanged)
     """Run the tasks of each concurrency key one at a time in the order of their ids (FIFO), also
     across retries. It cannot be combined with a max_running_per_key other than 1. Needs
-    feature level 3."""
+    feature level 4."""
     keep_output: Field[int | None] = optional(int)
     """How many bytes from the beginning of each attempt's output are stored, in addition to its
     last 64 KiB. The default is 1 MiB, the maximum is 1 GiB, and 0 stores none. It applies
-    while the archive is on, to tasks without complete_output. Needs feature level 3."""
+    while the archive is on, to tasks without complete_output. Needs feature level 4."""
     archive: Field[Archiving | None] = optional(unchanged)
     """Which tasks go to the archive when retention removes them. The default is all, except
-    those for which the task or the queue sets a retention period. Needs feature level 3."""
+    those for which the task or the queue sets a retention period. Needs feature level 4."""
     archive_payloads: Field[bool | None] = optional(bool)
     """Whether archived tasks keep their payloads, results and steps. The default is true. Needs
-    feature level 3."""
+    feature level 4."""
 
 
 class Unserved(Record):

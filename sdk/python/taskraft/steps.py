@@ -211,7 +211,7 @@ async def call_all(name: str, calls: dict[str, Call[R]], options: Json, blocking
     steps = current()
     if options:
         feature = "a fan-out" if "group" in options else "a call without inheritance"
-        await steps.need_level_3(feature, blocking)
+        await steps.need_workflows(feature, blocking)
     parks = []
     for each, call in calls.items():
         steps.take(CALL, each)
@@ -258,7 +258,7 @@ def restart_sync(*args: Any, **kwargs: Any) -> NoReturn:
 async def _restart(args: Any, kwargs: Any, blocking: bool) -> NoReturn:
     steps = current()
     steps.check("STEP_RESTART", "restart")
-    await steps.need_level_3("a restart", blocking)
+    await steps.need_workflows("a restart", blocking)
     attempt = steps.attempt
     handler = attempt.handler.using(queue=attempt.queue)  # a sealed payload is bound to its queue
     if handler.keys is not None and not handler.keys.seals_results_of(attempt):

@@ -166,7 +166,7 @@ class Submitted(Generic[R]):
             return TaskRecord(await self._masters.write("POST", path, body, timeout=timeout))
 
     async def update(self, *, timeout: Duration | None = None, **changes: Unpack[Changes]) -> TaskRecord:
-        """Changes a SCHEDULED or READY task. `delay=0` runs it now. Needs feature level 3."""
+        """Changes a SCHEDULED or READY task. `delay=0` runs it now. Needs feature level 4."""
         if not (body := to_changes(changes)):
             raise TypeError("want at least one change; the task's time limit is task_timeout")
         return TaskRecord(await self._masters.write("PATCH", f"/v1/tasks/{self.id}", body, timeout=timeout))

@@ -5,7 +5,7 @@ import { date, duration as durationRule, integer, isObject, requireOptions, rule
 import { type Duration, duration } from "./durations.js";
 import type { Json } from "./values.js";
 
-/** What an update or a retry changes. See docs/guides/updating.md. Needs feature level 3. */
+/** What an update or a retry changes. See docs/guides/updating.md. Needs feature level 4. */
 export interface Changes {
   /** Moves the task, which keeps its id and its other options. */
   queue?: string | undefined;

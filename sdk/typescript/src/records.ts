@@ -441,7 +441,7 @@ export interface SweepRecord {
 /**
  * DeadGroup is the set of tasks of one queue and kind whose errors have the same cause: the same type and the
  * same stack frame of the application or, without a stack, the same message apart from ids, paths and quoted
- * text. Below feature level 3, only numbers and quoted text may differ.
+ * text. Below feature level 4, only numbers and quoted text may differ.
  */
 export interface DeadGroupRecord {
   /** 16 hexadecimal digits, the same on every master. */
@@ -576,26 +576,26 @@ export interface QueueSettingsRecord {
   retainDeadBytes: number | undefined;
   /**
    * Only tokens with the role signal or admin may signal the queue's tasks: neither their submitter nor an
-   * operator. Needs feature level 3.
+   * operator. Needs feature level 4.
    */
   requireSignalRole: boolean | undefined;
   /**
    * Run the tasks of each concurrency key one at a time in the order of their ids (FIFO), also across retries. It
-   * cannot be combined with a max_running_per_key other than 1. Needs feature level 3.
+   * cannot be combined with a max_running_per_key other than 1. Needs feature level 4.
    */
   ordered: "ORDERING_OFF" | "ORDERING_ON" | "ORDERING_STRICT" | undefined;
   /**
    * How many bytes from the beginning of each attempt's output are stored, in addition to its last 64 KiB. The
    * default is 1 MiB, the maximum is 1 GiB, and 0 stores none. It applies while the archive is on, to tasks
-   * without complete_output. Needs feature level 3.
+   * without complete_output. Needs feature level 4.
    */
   keepOutput: number | undefined;
   /**
    * Which tasks go to the archive when retention removes them. The default is all, except those for which the task
-   * or the queue sets a retention period. Needs feature level 3.
+   * or the queue sets a retention period. Needs feature level 4.
    */
   archive: "ARCHIVING_ALL" | "ARCHIVING_FAILED" | "ARCHIVING_NONE" | undefined;
-  /** Whether archived tasks keep their payloads, results and steps. The default is true. Needs feature level 3. */
+  /** Whether archived tasks keep their payloads, results and steps. The default is true. Needs feature level 4. */
   archivePayloads: boolean | undefined;
 }
 

@@ -27,11 +27,11 @@ export interface RetryOptions extends RequestOptions {
   dependents?: boolean | undefined;
   /** Run without waiting for the task's own dependencies. */
   atOnce?: boolean | undefined;
-  /** Redo the workflow step with this name, and all that the handler did after it. Needs feature level 3. */
+  /** Redo the workflow step with this name, and all that the handler did after it. Needs feature level 4. */
   fromStep?: string | undefined;
-  /** Options for the new attempts. Needs feature level 3. */
+  /** Options for the new attempts. Needs feature level 4. */
   changes?: Changes | undefined;
-  /** A call with a new input, such as `send.call({ to: "ada@example.org" })`. Options from `using` count as changes. Needs feature level 3. */
+  /** A call with a new input, such as `send.call({ to: "ada@example.org" })`. Options from `using` count as changes. Needs feature level 4. */
   payload?: Call<unknown> | undefined;
 }
 
@@ -40,7 +40,7 @@ const RETRY: Shape<RetryOptions> = { ...REQUEST, dependents: boolean, atOnce: bo
 
 /** How to send a signal. */
 export interface SendSignalOptions extends RequestOptions {
-  /** An idempotency key: a task takes one signal with this name and this key. Needs feature level 3. */
+  /** An idempotency key: a task takes one signal with this name and this key. Needs feature level 4. */
   requestId?: string | undefined;
 }
 
@@ -135,7 +135,7 @@ export class Submitted<Result> {
 
   /**
    * Gives the task what its handler waits for, or will wait for. The handler receives the signals of one name in
-   * order. Below feature level 3 a task takes one signal for each name, and another is Refused with SIGNAL_TAKEN.
+   * order. Below feature level 4 a task takes one signal for each name, and another is Refused with SIGNAL_TAKEN.
    */
   async signal(name: string, value?: unknown, options?: SendSignalOptions): Promise<void> {
     await this.#masters.change("POST", `/v1/tasks/${this.id}:signal`, ...toSignal(name, value, options));

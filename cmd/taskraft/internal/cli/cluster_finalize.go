@@ -29,7 +29,7 @@ Until you finalize, old and new masters work together and you can roll any of th
 feature level can never be lowered. Once it is raised, an older master exits with status 13
 and cannot start until it is upgraded. The request is rejected unless every master responds
 and supports the level.`,
-		example: "  taskraft cluster finalize\n  taskraft cluster finalize --level 3",
+		example: "  taskraft cluster finalize\n  taskraft cluster finalize --level 4",
 		rows: concat(a.dataRows(), settings.Table{
 			{Flag: "level", Arg: "N", Value: settings.Int(&level, 1, maxLevel, &given), Doc: "permanently raise the cluster's feature level to N"},
 		}),

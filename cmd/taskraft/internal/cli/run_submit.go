@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/sleep"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -21,7 +22,6 @@ const (
 	runKeyPrefix = "run:"
 	// keepRunResults is how long a finished run waits to be collected.
 	keepRunResults = 7 * 24 * time.Hour
-	runLevel       = 3
 )
 
 func partKey(first uint64, number int) string {
@@ -69,7 +69,7 @@ func (r *runner) submit(ctx context.Context) error {
 func (r *runner) checkCluster(ctx context.Context) (time.Time, error) {
 	ctx, cancel := r.app.call(ctx)
 	defer cancel()
-	tooOld := fail(exitConflict, "taskraft cluster finalize\nuntil all masters are upgraded, use taskraft submit", "taskraft run needs a cluster at feature level %d", runLevel)
+	tooOld := fail(exitConflict, "taskraft cluster finalize\nuntil all masters are upgraded, use taskraft submit", "taskraft run needs a cluster at feature level %d", feature.Output)
 	err := r.client.ReleaseBatches(ctx, []uint64{0}, nil) // there is no such batch
 	if hasReason(err, reason.LevelRefused) {
 		return time.Time{}, tooOld
@@ -80,7 +80,7 @@ func (r *runner) checkCluster(ctx context.Context) (time.Time, error) {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		status, err := r.client.Status(ctx, addr)
 		cancel()
-		if err == nil && status.GetNewestFeatureLevel() < runLevel {
+		if err == nil && status.GetNewestFeatureLevel() < feature.Output {
 			return time.Time{}, tooOld
 		} else if err == nil {
 			break

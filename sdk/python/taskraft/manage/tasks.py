@@ -256,7 +256,7 @@ class TaskCalls(Calls):
     ) -> SweepRecord:
         """Retries the tasks that match, with any changes, and returns as cancel_all.
 
-        Without a state in the filter, only DEAD tasks match. Needs feature level 3.
+        Without a state in the filter, only DEAD tasks match. Needs feature level 4.
         """
         body = {**_bulk_body(filter, fields, dry_run), "dependents": dependents}
         return sweep_of(await self.masters.write("POST", "/v1/tasks:retry", body, timeout=timeout))

@@ -13,6 +13,7 @@ from urllib.parse import urlencode
 
 from ..background import Threads
 from ..errors import NoMaster, NotTrusted, Refused
+from ..feature import WORKFLOWS
 from ..wire import Interrupt
 from .identity import Identity
 
@@ -56,6 +57,6 @@ class Requests:
         if ask == "inputs":
             query = urlencode({"page_size": 1000, **more}, doseq=True)
             return self._me.read(f"/v1/tasks/{task}/inputs?{query}", self._interrupt)
-        if self.level < 3:
+        if self.level < WORKFLOWS:
             self.level = self._me.read("/v1/cluster/status", self._interrupt).get("feature_level", 1)
         return {"level": self.level}

@@ -88,7 +88,7 @@ async def wait_any(*waits: Awaitable[R]) -> tuple[int, R]:
     """
     tasks = [asyncio.ensure_future(w) for w in waits]
     try:
-        await current().need_level_3("a race between waits", blocking=False)
+        await current().need_workflows("a race between waits", blocking=False)
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         return next((i, task.result()) for i, task in enumerate(tasks) if task.done())
     finally:

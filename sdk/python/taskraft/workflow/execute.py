@@ -88,7 +88,7 @@ async def patience(steps: Steps, name: str, wanted: Duration, blocking: bool) ->
     if not seconds <= 100 * YEAR:
         raise Permanent(f"wait {name!r} lasts {seconds / 86400:.0f} days, want at most 100 years")
     if seconds > YEAR:
-        await steps.need_level_3("a wait of more than a year", blocking)
+        await steps.need_workflows("a wait of more than a year", blocking)
     return max(seconds, 0.0)
 
 
@@ -131,7 +131,7 @@ class _Step:
         if policy is not None:
             if index > first:
                 await self._back_off(index - 1, _delay(policy, index - 1 - first))
-            await self._steps.need_level_3("a step's retry policy", self._blocking)
+            await self._steps.need_workflows("a step's retry policy", self._blocking)
         if history.steps:  # the replay may yet cancel this branch, as the first run did
             await self._deliver({}, len(history.steps))
         self._check_branch()
@@ -172,7 +172,7 @@ class _Step:
         steps = self._steps
         if self._blocking or inside.get() or steps.running or not steps.stale:
             return
-        if steps.replay().racing and await steps.at_level_3(blocking=False):
+        if steps.replay().racing and await steps.has_workflows(blocking=False):
             await steps.catch_up(self._name, "checking waits", blocking=False)
 
     async def _mark_start(self) -> None:
@@ -182,7 +182,7 @@ class _Step:
         without ever being recorded.
         """
         steps, history, failures = self._steps, self._steps.history, self._steps.history.failures
-        if failures <= history.followed or not await steps.at_level_3(self._blocking):
+        if failures <= history.followed or not await steps.has_workflows(self._blocking):
             return
         if steps.marking is not None and steps.marking[0] >= failures:  # another branch is recording one
             with contextlib.suppress(TaskraftError):

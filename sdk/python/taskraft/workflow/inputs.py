@@ -108,7 +108,7 @@ def inputs_sync(task: Task[Any, Any] | None = None) -> Iterator[Input[Any]]:
 
 async def _page(task: Task[Any, Any] | None, token: str | None, blocking: bool) -> tuple[list[Input[Any]], str]:
     steps = current()
-    await steps.need_level_3("reading a task's inputs", blocking)
+    await steps.need_workflows("reading a task's inputs", blocking)
     records, token = await _list(steps, (), token or "", blocking)
     keys = task.keys if task else steps.keys
     wanted = (r for r in records if task is None or r.get("unavailable") or r.get("kind", "") == task.kind)

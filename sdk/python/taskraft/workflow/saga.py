@@ -94,7 +94,7 @@ class Saga:
             return
         steps.attempt.check()  # the next attempt decides
         text = str(final).encode(errors="replace")[: execute.MAX_ERROR].decode(errors="ignore")
-        if await steps.at_level_3(blocking):
+        if await steps.has_workflows(blocking):
             await self._stop(steps, text, blocking)
         same = final is not None and block.recorded in (None, text)
         texts = [str(final if same else block.recorded)]

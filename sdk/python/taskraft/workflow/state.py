@@ -18,6 +18,7 @@ from concurrent.futures import Future, wait
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from ..errors import Parked, Permanent, Stopped, TaskraftError
+from ..feature import WORKFLOWS
 from ..twins import finish
 from .block import Compensating, block_of
 from .branches import Task, inside, of_attempt, track_tasks
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("taskraft")
 
-MAX_STEPS = {False: (1000, 1 << 20), True: (20_000, 2 << 20)}  # and bytes, by at_level_3
+MAX_STEPS = {False: (1000, 1 << 20), True: (20_000, 2 << 20)}  # and bytes, by has_workflows
 MAX_STARTS = 1000  # waits in one request
 MAX_START_BYTES = 768 << 10
 MAX_REPORTED_BYTES = 192 << 10  # of the waits in a report, which shares its request with others
@@ -170,7 +171,7 @@ class Steps:
         history = self.history
         most, most_bytes = MAX_STEPS[False]
         if history.count + count > most or history.size >= most_bytes:
-            most, most_bytes = MAX_STEPS[await self.at_level_3(blocking)]
+            most, most_bytes = MAX_STEPS[await self.has_workflows(blocking)]
         with self.lock:
             if history.count + count > most or history.size >= most_bytes:
                 limit = f"a task can have {most} steps and {most_bytes >> 20} MiB of results"
@@ -244,19 +245,19 @@ class Steps:
             raise (Permanent if said["permanent"] else TaskraftError)(said["refused"])
         return said
 
-    async def at_level_3(self, blocking: bool) -> bool:
-        """Reports whether the cluster has feature level 3."""
+    async def has_workflows(self, blocking: bool) -> bool:
+        """Reports whether the cluster has feature level 4."""
         link = self.attempt.link
-        if link is not None and link.recorder.requests.level >= 3:
+        if link is not None and link.recorder.requests.level >= WORKFLOWS:
             return True
         level: int = (await self.ask({"ask": "level"}, blocking))["level"]
-        return level >= 3
+        return level >= WORKFLOWS
 
-    async def need_level_3(self, feature: str, blocking: bool) -> None:
+    async def need_workflows(self, feature: str, blocking: bool) -> None:
         """Fails permanently if the cluster lacks a feature."""
-        if not await self.at_level_3(blocking):
+        if not await self.has_workflows(blocking):
             how = "upgrade the masters and run taskraft cluster finalize"
-            raise Permanent(f"{feature} needs feature level 3: {how}")
+            raise Permanent(f"{feature} needs feature level {WORKFLOWS}: {how}")
 
     async def admit(self, keys: Collection[Key], blocking: bool) -> None:
         """Notes the waits of a saga, and ends a branch that must not continue because its saga has failed."""
@@ -386,7 +387,7 @@ class Steps:
     async def flush(self, blocking: bool) -> None:
         """Starts waits while the attempt continues, if the feature level allows it."""
         history = self.history
-        if not history.starts or not await self.at_level_3(blocking):
+        if not history.starts or not await self.has_workflows(blocking):
             return
         while history.starts:
             with self.lock:
@@ -415,18 +416,18 @@ class Steps:
             await self.flush(blocking)
         history.await_signals(self._signals)  # a wait that gets a new timer is started together with its cancel
         start = list(history.starts.values())
-        plain = bool(start) and start[0]["kind"] != BACKOFF and not _LEVEL_3 & start[0].keys()
+        plain = bool(start) and start[0]["kind"] != BACKOFF and not _NEWER_FIELDS & start[0].keys()
         if plain and len(start) == 1 and not history.open and not history.cancels:
             return {"park": start[0]}
         if not plain:
-            await self.need_level_3("waiting for a second signal of one name", blocking)
-        elif not await self.at_level_3(blocking):
-            self.warn("several waits at once need feature level 3: they take turns, in order")
+            await self.need_workflows("waiting for a second signal of one name", blocking)
+        elif not await self.has_workflows(blocking):
+            self.warn(f"several waits at once need feature level {WORKFLOWS}: they take turns, in order")
             return {"park": start[0]}
         return {"suspend": {"start": start, "cancel": [park_of(key) for key in history.cancels]}}
 
 
-_LEVEL_3 = {"index", "group", "no_inherit"}  # fields of a wait
+_NEWER_FIELDS = {"index", "group", "no_inherit"}  # fields of a wait
 
 
 def _fitting(parks: list[Json], room: int) -> list[Json]:

@@ -74,7 +74,7 @@ export class Tasks {
     return begun(await this.#masters.change("POST", "/v1/tasks:update", body, request));
   }
 
-  /** Retries the tasks that match a filter: DEAD ones, unless it names a state. Needs feature level 3. */
+  /** Retries the tasks that match a filter: DEAD ones, unless it names a state. Needs feature level 4. */
   async retry(filter: string, options: RequestOptions & { changes?: Changes; dependents?: boolean; dryRun?: boolean } = {}): Promise<BulkChange> {
     const request = checked("tasks.retry()", options, { changes: changesRule, dependents: boolean, dryRun: boolean });
     const changes = options.changes && toChanges("tasks.retry()", options.changes);

@@ -1,6 +1,7 @@
 /** The life of tasks in inline mode: a small model of the masters, whose clock jumps instead of waiting. */
 
 import { Refused, TaskraftError } from "../errors.js";
+import { WORKFLOWS } from "../feature.js";
 import type { Json } from "../values.js";
 import { hasEnded } from "../watcher.js";
 import { Attempt } from "../worker/attempt.js";
@@ -138,7 +139,7 @@ export class InlineCluster {
       const inputs = ((follows ? [follows] : (spec.after ?? [])) as string[]).map((id) => this.record(Number(id)));
       return { inputs: inputs.map((input) => ({ ...input.spec, ...input })) };
     }
-    return { level: 3 };
+    return { level: WORKFLOWS };
   }
 
   #start(task: InlineTask, parks: Json[]): void {

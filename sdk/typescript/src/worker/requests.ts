@@ -4,6 +4,7 @@
  */
 
 import { NoMaster, NotTrusted, Refused } from "../errors.js";
+import { WORKFLOWS } from "../feature.js";
 import { pause } from "../pause.js";
 import type { Json } from "../values.js";
 import type { Identity } from "./identity.js";
@@ -46,7 +47,7 @@ export class Requests {
       const query = new URLSearchParams([["page_size", "1000"], ["page_token", token], ...children.map((id: string) => ["children", id])]);
       return me.masters.get(`/v1/tasks/${task}/inputs?${query}`, { signal });
     }
-    if (this.#level < 3) {
+    if (this.#level < WORKFLOWS) {
       this.#level = (await me.masters.get("/v1/cluster/status", { signal })).feature_level ?? 1;
     }
     return { level: this.#level };

@@ -47,7 +47,7 @@ export class Markers {
       await session.reserve(name, 1);
       await this.record({ name: this.fresh("STEP_RUN", name, "started"), result: "", content_type: "" });
     };
-    if (failures > this.#followed && (await session.atLevel3())) {
+    if (failures > this.#followed && (await session.hasWorkflows())) {
       while (failures > this.#followed) {
         await (this.#marking ??= mark().finally(() => (this.#marking = undefined)));
       }

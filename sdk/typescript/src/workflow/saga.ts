@@ -102,7 +102,7 @@ export class Saga {
   async #stop(text: string): Promise<void> {
     const { session, replay, markers, permanent } = this.flow;
     const block = this.#block;
-    if (!(await replay.preparing(session.atLevel3()))) {
+    if (!(await replay.preparing(session.hasWorkflows()))) {
       return;
     }
     block.stopped = true;

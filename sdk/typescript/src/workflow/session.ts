@@ -1,6 +1,7 @@
 /** What a workflow asks of the masters, and the limits that it checks beforehand. */
 
 import { Permanent, Stopped, TaskraftError } from "../errors.js";
+import { WORKFLOWS } from "../feature.js";
 import type { Json } from "../values.js";
 import type { Attempt } from "../worker/attempt.js";
 import { History, keyOf, type Match } from "./history.js";
@@ -10,7 +11,7 @@ const MAX_START_BYTES = 768 << 10;
 const MAX_REPORTED_BYTES = 192 << 10; // of the waits in a report, which shares its request with others
 const YEAR = 365 * 86400;
 
-/** The hosts whose cluster is known to have feature level 3. A level is never lowered. */
+/** The hosts whose cluster is known to have feature level 4. A level is never lowered. */
 const current = new WeakSet<object>();
 
 /** The requests of one attempt. */
@@ -32,18 +33,18 @@ export class Session {
     return said;
   }
 
-  async atLevel3(): Promise<boolean> {
+  async hasWorkflows(): Promise<boolean> {
     const { host } = this.attempt;
-    if (!current.has(host) && (await this.ask({ ask: "level" })).level >= 3) {
+    if (!current.has(host) && (await this.ask({ ask: "level" })).level >= WORKFLOWS) {
       current.add(host);
     }
     return current.has(host);
   }
 
   /** Fails permanently if the cluster lacks a feature. */
-  async needLevel3(feature: string): Promise<void> {
-    if (!(await this.atLevel3())) {
-      throw new Permanent(`${feature} needs feature level 3: upgrade the masters and run taskraft cluster finalize`);
+  async needWorkflows(feature: string): Promise<void> {
+    if (!(await this.hasWorkflows())) {
+      throw new Permanent(`${feature} needs feature level ${WORKFLOWS}: upgrade the masters and run taskraft cluster finalize`);
     }
   }
 
@@ -53,7 +54,7 @@ export class Session {
       throw new Permanent(`wait "${name}" lasts ${Math.round(seconds / 86400)} days, want at most 100 years`);
     }
     if (seconds > YEAR) {
-      await this.needLevel3("a wait of more than a year");
+      await this.needWorkflows("a wait of more than a year");
     }
   }
 
@@ -62,7 +63,7 @@ export class Session {
     const { history } = this;
     const fits = (steps: number, mebibytes: number): boolean => history.count + count <= steps && history.size < mebibytes << 20;
     if (count > 0 && !fits(1000, 1)) {
-      const [steps, mebibytes] = (await this.atLevel3()) ? [20_000, 2] : [1000, 1];
+      const [steps, mebibytes] = (await this.hasWorkflows()) ? [20_000, 2] : [1000, 1];
       if (!fits(steps, mebibytes)) {
         throw new Permanent(`step "${name}" was not started: a task can have ${steps} steps and ${mebibytes} MiB of results; continue with a restart`);
       }
@@ -97,7 +98,7 @@ export class Session {
 
   async #flush(): Promise<void> {
     const { starts, open } = this.history;
-    while ((await this.atLevel3()) && starts.size > 0) {
+    while ((await this.hasWorkflows()) && starts.size > 0) {
       const start = fitting(starts, MAX_START_BYTES);
       const move = (from: Map<string, Json>, to: Map<string, Json>): void => start.forEach((park) => from.delete(keyOf(park)) && to.set(keyOf(park), park));
       move(starts, open);
@@ -125,9 +126,9 @@ export class Session {
       return { park: first };
     }
     if (!plain || racing) {
-      await this.needLevel3(racing ? "a race between waits" : "waiting for a second signal of one name");
-    } else if (!(await this.atLevel3())) {
-      this.attempt.write("several waits at once need feature level 3: they take turns, in order\n");
+      await this.needWorkflows(racing ? "a race between waits" : "waiting for a second signal of one name");
+    } else if (!(await this.hasWorkflows())) {
+      this.attempt.write(`several waits at once need feature level ${WORKFLOWS}: they take turns, in order\n`);
       return { park: first };
     }
     return { suspend: { start, cancel: history.cancels } };

@@ -83,7 +83,7 @@ export class Step {
     if (!this.#nested && flow.cancelling) {
       return flow.catchUp(this.promise, name, "after cancelling"); // the child must not run on beside a step that undoes its work
     }
-    if (racing && flow.stale && replay.onlyWaiting && (await replay.preparing(session.atLevel3()))) {
+    if (racing && flow.stale && replay.onlyWaiting && (await replay.preparing(session.hasWorkflows()))) {
       return flow.catchUp(this.promise, name, "checking waits"); // a signal or a timer may have won
     }
     const tried = await replay.running(() => this.#try(index, index - first));
@@ -107,7 +107,7 @@ export class Step {
     const { flow, name, policy } = this;
     const { session } = flow;
     if (policy) {
-      await session.needLevel3("a step's retry policy");
+      await session.needWorkflows("a step's retry policy");
     }
     await session.reserve(name, 1);
     await flow.markers.start(name);

@@ -190,7 +190,7 @@ export class Workflow {
       const key = this.#take("STEP_CALL", each);
       return { kind: "STEP_CALL", name: each, ...(positions.has(key) || open.has(key) ? {} : { call: this.attempt.callSpec(call), ...options }) };
     });
-    const steps = await this.wait(promise, name, parks, feature ? session.needLevel3(feature) : undefined);
+    const steps = await this.wait(promise, name, parks, feature ? session.needWorkflows(feature) : undefined);
     for (const done of steps) {
       if (done.omitted) {
         await replay.preparing(fetchOmitted(session, done));
@@ -295,7 +295,7 @@ export class Workflow {
     return this.#operation(async () => {
       const { attempt, session, replay } = this;
       this.#check("STEP_RESTART", "restart");
-      await replay.preparing(session.needLevel3("a restart"));
+      await replay.preparing(session.needWorkflows("a restart"));
       const { payload, contentType } = attempt.callSpec(new Call(attempt.kind, input, { queue: attempt.queue }));
       replay.ending.suspend("restart", { restart: { payload, content_type: contentType, received: session.history.received() } });
       return never();

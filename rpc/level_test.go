@@ -3,6 +3,7 @@ package rpc_test
 import (
 	"archive/tar"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/fieldmaskpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/cluster"
@@ -20,14 +22,31 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A cluster that was upgraded from level 2 rejects the options of level 3 until it is finalized.
-func TestScheduleOptionsBelowLevel3(t *testing.T) {
-	m := startMasterWith(t, nil, func(cfg *cluster.Config) {
-		unpack(t, "../cluster/testdata/v2/wal.tar.zst", cfg.DataDir)
+// startUpgraded starts a master from the data directory of the release with this feature level.
+func startUpgraded(t *testing.T, level int) *master {
+	return startMasterWith(t, nil, func(cfg *cluster.Config) {
+		unpack(t, fmt.Sprintf("../cluster/testdata/v%d/wal.tar.zst", level), cfg.DataDir)
 		// The only member's address is part of the data. Nothing listens on it or dials it.
 		cfg.Advertise = "127.84.65.83:17401"
 		cfg.Peers[0].Raft = cfg.Advertise
 	})
+}
+
+// A cluster that was upgraded from level 3 rejects the calls of level 4 until it is finalized.
+func TestCallsBelowLevel4(t *testing.T) {
+	m := startUpgraded(t, 3)
+	tasks := taskraftv1.NewTaskServiceClient(m.conn)
+	set := func(path string, s *taskraftv1.QueueSettings) func() error {
+		return func() error {
+			_, err := taskraftv1.NewQueueServiceClient(m.conn).UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{
+				Name: "q", Settings: s, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{path}},
+			})
+			return err
+		}
+	}
+	if err := set("retain_dead_count", &taskraftv1.QueueSettings{RetainDeadCount: new(uint64(9))})(); err != nil {
+		t.Errorf("a setting of level 3: %v", err)
+	}
 	c, ctx := taskraftv1.NewScheduleServiceClient(m.conn), t.Context()
 	create := func(change func(*taskraftv1.ScheduleSpec)) func() error {
 		return func() error {
@@ -38,7 +57,7 @@ func TestScheduleOptionsBelowLevel3(t *testing.T) {
 			return err
 		}
 	}
-	if _, err := c.CreateSchedule(ctx, createRequest("plain", "@yearly")); err != nil || m.node.FeatureLevel() != 2 {
+	if _, err := c.CreateSchedule(ctx, createRequest("plain", "@yearly")); err != nil || m.node.FeatureLevel() != 3 {
 		t.Fatalf("a schedule without new options at level %d: %v", m.node.FeatureLevel(), err)
 	}
 	past := timestamppb.New(time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC))
@@ -46,6 +65,16 @@ func TestScheduleOptionsBelowLevel3(t *testing.T) {
 		name, field string
 		call        func() error
 	}{
+		{"setting", "", set("keep_output", &taskraftv1.QueueSettings{KeepOutput: new(uint64(0))})},
+		{"unset setting", "", set("ordered", &taskraftv1.QueueSettings{})},
+		{"deadline", "deadline", func() error {
+			_, err := tasks.SubmitTask(ctx, &taskraftv1.SubmitTaskRequest{Task: &spec{Queue: "q", Deadline: durationpb.New(time.Hour)}})
+			return err
+		}},
+		{"update", "", func() error {
+			_, err := tasks.UpdateTasks(ctx, &taskraftv1.UpdateTasksRequest{Filter: "queue=q", Changes: &taskraftv1.TaskChanges{Priority: new(int32(1))}})
+			return err
+		}},
 		{"overlap", "spec.overlap", create(func(s *taskraftv1.ScheduleSpec) { s.Overlap = taskraftv1.OverlapPolicy_OVERLAP_QUEUE })},
 		{"jitter", "spec.jitter", create(func(s *taskraftv1.ScheduleSpec) { s.Jitter = durationpb.New(time.Minute) })},
 		{"on_success", "spec.task.on_success", create(func(s *taskraftv1.ScheduleSpec) { s.Task.OnSuccess = []*spec{{Queue: "q"}} })},
@@ -67,14 +96,14 @@ func TestScheduleOptionsBelowLevel3(t *testing.T) {
 			} else {
 				refused(t, err, codes.InvalidArgument, reason.InvalidField, use.field)
 			}
-			if !strings.Contains(err.Error(), "needs feature level 3") {
+			if !strings.Contains(err.Error(), "needs feature level 4") {
 				t.Errorf("the error does not name the level: %v", err)
 			}
 		})
 	}
 	// Finalizing is rejected until the master has recorded its new version.
 	for deadline := time.Now().Add(time.Minute); ; <-time.After(20 * time.Millisecond) {
-		err := m.node.Finalize(ctx, 3, false)
+		err := m.node.Finalize(ctx, 4, false)
 		if err == nil {
 			break
 		}
@@ -84,7 +113,7 @@ func TestScheduleOptionsBelowLevel3(t *testing.T) {
 	}
 	for _, use := range uses {
 		if err := use.call(); err != nil {
-			t.Errorf("%s at level 3: %v", use.name, err)
+			t.Errorf("%s at level 4: %v", use.name, err)
 		}
 	}
 }

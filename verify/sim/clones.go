@@ -4,30 +4,13 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Feature level 3 gives dead letters their own retention, and binds call numbers to their content.
-
-// atLevel3 reports whether commands of feature level 3 may be proposed.
-func (env *simEnv) atLevel3() bool { return env.table.FeatureLevel() >= 3 }
-
-// changeDeadRetention changes how long dead letters are kept, how many, and what is archived, again and again.
-func (env *simEnv) changeDeadRetention() {
-	env.every(12*second, func() {
-		if !env.atLevel3() || !env.cfg.smallRetention {
-			return
-		}
-		set := &fsmpb.QueueSettings{RetainDead: new(env.rng.Int64N(40 * second)), RetainDeadCount: new(env.rng.Uint64N(12))}
-		set.Archive, set.ArchivePayloads = new(uint32(*set.RetainDead%3)), new(*set.RetainDead%2 == 0)
-		queue := []string{"a", "b"}[env.rng.IntN(2)]
-		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: queue, Settings: set}}}, nil)
-	})
-}
-
 // digestOf stands for the digest of a client's request with this number.
 func (env *simEnv) digestOf(seq uint64) uint64 {
-	if !env.atLevel3() {
+	if !env.has(feature.CallDigests) {
 		return 0
 	}
 	return seq

@@ -1,0 +1,166 @@
+package cluster
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/taskraft/taskraft/cluster/backup"
+	"github.com/taskraft/taskraft/cluster/logstore"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// frozenBacklog is so many tasks that a master spills most of them.
+const frozenBacklog = 70_000
+
+// TestFrozenBackups restores each release's backup into the directory that the release left in the middle
+// of that restore. Every waiting task must come back (C5). TestFrozenDirectories opens the other directories
+// that -freeze writes here.
+func TestFrozenBackups(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	if *freeze {
+		freezeRestores(t)
+	}
+	files, err := filepath.Glob("testdata/v*/spilled.backup")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no frozen backups: %v", err)
+	}
+	for _, name := range files {
+		file, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		a, err := backup.Open(bytes.NewReader(file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		want, err := a.Table(t.Context(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		dir := filepath.Join(t.TempDir(), "n1")
+		thaw(t, filepath.Join(filepath.Dir(name), "restoring.tar.zst"), dir)
+		n := startFrozen(t, dir, "")
+		if _, err := n.RestoreWith(t.Context(), bytes.NewReader(file), RestoreOptions{ID: RestoreID{1}}); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if got := n.FeatureLevel(); got != a.Info.Level {
+			t.Errorf("%s: feature level %d after the restore, want %d: the cluster cannot roll back", name, got, a.Info.Level)
+		}
+		found := 0
+		n.table.Mu.RLock()
+		for task := range want.TasksBefore(1 << 62) {
+			if got, _ := n.table.M.Task(task.ID); task.Queue == "backlog" && got != nil && bytes.Equal(got.Payload, task.Payload) && got.RequestID == task.RequestID {
+				found++
+			}
+		}
+		n.table.Mu.RUnlock()
+		if n.shutdown(nil); found != frozenBacklog {
+			t.Errorf("%s: %d of %d waiting tasks were restored (C5)", name, found, frozenBacklog)
+		}
+	}
+}
+
+// freezeRestores writes a backup and three directories: the backup's master, whose snapshot names spilled
+// tasks, one with half of the backup in its log, and one with all of it and a commit that was never applied.
+func freezeRestores(t *testing.T) {
+	t.Helper()
+	file := freezeSpilled(t)
+	for name, size := range map[string]int{"restoring": len(file) / 2, "restored": len(file)} {
+		dir := filepath.Join(t.TempDir(), "n1")
+		n := startFrozen(t, dir, "")
+		if err := n.appendBackup(t.Context(), RestoreID{1}, io.NewSectionReader(bytes.NewReader(file), 0, int64(size))); err != nil {
+			t.Fatal(err)
+		}
+		log := logstore.Config{Path: n.dir.LogPath(), Owner: n.dir.Identity().Owner(), Logger: testLogger(t)}
+		if n.shutdown(nil); size == len(file) {
+			appendToStoppedLog(t, log, restoreEntry{id: RestoreID{1}, offset: int64(size), commit: true, now: time.Now().UnixNano(), keepTokens: true, paused: true}.encode())
+		}
+		keepFrozen(t, dir, name)
+	}
+	if err := os.WriteFile(fmt.Sprintf("testdata/v%d/spilled.backup", fsm.Level), file, 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func freezeSpilled(t *testing.T) (backupFile []byte) {
+	t.Helper()
+	cfg := testConfig(t, []Peer{{Name: "n1", Raft: frozenAddr}}, 0)
+	localSnapshots(0, &cfg)
+	n, err := Start(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { n.shutdown(nil) })
+	eventually(t, "it serves", func() bool { l, _ := n.Leader(); return l.Self })
+	life := &busyLife{t: t, n: n}
+	life.first()
+	var specs []*fsmpb.TaskSpec
+	for i := range frozenBacklog {
+		spec := &fsmpb.TaskSpec{Queue: "backlog", Kind: "resize", Payload: fmt.Appendf(nil, "image %d", i%1000)}
+		if i%1000 == 7 {
+			spec.RequestId, spec.Labels = fmt.Sprint("upload-", i), []*fsmpb.Label{{Key: "tenant", Value: "7"}}
+		}
+		if specs = append(specs, spec); len(specs) == backlogStep {
+			life.do(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}})
+			specs = nil
+		}
+	}
+	if err := n.raftNode.Load().snapshots.take(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if files, _ := filepath.Glob(filepath.Join(cfg.DataDir, "snapshots", "*", "*")); len(files) <= 2 {
+		t.Fatalf("the snapshot names no spilled tasks: %s", strings.Join(files, " "))
+	}
+	life.second()
+	var file bytes.Buffer
+	if _, err := n.Backup(t.Context(), 0, &file); err != nil {
+		t.Fatal(err)
+	}
+	n.shutdown(nil)
+	keepFrozen(t, cfg.DataDir, "spilled")
+	return file.Bytes()
+}
+
+func appendToStoppedLog(t *testing.T, cfg logstore.Config, data []byte) {
+	t.Helper()
+	store, err := logstore.Open(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var last raft.Log
+	if err = store.GetLog(store.Stats().Last, &last); err == nil {
+		err = store.StoreLog(&raft.Log{Index: last.Index + 1, Term: last.Term, Type: raft.LogCommand, Data: data})
+	}
+	if err := errors.Join(err, store.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// keepFrozen packs a stopped master's directory, and notes what this version finds in it.
+func keepFrozen(t *testing.T, dir, name string) {
+	t.Helper()
+	s, err := OpenRecovery(t.Context(), dir, "test", testLogger(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	facts := frozenFacts{Index: s.Info.Index, Hash: s.table.Hash()}
+	facts.Tasks, facts.Sessions, facts.Queues = s.Counts()
+	b, _ := json.MarshalIndent(facts, "", "  ")
+	to := fmt.Sprintf("testdata/v%d/%s", fsm.Level, name)
+	if err := errors.Join(s.Close(), os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to+".json", append(b, '\n'), 0o644), pack(dir, to+".tar.zst")); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,50 @@
+package feature
+
+// Newest is the highest level of any feature.
+const Newest = 4
+
+// The features of level 2. Level 1 is the first released format.
+const (
+	TaskMatching     = 2 // sessions announce what they can run and when they shut down, and releases have reasons
+	Resources        = 2 // tasks request amounts of a worker's resources
+	FairScheduling   = 2 // concurrency keys take turns and have rate limits
+	Debounce         = 2 // a submit replaces the waiting task of its unique key
+	Steps            = 2 // durable steps, and one wait at a time
+	Tokens           = 2 // access tokens
+	Lock             = 2 // the state records whether the cluster requires TLS
+	Kill             = 2 // a task can be moved to the dead-letter queue
+	RetryDependents  = 2 // a retried task waits for its parents, and can take its dependents along
+	ForgetRequests   = 2 // idempotency keys can be freed
+	EmptyBatches     = 2 // a batch may have no tasks
+	QueueRemoval     = 2 // queues can be deleted, and idle queues are removed
+	NamedQueues      = 2 // the state selects the queues that metrics show by name
+	ClusterRetention = 2 // a limit on the records of all queues, and counters of why records were removed
+	LastingPause     = 2 // a paused schedule stays paused when it is replaced
+)
+
+// The features of level 3.
+const (
+	DeadRetention = 3 // dead letters have their own retention
+	CallDigests   = 3 // a call number is bound to the content of its request
+	LoggedRestore = 3 // a backup is restored through the log
+)
+
+// The features of level 4.
+const (
+	Workflows       = 4 // several waits, retries that resume child tasks, repeated signals, inputs and deadlines
+	Archive         = 4 // records that retention removes are archived
+	Output          = 4 // stored output of attempts, and batches that keep their results
+	Updates         = 4 // waiting tasks can be changed, and tasks retried by a filter
+	OrderedQueues   = 4 // the tasks of a key run in order
+	KeyLimits       = 4 // a concurrency key can carry its own limit
+	LastVersionWins = 4 // a debounce also replaces tasks that have started
+	ScheduleRuns    = 4 // a schedule's runs wait for each other, and have a history, callbacks, jitter and backfills
+	Reservations    = 4 // a session is reserved for one large task
+	GPUs            = 4 // attempts are assigned particular GPUs
+	TokenReach      = 4 // a token's broadcasts and schedules stay within its permissions
+	NarrowRoles     = 4 // the roles signal and backup
+	ErrorTitles     = 4 // dead tasks are grouped by the title of their error
+	PackedStorage   = 4 // room for more idempotency keys, and snapshots that list them by age and name packed blocks
+	TickLimits      = 4 // a tick leaves a part of its entry's budget to other commands
+	RestoreIdentity = 4 // ids, fences and cursors differ between two restores of one backup
+)

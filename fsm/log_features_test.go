@@ -1,0 +1,86 @@
+package fsm
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// TestFieldsOfReleases sets each field of the log alone, wherever it can occur. It must be allowed at a
+// released level exactly if that release knows it.
+func TestFieldsOfReleases(t *testing.T) {
+	for level := uint16(1); level <= feature.Newest; level++ {
+		text, err := os.ReadFile(fmt.Sprintf("testdata/v%d/fields.txt", level))
+		if err != nil && level == feature.Newest {
+			return // not released
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		known, c := strings.Fields(string(text)), new(fsmpb.Command)
+		var try func(m protoreflect.Message, path []string)
+		try = func(m protoreflect.Message, path []string) {
+			for i := range m.Descriptor().Fields().Len() {
+				f := m.Descriptor().Fields().Get(i)
+				name, inside := string(f.Parent().Name()+"."+f.Name()), setSomehow(m, f)
+				switch _, exceeds := Exceeds(c, level); {
+				case exceeds == slices.Contains(known, name):
+					t.Errorf("%s in %v exceeds level %d: %t; correct addedFields (C5)", name, path, level, exceeds)
+				case !exceeds && inside != nil && !slices.Contains(path, name):
+					try(inside, append(path, name))
+				}
+				m.Clear(f)
+			}
+		}
+		try(c.ProtoReflect(), nil)
+	}
+}
+
+// setSomehow gives a field a value, and returns it if that is a message.
+func setSomehow(m protoreflect.Message, f protoreflect.FieldDescriptor) protoreflect.Message {
+	switch {
+	case f.IsMap():
+		entries := m.Mutable(f).Map()
+		entries.Set(f.MapKey().Default().MapKey(), entries.NewValue())
+	case f.IsList() && f.Message() != nil:
+		return m.Mutable(f).List().AppendMutable().Message()
+	case f.IsList():
+		list := m.Mutable(f).List()
+		list.Append(list.NewElement())
+	case f.Message() != nil:
+		return m.Mutable(f).Message()
+	default:
+		for _, v := range []any{true, "x", []byte("x"), int32(1), int64(1), uint32(1), uint64(1)} {
+			if fmt.Sprintf("%T", v) == fmt.Sprintf("%T", f.Default().Interface()) {
+				m.Set(f, protoreflect.ValueOf(v))
+			}
+		}
+	}
+	return nil
+}
+
+func TestNewValuesOfOldFields(t *testing.T) {
+	for what, c := range map[string]*fsmpb.Command{
+		"ordered":                  queueCmd(&fsmpb.SetQueue{Unset: []uint32{1, 30, 19}}),
+		"the overlap policy queue": {Kind: &fsmpb.Command_SetSchedule{SetSchedule: &fsmpb.SetSchedule{Overlap: uint32(OverlapQueue)}}},
+		"the role signal":          {Kind: &fsmpb.Command_SetToken{SetToken: &fsmpb.SetToken{Rights: []string{"read", "signal:mail"}}}},
+		"this kind of wait":        {Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Items: []*fsmpb.Failure{{Park: &fsmpb.Park{Kind: uint32(StepBackoff)}}}}}},
+	} {
+		if got, exceeds := Exceeds(c, 3); !exceeds || got != (Requirement{what, 4}) {
+			t.Errorf("%s at level 3: got %+v, %t", what, got, exceeds)
+		}
+	}
+}
+
+func BenchmarkExceeds(b *testing.B) {
+	c := submitCmd(benchSpecs(500)...)
+	for b.Loop() {
+		Exceeds(c, feature.Newest-1)
+	}
+}

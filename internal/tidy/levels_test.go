@@ -1,0 +1,52 @@
+package tidy
+
+import (
+	"fmt"
+	"go/ast"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+)
+
+func TestLevelsHaveNames(t *testing.T) {
+	tree := loaded(t)
+	isNumber := func(e ast.Expr) bool { _, ok := e.(*ast.BasicLit); return ok }
+	calls := func(n ast.Node, names ...string) bool {
+		call, ok := n.(*ast.CallExpr)
+		if !ok {
+			return false
+		}
+		method, ok := call.Fun.(*ast.SelectorExpr)
+		return ok && slices.Contains(names, method.Sel.Name)
+	}
+	for _, p := range tree.pkgs {
+		for _, f := range p.files {
+			if f.test || within(p.path, "verify") {
+				continue
+			}
+			ast.Inspect(f.File, func(n ast.Node) bool {
+				b, _ := n.(*ast.BinaryExpr)
+				if b != nil && calls(b.X, "FeatureLevel", "featureLevel") && isNumber(b.Y) ||
+					calls(n, "atLevel", "belowLevel", "requireLeaderLevel") && slices.ContainsFunc(n.(*ast.CallExpr).Args, isNumber) {
+					t.Errorf("%s: use a constant of fsm/feature, so that a feature can move to another level", tree.position(f, n))
+				}
+				return true
+			})
+		}
+	}
+}
+
+func TestSDKsAskForTheSameLevel(t *testing.T) {
+	for file, format := range map[string]string{
+		"sdk/python/taskraft/feature.py": "WORKFLOWS: Final = %d ",
+		"sdk/typescript/src/feature.ts":  "WORKFLOWS = %d;",
+	} {
+		text, err := os.ReadFile("../../" + file)
+		if want := fmt.Sprintf(format, feature.Workflows); err != nil || !strings.Contains(string(text), want) {
+			t.Errorf("%s lacks %q: %v", file, want, err)
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package rpc
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/rpc/reason"
+)
+
+// atLevel reports whether the cluster has reached a feature level. A level is never lowered, so what needs
+// it can be proposed from then on. A follower cannot know, and lets the proposal find out.
+func (s *Server) atLevel(ctx context.Context, level uint16) (reached bool) {
+	look := func(m *fsm.Machine) { reached = m.FeatureLevel() >= level }
+	for _, how := range []leader.Level{leader.Stale, leader.Linearizable} {
+		if _, err := s.node.Read(ctx, leader.ReadOptions{Level: how}, look); err != nil {
+			l, _ := s.node.Leader()
+			return !l.Self || s.node.FeatureLevel() >= uint32(level)
+		}
+		if reached {
+			break
+		}
+	}
+	return reached
+}
+
+// earlyText says that something needs a higher feature level than the cluster has.
+func earlyText(level uint16, what string) string {
+	return (&cluster.LevelError{What: what, Level: level}).Error()
+}
+
+// tooEarly rejects a call with earlyText.
+func tooEarly(level uint16, what string) error {
+	return statusError(codes.FailedPrecondition, reason.LevelRefused, earlyText(level, what), nil)
+}
+
+// belowLevel reports whether the cluster has not reached the feature level that an option of a task
+// needs. The leader is asked once for all tasks of a call.
+func (s *Server) belowLevel(v *violations, level uint16) bool {
+	if s.node == nil || s.node.FeatureLevel() >= uint32(level) {
+		return false
+	}
+	if v.atLevel[level] == nil {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		v.atLevel[level] = new(s.atLevel(ctx, level))
+	}
+	return !*v.atLevel[level]
+}
+
+// refuseEarlyOptions is the same check for the tasks that follow one of a push worker.
+func refuseEarlyOptions(level uint32, specs []*fsmpb.TaskSpec) error {
+	for _, spec := range specs {
+		spec.CompleteOutput = spec.GetCompleteOutput() && level >= feature.Output
+		switch {
+		case level < feature.Resources && len(spec.GetNeeds()) > 0:
+			return violated("follow_up", earlyNeeds)
+		case level < feature.Workflows && spec.GetDeadline() != 0:
+			return violated("follow_up", earlyText(feature.Workflows, "a deadline"))
+		}
+	}
+	return nil
+}
