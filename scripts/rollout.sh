@@ -13,6 +13,7 @@ status=0
 for commit in "${releases[@]}"; do
 	echo "rollout: beside release $commit" >&2
 	scripts/released.sh "bin/taskraft-$commit" "$commit"
-	bin/rollout -limit 15m -released "bin/taskraft-$commit" -rounds 5 -master-rounds 5 "$@" || status=1
+	level=$(sed -n "s/^$commit //p" scripts/releases.txt)
+	bin/rollout -limit 15m -released "bin/taskraft-$commit" -released-level "$level" -rounds 5 -master-rounds 5 "$@" || status=1
 done
 exit "$status"

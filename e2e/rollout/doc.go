@@ -12,10 +12,11 @@
 // Before that all masters are restarted, again and again, and each gets leadership as
 // soon as it is back: no call may fail and no task may be lost. The same holds at the
 // very beginning, when a cluster of the released version is upgraded master by master,
-// taken back, and upgraded again.
+// taken back, and upgraded again. The masters' state hashes must be equal after each restart.
 //
 //	main.go      options, the phases of a run, the verdict
 //	upgrade.go   masters of the released version, replaced by the one under test
+//	shop.go      the application that works meanwhile
 //	masters.go   restarts of masters, and what they cost
 //	workers.go   versions of workers, one beside the other
 //	load.go      what is submitted, and what became of it

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 )
 
@@ -18,6 +19,7 @@ func main() {
 	var o options
 	flag.StringVar(&o.binary, "taskraft", "bin/taskraft", "the taskraft binary")
 	flag.StringVar(&o.released, "released", "", "the released version's binary, for every third worker; empty: none")
+	flag.IntVar(&o.releasedLevel, "released-level", 1, "the released version's feature level")
 	flag.StringVar(&o.data, "data", ".data/rollout", "directory for the run's data, on a disk")
 	flag.IntVar(&o.rounds, "rounds", 10, "replace all workers so often")
 	flag.IntVar(&o.masterRounds, "master-rounds", 10, "restart all masters so often")
@@ -42,6 +44,7 @@ func main() {
 type options struct {
 	binary, released, data string
 	rounds, workers        int
+	releasedLevel          int
 	masterRounds           int
 	grace                  time.Duration
 }
@@ -57,31 +60,45 @@ func (v verdict) String() string {
 }
 
 func run(ctx context.Context, o options) (v verdict, err error) {
+	if o.released != "" {
+		if err := withCluster(o, func(c *localcluster.Cluster) error { return upgrade(ctx, c, o) }); err != nil {
+			return v, err
+		}
+	}
+	err = withCluster(o, func(c *localcluster.Cluster) (err error) {
+		v, err = rollOut(ctx, c, o)
+		return err
+	})
+	return v, err
+}
+
+// withCluster calls do with masters that are not started yet. Their data stays if it fails.
+func withCluster(o options, do func(*localcluster.Cluster) error) error {
 	dir, storage, err := localcluster.Scratch(o.data)
 	if err != nil {
-		return v, err
+		return err
 	}
 	fmt.Printf("rollout: data in %s on %s\n", dir, storage)
 	c, err := localcluster.NewCluster(o.binary, dir, 3)
 	if err != nil {
-		return v, err
+		return err
 	}
-	defer func() {
-		if err = errors.Join(err, c.Close()); err != nil {
-			fmt.Fprint(os.Stderr, c.Logs())
-			return
-		}
-		err = os.RemoveAll(dir)
-	}()
-	if o.released != "" {
-		err = upgrade(ctx, c, o.released)
-	} else if err = c.Start(); err == nil {
+	if err := errors.Join(do(c), c.Close()); err != nil {
+		fmt.Fprint(os.Stderr, c.Logs())
+		return err
+	}
+	return os.RemoveAll(dir)
+}
+
+// rollOut restarts all masters and replaces all workers, again and again.
+func rollOut(ctx context.Context, c *localcluster.Cluster, o options) (v verdict, err error) {
+	if err = c.Start(); err == nil {
 		_, err = c.Leader(ctx)
 	}
 	if err != nil {
 		return v, err
 	}
-	masters, err := restartMasters(ctx, c, make([]string, o.masterRounds))
+	masters, err := restartMasters(ctx, c, client.Config{Masters: c.Addrs()}, make([]string, o.masterRounds))
 	if fmt.Println(masters); err != nil || o.rounds == 0 {
 		return v, err
 	}
@@ -90,7 +107,7 @@ func run(ctx context.Context, o options) (v verdict, err error) {
 		return v, err
 	}
 	defer func() { err = errors.Join(err, fleet.close()) }()
-	load, err := newLoad(c.Addrs(), dir)
+	load, err := newLoad(c.Addrs(), c.Dir())
 	if err != nil {
 		return v, err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/worker"
 )
 
@@ -58,8 +60,8 @@ func (c *completions) count() int {
 }
 
 // restartMasters restarts all masters once with each of these binaries, "" for the one under test.
-func restartMasters(ctx context.Context, c *localcluster.Cluster, rounds []string) (v mastersVerdict, err error) {
-	cl, err := client.New(client.Config{Masters: c.Addrs()})
+func restartMasters(ctx context.Context, c *localcluster.Cluster, cfg client.Config, rounds []string) (v mastersVerdict, err error) {
+	cl, err := client.New(cfg)
 	if err != nil {
 		return v, err
 	}
@@ -72,7 +74,7 @@ func restartMasters(ctx context.Context, c *localcluster.Cluster, rounds []strin
 	running.Go(func() {
 		nothing := func(context.Context, *worker.Task) (worker.Result, error) { return worker.Result{}, nil }
 		_ = worker.Run(working, worker.Config{
-			Masters: c.Addrs(), Queues: []worker.Queue{{Name: "restarts"}}, Slots: 2 * submitters,
+			Masters: cfg.Masters, ClusterKeyFile: cfg.ClusterKeyFile, Queues: []worker.Queue{{Name: "restarts"}}, Slots: 2 * submitters,
 			Handlers: map[string]worker.Handler{"nothing": nothing}, OnOutcome: done.add,
 		})
 	})
@@ -136,5 +138,28 @@ func restartMaster(ctx context.Context, c *localcluster.Cluster, cl *client.Clie
 		return err
 	}
 	_, _ = cl.Transfer(ctx, m.Name) // refused while the master catches up: the present leader goes on
-	return c.Rejoined(ctx, m)
+	if err := c.Rejoined(ctx, m); err != nil {
+		return err
+	}
+	return compareHashes(ctx, c, cl)
+}
+
+// compareHashes compares the masters' state hashes at a recent log index. A hash covers every decision up
+// to its index, and masters of different versions do not compare theirs.
+func compareHashes(ctx context.Context, c *localcluster.Cluster, cl *client.Client) error {
+	var diverged error
+	err := localcluster.Poll(ctx, 10*time.Millisecond, "all masters know their hash at one index", func() bool {
+		var first *taskraftv1.GetStateHashResponse
+		for _, m := range c.Masters() {
+			h, err := cl.StateHash(ctx, m.GRPC, first.GetIndex())
+			if err != nil {
+				return false
+			}
+			if first = cmp.Or(first, h); h.GetHash() != first.GetHash() {
+				diverged = fmt.Errorf("%s and %s have different hashes at index %d (C1)", c.Masters()[0].Name, m.Name, h.GetIndex())
+			}
+		}
+		return true
+	})
+	return errors.Join(err, diverged)
 }

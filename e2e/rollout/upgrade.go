@@ -4,42 +4,71 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
+	"github.com/taskraft/taskraft/internal/trust"
 )
 
 // upgrade forms a cluster of the released version and replaces its masters by the version under
-// test, one after the other, then by the released one again, and forward for good. At each step
+// test, one after the other, then by the released one again, and forward once more. At each step
 // both versions lead a cluster of both. In the end the feature level is raised, as operators do.
-func upgrade(ctx context.Context, c *localcluster.Cluster, released string) (err error) {
-	for _, m := range c.Masters() {
-		m.Binary = released
-	}
-	if err := c.Start(); err != nil {
+// An application works throughout.
+func upgrade(ctx context.Context, c *localcluster.Cluster, o options) (err error) {
+	root, user, err := startReleased(ctx, c, o)
+	if err != nil {
 		return err
 	}
-	if _, err := c.Leader(ctx); err != nil {
+	admin, err := client.New(root)
+	if err != nil {
 		return err
 	}
-	v, err := restartMasters(ctx, c, []string{"", released, ""})
+	defer func() { err = errors.Join(err, admin.Close()) }()
+	app, err := startShop(ctx, admin, user, o.releasedLevel)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, app.close()) }()
+	v, err := restartMasters(ctx, c, root, []string{"", o.released, ""})
 	if fmt.Println(v, "(upgrade from the released version, and back)"); err != nil {
 		return fmt.Errorf("upgrade from the released version and back: %w", err)
 	}
-	cl, err := client.New(client.Config{Masters: c.Addrs()})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, cl.Close()) }()
-	members, err := cl.Members(ctx)
-	if err != nil {
-		return err
-	}
-	if _, err := cl.Finalize(ctx, members[0].GetFeatureLevel(), false); err != nil {
+	if _, err := admin.Finalize(ctx, feature.Newest, false); err != nil {
 		return fmt.Errorf("raise the feature level: %w", err)
+	}
+	if err := app.finish(ctx, admin); err != nil {
+		return fmt.Errorf("after the upgrade: %w", err)
 	}
 	if _, _, err := c.Digest(ctx); err != nil {
 		return fmt.Errorf("compare the tables after the upgrade: %w", err)
 	}
 	return nil
+}
+
+// startReleased starts the masters, with a cluster key and a token for the application if the release has them.
+func startReleased(ctx context.Context, c *localcluster.Cluster, o options) (root, user client.Config, err error) {
+	root.Masters, user.Masters = c.Addrs(), c.Addrs()
+	for _, m := range c.Masters() {
+		m.Binary = o.released
+	}
+	if o.releasedLevel >= feature.Tokens {
+		root.ClusterKeyFile, user.TokenFile = filepath.Join(c.Dir(), "cluster.key"), filepath.Join(c.Dir(), "token")
+		_, err = trust.WriteKey(root.ClusterKeyFile)
+	}
+	if err := errors.Join(err, c.UseKey(root.ClusterKeyFile), c.Start()); err != nil {
+		return root, user, err
+	}
+	if _, err := c.Leader(ctx); err != nil || user.TokenFile == "" {
+		return root, user, err
+	}
+	create := exec.CommandContext(ctx, o.released, "token", "create", "shop", "--may", "submit:shop,receipts", "--may", "work:shop,receipts", "--out", user.TokenFile)
+	create.Env = []string{"TASKRAFT_MASTERS=" + strings.Join(c.Addrs(), ","), "TASKRAFT_CLUSTER_KEY_FILE=" + root.ClusterKeyFile}
+	if out, err := create.CombinedOutput(); err != nil {
+		return root, user, fmt.Errorf("create a token: %w: %s", err, out)
+	}
+	return root, user, nil
 }
