@@ -60,7 +60,7 @@ type CompactedError struct {
 
 func (e *CompactedError) Error() string {
 	if e.Restored {
-		return fmt.Sprintf("read events: the cluster was restored or replaced after %s, and has different events; its oldest entry is %d", e.Since, e.Oldest)
+		return fmt.Sprintf("read events: the cluster was restored or replaced after %s, and has different events", e.Since)
 	}
 	return fmt.Sprintf("read events: events after %s are no longer retained; the oldest entry is %d", e.Since, e.Oldest)
 }

@@ -31,7 +31,7 @@ func (n *Node) logIdentity() logIdentity {
 	defer n.table.Mu.RUnlock()
 	m := n.table.M
 	index, _, _ := m.Position()
-	return logIdentity{index: index, mark: 0, restored: m.RestoreID() != "", restorable: m.NeverUsed()}
+	return logIdentity{index: index, mark: events.Mark(m.RestoreMark()), restored: m.RestoreID() != "", restorable: m.NeverUsed()}
 }
 
 // foreign reports whether a position is from another log, provided that the table is up to date.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"time"
 
 	"github.com/taskraft/taskraft/cluster/backup"
 	"github.com/taskraft/taskraft/cluster/datadir"
@@ -206,7 +205,7 @@ func (n *Node) commitRestore(ctx context.Context, o RestoreOptions, size int64) 
 	n.replica.refusing.Store(true)
 	defer n.replica.refusing.Store(false)
 	n.replica.drain(ctx)
-	commit := restoreEntry{id: o.ID, offset: size, commit: true, now: time.Now().UnixNano(), keepTokens: o.KeepTokens, paused: o.Paused}
+	commit := restoreEntry{id: o.ID, offset: size, commit: true, now: n.engine.Now(), keepTokens: o.KeepTokens, paused: o.Paused}
 	if _, err := n.replica.appendAnyway(commit.encode()).Wait(); err != nil {
 		return err
 	}

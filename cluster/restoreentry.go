@@ -37,7 +37,7 @@ type restoreEntry struct {
 	data   []byte
 
 	commit             bool
-	now                int64 // the leader's wall clock
+	now                int64 // the cluster's time
 	keepTokens, paused bool
 }
 

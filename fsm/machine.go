@@ -28,7 +28,8 @@ type Machine struct {
 	lastVersion uint64 // of a schedule, the last one given
 	lastSweep   uint64
 	lastToken   uint64
-	restoreID   string             // of the restore that made this table from a backup; see Rebase
+	restoreID   string // of the restore that made this table from a backup; see Rebase
+	restores    lineage
 	deadRetries []*fsmpb.DeadRetry // oldest first; replaced or appended to, not changed
 	removed     queueTotals        // of queues that are gone
 	unnamed     queueTotals        // see queue_named.go

@@ -39,14 +39,14 @@ func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	id, seq := m.clientOf(c.Call), c.Call.GetSeq()
 	cl, known := m.clients.Get(id)
 	if !known {
-		if c.Call.GetRepeat() && c.Call.GetAckedBelow() > 1 {
+		if c.Call.GetRepeat() && c.Call.GetAckedBelow() > 1 && !m.recentlyRestored() {
 			return Result{Outcome: CallForgotten} // it may have been applied: never guess
 		}
 		cl = &client{epoch: m.epoch, id: id, usedAt: m.now}
 		m.clients.Set(id, cl)
 		m.setNameDue(dueClient, id, 0, cl.due())
 	}
-	cl = m.touchClient(cl)
+	cl = m.touchClient(cl, m.now)
 	i, found := slices.BinarySearchFunc(cl.calls, seq, func(a call, seq uint64) int { return cmp.Compare(a.seq, seq) })
 	switch digest := c.Call.GetDigest(); {
 	case found && digest != cl.calls[i].digest && digest != 0 && cl.calls[i].digest != 0:
@@ -68,8 +68,8 @@ func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 }
 
 // touchClient returns the record for changes (a copy if a snapshot shares it) and notes that it is
-// used now.
-func (m *Machine) touchClient(cl *client) *client {
+// used at a time.
+func (m *Machine) touchClient(cl *client, at int64) *client {
 	if cl.epoch != m.epoch {
 		c := *cl
 		c.epoch = m.epoch
@@ -78,7 +78,7 @@ func (m *Machine) touchClient(cl *client) *client {
 		m.clients.Set(c.id, cl)
 	}
 	was := cl.due()
-	cl.usedAt = m.now
+	cl.usedAt = at
 	m.setNameDue(dueClient, cl.id, was, cl.due())
 	return cl
 }

@@ -87,7 +87,7 @@ func (m *Machine) Snapshot() *Snapshot {
 			RemovedSubmitted: m.removed.submitted, RemovedTrimmed: m.removed.trimmed,
 			UnnamedSubmitted: m.unnamed.submitted, UnnamedTrimmed: m.unnamed.trimmed,
 			Locked: m.lock.Locked, LockChanges: m.lock.Changes, LastToken: m.lastToken, RetainCount: m.retainCount,
-			RestoreId: []byte(m.restoreID), Archive: m.archive.record(),
+			RestoreId: []byte(m.restoreID), Restores: m.restores, Archive: m.archive.record(),
 		},
 		members: m.members.Copy(), queues: m.queues.Copy(), workers: m.workers.Copy(), sessions: m.sessions.Copy(),
 		batches: m.batches.Copy(), releasing: m.endedParents.Copy(), retried: m.retriedParents.Copy(),

@@ -220,7 +220,7 @@ func (l *loader) meta(r *fsmpb.Meta) error {
 	m.lock = Lock{r.Locked, r.LockChanges}
 	m.lastToken, m.retainCount, m.restoreID = r.LastToken, r.RetainCount, string(r.RestoreId)
 	m.chain, l.sum = hash(r.HashChain), hash(r.HashSum)
-	return consistentIf(r.Level > 0 && r.Now >= 0 && len(r.DeadRetries) <= MaxDeadRetries && l.tokens(r) && l.archive(r.Archive))
+	return consistentIf(r.Level > 0 && r.Now >= 0 && len(r.DeadRetries) <= MaxDeadRetries && l.restores(r.Restores) && l.tokens(r) && l.archive(r.Archive))
 }
 
 func (l *loader) member(r *fsmpb.MemberRecord) error {

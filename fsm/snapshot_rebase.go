@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -18,6 +19,7 @@ type RebasePoint struct {
 	Lock        Lock               // of the cluster that the table is for
 	Tokens      *Tokens            // the same; nil: it has none
 	Members     []*fsmpb.SetMember // the same
+	Pushes      []*Push            // the same
 	KeepTokens  bool               // the copy's tokens are taken as well
 	Paused      bool               // every queue and schedule of the copy is paused
 	RestoreID   string             // see Machine.RestoreID
@@ -25,7 +27,7 @@ type RebasePoint struct {
 
 // RebasePoint returns what this table's cluster keeps when a copy replaces the table.
 func (m *Machine) RebasePoint() RebasePoint {
-	return RebasePoint{Level: m.level, Lock: m.lock, Tokens: m.allTokens, Members: m.members.Values()}
+	return RebasePoint{Level: m.level, Lock: m.lock, Tokens: m.allTokens, Members: m.members.Values(), Pushes: m.pushes.Values()}
 }
 
 // RestoreID identifies the restore that made this table from a backup, so that a retry of that
@@ -43,7 +45,7 @@ const (
 	largestExactFence = 1<<53 - 1
 	// fenceOrigin is 2025-01-01 00:00 UTC.
 	fenceOrigin = 1735689600 * Second
-	// rebaseIDStep: the ids of a rebased table continue at its next multiple.
+	// rebaseIDStep: token numbers, and before feature.RestoreIdentity all ids, continue at its next multiple.
 	rebaseIDStep = 1_000_000_000
 )
 
@@ -55,9 +57,13 @@ const (
 func (m *Machine) Rebase(f RebasePoint) {
 	m.index, m.term, m.lock, m.restoreID = f.Index, f.Term, f.Lock, f.RestoreID
 	m.raiseLevel(max(m.level, f.Level))
-	m.lastFence = rebasedFence(m.lastFence, f.Now)
-	for _, last := range []*uint64{&m.lastTask, &m.lastSession, &m.lastBatch, &m.lastSweep} {
-		*last = (*last/rebaseIDStep + 1) * rebaseIDStep
+	if m.atLevel(feature.RestoreIdentity) {
+		m.beginLineage(f)
+	} else {
+		m.lastFence = rebasedFence(m.lastFence, f.Now)
+		for _, last := range []*uint64{&m.lastTask, &m.lastSession, &m.lastBatch, &m.lastSweep} {
+			*last = (*last/rebaseIDStep + 1) * rebaseIDStep
+		}
 	}
 	m.archive = Archive{Retain: m.archive.Retain} // a backup does not contain the archive
 	m.rebaseTokens(f.Tokens, f.KeepTokens)
@@ -72,6 +78,9 @@ func (m *Machine) Rebase(f RebasePoint) {
 	}
 	for _, t := range m.redeemableTasks() {
 		m.voidRedeemable(m.queueStates[t.Queue], t)
+	}
+	if m.atLevel(feature.RestoreIdentity) {
+		m.rebasePushes(f)
 	}
 	m.settle()
 	if f.Paused {

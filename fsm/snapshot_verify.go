@@ -108,7 +108,7 @@ func unknownInRecord(r *fsmpb.Record) bool {
 	case *fsmpb.Record_Meta:
 		return hasUnknownFields(k.Meta) || slices.ContainsFunc(k.Meta.DeadRetries, func(r *fsmpb.DeadRetry) bool {
 			return hasUnknownFields(r) || r.What != nil && hasUnknownFields(r.What)
-		}) || unknownInTokens(k.Meta)
+		}) || unknownInTokens(k.Meta) || anyHasUnknownFields(k.Meta.Restores)
 	case *fsmpb.Record_Member:
 		return hasUnknownFields(k.Member) || k.Member.Member != nil && hasUnknownFields(k.Member.Member)
 	case *fsmpb.Record_Queue:

@@ -202,6 +202,7 @@ func (m *Machine) Hash() uint64 {
 	if m.lastToken != 0 {
 		h = h.word(m.lastToken).word(uint64(m.allTokens.contentHash))
 	}
+	h = m.restores.addTo(h)
 	if m.retainCount != 0 {
 		h = h.word(m.retainCount)
 	}

@@ -27,7 +27,7 @@ func (m *Machine) Task(id uint64) (t *Task, known bool) {
 	if !ok && m.activeBatches.Len() > 0 {
 		t = m.preview(id)
 	}
-	return t, id > 0 && id <= m.lastTask
+	return t, m.issued(id)
 }
 
 // head is store.Head for a task that may be deferred.

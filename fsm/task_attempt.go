@@ -191,7 +191,7 @@ func (m *Machine) find(id uint64) (*Task, Outcome) {
 	if t, ok := m.tasks.Get(id); ok {
 		return t, OutcomeNone
 	}
-	if id == 0 || id > m.lastTask {
+	if !m.issued(id) {
 		return nil, UnknownTask
 	}
 	if m.activeBatches.Len() > 0 {

@@ -66,7 +66,7 @@ func startMasters(t *testing.T, n int, change func(*fwp.Config)) []*master {
 	}
 }
 
-func runMaster(t *testing.T, peers []cluster.Peer, i int, change func(*fwp.Config)) *master {
+func runMaster(t *testing.T, peers []cluster.Peer, i int, change func(*fwp.Config), configure ...func(*cluster.Config)) *master {
 	t.Helper()
 	port := fwp.Config{Name: peers[i].Name, Version: "test", Logger: slog.New(slog.DiscardHandler)}
 	if change != nil {
@@ -77,6 +77,9 @@ func runMaster(t *testing.T, peers []cluster.Peer, i int, change func(*fwp.Confi
 	cfg.Name, cfg.DataDir, cfg.Peers = peers[i].Name, t.TempDir(), peers
 	cfg.Bind, cfg.GRPC, cfg.HTTP = peers[i].Raft, fmt.Sprintf("127.0.0.1:%d", i+1), http.Addr().String()
 	cfg.Gate, cfg.Logger = port.Gate, port.Logger
+	for _, change := range configure {
+		change(&cfg)
+	}
 	node, err := cluster.Start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -3,9 +3,11 @@ package rpc_test
 import (
 	"bytes"
 	"context"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/internal/leaderconn"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -29,9 +31,9 @@ func (m *master) backup(t *testing.T) []byte {
 	return file.Bytes()
 }
 
-func (m *master) restore(t *testing.T, file []byte) *master {
+func (m *master) restore(t *testing.T, file []byte, id cluster.RestoreID) *master {
 	t.Helper()
-	if _, err := m.node.Restore(t.Context(), bytes.NewReader(file)); err != nil {
+	if _, err := m.node.RestoreWith(t.Context(), bytes.NewReader(file), cluster.RestoreOptions{ID: id}); err != nil {
 		t.Fatal(err)
 	}
 	return m
@@ -49,7 +51,7 @@ func TestRestoreEndsWaitsForTheOldLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.restore(t, m.backup(t))
+	m.restore(t, m.backup(t), cluster.RestoreID{1})
 	for err == nil {
 		_, err = stream.Recv()
 	}
@@ -63,5 +65,38 @@ func TestRestoreEndsWaitsForTheOldLog(t *testing.T) {
 	id := m.submitNumbered(t, nil)
 	if got, _ := readAll(t, m, &taskraftv1.WatchEventsRequest{Task: id, Once: true}); len(got) != 1 {
 		t.Errorf("the events of a new task: %v", got)
+	}
+}
+
+// Ids, cursors and calls of a lost cluster mean nothing in its successor, also if both come from one backup.
+func TestRestoreHasAnIdentity(t *testing.T) {
+	m := startMaster(t)
+	m.submitNumbered(t, nil)
+	file := m.backup(t)
+	for round := range uint64(2) {
+		call := &taskraftv1.Call{ClientId: make([]byte, 16), Seq: 5 + 2*round, AckedBelow: 5}
+		lost := m.submitNumbered(t, call)
+		_, cursor := readAll(t, m, &taskraftv1.WatchEventsRequest{Once: true})
+
+		m = startMaster(t).restore(t, file, cluster.RestoreID{byte(1 + round)})
+		call.Seq, call.Repeat = call.Seq+1, true
+		id := m.submitNumbered(t, call)
+		if again := m.submitNumbered(t, call); id <= lost || again != id {
+			t.Errorf("after task %d, a call got id %d and its retry %d (S3)", lost, id, again)
+		}
+		_, err := m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: lost})
+		if leaderconn.Reason(err) != reason.TaskNotFound || !strings.Contains(err.Error(), "restored") {
+			t.Errorf("the lost task: %v", err)
+		}
+		_, err = m.ListEvents(t.Context(), &taskraftv1.ListEventsRequest{Since: cursor})
+		if leaderconn.Reason(err) != reason.Compacted || !strings.Contains(err.Error(), "restore") {
+			t.Errorf("the old cursor %s: %v", cursor, err)
+		}
+		next := m.submitNumbered(t, nil)
+		own, _ := readAll(t, m, &taskraftv1.WatchEventsRequest{Task: id, Once: true})
+		rest, _ := readAll(t, m, &taskraftv1.WatchEventsRequest{Since: own[0].GetCursor(), Types: []string{"created"}, Once: true})
+		if len(rest) != 1 || rest[0].GetTask() != next {
+			t.Errorf("the events after %s: %v", own[0].GetCursor(), rest)
+		}
 	}
 }

@@ -32,7 +32,7 @@ func archivedTask(r archive.Record, whole bool) *taskraftv1.Task {
 // known is as in fsm.Machine.Task.
 func (s *Server) fromArchive(ctx context.Context, id uint64, known bool) (archive.Record, error) {
 	if !known {
-		return archive.Record{}, missing(id, false)
+		return archive.Record{}, s.unknownTask(ctx, id)
 	}
 	found, err := s.node.SearchArchive(ctx, archive.Query{Low: id, High: id, Limit: 1})
 	switch {

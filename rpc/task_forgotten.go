@@ -52,3 +52,14 @@ func (s *Server) explainForgotten(ctx context.Context, id uint64, refused error)
 func resultNotArchived(id uint64) error {
 	return forgotten(id, reason.RecordArchived, "task %d succeeded, but its queue archives no results", id)
 }
+
+// unknownTask is the status TASK_NOT_FOUND. It mentions a restore if that can be the cause.
+func (s *Server) unknownTask(ctx context.Context, id uint64) error {
+	var skipped bool
+	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { skipped = m.SkippedByRestore(id) })
+	if err != nil || !skipped {
+		return missing(id, false)
+	}
+	return statusError(codes.NotFound, reason.TaskNotFound, "no such task: the cluster was restored from a backup that does not have it",
+		map[string]string{"id": strconv.FormatUint(id, 10)})
+}

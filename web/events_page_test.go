@@ -1,6 +1,7 @@
 package web_test
 
 import (
+	"bytes"
 	"fmt"
 	"net/http"
 	"slices"
@@ -10,9 +11,27 @@ import (
 
 // TestEventPages reads the events from the newest to the oldest, page by page, and none twice.
 func TestEventPages(t *testing.T) {
+	checkEventPages(t, startMaster(t))
+}
+
+// The cursors of a restored cluster have a mark.
+func TestEventPagesAfterRestore(t *testing.T) {
 	m := startMaster(t)
+	var file bytes.Buffer
+	if _, err := m.node.Backup(t.Context(), 0, &file); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.node.Restore(t.Context(), &file); err != nil {
+		t.Fatal(err)
+	}
+	checkEventPages(t, m)
+}
+
+func checkEventPages(t *testing.T, m *master) {
+	t.Helper()
+	var last any
 	for i := range 90 {
-		m.want(201, "POST", "/v1/tasks", fmt.Sprintf(`{"queue": "q%d"}`, i%3))
+		last = m.want(201, "POST", "/v1/tasks", fmt.Sprintf(`{"queue": "q%d"}`, i%3)).body["id"]
 	}
 	m.want(200, "POST", "/v1/queues/q1:pause", "{}")
 	m.fails("q2", "no route to host", true)
@@ -34,7 +53,7 @@ func TestEventPages(t *testing.T) {
 		t.Errorf("got %d events %v, want %d %v", len(got), got, len(want), want)
 	}
 	for filter, want := range map[string]string{
-		"type=queue_paused": "queue paused", "type=trouble": "dead", "worker=eu-1&type=assigned": "assigned", "task=3&type=created": "created",
+		"type=queue_paused": "queue paused", "type=trouble": "dead", "worker=eu-1&type=assigned": "assigned", fmt.Sprintf("task=%v&type=created", last): "created",
 		"queue=q1&type=people": "queue paused", "by=worker:eu-1&type=dead": "dead",
 	} {
 		_, _, body := m.look("/ui/events?" + filter)

@@ -88,6 +88,11 @@ func (s *site) startWorker(queue, tree string) error {
 	if argv == nil {
 		argv = python("released")
 	}
+	return s.startProcess(queue, tree, argv...)
+}
+
+// startProcess starts a client of the masters, named after its queue if it has one.
+func (s *site) startProcess(queue, tree string, argv ...string) error {
 	path, err := exec.LookPath(argv[0])
 	if err != nil {
 		return err

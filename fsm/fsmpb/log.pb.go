@@ -11,12 +11,11 @@
 package fsmpb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -6189,81 +6188,78 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var (
-	file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
-	file_log_proto_goTypes  = []any{
-		(*Commands)(nil),        // 0: taskraft.fsm.Commands
-		(*Command)(nil),         // 1: taskraft.fsm.Command
-		(*Call)(nil),            // 2: taskraft.fsm.Call
-		(*Submit)(nil),          // 3: taskraft.fsm.Submit
-		(*TaskSpec)(nil),        // 4: taskraft.fsm.TaskSpec
-		(*BatchSpec)(nil),       // 5: taskraft.fsm.BatchSpec
-		(*OpenBatch)(nil),       // 6: taskraft.fsm.OpenBatch
-		(*StageBatch)(nil),      // 7: taskraft.fsm.StageBatch
-		(*CommitBatch)(nil),     // 8: taskraft.fsm.CommitBatch
-		(*CancelBatch)(nil),     // 9: taskraft.fsm.CancelBatch
-		(*RetryDead)(nil),       // 10: taskraft.fsm.RetryDead
-		(*Label)(nil),           // 11: taskraft.fsm.Label
-		(*Amount)(nil),          // 12: taskraft.fsm.Amount
-		(*BroadcastSpec)(nil),   // 13: taskraft.fsm.BroadcastSpec
-		(*Assign)(nil),          // 14: taskraft.fsm.Assign
-		(*Complete)(nil),        // 15: taskraft.fsm.Complete
-		(*Completion)(nil),      // 16: taskraft.fsm.Completion
-		(*Fail)(nil),            // 17: taskraft.fsm.Fail
-		(*Failure)(nil),         // 18: taskraft.fsm.Failure
-		(*Suspend)(nil),         // 19: taskraft.fsm.Suspend
-		(*Restart)(nil),         // 20: taskraft.fsm.Restart
-		(*Park)(nil),            // 21: taskraft.fsm.Park
-		(*Checkpoint)(nil),      // 22: taskraft.fsm.Checkpoint
-		(*StepDone)(nil),        // 23: taskraft.fsm.StepDone
-		(*Signal)(nil),          // 24: taskraft.fsm.Signal
-		(*Release)(nil),         // 25: taskraft.fsm.Release
-		(*Handback)(nil),        // 26: taskraft.fsm.Handback
-		(*Cancel)(nil),          // 27: taskraft.fsm.Cancel
-		(*Kill)(nil),            // 28: taskraft.fsm.Kill
-		(*Retry)(nil),           // 29: taskraft.fsm.Retry
-		(*Update)(nil),          // 30: taskraft.fsm.Update
-		(*Change)(nil),          // 31: taskraft.fsm.Change
-		(*Delete)(nil),          // 32: taskraft.fsm.Delete
-		(*ForgetRequests)(nil),  // 33: taskraft.fsm.ForgetRequests
-		(*Sweep)(nil),           // 34: taskraft.fsm.Sweep
-		(*TaskFilter)(nil),      // 35: taskraft.fsm.TaskFilter
-		(*QueueWeight)(nil),     // 36: taskraft.fsm.QueueWeight
-		(*OpenSession)(nil),     // 37: taskraft.fsm.OpenSession
-		(*UpdateSession)(nil),   // 38: taskraft.fsm.UpdateSession
-		(*StuckSlots)(nil),      // 39: taskraft.fsm.StuckSlots
-		(*PollHeld)(nil),        // 40: taskraft.fsm.PollHeld
-		(*CloseSession)(nil),    // 41: taskraft.fsm.CloseSession
-		(*ExpireSession)(nil),   // 42: taskraft.fsm.ExpireSession
-		(*Tick)(nil),            // 43: taskraft.fsm.Tick
-		(*SetQueue)(nil),        // 44: taskraft.fsm.SetQueue
-		(*DeleteQueue)(nil),     // 45: taskraft.fsm.DeleteQueue
-		(*QueueSettings)(nil),   // 46: taskraft.fsm.QueueSettings
-		(*RateLimit)(nil),       // 47: taskraft.fsm.RateLimit
-		(*DrainWorker)(nil),     // 48: taskraft.fsm.DrainWorker
-		(*RemoveWorker)(nil),    // 49: taskraft.fsm.RemoveWorker
-		(*SetPush)(nil),         // 50: taskraft.fsm.SetPush
-		(*SetMember)(nil),       // 51: taskraft.fsm.SetMember
-		(*RemoveMember)(nil),    // 52: taskraft.fsm.RemoveMember
-		(*Finalize)(nil),        // 53: taskraft.fsm.Finalize
-		(*SetRetention)(nil),    // 54: taskraft.fsm.SetRetention
-		(*SetArchive)(nil),      // 55: taskraft.fsm.SetArchive
-		(*SetLock)(nil),         // 56: taskraft.fsm.SetLock
-		(*SetToken)(nil),        // 57: taskraft.fsm.SetToken
-		(*TokenSecret)(nil),     // 58: taskraft.fsm.TokenSecret
-		(*RemoveToken)(nil),     // 59: taskraft.fsm.RemoveToken
-		(*SetSchedule)(nil),     // 60: taskraft.fsm.SetSchedule
-		(*PauseSchedule)(nil),   // 61: taskraft.fsm.PauseSchedule
-		(*DeleteSchedule)(nil),  // 62: taskraft.fsm.DeleteSchedule
-		(*TriggerSchedule)(nil), // 63: taskraft.fsm.TriggerSchedule
-		(*Fire)(nil),            // 64: taskraft.fsm.Fire
-		(*FireItem)(nil),        // 65: taskraft.fsm.FireItem
-		nil,                     // 66: taskraft.fsm.OpenSession.LabelsEntry
-		nil,                     // 67: taskraft.fsm.UpdateSession.LabelsEntry
-		nil,                     // 68: taskraft.fsm.QueueSettings.WeightsEntry
-	}
-)
-
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_log_proto_goTypes = []any{
+	(*Commands)(nil),        // 0: taskraft.fsm.Commands
+	(*Command)(nil),         // 1: taskraft.fsm.Command
+	(*Call)(nil),            // 2: taskraft.fsm.Call
+	(*Submit)(nil),          // 3: taskraft.fsm.Submit
+	(*TaskSpec)(nil),        // 4: taskraft.fsm.TaskSpec
+	(*BatchSpec)(nil),       // 5: taskraft.fsm.BatchSpec
+	(*OpenBatch)(nil),       // 6: taskraft.fsm.OpenBatch
+	(*StageBatch)(nil),      // 7: taskraft.fsm.StageBatch
+	(*CommitBatch)(nil),     // 8: taskraft.fsm.CommitBatch
+	(*CancelBatch)(nil),     // 9: taskraft.fsm.CancelBatch
+	(*RetryDead)(nil),       // 10: taskraft.fsm.RetryDead
+	(*Label)(nil),           // 11: taskraft.fsm.Label
+	(*Amount)(nil),          // 12: taskraft.fsm.Amount
+	(*BroadcastSpec)(nil),   // 13: taskraft.fsm.BroadcastSpec
+	(*Assign)(nil),          // 14: taskraft.fsm.Assign
+	(*Complete)(nil),        // 15: taskraft.fsm.Complete
+	(*Completion)(nil),      // 16: taskraft.fsm.Completion
+	(*Fail)(nil),            // 17: taskraft.fsm.Fail
+	(*Failure)(nil),         // 18: taskraft.fsm.Failure
+	(*Suspend)(nil),         // 19: taskraft.fsm.Suspend
+	(*Restart)(nil),         // 20: taskraft.fsm.Restart
+	(*Park)(nil),            // 21: taskraft.fsm.Park
+	(*Checkpoint)(nil),      // 22: taskraft.fsm.Checkpoint
+	(*StepDone)(nil),        // 23: taskraft.fsm.StepDone
+	(*Signal)(nil),          // 24: taskraft.fsm.Signal
+	(*Release)(nil),         // 25: taskraft.fsm.Release
+	(*Handback)(nil),        // 26: taskraft.fsm.Handback
+	(*Cancel)(nil),          // 27: taskraft.fsm.Cancel
+	(*Kill)(nil),            // 28: taskraft.fsm.Kill
+	(*Retry)(nil),           // 29: taskraft.fsm.Retry
+	(*Update)(nil),          // 30: taskraft.fsm.Update
+	(*Change)(nil),          // 31: taskraft.fsm.Change
+	(*Delete)(nil),          // 32: taskraft.fsm.Delete
+	(*ForgetRequests)(nil),  // 33: taskraft.fsm.ForgetRequests
+	(*Sweep)(nil),           // 34: taskraft.fsm.Sweep
+	(*TaskFilter)(nil),      // 35: taskraft.fsm.TaskFilter
+	(*QueueWeight)(nil),     // 36: taskraft.fsm.QueueWeight
+	(*OpenSession)(nil),     // 37: taskraft.fsm.OpenSession
+	(*UpdateSession)(nil),   // 38: taskraft.fsm.UpdateSession
+	(*StuckSlots)(nil),      // 39: taskraft.fsm.StuckSlots
+	(*PollHeld)(nil),        // 40: taskraft.fsm.PollHeld
+	(*CloseSession)(nil),    // 41: taskraft.fsm.CloseSession
+	(*ExpireSession)(nil),   // 42: taskraft.fsm.ExpireSession
+	(*Tick)(nil),            // 43: taskraft.fsm.Tick
+	(*SetQueue)(nil),        // 44: taskraft.fsm.SetQueue
+	(*DeleteQueue)(nil),     // 45: taskraft.fsm.DeleteQueue
+	(*QueueSettings)(nil),   // 46: taskraft.fsm.QueueSettings
+	(*RateLimit)(nil),       // 47: taskraft.fsm.RateLimit
+	(*DrainWorker)(nil),     // 48: taskraft.fsm.DrainWorker
+	(*RemoveWorker)(nil),    // 49: taskraft.fsm.RemoveWorker
+	(*SetPush)(nil),         // 50: taskraft.fsm.SetPush
+	(*SetMember)(nil),       // 51: taskraft.fsm.SetMember
+	(*RemoveMember)(nil),    // 52: taskraft.fsm.RemoveMember
+	(*Finalize)(nil),        // 53: taskraft.fsm.Finalize
+	(*SetRetention)(nil),    // 54: taskraft.fsm.SetRetention
+	(*SetArchive)(nil),      // 55: taskraft.fsm.SetArchive
+	(*SetLock)(nil),         // 56: taskraft.fsm.SetLock
+	(*SetToken)(nil),        // 57: taskraft.fsm.SetToken
+	(*TokenSecret)(nil),     // 58: taskraft.fsm.TokenSecret
+	(*RemoveToken)(nil),     // 59: taskraft.fsm.RemoveToken
+	(*SetSchedule)(nil),     // 60: taskraft.fsm.SetSchedule
+	(*PauseSchedule)(nil),   // 61: taskraft.fsm.PauseSchedule
+	(*DeleteSchedule)(nil),  // 62: taskraft.fsm.DeleteSchedule
+	(*TriggerSchedule)(nil), // 63: taskraft.fsm.TriggerSchedule
+	(*Fire)(nil),            // 64: taskraft.fsm.Fire
+	(*FireItem)(nil),        // 65: taskraft.fsm.FireItem
+	nil,                     // 66: taskraft.fsm.OpenSession.LabelsEntry
+	nil,                     // 67: taskraft.fsm.UpdateSession.LabelsEntry
+	nil,                     // 68: taskraft.fsm.QueueSettings.WeightsEntry
+}
 var file_log_proto_depIdxs = []int32{
 	1,  // 0: taskraft.fsm.Commands.commands:type_name -> taskraft.fsm.Command
 	2,  // 1: taskraft.fsm.Command.call:type_name -> taskraft.fsm.Call

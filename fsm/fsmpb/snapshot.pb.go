@@ -10,12 +10,11 @@
 package fsmpb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -55,6 +54,7 @@ type Meta struct {
 	RemovedTokens    []*RemovedTokenRecord `protobuf:"bytes,112,rep,name=removed_tokens,json=removedTokens,proto3" json:"removed_tokens,omitempty"` // oldest first
 	RetainCount      uint64                `protobuf:"varint,120,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`      // SetRetention.count
 	RestoreId        []byte                `protobuf:"bytes,130,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`             // level 3: the restore that made this table from a backup
+	Restores         []*RestoreRecord      `protobuf:"bytes,131,rep,name=restores,proto3" json:"restores,omitempty"`                                // level 4: the restores that led to this table, oldest first
 	Archive          *ArchiveRecord        `protobuf:"bytes,140,opt,name=archive,proto3" json:"archive,omitempty"`                                  // level 4; none: there never was an archive
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -265,11 +265,87 @@ func (x *Meta) GetRestoreId() []byte {
 	return nil
 }
 
+func (x *Meta) GetRestores() []*RestoreRecord {
+	if x != nil {
+		return x.Restores
+	}
+	return nil
+}
+
 func (x *Meta) GetArchive() *ArchiveRecord {
 	if x != nil {
 		return x.Archive
 	}
 	return nil
+}
+
+// RestoreRecord is one restore. The task ids above last_task, up to and including skipped_to, are not this table's.
+type RestoreRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	At            int64                  `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"`
+	LastTask      uint64                 `protobuf:"varint,2,opt,name=last_task,json=lastTask,proto3" json:"last_task,omitempty"` // of the backup
+	SkippedTo     uint64                 `protobuf:"varint,3,opt,name=skipped_to,json=skippedTo,proto3" json:"skipped_to,omitempty"`
+	Mark          uint32                 `protobuf:"varint,4,opt,name=mark,proto3" json:"mark,omitempty"` // of event cursors
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreRecord) Reset() {
+	*x = RestoreRecord{}
+	mi := &file_snapshot_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreRecord) ProtoMessage() {}
+
+func (x *RestoreRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreRecord.ProtoReflect.Descriptor instead.
+func (*RestoreRecord) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RestoreRecord) GetAt() int64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *RestoreRecord) GetLastTask() uint64 {
+	if x != nil {
+		return x.LastTask
+	}
+	return 0
+}
+
+func (x *RestoreRecord) GetSkippedTo() uint64 {
+	if x != nil {
+		return x.SkippedTo
+	}
+	return 0
+}
+
+func (x *RestoreRecord) GetMark() uint32 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
 }
 
 type ArchiveRecord struct {
@@ -284,7 +360,7 @@ type ArchiveRecord struct {
 
 func (x *ArchiveRecord) Reset() {
 	*x = ArchiveRecord{}
-	mi := &file_snapshot_proto_msgTypes[1]
+	mi := &file_snapshot_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -296,7 +372,7 @@ func (x *ArchiveRecord) String() string {
 func (*ArchiveRecord) ProtoMessage() {}
 
 func (x *ArchiveRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[1]
+	mi := &file_snapshot_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -309,7 +385,7 @@ func (x *ArchiveRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveRecord.ProtoReflect.Descriptor instead.
 func (*ArchiveRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{1}
+	return file_snapshot_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ArchiveRecord) GetRetain() int64 {
@@ -352,7 +428,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -364,7 +440,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -377,7 +453,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{2}
+	return file_snapshot_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Erasure) GetTask() uint64 {
@@ -413,7 +489,7 @@ type TokenRecord struct {
 
 func (x *TokenRecord) Reset() {
 	*x = TokenRecord{}
-	mi := &file_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -425,7 +501,7 @@ func (x *TokenRecord) String() string {
 func (*TokenRecord) ProtoMessage() {}
 
 func (x *TokenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -438,7 +514,7 @@ func (x *TokenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRecord.ProtoReflect.Descriptor instead.
 func (*TokenRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{3}
+	return file_snapshot_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TokenRecord) GetNumber() uint64 {
@@ -484,7 +560,7 @@ type RemovedTokenRecord struct {
 
 func (x *RemovedTokenRecord) Reset() {
 	*x = RemovedTokenRecord{}
-	mi := &file_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -496,7 +572,7 @@ func (x *RemovedTokenRecord) String() string {
 func (*RemovedTokenRecord) ProtoMessage() {}
 
 func (x *RemovedTokenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -509,7 +585,7 @@ func (x *RemovedTokenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedTokenRecord.ProtoReflect.Descriptor instead.
 func (*RemovedTokenRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{4}
+	return file_snapshot_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RemovedTokenRecord) GetName() string {
@@ -577,7 +653,7 @@ type DeadRetry struct {
 
 func (x *DeadRetry) Reset() {
 	*x = DeadRetry{}
-	mi := &file_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -589,7 +665,7 @@ func (x *DeadRetry) String() string {
 func (*DeadRetry) ProtoMessage() {}
 
 func (x *DeadRetry) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -602,7 +678,7 @@ func (x *DeadRetry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadRetry.ProtoReflect.Descriptor instead.
 func (*DeadRetry) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{5}
+	return file_snapshot_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeadRetry) GetWhat() *RetryDead {
@@ -664,7 +740,7 @@ type EndedFence struct {
 
 func (x *EndedFence) Reset() {
 	*x = EndedFence{}
-	mi := &file_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -676,7 +752,7 @@ func (x *EndedFence) String() string {
 func (*EndedFence) ProtoMessage() {}
 
 func (x *EndedFence) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -689,7 +765,7 @@ func (x *EndedFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedFence.ProtoReflect.Descriptor instead.
 func (*EndedFence) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{6}
+	return file_snapshot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *EndedFence) GetFence() uint64 {
@@ -769,7 +845,7 @@ type SupersededResult struct {
 
 func (x *SupersededResult) Reset() {
 	*x = SupersededResult{}
-	mi := &file_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -781,7 +857,7 @@ func (x *SupersededResult) String() string {
 func (*SupersededResult) ProtoMessage() {}
 
 func (x *SupersededResult) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -794,7 +870,7 @@ func (x *SupersededResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupersededResult.ProtoReflect.Descriptor instead.
 func (*SupersededResult) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{7}
+	return file_snapshot_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SupersededResult) GetFence() uint64 {
@@ -930,7 +1006,7 @@ type TaskRecord struct {
 
 func (x *TaskRecord) Reset() {
 	*x = TaskRecord{}
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -942,7 +1018,7 @@ func (x *TaskRecord) String() string {
 func (*TaskRecord) ProtoMessage() {}
 
 func (x *TaskRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -955,7 +1031,7 @@ func (x *TaskRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecord.ProtoReflect.Descriptor instead.
 func (*TaskRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TaskRecord) GetId() uint64 {
@@ -1534,7 +1610,7 @@ type StepRecord struct {
 
 func (x *StepRecord) Reset() {
 	*x = StepRecord{}
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1546,7 +1622,7 @@ func (x *StepRecord) String() string {
 func (*StepRecord) ProtoMessage() {}
 
 func (x *StepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1559,7 +1635,7 @@ func (x *StepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepRecord.ProtoReflect.Descriptor instead.
 func (*StepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StepRecord) GetKind() uint32 {
@@ -1679,7 +1755,7 @@ type WaitRecord struct {
 
 func (x *WaitRecord) Reset() {
 	*x = WaitRecord{}
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1767,7 @@ func (x *WaitRecord) String() string {
 func (*WaitRecord) ProtoMessage() {}
 
 func (x *WaitRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1780,7 @@ func (x *WaitRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRecord.ProtoReflect.Descriptor instead.
 func (*WaitRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WaitRecord) GetKind() uint32 {
@@ -1810,7 +1886,7 @@ type BatchRecord struct {
 
 func (x *BatchRecord) Reset() {
 	*x = BatchRecord{}
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1898,7 @@ func (x *BatchRecord) String() string {
 func (*BatchRecord) ProtoMessage() {}
 
 func (x *BatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1911,7 @@ func (x *BatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRecord.ProtoReflect.Descriptor instead.
 func (*BatchRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BatchRecord) GetId() uint64 {
@@ -2019,7 +2095,7 @@ type ChunkRecord struct {
 
 func (x *ChunkRecord) Reset() {
 	*x = ChunkRecord{}
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2107,7 @@ func (x *ChunkRecord) String() string {
 func (*ChunkRecord) ProtoMessage() {}
 
 func (x *ChunkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2120,7 @@ func (x *ChunkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkRecord.ProtoReflect.Descriptor instead.
 func (*ChunkRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChunkRecord) GetBatch() uint64 {
@@ -2092,7 +2168,7 @@ type ReleaseRecord struct {
 
 func (x *ReleaseRecord) Reset() {
 	*x = ReleaseRecord{}
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2104,7 +2180,7 @@ func (x *ReleaseRecord) String() string {
 func (*ReleaseRecord) ProtoMessage() {}
 
 func (x *ReleaseRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2117,7 +2193,7 @@ func (x *ReleaseRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRecord.ProtoReflect.Descriptor instead.
 func (*ReleaseRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReleaseRecord) GetParent() uint64 {
@@ -2178,7 +2254,7 @@ type BroadcastRecord struct {
 
 func (x *BroadcastRecord) Reset() {
 	*x = BroadcastRecord{}
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2190,7 +2266,7 @@ func (x *BroadcastRecord) String() string {
 func (*BroadcastRecord) ProtoMessage() {}
 
 func (x *BroadcastRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2203,7 +2279,7 @@ func (x *BroadcastRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRecord.ProtoReflect.Descriptor instead.
 func (*BroadcastRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BroadcastRecord) GetSpec() *BroadcastSpec {
@@ -2273,7 +2349,7 @@ type TargetRecord struct {
 
 func (x *TargetRecord) Reset() {
 	*x = TargetRecord{}
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2361,7 @@ func (x *TargetRecord) String() string {
 func (*TargetRecord) ProtoMessage() {}
 
 func (x *TargetRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2374,7 @@ func (x *TargetRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetRecord.ProtoReflect.Descriptor instead.
 func (*TargetRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{15}
+	return file_snapshot_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TargetRecord) GetBroadcast() uint64 {
@@ -2349,7 +2425,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2361,7 +2437,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2374,7 +2450,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{16}
+	return file_snapshot_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *QueueRecord) GetName() string {
@@ -2515,7 +2591,7 @@ type RoundsRecord struct {
 
 func (x *RoundsRecord) Reset() {
 	*x = RoundsRecord{}
-	mi := &file_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2527,7 +2603,7 @@ func (x *RoundsRecord) String() string {
 func (*RoundsRecord) ProtoMessage() {}
 
 func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2540,7 +2616,7 @@ func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundsRecord.ProtoReflect.Descriptor instead.
 func (*RoundsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{17}
+	return file_snapshot_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RoundsRecord) GetPriority() int32 {
@@ -2574,7 +2650,7 @@ type KeyTimeRecord struct {
 
 func (x *KeyTimeRecord) Reset() {
 	*x = KeyTimeRecord{}
-	mi := &file_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2662,7 @@ func (x *KeyTimeRecord) String() string {
 func (*KeyTimeRecord) ProtoMessage() {}
 
 func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2675,7 @@ func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyTimeRecord.ProtoReflect.Descriptor instead.
 func (*KeyTimeRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{18}
+	return file_snapshot_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *KeyTimeRecord) GetKey() string {
@@ -2660,7 +2736,7 @@ type SessionRecord struct {
 
 func (x *SessionRecord) Reset() {
 	*x = SessionRecord{}
-	mi := &file_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2672,7 +2748,7 @@ func (x *SessionRecord) String() string {
 func (*SessionRecord) ProtoMessage() {}
 
 func (x *SessionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2685,7 +2761,7 @@ func (x *SessionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRecord.ProtoReflect.Descriptor instead.
 func (*SessionRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{19}
+	return file_snapshot_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SessionRecord) GetId() uint64 {
@@ -2938,7 +3014,7 @@ type StuckNeedsRecord struct {
 
 func (x *StuckNeedsRecord) Reset() {
 	*x = StuckNeedsRecord{}
-	mi := &file_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2950,7 +3026,7 @@ func (x *StuckNeedsRecord) String() string {
 func (*StuckNeedsRecord) ProtoMessage() {}
 
 func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2963,7 +3039,7 @@ func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckNeedsRecord.ProtoReflect.Descriptor instead.
 func (*StuckNeedsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{20}
+	return file_snapshot_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StuckNeedsRecord) GetFence() uint64 {
@@ -3001,7 +3077,7 @@ type WorkerRecord struct {
 
 func (x *WorkerRecord) Reset() {
 	*x = WorkerRecord{}
-	mi := &file_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3013,7 +3089,7 @@ func (x *WorkerRecord) String() string {
 func (*WorkerRecord) ProtoMessage() {}
 
 func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3026,7 +3102,7 @@ func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerRecord.ProtoReflect.Descriptor instead.
 func (*WorkerRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{21}
+	return file_snapshot_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WorkerRecord) GetWorker() string {
@@ -3084,7 +3160,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3096,7 +3172,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3109,7 +3185,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{22}
+	return file_snapshot_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -3158,7 +3234,7 @@ type CallRecord struct {
 
 func (x *CallRecord) Reset() {
 	*x = CallRecord{}
-	mi := &file_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3170,7 +3246,7 @@ func (x *CallRecord) String() string {
 func (*CallRecord) ProtoMessage() {}
 
 func (x *CallRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3183,7 +3259,7 @@ func (x *CallRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRecord.ProtoReflect.Descriptor instead.
 func (*CallRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{23}
+	return file_snapshot_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CallRecord) GetSeq() uint64 {
@@ -3219,7 +3295,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3231,7 +3307,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3244,7 +3320,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{24}
+	return file_snapshot_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClientRecord) GetClient() []byte {
@@ -3288,7 +3364,7 @@ type PushRecord struct {
 
 func (x *PushRecord) Reset() {
 	*x = PushRecord{}
-	mi := &file_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3300,7 +3376,7 @@ func (x *PushRecord) String() string {
 func (*PushRecord) ProtoMessage() {}
 
 func (x *PushRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3313,7 +3389,7 @@ func (x *PushRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushRecord.ProtoReflect.Descriptor instead.
 func (*PushRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{25}
+	return file_snapshot_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PushRecord) GetAddr() string {
@@ -3360,7 +3436,7 @@ type MemberRecord struct {
 
 func (x *MemberRecord) Reset() {
 	*x = MemberRecord{}
-	mi := &file_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3372,7 +3448,7 @@ func (x *MemberRecord) String() string {
 func (*MemberRecord) ProtoMessage() {}
 
 func (x *MemberRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3385,7 +3461,7 @@ func (x *MemberRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRecord.ProtoReflect.Descriptor instead.
 func (*MemberRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{26}
+	return file_snapshot_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MemberRecord) GetMember() *SetMember {
@@ -3431,7 +3507,7 @@ type ScheduleRecord struct {
 
 func (x *ScheduleRecord) Reset() {
 	*x = ScheduleRecord{}
-	mi := &file_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3443,7 +3519,7 @@ func (x *ScheduleRecord) String() string {
 func (*ScheduleRecord) ProtoMessage() {}
 
 func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3456,7 +3532,7 @@ func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRecord.ProtoReflect.Descriptor instead.
 func (*ScheduleRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{27}
+	return file_snapshot_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ScheduleRecord) GetName() string {
@@ -3664,7 +3740,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3676,7 +3752,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3689,7 +3765,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{28}
+	return file_snapshot_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RunRecord) GetFireTime() int64 {
@@ -3766,7 +3842,7 @@ type SweepRecord struct {
 
 func (x *SweepRecord) Reset() {
 	*x = SweepRecord{}
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3778,7 +3854,7 @@ func (x *SweepRecord) String() string {
 func (*SweepRecord) ProtoMessage() {}
 
 func (x *SweepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3791,7 +3867,7 @@ func (x *SweepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SweepRecord.ProtoReflect.Descriptor instead.
 func (*SweepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{29}
+	return file_snapshot_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SweepRecord) GetId() uint64 {
@@ -3908,7 +3984,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3920,7 +3996,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3933,7 +4009,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{30}
+	return file_snapshot_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Record) GetKind() isRecord_Kind {
@@ -4250,7 +4326,7 @@ type BlockRecord struct {
 
 func (x *BlockRecord) Reset() {
 	*x = BlockRecord{}
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4262,7 +4338,7 @@ func (x *BlockRecord) String() string {
 func (*BlockRecord) ProtoMessage() {}
 
 func (x *BlockRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4275,7 +4351,7 @@ func (x *BlockRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRecord.ProtoReflect.Descriptor instead.
 func (*BlockRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{31}
+	return file_snapshot_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BlockRecord) GetRequests() bool {
@@ -4339,7 +4415,7 @@ type RowsRecord struct {
 
 func (x *RowsRecord) Reset() {
 	*x = RowsRecord{}
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4351,7 +4427,7 @@ func (x *RowsRecord) String() string {
 func (*RowsRecord) ProtoMessage() {}
 
 func (x *RowsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4364,7 +4440,7 @@ func (x *RowsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowsRecord.ProtoReflect.Descriptor instead.
 func (*RowsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{32}
+	return file_snapshot_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RowsRecord) GetRequests() bool {
@@ -4395,7 +4471,7 @@ type SpilledRecord struct {
 
 func (x *SpilledRecord) Reset() {
 	*x = SpilledRecord{}
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4407,7 +4483,7 @@ func (x *SpilledRecord) String() string {
 func (*SpilledRecord) ProtoMessage() {}
 
 func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4420,7 +4496,7 @@ func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpilledRecord.ProtoReflect.Descriptor instead.
 func (*SpilledRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{33}
+	return file_snapshot_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SpilledRecord) GetLike() *TaskRecord {
@@ -4471,7 +4547,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4483,7 +4559,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4496,7 +4572,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{34}
+	return file_snapshot_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GroupRecord) GetPiece() []byte {
@@ -4543,7 +4619,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4555,7 +4631,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4568,7 +4644,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{35}
+	return file_snapshot_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Group) GetCommon() []*TaskRecord {
@@ -4632,7 +4708,7 @@ type GroupedRecord struct {
 
 func (x *GroupedRecord) Reset() {
 	*x = GroupedRecord{}
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4644,7 +4720,7 @@ func (x *GroupedRecord) String() string {
 func (*GroupedRecord) ProtoMessage() {}
 
 func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4657,7 +4733,7 @@ func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupedRecord.ProtoReflect.Descriptor instead.
 func (*GroupedRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{36}
+	return file_snapshot_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GroupedRecord) GetFirst() uint64 {
@@ -4685,7 +4761,7 @@ var File_snapshot_proto protoreflect.FileDescriptor
 
 const file_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\xb0\a\n" +
+	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\xea\a\n" +
 	"\x04Meta\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x10\n" +
@@ -4717,8 +4793,15 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x0eremoved_tokens\x18p \x03(\v2 .taskraft.fsm.RemovedTokenRecordR\rremovedTokens\x12!\n" +
 	"\fretain_count\x18x \x01(\x04R\vretainCount\x12\x1e\n" +
 	"\n" +
-	"restore_id\x18\x82\x01 \x01(\fR\trestoreId\x126\n" +
-	"\aarchive\x18\x8c\x01 \x01(\v2\x1b.taskraft.fsm.ArchiveRecordR\aarchive\"\x8a\x01\n" +
+	"restore_id\x18\x82\x01 \x01(\fR\trestoreId\x128\n" +
+	"\brestores\x18\x83\x01 \x03(\v2\x1b.taskraft.fsm.RestoreRecordR\brestores\x126\n" +
+	"\aarchive\x18\x8c\x01 \x01(\v2\x1b.taskraft.fsm.ArchiveRecordR\aarchive\"o\n" +
+	"\rRestoreRecord\x12\x0e\n" +
+	"\x02at\x18\x01 \x01(\x03R\x02at\x12\x1b\n" +
+	"\tlast_task\x18\x02 \x01(\x04R\blastTask\x12\x1d\n" +
+	"\n" +
+	"skipped_to\x18\x03 \x01(\x04R\tskippedTo\x12\x12\n" +
+	"\x04mark\x18\x04 \x01(\rR\x04mark\"\x8a\x01\n" +
 	"\rArchiveRecord\x12\x16\n" +
 	"\x06retain\x18\x01 \x01(\x03R\x06retain\x12\x16\n" +
 	"\x06counts\x18\x02 \x03(\x04R\x06counts\x12\x16\n" +
@@ -5199,129 +5282,128 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var (
-	file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
-	file_snapshot_proto_goTypes  = []any{
-		(*Meta)(nil),               // 0: taskraft.fsm.Meta
-		(*ArchiveRecord)(nil),      // 1: taskraft.fsm.ArchiveRecord
-		(*Erasure)(nil),            // 2: taskraft.fsm.Erasure
-		(*TokenRecord)(nil),        // 3: taskraft.fsm.TokenRecord
-		(*RemovedTokenRecord)(nil), // 4: taskraft.fsm.RemovedTokenRecord
-		(*DeadRetry)(nil),          // 5: taskraft.fsm.DeadRetry
-		(*EndedFence)(nil),         // 6: taskraft.fsm.EndedFence
-		(*SupersededResult)(nil),   // 7: taskraft.fsm.SupersededResult
-		(*TaskRecord)(nil),         // 8: taskraft.fsm.TaskRecord
-		(*StepRecord)(nil),         // 9: taskraft.fsm.StepRecord
-		(*WaitRecord)(nil),         // 10: taskraft.fsm.WaitRecord
-		(*BatchRecord)(nil),        // 11: taskraft.fsm.BatchRecord
-		(*ChunkRecord)(nil),        // 12: taskraft.fsm.ChunkRecord
-		(*ReleaseRecord)(nil),      // 13: taskraft.fsm.ReleaseRecord
-		(*BroadcastRecord)(nil),    // 14: taskraft.fsm.BroadcastRecord
-		(*TargetRecord)(nil),       // 15: taskraft.fsm.TargetRecord
-		(*QueueRecord)(nil),        // 16: taskraft.fsm.QueueRecord
-		(*RoundsRecord)(nil),       // 17: taskraft.fsm.RoundsRecord
-		(*KeyTimeRecord)(nil),      // 18: taskraft.fsm.KeyTimeRecord
-		(*SessionRecord)(nil),      // 19: taskraft.fsm.SessionRecord
-		(*StuckNeedsRecord)(nil),   // 20: taskraft.fsm.StuckNeedsRecord
-		(*WorkerRecord)(nil),       // 21: taskraft.fsm.WorkerRecord
-		(*RequestRecord)(nil),      // 22: taskraft.fsm.RequestRecord
-		(*CallRecord)(nil),         // 23: taskraft.fsm.CallRecord
-		(*ClientRecord)(nil),       // 24: taskraft.fsm.ClientRecord
-		(*PushRecord)(nil),         // 25: taskraft.fsm.PushRecord
-		(*MemberRecord)(nil),       // 26: taskraft.fsm.MemberRecord
-		(*ScheduleRecord)(nil),     // 27: taskraft.fsm.ScheduleRecord
-		(*RunRecord)(nil),          // 28: taskraft.fsm.RunRecord
-		(*SweepRecord)(nil),        // 29: taskraft.fsm.SweepRecord
-		(*Record)(nil),             // 30: taskraft.fsm.Record
-		(*BlockRecord)(nil),        // 31: taskraft.fsm.BlockRecord
-		(*RowsRecord)(nil),         // 32: taskraft.fsm.RowsRecord
-		(*SpilledRecord)(nil),      // 33: taskraft.fsm.SpilledRecord
-		(*GroupRecord)(nil),        // 34: taskraft.fsm.GroupRecord
-		(*Group)(nil),              // 35: taskraft.fsm.Group
-		(*GroupedRecord)(nil),      // 36: taskraft.fsm.GroupedRecord
-		nil,                        // 37: taskraft.fsm.SessionRecord.LabelsEntry
-		(*SetToken)(nil),           // 38: taskraft.fsm.SetToken
-		(*RetryDead)(nil),          // 39: taskraft.fsm.RetryDead
-		(*Label)(nil),              // 40: taskraft.fsm.Label
-		(*Amount)(nil),             // 41: taskraft.fsm.Amount
-		(*TaskSpec)(nil),           // 42: taskraft.fsm.TaskSpec
-		(*BroadcastSpec)(nil),      // 43: taskraft.fsm.BroadcastSpec
-		(*QueueSettings)(nil),      // 44: taskraft.fsm.QueueSettings
-		(*QueueWeight)(nil),        // 45: taskraft.fsm.QueueWeight
-		(*SetMember)(nil),          // 46: taskraft.fsm.SetMember
-		(*TaskFilter)(nil),         // 47: taskraft.fsm.TaskFilter
-		(*Change)(nil),             // 48: taskraft.fsm.Change
-	}
-)
-
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_snapshot_proto_goTypes = []any{
+	(*Meta)(nil),               // 0: taskraft.fsm.Meta
+	(*RestoreRecord)(nil),      // 1: taskraft.fsm.RestoreRecord
+	(*ArchiveRecord)(nil),      // 2: taskraft.fsm.ArchiveRecord
+	(*Erasure)(nil),            // 3: taskraft.fsm.Erasure
+	(*TokenRecord)(nil),        // 4: taskraft.fsm.TokenRecord
+	(*RemovedTokenRecord)(nil), // 5: taskraft.fsm.RemovedTokenRecord
+	(*DeadRetry)(nil),          // 6: taskraft.fsm.DeadRetry
+	(*EndedFence)(nil),         // 7: taskraft.fsm.EndedFence
+	(*SupersededResult)(nil),   // 8: taskraft.fsm.SupersededResult
+	(*TaskRecord)(nil),         // 9: taskraft.fsm.TaskRecord
+	(*StepRecord)(nil),         // 10: taskraft.fsm.StepRecord
+	(*WaitRecord)(nil),         // 11: taskraft.fsm.WaitRecord
+	(*BatchRecord)(nil),        // 12: taskraft.fsm.BatchRecord
+	(*ChunkRecord)(nil),        // 13: taskraft.fsm.ChunkRecord
+	(*ReleaseRecord)(nil),      // 14: taskraft.fsm.ReleaseRecord
+	(*BroadcastRecord)(nil),    // 15: taskraft.fsm.BroadcastRecord
+	(*TargetRecord)(nil),       // 16: taskraft.fsm.TargetRecord
+	(*QueueRecord)(nil),        // 17: taskraft.fsm.QueueRecord
+	(*RoundsRecord)(nil),       // 18: taskraft.fsm.RoundsRecord
+	(*KeyTimeRecord)(nil),      // 19: taskraft.fsm.KeyTimeRecord
+	(*SessionRecord)(nil),      // 20: taskraft.fsm.SessionRecord
+	(*StuckNeedsRecord)(nil),   // 21: taskraft.fsm.StuckNeedsRecord
+	(*WorkerRecord)(nil),       // 22: taskraft.fsm.WorkerRecord
+	(*RequestRecord)(nil),      // 23: taskraft.fsm.RequestRecord
+	(*CallRecord)(nil),         // 24: taskraft.fsm.CallRecord
+	(*ClientRecord)(nil),       // 25: taskraft.fsm.ClientRecord
+	(*PushRecord)(nil),         // 26: taskraft.fsm.PushRecord
+	(*MemberRecord)(nil),       // 27: taskraft.fsm.MemberRecord
+	(*ScheduleRecord)(nil),     // 28: taskraft.fsm.ScheduleRecord
+	(*RunRecord)(nil),          // 29: taskraft.fsm.RunRecord
+	(*SweepRecord)(nil),        // 30: taskraft.fsm.SweepRecord
+	(*Record)(nil),             // 31: taskraft.fsm.Record
+	(*BlockRecord)(nil),        // 32: taskraft.fsm.BlockRecord
+	(*RowsRecord)(nil),         // 33: taskraft.fsm.RowsRecord
+	(*SpilledRecord)(nil),      // 34: taskraft.fsm.SpilledRecord
+	(*GroupRecord)(nil),        // 35: taskraft.fsm.GroupRecord
+	(*Group)(nil),              // 36: taskraft.fsm.Group
+	(*GroupedRecord)(nil),      // 37: taskraft.fsm.GroupedRecord
+	nil,                        // 38: taskraft.fsm.SessionRecord.LabelsEntry
+	(*SetToken)(nil),           // 39: taskraft.fsm.SetToken
+	(*RetryDead)(nil),          // 40: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 41: taskraft.fsm.Label
+	(*Amount)(nil),             // 42: taskraft.fsm.Amount
+	(*TaskSpec)(nil),           // 43: taskraft.fsm.TaskSpec
+	(*BroadcastSpec)(nil),      // 44: taskraft.fsm.BroadcastSpec
+	(*QueueSettings)(nil),      // 45: taskraft.fsm.QueueSettings
+	(*QueueWeight)(nil),        // 46: taskraft.fsm.QueueWeight
+	(*SetMember)(nil),          // 47: taskraft.fsm.SetMember
+	(*TaskFilter)(nil),         // 48: taskraft.fsm.TaskFilter
+	(*Change)(nil),             // 49: taskraft.fsm.Change
+}
 var file_snapshot_proto_depIdxs = []int32{
-	5,  // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
-	3,  // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
-	4,  // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
-	1,  // 3: taskraft.fsm.Meta.archive:type_name -> taskraft.fsm.ArchiveRecord
-	2,  // 4: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
-	38, // 5: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
-	39, // 6: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
-	6,  // 7: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
-	7,  // 8: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
-	40, // 9: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
-	40, // 10: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
-	41, // 11: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
-	14, // 12: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
-	15, // 13: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
-	42, // 14: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	42, // 15: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
-	9,  // 16: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
-	10, // 17: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
-	10, // 18: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
-	10, // 19: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
-	42, // 20: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	42, // 21: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	42, // 22: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
-	43, // 23: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
-	44, // 24: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
-	17, // 25: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
-	18, // 26: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
-	18, // 27: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
-	45, // 28: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
-	37, // 29: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
-	41, // 30: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
-	20, // 31: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
-	41, // 32: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
-	23, // 33: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
-	46, // 34: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
-	42, // 35: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
-	28, // 36: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
-	28, // 37: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
-	47, // 38: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
-	48, // 39: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
-	0,  // 40: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
-	8,  // 41: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
-	16, // 42: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
-	19, // 43: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
-	21, // 44: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
-	22, // 45: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
-	24, // 46: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
-	26, // 47: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
-	29, // 48: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
-	11, // 49: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
-	12, // 50: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
-	13, // 51: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
-	27, // 52: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
-	25, // 53: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
-	31, // 54: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
-	32, // 55: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
-	33, // 56: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
-	34, // 57: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
-	36, // 58: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
-	8,  // 59: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
-	8,  // 60: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
-	8,  // 61: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	6,  // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
+	4,  // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
+	5,  // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
+	1,  // 3: taskraft.fsm.Meta.restores:type_name -> taskraft.fsm.RestoreRecord
+	2,  // 4: taskraft.fsm.Meta.archive:type_name -> taskraft.fsm.ArchiveRecord
+	3,  // 5: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
+	39, // 6: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
+	40, // 7: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
+	7,  // 8: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
+	8,  // 9: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
+	41, // 10: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
+	41, // 11: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
+	42, // 12: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
+	15, // 13: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
+	16, // 14: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
+	43, // 15: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	43, // 16: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
+	10, // 17: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
+	11, // 18: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
+	11, // 19: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
+	11, // 20: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
+	43, // 21: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	43, // 22: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	43, // 23: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
+	44, // 24: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
+	45, // 25: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
+	18, // 26: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
+	19, // 27: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
+	19, // 28: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
+	46, // 29: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
+	38, // 30: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
+	42, // 31: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
+	21, // 32: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
+	42, // 33: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
+	24, // 34: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
+	47, // 35: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
+	43, // 36: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
+	29, // 37: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
+	29, // 38: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
+	48, // 39: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
+	49, // 40: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
+	0,  // 41: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
+	9,  // 42: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
+	17, // 43: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
+	20, // 44: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
+	22, // 45: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
+	23, // 46: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
+	25, // 47: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
+	27, // 48: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
+	30, // 49: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
+	12, // 50: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
+	13, // 51: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
+	14, // 52: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
+	28, // 53: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
+	26, // 54: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
+	32, // 55: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
+	33, // 56: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
+	34, // 57: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
+	35, // 58: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
+	37, // 59: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
+	9,  // 60: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
+	9,  // 61: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
+	9,  // 62: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -5330,7 +5412,7 @@ func file_snapshot_proto_init() {
 		return
 	}
 	file_log_proto_init()
-	file_snapshot_proto_msgTypes[30].OneofWrappers = []any{
+	file_snapshot_proto_msgTypes[31].OneofWrappers = []any{
 		(*Record_Meta)(nil),
 		(*Record_Task)(nil),
 		(*Record_Queue)(nil),
@@ -5357,7 +5439,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

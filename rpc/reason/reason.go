@@ -147,7 +147,8 @@ const (
 
 // Not found. The object does not exist, or no longer does.
 const (
-	// TaskNotFound: NOT_FOUND. No task ever had this id.
+	// TaskNotFound: NOT_FOUND. No task ever had this id, or the cluster was restored from a backup
+	// that is older than the task.
 	TaskNotFound = "TASK_NOT_FOUND"
 	// Forgotten: NOT_FOUND. The task finished, and retention has removed its record. To keep records
 	// longer, raise `retain`, the queue's retain_count and retain_bytes, or the cluster-wide limit.

@@ -9,14 +9,13 @@
 package taskraftv1
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -1041,33 +1040,30 @@ func file_taskraft_v1_batch_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_batch_proto_rawDescData
 }
 
-var (
-	file_taskraft_v1_batch_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-	file_taskraft_v1_batch_proto_msgTypes  = make([]protoimpl.MessageInfo, 12)
-	file_taskraft_v1_batch_proto_goTypes   = []any{
-		BatchState(0),                 // 0: taskraft.v1.BatchState
-		(*BatchSpec)(nil),             // 1: taskraft.v1.BatchSpec
-		(*SubmitBatchRequest)(nil),    // 2: taskraft.v1.SubmitBatchRequest
-		(*SubmitBatchResponse)(nil),   // 3: taskraft.v1.SubmitBatchResponse
-		(*Batch)(nil),                 // 4: taskraft.v1.Batch
-		(*GetBatchRequest)(nil),       // 5: taskraft.v1.GetBatchRequest
-		(*GetBatchResponse)(nil),      // 6: taskraft.v1.GetBatchResponse
-		(*ListBatchesRequest)(nil),    // 7: taskraft.v1.ListBatchesRequest
-		(*ListBatchesResponse)(nil),   // 8: taskraft.v1.ListBatchesResponse
-		(*WaitBatchRequest)(nil),      // 9: taskraft.v1.WaitBatchRequest
-		(*WaitBatchResponse)(nil),     // 10: taskraft.v1.WaitBatchResponse
-		(*CancelBatchRequest)(nil),    // 11: taskraft.v1.CancelBatchRequest
-		(*CancelBatchResponse)(nil),   // 12: taskraft.v1.CancelBatchResponse
-		(*TaskSpec)(nil),              // 13: taskraft.v1.TaskSpec
-		(*durationpb.Duration)(nil),   // 14: google.protobuf.Duration
-		(*Position)(nil),              // 15: taskraft.v1.Position
-		(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
-		Consistency(0),                // 17: taskraft.v1.Consistency
-		(*Call)(nil),                  // 18: taskraft.v1.Call
-		Outcome(0),                    // 19: taskraft.v1.Outcome
-	}
-)
-
+var file_taskraft_v1_batch_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_taskraft_v1_batch_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_taskraft_v1_batch_proto_goTypes = []any{
+	(BatchState)(0),               // 0: taskraft.v1.BatchState
+	(*BatchSpec)(nil),             // 1: taskraft.v1.BatchSpec
+	(*SubmitBatchRequest)(nil),    // 2: taskraft.v1.SubmitBatchRequest
+	(*SubmitBatchResponse)(nil),   // 3: taskraft.v1.SubmitBatchResponse
+	(*Batch)(nil),                 // 4: taskraft.v1.Batch
+	(*GetBatchRequest)(nil),       // 5: taskraft.v1.GetBatchRequest
+	(*GetBatchResponse)(nil),      // 6: taskraft.v1.GetBatchResponse
+	(*ListBatchesRequest)(nil),    // 7: taskraft.v1.ListBatchesRequest
+	(*ListBatchesResponse)(nil),   // 8: taskraft.v1.ListBatchesResponse
+	(*WaitBatchRequest)(nil),      // 9: taskraft.v1.WaitBatchRequest
+	(*WaitBatchResponse)(nil),     // 10: taskraft.v1.WaitBatchResponse
+	(*CancelBatchRequest)(nil),    // 11: taskraft.v1.CancelBatchRequest
+	(*CancelBatchResponse)(nil),   // 12: taskraft.v1.CancelBatchResponse
+	(*TaskSpec)(nil),              // 13: taskraft.v1.TaskSpec
+	(*durationpb.Duration)(nil),   // 14: google.protobuf.Duration
+	(*Position)(nil),              // 15: taskraft.v1.Position
+	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
+	(Consistency)(0),              // 17: taskraft.v1.Consistency
+	(*Call)(nil),                  // 18: taskraft.v1.Call
+	(Outcome)(0),                  // 19: taskraft.v1.Outcome
+}
 var file_taskraft_v1_batch_proto_depIdxs = []int32{
 	13, // 0: taskraft.v1.BatchSpec.follow_up:type_name -> taskraft.v1.TaskSpec
 	13, // 1: taskraft.v1.BatchSpec.on_success:type_name -> taskraft.v1.TaskSpec

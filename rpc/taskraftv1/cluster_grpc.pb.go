@@ -10,7 +10,6 @@ package taskraftv1
 
 import (
 	context "context"
-
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -337,59 +336,45 @@ type UnimplementedClusterServiceServer struct{}
 func (UnimplementedClusterServiceServer) GetStatus(context.Context, *GetStatusRequest) (*GetStatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetStatus not implemented")
 }
-
 func (UnimplementedClusterServiceServer) ListMembers(context.Context, *ListMembersRequest) (*ListMembersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListMembers not implemented")
 }
-
 func (UnimplementedClusterServiceServer) TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TransferLeadership not implemented")
 }
-
 func (UnimplementedClusterServiceServer) AddMember(context.Context, *AddMemberRequest) (*AddMemberResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AddMember not implemented")
 }
-
 func (UnimplementedClusterServiceServer) RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveMember not implemented")
 }
-
 func (UnimplementedClusterServiceServer) Finalize(context.Context, *FinalizeRequest) (*FinalizeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Finalize not implemented")
 }
-
 func (UnimplementedClusterServiceServer) SetLock(context.Context, *SetLockRequest) (*SetLockResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetLock not implemented")
 }
-
 func (UnimplementedClusterServiceServer) SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetRetention not implemented")
 }
-
 func (UnimplementedClusterServiceServer) SetArchive(context.Context, *SetArchiveRequest) (*SetArchiveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetArchive not implemented")
 }
-
 func (UnimplementedClusterServiceServer) Compact(context.Context, *CompactRequest) (*CompactResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Compact not implemented")
 }
-
 func (UnimplementedClusterServiceServer) SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error {
 	return status.Error(codes.Unimplemented, "method SaveSnapshot not implemented")
 }
-
 func (UnimplementedClusterServiceServer) RestoreSnapshot(grpc.ClientStreamingServer[SnapshotChunk, RestoreSnapshotResponse]) error {
 	return status.Error(codes.Unimplemented, "method RestoreSnapshot not implemented")
 }
-
 func (UnimplementedClusterServiceServer) WatchLeader(*WatchLeaderRequest, grpc.ServerStreamingServer[LeaderInfo]) error {
 	return status.Error(codes.Unimplemented, "method WatchLeader not implemented")
 }
-
 func (UnimplementedClusterServiceServer) GetStateDigest(context.Context, *GetStateDigestRequest) (*GetStateDigestResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetStateDigest not implemented")
 }
-
 func (UnimplementedClusterServiceServer) GetStateHash(context.Context, *GetStateHashRequest) (*GetStateHashResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetStateHash not implemented")
 }

@@ -9,13 +9,12 @@
 package taskraftv1
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -663,25 +662,22 @@ func file_taskraft_v1_dead_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_dead_proto_rawDescData
 }
 
-var (
-	file_taskraft_v1_dead_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
-	file_taskraft_v1_dead_proto_goTypes  = []any{
-		(*DeadFilter)(nil),             // 0: taskraft.v1.DeadFilter
-		(*DeadGroup)(nil),              // 1: taskraft.v1.DeadGroup
-		(*ListDeadRequest)(nil),        // 2: taskraft.v1.ListDeadRequest
-		(*ListDeadResponse)(nil),       // 3: taskraft.v1.ListDeadResponse
-		(*ListDeadGroupsRequest)(nil),  // 4: taskraft.v1.ListDeadGroupsRequest
-		(*ListDeadGroupsResponse)(nil), // 5: taskraft.v1.ListDeadGroupsResponse
-		(*RetryDeadRequest)(nil),       // 6: taskraft.v1.RetryDeadRequest
-		(*RetryDeadResponse)(nil),      // 7: taskraft.v1.RetryDeadResponse
-		(*timestamppb.Timestamp)(nil),  // 8: google.protobuf.Timestamp
-		Consistency(0),                 // 9: taskraft.v1.Consistency
-		(*Task)(nil),                   // 10: taskraft.v1.Task
-		(*Position)(nil),               // 11: taskraft.v1.Position
-		(*Call)(nil),                   // 12: taskraft.v1.Call
-	}
-)
-
+var file_taskraft_v1_dead_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_taskraft_v1_dead_proto_goTypes = []any{
+	(*DeadFilter)(nil),             // 0: taskraft.v1.DeadFilter
+	(*DeadGroup)(nil),              // 1: taskraft.v1.DeadGroup
+	(*ListDeadRequest)(nil),        // 2: taskraft.v1.ListDeadRequest
+	(*ListDeadResponse)(nil),       // 3: taskraft.v1.ListDeadResponse
+	(*ListDeadGroupsRequest)(nil),  // 4: taskraft.v1.ListDeadGroupsRequest
+	(*ListDeadGroupsResponse)(nil), // 5: taskraft.v1.ListDeadGroupsResponse
+	(*RetryDeadRequest)(nil),       // 6: taskraft.v1.RetryDeadRequest
+	(*RetryDeadResponse)(nil),      // 7: taskraft.v1.RetryDeadResponse
+	(*timestamppb.Timestamp)(nil),  // 8: google.protobuf.Timestamp
+	(Consistency)(0),               // 9: taskraft.v1.Consistency
+	(*Task)(nil),                   // 10: taskraft.v1.Task
+	(*Position)(nil),               // 11: taskraft.v1.Position
+	(*Call)(nil),                   // 12: taskraft.v1.Call
+}
 var file_taskraft_v1_dead_proto_depIdxs = []int32{
 	8,  // 0: taskraft.v1.DeadGroup.first_time:type_name -> google.protobuf.Timestamp
 	8,  // 1: taskraft.v1.DeadGroup.last_time:type_name -> google.protobuf.Timestamp

@@ -36,7 +36,8 @@ const (
 // number SUB, counted from 1, of log entry INDEX. INDEX.0, or INDEX alone, points before that
 // entry's first event. If a master has not reached a cursor yet, it waits. If the events at a
 // cursor are no longer retained, the call fails with OUT_OF_RANGE and the reason COMPACTED, so
-// events are never silently skipped.
+// events are never silently skipped. A restored cluster adds its own multiple of 1,000,000 to SUB,
+// and rejects other cursors in the same way.
 type EventServiceClient interface {
 	// ListEvents returns a page of events.
 	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
@@ -92,7 +93,8 @@ type EventService_WatchEventsClient = grpc.ServerStreamingClient[WatchEventsResp
 // number SUB, counted from 1, of log entry INDEX. INDEX.0, or INDEX alone, points before that
 // entry's first event. If a master has not reached a cursor yet, it waits. If the events at a
 // cursor are no longer retained, the call fails with OUT_OF_RANGE and the reason COMPACTED, so
-// events are never silently skipped.
+// events are never silently skipped. A restored cluster adds its own multiple of 1,000,000 to SUB,
+// and rejects other cursors in the same way.
 type EventServiceServer interface {
 	// ListEvents returns a page of events.
 	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)

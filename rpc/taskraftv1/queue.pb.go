@@ -9,15 +9,14 @@
 package taskraftv1
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	fieldmaskpb "google.golang.org/protobuf/types/known/fieldmaskpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -1892,45 +1891,42 @@ func file_taskraft_v1_queue_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_queue_proto_rawDescData
 }
 
-var (
-	file_taskraft_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-	file_taskraft_v1_queue_proto_msgTypes  = make([]protoimpl.MessageInfo, 22)
-	file_taskraft_v1_queue_proto_goTypes   = []any{
-		Archiving(0),                  // 0: taskraft.v1.Archiving
-		Ordering(0),                   // 1: taskraft.v1.Ordering
-		(*QueueSettings)(nil),         // 2: taskraft.v1.QueueSettings
-		(*RateLimit)(nil),             // 3: taskraft.v1.RateLimit
-		(*Queue)(nil),                 // 4: taskraft.v1.Queue
-		(*BlockedKey)(nil),            // 5: taskraft.v1.BlockedKey
-		(*Unserved)(nil),              // 6: taskraft.v1.Unserved
-		(*DeleteQueueRequest)(nil),    // 7: taskraft.v1.DeleteQueueRequest
-		(*DeleteQueueResponse)(nil),   // 8: taskraft.v1.DeleteQueueResponse
-		(*ListQueuesRequest)(nil),     // 9: taskraft.v1.ListQueuesRequest
-		(*ListQueuesResponse)(nil),    // 10: taskraft.v1.ListQueuesResponse
-		(*GetQueueRequest)(nil),       // 11: taskraft.v1.GetQueueRequest
-		(*GetQueueResponse)(nil),      // 12: taskraft.v1.GetQueueResponse
-		(*PauseQueueRequest)(nil),     // 13: taskraft.v1.PauseQueueRequest
-		(*PauseQueueResponse)(nil),    // 14: taskraft.v1.PauseQueueResponse
-		(*ResumeQueueRequest)(nil),    // 15: taskraft.v1.ResumeQueueRequest
-		(*ResumeQueueResponse)(nil),   // 16: taskraft.v1.ResumeQueueResponse
-		(*UpdateQueueRequest)(nil),    // 17: taskraft.v1.UpdateQueueRequest
-		(*UpdateQueueResponse)(nil),   // 18: taskraft.v1.UpdateQueueResponse
-		(*PurgeQueueRequest)(nil),     // 19: taskraft.v1.PurgeQueueRequest
-		(*PurgeQueueResponse)(nil),    // 20: taskraft.v1.PurgeQueueResponse
-		nil,                           // 21: taskraft.v1.QueueSettings.WeightsEntry
-		nil,                           // 22: taskraft.v1.Unserved.RequireEntry
-		nil,                           // 23: taskraft.v1.Unserved.NeedsEntry
-		(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
-		(*Backoff)(nil),               // 25: taskraft.v1.Backoff
-		(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
-		TaskState(0),                  // 27: taskraft.v1.TaskState
-		(*Call)(nil),                  // 28: taskraft.v1.Call
-		(*Position)(nil),              // 29: taskraft.v1.Position
-		Consistency(0),                // 30: taskraft.v1.Consistency
-		(*fieldmaskpb.FieldMask)(nil), // 31: google.protobuf.FieldMask
-	}
-)
-
+var file_taskraft_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_taskraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_taskraft_v1_queue_proto_goTypes = []any{
+	(Archiving)(0),                // 0: taskraft.v1.Archiving
+	(Ordering)(0),                 // 1: taskraft.v1.Ordering
+	(*QueueSettings)(nil),         // 2: taskraft.v1.QueueSettings
+	(*RateLimit)(nil),             // 3: taskraft.v1.RateLimit
+	(*Queue)(nil),                 // 4: taskraft.v1.Queue
+	(*BlockedKey)(nil),            // 5: taskraft.v1.BlockedKey
+	(*Unserved)(nil),              // 6: taskraft.v1.Unserved
+	(*DeleteQueueRequest)(nil),    // 7: taskraft.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),   // 8: taskraft.v1.DeleteQueueResponse
+	(*ListQueuesRequest)(nil),     // 9: taskraft.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),    // 10: taskraft.v1.ListQueuesResponse
+	(*GetQueueRequest)(nil),       // 11: taskraft.v1.GetQueueRequest
+	(*GetQueueResponse)(nil),      // 12: taskraft.v1.GetQueueResponse
+	(*PauseQueueRequest)(nil),     // 13: taskraft.v1.PauseQueueRequest
+	(*PauseQueueResponse)(nil),    // 14: taskraft.v1.PauseQueueResponse
+	(*ResumeQueueRequest)(nil),    // 15: taskraft.v1.ResumeQueueRequest
+	(*ResumeQueueResponse)(nil),   // 16: taskraft.v1.ResumeQueueResponse
+	(*UpdateQueueRequest)(nil),    // 17: taskraft.v1.UpdateQueueRequest
+	(*UpdateQueueResponse)(nil),   // 18: taskraft.v1.UpdateQueueResponse
+	(*PurgeQueueRequest)(nil),     // 19: taskraft.v1.PurgeQueueRequest
+	(*PurgeQueueResponse)(nil),    // 20: taskraft.v1.PurgeQueueResponse
+	nil,                           // 21: taskraft.v1.QueueSettings.WeightsEntry
+	nil,                           // 22: taskraft.v1.Unserved.RequireEntry
+	nil,                           // 23: taskraft.v1.Unserved.NeedsEntry
+	(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
+	(*Backoff)(nil),               // 25: taskraft.v1.Backoff
+	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(TaskState)(0),                // 27: taskraft.v1.TaskState
+	(*Call)(nil),                  // 28: taskraft.v1.Call
+	(*Position)(nil),              // 29: taskraft.v1.Position
+	(Consistency)(0),              // 30: taskraft.v1.Consistency
+	(*fieldmaskpb.FieldMask)(nil), // 31: google.protobuf.FieldMask
+}
 var file_taskraft_v1_queue_proto_depIdxs = []int32{
 	24, // 0: taskraft.v1.QueueSettings.timeout:type_name -> google.protobuf.Duration
 	25, // 1: taskraft.v1.QueueSettings.backoff:type_name -> taskraft.v1.Backoff

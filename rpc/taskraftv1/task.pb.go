@@ -9,14 +9,13 @@
 package taskraftv1
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -6629,93 +6628,90 @@ func file_taskraft_v1_task_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_task_proto_rawDescData
 }
 
-var (
-	file_taskraft_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-	file_taskraft_v1_task_proto_msgTypes  = make([]protoimpl.MessageInfo, 69)
-	file_taskraft_v1_task_proto_goTypes   = []any{
-		TaskState(0),                   // 0: taskraft.v1.TaskState
-		AfterPolicy(0),                 // 1: taskraft.v1.AfterPolicy
-		OnExisting(0),                  // 2: taskraft.v1.OnExisting
-		UniqueUntil(0),                 // 3: taskraft.v1.UniqueUntil
-		StepKind(0),                    // 4: taskraft.v1.StepKind
-		OutputStream(0),                // 5: taskraft.v1.OutputStream
-		TargetState(0),                 // 6: taskraft.v1.TargetState
-		Consistency(0),                 // 7: taskraft.v1.Consistency
-		Outcome(0),                     // 8: taskraft.v1.Outcome
-		(*Position)(nil),               // 9: taskraft.v1.Position
-		(*Call)(nil),                   // 10: taskraft.v1.Call
-		(*Backoff)(nil),                // 11: taskraft.v1.Backoff
-		(*TaskSpec)(nil),               // 12: taskraft.v1.TaskSpec
-		(*BroadcastSpec)(nil),          // 13: taskraft.v1.BroadcastSpec
-		(*Attempt)(nil),                // 14: taskraft.v1.Attempt
-		(*EndedAttempt)(nil),           // 15: taskraft.v1.EndedAttempt
-		(*Superseded)(nil),             // 16: taskraft.v1.Superseded
-		(*Task)(nil),                   // 17: taskraft.v1.Task
-		(*Step)(nil),                   // 18: taskraft.v1.Step
-		(*StepWait)(nil),               // 19: taskraft.v1.StepWait
-		(*Progress)(nil),               // 20: taskraft.v1.Progress
-		(*OutputChunk)(nil),            // 21: taskraft.v1.OutputChunk
-		(*BroadcastState)(nil),         // 22: taskraft.v1.BroadcastState
-		(*TargetOf)(nil),               // 23: taskraft.v1.TargetOf
-		(*Target)(nil),                 // 24: taskraft.v1.Target
-		(*GetBroadcastRequest)(nil),    // 25: taskraft.v1.GetBroadcastRequest
-		(*GetBroadcastResponse)(nil),   // 26: taskraft.v1.GetBroadcastResponse
-		(*SubmitTaskRequest)(nil),      // 27: taskraft.v1.SubmitTaskRequest
-		(*SubmitTaskResponse)(nil),     // 28: taskraft.v1.SubmitTaskResponse
-		(*SubmitTasksRequest)(nil),     // 29: taskraft.v1.SubmitTasksRequest
-		(*SubmitTasksResponse)(nil),    // 30: taskraft.v1.SubmitTasksResponse
-		(*GetTaskRequest)(nil),         // 31: taskraft.v1.GetTaskRequest
-		(*GetTaskResponse)(nil),        // 32: taskraft.v1.GetTaskResponse
-		(*ListTasksRequest)(nil),       // 33: taskraft.v1.ListTasksRequest
-		(*ListTasksResponse)(nil),      // 34: taskraft.v1.ListTasksResponse
-		(*SignalTaskRequest)(nil),      // 35: taskraft.v1.SignalTaskRequest
-		(*SignalTaskResponse)(nil),     // 36: taskraft.v1.SignalTaskResponse
-		(*ListInputsRequest)(nil),      // 37: taskraft.v1.ListInputsRequest
-		(*ListInputsResponse)(nil),     // 38: taskraft.v1.ListInputsResponse
-		(*Input)(nil),                  // 39: taskraft.v1.Input
-		(*CancelTaskRequest)(nil),      // 40: taskraft.v1.CancelTaskRequest
-		(*CancelTaskResponse)(nil),     // 41: taskraft.v1.CancelTaskResponse
-		(*CancelTasksRequest)(nil),     // 42: taskraft.v1.CancelTasksRequest
-		(*CancelTasksResponse)(nil),    // 43: taskraft.v1.CancelTasksResponse
-		(*Sweep)(nil),                  // 44: taskraft.v1.Sweep
-		(*GetSweepRequest)(nil),        // 45: taskraft.v1.GetSweepRequest
-		(*GetSweepResponse)(nil),       // 46: taskraft.v1.GetSweepResponse
-		(*KillTaskRequest)(nil),        // 47: taskraft.v1.KillTaskRequest
-		(*KillTaskResponse)(nil),       // 48: taskraft.v1.KillTaskResponse
-		(*RetryTaskRequest)(nil),       // 49: taskraft.v1.RetryTaskRequest
-		(*RetryTaskResponse)(nil),      // 50: taskraft.v1.RetryTaskResponse
-		(*RetryTasksRequest)(nil),      // 51: taskraft.v1.RetryTasksRequest
-		(*RetryTasksResponse)(nil),     // 52: taskraft.v1.RetryTasksResponse
-		(*TaskChanges)(nil),            // 53: taskraft.v1.TaskChanges
-		(*UpdateTaskRequest)(nil),      // 54: taskraft.v1.UpdateTaskRequest
-		(*UpdateTaskResponse)(nil),     // 55: taskraft.v1.UpdateTaskResponse
-		(*UpdateTasksRequest)(nil),     // 56: taskraft.v1.UpdateTasksRequest
-		(*UpdateTasksResponse)(nil),    // 57: taskraft.v1.UpdateTasksResponse
-		(*DeleteTaskRequest)(nil),      // 58: taskraft.v1.DeleteTaskRequest
-		(*DeleteTaskResponse)(nil),     // 59: taskraft.v1.DeleteTaskResponse
-		(*ForgetRequestsRequest)(nil),  // 60: taskraft.v1.ForgetRequestsRequest
-		(*ForgetRequestsResponse)(nil), // 61: taskraft.v1.ForgetRequestsResponse
-		(*WaitTaskRequest)(nil),        // 62: taskraft.v1.WaitTaskRequest
-		(*WaitTaskResponse)(nil),       // 63: taskraft.v1.WaitTaskResponse
-		(*WatchTasksRequest)(nil),      // 64: taskraft.v1.WatchTasksRequest
-		(*WatchTasksResponse)(nil),     // 65: taskraft.v1.WatchTasksResponse
-		(*FollowTaskRequest)(nil),      // 66: taskraft.v1.FollowTaskRequest
-		(*FollowTaskResponse)(nil),     // 67: taskraft.v1.FollowTaskResponse
-		(*ReadOutputRequest)(nil),      // 68: taskraft.v1.ReadOutputRequest
-		(*ReadOutputResponse)(nil),     // 69: taskraft.v1.ReadOutputResponse
-		(*AttemptOutput)(nil),          // 70: taskraft.v1.AttemptOutput
-		(*SearchOutputRequest)(nil),    // 71: taskraft.v1.SearchOutputRequest
-		(*SearchOutputResponse)(nil),   // 72: taskraft.v1.SearchOutputResponse
-		(*OutputLine)(nil),             // 73: taskraft.v1.OutputLine
-		nil,                            // 74: taskraft.v1.TaskSpec.RequireEntry
-		nil,                            // 75: taskraft.v1.TaskSpec.LabelsEntry
-		nil,                            // 76: taskraft.v1.TaskSpec.NeedsEntry
-		nil,                            // 77: taskraft.v1.BroadcastSpec.SelectorEntry
-		(*durationpb.Duration)(nil),    // 78: google.protobuf.Duration
-		(*timestamppb.Timestamp)(nil),  // 79: google.protobuf.Timestamp
-	}
-)
-
+var file_taskraft_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_taskraft_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_taskraft_v1_task_proto_goTypes = []any{
+	(TaskState)(0),                 // 0: taskraft.v1.TaskState
+	(AfterPolicy)(0),               // 1: taskraft.v1.AfterPolicy
+	(OnExisting)(0),                // 2: taskraft.v1.OnExisting
+	(UniqueUntil)(0),               // 3: taskraft.v1.UniqueUntil
+	(StepKind)(0),                  // 4: taskraft.v1.StepKind
+	(OutputStream)(0),              // 5: taskraft.v1.OutputStream
+	(TargetState)(0),               // 6: taskraft.v1.TargetState
+	(Consistency)(0),               // 7: taskraft.v1.Consistency
+	(Outcome)(0),                   // 8: taskraft.v1.Outcome
+	(*Position)(nil),               // 9: taskraft.v1.Position
+	(*Call)(nil),                   // 10: taskraft.v1.Call
+	(*Backoff)(nil),                // 11: taskraft.v1.Backoff
+	(*TaskSpec)(nil),               // 12: taskraft.v1.TaskSpec
+	(*BroadcastSpec)(nil),          // 13: taskraft.v1.BroadcastSpec
+	(*Attempt)(nil),                // 14: taskraft.v1.Attempt
+	(*EndedAttempt)(nil),           // 15: taskraft.v1.EndedAttempt
+	(*Superseded)(nil),             // 16: taskraft.v1.Superseded
+	(*Task)(nil),                   // 17: taskraft.v1.Task
+	(*Step)(nil),                   // 18: taskraft.v1.Step
+	(*StepWait)(nil),               // 19: taskraft.v1.StepWait
+	(*Progress)(nil),               // 20: taskraft.v1.Progress
+	(*OutputChunk)(nil),            // 21: taskraft.v1.OutputChunk
+	(*BroadcastState)(nil),         // 22: taskraft.v1.BroadcastState
+	(*TargetOf)(nil),               // 23: taskraft.v1.TargetOf
+	(*Target)(nil),                 // 24: taskraft.v1.Target
+	(*GetBroadcastRequest)(nil),    // 25: taskraft.v1.GetBroadcastRequest
+	(*GetBroadcastResponse)(nil),   // 26: taskraft.v1.GetBroadcastResponse
+	(*SubmitTaskRequest)(nil),      // 27: taskraft.v1.SubmitTaskRequest
+	(*SubmitTaskResponse)(nil),     // 28: taskraft.v1.SubmitTaskResponse
+	(*SubmitTasksRequest)(nil),     // 29: taskraft.v1.SubmitTasksRequest
+	(*SubmitTasksResponse)(nil),    // 30: taskraft.v1.SubmitTasksResponse
+	(*GetTaskRequest)(nil),         // 31: taskraft.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),        // 32: taskraft.v1.GetTaskResponse
+	(*ListTasksRequest)(nil),       // 33: taskraft.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),      // 34: taskraft.v1.ListTasksResponse
+	(*SignalTaskRequest)(nil),      // 35: taskraft.v1.SignalTaskRequest
+	(*SignalTaskResponse)(nil),     // 36: taskraft.v1.SignalTaskResponse
+	(*ListInputsRequest)(nil),      // 37: taskraft.v1.ListInputsRequest
+	(*ListInputsResponse)(nil),     // 38: taskraft.v1.ListInputsResponse
+	(*Input)(nil),                  // 39: taskraft.v1.Input
+	(*CancelTaskRequest)(nil),      // 40: taskraft.v1.CancelTaskRequest
+	(*CancelTaskResponse)(nil),     // 41: taskraft.v1.CancelTaskResponse
+	(*CancelTasksRequest)(nil),     // 42: taskraft.v1.CancelTasksRequest
+	(*CancelTasksResponse)(nil),    // 43: taskraft.v1.CancelTasksResponse
+	(*Sweep)(nil),                  // 44: taskraft.v1.Sweep
+	(*GetSweepRequest)(nil),        // 45: taskraft.v1.GetSweepRequest
+	(*GetSweepResponse)(nil),       // 46: taskraft.v1.GetSweepResponse
+	(*KillTaskRequest)(nil),        // 47: taskraft.v1.KillTaskRequest
+	(*KillTaskResponse)(nil),       // 48: taskraft.v1.KillTaskResponse
+	(*RetryTaskRequest)(nil),       // 49: taskraft.v1.RetryTaskRequest
+	(*RetryTaskResponse)(nil),      // 50: taskraft.v1.RetryTaskResponse
+	(*RetryTasksRequest)(nil),      // 51: taskraft.v1.RetryTasksRequest
+	(*RetryTasksResponse)(nil),     // 52: taskraft.v1.RetryTasksResponse
+	(*TaskChanges)(nil),            // 53: taskraft.v1.TaskChanges
+	(*UpdateTaskRequest)(nil),      // 54: taskraft.v1.UpdateTaskRequest
+	(*UpdateTaskResponse)(nil),     // 55: taskraft.v1.UpdateTaskResponse
+	(*UpdateTasksRequest)(nil),     // 56: taskraft.v1.UpdateTasksRequest
+	(*UpdateTasksResponse)(nil),    // 57: taskraft.v1.UpdateTasksResponse
+	(*DeleteTaskRequest)(nil),      // 58: taskraft.v1.DeleteTaskRequest
+	(*DeleteTaskResponse)(nil),     // 59: taskraft.v1.DeleteTaskResponse
+	(*ForgetRequestsRequest)(nil),  // 60: taskraft.v1.ForgetRequestsRequest
+	(*ForgetRequestsResponse)(nil), // 61: taskraft.v1.ForgetRequestsResponse
+	(*WaitTaskRequest)(nil),        // 62: taskraft.v1.WaitTaskRequest
+	(*WaitTaskResponse)(nil),       // 63: taskraft.v1.WaitTaskResponse
+	(*WatchTasksRequest)(nil),      // 64: taskraft.v1.WatchTasksRequest
+	(*WatchTasksResponse)(nil),     // 65: taskraft.v1.WatchTasksResponse
+	(*FollowTaskRequest)(nil),      // 66: taskraft.v1.FollowTaskRequest
+	(*FollowTaskResponse)(nil),     // 67: taskraft.v1.FollowTaskResponse
+	(*ReadOutputRequest)(nil),      // 68: taskraft.v1.ReadOutputRequest
+	(*ReadOutputResponse)(nil),     // 69: taskraft.v1.ReadOutputResponse
+	(*AttemptOutput)(nil),          // 70: taskraft.v1.AttemptOutput
+	(*SearchOutputRequest)(nil),    // 71: taskraft.v1.SearchOutputRequest
+	(*SearchOutputResponse)(nil),   // 72: taskraft.v1.SearchOutputResponse
+	(*OutputLine)(nil),             // 73: taskraft.v1.OutputLine
+	nil,                            // 74: taskraft.v1.TaskSpec.RequireEntry
+	nil,                            // 75: taskraft.v1.TaskSpec.LabelsEntry
+	nil,                            // 76: taskraft.v1.TaskSpec.NeedsEntry
+	nil,                            // 77: taskraft.v1.BroadcastSpec.SelectorEntry
+	(*durationpb.Duration)(nil),    // 78: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),  // 79: google.protobuf.Timestamp
+}
 var file_taskraft_v1_task_proto_depIdxs = []int32{
 	78,  // 0: taskraft.v1.Position.age:type_name -> google.protobuf.Duration
 	78,  // 1: taskraft.v1.Backoff.base:type_name -> google.protobuf.Duration

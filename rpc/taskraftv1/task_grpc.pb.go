@@ -10,7 +10,6 @@ package taskraftv1
 
 import (
 	context "context"
-
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -443,87 +442,66 @@ type UnimplementedTaskServiceServer struct{}
 func (UnimplementedTaskServiceServer) SubmitTask(context.Context, *SubmitTaskRequest) (*SubmitTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SubmitTask not implemented")
 }
-
 func (UnimplementedTaskServiceServer) SubmitTasks(context.Context, *SubmitTasksRequest) (*SubmitTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SubmitTasks not implemented")
 }
-
 func (UnimplementedTaskServiceServer) GetTask(context.Context, *GetTaskRequest) (*GetTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetTask not implemented")
 }
-
 func (UnimplementedTaskServiceServer) ListTasks(context.Context, *ListTasksRequest) (*ListTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTasks not implemented")
 }
-
 func (UnimplementedTaskServiceServer) CancelTask(context.Context, *CancelTaskRequest) (*CancelTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelTask not implemented")
 }
-
 func (UnimplementedTaskServiceServer) CancelTasks(context.Context, *CancelTasksRequest) (*CancelTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelTasks not implemented")
 }
-
 func (UnimplementedTaskServiceServer) GetSweep(context.Context, *GetSweepRequest) (*GetSweepResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetSweep not implemented")
 }
-
 func (UnimplementedTaskServiceServer) KillTask(context.Context, *KillTaskRequest) (*KillTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method KillTask not implemented")
 }
-
 func (UnimplementedTaskServiceServer) RetryTask(context.Context, *RetryTaskRequest) (*RetryTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RetryTask not implemented")
 }
-
 func (UnimplementedTaskServiceServer) RetryTasks(context.Context, *RetryTasksRequest) (*RetryTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RetryTasks not implemented")
 }
-
 func (UnimplementedTaskServiceServer) UpdateTask(context.Context, *UpdateTaskRequest) (*UpdateTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateTask not implemented")
 }
-
 func (UnimplementedTaskServiceServer) UpdateTasks(context.Context, *UpdateTasksRequest) (*UpdateTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateTasks not implemented")
 }
-
 func (UnimplementedTaskServiceServer) DeleteTask(context.Context, *DeleteTaskRequest) (*DeleteTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteTask not implemented")
 }
-
 func (UnimplementedTaskServiceServer) ForgetRequests(context.Context, *ForgetRequestsRequest) (*ForgetRequestsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ForgetRequests not implemented")
 }
-
 func (UnimplementedTaskServiceServer) WaitTask(context.Context, *WaitTaskRequest) (*WaitTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method WaitTask not implemented")
 }
-
 func (UnimplementedTaskServiceServer) WatchTasks(grpc.BidiStreamingServer[WatchTasksRequest, WatchTasksResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchTasks not implemented")
 }
-
 func (UnimplementedTaskServiceServer) FollowTask(*FollowTaskRequest, grpc.ServerStreamingServer[FollowTaskResponse]) error {
 	return status.Error(codes.Unimplemented, "method FollowTask not implemented")
 }
-
 func (UnimplementedTaskServiceServer) ReadOutput(context.Context, *ReadOutputRequest) (*ReadOutputResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadOutput not implemented")
 }
-
 func (UnimplementedTaskServiceServer) SearchOutput(context.Context, *SearchOutputRequest) (*SearchOutputResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SearchOutput not implemented")
 }
-
 func (UnimplementedTaskServiceServer) SignalTask(context.Context, *SignalTaskRequest) (*SignalTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignalTask not implemented")
 }
-
 func (UnimplementedTaskServiceServer) ListInputs(context.Context, *ListInputsRequest) (*ListInputsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListInputs not implemented")
 }
-
 func (UnimplementedTaskServiceServer) GetBroadcast(context.Context, *GetBroadcastRequest) (*GetBroadcastResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetBroadcast not implemented")
 }

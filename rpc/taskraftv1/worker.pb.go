@@ -9,14 +9,13 @@
 package taskraftv1
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -4368,85 +4367,82 @@ func file_taskraft_v1_worker_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_worker_proto_rawDescData
 }
 
-var (
-	file_taskraft_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-	file_taskraft_v1_worker_proto_msgTypes  = make([]protoimpl.MessageInfo, 56)
-	file_taskraft_v1_worker_proto_goTypes   = []any{
-		StepOutcome(0),                // 0: taskraft.v1.StepOutcome
-		HandbackReason(0),             // 1: taskraft.v1.HandbackReason
-		WorkerState(0),                // 2: taskraft.v1.WorkerState
-		(*QueueWeight)(nil),           // 3: taskraft.v1.QueueWeight
-		(*Attach)(nil),                // 4: taskraft.v1.Attach
-		(*Completion)(nil),            // 5: taskraft.v1.Completion
-		(*Failure)(nil),               // 6: taskraft.v1.Failure
-		(*Suspend)(nil),               // 7: taskraft.v1.Suspend
-		(*Restart)(nil),               // 8: taskraft.v1.Restart
-		(*Park)(nil),                  // 9: taskraft.v1.Park
-		(*StartWaitsRequest)(nil),     // 10: taskraft.v1.StartWaitsRequest
-		(*StartWaitsResponse)(nil),    // 11: taskraft.v1.StartWaitsResponse
-		(*StepDone)(nil),              // 12: taskraft.v1.StepDone
-		(*RecordStepsRequest)(nil),    // 13: taskraft.v1.RecordStepsRequest
-		(*RecordStepsResponse)(nil),   // 14: taskraft.v1.RecordStepsResponse
-		(*WriteOutputRequest)(nil),    // 15: taskraft.v1.WriteOutputRequest
-		(*WriteOutputResponse)(nil),   // 16: taskraft.v1.WriteOutputResponse
-		(*OutputLimit)(nil),           // 17: taskraft.v1.OutputLimit
-		(*Handback)(nil),              // 18: taskraft.v1.Handback
-		(*StreamHeartbeat)(nil),       // 19: taskraft.v1.StreamHeartbeat
-		(*WorkerMessage)(nil),         // 20: taskraft.v1.WorkerMessage
-		(*StuckSlots)(nil),            // 21: taskraft.v1.StuckSlots
-		(*Assignment)(nil),            // 22: taskraft.v1.Assignment
-		(*OutcomeReply)(nil),          // 23: taskraft.v1.OutcomeReply
-		(*Abort)(nil),                 // 24: taskraft.v1.Abort
-		(*Attached)(nil),              // 25: taskraft.v1.Attached
-		(*HeartbeatAck)(nil),          // 26: taskraft.v1.HeartbeatAck
-		(*LeaderInfo)(nil),            // 27: taskraft.v1.LeaderInfo
-		(*MasterMessage)(nil),         // 28: taskraft.v1.MasterMessage
-		(*RequestTaskRequest)(nil),    // 29: taskraft.v1.RequestTaskRequest
-		(*RequestTaskResponse)(nil),   // 30: taskraft.v1.RequestTaskResponse
-		(*CompleteTaskRequest)(nil),   // 31: taskraft.v1.CompleteTaskRequest
-		(*CompleteTaskResponse)(nil),  // 32: taskraft.v1.CompleteTaskResponse
-		(*FailTaskRequest)(nil),       // 33: taskraft.v1.FailTaskRequest
-		(*FailTaskResponse)(nil),      // 34: taskraft.v1.FailTaskResponse
-		(*ReportTasksRequest)(nil),    // 35: taskraft.v1.ReportTasksRequest
-		(*ReportTasksResponse)(nil),   // 36: taskraft.v1.ReportTasksResponse
-		(*HeartbeatRequest)(nil),      // 37: taskraft.v1.HeartbeatRequest
-		(*HeartbeatResponse)(nil),     // 38: taskraft.v1.HeartbeatResponse
-		(*Worker)(nil),                // 39: taskraft.v1.Worker
-		(*HeldTask)(nil),              // 40: taskraft.v1.HeldTask
-		(*ListWorkersRequest)(nil),    // 41: taskraft.v1.ListWorkersRequest
-		(*ListWorkersResponse)(nil),   // 42: taskraft.v1.ListWorkersResponse
-		(*GetWorkerRequest)(nil),      // 43: taskraft.v1.GetWorkerRequest
-		(*GetWorkerResponse)(nil),     // 44: taskraft.v1.GetWorkerResponse
-		(*DrainWorkerRequest)(nil),    // 45: taskraft.v1.DrainWorkerRequest
-		(*DrainWorkerResponse)(nil),   // 46: taskraft.v1.DrainWorkerResponse
-		(*AddWorkerRequest)(nil),      // 47: taskraft.v1.AddWorkerRequest
-		(*AddWorkerResponse)(nil),     // 48: taskraft.v1.AddWorkerResponse
-		(*RemoveWorkerRequest)(nil),   // 49: taskraft.v1.RemoveWorkerRequest
-		(*RemoveWorkerResponse)(nil),  // 50: taskraft.v1.RemoveWorkerResponse
-		nil,                           // 51: taskraft.v1.Attach.LabelsEntry
-		nil,                           // 52: taskraft.v1.Attach.HasEntry
-		nil,                           // 53: taskraft.v1.Restart.ReceivedEntry
-		nil,                           // 54: taskraft.v1.RequestTaskRequest.LabelsEntry
-		nil,                           // 55: taskraft.v1.RequestTaskRequest.HasEntry
-		nil,                           // 56: taskraft.v1.Worker.LabelsEntry
-		nil,                           // 57: taskraft.v1.Worker.HasEntry
-		nil,                           // 58: taskraft.v1.Worker.TakenEntry
-		(*durationpb.Duration)(nil),   // 59: google.protobuf.Duration
-		(*TaskSpec)(nil),              // 60: taskraft.v1.TaskSpec
-		StepKind(0),                   // 61: taskraft.v1.StepKind
-		(*Position)(nil),              // 62: taskraft.v1.Position
-		(*OutputChunk)(nil),           // 63: taskraft.v1.OutputChunk
-		(*Progress)(nil),              // 64: taskraft.v1.Progress
-		(*timestamppb.Timestamp)(nil), // 65: google.protobuf.Timestamp
-		(*Step)(nil),                  // 66: taskraft.v1.Step
-		(*StepWait)(nil),              // 67: taskraft.v1.StepWait
-		Outcome(0),                    // 68: taskraft.v1.Outcome
-		TaskState(0),                  // 69: taskraft.v1.TaskState
-		Consistency(0),                // 70: taskraft.v1.Consistency
-		(*Call)(nil),                  // 71: taskraft.v1.Call
-	}
-)
-
+var file_taskraft_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_taskraft_v1_worker_proto_goTypes = []any{
+	(StepOutcome)(0),              // 0: taskraft.v1.StepOutcome
+	(HandbackReason)(0),           // 1: taskraft.v1.HandbackReason
+	(WorkerState)(0),              // 2: taskraft.v1.WorkerState
+	(*QueueWeight)(nil),           // 3: taskraft.v1.QueueWeight
+	(*Attach)(nil),                // 4: taskraft.v1.Attach
+	(*Completion)(nil),            // 5: taskraft.v1.Completion
+	(*Failure)(nil),               // 6: taskraft.v1.Failure
+	(*Suspend)(nil),               // 7: taskraft.v1.Suspend
+	(*Restart)(nil),               // 8: taskraft.v1.Restart
+	(*Park)(nil),                  // 9: taskraft.v1.Park
+	(*StartWaitsRequest)(nil),     // 10: taskraft.v1.StartWaitsRequest
+	(*StartWaitsResponse)(nil),    // 11: taskraft.v1.StartWaitsResponse
+	(*StepDone)(nil),              // 12: taskraft.v1.StepDone
+	(*RecordStepsRequest)(nil),    // 13: taskraft.v1.RecordStepsRequest
+	(*RecordStepsResponse)(nil),   // 14: taskraft.v1.RecordStepsResponse
+	(*WriteOutputRequest)(nil),    // 15: taskraft.v1.WriteOutputRequest
+	(*WriteOutputResponse)(nil),   // 16: taskraft.v1.WriteOutputResponse
+	(*OutputLimit)(nil),           // 17: taskraft.v1.OutputLimit
+	(*Handback)(nil),              // 18: taskraft.v1.Handback
+	(*StreamHeartbeat)(nil),       // 19: taskraft.v1.StreamHeartbeat
+	(*WorkerMessage)(nil),         // 20: taskraft.v1.WorkerMessage
+	(*StuckSlots)(nil),            // 21: taskraft.v1.StuckSlots
+	(*Assignment)(nil),            // 22: taskraft.v1.Assignment
+	(*OutcomeReply)(nil),          // 23: taskraft.v1.OutcomeReply
+	(*Abort)(nil),                 // 24: taskraft.v1.Abort
+	(*Attached)(nil),              // 25: taskraft.v1.Attached
+	(*HeartbeatAck)(nil),          // 26: taskraft.v1.HeartbeatAck
+	(*LeaderInfo)(nil),            // 27: taskraft.v1.LeaderInfo
+	(*MasterMessage)(nil),         // 28: taskraft.v1.MasterMessage
+	(*RequestTaskRequest)(nil),    // 29: taskraft.v1.RequestTaskRequest
+	(*RequestTaskResponse)(nil),   // 30: taskraft.v1.RequestTaskResponse
+	(*CompleteTaskRequest)(nil),   // 31: taskraft.v1.CompleteTaskRequest
+	(*CompleteTaskResponse)(nil),  // 32: taskraft.v1.CompleteTaskResponse
+	(*FailTaskRequest)(nil),       // 33: taskraft.v1.FailTaskRequest
+	(*FailTaskResponse)(nil),      // 34: taskraft.v1.FailTaskResponse
+	(*ReportTasksRequest)(nil),    // 35: taskraft.v1.ReportTasksRequest
+	(*ReportTasksResponse)(nil),   // 36: taskraft.v1.ReportTasksResponse
+	(*HeartbeatRequest)(nil),      // 37: taskraft.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),     // 38: taskraft.v1.HeartbeatResponse
+	(*Worker)(nil),                // 39: taskraft.v1.Worker
+	(*HeldTask)(nil),              // 40: taskraft.v1.HeldTask
+	(*ListWorkersRequest)(nil),    // 41: taskraft.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),   // 42: taskraft.v1.ListWorkersResponse
+	(*GetWorkerRequest)(nil),      // 43: taskraft.v1.GetWorkerRequest
+	(*GetWorkerResponse)(nil),     // 44: taskraft.v1.GetWorkerResponse
+	(*DrainWorkerRequest)(nil),    // 45: taskraft.v1.DrainWorkerRequest
+	(*DrainWorkerResponse)(nil),   // 46: taskraft.v1.DrainWorkerResponse
+	(*AddWorkerRequest)(nil),      // 47: taskraft.v1.AddWorkerRequest
+	(*AddWorkerResponse)(nil),     // 48: taskraft.v1.AddWorkerResponse
+	(*RemoveWorkerRequest)(nil),   // 49: taskraft.v1.RemoveWorkerRequest
+	(*RemoveWorkerResponse)(nil),  // 50: taskraft.v1.RemoveWorkerResponse
+	nil,                           // 51: taskraft.v1.Attach.LabelsEntry
+	nil,                           // 52: taskraft.v1.Attach.HasEntry
+	nil,                           // 53: taskraft.v1.Restart.ReceivedEntry
+	nil,                           // 54: taskraft.v1.RequestTaskRequest.LabelsEntry
+	nil,                           // 55: taskraft.v1.RequestTaskRequest.HasEntry
+	nil,                           // 56: taskraft.v1.Worker.LabelsEntry
+	nil,                           // 57: taskraft.v1.Worker.HasEntry
+	nil,                           // 58: taskraft.v1.Worker.TakenEntry
+	(*durationpb.Duration)(nil),   // 59: google.protobuf.Duration
+	(*TaskSpec)(nil),              // 60: taskraft.v1.TaskSpec
+	(StepKind)(0),                 // 61: taskraft.v1.StepKind
+	(*Position)(nil),              // 62: taskraft.v1.Position
+	(*OutputChunk)(nil),           // 63: taskraft.v1.OutputChunk
+	(*Progress)(nil),              // 64: taskraft.v1.Progress
+	(*timestamppb.Timestamp)(nil), // 65: google.protobuf.Timestamp
+	(*Step)(nil),                  // 66: taskraft.v1.Step
+	(*StepWait)(nil),              // 67: taskraft.v1.StepWait
+	(Outcome)(0),                  // 68: taskraft.v1.Outcome
+	(TaskState)(0),                // 69: taskraft.v1.TaskState
+	(Consistency)(0),              // 70: taskraft.v1.Consistency
+	(*Call)(nil),                  // 71: taskraft.v1.Call
+}
 var file_taskraft_v1_worker_proto_depIdxs = []int32{
 	3,   // 0: taskraft.v1.Attach.queues:type_name -> taskraft.v1.QueueWeight
 	51,  // 1: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry

@@ -95,6 +95,9 @@ func eventsFailure(err error) error {
 	if !ok {
 		return err
 	}
+	if gone.Restored {
+		return fail(exitConflict, "taskraft events --since oldest\ntaskraft task list", "%w", gone)
+	}
 	return fail(exitConflict, fmt.Sprintf("taskraft events --since %d\ntaskraft task list", gone.Oldest), "%w", gone)
 }
 
