@@ -112,7 +112,7 @@ func (t *tries) one(to target, call Call) (done bool, err error) {
 	}
 	noLeader := t.noLeader
 	t.errorClass = classify(err)
-	if !t.again && (t.lags(to.master, err) || t.f.stranger(t.ctx, to.master, err)) {
+	if !t.again && (t.showedOldToken(began, err) || t.lags(to.master, err) || t.f.stranger(t.ctx, to.master, err)) {
 		t.errorClass = errorClass{again: true, noLeader: true}
 	}
 	t.unknown = t.unknown || t.maybe

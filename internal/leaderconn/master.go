@@ -10,10 +10,12 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/internal/grpccodec"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -199,6 +201,9 @@ func (m *master) watch() {
 				}
 				m.f.Learn(info, m.addr)
 			}
+		}
+		if status.Code(err) == codes.Unauthenticated { // a push worker makes no other call that would find out
+			m.f.cfg.Party.CloseOutdated(time.Now())
 		}
 		m.f.missed(m, err)
 		p.Wait(m.ctx, nil)

@@ -64,3 +64,9 @@ func (t *tries) lags(m *master, err error) bool {
 	}
 	return time.Since(t.refused) < lag
 }
+
+// showedOldToken reports whether err may be about a token that the token file has replaced since the
+// connection was made. The next try then has a new connection.
+func (t *tries) showedOldToken(began time.Time, err error) bool {
+	return status.Code(err) == codes.Unauthenticated && t.f.cfg.Party.CloseOutdated(began)
+}

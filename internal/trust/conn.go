@@ -27,6 +27,7 @@ type Conn struct {
 	who      Identity
 	proved   bool
 	refused  bool
+	outdated bool // the party has another token by now; guarded by party.mu
 }
 
 // Proved reports whether the other side has proved to have the cluster key or a token that the

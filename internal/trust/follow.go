@@ -95,6 +95,7 @@ func (p *Party) use(now look, log *slog.Logger) {
 	p.has, p.certs = has, nil
 	ended := 0
 	for c := range p.open {
+		c.outdated = c.outdated || has.token != nil && has.token.ID() != was.token.ID()
 		if !has.trust(c.who.Key) {
 			c.raw.Close()
 			delete(p.open, c)
@@ -102,6 +103,25 @@ func (p *Party) use(now look, log *slog.Logger) {
 		}
 	}
 	log.Info("reloaded the cluster key or token", slog.String("key", has.String()), slog.String("was", was.String()), slog.Int("ended", ended))
+}
+
+// CloseOutdated closes the connections that were authenticated with a token that the file no longer has. It
+// reports whether any were closed since a time: a call that began then and was rejected is worth a retry.
+// Until a master rejects the old token, its connections stay open, so that a rotation interrupts nothing.
+func (p *Party) CloseOutdated(since time.Time) bool {
+	if p == nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for c := range p.open {
+		if c.outdated {
+			c.raw.Close()
+			delete(p.open, c)
+			p.closedAt = time.Now()
+		}
+	}
+	return !p.closedAt.Before(since)
 }
 
 // keep registers a connection that ends with the key that vouches for it, which may be gone by now.

@@ -41,6 +41,8 @@ type Party struct {
 	certs map[Pin]*tls.Certificate // by cluster key
 	made  time.Time
 	open  map[*Conn]struct{} // for which one of the keys vouches
+
+	closedAt time.Time // when CloseOutdated last closed one
 }
 
 // secrets are what a party proves itself by: a token, or cluster keys.
