@@ -113,6 +113,8 @@ type Config struct {
 	// TraceEvents, if not nil, gets every trace event while this node leads, in log order,
 	// from one goroutine, after the entry was committed and applied.
 	TraceEvents func(leader.TraceEvent)
+	// DroppedLogLines, if not nil, returns how many lines of Logger were lost.
+	DroppedLogLines func() uint64
 	// Crash ends the process at once: the table cannot read back what it had put on disk. It may have
 	// stopped in the middle of an entry, and nobody may see it. nil: whoever needed the table panics.
 	Crash func(*Fault)

@@ -111,3 +111,10 @@ groups:
         annotations:
           summary: "Taskraft is overloaded"
           description: "The leader is rejecting calls because writes arrive faster than it can commit them."
+      - alert: TaskraftLogLinesDropped
+        expr: increase(taskraft_log_lines_dropped_total[10m]) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "A Taskraft master is dropping log lines"
+          description: "The standard error of {{ $labels.instance }} is blocked or closed. Check the log collector."

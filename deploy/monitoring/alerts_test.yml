@@ -159,3 +159,13 @@ tests:
         eval_time: 1m
         exp_samples:
           - {labels: '{alertname="TaskraftNoLeader"}', value: 1}
+  - name: a log is not read
+    interval: 1m
+    input_series:
+      - {series: 'taskraft_log_lines_dropped_total{instance="n1"}', values: '0x3 5+5x3'}
+      - {series: 'taskraft_log_lines_dropped_total{instance="n2"}', values: '9x7'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="TaskraftLogLinesDropped",alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{instance="n1"}', value: 1}

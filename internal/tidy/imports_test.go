@@ -134,6 +134,7 @@ var layers = []layer{
 	{dir: "internal/clustermap", mine: []string{"internal/input/textfile"}, foreign: []string{}, why: "it reads a file, and calls nobody"},
 	{dir: "internal/aligned", mine: []string{}, foreign: []string{}, why: "it tells a time"},
 	{dir: "internal/tasklife", mine: []string{"rpc/taskraftv1"}, foreign: grpcModules, why: "it tells what it is given, to pages and to terminals"},
+	{dir: "internal/logqueue", mine: []string{}, foreign: []string{}, why: "it passes lines on"},
 	{dir: "internal/httprecord", mine: []string{}, foreign: []string{}, why: "it stores what a handler writes"},
 	{dir: "internal/sleep", mine: []string{}, foreign: []string{}, std: []string{"context", "time"}, why: "it waits, and does nothing else"},
 	{dir: "internal/trust", mine: []string{"internal/input/textfile"}, foreign: []string{}, why: "keys and TLS come from the standard library alone, and SDKs import them"},

@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/logqueue"
 	"github.com/taskraft/taskraft/outbox"
 )
 
@@ -30,12 +32,16 @@ You can run several relays concurrently. Flags of run, with their environment va
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, os.Args[1:], os.Stdout); err != nil {
-		if !errors.Is(err, errUsage) {
-			fmt.Fprintln(os.Stderr, "taskraft-outbox:", err)
-		}
-		stop()
+	stderr := logqueue.New(os.Stderr) // a log that nobody reads must not stop the relay
+	log.SetOutput(stderr)
+	stderr.ReportTo(slog.Default())
+	err := run(ctx, os.Args[1:], os.Stdout)
+	if err != nil && !errors.Is(err, errUsage) {
+		fmt.Fprintln(stderr, "taskraft-outbox:", err)
+	}
+	stop()
+	stderr.Flush()
+	if err != nil {
 		os.Exit(2)
 	}
 }

@@ -19,6 +19,7 @@ var counterHelp = map[string]string{
 	"event_segments_dropped":   "Times that the event segment files were discarded, for example after a disk error",
 	"events":                   "Events appended to this master's event log",
 	"heartbeats":               "Worker heartbeats received",
+	"log_lines_dropped":        "Log lines that were dropped because standard error was blocked or failed",
 	"observed_death_failovers": "Failovers started early because the leader's process was seen to have exited",
 	"proposals_overloaded":     "Requests rejected with OVERLOADED because too many proposals were waiting",
 	"read_rounds":              "Rounds in which the leader confirmed its leadership for linearizable reads",

@@ -17,6 +17,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/tuning"
+	"github.com/taskraft/taskraft/internal/logqueue"
 )
 
 // IO is what a run of the program gets from outside.
@@ -37,6 +38,8 @@ type app struct {
 	cluster string // of the file of clusters; empty: the command does not go by it
 	raw     bool   // programs' output reaches the terminal as it is
 
+	logQueue *logqueue.Writer // in front of stderr; only a master or worker has one
+
 	checkOnly bool // validate the command line, and run nothing
 }
 
@@ -50,7 +53,7 @@ func Run(ctx context.Context, args []string, std IO, version string) int {
 	a := &app{IO: std, version: version}
 	err := a.execute(ctx, args)
 	a.resetScreens()
-	return a.report(err)
+	return a.finish(err)
 }
 
 func (a *app) execute(ctx context.Context, args []string) error {

@@ -31,8 +31,7 @@ const (
 
 func (a *app) runMaster(ctx context.Context, rows settings.Table) error {
 	m := &a.config.master
-	outliveLog()
-	sources, log := debugSources(a.logger(), rows)
+	sources, log := debugSources(a.serviceLogger(), rows)
 	if err := checkLimits(); err != nil {
 		return err
 	}
@@ -112,9 +111,10 @@ func (a *app) serverConfig(addrs server.Addrs, gate *trust.Gate, spans *rpc.Trac
 	node.Logger, node.Gate, node.Owner, node.PushDialer = log, gate, m.owner, rpc.NewPushDialer(api)
 	node.GRPC = m.reachedAt(m.advertiseGRPC, boundAddress(m.grpcAddr, addrs.GRPC))
 	node.HTTP = m.reachedAt(m.advertiseHTTP, boundAddress(m.httpAddr, addrs.HTTP))
+	node.DroppedLogLines = a.logQueue.Dropped
 	node.Crash = func(f *cluster.Fault) {
 		log.Error("master is shutting down", "node", m.name, "err", f)
-		os.Exit(a.report(f))
+		os.Exit(a.finish(f))
 	}
 	if spans != nil {
 		node.TraceEvents = spans.TraceEvent

@@ -3,11 +3,13 @@ package cli
 import (
 	"bytes"
 	"context"
+	"io"
 	"net"
 	"path/filepath"
 	"testing"
 	"time"
 
+	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 )
 
@@ -47,4 +49,39 @@ func TestServiceManagerIsNotified(t *testing.T) {
 	cancel()
 	hear("STOPPING=1")
 	result{code: <-code, errOut: errOut.String()}.wantCode(t, exitOK, "version=v0-test", "stopped")
+}
+
+// A master whose log is never read starts, leads and stops.
+func TestMasterWithBlockedLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	t.Parallel()
+	var raft, grpc string
+	for _, addr := range []*string{&raft, &grpc} {
+		var err error
+		if *addr, err = localcluster.FreeAddress(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	unread, stderr := io.Pipe()
+	defer unread.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	args := with(t, "--raft-addr", raft, "--peers", "n1="+raft, "--grpc-addr", grpc)
+	code := make(chan int, 1)
+	go func() { code <- Run(ctx, args, IO{Out: io.Discard, Err: stderr}, "v0-test") }()
+
+	c, err := client.New(client.Config{Masters: []string{grpc}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	call, end := context.WithTimeout(ctx, time.Minute)
+	defer end()
+	if _, err := c.Queues(call); err != nil {
+		t.Fatal(err)
+	}
+	cancel()
+	result{code: <-code}.wantCode(t, exitOK)
 }

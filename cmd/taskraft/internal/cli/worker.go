@@ -252,8 +252,7 @@ leader connects to the worker.`,
 // runWorker runs a worker until it is told to end. With masters of its own it is in their cluster alone.
 func (a *app) runWorker(ctx context.Context, ownMasters bool) error {
 	w := &a.config.worker
-	outliveLog()
-	log := a.logger()
+	log := a.serviceLogger()
 	drain, now, stop := drainable(ctx)
 	defer stop()
 	cfg := worker.DefaultConfig()

@@ -1,0 +1,114 @@
+package logqueue
+
+import (
+	"bytes"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
+)
+
+const (
+	// maxBytes is the size from which the queue is full.
+	maxBytes = 1 << 20
+	// flushWithin bounds Flush.
+	flushWithin = 2 * time.Second
+)
+
+// Writer passes lines on in the background, in order. Its methods may be called from any goroutine.
+type Writer struct {
+	out io.Writer
+
+	mu       sync.Mutex
+	log      *slog.Logger
+	lines    [][]byte
+	size     int           // of lines, in bytes
+	drained  chan struct{} // closed when drain returns; nil: it does not run
+	dropped  uint64
+	reported uint64 // of dropped
+}
+
+// New returns a Writer to out. Call Flush before the process exits.
+func New(out io.Writer) *Writer { return &Writer{out: out} }
+
+// ReportTo sets the logger that is told of dropped lines once the output has taken all others. It may
+// write to w.
+func (w *Writer) ReportTo(log *slog.Logger) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.log = log
+}
+
+// Write queues or drops one line. It never blocks and never fails.
+func (w *Writer) Write(line []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.size >= maxBytes {
+		w.dropped++
+		return len(line), nil
+	}
+	w.lines, w.size = append(w.lines, bytes.Clone(line)), w.size+len(line)
+	if w.drained == nil {
+		w.drained = make(chan struct{})
+		go w.drain()
+	}
+	return len(line), nil
+}
+
+// Dropped returns how many lines found the queue full, or could not be written.
+func (w *Writer) Dropped() uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.dropped
+}
+
+// Flush waits until the queue is empty, but at most two seconds.
+func (w *Writer) Flush() {
+	w.mu.Lock()
+	drained := w.drained
+	w.mu.Unlock()
+	if drained == nil {
+		return
+	}
+	select {
+	case <-drained:
+	case <-time.After(flushWithin):
+	}
+}
+
+// drain writes until the queue is empty. Each line is one write, so that the lines of processes that
+// share a pipe do not mix.
+func (w *Writer) drain() {
+	for line, ok := w.next(); ok; line, ok = w.next() {
+		_, err := w.out.Write(line)
+		if log, n := w.written(err); n > 0 {
+			log.Error("log lines were dropped because the log's output was blocked or failed", slog.Uint64("count", n))
+		}
+	}
+}
+
+// next takes the oldest line. If there is none, drain must return.
+func (w *Writer) next() (line []byte, ok bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.lines) == 0 {
+		close(w.drained)
+		w.lines, w.drained = nil, nil
+		return nil, false
+	}
+	line, w.lines[0] = w.lines[0], nil
+	w.lines, w.size = w.lines[1:], w.size-len(line)
+	return line, true
+}
+
+// written takes the outcome of a write, and returns how many dropped lines to report now.
+func (w *Writer) written(err error) (log *slog.Logger, n uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err != nil {
+		w.dropped++
+	} else if len(w.lines) == 0 && w.log != nil {
+		n, w.reported = w.dropped-w.reported, w.dropped
+	}
+	return w.log, n
+}
