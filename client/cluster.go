@@ -101,6 +101,14 @@ func (c *Client) Members(ctx context.Context) ([]*taskraftv1.Member, error) {
 	return resp.GetMembers(), err
 }
 
+// MembersSeenBy returns all masters as the master at addr (host:port) sees them. It does not retry.
+func (c *Client) MembersSeenBy(ctx context.Context, addr string) ([]*taskraftv1.Member, error) {
+	resp, err := ask(c, "list members at "+addr, addr, func(s taskraftv1.ClusterServiceClient) (*taskraftv1.ListMembersResponse, error) {
+		return s.ListMembers(ctx, &taskraftv1.ListMembersRequest{})
+	})
+	return resp.GetMembers(), err
+}
+
 // AddMember adds the master that is waiting to join at a Raft address (host:port). With replace, it
 // takes the place of the member with the same name, whose data is lost. The new member becomes a
 // voter when it has caught up. Calling AddMember again for the same master changes nothing.

@@ -37,6 +37,24 @@ groups:
         annotations:
           summary: "A Taskraft master is lagging"
           description: "{{ $labels.instance }} has {{ $value }} committed log entries left to apply."
+      - alert: TaskraftFollowerStalled
+        # A quiet cluster takes days to leave a master 10,000 entries behind.
+        expr: |
+          taskraft_raft_applied_index < on (cluster, namespace) group_left () max by (cluster, namespace) (taskraft_raft_commit_index offset 1m)
+          and changes(taskraft_raft_applied_index[1m]) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A Taskraft master has stopped replicating"
+          description: "{{ $labels.instance }} lacks committed log entries and applies none. Run taskraft cluster health before you stop another master."
+      - alert: TaskraftMasterUnreachable
+        # Older versions export only the second metric, on the leader.
+        expr: count by (cluster, namespace, member) (taskraft_peer_reachable == 0 or taskraft_member_reachable == 0)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Taskraft masters cannot reach {{ $labels.member }}"
+          description: "{{ $value }} of the masters cannot reach its Raft address. If it is running, check the firewall and the network before you stop another master."
       - alert: TaskraftAlarm
         expr: taskraft_alarm == 1
         for: 1m

@@ -141,6 +141,7 @@ tests:
         eval_time: 10m
         exp_samples:
           - {labels: '{alertname="TaskraftFollowerBehind",cluster="old",instance="n2"}', value: 1}
+          - {labels: '{alertname="TaskraftFollowerStalled",cluster="old",instance="n2"}', value: 1}
   - name: only the cluster whose backups have stopped alerts
     interval: 1m
     input_series:
@@ -169,3 +170,19 @@ tests:
         eval_time: 6m
         exp_samples:
           - {labels: '{instance="n1"}', value: 1}
+  - name: the Raft port of a running master is closed
+    interval: 15s
+    input_series:
+      - {series: 'taskraft_raft_serving{instance="n1"}', values: '1x40'}
+      - {series: 'taskraft_raft_commit_index{instance="n1"}', values: '10x8 15x31'}
+      - {series: 'taskraft_raft_applied_index{instance="n1"}', values: '10x8 15x31'}
+      - {series: 'taskraft_raft_applied_index{instance="n3"}', values: '10x40'}
+      - {series: 'taskraft_peer_reachable{instance="n2",member="n1"}', values: '1x40'}
+      - {series: 'taskraft_peer_reachable{instance="n2",member="n3"}', values: '1x8 0x31'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m}
+      - expr: count by (alertname, instance, member) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="TaskraftFollowerStalled",instance="n3"}', value: 1}
+          - {labels: '{alertname="TaskraftMasterUnreachable",member="n3"}', value: 1}

@@ -22,6 +22,8 @@ type Master struct {
 	Error   string
 	Lag     uint64                        // entries behind the leader
 	Status  *taskraftv1.GetStatusResponse // nil: it does not answer
+	Sees    []*taskraftv1.Member          // the members as it sees them
+	Stalled bool                          // it was watched for some seconds, and applied none of the entries that it lacks
 }
 
 // RegainQuorum is the advice for a cluster without a leader.
@@ -32,6 +34,7 @@ const RegainQuorum = "start a majority of the masters, and check in their logs t
 func (l *List) Masters(c *Cluster) {
 	l.quorum(c)
 	l.silent(c)
+	l.replication(c)
 	for i := range c.Masters {
 		if c.Masters[i].Status != nil {
 			l.master(&c.Masters[i])
@@ -61,9 +64,14 @@ func (l *List) quorum(c *Cluster) {
 		spare = fmt.Sprintf("%d more can fail", n)
 	}
 	for _, m := range c.Members {
-		if !m.GetReachable() {
-			l.Add(Problem, "quorum", m.GetName(), "start it, or remove it from the cluster", "does not answer the leader: %s", spare)
+		if m.GetReachable() {
+			continue
 		}
+		do := "start it, or remove it from the cluster"
+		if c.runs(m.GetName()) {
+			do = checkPath(m)
+		}
+		l.Add(Problem, "quorum", m.GetName(), do, "does not answer the leader: %s", spare)
 	}
 }
 

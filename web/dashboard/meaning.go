@@ -30,6 +30,8 @@ const (
 var meanings = map[string]meaning{
 	"quorum":      {spareGone, "The cluster is still working. If it loses its quorum, it will accept nothing.", clusterPath, clusterName},
 	"reachable":   {spareGone, "It does not help to form a quorum.", clusterPath, clusterName},
+	"replication": {spareGone, "It does not help to form a quorum.", clusterPath, clusterName},
+	"network":     {spareGone, "If another master fails, the rest may be unable to elect a leader.", clusterPath, clusterName},
 	"identity":    {stopsSome, "These masters do not share their tasks.", clusterPath, clusterName},
 	"formed":      {spareGone, "It serves no requests and does not help to form a quorum.", clusterPath, clusterName},
 	"lag":         {partial, "Its dashboard shows stale data, and it could not take over as leader immediately.", clusterPath, clusterName},

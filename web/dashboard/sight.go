@@ -97,6 +97,9 @@ func (h *Handler) statuses(ctx context.Context, members []*taskraftv1.Member) []
 	}
 	for i := range out {
 		out[i].Lag = newest - min(newest, out[i].Status.GetAppliedIndex())
+		if out[i].Name == h.cfg.Name {
+			out[i].Sees = members
+		}
 	}
 	return out
 }

@@ -20,7 +20,7 @@ func everyTrouble() []findings.Finding {
 	}
 	a, b, c := status("a"), status("b"), status("c")
 	a.Alarms, b.Role, b.ClusterId, c.Role = append(cluster.AllAlarms(), "ON_FIRE"), "isolated", "other", "joining"
-	masters := []findings.Master{{Name: "a", Status: a}, {Name: "b", Status: b, Lag: 5000}, {Name: "c", Status: c}, {Name: "d", Address: "d:1", Error: "no answer"}}
+	masters := []findings.Master{{Name: "a", Status: a}, {Name: "b", Status: b, Lag: 5000}, {Name: "c", Status: c, Stalled: true, Sees: []*taskraftv1.Member{{Name: "b"}}}, {Name: "d", Address: "d:1", Error: "no answer"}}
 	var l findings.List
 	l.Masters(&findings.Cluster{Masters: masters})
 	l.Masters(&findings.Cluster{Leader: "a", Masters: masters, Members: []*taskraftv1.Member{

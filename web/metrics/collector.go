@@ -122,9 +122,7 @@ func (c *collector) raft(s sink, st *cluster.Status) {
 		s.counter(name+"_total", counterHelp[name]+" (node).", float64(n))
 	}
 	c.events(s)
-	if st.Serving {
-		c.members(s)
-	}
+	c.members(s, st.Serving)
 	s.histogram("commit_seconds", "Time from proposing a log entry to applying it (leader).", c.node.CommitLatencies())
 }
 
@@ -138,11 +136,15 @@ func (c *collector) events(s sink) {
 	s.gauge("event_watchers", "Number of open event streams (node).", float64(st.Streams))
 }
 
-// members collects the leader's view of the other masters.
-func (c *collector) members(s sink) {
+// members collects this master's view of the members.
+func (c *collector) members(s sink, leads bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	for _, m := range c.node.Members(ctx) {
+		s.gauge("peer_reachable", "1 if this master can reach the member's Raft address (node).", truth(m.Reachable), "member", m.Name)
+		if !leads {
+			continue
+		}
 		s.gauge("member_reachable", "1 if the leader can reach the member (leader).", truth(m.Reachable), "member", m.Name)
 		s.gauge("member_applied_index", "Index of the last log entry that the member has applied, as known to the leader (leader).", float64(m.AppliedIndex), "member", m.Name)
 		s.gauge("member_clock_offset_seconds", "The member's clock minus the leader's clock (leader).", m.ClockOffset.Seconds(), "member", m.Name)

@@ -39,12 +39,10 @@ func (a *app) health(ctx context.Context, c *client.Client) error {
 	var queues []*taskraftv1.Queue
 	var unseen hidden
 	if view.Leader != "" {
+		members = view.examine(ctx, c)
 		ctx, cancel := a.call(ctx)
 		defer cancel()
 		var err error
-		if members, err = c.Members(ctx); err != nil {
-			return err
-		}
 		workers, err = c.Workers(ctx, false)
 		if err := unseen.or("workers", err); err != nil {
 			return err
@@ -73,7 +71,7 @@ func (a *app) health(ctx context.Context, c *client.Client) error {
 func healthOf(v *clusterView, members []*taskraftv1.Member, workers []*taskraftv1.Worker, unseen *hidden) *findings.List {
 	c := &findings.Cluster{Leader: v.Leader, Members: members, Given: true}
 	for _, m := range v.Masters {
-		c.Masters = append(c.Masters, findings.Master{Name: m.Name, Address: m.Address, Error: m.Error, Lag: m.Lag, Status: m.status})
+		c.Masters = append(c.Masters, findings.Master{Name: m.Name, Address: m.Address, Error: m.Error, Lag: m.Lag, Status: m.status, Sees: m.sees, Stalled: m.stalled})
 	}
 	l := new(findings.List)
 	l.Masters(c)

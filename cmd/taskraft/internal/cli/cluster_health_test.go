@@ -17,6 +17,7 @@ import (
 func TestHealthFindings(t *testing.T) {
 	type S = taskraftv1.GetStatusResponse
 	type M = taskraftv1.Member
+	old := &taskraftv1.Position{Age: durationpb.New(time.Minute)}
 	for name, c := range map[string]struct {
 		damage  func(v *clusterView, ms []*M, w *taskraftv1.Worker)
 		want    string // of the first line
@@ -26,6 +27,10 @@ func TestHealthFindings(t *testing.T) {
 		"a dead one":  {func(v *clusterView, ms []*M, _ *taskraftv1.Worker) { kill(v, ms, 2) }, "problem  quorum: n3 does not answer the leader: the cluster cannot survive another failure", false},
 		"no leader":   {func(v *clusterView, _ []*M, _ *taskraftv1.Worker) { v.Leader = "" }, "problem  quorum: there is no leader: 3 of 3 masters respond", false},
 		"lag":         {func(v *clusterView, _ []*M, _ *taskraftv1.Worker) { v.Masters[1].Lag = 5000 }, "problem  lag: n2 is 5000 entries", false},
+		"closed port": {func(_ *clusterView, ms []*M, _ *taskraftv1.Worker) { ms[2].Reachable = false }, "problem  quorum: n3 does not answer the leader: the cluster cannot survive another failure; check the firewall", false},
+		"bad link":    {func(v *clusterView, _ []*M, _ *taskraftv1.Worker) { v.Masters[1].sees = []*M{{Name: "n3"}} }, "problem  network: n2 cannot reach n3", false},
+		"stalled":     {func(v *clusterView, _ []*M, _ *taskraftv1.Worker) { v.Masters[1].stalled = true }, "problem  replication: n2 is behind", false},
+		"no contact":  {func(v *clusterView, _ []*M, _ *taskraftv1.Worker) { v.Masters[1].status.Position = old }, "problem  replication: n2 has not heard from the leader for 1m", false},
 		"low disk":    {alarmed("DISK_LOW"), "problem  disk_space: n2 has 100MiB of 10GiB free", false},
 		"low memory":  {alarmed("MEMORY_LOW"), "problem  memory: n2", false},
 		"slow disk":   {alarmed("SLOW_DISK"), "note  disk_speed: n2 takes 2s", true},

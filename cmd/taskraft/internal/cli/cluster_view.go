@@ -26,6 +26,10 @@ type masterView struct {
 	Status    json.RawMessage `json:"status,omitempty"`
 
 	status *taskraftv1.GetStatusResponse
+
+	// Set by examine; see findings.Master.
+	sees    []*taskraftv1.Member
+	stalled bool
 }
 
 // clusterView is `cluster status -o json`.

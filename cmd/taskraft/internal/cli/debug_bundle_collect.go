@@ -84,7 +84,7 @@ func (a *app) collectCluster(ctx context.Context, c *client.Client, view *cluste
 		workers, err = c.Workers(ctx, false)
 	}
 	addMessages(b, "workers.json", workers, err)
-	health := healthOf(view, members, workers, new(hidden))
+	health := healthOf(view, view.examine(ctx, c), workers, new(hidden))
 	health.Queues(queues)
 	b.addJSON("health.json", health, nil)
 	return members
