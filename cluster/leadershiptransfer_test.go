@@ -224,6 +224,7 @@ func (refusedEntry) Error() error { return raft.ErrLeadershipTransferInProgress 
 func TestOrderOfSuccessors(t *testing.T) {
 	able := []successor{
 		{Server: raft.Server{ID: "full"}, diskLow: true},
+		{Server: raft.Server{ID: "slow"}, diskSlow: true},
 		{Server: raft.Server{ID: "behind"}, lacks: 3},
 		{Server: raft.Server{ID: "first"}},
 		{Server: raft.Server{ID: "second"}},
@@ -232,7 +233,7 @@ func TestOrderOfSuccessors(t *testing.T) {
 	for _, s := range inOrder(able) {
 		got = append(got, s.ID)
 	}
-	if diff := cmp.Diff([]raft.ServerID{"first", "second", "behind", "full"}, got); diff != "" {
+	if diff := cmp.Diff([]raft.ServerID{"first", "second", "behind", "slow", "full"}, got); diff != "" {
 		t.Error(diff)
 	}
 }

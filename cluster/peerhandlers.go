@@ -16,7 +16,7 @@ import (
 func (n *Node) handlePing(_ context.Context, from transport.Caller, _ struct{}) (pong, error) {
 	p := pong{
 		masterInfo: n.info(), Wall: n.cfg.wallClock().UnixNano(), Applied: n.applier.index.Load(),
-		State: n.applier.hashes.last(), FsyncP99: n.fsyncP99(), DiskLow: n.disk.low.Load(),
+		State: n.applier.hashes.last(), FsyncP99: n.fsyncP99(), FsyncNow: n.fsyncNow(), DiskLow: n.disk.low.Load(),
 		Undecided: n.undecided.Load(),
 	}
 	if m := n.raftNode.Load(); m != nil {

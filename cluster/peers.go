@@ -75,6 +75,7 @@ type pong struct {
 	Log      logEnd    // the end of its log; older versions do not say
 	State    stateHash // the state hash after its last entry
 	FsyncP99 time.Duration
+	FsyncNow time.Duration // the median of its last few writes; older versions do not say
 	DiskLow  bool
 	// Undecided: this master leads and sees tables that differ, and no majority.
 	Undecided   bool

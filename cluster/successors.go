@@ -22,13 +22,25 @@ const (
 // successor is a voter that could lead, and how it is.
 type successor struct {
 	raft.Server
-	lacks   uint64 // entries of this master's log
-	diskLow bool
+	lacks    uint64 // entries of this master's log
+	diskLow  bool
+	diskSlow bool
+}
+
+// handicap ranks a successor's disk: 0 is the best.
+func (s successor) handicap() int {
+	switch {
+	case s.diskLow:
+		return 2
+	case s.diskSlow:
+		return 1
+	}
+	return 0
 }
 
 // successors returns the voters that leadership can go to now, the best first: those that
-// answer and have nearly the whole log, rather with space on their disks, then by what
-// they lack and by member order. There is at least one if there is no error.
+// answer and have nearly the whole log, rather with space on their disks, then rather with
+// fast disks, then by what they lack and by member order. There is at least one if there is no error.
 func (n *Node) successors(ctx context.Context, m *raftNode, to string) ([]raft.Server, error) {
 	start := time.Now()
 	n.peers.round(ctx, targetTimeout)
@@ -51,7 +63,7 @@ func (n *Node) successors(ctx context.Context, m *raftNode, to string) ([]raft.S
 		case to == "" && seen.DiskLow && n.disk.low.Load():
 			problems = append(problems, fmt.Errorf("%s is short of disk space, too", memberName(s.ID)))
 		default:
-			able = append(able, successor{s, lacks, seen.DiskLow})
+			able = append(able, successor{s, lacks, seen.DiskLow, seen.fsync() > slowFsync})
 		}
 	}
 	switch {
@@ -67,13 +79,7 @@ func (n *Node) successors(ctx context.Context, m *raftNode, to string) ([]raft.S
 
 func inOrder(able []successor) []raft.Server {
 	slices.SortStableFunc(able, func(a, b successor) int {
-		if a.diskLow != b.diskLow {
-			if a.diskLow {
-				return 1
-			}
-			return -1
-		}
-		return cmp.Compare(a.lacks, b.lacks)
+		return cmp.Or(cmp.Compare(a.handicap(), b.handicap()), cmp.Compare(a.lacks, b.lacks))
 	})
 	out := make([]raft.Server, len(able))
 	for i, s := range able {

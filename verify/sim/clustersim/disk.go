@@ -28,12 +28,13 @@ type disk struct {
 	endless func() // its process goes on although a write has hung for hangLasts
 
 	mu       sync.Mutex
-	hangs    time.Time // writes that begin before wait until then
-	hung     bool      // it was so once
-	broken   bool      // every write fails
-	full     bool      // every write fails, and no space is free
-	low      bool      // no space is free, but writes succeed
-	flipped  bool      // a bit of the log is wrong
+	hangs    time.Time     // writes that begin before wait until then
+	delay    time.Duration // added to every durable write
+	hung     bool          // it was so once
+	broken   bool          // every write fails
+	full     bool          // every write fails, and no space is free
+	low      bool          // no space is free, but writes succeed
+	flipped  bool          // a bit of the log is wrong
 	unsynced []patch
 	names    bool // those that are durable are known: see durable
 	renamed  bool // a power cut took names away
@@ -56,7 +57,7 @@ const hangLasts = 33 * time.Second
 // store is in front of every durable write.
 func (d *disk) store() error {
 	d.mu.Lock()
-	wait := time.Until(d.hangs)
+	wait := max(time.Until(d.hangs), 0) + d.delay
 	d.mu.Unlock()
 	if d.sleep(wait); d.ended() {
 		return nil
