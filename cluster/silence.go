@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -15,7 +16,7 @@ import (
 // Followers therefore also agree on silence:
 //
 //	last bytes from the leader
-//	  ├─ 1.5 heartbeats: probe the leader over the peer connection
+//	  ├─ 1.5 heartbeats: probe the leader over the peer connection, and find out which voters answer
 //	  ├─ the silence period (3 heartbeats): ask the other voters, again and again
 //	  └─ a majority answers "silent" in one round: the longest log stands for election
 //
@@ -26,6 +27,7 @@ import (
 //
 // Of five masters, a majority can agree before the last follower has noticed. So all that answer are
 // ranked, and everybody has the same order. Whoever is behind such a follower gives it time to notice.
+// A voter that went silent together with the leader delays nobody: see silencepoll.go.
 
 // silenceQuery asks a voter whether the leader of a term is silent for it, too.
 type silenceQuery struct {
@@ -39,13 +41,14 @@ type silenceAnswer struct {
 	Stands bool // it already stands for election in place of that leader
 	InTerm bool // it is in the term that was asked about, and Log is set
 	Log    logEnd
+	Absent []raft.ServerID `json:",omitempty"` // the voters that do not answer it; older versions do not say
 }
 
 // silenceWatch is one follower's watch over one leader in one term. One goroutine runs it.
 type silenceWatch struct {
 	*failover
 	leader watchedLeader
-	probes *sync.WaitGroup
+	probes *sync.WaitGroup // and questions to other voters
 
 	heard     time.Time      // the last sign of the leader
 	listening time.Time      // since when this process has run without a pause
@@ -54,13 +57,18 @@ type silenceWatch struct {
 	answers   chan time.Time // when the probe was answered; the zero time if it failed
 	agreed    time.Time      // since when a majority has found the leader silent; zero: it has not
 	yielding  bool           // since then, a voter that ranks higher has not found it silent
+
+	// witnessed: during this silence, another follower was still in the term. Otherwise this one may be
+	// back from a partition, and have read old heartbeats of a leader that was replaced long ago.
+	witnessed atomic.Bool
 }
 
-// watchSilence runs until ctx ends, which it does when leader or term change. It returns when the
-// leader was last heard, and whether this follower found it silent at the end.
-func (f *failover) watchSilence(ctx context.Context, t watchedLeader) (heard time.Time, silent bool) {
+// watchSilence runs until ctx ends, which it does when leader or term change. It returns the
+// finished watch, and whether this follower found it silent at the end.
+func (f *failover) watchSilence(ctx context.Context, t watchedLeader) (w *silenceWatch, silent bool) {
 	now := time.Now()
-	w := &silenceWatch{failover: f, leader: t, probes: new(sync.WaitGroup), heard: now, listening: now, answers: make(chan time.Time, 1)}
+	w = &silenceWatch{failover: f, leader: t, probes: new(sync.WaitGroup), heard: now, listening: now, answers: make(chan time.Time, 1)}
+	defer f.absences.clear()
 	defer w.probes.Wait()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -73,7 +81,7 @@ func (f *failover) watchSilence(ctx context.Context, t watchedLeader) (heard tim
 		case at := <-w.answers:
 			w.probeEnded(at)
 		case <-ctx.Done():
-			return w.heard, f.suspects(t.key())
+			return w, f.suspects(t.key())
 		}
 		if now := time.Now(); now.Sub(due) > f.period.beat() {
 			w.listening = now // this process was paused, and may have unread heartbeats
@@ -95,6 +103,8 @@ func (w *silenceWatch) check(ctx context.Context) time.Duration {
 	}
 	if w.doubted.IsZero() {
 		w.doubted = time.Now() // if this check is late, the probe still gets its full time
+		w.witnessed.Store(false)
+		w.ask(ctx, w.voters())
 	}
 	if w.probed.IsZero() {
 		w.probe(ctx)
@@ -145,21 +155,14 @@ func (w *silenceWatch) probeEnded(answered time.Time) {
 func (w *silenceWatch) round(ctx context.Context) {
 	began, beat := time.Now(), w.period.beat()
 	voters := w.voters()
-	all, silent, rival := w.askVoters(ctx, voters)
-	rank, _ := place(w.peers.self, voters, all)
-	majority := len(silent) > len(voters)/2
-	yielding := false
-	for _, s := range voters {
-		other, _ := place(s.ID, voters, all)
-		_, answered := all[s.ID]
-		yielding = yielding || answered && !silent[s.ID] && other < rank
-	}
+	poll := w.poll(ctx, voters)
+	rank, yielding := poll.rank(w.peers.self, voters)
 	paused := time.Since(began) > 2*beat
 	if paused {
 		w.listening = time.Now()
 	}
 	spoke := len(w.answers) > 0 || w.port.LastHeard(string(w.leader.server.ID)).After(w.heard)
-	if !majority || rival || paused || spoke {
+	if poll.silent() <= len(voters)/2 || poll.rival() || paused || spoke {
 		w.agreed = time.Time{}
 		return
 	}
@@ -180,39 +183,6 @@ func (w *silenceWatch) round(ctx context.Context) {
 		w.log.Warn("leader is silent, standing for election",
 			slog.String("leader", memberName(w.leader.server.ID)), slog.Duration("dur", time.Since(w.heard).Round(time.Millisecond)))
 	}
-}
-
-// askVoters returns the log ends of this follower and the voters that answer, which of them find the
-// leader silent, and whether one already stands for election. A master of an older version does not
-// know the question.
-func (w *silenceWatch) askVoters(ctx context.Context, voters []raft.Server) (all map[raft.ServerID]logEnd, silent map[raft.ServerID]bool, rival bool) {
-	ctx, cancel := context.WithTimeout(ctx, w.period.beat())
-	defer cancel()
-	all, silent = map[raft.ServerID]logEnd{w.peers.self: endOfLog(w.raft)}, map[raft.ServerID]bool{w.peers.self: true}
-	query := silenceQuery{string(w.leader.server.ID), w.leader.term}
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, s := range voters {
-		if s.ID == w.peers.self || s.ID == w.leader.server.ID {
-			continue
-		}
-		wg.Go(func() {
-			var a silenceAnswer
-			if w.port.Call(ctx, peerOf(s), methodSilence, query, &a) != nil {
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if rival = rival || a.Stands; a.InTerm {
-				all[s.ID] = a.Log
-			}
-			if a.Silent {
-				silent[s.ID] = true
-			}
-		})
-	}
-	wg.Wait()
-	return all, silent, rival
 }
 
 // suspicion records that this follower found a leader silent, and when it last did.
@@ -244,7 +214,7 @@ func (f *failover) answerSilence(q silenceQuery) silenceAnswer {
 		return a
 	}
 	timedOut := f.raft.State() == raft.Candidate && time.Since(f.port.LastHeard(q.Leader)) >= f.period.length(f.fsyncP99())
-	a.InTerm, a.Log = true, endOfLog(f.raft)
+	a.InTerm, a.Log, a.Absent = true, endOfLog(f.raft), f.absences.list()
 	a.Silent = timedOut || f.suspects(electionKey{q.Leader, q.Term})
 	return a
 }

@@ -2,6 +2,7 @@ package clustersim
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -144,18 +145,25 @@ func TestSilentLeaderIsReplaced(t *testing.T) {
 	}
 }
 
-// With five masters, three that agree are enough.
+var failovers = flag.Int("failovers", 2, "rounds of TestSilentLeaderAndSilentFollower")
+
+// With five masters, three that agree are enough, and they do not wait for the fourth.
 func TestSilentLeaderAndSilentFollower(t *testing.T) {
-	withCalmCluster(t, 1, 5, nil, func(c calmCluster) {
-		term := c.term()
-		took := c.failover(func(m *master) {
-			_, followers := c.roles()
-			c.sever(m, true, true, faultLasts)
-			c.sever(followers[0], true, true, faultLasts)
-		})
-		if c.term() > term+2 || took > 2*time.Second {
-			c.t.Errorf("a new leader after %v and %d elections", took, c.term()-term)
+	withCalmCluster(t, *first, 5, nil, func(c calmCluster) {
+		var gaps []time.Duration
+		for range *failovers {
+			term := c.term()
+			took := c.failover(func(m *master) {
+				_, followers := c.roles()
+				c.sever(m, true, true, faultLasts)
+				c.sever(followers[0], true, true, faultLasts)
+			})
+			if gaps = append(gaps, took); took > byAgreement || c.term() != term+1 {
+				c.t.Errorf("a new leader after %v and %d elections, want one within %v", took, c.term()-term, byAgreement)
+			}
 		}
+		slices.Sort(gaps)
+		c.t.Logf("median %v, longest %v", gaps[len(gaps)/2], gaps[len(gaps)-1])
 	})
 }
 
