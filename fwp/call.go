@@ -15,6 +15,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/callpool"
 	"github.com/taskraft/taskraft/internal/httprecord"
 	"github.com/taskraft/taskraft/rpc/reason"
 )
@@ -68,16 +69,15 @@ func (p *problem) outdated() bool {
 
 // call makes a request until it has an answer. The number of the call lets the cluster recognize a repeat.
 func (s *Server) call(ctx context.Context, by caller, r request) error {
-	number := s.numbers.take()
-	defer s.numbers.put(number)
-	header := number.next()
+	number := s.numbers.Take()
+	defer s.numbers.Put(number)
 	for {
-		err := s.try(ctx, by, r, header)
+		err := s.try(ctx, by, r, callpool.Header(number))
 		p, isProblem := errors.AsType[*problem](err)
 		if err == nil || isProblem && !p.elsewhere() {
 			return err
 		}
-		header = number.repeat()
+		callpool.Repeat(number)
 		select {
 		case <-time.After(again):
 		case <-ctx.Done():

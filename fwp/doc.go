@@ -12,7 +12,7 @@
 //	names.go    names that Faktory accepts and Taskraft does not
 //	list.go     long lists, decoded within a limit
 //	mutate.go   MUTATE, FLUSH; queue.go has QUEUE and info.go INFO
-//	call.go     calls of the API; numbers.go makes them safe to repeat
+//	call.go     calls of the API, numbered so that they are safe to repeat
 //
 // Nothing is kept here that another master would miss: the table has which worker runs which job.
 // docs/sdks/faktory.md says what is mapped to what.

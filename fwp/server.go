@@ -13,6 +13,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/callpool"
 	"github.com/taskraft/taskraft/internal/localuser"
 	"github.com/taskraft/taskraft/internal/trust"
 	"github.com/taskraft/taskraft/rpc/auth"
@@ -60,7 +61,7 @@ type Server struct {
 	abandon context.CancelFunc
 	wg      sync.WaitGroup
 	began   time.Time
-	numbers numbers
+	numbers callpool.Pool
 	recent  recent
 
 	connections, commands atomic.Int64

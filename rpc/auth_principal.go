@@ -5,13 +5,14 @@ import (
 	"encoding/hex"
 
 	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/internal/callpool"
 )
 
 // principal names who asks for a change, for the log and the events: client:ID, or client:NAME/ID
-// for the holder of a token.
+// for the holder of a token. ID is its address unless it numbers its calls itself.
 func principal(ctx context.Context, clientID []byte) string {
 	id := remote(ctx)
-	if len(clientID) >= 4 {
+	if len(clientID) >= 4 && !callpool.Pooled(clientID) {
 		id = hex.EncodeToString(clientID[:4])
 	}
 	if call := callOf(ctx); call != nil {

@@ -60,7 +60,7 @@ type Server struct {
 // NewServer returns a server; Serve starts it.
 func NewServer(cfg Config) *Server {
 	calls := api.New(api.Config{
-		Conn: cfg.Conn, Leader: cfg.Node.Leader, Name: cfg.Name, MaxPayload: cfg.MaxPayload, Gate: cfg.Gate,
+		Conn: cfg.Conn, Leader: cfg.Node.Leader, Level: cfg.Node.FeatureLevel, Name: cfg.Name, MaxPayload: cfg.MaxPayload, Gate: cfg.Gate,
 	})
 	mux := http.NewServeMux()
 	mux.Handle("/", calls)

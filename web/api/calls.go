@@ -74,9 +74,13 @@ func complete(ctx context.Context, m any) error {
 		at := headersOf(ctx).at
 		m.Fence, m.Offset, m.Resumed = at.fence, at.offset, true
 	}
-	key := headersOf(ctx).key
+	key, call := headersOf(ctx).key, headersOf(ctx).call
+	if t, ok := ctx.Value(trialKey{}).(*trial); ok {
+		t.handler.protect(t.req, m)
+		call = t.req.headers.call
+	}
 	if key == "" {
-		return number(m, headersOf(ctx).call)
+		return number(m, call)
 	}
 	var id *string
 	switch m := m.(type) {

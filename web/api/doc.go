@@ -9,6 +9,7 @@
 //	methods.go   knows which methods a path has
 //	handler.go   tries it here; a master that does not lead
 //	leader.go    sends it on to the one that does, or waits until one does
+//	repeat.go    numbers it, and decides whether to repeat it at the next leader
 //	gateway      makes a message of it and calls the method
 //	trial.go     keeps what one run of a request leaves: warnings, refused values
 //	calls.go     adds the values of the request's headers (Idempotency-Key)

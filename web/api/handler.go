@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/internal/callpool"
 	"github.com/taskraft/taskraft/internal/trust"
 	"github.com/taskraft/taskraft/rpc/inproc"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -35,6 +36,8 @@ type Config struct {
 	Conn Conn
 	// Leader returns the present leader and a channel closed at the next change.
 	Leader func() (leader.Leader, <-chan struct{})
+	// Level returns the feature level of this master's table.
+	Level func() uint32
 	// Name of this master.
 	Name string
 	// MaxPayload is the largest payload or result in bytes.
@@ -49,6 +52,7 @@ type Handler struct {
 	conn    grpc.ClientConnInterface
 	mux     *runtime.ServeMux
 	forward *forwarder
+	numbers callpool.Pool
 	closed  context.Context // ends the WebSockets
 	close   context.CancelFunc
 }
@@ -156,13 +160,14 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serve tries a request here and, as long as that does nothing because another
-// master leads or none does, there.
+// serve tries a request here and, as long as another master leads or none does, there. It repeats
+// a request that a change of leader has interrupted.
 func (h *Handler) serve(w http.ResponseWriter, req *request) {
 	over := time.NewTimer(leaderTimeout)
 	defer over.Stop()
+	defer h.release(req)
 	extended := false
-	for {
+	for !req.tooOld() {
 		leader, changed := h.cfg.Leader()
 		h.tell(w, req, leader)
 		err := h.try(w, req)
@@ -173,22 +178,24 @@ func (h *Handler) serve(w http.ResponseWriter, req *request) {
 			problem.Write(w, problem.Of(err))
 			return
 		}
+		var lost error
 		if leader.HTTP != "" && !leader.Self {
-			if req.redirect {
+			if req.redirect && !req.sent { // else the client would not know that it repeats
 				h.redirect(w, req, leader)
 				return
 			}
-			switch lost := h.forward.send(w, req, leader); {
+			switch lost = h.forward.send(w, req, leader); {
 			case lost == nil:
 				return
 			case errors.Is(lost, errLeaderless):
 				giveUp(w, req, err)
 				return
-			case errors.Is(lost, errReplaced), req.sent && !extended:
-				// The time at the old leader, which is long for a poll, was not spent on finding one.
-				extended = true
-				over.Reset(leaderTimeout)
 			}
+		}
+		if errors.Is(lost, errReplaced) || req.sent && !extended {
+			// The time at the old leader, which is long for a poll, was not spent on finding one.
+			extended = true
+			over.Reset(leaderTimeout)
 		}
 		again := time.NewTimer(lookAgain)
 		select {
@@ -204,6 +211,7 @@ func (h *Handler) serve(w http.ResponseWriter, req *request) {
 		}
 		again.Stop()
 	}
+	problem.Write(w, outcomeUnknown)
 }
 
 // giveUp answers a request for which no leader was found. NO_LEADER promises that nothing was
@@ -222,7 +230,7 @@ const lookAgain = 25 * time.Millisecond
 // try runs a request here. An error is one that another master, or the same a
 // little later, may not answer with; nothing is written then.
 func (h *Handler) try(w http.ResponseWriter, req *request) error {
-	t := &trial{header: w.Header()}
+	t := &trial{handler: h, req: req, header: w.Header()}
 	ctx := context.WithValue(req.Context(), trialKey{}, t)
 	ctx = peer.NewContext(ctx, &peer.Peer{Addr: clientAddr(req.RemoteAddr)})
 	ctx = context.WithValue(ctx, headersKey{}, req.headers)
@@ -246,14 +254,18 @@ func refuse(ctx context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w htt
 		return
 	}
 	p := problem.Of(err)
-	t, tried := ctx.Value(trialKey{}).(*trial)
-	switch {
-	case !tried:
-	case p.Reason == reason.NotLeader || p.Reason == reason.NoLeader:
-		t.err = err
-		return
-	case t.refused != nil && t.refused.Field != "":
-		p.Fields = []problem.Field{{Field: t.refused.Field, Description: t.refused.Problem}}
+	if t, tried := ctx.Value(trialKey{}).(*trial); tried {
+		switch why := t.req.withhold(p.Status, p.Reason); {
+		case errors.Is(why, errInconclusive):
+			p = outcomeUnknown
+		case why != nil:
+			if t.err = err; errors.Is(why, errInterrupted) {
+				t.req.sentBefore()
+			}
+			return
+		case t.refused != nil && t.refused.Field != "":
+			p.Fields = []problem.Field{{Field: t.refused.Field, Description: t.refused.Problem}}
+		}
 	}
 	if p.Reason == reason.RequestIDConflict && headersOf(ctx).key != "" {
 		p.Status = http.StatusUnprocessableEntity

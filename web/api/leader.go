@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/http/httputil"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -33,15 +32,13 @@ type forwarder struct {
 
 // onward is one forwarded request: its target and its result.
 type onward struct {
+	req  *request
 	to   string
 	sent atomic.Bool // there was a connection: the leader may have received the request
 	err  error       // why there is no answer; nothing is written then
 }
 
 type onwardKey struct{}
-
-// errElsewhere means that the master does not lead, and has done nothing.
-var errElsewhere = errors.New("no longer the leader")
 
 func newForwarder(name string, gate *trust.Gate, present leaderSignal) *forwarder {
 	dialer := &net.Dialer{Timeout: time.Second}
@@ -58,6 +55,7 @@ func newForwarder(name string, gate *trust.Gate, present leaderSignal) *forwarde
 			r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "http", o.to, o.to
 			r.SetXForwarded()
 			r.Out.Header.Set(forwardedHeader, name)
+			writeCall(r.Out.Header, o.req.headers.call)
 			identify(r.Out.Header, auth.Of(r.In.Context()), gate)
 			// Whether the page may call was decided here, for the name that it used.
 			for _, h := range []string{"Origin", "Sec-Fetch-Site", "Sec-Fetch-Mode", "Sec-Fetch-Dest"} {
@@ -65,11 +63,7 @@ func newForwarder(name string, gate *trust.Gate, present leaderSignal) *forwarde
 			}
 		},
 		ModifyResponse: func(r *http.Response) error {
-			switch r.Header.Get(problem.ReasonHeader) {
-			case reason.NotLeader, reason.NoLeader:
-				return errElsewhere
-			}
-			return nil
+			return r.Request.Context().Value(onwardKey{}).(*onward).req.withhold(r.StatusCode, r.Header.Get(problem.ReasonHeader))
 		},
 		ErrorHandler: func(_ http.ResponseWriter, r *http.Request, err error) {
 			r.Context().Value(onwardKey{}).(*onward).err = err
@@ -144,7 +138,7 @@ func (f *forwarder) send(w http.ResponseWriter, req *request, to leader.Leader) 
 	if f.term.Swap(to.Term) != to.Term {
 		f.close() // idle connections to an earlier leader may be dead without a sign
 	}
-	o := &onward{to: to.HTTP}
+	o := &onward{req: req, to: to.HTTP}
 	tenure, stop := duringTenure(req.Context(), to, f.leader)
 	defer stop()
 	ctx := context.WithValue(tenure, onwardKey{}, o)
@@ -163,7 +157,7 @@ func (f *forwarder) send(w http.ResponseWriter, req *request, to leader.Leader) 
 	restore(w.Header(), before)
 	switch {
 	case errors.Is(o.err, errElsewhere), !o.sent.Load():
-	case req.repeatable():
+	case req.repeatable() && !errors.Is(o.err, errInconclusive):
 		req.sentBefore()
 	default:
 		problem.Write(w, outcomeUnknown)
@@ -180,26 +174,6 @@ var outcomeUnknown = problem.Problem{
 func restore(h, before http.Header) {
 	clear(h)
 	maps.Copy(h, before)
-}
-
-// repeatable reports whether doing a request twice is doing it once.
-func (req *request) repeatable() bool {
-	if req.streamed {
-		return false // its body is gone
-	}
-	switch req.Method {
-	case http.MethodGet, http.MethodHead, http.MethodDelete, http.MethodPatch:
-		return true
-	}
-	_, verb, _ := strings.Cut(req.URL.Path[strings.LastIndexByte(req.URL.Path, '/')+1:], ":")
-	if i := strings.LastIndexByte(verb, ':'); i >= 0 {
-		verb = verb[i+1:]
-	}
-	switch verb {
-	case "poll", "heartbeat", "complete", "fail", "report", "cancel", "pause", "resume":
-		return true
-	}
-	return req.headers.key != "" || req.headers.call != nil
 }
 
 // redirect sends the client to the leader.

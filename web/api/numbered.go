@@ -2,6 +2,7 @@ package api
 
 import (
 	"encoding/hex"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/taskraft/taskraft/internal/callpool"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/web/problem"
@@ -72,8 +74,18 @@ func (req *request) readCall() *problem.Problem {
 func (req *request) sentBefore() {
 	req.sent = true
 	if c := req.headers.call; c != nil && !c.GetRepeat() {
-		c.Repeat = true
-		req.Header.Set(callHeader, strings.Join(strings.Fields(req.Header.Get(callHeader)), " ")+" again")
+		callpool.Repeat(c)
+	}
+}
+
+// writeCall passes the number of a request on to the leader.
+func writeCall(h http.Header, c *taskraftv1.Call) {
+	if c == nil {
+		return
+	}
+	h.Set(callHeader, callpool.Header(c))
+	if c.GetNonce() != 0 {
+		h.Set(nonceHeader, fmt.Sprintf("%016x", c.GetNonce()))
 	}
 }
 
@@ -91,6 +103,6 @@ func number(m any, call *taskraftv1.Call) error {
 	case r.Has(field):
 		return malformed(callHeader + ": the body has a call, too")
 	}
-	r.Set(field, protoreflect.ValueOfMessage(call.ProtoReflect()))
+	r.Set(field, protoreflect.ValueOfMessage(proto.Clone(call).ProtoReflect())) // the API recycles some messages
 	return nil
 }

@@ -41,6 +41,9 @@ type request struct {
 	redirect  bool // the client would rather go to the leader itself
 	sent      bool // to a leader that did not answer, and may have carried it out
 	headers   headers
+
+	deduplicated bool      // the cluster recognizes a repeat
+	numberedAt   time.Time // when this master chose headers.call; zero: it did not
 }
 
 // read reads a request, or returns why it cannot.
@@ -58,7 +61,7 @@ func (h *Handler) read(w http.ResponseWriter, r *http.Request) (*request, *probl
 	}
 	media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch {
-	case err == nil && media == mimeLines && r.URL.Path == "/v1/batches":
+	case err == nil && media == mimeLines && r.URL.Path == batchesPath:
 		req.streamed = true
 		return req, nil
 	case err == nil && media == mimePatch && r.Method == http.MethodPatch:

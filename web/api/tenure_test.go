@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/internal/callpool"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/web/problem"
 )
@@ -49,7 +50,7 @@ func (l *pipeListener) Close() error { return nil }
 
 // forwardingTo returns a follower's API whose leaders are handlers, by their HTTP addresses.
 func forwardingTo(known *leader.Signal[leader.Leader], leaders map[string]http.HandlerFunc) *Handler {
-	h := New(Config{Conn: following{}, Name: "n3", MaxPayload: 1 << 10, Leader: known.Get})
+	h := New(Config{Conn: following{}, Name: "n3", MaxPayload: 1 << 10, Leader: known.Get, Level: func() uint32 { return levelOfCallHeader }})
 	h.forward.transport.DialContext = func(_ context.Context, _, addr string) (net.Conn, error) {
 		near, far := net.Pipe()
 		_ = http.Serve(&pipeListener{conn: far}, leaders[addr])
@@ -81,10 +82,11 @@ func TestSilentLeaderIsLeft(t *testing.T) {
 	}{
 		"with a key":           {"POST", "Idempotency-Key", "k", 0, elected, 201, "n2 ", 420 * ms},
 		"with a call number":   {"POST", callHeader, call, 0, elected, 201, "n2 " + call + " again", 420 * ms},
-		"not repeatable":       {"POST", "", "", 0, elected, 504, reason.OutcomeUnknown, 420 * ms},
+		"with neither":         {"POST", "", "", 0, elected, 201, "n2 pooled 1 1 again", 420 * ms},
+		"too late to repeat":   {"POST", "", "", 0, []news{{time.Hour, second}}, 504, reason.OutcomeUnknown, time.Hour + 100*ms},
 		"after a long wait":    {"GET", "", "", 0, []news{{time.Minute, second}}, 201, "n2 ", time.Minute + 100*ms},
-		"handed over":          {"POST", "", "", 400 * ms, elected, 201, "n1 ", 400 * ms},
-		"the same leader back": {"POST", "", "", 20 * time.Second, []news{{ms, leader.Leader{Term: 1}}, {4 * time.Second, first}}, 201, "n1 ", 20 * time.Second},
+		"handed over":          {"POST", "", "", 400 * ms, elected, 201, "n1 pooled 1 1", 400 * ms},
+		"the same leader back": {"POST", "", "", 20 * time.Second, []news{{ms, leader.Leader{Term: 1}}, {4 * time.Second, first}}, 201, "n1 pooled 1 1", 20 * time.Second},
 		"no leader, a change":  {"POST", callHeader, call, 0, elected[:1], 504, reason.OutcomeUnknown, 300*ms + leaderTimeout},
 		"no leader, a read":    {"GET", "", "", 0, elected[:1], 503, reason.NoLeader, 300*ms + leaderTimeout},
 	} {
@@ -99,7 +101,11 @@ func TestSilentLeaderIsLeft(t *testing.T) {
 						}
 						time.Sleep(after)
 						w.WriteHeader(http.StatusCreated)
-						_, _ = io.WriteString(w, name+" "+r.Header.Get(callHeader))
+						number := r.Header.Get(callHeader)
+						if c, _ := parseCall(number); callpool.Pooled(c.GetClientId()) {
+							number = "pooled" + number[2*clientID:]
+						}
+						_, _ = io.WriteString(w, name+" "+number)
 					}
 				}
 				known := leader.NewSignal(first)

@@ -10,6 +10,8 @@ import (
 
 // trial is one run of a request.
 type trial struct {
+	handler  *Handler
+	req      *request
 	err      error            // why it is to be repeated
 	header   http.Header      // of the answer
 	warnings []string         // of the body's reader

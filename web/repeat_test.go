@@ -1,0 +1,96 @@
+package web_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/web/api"
+)
+
+// intercepted is a master's API with a function around each unary call.
+type intercepted struct {
+	api.Conn
+	around func(call func() error) error
+}
+
+func (c intercepted) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	return c.around(func() error { return c.Conn.Invoke(ctx, method, args, reply, opts...) })
+}
+
+func rejection(code codes.Code, why string) error {
+	st, _ := status.New(code, why).WithDetails(&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain})
+	return st.Err()
+}
+
+// edge serves the API of m on another port, as a master that believes in a leader and a feature level.
+func (m *master) edge(t *testing.T, l leader.Leader, level uint32, around func(func() error) error) *master {
+	h := api.New(api.Config{
+		Conn: intercepted{m.conn.(api.Conn), around}, Name: "edge", Level: func() uint32 { return level },
+		Leader: func() (leader.Leader, <-chan struct{}) { return l, nil },
+	})
+	server := httptest.NewServer(h)
+	t.Cleanup(func() {
+		h.Close()
+		server.Close()
+	})
+	return &master{t: t, addr: server.Listener.Addr().String()}
+}
+
+// A submit without a key survives the loss of its leader, and creates one task (S3).
+func TestInterruptedSubmitIsRepeated(t *testing.T) {
+	t.Parallel()
+	m := startMaster(t)
+	type try = func(call func() error) error
+	passes := func(call func() error) error { return call() }
+	lost := func(func() error) error { return rejection(codes.Aborted, reason.OutcomeUnknown) }
+	applied := func(call func() error) error { _ = call(); return lost(nil) }
+	hangsUp := func(call func() error) error { _ = call(); panic(http.ErrAbortHandler) }
+	overloaded := func(func() error) error { return rejection(codes.ResourceExhausted, reason.Overloaded) }
+	for name, tt := range map[string]struct {
+		forwarded bool
+		level     uint32
+		tries     []try
+		status    int
+	}{
+		"lost":                         {false, 2, []try{lost, passes}, 201},
+		"applied":                      {false, 2, []try{applied, applied, passes}, 201},
+		"repeat rejected":              {false, 2, []try{applied, overloaded}, 504},
+		"forwarded, lost":              {true, 2, []try{lost, passes}, 201},
+		"forwarded, applied":           {true, 2, []try{applied, passes}, 201},
+		"forwarded, connection closed": {true, 2, []try{hangsUp, passes}, 201},
+		"forwarded, repeat rejected":   {true, 2, []try{applied, overloaded}, 504},
+		"leader may ignore the number": {true, 1, []try{applied}, 504},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var n atomic.Int32
+			tries := append([]try{overloaded}, tt.tries...) // the first number never reaches the table
+			edge := m.edge(t, leader.Leader{Name: "n1", Self: true}, tt.level, func(call func() error) error { return tries[n.Add(1)-1](call) })
+			if tt.forwarded {
+				edge = m.edge(t, leader.Leader{Name: "n1", HTTP: edge.addr}, tt.level, func(func() error) error {
+					return rejection(codes.FailedPrecondition, reason.NotLeader)
+				})
+			}
+			before := m.node.Status().Tasks
+			edge.want(429, "POST", "/v1/tasks", `{"kind": "k"}`)
+			edge.want(tt.status, "POST", "/v1/tasks", `{"kind": "k", "delay": "5m", "labels": {"a": "1", "b": "2"}}`)
+			if created := m.node.Status().Tasks - before; created != 1 {
+				t.Errorf("S3: %d tasks were created", created)
+			}
+		})
+	}
+	events := string(m.want(200, "GET", "/v1/events?types=created", "").raw)
+	if strings.Count(events, `"client:127.0.0.1`) != m.node.Status().Tasks {
+		t.Errorf("want the callers' addresses in %s", events)
+	}
+}
