@@ -33,6 +33,7 @@ var errRepeatLimit = errors.New("retried for ten minutes without a response")
 type Client struct {
 	follow *leaderconn.Follower
 	calls  atomic.Pointer[calls]
+	level  atomic.Uint32        // a feature level that the cluster is known to have
 	tracer trace.TracerProvider // Config.TracerProvider
 	reuse  bool                 // of sent messages: no DialOptions, whose code may keep them
 	place  *place               // nil: there is no map of clusters

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -109,6 +110,9 @@ func wrap(op string, err error, changes bool) error {
 				e.Fields = append(e.Fields, Field{v.GetField(), v.GetDescription()})
 			}
 		}
+	}
+	if e.Code == codes.Unimplemented && strings.HasPrefix(e.Message, "unknown method") {
+		e.Message += ": the master runs an older version: upgrade the masters, and see taskraft cluster finalize"
 	}
 	e.uncertain = changes && e.indefinite()
 	return e

@@ -57,7 +57,10 @@ func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceip
 	if bad != nil {
 		return ScheduleReceipt{}, invalid(op, bad...)
 	}
-	if s.Jitter != 0 { // an older master would ignore it
+	if err := c.requireOptions(ctx, op, []Task{s.Task}); err != nil {
+		return ScheduleReceipt{}, err
+	}
+	if s.Jitter != 0 || s.Overlap == taskraftv1.OverlapPolicy_OVERLAP_QUEUE || len(s.Task.OnSuccess)+len(s.Task.OnDead) > 0 {
 		if err := c.requireLeaderLevel(ctx, op, feature.ScheduleRuns); err != nil {
 			return ScheduleReceipt{}, err
 		}

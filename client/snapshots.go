@@ -8,10 +8,8 @@ import (
 	"io"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	"github.com/taskraft/taskraft/fsm/feature"
-	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -90,22 +88,6 @@ func (c *Client) RestoreSnapshotWith(ctx context.Context, r io.ReadSeeker, o Res
 		return err
 	})
 	return out, wrap(op, err, true)
-}
-
-// requireLeaderLevel fails if the leader's version does not know a feature level.
-func (c *Client) requireLeaderLevel(ctx context.Context, op string, level uint32) error {
-	leader, err := c.Leader(ctx)
-	if err != nil {
-		return err
-	}
-	s, err := c.Status(ctx, leader.Addr)
-	if err != nil || s.GetNewestFeatureLevel() >= level {
-		return err
-	}
-	return &Error{
-		Op: op, Code: codes.FailedPrecondition, Reason: reason.LevelRefused,
-		Message: fmt.Sprintf("master %s runs version %s, and this option needs feature level %d: upgrade the masters first", s.GetName(), s.GetVersion(), level),
-	}
 }
 
 // sendBackup makes one attempt at a restore.

@@ -41,6 +41,9 @@ type Restored struct {
 	backup.Info
 	// The queues and schedules that were paused when the backup was taken.
 	PausedQueues, PausedSchedules []string
+	// ExpiredDead counts its dead letters that retention deletes, now or when it is no longer paused.
+	ExpiredDead     uint64
+	RetentionPaused bool
 }
 
 // Restore is RestoreWith without options.
@@ -60,6 +63,7 @@ func (n *Node) RestoreWith(ctx context.Context, r io.Reader, o RestoreOptions) (
 	if err != nil {
 		return done, fmt.Errorf("restore a backup: %w", err)
 	}
+	done.RetentionPaused = o.Paused && n.FeatureLevel() >= feature.PausedRetention
 	return done, nil
 }
 
@@ -141,6 +145,13 @@ func (n *Node) checkBackup(ctx context.Context, file backup.File) (about Restore
 	}
 	about.Info = a.Info
 	about.Level = uint32(table.FeatureLevel())
+	level := max(feature.LoggedRestore, about.Level, n.FeatureLevel())
+	if err := keepsDeadLetters(table, level); err != nil {
+		return about, 0, err
+	}
+	for _, lost := range table.DeadLossAt(uint16(level), n.engine.Now()) {
+		about.ExpiredDead += lost
+	}
 	for q := range table.QueuesAfter("") {
 		if q.Paused {
 			about.PausedQueues = append(about.PausedQueues, q.Name)

@@ -120,16 +120,35 @@ func (b *batchState) view() *Batch {
 	return out
 }
 
-// dueAt is when a tick must drop the batch: an open one after KeepStaging without a new chunk, a
-// finished one after KeepBatch, but not before its results; 0: never.
-func (b *batchState) dueAt() int64 {
+// batchDueAt is when a tick must drop a batch; 0: never. An open one goes after KeepStaging without a new chunk.
+// A finished one goes after KeepBatch, but not before its results, nor while one of its tasks can be retried
+// (S34). If that retry can still submit a callback, it does not even make room for another batch.
+func (m *Machine) batchDueAt(b *batchState) int64 {
 	switch r := b.rec; {
 	case r.committedAt == 0:
 		return addTime(r.touchedAt, KeepStaging)
-	case r.finishedAt != 0:
-		return addTime(r.finishedAt, max(KeepBatch, r.keepResults))
-	default:
+	case r.finishedAt == 0:
 		return 0
+	case b.counts[Dead]+b.counts[Cancelled] == 0 || !m.atLevel(feature.LateRetries):
+		return addTime(r.finishedAt, max(KeepBatch, r.keepResults))
+	case len(r.onSuccess) > 0 && r.cancelledAt == 0 && r.trimmed[Dead]+r.trimmed[Cancelled] == 0:
+		return 0
+	default:
+		return addTime(r.finishedAt, whileNeeded)
+	}
+}
+
+func (m *Machine) setBatchDue(b *batchState) {
+	if due := m.batchDueAt(b); due != b.due {
+		m.batchDue.remove(b.due, b.rec.id)
+		m.batchDue.add(due, b.rec.id)
+		b.due = due
+	}
+}
+
+func (m *Machine) setBatchesDue() {
+	for _, id := range m.batches.Keys() {
+		m.setBatchDue(m.batchStates[id])
 	}
 }
 
@@ -178,11 +197,7 @@ func (m *Machine) indexBatch(b *batchState) {
 
 // reindexBatch updates the indexes of batches that are due and of those with work.
 func (m *Machine) reindexBatch(b *batchState) {
-	if due := b.dueAt(); due != b.due {
-		m.batchDue.remove(b.due, b.rec.id)
-		m.batchDue.add(due, b.rec.id)
-		b.due = due
-	}
+	m.setBatchDue(b)
 	m.setResultsDue(b, b.rec.resultsDueAt())
 	m.repinBatch(b, b.rec.needs())
 	if b.hasWork() {
@@ -250,6 +265,7 @@ func (m *Machine) trimmedFromBatch(t *Task) {
 	if b := m.batchStates[t.Extras.Batch]; b != nil {
 		b.counts[t.State]--
 		m.editBatch(b).trimmed[t.State]++
+		m.setBatchDue(b)
 	}
 }
 

@@ -168,6 +168,7 @@ type indexes struct {
 	Clearing, Ends []uint64
 	MakeRoom       []uint64
 	Taken          map[uint64][]uint64
+	NeededParents  map[uint64]int
 	Pinned         map[string][]uint64
 	Targets        map[uint64][]uint64
 	Pursuing       []uint64
@@ -215,7 +216,7 @@ func indexesOf(m *Machine) indexes {
 		Hash: m.Hash(), Dependents: map[uint64][]uint64{}, Users: m.queueUsers, Idle: m.idleQueues.Items(), NamedQueues: m.namedQueues,
 		Pinned: map[string][]uint64{}, Targets: map[uint64][]uint64{}, Pursuing: m.activeBroadcasts.Keys(), Late: m.joinableBroadcasts.keys(), Reserved: map[uint64]int{},
 		Dry: m.dryKeys.Items(), Full: m.fullKeys.Items(), Left: map[string]map[waitingKey]struct{}{},
-		Pins: [2]map[uint64]pins{maps.Clone(m.pinnedTasks), maps.Clone(m.pinnedBatches)},
+		Pins: [2]map[uint64]pins{maps.Clone(m.pinnedTasks), maps.Clone(m.pinnedBatches)}, NeededParents: maps.Clone(m.neededParents),
 	}
 	ids := func(o *sortedTasks) (ids []uint64) {
 		for _, it := range o.keys() {

@@ -164,6 +164,7 @@ func (m *Machine) cancelWithParent(q *queueState, old *Task, parent uint64, s St
 	t.editResultFields().Error = fmt.Sprintf("task %d is %s", parent, s)
 	if s == 0 {
 		t.Error = fmt.Sprintf("task %d is forgotten", parent)
+		m.loseParent(parent)
 	}
 	m.finish(q, old, &t, Cancelled, CauseCancelled, ReasonParent)
 }

@@ -49,7 +49,8 @@ type Machine struct {
 	batches        *btree.Map[uint64, *batchRecord]
 	endedParents   *btree.Map[uint64, *parentEnd] // by the task that has ended
 	schedules      *btree.Map[string, *Schedule]
-	retriedParents *btree.Map[uint64, uint64] // retried task → the last of its dependents that was looked at
+	retriedParents *btree.Map[uint64, uint64]   // retried task → the last of its dependents that was looked at
+	lostParents    *btree.Map[uint64, struct{}] // see task_lostparents.go
 	sweeps         *btree.Map[uint64, *sweepRecord]
 	pushes         *btree.Map[string, *Push]
 
@@ -97,6 +98,7 @@ type Machine struct {
 	notifying      map[uint64][]uint64 // ended parent → children not notified yet
 	dependents     map[uint64]*idSet   // parent → tasks that were cancelled since a parent did not succeed
 	pendingParents map[uint64]int      // waiting task → parents that have not ended
+	neededParents  map[uint64]int      // task → dependents that run only if it succeeds
 
 	pinnedTasks   map[uint64]pins // see task_inputs.go
 	pinnedBatches map[uint64]pins
@@ -164,6 +166,8 @@ func New() *Machine {
 		activeBatches:  new(btree.Map[uint64, *batchState]),
 		children:       make(map[uint64][]uint64),
 		notifying:      make(map[uint64][]uint64),
+		lostParents:    new(btree.Map[uint64, struct{}]),
+		neededParents:  make(map[uint64]int),
 		pendingParents: make(map[uint64]int),
 		dependents:     make(map[uint64]*idSet),
 		pinnedTasks:    make(map[uint64]pins),

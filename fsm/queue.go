@@ -29,6 +29,8 @@ type Queue struct {
 	Wanted         int64                   // slots of workers that it could use now
 	BlockedKeys    int64                   // of an ordered queue: keys whose first task has failed,
 	DeadKeys       int64                   // and of these the ones whose first task is Dead
+
+	RetentionPaused bool // by a restore, until the queue is resumed
 }
 
 // Unfinished returns how many of the queue's tasks are not terminal.
@@ -82,6 +84,8 @@ type queueRecord struct {
 	deadEvicted   uint64 // see Queue.DeadEvicted
 	deadEvictedAt int64
 	moved         int64 // tasks that were moved into the queue, less those that were moved out
+
+	retentionPaused bool // see pauseRetention
 }
 
 // queueState is a queue in memory: its record, its settings in a form that is fast to use, and the
@@ -181,7 +185,7 @@ func (m *Machine) viewQueue(q *queueState) *Queue {
 		TerminalBytes: q.keptBytes(), LiveBytes: q.liveBytes, SubmittedTotal: q.rec.submitted, TrimmedTotal: q.rec.trimmed,
 		HeldBy: m.heldBy(q), Wanted: m.wanted(q), TrimmedBy: q.rec.trimmedBy, IdleSince: q.rec.idleSince, Named: q.rec.named,
 		DeadEvicted: q.rec.deadEvicted, DeadEvictedAt: q.rec.deadEvictedAt,
-		BlockedKeys: int64(q.failedFirsts.len()), DeadKeys: q.deadFirsts,
+		BlockedKeys: int64(q.failedFirsts.len()), DeadKeys: q.deadFirsts, RetentionPaused: q.rec.retentionPaused,
 	}
 	v.TrimmedBy[TrimAge] = v.TrimmedTotal - v.TrimmedBy[TrimCount] - v.TrimmedBy[TrimBytes] - v.TrimmedBy[TrimDeleted]
 	v.Counts[Scheduled] += q.deferred

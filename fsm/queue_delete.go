@@ -31,7 +31,7 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 		m.eraseQueue(name)
 	}
 	rec := m.editQueue(q)
-	rec.deleting, rec.paused = true, false
+	rec.deleting, rec.paused, rec.retentionPaused = true, false, false
 	m.applyChanged(q, &fsmpb.QueueSettings{})
 	m.trimDue(q)
 	return Result{Outcome: Accepted, Count: records}

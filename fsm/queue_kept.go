@@ -56,12 +56,6 @@ func (m *Machine) classOf(t *Task) recordClass {
 	return ordinaryRecord
 }
 
-// retainDead is how long the queue keeps dead letters that name no retain themselves.
-func (q *queueState) retainDead() int64 {
-	s := q.rec.settings
-	return max(firstSet(s.RetainDead, s.Retain, DefaultRetainDead), 0)
-}
-
 // keptKey returns a record's place in its list: its time is when retention removes the record.
 func (q *queueState) keptKey(class recordClass, t *Task) taskKey {
 	retain := t.Retain
@@ -69,21 +63,31 @@ func (q *queueState) keptKey(class recordClass, t *Task) taskKey {
 	case class == ordinaryRecord:
 	case class == neededRecord:
 		return taskKey{id: t.ID}
-	case class == retryInput:
-		retain = max(retain, q.retainDead())
-	case t.QueueRetain:
-		retain = q.retainDead()
+	case class != retryInput:
+		return taskKey{at: q.deadLimits().expiry(t), id: t.ID}
+	case t.State == Succeeded:
+		retain = whileNeeded
+	default: // it must expire: a cancelled task and its batch keep each other
+		retain = max(retain, q.deadLimits().age)
 	}
 	return taskKey{at: addTime(t.FinishedAt, retain), id: t.ID}
 }
 
-// KeptUntil returns when retention removes the record of a finished task at the latest, and 0 for an
-// unfinished task, one that such a task needs, or the target of a broadcast.
+// whileNeeded is the age at which something expires that a retry needs. In effect only a limit on its number or
+// size removes it, oldest first.
+const whileNeeded = 100 * 365 * 24 * Hour
+
+// KeptUntil returns when retention removes the record of a finished task at the latest. It returns 0 for an
+// unfinished task, a record that another task needs, the target of a broadcast, and while retention is paused.
 func (m *Machine) KeptUntil(t *Task) int64 {
 	if !t.State.Terminal() || t.target() != nil {
 		return 0
 	}
-	return m.queueStates[t.Queue].keptKey(m.classOf(t), t).at
+	q, class := m.queueStates[t.Queue], m.classOf(t)
+	if q.rec.retentionPaused || class == retryInput && t.State == Succeeded {
+		return 0
+	}
+	return q.keptKey(class, t).at
 }
 
 // indexKept updates the lists from old to t, of which at least one has finished.
@@ -146,7 +150,7 @@ func (m *Machine) unkeep(q *queueState, class recordClass, t *Task) {
 	}
 }
 
-// reorderDeadLetters applies a changed retainDead to the dead letters that the queue already has.
+// reorderDeadLetters applies a changed age limit to the dead letters that the queue already has.
 func (m *Machine) reorderDeadLetters(q *queueState) {
 	for class := deadLetter; class < neededRecord; class++ {
 		var order sortedTasks
@@ -168,6 +172,18 @@ func (m *Machine) separateDeadLetters() {
 			}
 		}
 	}
+}
+
+// raiseDeadLimits applies feature.DeadLetterFloor to the dead letters that the table already has.
+func (m *Machine) raiseDeadLimits(was uint16) {
+	m.queues.Scan(func(name string, rec *queueRecord) bool {
+		q := m.queueStates[name]
+		if deadLimitsOf(rec.settings, was).age != q.deadLimits().age {
+			m.reorderDeadLetters(q)
+		}
+		m.setTrimDue(q)
+		return true
+	})
 }
 
 // keptBytes is the size of all the queue's records of finished tasks.

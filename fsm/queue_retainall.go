@@ -24,6 +24,10 @@ func (m *Machine) RetainCount() uint64 {
 	if m.retainCount != 0 {
 		return m.retainCount
 	}
+	return m.defaultRetainCount()
+}
+
+func (m *Machine) defaultRetainCount() uint64 {
 	most := uint64(DefaultRetainAll)
 	if it, ok := m.largeQueues.Max(); ok {
 		most = max(most, uint64(it.at))

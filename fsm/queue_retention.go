@@ -73,18 +73,19 @@ const (
 // trimReason is why the queue's next record of a class is removed.
 func (q *queueState) trimReason(class recordClass) TrimReason {
 	s, k := q.rec.settings, &q.kept[class]
-	count, bytes := s.RetainCount, s.RetainBytes
+	count, bytes := firstSet(nil, s.RetainCount, DefaultRetainCount), firstSet(nil, s.RetainBytes, DefaultRetainBytes)
 	if class != ordinaryRecord {
-		count, bytes = s.RetainDeadCount, s.RetainDeadBytes
+		dead := q.deadLimits()
+		count, bytes = dead.count, dead.bytes
 	}
 	switch {
 	case q.rec.deleting:
 		return TrimDeleted
-	case class == neededRecord:
+	case class == neededRecord, q.rec.retentionPaused:
 		return TrimAge
-	case uint64(k.count) > firstSet(nil, count, DefaultRetainCount):
+	case uint64(k.count) > count:
 		return TrimCount
-	case uint64(k.bytes) > firstSet(nil, bytes, DefaultRetainBytes):
+	case uint64(k.bytes) > bytes:
 		return TrimBytes
 	default:
 		return TrimAge
@@ -117,11 +118,22 @@ func (q *queueState) overfull(class recordClass) bool {
 // trimAt is when the queue next has a record of a class to remove; 0: never. For a queue above its
 // limits, or one that is deleted, it is 1, the earliest time there is.
 func (q *queueState) trimAt(class recordClass) int64 {
+	if q.rec.retentionPaused {
+		return 0
+	}
 	if q.overfull(class) || q.rec.deleting && class == ordinaryRecord {
 		return 1
 	}
 	it, _ := q.kept[class].order.first()
 	return it.at
+}
+
+// pauseRetention keeps all records of a paused queue until the queue is resumed.
+func (m *Machine) pauseRetention(q *queueState) {
+	if m.atLevel(feature.PausedRetention) {
+		m.editQueue(q).retentionPaused = true
+		m.setTrimDue(q)
+	}
 }
 
 // setTrimDue updates the queue's due times for retention. There is one for each class of records.

@@ -32,11 +32,15 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 		return Result{Outcome: QueuesFull}
 	}
 	q := m.ensureQueue(name)
+	resumesRetention := q.rec.retentionPaused && c.Paused != nil && !*c.Paused
 	if c.Paused != nil {
-		m.editQueue(q).paused = *c.Paused
+		rec := m.editQueue(q)
+		rec.paused, rec.retentionPaused = *c.Paused, rec.retentionPaused && !resumesRetention
 	}
 	if changes {
 		m.applyChanged(q, settings)
+	}
+	if changes || resumesRetention {
 		m.setTrimDue(q)
 	}
 	m.updateIdle(q)
@@ -46,7 +50,7 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 
 // applyChanged replaces a queue's settings. Its tasks may be waiting and running.
 func (m *Machine) applyChanged(q *queueState, settings *fsmpb.QueueSettings) {
-	perKey, mostPerKey, retainDead := q.perKey, q.mostPerKey, q.retainDead()
+	perKey, mostPerKey, retainDead := q.perKey, q.mostPerKey, q.deadLimits().age
 	apply := func() {
 		m.editQueue(q).settings = settings
 		q.applySettings()
@@ -61,7 +65,7 @@ func (m *Machine) applyChanged(q *queueState, settings *fsmpb.QueueSettings) {
 	if m.changeKeyRate(q, rateOf(settings.GetRatePerKey())) || q.perKey != perKey || q.mostPerKey != mostPerKey {
 		q.updateKeys()
 	}
-	if q.retainDead() != retainDead {
+	if q.deadLimits().age != retainDead {
 		m.reorderDeadLetters(q)
 	}
 	m.changeOrdering(q, Ordering(settings.GetOrdered()))
@@ -134,6 +138,12 @@ func (m *Machine) raiseLevel(level uint16) {
 	}
 	if passes(feature.DeadRetention) {
 		m.separateDeadLetters()
+	}
+	if passes(feature.DeadLetterFloor) {
+		m.raiseDeadLimits(was)
+	}
+	if passes(feature.LateRetries) {
+		m.setBatchesDue()
 	}
 	if passes(feature.KeyLimits) {
 		m.beginKeyLimits()

@@ -64,6 +64,7 @@ type Snapshot struct {
 	batches   *btree.Map[uint64, *batchRecord]
 	releasing *btree.Map[uint64, *parentEnd]
 	retried   *btree.Map[uint64, uint64]
+	lost      *btree.Map[uint64, struct{}]
 	tasks     taskTable
 	requests  store[request, requestFormat]
 	clients   *btree.Map[string, *client]
@@ -90,7 +91,7 @@ func (m *Machine) Snapshot() *Snapshot {
 			RestoreId: []byte(m.restoreID), Restores: m.restores, Archive: m.archive.record(),
 		},
 		members: m.members.Copy(), queues: m.queues.Copy(), workers: m.workers.Copy(), sessions: m.sessions.Copy(),
-		batches: m.batches.Copy(), releasing: m.endedParents.Copy(), retried: m.retriedParents.Copy(),
+		batches: m.batches.Copy(), releasing: m.endedParents.Copy(), retried: m.retriedParents.Copy(), lost: m.lostParents.Copy(),
 		tasks: m.tasks.Copy(), requests: m.requests.Copy(), clients: m.clients.Copy(),
 		schedules: m.schedules.Copy(), sweeps: m.sweeps.Copy(), pushes: m.pushes.Copy(),
 	}
@@ -123,6 +124,7 @@ func (s *Snapshot) write(b *snapshotWriter, version uint16, stores func()) {
 	b.write(binary.BigEndian.AppendUint16([]byte(snapshotMagic), version))
 	meta := proto.CloneOf(s.meta)
 	s.tokens.record(meta)
+	meta.LostParents = s.lost.Keys()
 	b.record(metaKind, &fsmpb.Record{Kind: &fsmpb.Record_Meta{Meta: meta}})
 	s.members.Scan(func(_ string, c *fsmpb.SetMember) bool {
 		return b.record(memberKind, &fsmpb.Record{Kind: &fsmpb.Record_Member{Member: &fsmpb.MemberRecord{Member: c}}})

@@ -219,6 +219,9 @@ func (l *loader) meta(r *fsmpb.Meta) error {
 	m.unnamed = queueTotals{r.UnnamedSubmitted, r.UnnamedTrimmed}
 	m.lock = Lock{r.Locked, r.LockChanges}
 	m.lastToken, m.retainCount, m.restoreID = r.LastToken, r.RetainCount, string(r.RestoreId)
+	for _, id := range r.LostParents {
+		m.lostParents.Set(id, struct{}{})
+	}
 	m.chain, l.sum = hash(r.HashChain), hash(r.HashSum)
 	return consistentIf(r.Level > 0 && r.Now >= 0 && len(r.DeadRetries) <= MaxDeadRetries && l.restores(r.Restores) && l.tokens(r) && l.archive(r.Archive))
 }
@@ -245,7 +248,7 @@ func (l *loader) queue(r *fsmpb.QueueRecord) error {
 	q.rec.paused, q.rec.settings = r.Paused, r.Settings
 	q.rec.submitted, q.rec.trimmed = r.SubmittedTotal, r.TrimmedTotal
 	q.rec.rateAt, q.rec.rateDry = r.RateAt, r.RateDry
-	q.rec.deleting = r.Deleting
+	q.rec.deleting, q.rec.retentionPaused = r.Deleting, r.RetentionPaused
 	q.rec.deadEvicted, q.rec.deadEvictedAt = r.DeadEvicted, r.DeadEvictedAt
 	q.rec.trimmedBy = [...]uint64{TrimCount: r.TrimmedCount, TrimBytes: r.TrimmedBytes, TrimDeleted: r.TrimmedDeleted}
 	if r.IdleSince != 0 {

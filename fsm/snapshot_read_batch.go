@@ -85,6 +85,7 @@ func (l *loader) endBatches() error {
 			return fmt.Errorf("snapshot task %d waits for nothing: %w", t.ID, ErrCorrupt)
 		}
 	}
+	l.m.setBatchesDue()
 	whole, ends := true, make(map[uint64]uint64) // first → end of the ids of deferred tasks
 	l.m.batches.Scan(func(id uint64, r *batchRecord) bool {
 		b, staged, count := l.m.batchStates[id], r.created, uint64(0)

@@ -100,11 +100,12 @@ func rebasedFence(last uint64, now int64) uint64 {
 	return max(last+fenceStep, since/1000)
 }
 
-// pauseAll pauses every queue and every schedule.
+// pauseAll pauses every queue with its retention, and every schedule.
 func (m *Machine) pauseAll() {
 	for _, name := range m.queues.Keys() {
 		if !m.queueStates[name].rec.deleting {
 			m.setQueue(&fsmpb.SetQueue{Queue: name, Paused: new(true)})
+			m.pauseRetention(m.queueStates[name])
 		}
 	}
 	for _, name := range m.schedules.Keys() {

@@ -139,7 +139,7 @@ func recordOfQueue(q *queueRecord) *fsmpb.QueueRecord {
 		IdleSince: q.idleSince, Deleting: q.deleting, Named: q.named,
 		TrimmedCount: q.trimmedBy[TrimCount], TrimmedBytes: q.trimmedBy[TrimBytes], TrimmedDeleted: q.trimmedBy[TrimDeleted],
 		Rounds: recordOfRounds(q.rounds), Spent: recordOfKeyTimes(q.spent), DeadEvicted: q.deadEvicted, DeadEvictedAt: q.deadEvictedAt,
-		Moved: q.moved,
+		Moved: q.moved, RetentionPaused: q.retentionPaused,
 	}
 }
 

@@ -203,6 +203,9 @@ func (m *Machine) Hash() uint64 {
 		h = h.word(m.lastToken).word(uint64(m.allTokens.contentHash))
 	}
 	h = m.restores.addTo(h)
+	if n := m.lostParents.Len(); n > 0 {
+		h = h.word(uint64(n))
+	}
 	if m.retainCount != 0 {
 		h = h.word(m.retainCount)
 	}

@@ -55,6 +55,10 @@ func (m *Machine) drop(q *queueState, t *Task) {
 	if !t.Extras.KeyAtMost() {
 		m.trimmedFromBatch(t)
 		m.indexPins(t, &absent)
+		m.indexNeededParents(t, &absent)
+	}
+	if t.State != Succeeded {
+		m.loseParent(t.ID)
 	}
 }
 
@@ -113,6 +117,7 @@ func (m *Machine) indexExtras(old, t *Task) {
 	}
 	m.indexFired(old, t)
 	m.indexPins(old, t)
+	m.indexNeededParents(old, t)
 	m.indexDependent(old.cancelledWithParent(), t.cancelledWithParent(), t)
 	if old.waiting() && !t.waiting() {
 		delete(m.pendingParents, t.ID)

@@ -169,8 +169,8 @@ func (g *deadGroup) after(r *fsmpb.DeadRetry) taskKey {
 
 // retryDead starts the next generation of the matching dead tasks. The set of tasks is fixed at
 // this log index: tasks that die later are not retried. A task stays dead if its queue is full or
-// its unique key taken when it is handled, or if its caller has gone on without it. What exceeds the
-// entry's budget is left to ticks.
+// its unique key taken when it is handled, if its caller has gone on without it, or if it never started and a
+// parent has failed. What exceeds the entry's budget is left to ticks.
 func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 	r := Result{Outcome: Accepted}
 	for g := range m.DeadGroups(c, 0) {
@@ -211,7 +211,7 @@ func (m *Machine) continueDeadRetries() {
 			}
 			next.DoneAt, next.DoneId = it.at, it.id
 			t, _ := m.tasks.Get(it.id)
-			if m.retryOutcome(t) == Accepted && !m.isAbandoned(t) || mutated("W3") {
+			if m.retryOutcome(t) == Accepted && !m.isAbandoned(t) && m.unsuccessfulParent(t) == 0 || mutated("W3") {
 				m.retryTask(m.queueStates[t.Queue], t, retrying{})
 				if r.What.GetDependents() {
 					m.retryDependents(it.id)

@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/fsmpb"
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
 
 // DeadForecast counts what a RetryDead would do, and changes nothing. The zero value is at the beginning.
 type DeadForecast struct {
@@ -9,6 +13,7 @@ type DeadForecast struct {
 	group uint64  // that was read last
 	last  taskKey // of that group
 
+	tasks idSet                  // that are retried
 	keys  map[string]bool        // unique keys that the retried tasks take
 	added map[string]queueLength // what they add to queues with a length limit
 }
@@ -19,6 +24,7 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 	if f.keys == nil {
 		f.keys, f.added = map[string]bool{}, map[string]queueLength{}
 	}
+	failed := func(p Parent) bool { return m.hasFailed(p.Task) && !f.tasks.has(p.Task) }
 	m.deadGroups.Ascend(f.group, func(key uint64, g *deadGroup) bool {
 		if !g.matches(key, c) {
 			return true
@@ -27,7 +33,8 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 			f.group, f.last = key, taskKey{}
 		}
 		for it := range g.tasks.from(taskKey{at: f.last.at, id: f.last.id + 1}) {
-			if t, _ := m.tasks.Get(it.id); m.retryOutcome(t) == Accepted && !m.isAbandoned(t) && f.admit(m.queueStates[t.Queue], t) {
+			if t, _ := m.tasks.Get(it.id); m.retryOutcome(t) == Accepted && !m.isAbandoned(t) && !slices.ContainsFunc(m.parentsOfRetry(t), failed) && f.admit(m.queueStates[t.Queue], t) {
+				f.tasks.add(t.ID)
 				f.Retried++
 			} else {
 				f.Skipped++

@@ -13,7 +13,7 @@ import (
 // those of called tasks for their caller (S26). Who needs a record pins it:
 //
 //	firmly    while it is unfinished: no limit removes the record
-//	loosely   while it is Dead or Cancelled, for a retry: the record is kept as a dead letter is
+//	loosely   while it is Dead or Cancelled, for a retry: only the limits for dead letters remove the record
 //
 // The pins are an index, a function of the records.
 

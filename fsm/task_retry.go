@@ -88,21 +88,6 @@ func (m *Machine) indexDependent(was, is bool, t *Task) {
 	}
 }
 
-// unsuccessfulParent returns a parent that has ended without success, if t was cancelled and must
-// not run without it; 0: none. A parent whose record is trimmed does not count: nobody can retry
-// it. Before level 2 a retried task did not wait.
-func (m *Machine) unsuccessfulParent(t *Task) uint64 {
-	if !m.atLevel(feature.RetryDependents) || t.State != Cancelled || t.Extras == nil || t.Extras.AfterRun {
-		return 0
-	}
-	for _, p := range t.Extras.After {
-		if u, ok := m.tasks.Get(p.Task); ok && u.State.Terminal() && u.State != Succeeded {
-			return p.Task
-		}
-	}
-	return 0
-}
-
 // waitAgain has t, a copy that is retried, wait for the present generations of its parents. It
 // reports whether one of them has not finished.
 func (m *Machine) waitAgain(t *Task) bool {

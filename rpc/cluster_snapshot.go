@@ -63,6 +63,7 @@ func (s *Server) RestoreSnapshot(stream grpc.ClientStreamingServer[taskraftv1.Sn
 	}
 	return stream.SendAndClose(&taskraftv1.RestoreSnapshotResponse{
 		ClusterId: s.node.ClusterID(), FromClusterId: info.ClusterID, Index: info.Index, Tasks: uint64(s.node.Status().Tasks),
+		ExpiredDeadLetters: info.ExpiredDead, RetentionPaused: info.RetentionPaused,
 		PausedQueues:    info.PausedQueues[:min(len(info.PausedQueues), maxPausedNames)],
 		PausedSchedules: info.PausedSchedules[:min(len(info.PausedSchedules), maxPausedNames)],
 	})

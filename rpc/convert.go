@@ -223,7 +223,7 @@ func queue(q *fsm.Queue, present fsm.Presence) *taskraftv1.Queue {
 	}
 	n := func(s fsm.State) uint64 { return uint64(q.Counts[s]) }
 	return &taskraftv1.Queue{
-		Name: q.Name, Paused: q.Paused, Settings: settings(q.Settings),
+		Name: q.Name, Paused: q.Paused, RetentionPaused: q.RetentionPaused, Settings: settings(q.Settings),
 		Scheduled: n(fsm.Scheduled), Ready: n(fsm.Ready), Running: n(fsm.Running), Stopping: n(fsm.Stopping),
 		Succeeded: n(fsm.Succeeded), Dead: n(fsm.Dead), Cancelled: n(fsm.Cancelled),
 		SubmittedTotal: q.SubmittedTotal, TrimmedTotal: q.TrimmedTotal, OldestReadyTime: timestamp(q.OldestReadyAt),

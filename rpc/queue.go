@@ -32,7 +32,7 @@ func (s *Server) GetQueue(ctx context.Context, req *taskraftv1.GetQueueRequest) 
 
 // PauseQueue stops assignments from a queue; running tasks go on.
 func (s *Server) PauseQueue(ctx context.Context, req *taskraftv1.PauseQueueRequest) (*taskraftv1.PauseQueueResponse, error) {
-	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), &fsmpb.SetQueue{Paused: new(true)}, violations{})
+	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), &fsmpb.SetQueue{Paused: new(true)}, false, violations{})
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (s *Server) PauseQueue(ctx context.Context, req *taskraftv1.PauseQueueReque
 
 // ResumeQueue lets a paused queue be assigned from again.
 func (s *Server) ResumeQueue(ctx context.Context, req *taskraftv1.ResumeQueueRequest) (*taskraftv1.ResumeQueueResponse, error) {
-	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), &fsmpb.SetQueue{Paused: new(false)}, violations{})
+	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), &fsmpb.SetQueue{Paused: new(false)}, req.GetValidateOnly(), violations{})
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (s *Server) ResumeQueue(ctx context.Context, req *taskraftv1.ResumeQueueReq
 func (s *Server) UpdateQueue(ctx context.Context, req *taskraftv1.UpdateQueueRequest) (*taskraftv1.UpdateQueueResponse, error) {
 	var v violations
 	set, unset := v.settings(req.GetSettings(), req.GetUpdateMask())
-	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), &fsmpb.SetQueue{Settings: set, Unset: unset}, v)
+	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), &fsmpb.SetQueue{Settings: set, Unset: unset}, req.GetValidateOnly(), v)
 	if err != nil {
 		return nil, err
 	}
@@ -60,13 +60,17 @@ func (s *Server) UpdateQueue(ctx context.Context, req *taskraftv1.UpdateQueueReq
 }
 
 // setQueue checks the name, proposes the change and returns the queue after it.
-func (s *Server) setQueue(ctx context.Context, name string, call *taskraftv1.Call, set *fsmpb.SetQueue, v violations) (*taskraftv1.Queue, *taskraftv1.Position, error) {
+func (s *Server) setQueue(ctx context.Context, name string, call *taskraftv1.Call, set *fsmpb.SetQueue, validateOnly bool, v violations) (*taskraftv1.Queue, *taskraftv1.Position, error) {
 	v.queue("name", name)
 	cmd := command(ctx, &v, call)
 	if err := v.err(); err != nil {
 		return nil, nil, err
 	}
 	set.Queue = name
+	before, at, err := s.previewQueue(ctx, set, validateOnly)
+	if err != nil || validateOnly {
+		return before, at, err
+	}
 	cmd.Kind = &fsmpb.Command_SetQueue{SetQueue: set}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	if err != nil {
@@ -77,6 +81,24 @@ func (s *Server) setQueue(ctx context.Context, name string, call *taskraftv1.Cal
 	}
 	var q *taskraftv1.Queue
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { q = queue(m.Queue(name), m.Presence()) }); err != nil {
+		return nil, nil, s.statusOf(err)
+	}
+	if q != nil {
+		q.DeadLettersDeleted = before.GetDeadLettersDeleted()
+	}
+	return q, s.position(pos), nil
+}
+
+// previewQueue counts the dead letters that a change deletes. For a dry run it also returns the queue as it is.
+func (s *Server) previewQueue(ctx context.Context, set *fsmpb.SetQueue, dryRun bool) (*taskraftv1.Queue, *taskraftv1.Position, error) {
+	q, now := &taskraftv1.Queue{Name: set.GetQueue()}, s.node.Now()
+	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
+		if present := m.Queue(set.GetQueue()); dryRun && present != nil {
+			q = queue(present, m.Presence())
+		}
+		q.DeadLettersDeleted = m.DeadLossOfQueue(set, now)
+	})
+	if err != nil {
 		return nil, nil, s.statusOf(err)
 	}
 	return q, s.position(pos), nil

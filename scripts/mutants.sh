@@ -33,6 +33,7 @@ mutants=(
 	'S20|a unique key is free while its task runs'
 	'S27|a task gives up its turn during its backoff'
 	'S28|an older version of a debounced task can be retried'
+	'S34|a late retry ignores a failed parent whose record is gone'
 	'W1|a new process of a drained worker gets tasks'
 	'W2|a sweep passes over what runs'
 	'W3|a bulk retry takes the unique key of a task that lives'

@@ -46,5 +46,8 @@ const (
 	ErrorTitles     = 4 // dead tasks are grouped by the title of their error
 	PackedStorage   = 4 // room for more idempotency keys, and snapshots that list them by age and name packed blocks
 	TickLimits      = 4 // a tick leaves a part of its entry's budget to other commands
+	DeadLetterFloor = 4 // a queue's ordinary limits raise those for dead letters, and never lower them
+	PausedRetention = 4 // a paused restore also pauses retention
+	LateRetries     = 4 // a dead letter keeps its batch, its inputs and the outcomes of its parents
 	RestoreIdentity = 4 // ids, fences and cursors differ between two restores of one backup
 )

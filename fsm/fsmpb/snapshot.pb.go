@@ -50,12 +50,13 @@ type Meta struct {
 	Locked           bool                  `protobuf:"varint,100,opt,name=locked,proto3" json:"locked,omitempty"`
 	LockChanges      uint64                `protobuf:"varint,101,opt,name=lock_changes,json=lockChanges,proto3" json:"lock_changes,omitempty"`
 	LastToken        uint64                `protobuf:"varint,110,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"`
-	Tokens           []*TokenRecord        `protobuf:"bytes,111,rep,name=tokens,proto3" json:"tokens,omitempty"`                                    // by name
-	RemovedTokens    []*RemovedTokenRecord `protobuf:"bytes,112,rep,name=removed_tokens,json=removedTokens,proto3" json:"removed_tokens,omitempty"` // oldest first
-	RetainCount      uint64                `protobuf:"varint,120,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`      // SetRetention.count
-	RestoreId        []byte                `protobuf:"bytes,130,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`             // level 3: the restore that made this table from a backup
-	Restores         []*RestoreRecord      `protobuf:"bytes,131,rep,name=restores,proto3" json:"restores,omitempty"`                                // level 4: the restores that led to this table, oldest first
-	Archive          *ArchiveRecord        `protobuf:"bytes,140,opt,name=archive,proto3" json:"archive,omitempty"`                                  // level 4; none: there never was an archive
+	Tokens           []*TokenRecord        `protobuf:"bytes,111,rep,name=tokens,proto3" json:"tokens,omitempty"`                                      // by name
+	RemovedTokens    []*RemovedTokenRecord `protobuf:"bytes,112,rep,name=removed_tokens,json=removedTokens,proto3" json:"removed_tokens,omitempty"`   // oldest first
+	RetainCount      uint64                `protobuf:"varint,120,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`        // SetRetention.count
+	RestoreId        []byte                `protobuf:"bytes,130,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`               // level 3: the restore that made this table from a backup
+	Restores         []*RestoreRecord      `protobuf:"bytes,131,rep,name=restores,proto3" json:"restores,omitempty"`                                  // level 4: the restores that led to this table, oldest first
+	Archive          *ArchiveRecord        `protobuf:"bytes,140,opt,name=archive,proto3" json:"archive,omitempty"`                                    // level 4; none: there never was an archive
+	LostParents      []uint64              `protobuf:"varint,150,rep,packed,name=lost_parents,json=lostParents,proto3" json:"lost_parents,omitempty"` // level 4: removed tasks that did not succeed, and that others depend on
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -275,6 +276,13 @@ func (x *Meta) GetRestores() []*RestoreRecord {
 func (x *Meta) GetArchive() *ArchiveRecord {
 	if x != nil {
 		return x.Archive
+	}
+	return nil
+}
+
+func (x *Meta) GetLostParents() []uint64 {
+	if x != nil {
+		return x.LostParents
 	}
 	return nil
 }
@@ -2410,17 +2418,18 @@ type QueueRecord struct {
 	IdleSince      int64                  `protobuf:"varint,80,opt,name=idle_since,json=idleSince,proto3" json:"idle_since,omitempty"` // level 2: nothing has used it since; 0: something does
 	Deleting       bool                   `protobuf:"varint,81,opt,name=deleting,proto3" json:"deleting,omitempty"`                    // ticks remove its records, and then the queue
 	// Of trimmed_total: those that were removed before their time, by reason.
-	TrimmedCount   uint64           `protobuf:"varint,82,opt,name=trimmed_count,json=trimmedCount,proto3" json:"trimmed_count,omitempty"`
-	TrimmedBytes   uint64           `protobuf:"varint,83,opt,name=trimmed_bytes,json=trimmedBytes,proto3" json:"trimmed_bytes,omitempty"`
-	TrimmedDeleted uint64           `protobuf:"varint,84,opt,name=trimmed_deleted,json=trimmedDeleted,proto3" json:"trimmed_deleted,omitempty"`
-	Named          bool             `protobuf:"varint,85,opt,name=named,proto3" json:"named,omitempty"`                                         // level 2: monitoring shows its counters by name
-	Rounds         []*RoundsRecord  `protobuf:"bytes,90,rep,name=rounds,proto3" json:"rounds,omitempty"`                                        // level 2: of a queue that shares, the highest priority first
-	Spent          []*KeyTimeRecord `protobuf:"bytes,91,rep,name=spent,proto3" json:"spent,omitempty"`                                          // level 2: when the tokens are earned that keys have taken, by key
-	DeadEvicted    uint64           `protobuf:"varint,100,opt,name=dead_evicted,json=deadEvicted,proto3" json:"dead_evicted,omitempty"`         // level 3: dead letters that were removed before their time, for lack of room
-	DeadEvictedAt  int64            `protobuf:"varint,101,opt,name=dead_evicted_at,json=deadEvictedAt,proto3" json:"dead_evicted_at,omitempty"` // level 3: when the last one was
-	Moved          int64            `protobuf:"zigzag64,102,opt,name=moved,proto3" json:"moved,omitempty"`                                      // level 4: tasks that were moved into it, less those that were moved out
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	TrimmedCount    uint64           `protobuf:"varint,82,opt,name=trimmed_count,json=trimmedCount,proto3" json:"trimmed_count,omitempty"`
+	TrimmedBytes    uint64           `protobuf:"varint,83,opt,name=trimmed_bytes,json=trimmedBytes,proto3" json:"trimmed_bytes,omitempty"`
+	TrimmedDeleted  uint64           `protobuf:"varint,84,opt,name=trimmed_deleted,json=trimmedDeleted,proto3" json:"trimmed_deleted,omitempty"`
+	Named           bool             `protobuf:"varint,85,opt,name=named,proto3" json:"named,omitempty"`                                             // level 2: monitoring shows its counters by name
+	Rounds          []*RoundsRecord  `protobuf:"bytes,90,rep,name=rounds,proto3" json:"rounds,omitempty"`                                            // level 2: of a queue that shares, the highest priority first
+	Spent           []*KeyTimeRecord `protobuf:"bytes,91,rep,name=spent,proto3" json:"spent,omitempty"`                                              // level 2: when the tokens are earned that keys have taken, by key
+	DeadEvicted     uint64           `protobuf:"varint,100,opt,name=dead_evicted,json=deadEvicted,proto3" json:"dead_evicted,omitempty"`             // level 3: dead letters that were removed before their time, for lack of room
+	DeadEvictedAt   int64            `protobuf:"varint,101,opt,name=dead_evicted_at,json=deadEvictedAt,proto3" json:"dead_evicted_at,omitempty"`     // level 3: when the last one was
+	Moved           int64            `protobuf:"zigzag64,102,opt,name=moved,proto3" json:"moved,omitempty"`                                          // level 4: tasks that were moved into it, less those that were moved out
+	RetentionPaused bool             `protobuf:"varint,103,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"` // level 4: by a restore, until the queue is resumed
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *QueueRecord) Reset() {
@@ -2577,6 +2586,13 @@ func (x *QueueRecord) GetMoved() int64 {
 		return x.Moved
 	}
 	return 0
+}
+
+func (x *QueueRecord) GetRetentionPaused() bool {
+	if x != nil {
+		return x.RetentionPaused
+	}
+	return false
 }
 
 // RoundsRecord says whose turn it is among the tasks of one priority.
@@ -4761,7 +4777,7 @@ var File_snapshot_proto protoreflect.FileDescriptor
 
 const file_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\xea\a\n" +
+	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\x8e\b\n" +
 	"\x04Meta\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x10\n" +
@@ -4795,7 +4811,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"restore_id\x18\x82\x01 \x01(\fR\trestoreId\x128\n" +
 	"\brestores\x18\x83\x01 \x03(\v2\x1b.taskraft.fsm.RestoreRecordR\brestores\x126\n" +
-	"\aarchive\x18\x8c\x01 \x01(\v2\x1b.taskraft.fsm.ArchiveRecordR\aarchive\"o\n" +
+	"\aarchive\x18\x8c\x01 \x01(\v2\x1b.taskraft.fsm.ArchiveRecordR\aarchive\x12\"\n" +
+	"\flost_parents\x18\x96\x01 \x03(\x04R\vlostParents\"o\n" +
 	"\rRestoreRecord\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x03R\x02at\x12\x1b\n" +
 	"\tlast_task\x18\x02 \x01(\x04R\blastTask\x12\x1d\n" +
@@ -5045,7 +5062,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\fTargetRecord\x12\x1c\n" +
 	"\tbroadcast\x18\x01 \x01(\x04R\tbroadcast\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x14\n" +
-	"\x05until\x18\x03 \x01(\x03R\x05until\"\x80\x05\n" +
+	"\x05until\x18\x03 \x01(\x03R\x05until\"\xab\x05\n" +
 	"\vQueueRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x127\n" +
@@ -5065,7 +5082,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05spent\x18[ \x03(\v2\x1b.taskraft.fsm.KeyTimeRecordR\x05spent\x12!\n" +
 	"\fdead_evicted\x18d \x01(\x04R\vdeadEvicted\x12&\n" +
 	"\x0fdead_evicted_at\x18e \x01(\x03R\rdeadEvictedAt\x12\x14\n" +
-	"\x05moved\x18f \x01(\x12R\x05moved\"m\n" +
+	"\x05moved\x18f \x01(\x12R\x05moved\x12)\n" +
+	"\x10retention_paused\x18g \x01(\bR\x0fretentionPaused\"m\n" +
 	"\fRoundsRecord\x12\x1a\n" +
 	"\bpriority\x18\x01 \x01(\x11R\bpriority\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x03R\x02at\x121\n" +

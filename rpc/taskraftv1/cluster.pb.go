@@ -1253,7 +1253,8 @@ func (*SetLockResponse) Descriptor() ([]byte, []int) {
 
 type SetRetentionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	RetainCount   uint64                 `protobuf:"varint,1,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"` // 0 restores the default.
+	RetainCount   uint64                 `protobuf:"varint,1,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`      // 0 restores the default.
+	ValidateOnly  bool                   `protobuf:"varint,130,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // Only count the dead letters that this would delete, and change nothing.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1295,11 +1296,19 @@ func (x *SetRetentionRequest) GetRetainCount() uint64 {
 	return 0
 }
 
+func (x *SetRetentionRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
 type SetRetentionResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RetainCount   uint64                 `protobuf:"varint,1,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"` // The limit now in effect.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	RetainCount        uint64                 `protobuf:"varint,1,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`                          // The limit now in effect.
+	DeadLettersDeleted uint64                 `protobuf:"varint,130,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"` // How many dead letters retention deletes because of the change.
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *SetRetentionResponse) Reset() {
@@ -1335,6 +1344,13 @@ func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
 func (x *SetRetentionResponse) GetRetainCount() uint64 {
 	if x != nil {
 		return x.RetainCount
+	}
+	return 0
+}
+
+func (x *SetRetentionResponse) GetDeadLettersDeleted() uint64 {
+	if x != nil {
+		return x.DeadLettersDeleted
 	}
 	return 0
 }
@@ -1637,8 +1653,12 @@ type RestoreSnapshotResponse struct {
 	// 1,000 of each.
 	PausedQueues    []string `protobuf:"bytes,110,rep,name=paused_queues,json=pausedQueues,proto3" json:"paused_queues,omitempty"`
 	PausedSchedules []string `protobuf:"bytes,111,rep,name=paused_schedules,json=pausedSchedules,proto3" json:"paused_schedules,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// How many of the backup's dead letters have expired. Retention deletes them now or, if it is
+	// paused, when their queues are resumed.
+	ExpiredDeadLetters uint64 `protobuf:"varint,130,opt,name=expired_dead_letters,json=expiredDeadLetters,proto3" json:"expired_dead_letters,omitempty"`
+	RetentionPaused    bool   `protobuf:"varint,131,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"` // Set after a paused restore, from feature level 4.
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *RestoreSnapshotResponse) Reset() {
@@ -1711,6 +1731,20 @@ func (x *RestoreSnapshotResponse) GetPausedSchedules() []string {
 		return x.PausedSchedules
 	}
 	return nil
+}
+
+func (x *RestoreSnapshotResponse) GetExpiredDeadLetters() uint64 {
+	if x != nil {
+		return x.ExpiredDeadLetters
+	}
+	return 0
+}
+
+func (x *RestoreSnapshotResponse) GetRetentionPaused() bool {
+	if x != nil {
+		return x.RetentionPaused
+	}
+	return false
 }
 
 type WatchLeaderRequest struct {
@@ -2058,11 +2092,13 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\x0eSetLockRequest\x12\x16\n" +
 	"\x06locked\x18\x01 \x01(\bR\x06locked\x12#\n" +
 	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"\x11\n" +
-	"\x0fSetLockResponse\"8\n" +
+	"\x0fSetLockResponse\"^\n" +
 	"\x13SetRetentionRequest\x12!\n" +
-	"\fretain_count\x18\x01 \x01(\x04R\vretainCount\"9\n" +
+	"\fretain_count\x18\x01 \x01(\x04R\vretainCount\x12$\n" +
+	"\rvalidate_only\x18\x82\x01 \x01(\bR\fvalidateOnly\"l\n" +
 	"\x14SetRetentionResponse\x12!\n" +
-	"\fretain_count\x18\x01 \x01(\x04R\vretainCount\"F\n" +
+	"\fretain_count\x18\x01 \x01(\x04R\vretainCount\x121\n" +
+	"\x14dead_letters_deleted\x18\x82\x01 \x01(\x04R\x12deadLettersDeleted\"F\n" +
 	"\x11SetArchiveRequest\x121\n" +
 	"\x06retain\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06retain\"\x14\n" +
 	"\x12SetArchiveResponse\"\x10\n" +
@@ -2079,7 +2115,7 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"keepTokens\x12\x16\n" +
 	"\x06paused\x18n \x01(\bR\x06paused\x12\x1d\n" +
 	"\n" +
-	"restore_id\x18o \x01(\fR\trestoreId\"\xdc\x01\n" +
+	"restore_id\x18o \x01(\fR\trestoreId\"\xbb\x02\n" +
 	"\x17RestoreSnapshotResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12&\n" +
@@ -2087,7 +2123,9 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05tasks\x18\x04 \x01(\x04R\x05tasks\x12#\n" +
 	"\rpaused_queues\x18n \x03(\tR\fpausedQueues\x12)\n" +
-	"\x10paused_schedules\x18o \x03(\tR\x0fpausedSchedules\"\x14\n" +
+	"\x10paused_schedules\x18o \x03(\tR\x0fpausedSchedules\x121\n" +
+	"\x14expired_dead_letters\x18\x82\x01 \x01(\x04R\x12expiredDeadLetters\x12*\n" +
+	"\x10retention_paused\x18\x83\x01 \x01(\bR\x0fretentionPaused\"\x14\n" +
 	"\x12WatchLeaderRequest\"+\n" +
 	"\x13GetStateHashRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"s\n" +

@@ -165,14 +165,14 @@ type QueueSettings struct {
 	Weights    map[string]uint32 `protobuf:"bytes,71,rep,name=weights,proto3" json:"weights,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	RatePerKey *RateLimit        `protobuf:"bytes,72,opt,name=rate_per_key,json=ratePerKey,proto3" json:"rate_per_key,omitempty"` // Rate limit for each concurrency key.
 	// How long dead letters are kept: DEAD tasks, and tasks that were cancelled because a
-	// dependency did not succeed. The default is the queue's retain if that is set, else
-	// 14 days. A retain that a task sets itself takes precedence. Needs feature level 3.
+	// dependency did not succeed. The default is 14 days, or the queue's retain if that is
+	// longer. A retain that a task sets itself takes precedence. Needs feature level 3.
 	RetainDead *durationpb.Duration `protobuf:"bytes,110,opt,name=retain_dead,json=retainDead,proto3" json:"retain_dead,omitempty"`
-	// How many dead letters are kept; the default is 100,000. They do not count towards
-	// retain_count. Needs feature level 3.
+	// How many dead letters are kept; the default is 100,000, or retain_count if that is higher.
+	// They do not count towards retain_count. Needs feature level 3.
 	RetainDeadCount *uint64 `protobuf:"varint,111,opt,name=retain_dead_count,json=retainDeadCount,proto3,oneof" json:"retain_dead_count,omitempty"`
-	// The total size of the dead letters that are kept; the default is 64 MiB. They do not
-	// count towards retain_bytes. Needs feature level 3.
+	// The total size of the dead letters that are kept; the default is 64 MiB, or retain_bytes if
+	// that is higher. They do not count towards retain_bytes. Needs feature level 3.
 	RetainDeadBytes *uint64 `protobuf:"varint,112,opt,name=retain_dead_bytes,json=retainDeadBytes,proto3,oneof" json:"retain_dead_bytes,omitempty"`
 	// Only tokens with the role signal or admin may signal the queue's tasks: neither their submitter
 	// nor an operator. Needs feature level 4.
@@ -496,8 +496,13 @@ type Queue struct {
 	BlockedKeys     []*BlockedKey `protobuf:"bytes,120,rep,name=blocked_keys,json=blockedKeys,proto3" json:"blocked_keys,omitempty"`
 	BlockedKeyCount uint64        `protobuf:"varint,121,opt,name=blocked_key_count,json=blockedKeyCount,proto3" json:"blocked_key_count,omitempty"` // The number of all such keys.
 	DeadKeyCount    uint64        `protobuf:"varint,122,opt,name=dead_key_count,json=deadKeyCount,proto3" json:"dead_key_count,omitempty"`          // Of these, the keys whose first task is DEAD. They need an operator.
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// A paused restore has suspended retention. No record is removed until the queue is resumed.
+	RetentionPaused bool `protobuf:"varint,130,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"`
+	// Only in the response to an update or a resume: how many dead letters retention deletes because
+	// of that change.
+	DeadLettersDeleted uint64 `protobuf:"varint,131,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Queue) Reset() {
@@ -708,6 +713,20 @@ func (x *Queue) GetBlockedKeyCount() uint64 {
 func (x *Queue) GetDeadKeyCount() uint64 {
 	if x != nil {
 		return x.DeadKeyCount
+	}
+	return 0
+}
+
+func (x *Queue) GetRetentionPaused() bool {
+	if x != nil {
+		return x.RetentionPaused
+	}
+	return false
+}
+
+func (x *Queue) GetDeadLettersDeleted() uint64 {
+	if x != nil {
+		return x.DeadLettersDeleted
 	}
 	return 0
 }
@@ -1335,6 +1354,7 @@ type ResumeQueueRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Call          *Call                  `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
+	ValidateOnly  bool                   `protobuf:"varint,130,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // Only count the dead letters that this would delete, and change nothing.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1381,6 +1401,13 @@ func (x *ResumeQueueRequest) GetCall() *Call {
 		return x.Call
 	}
 	return nil
+}
+
+func (x *ResumeQueueRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
 }
 
 type ResumeQueueResponse struct {
@@ -1443,6 +1470,7 @@ type UpdateQueueRequest struct {
 	// default. Without a mask, all settings that are set are changed.
 	UpdateMask    *fieldmaskpb.FieldMask `protobuf:"bytes,3,opt,name=update_mask,json=updateMask,proto3" json:"update_mask,omitempty"`
 	Call          *Call                  `protobuf:"bytes,4,opt,name=call,proto3" json:"call,omitempty"`
+	ValidateOnly  bool                   `protobuf:"varint,130,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // Only count the dead letters that this would delete, and change nothing.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1503,6 +1531,13 @@ func (x *UpdateQueueRequest) GetCall() *Call {
 		return x.Call
 	}
 	return nil
+}
+
+func (x *UpdateQueueRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
 }
 
 type UpdateQueueResponse struct {
@@ -1749,7 +1784,7 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\tRateLimit\x12\x16\n" +
 	"\x06tokens\x18\x01 \x01(\rR\x06tokens\x121\n" +
 	"\x06period\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\x82\b\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xe1\b\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x126\n" +
@@ -1777,7 +1812,9 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\x06wanted\x18Z \x01(\rH\x00R\x06wanted\x88\x01\x01\x12:\n" +
 	"\fblocked_keys\x18x \x03(\v2\x17.taskraft.v1.BlockedKeyR\vblockedKeys\x12*\n" +
 	"\x11blocked_key_count\x18y \x01(\x04R\x0fblockedKeyCount\x12$\n" +
-	"\x0edead_key_count\x18z \x01(\x04R\fdeadKeyCountB\t\n" +
+	"\x0edead_key_count\x18z \x01(\x04R\fdeadKeyCount\x12*\n" +
+	"\x10retention_paused\x18\x82\x01 \x01(\bR\x0fretentionPaused\x121\n" +
+	"\x14dead_letters_deleted\x18\x83\x01 \x01(\x04R\x12deadLettersDeletedB\t\n" +
 	"\a_wanted\"\xd1\x01\n" +
 	"\n" +
 	"BlockedKey\x12\x10\n" +
@@ -1830,19 +1867,21 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\"q\n" +
 	"\x12PauseQueueResponse\x12(\n" +
 	"\x05queue\x18\x01 \x01(\v2\x12.taskraft.v1.QueueR\x05queue\x121\n" +
-	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"O\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"u\n" +
 	"\x12ResumeQueueRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
-	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\"r\n" +
+	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\x12$\n" +
+	"\rvalidate_only\x18\x82\x01 \x01(\bR\fvalidateOnly\"r\n" +
 	"\x13ResumeQueueResponse\x12(\n" +
 	"\x05queue\x18\x01 \x01(\v2\x12.taskraft.v1.QueueR\x05queue\x121\n" +
-	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xc4\x01\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xea\x01\n" +
 	"\x12UpdateQueueRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x126\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1a.taskraft.v1.QueueSettingsR\bsettings\x12;\n" +
 	"\vupdate_mask\x18\x03 \x01(\v2\x1a.google.protobuf.FieldMaskR\n" +
 	"updateMask\x12%\n" +
-	"\x04call\x18\x04 \x01(\v2\x11.taskraft.v1.CallR\x04call\"r\n" +
+	"\x04call\x18\x04 \x01(\v2\x11.taskraft.v1.CallR\x04call\x12$\n" +
+	"\rvalidate_only\x18\x82\x01 \x01(\bR\fvalidateOnly\"r\n" +
 	"\x13UpdateQueueResponse\x12(\n" +
 	"\x05queue\x18\x01 \x01(\v2\x12.taskraft.v1.QueueR\x05queue\x121\n" +
 	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\x8d\x01\n" +

@@ -381,8 +381,14 @@ func (m *Table) releaseResults() (some bool) {
 // ago.
 func (m *Table) forgetBatches() {
 	for id, b := range m.batches {
-		if b.Committed == 0 && b.touched+keepStaging <= m.now || b.Finished != 0 && b.Finished+keepBatch <= m.now && b.Finished+b.keepResults <= m.now && !b.holdsResults() {
+		if b.Committed == 0 && b.touched+keepStaging <= m.now || b.Finished != 0 && b.Finished+keepBatch <= m.now && b.Finished+b.keepResults <= m.now && !b.holdsResults() && !m.canBeRepaired(b) {
+			m.past.droppedBatches[id] = m.level >= 4
 			delete(m.batches, id)
 		}
 	}
+}
+
+// canBeRepaired reports whether a batch stays, from level 4 on, because one of its tasks can be retried.
+func (m *Table) canBeRepaired(b *Batch) bool {
+	return m.level >= 4 && slices.ContainsFunc(m.all, func(t *Task) bool { return t.Batch == b.ID && t.State != Succeeded })
 }

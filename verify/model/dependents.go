@@ -8,14 +8,14 @@ import (
 
 // What a retry means for tasks that wait for others (docs/guides/batches.md), from feature level 2 on.
 
-// unsuccessfulParent returns the first parent that a cancelled task cannot go without; 0: none. One
-// whose record is gone does not count.
+// unsuccessfulParent returns the first parent that a task cannot go without, if it was cancelled or, from
+// level 4 on, has died before its start; 0: none.
 func (m *Table) unsuccessfulParent(t *Task) uint64 {
-	if m.level < 2 || t.State != Cancelled || t.afterRun {
+	if m.level < 2 || t.afterRun || t.State != Cancelled && (m.level < 4 || t.State != Dead || t.Attempts > 0) {
 		return 0
 	}
 	for _, id := range t.parents {
-		if p := m.tasks[id]; p != nil && p.Terminal() && p.State != Succeeded {
+		if m.hasFailed(id) {
 			return id
 		}
 	}

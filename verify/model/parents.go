@@ -111,6 +111,9 @@ func (m *Table) after(t *Task, s *fsmpb.TaskSpec, at place) {
 }
 
 func (m *Table) cancelWithParent(t *Task, parent uint64, how string) {
+	if m.tasks[parent] == nil {
+		m.rememberEnd(parent, how)
+	}
 	t.Error = fmt.Sprintf("task %d is %s", parent, how)
 	m.finish(t, Cancelled, "parent")
 }

@@ -1,6 +1,9 @@
 package model
 
-import "maps"
+import (
+	"maps"
+	"slices"
+)
 
 // What each feature promises its user, in the user's terms. The rules of the model say how a table decides.
 // These checks say what must come of that, whichever features meet, and use none of the rules.
@@ -10,6 +13,9 @@ type past struct {
 	turns    map[line]turn
 	versions map[string]int // unique key → the newest version that has started
 	submits  int            // debounced ones so far
+
+	// What was removed from level 4 on. Unlike the state machine, the model never forgets it.
+	failed, droppedBatches map[uint64]bool
 }
 
 // turn is what has started of a key since its queue became ordered.
@@ -58,6 +64,30 @@ func (m *Table) checkStart(s *session, t *Task) {
 	}
 	m.checkOrder(t)
 	m.checkVersion(t)
+}
+
+// rememberEnd notes the state of a task that has no record any more.
+func (m *Table) rememberEnd(id uint64, state string) {
+	if m.level >= 4 && state != Succeeded {
+		m.past.failed[id] = true
+	}
+}
+
+// hasFailed reports whether a task has finished without success, however long ago.
+func (m *Table) hasFailed(id uint64) bool {
+	t := m.tasks[id]
+	return m.past.failed[id] || t != nil && t.Terminal() && t.State != Succeeded
+}
+
+// checkRetry: a late retry does what an early one does. It finds its batch, and does not give a first start to a
+// task whose parent has failed (S34).
+func (m *Table) checkRetry(t *Task, atOnce bool) {
+	if m.past.droppedBatches[t.Batch] {
+		breach("S34", "task %d is retried, and its batch %d is gone", t.ID, t.Batch)
+	}
+	if m.level >= 4 && !atOnce && !t.afterRun && t.Attempts == 0 && slices.ContainsFunc(t.parents, m.hasFailed) {
+		breach("S34", "task %d is retried although one of its parents %v has failed", t.ID, t.parents)
+	}
 }
 
 // checkOrder: the tasks of a key have their first starts by id, unless they were retried or moved,

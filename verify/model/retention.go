@@ -45,6 +45,12 @@ func (m *Table) keptUntil(t *Task) int64 {
 	}
 	set := m.queues[t.Queue].set
 	asDead := pick(set.RetainDead, set.Retain, 14*24*hour)
+	if m.level >= 4 && set.RetainDead == nil {
+		asDead = max(asDead, 14*24*hour)
+	}
+	if kind == retryRecord && t.State == Succeeded { // as long as it is needed
+		return t.Finished + 36500*24*hour
+	}
 	if kind == retryRecord {
 		return t.Finished + max(asDead, t.Retain)
 	}
@@ -56,7 +62,10 @@ func (m *Table) byRetention(a, b *Task) int {
 }
 
 // mostKept is how many records of a kind a queue keeps.
-func (q *queue) mostKept(kind int) int {
+func (m *Table) mostKept(q *queue, kind int) int {
+	if kind != otherRecord && m.level >= 4 {
+		return int(pick(nil, q.set.RetainDeadCount, max(100_000, q.set.GetRetainCount())))
+	}
 	if kind != otherRecord {
 		return int(pick(nil, q.set.RetainDeadCount, 100_000))
 	}
@@ -73,7 +82,7 @@ func (m *Table) trim(q *queue, most int) {
 // trimSome removes records of a kind above the queue's limit: those whose time comes
 // first before the others; of a broadcast its targets, the newest first, and then it.
 func (m *Table) trimSome(q *queue, kind int, most int) {
-	for ; most > 0 && len(m.tasks) > q.mostKept(kind); most-- {
+	for ; most > 0 && len(m.tasks) > m.mostKept(q, kind); most-- {
 		next, over := m.nextRecord(q, kind)
 		if !over || !m.evict(next, most) {
 			return
@@ -93,7 +102,7 @@ func (m *Table) nextRecord(q *queue, kind int) (next *Task, over bool) {
 			}
 		}
 	}
-	return next, next != nil && kept > q.mostKept(kind)
+	return next, next != nil && kept > m.mostKept(q, kind)
 }
 
 // nextToTrim returns the queue whose records a tick removes first: one that has too many, else the one
@@ -116,7 +125,7 @@ func (m *Table) nextToTrim() (first *queue) {
 	}
 	firstAt := int64(0)
 	for l, at := range due {
-		if kept[l] > l.q.mostKept(l.kind) {
+		if kept[l] > m.mostKept(l.q, l.kind) {
 			at = 1
 		}
 		if at <= m.now && (first == nil || cmp.Or(cmp.Compare(at, firstAt), cmp.Compare(l.q.name, first.name)) < 0) {
@@ -160,7 +169,7 @@ func (m *Table) mostRecords() int {
 	}
 	most := 1_000_000
 	for _, q := range m.queues {
-		most = max(most, q.mostKept(otherRecord), q.mostKept(deadRecord))
+		most = max(most, m.mostKept(q, otherRecord), m.mostKept(q, deadRecord))
 	}
 	return most
 }
@@ -192,7 +201,7 @@ func (m *Table) trimOverAll(most int) {
 // keeps more than it may, else the one whose time comes first.
 func (m *Table) firstToGo(kind int, kept map[string]int) (first *Task) {
 	at := func(t *Task) int64 {
-		if kept[t.Queue] > m.queues[t.Queue].mostKept(kind) {
+		if kept[t.Queue] > m.mostKept(m.queues[t.Queue], kind) {
 			return 0
 		}
 		return m.keptUntil(t)

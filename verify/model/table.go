@@ -85,7 +85,7 @@ func New() *Table {
 		workers:  make(map[string]*Worker),
 		requests: make(map[string]*request),
 		clients:  make(map[string]*clientCalls),
-		past:     past{turns: make(map[line]turn), versions: make(map[string]int)},
+		past:     past{failed: make(map[uint64]bool), droppedBatches: make(map[uint64]bool), turns: make(map[line]turn), versions: make(map[string]int)},
 		touched:  make(map[uint64]bool),
 		needed:   make(map[uint64]demand), neededBatches: make(map[uint64]demand),
 

@@ -190,6 +190,7 @@ func (m *Table) finish(t *Task, state, reason string) {
 
 // drop removes the record of a task that has ended.
 func (m *Table) drop(t *Task) {
+	m.rememberEnd(t.ID, t.State)
 	m.touch(t)
 	m.remove(t.ID)
 	if b := m.batches[t.Batch]; b != nil {

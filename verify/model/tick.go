@@ -110,6 +110,7 @@ func (m *Table) retry(c *fsmpb.Retry) Result {
 
 // retryTask begins the next generation of a task, at once or after its parents.
 func (m *Table) retryTask(t *Task, atOnce bool) {
+	m.checkRetry(t, atOnce)
 	if t.Of != 0 {
 		m.retryTarget(t)
 	}
@@ -180,9 +181,9 @@ func (m *Table) deleteTasks(c *fsmpb.Delete) Result {
 func (m *Table) tick(c *fsmpb.Tick) Result {
 	m.expireTokens()
 	for again := true; again && !m.cut; {
-		records := len(m.tasks)
+		records := len(m.tasks) + len(m.batches)
 		m.tickOnce(c)
-		freed := m.level >= 4 && len(m.tasks) != records // what the removed ones needed may go now
+		freed := m.level >= 4 && len(m.tasks)+len(m.batches) != records // what the removed ones needed may go now
 		released := !m.cut && m.releaseResults()
 		again = freed || released || len(m.notifying) > 0 || m.nextDue(c.GetSpareBefore()) != nil
 	}

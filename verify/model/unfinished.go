@@ -134,7 +134,7 @@ func (m *Table) stillApplies(k *bulkOperation, id uint64) bool {
 	case k.action == retries:
 		return m.retryOutcomeWith(t, k.change) == "ACCEPTED" && m.wanted(t) && m.unsuccessfulParent(t) == 0
 	case k.kind == ofDead:
-		return t.State == Dead && m.retryOutcome(t) == "ACCEPTED" && m.wanted(t)
+		return t.State == Dead && m.retryOutcome(t) == "ACCEPTED" && m.wanted(t) && m.unsuccessfulParent(t) == 0
 	}
 	return !t.Terminal() && !(t.State == Stopping && t.Stop == "cancelled")
 }

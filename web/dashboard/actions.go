@@ -103,6 +103,9 @@ func (h *Handler) do(w http.ResponseWriter, r *http.Request) {
 		h.confirm(w, r, verb, targets, back)
 		return
 	}
+	if verb == "queue.resume" && r.PostForm.Get("yes") == "" && h.confirmResume(w, r, targets, back) {
+		return
+	}
 	takeBack := h.undoOf(r, verb, targets)
 	var done outcome
 	for _, t := range targets {

@@ -422,14 +422,14 @@ class QueueSettings(Record):
     """Rate limit for each concurrency key."""
     retain_dead: Field[timedelta | None] = optional(read_duration)
     """How long dead letters are kept: DEAD tasks, and tasks that were cancelled because a
-    dependency did not succeed. The default is the queue's retain if that is set, else 14
-    days. A retain that a task sets itself takes precedence. Needs feature level 3."""
+    dependency did not succeed. The default is 14 days, or the queue's retain if that is
+    longer. A retain that a task sets itself takes precedence. Needs feature level 3."""
     retain_dead_count: Field[int | None] = optional(int)
-    """How many dead letters are kept; the default is 100,000. They do not count towards
-    retain_count. Needs feature level 3."""
+    """How many dead letters are kept; the default is 100,000, or retain_count if that is higher.
+    They do not count towards retain_count. Needs feature level 3."""
     retain_dead_bytes: Field[int | None] = optional(int)
-    """The total size of the dead letters that are kept; the default is 64 MiB. They do not count
-    towards retain_bytes. Needs feature level 3."""
+    """The total size of the dead letters that are kept; the default is 64 MiB, or retain_bytes
+    if that is higher. They do not count towards retain_bytes. Needs feature level 3."""
     require_signal_role: Field[bool | None] = optional(bool)
     """Only tokens with the role signal or admin may signal the queue's tasks: neither their
     submitter nor an operator. Needs feature level 4."""
@@ -525,6 +525,11 @@ class QueueRecord(Record):
     """The number of all such keys."""
     dead_key_count: Field[int] = Field(int, 0)
     """Of these, the keys whose first task is DEAD. They need an operator."""
+    retention_paused: Field[bool] = Field(bool, False)
+    """A paused restore has suspended retention. No record is removed until the queue is resumed."""
+    dead_letters_deleted: Field[int] = Field(int, 0)
+    """Only in the response to an update or a resume: how many dead letters retention deletes
+    because of that change."""
 
 
 class ScheduleSpec(Record):

@@ -137,6 +137,14 @@ def test_queues(client):
         client.update_queue_sync("tuned", timeout=9)
 
 
+def test_a_change_counts_the_dead_letters_that_it_deletes(client):
+    client.submit_many_sync([taskraft.call("book", queue="shrunk")])[0].kill_sync()
+    client.pause_queue_sync("shrunk")
+    assert client.resume_queue_sync("shrunk", dry_run=True).paused
+    for dry_run in True, False:
+        assert client.update_queue_sync("shrunk", retain_dead_count=0, dry_run=dry_run).dead_letters_deleted == 1
+
+
 def test_a_retry_takes_the_options_of_its_call(client):
     task = day.using(queue="unserved", max_attempts=6).submit_sync(1)
     task.kill_sync()

@@ -508,6 +508,10 @@ export interface QueueRecord {
   blockedKeyCount: number;
   /** Of these, the keys whose first task is DEAD. They need an operator. */
   deadKeyCount: number;
+  /** A paused restore has suspended retention. No record is removed until the queue is resumed. */
+  retentionPaused: boolean;
+  /** Only in the response to an update or a resume: how many dead letters retention deletes because of that change. */
+  deadLettersDeleted: number;
 }
 
 /** QueueSettings are a queue's options. An unset option uses the cluster's default. */
@@ -560,18 +564,18 @@ export interface QueueSettingsRecord {
   ratePerKey: RateLimitRecord | undefined;
   /**
    * How long dead letters are kept: DEAD tasks, and tasks that were cancelled because a dependency did not
-   * succeed. The default is the queue's retain if that is set, else 14 days. A retain that a task sets itself
+   * succeed. The default is 14 days, or the queue's retain if that is longer. A retain that a task sets itself
    * takes precedence. Needs feature level 3.
    */
   retainDead: number | undefined;
   /**
-   * How many dead letters are kept; the default is 100,000. They do not count towards retain_count. Needs feature
-   * level 3.
+   * How many dead letters are kept; the default is 100,000, or retain_count if that is higher. They do not count
+   * towards retain_count. Needs feature level 3.
    */
   retainDeadCount: number | undefined;
   /**
-   * The total size of the dead letters that are kept; the default is 64 MiB. They do not count towards
-   * retain_bytes. Needs feature level 3.
+   * The total size of the dead letters that are kept; the default is 64 MiB, or retain_bytes if that is higher.
+   * They do not count towards retain_bytes. Needs feature level 3.
    */
   retainDeadBytes: number | undefined;
   /**
@@ -1180,6 +1184,8 @@ export const FIELDS: Record<string, Record<string, string>> = {
     blocked_keys: "BlockedKey[]",
     blocked_key_count: "number",
     dead_key_count: "number",
+    retention_paused: "boolean",
+    dead_letters_deleted: "number",
   },
   QueueSettings: {
     priority: "number?",

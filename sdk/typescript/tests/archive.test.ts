@@ -49,3 +49,12 @@ for (const [archive, options] of [["all", {}], ["none", { keepResults: "1h" }]] 
     assert.deepEqual(new Set((await all(batch.results())).map((end) => end.get())), new Set("ABC"));
   });
 }
+
+test("a change counts the dead letters that it deletes", async () => {
+  await (await shout.using({ queue: "shrunk" }).submit("a")).kill();
+  await client.queues.pause("shrunk");
+  assert.equal((await client.queues.resume("shrunk", { dryRun: true })).paused, true);
+  for (const dryRun of [true, false]) {
+    assert.equal((await client.queues.update("shrunk", { retainDeadCount: 0 }, { dryRun })).deadLettersDeleted, 1);
+  }
+});

@@ -26,7 +26,7 @@ type retentionFlags struct {
 	count      uint64
 	countGiven bool
 	archive    archiveValue
-	sure       bool
+	deadLossFlags
 }
 
 // archiveValue takes a duration, or off.
@@ -63,10 +63,18 @@ tasks that are older, so it asks for confirmation, or needs --yes.`,
 		rows: concat(a.dataRows(), settings.Table{
 			{Flag: "count", Arg: "N", Value: settings.Int(&f.count, 0, 1<<40, &f.countGiven), Doc: "keep at most N records; 0 for the default, which is 1,000,000 or the largest queue limit if that is higher"},
 			{Flag: "archive", Arg: "DURATION|off", Value: &f.archive, Doc: "keep tasks in the archive for this long after they finish; a new cluster has 30d, and an upgraded one off", Example: "30d"},
-			{Flag: "yes", Short: "y", Value: settings.Switch(&f.sure), Doc: "do not ask for confirmation"},
-		}),
+		}, f.rows()),
 		run: func(ctx context.Context, _ []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+				if f.dryRun && !f.countGiven {
+					return fail(exitUsage, "add --count N", "--dry-run shows the effect of --count")
+				}
+				if f.countGiven {
+					preview := func(ctx context.Context) (uint64, error) { return c.PreviewRetention(ctx, f.count) }
+					if proceed, err := a.checkDeadLoss(ctx, f.deadLossFlags, "across all queues", preview); !proceed {
+						return err
+					}
+				}
 				v, err := a.retention(ctx, c, f)
 				if err != nil {
 					return err

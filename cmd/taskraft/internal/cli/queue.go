@@ -143,6 +143,7 @@ func settingsOf(q *taskraftv1.Queue) []string {
 			out = append(out, name, value)
 		}
 	}
+	add(q.GetRetentionPaused(), "retention", "paused by a restore, until the queue is resumed")
 	add(s.GetTimeout() != nil, "default timeout", s.GetTimeout().AsDuration().String())
 	add(s != nil && s.Priority != nil, "default priority", strconv.Itoa(int(s.GetPriority())))
 	add(s != nil && s.MaxAttempts != nil, "default max attempts", strconv.Itoa(int(s.GetMaxAttempts())))
@@ -212,10 +213,20 @@ func trimmedOf(q *taskraftv1.Queue) []string {
 }
 
 func (a *app) queueSwitchCommand(verb, short string, do func(*client.Client, context.Context, string) (*taskraftv1.Queue, error)) *cobra.Command {
+	var loss deadLossFlags
+	rows, resumes := a.dataRows(), verb == "resume"
+	if resumes {
+		rows = concat(loss.rows(), rows)
+	}
 	return a.command(commandSpec{
-		use: verb + " QUEUE… [flags]", short: short, rows: a.dataRows(), args: queueArgs(verb, 1000),
+		use: verb + " QUEUE… [flags]", short: short, rows: rows, args: queueArgs(verb, 1000),
 		run: func(ctx context.Context, args []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+				if resumes {
+					if proceed, err := a.checkResume(ctx, c, loss, args); !proceed {
+						return err
+					}
+				}
 				list := a.newQueueList()
 				for _, name := range args {
 					if note := a.unknownQueue(ctx, c, name); note != "" {

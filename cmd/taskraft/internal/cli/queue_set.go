@@ -16,6 +16,8 @@ import (
 
 // queueFlags are the flags of `queue set`.
 type queueFlags struct {
+	loss deadLossFlags
+
 	set                                   client.QueueSettings
 	priority                              int32
 	backoff                               []time.Duration
@@ -64,9 +66,9 @@ func (f *queueFlags) rows() settings.Table {
 		{Flag: "retain", Arg: "DURATION", Value: settings.Duration(&f.set.Retain, time.Second, year), Doc: "how long to keep finished task records (default 24h); --retain-count and --retain-bytes can remove them sooner"},
 		{Flag: "retain-count", Arg: "N", Value: settings.Int(&f.retainCount, 0, 1<<40, &f.countGiven), Doc: "maximum number of finished task records (default 100000)"},
 		{Flag: "retain-bytes", Arg: "SIZE", Value: givenSize(&f.retainBytes, &f.bytesGiven), Doc: "maximum total size of finished task records (default 64MiB)", Example: "64MiB"},
-		{Flag: "retain-dead", Arg: "DURATION", Value: settings.Duration(&f.set.RetainDead, time.Second, year), Doc: "how long dead letters are kept (default: --retain if that is set, else 14d); successes never evict them"},
-		{Flag: "retain-dead-count", Arg: "N", Value: settings.Int(&f.deadCount, 0, 1<<40, &f.deadCountGiven), Doc: "maximum number of dead letters that are kept (default 100000)"},
-		{Flag: "retain-dead-bytes", Arg: "SIZE", Value: givenSize(&f.deadBytes, &f.deadBytesGiven), Doc: "maximum total size of the dead letters that are kept (default 64MiB)", Example: "64MiB"},
+		{Flag: "retain-dead", Arg: "DURATION", Value: settings.Duration(&f.set.RetainDead, time.Second, year), Doc: "how long dead letters are kept (default 14d, or --retain if that is longer); successes never evict them"},
+		{Flag: "retain-dead-count", Arg: "N", Value: settings.Int(&f.deadCount, 0, 1<<40, &f.deadCountGiven), Doc: "maximum number of dead letters that are kept (default 100000, or --retain-count if that is higher)"},
+		{Flag: "retain-dead-bytes", Arg: "SIZE", Value: givenSize(&f.deadBytes, &f.deadBytesGiven), Doc: "maximum total size of the dead letters that are kept (default 64MiB, or --retain-bytes if that is higher)", Example: "64MiB"},
 		{Flag: "archive", Arg: "WHICH", Among: archiveChoices, Value: settings.Text(&f.archive, settings.OneOf(archiveChoices...)), Doc: "which tasks are archived when retention removes them: all, failed or none (default all, except tasks for which a retention period is set)"},
 		{Flag: "archive-payloads", Value: settings.GivenSwitch(&f.payloads, &f.payloadsGiven), Doc: "with =false, archive tasks without their payloads, results and steps"},
 		{Flag: "keep-output", Arg: "SIZE", Value: sizeGiven{settings.Size(&f.keepOutput, 0, 1<<30), &f.keepOutputGiven}, Doc: "how much of each attempt's output is stored while the archive is on, besides its last 64KiB; 0B stores none (default 1MiB)", Example: "16MiB"},
@@ -146,7 +148,7 @@ are left unchanged. The queue is created if it does not exist.`,
   taskraft queue set mail --unset timeout,rate
   taskraft queue set ledger --ordered=strict
   taskraft queue set imports --share --weight tenant-7=3 --rate-per-key 10/s`,
-		rows: concat(rows, a.dataRows()), args: nameArgs("QUEUE", "queue", "taskraft queue set mail --max-running 20", "taskraft queue list", 1),
+		rows: concat(rows, f.loss.rows(), a.dataRows()), args: nameArgs("QUEUE", "queue", "taskraft queue set mail --max-running 20", "taskraft queue list", 1),
 		check: func() []settings.Problem {
 			if !rows.FromFlags() {
 				return []settings.Problem{{Where: "queue set", Problem: "nothing is set", Want: "at least one setting", Do: "for example --max-running 20"}}
@@ -155,6 +157,10 @@ are left unchanged. The queue is created if it does not exist.`,
 		},
 		run: func(ctx context.Context, args []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+				preview := func(ctx context.Context) (uint64, error) { return c.PreviewUpdateQueue(ctx, args[0], f.settings()) }
+				if proceed, err := a.checkDeadLoss(ctx, f.loss, "in queue "+args[0], preview); !proceed {
+					return err
+				}
 				ctx, cancel := a.call(ctx)
 				defer cancel()
 				q, err := c.UpdateQueue(ctx, args[0], f.settings())

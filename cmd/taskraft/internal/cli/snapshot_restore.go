@@ -34,7 +34,7 @@ With --store instead of a file, the latest state in a backup store is restored. 
 for point-in-time recovery.`,
 		example: "  taskraft snapshot restore monday.backup --paused\n  ssh vault cat monday.backup | taskraft snapshot restore -\n  taskraft snapshot restore --store /mnt/backups --until 10m",
 		rows: concat(a.dataRows(), settings.Table{
-			{Flag: "paused", Value: settings.Switch(&o.Paused), Doc: "pause every queue and schedule of the backup, so that no task starts before you resume them"},
+			{Flag: "paused", Value: settings.Switch(&o.Paused), Doc: "pause every queue and schedule of the backup, so that no task starts and no record expires before you resume them"},
 			{Flag: "keep-tokens", Value: settings.Switch(&o.KeepTokens), Doc: "also restore the backup's tokens, including any that were revoked later; both clusters must have the same key"},
 		}, a.replayRows(&from)),
 		args: fileOrStore,
@@ -56,10 +56,22 @@ for point-in-time recovery.`,
 				if err != nil {
 					return err
 				}
+				a.warnOfExpired(resp)
 				return a.printer().Object(resp, resp.GetClusterId(), func(w io.Writer) error { return describeRestore(w, resp, at, o.Paused) })
 			})
 		},
 	})
+}
+
+func (a *app) warnOfExpired(resp *taskraftv1.RestoreSnapshotResponse) {
+	expired := plural(int(resp.GetExpiredDeadLetters()), "expired dead letter")
+	switch {
+	case resp.GetExpiredDeadLetters() == 0:
+	case resp.GetRetentionPaused():
+		a.warn("the backup has %s, which retention deletes when you resume their queues: retry them, or raise --retain-dead first", expired)
+	default:
+		a.warn("the backup has %s, which retention deletes now: to rescue them, restore it into a new cluster with --paused", expired)
+	}
 }
 
 func describeRestore(w io.Writer, resp *taskraftv1.RestoreSnapshotResponse, at time.Time, paused bool) error {

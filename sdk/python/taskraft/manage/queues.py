@@ -81,16 +81,24 @@ class QueueCalls(Calls):
         return QueueRecord(await self.masters.read(f"/v1/queues/{segment(name)}", timeout=timeout))
 
     async def update_queue(
-        self, name: str, *, timeout: Duration | None = None, **settings: Unpack[QueueOptions]
+        self,
+        name: str,
+        *,
+        dry_run: bool = False,
+        timeout: Duration | None = None,
+        **settings: Unpack[QueueOptions],
     ) -> QueueRecord:
-        """Changes the settings that are given, and creates the queue if it does not exist."""
+        """Changes the settings that are given, and creates the queue if it does not exist.
+
+        The result has the number of dead letters that this deletes. `dry_run` only counts them.
+        """
         if unknown := settings.keys() - QueueOptions.__annotations__.keys():
             raise TypeError(f"there is no queue setting {min(unknown)!r}")
         if not settings:
             raise TypeError("want at least one setting; the tasks' time limit is task_timeout")
         given = {key.removeprefix("task_"): value for key, value in settings.items()}
         body = {key: _setting(key, value) for key, value in given.items() if value is not None}
-        mask = query(update_mask=",".join(sorted(given)))
+        mask = query(update_mask=",".join(sorted(given)), validate_only=dry_run)
         answer = await self.masters.write(
             "PATCH", f"/v1/queues/{segment(name)}?{mask}", body, timeout=timeout
         )
@@ -101,10 +109,13 @@ class QueueCalls(Calls):
         path = f"/v1/queues/{segment(name)}:pause"
         return QueueRecord(await self.masters.write("POST", path, {}, timeout=timeout))
 
-    async def resume_queue(self, name: str, *, timeout: Duration | None = None) -> QueueRecord:
-        """Resumes a paused queue."""
+    async def resume_queue(
+        self, name: str, *, dry_run: bool = False, timeout: Duration | None = None
+    ) -> QueueRecord:
+        """Resumes a paused queue. `dry_run` only counts the dead letters that this deletes."""
         path = f"/v1/queues/{segment(name)}:resume"
-        return QueueRecord(await self.masters.write("POST", path, {}, timeout=timeout))
+        body = {"validate_only": True} if dry_run else {}
+        return QueueRecord(await self.masters.write("POST", path, body, timeout=timeout))
 
     async def purge_queue(
         self,

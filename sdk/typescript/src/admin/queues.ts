@@ -58,14 +58,14 @@ export class Queues {
     return convert(await this.#masters.get(`/v1/queues/${named(name)}`, checked("queues.get()", options)));
   }
 
-  /** Changes the given settings, and creates the queue if it does not exist. */
-  async update(name: string, settings: QueueSettings, options: RequestOptions = {}): Promise<QueueRecord> {
-    const request = checked("queues.update()", options);
+  /** Changes the given settings, and creates the queue if it does not exist. `dryRun` only counts `deadLettersDeleted`. */
+  async update(name: string, settings: QueueSettings, options: RequestOptions & { dryRun?: boolean } = {}): Promise<QueueRecord> {
+    const request = checked("queues.update()", options, { dryRun: boolean });
     const changed = fromRecord("QueueSettings", settings);
     if (typeof changed.ordered === "boolean") {
       changed.ordered = changed.ordered ? "on" : "off";
     }
-    const mask = query({ update_mask: Object.keys(changed).join(",") });
+    const mask = query({ update_mask: Object.keys(changed).join(","), ...(options.dryRun ? { validate_only: "true" } : {}) });
     return convert(await this.#masters.change("PATCH", `/v1/queues/${named(name)}?${mask}`, changed, request));
   }
 
@@ -74,8 +74,11 @@ export class Queues {
     return convert(await this.#masters.change("POST", `/v1/queues/${named(name)}:pause`, {}, checked("queues.pause()", options)));
   }
 
-  async resume(name: string, options: RequestOptions = {}): Promise<QueueRecord> {
-    return convert(await this.#masters.change("POST", `/v1/queues/${named(name)}:resume`, {}, checked("queues.resume()", options)));
+  /** Resumes a paused queue. `dryRun` only counts `deadLettersDeleted`. */
+  async resume(name: string, options: RequestOptions & { dryRun?: boolean } = {}): Promise<QueueRecord> {
+    const request = checked("queues.resume()", options, { dryRun: boolean });
+    const body = options.dryRun ? { validateOnly: true } : {};
+    return convert(await this.#masters.change("POST", `/v1/queues/${named(name)}:resume`, body, request));
   }
 
   /** Cancels the queue's waiting tasks, and with `running` the running tasks too. `dryRun` only counts them. */

@@ -1,0 +1,64 @@
+package client
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// PreviewUpdateQueue returns how many dead letters [Client.UpdateQueue] would delete, and changes nothing.
+func (c *Client) PreviewUpdateQueue(ctx context.Context, name string, s QueueSettings) (deadLetters uint64, err error) {
+	const op = "update queue"
+	m := s.message()
+	mask, bad := s.mask(m)
+	if bad = checkText(bad, "name", name); bad != nil {
+		return 0, invalid(op, bad...)
+	}
+	return c.preview(ctx, op, func(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {
+		resp, err := taskraftv1.NewQueueServiceClient(conn).UpdateQueue(ctx, &taskraftv1.UpdateQueueRequest{Name: name, Settings: m, UpdateMask: mask, ValidateOnly: true})
+		return resp.GetQueue().GetDeadLettersDeleted(), err
+	})
+}
+
+// PreviewResumeQueue returns how many dead letters [Client.ResumeQueue] would delete, and changes nothing. That
+// is more than 0 only if a restore has paused the queue's retention.
+func (c *Client) PreviewResumeQueue(ctx context.Context, name string) (deadLetters uint64, err error) {
+	const op = "resume queue"
+	if bad := checkText(nil, "name", name); bad != nil {
+		return 0, invalid(op, bad...)
+	}
+	return c.preview(ctx, op, func(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {
+		resp, err := taskraftv1.NewQueueServiceClient(conn).ResumeQueue(ctx, &taskraftv1.ResumeQueueRequest{Name: name, ValidateOnly: true})
+		return resp.GetQueue().GetDeadLettersDeleted(), err
+	})
+}
+
+// PreviewRetention returns how many dead letters [Client.SetRetention] would delete, and changes nothing.
+func (c *Client) PreviewRetention(ctx context.Context, count uint64) (deadLetters uint64, err error) {
+	return c.preview(ctx, "set the retention", func(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {
+		resp, err := taskraftv1.NewClusterServiceClient(conn).SetRetention(ctx, &taskraftv1.SetRetentionRequest{RetainCount: count, ValidateOnly: true})
+		return resp.GetDeadLettersDeleted(), err
+	})
+}
+
+// preview asks each master for its version first: an older one would ignore validate_only, and make the change.
+func (c *Client) preview(ctx context.Context, op string, ask func(context.Context, grpc.ClientConnInterface) (uint64, error)) (n uint64, err error) {
+	var tooOld error
+	err = c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		s, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
+		if err != nil {
+			return err
+		}
+		if tooOld = knowsLevel(op, s, feature.DeadLetterFloor); tooOld == nil {
+			n, err = ask(ctx, conn)
+		}
+		return err
+	})
+	if err != nil {
+		return 0, wrap(op, err, false)
+	}
+	return n, tooOld
+}

@@ -1,0 +1,132 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// deadLimits are the limits on each of a queue's lists of dead letters.
+type deadLimits struct {
+	age          int64 // of dead letters that name no retain themselves
+	count, bytes uint64
+}
+
+// deadLimitsOf returns the limits that settings mean at a feature level. The ordinary limits can raise a
+// limit that is not set, and never lower it.
+func deadLimitsOf(s *fsmpb.QueueSettings, level uint16) deadLimits {
+	unset := deadLimits{firstSet(nil, s.Retain, DefaultRetainDead), DefaultRetainCount, DefaultRetainBytes}
+	if level >= feature.DeadLetterFloor {
+		unset = deadLimits{max(unset.age, DefaultRetainDead), max(unset.count, s.GetRetainCount()), max(unset.bytes, s.GetRetainBytes())}
+	}
+	return deadLimits{
+		max(firstSet(nil, s.RetainDead, unset.age), 0), firstSet(nil, s.RetainDeadCount, unset.count), firstSet(nil, s.RetainDeadBytes, unset.bytes),
+	}
+}
+
+func (q *queueState) deadLimits() deadLimits { return deadLimitsOf(q.rec.settings, q.m.level) }
+
+// expiry is when a dead letter is too old.
+func (l deadLimits) expiry(t *Task) int64 {
+	if t.QueueRetain {
+		return addTime(t.FinishedAt, l.age)
+	}
+	return addTime(t.FinishedAt, t.Retain)
+}
+
+// The rest of this file predicts how many dead letters a change deletes. It changes nothing.
+
+// deadLetters are a queue's DEAD tasks, and its tasks that were cancelled with a parent.
+type deadLetters [2][]deadRecord
+
+type deadRecord struct {
+	taskKey             // its time is the expiry
+	count, bytes uint64 // with the targets of a broadcast
+}
+
+func (m *Machine) addDeadLetter(to *deadLetters, t *Task, l deadLimits) {
+	r := deadRecord{taskKey{at: l.expiry(t), id: t.ID}, 1, uint64(t.size())}
+	if t.broadcast() != nil {
+		for target := range m.Targets(t.ID, 0) {
+			r.count, r.bytes = r.count+1, r.bytes+uint64(target.size())
+		}
+	}
+	list := &to[bit(t.State != Dead)]
+	*list = append(*list, r)
+}
+
+// loss returns how many of them exceed the limits at a time.
+func (d *deadLetters) loss(l deadLimits, now int64) (lost uint64) {
+	for _, list := range d {
+		slices.SortFunc(list, func(a, b deadRecord) int { return cmp.Or(cmp.Compare(b.at, a.at), cmp.Compare(b.id, a.id)) })
+		var count, bytes uint64
+		for _, r := range list {
+			if count, bytes = count+r.count, bytes+r.bytes; count > l.count || bytes > l.bytes || r.at <= now {
+				lost++
+			}
+		}
+	}
+	return lost
+}
+
+// DeadLossOfQueue returns how many dead letters retention deletes if a queue is changed now.
+func (m *Machine) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) uint64 {
+	q := m.queueStates[queueName(c.GetQueue())]
+	if q == nil {
+		return 0
+	}
+	was, is := q.deadLimits(), deadLimitsOf(changedSettings(q.rec.settings, c.GetSettings(), c.GetUnset()), m.level)
+	if q.rec.retentionPaused {
+		if c.Paused == nil || *c.Paused {
+			return 0
+		}
+	} else if is.age >= was.age && is.count >= was.count && is.bytes >= was.bytes {
+		return 0
+	}
+	var dead deadLetters
+	for class := deadLetter; class <= deadDependent; class++ {
+		for it := range q.kept[class].order.from(taskKey{}) {
+			t, _ := m.tasks.Get(it.id)
+			m.addDeadLetter(&dead, t, is)
+		}
+	}
+	return dead.loss(is, now)
+}
+
+// DeadLossOfRetention returns how many dead letters retention deletes after a SetRetention.
+func (m *Machine) DeadLossOfRetention(c *fsmpb.SetRetention) (lost uint64) {
+	limit := cmp.Or(c.GetCount(), m.defaultRetainCount())
+	for _, n := range m.kept[deadLetter : deadDependent+1] {
+		lost += uint64(n) - min(uint64(n), limit)
+	}
+	return lost
+}
+
+// DeadLossAt returns, by queue, how many dead letters retention deletes once the table is at a feature level
+// and a time. The level must be at least feature.DeadRetention. At time 0 none is too old.
+func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
+	dead := make(map[string]*deadLetters)
+	for _, state := range [...]State{Dead, Cancelled} {
+		for id := range m.searchIndex.states[state].from(0) {
+			t, _ := m.tasks.Get(id)
+			if t.target() != nil || state == Cancelled && !t.cancelledWithParent() || m.classOf(t) == neededRecord {
+				continue
+			}
+			if dead[t.Queue] == nil {
+				dead[t.Queue] = new(deadLetters)
+			}
+			m.addDeadLetter(dead[t.Queue], t, deadLimitsOf(m.queueStates[t.Queue].rec.settings, level))
+		}
+	}
+	lost := make(map[string]uint64)
+	for name, d := range dead { // order-free: each queue has its own count
+		if rec := m.queueStates[name].rec; !rec.retentionPaused {
+			if n := d.loss(deadLimitsOf(rec.settings, level), now); n > 0 {
+				lost[name] = n
+			}
+		}
+	}
+	return lost
+}

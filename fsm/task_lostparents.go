@@ -1,0 +1,68 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+)
+
+// A task must not run because the record of a parent that failed is gone (S34). So the table keeps the ids
+// of such parents, however they were removed, for as long as a task that could still run depends on them.
+
+// needsParents reports whether t runs only if its parents succeed, and can still run or be retried.
+func (t *Task) needsParents() bool {
+	return t.State != Succeeded && t.Extras != nil && len(t.Extras.After) > 0 && !t.Extras.AfterRun
+}
+
+// indexNeededParents updates Machine.neededParents from old to t; either may be absent.
+func (m *Machine) indexNeededParents(old, t *Task) {
+	switch was, is := old.needsParents(), t.needsParents(); {
+	case was == is:
+	case is:
+		for _, p := range t.Extras.After {
+			m.neededParents[p.Task]++
+		}
+	default:
+		for _, p := range old.Extras.After {
+			if m.neededParents[p.Task]--; m.neededParents[p.Task] == 0 {
+				delete(m.neededParents, p.Task)
+				m.lostParents.Delete(p.Task)
+			}
+		}
+	}
+}
+
+// loseParent notes that a task has no record and has not succeeded.
+func (m *Machine) loseParent(id uint64) {
+	if m.neededParents[id] > 0 && m.atLevel(feature.LateRetries) {
+		m.lostParents.Set(id, struct{}{})
+	}
+}
+
+// hasFailed reports whether a parent has finished without success.
+func (m *Machine) hasFailed(parent uint64) bool {
+	if t, ok := m.tasks.Get(parent); ok {
+		return t.State.Terminal() && t.State != Succeeded
+	}
+	_, lost := m.lostParents.Get(parent)
+	return lost && !mutated("S34")
+}
+
+// parentsOfRetry returns the parents that must not have failed if t is to be retried. Before level 2 a
+// retried task did not wait.
+func (m *Machine) parentsOfRetry(t *Task) []Parent {
+	diedWaiting := t.State == Dead && t.Attempts == 0 && m.atLevel(feature.LateRetries)
+	if !t.needsParents() || !m.atLevel(feature.RetryDependents) || t.State != Cancelled && !diedWaiting {
+		return nil
+	}
+	return t.Extras.After
+}
+
+// unsuccessfulParent returns a parent that keeps t from being retried; 0: none.
+func (m *Machine) unsuccessfulParent(t *Task) uint64 {
+	parents := m.parentsOfRetry(t)
+	if i := slices.IndexFunc(parents, func(p Parent) bool { return m.hasFailed(p.Task) }); i >= 0 {
+		return parents[i].Task
+	}
+	return 0
+}

@@ -1,0 +1,29 @@
+package dashboard
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// confirmResume asks before queues are resumed whose paused retention would then delete dead letters. It
+// reports whether it has asked.
+func (h *Handler) confirmResume(w http.ResponseWriter, r *http.Request, queues []string, back string) bool {
+	v, lost, now := h.view(r, "confirm", "Resume, and delete expired dead letters?"), uint64(0), time.Now().UnixNano()
+	for _, name := range queues {
+		if v.May("operate", name) {
+			h.table(r.Context(), func(m *fsm.Machine) { lost += m.DeadLossOfQueue(&fsmpb.SetQueue{Queue: name, Paused: new(false)}, now) })
+		}
+	}
+	if lost == 0 {
+		return false
+	}
+	v.Data = &confirmation{
+		Verb: "queue.resume", Yes: "Resume", Back: back, Targets: queues, Count: len(queues),
+		Hint: "A restore has paused retention. Resuming deletes " + plural(int(lost), "dead letter") + ". To keep them, retry them or raise the retention first.",
+	}
+	h.render(w, http.StatusOK, v)
+	return true
+}
