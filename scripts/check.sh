@@ -121,7 +121,7 @@ check tidy go test -vet=off -count=1 -timeout 0 ./internal/tidy
 check modules modules
 check generated generated
 check docs sh -c 'scripts/docs.sh && node tools/docs/search.mjs'
-for api in proto go python typescript; do
+for api in proto go python typescript names; do
 	check "api-$api" scripts/compat.sh "$api"
 done
 

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# compat.sh proto|go|python|typescript: compares a public API with that of every released version
+# compat.sh proto|go|python|typescript|names: compares a public API with that of every released version
 # (scripts/released.sh), and fails on a change that would break a program written against one.
 # It needs the tools of scripts/install-tools.sh lint.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export PATH=$PWD/.tools:$PWD/.tools/bin:$PWD/.tools/linters/node_modules/.bin:$PATH
-api=${1:?give proto, go, python or typescript}
+api=${1:?give proto, go, python, typescript or names}
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
@@ -47,8 +47,32 @@ python() { [[ ! -d $1/sdk/python ]] || .tools/venv/bin/python -B tools/lint/comp
 
 typescript() { [[ ! -d $1/sdk/typescript ]] || node tools/lint/compat.mjs "$1/sdk/typescript" sdk/typescript; }
 
-[[ $api =~ ^(proto|go|python|typescript)$ ]] || {
-	echo "compat: there is no API $api: give proto, go, python or typescript" >&2
+# Routes, commands with their flags, settings, environment variables, metrics, and reasons with their codes.
+# The reference pages are generated from the code. The first two releases have only the routes.
+names() {
+	local gone
+	gone=$(comm -23 <(names_in "$1" | sort -u) <(names_in . | sort -u))
+	[[ -z $gone ]] || {
+		printf 'removed or changed:\n%s\n' "$gone"
+		return 1
+	}
+}
+
+names_in() {
+	local pages=$1/docs/reference
+	awk '/selector:/ { rpc = $NF } /^[ -]*(get|post|put|patch|delete|body|response_body):/ { print rpc, $(NF - 1), $NF }' "$1/web/routes.yaml"
+	[[ -d $pages ]] || return 0
+	awk -F ' [|] ' '
+		/^#+ taskraft/ { sub(/^#+ /, ""); print command = $0 }
+		/^([|] `-|.Common flags)/ { for (s = $1; match(s, /`--?[a-zA-Z0-9-]+/); s = substr(s, RSTART + RLENGTH)) print command, substr(s, RSTART + 1, RLENGTH - 1) }
+	' "$pages/cli.md"
+	grep -ohE 'TASKRAFT_[A-Z0-9_]+|^[|] .[a-z0-9_.]+. [|]' "$pages/configuration.md"
+	awk -F ' [|] ' '/^[|] `/ { print $1, $2, $3 }' "$pages/metrics.md"
+	awk -F ' [|] ' '/^[|] `[A-Z]/ && NF >= 5 { print $1, $2, $3, $4 }' "$pages/errors.md"
+}
+
+[[ $api =~ ^(proto|go|python|typescript|names)$ ]] || {
+	echo "compat: there is no API $api: give proto, go, python, typescript or names" >&2
 	exit 2
 }
 status=0
