@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
@@ -57,15 +58,19 @@ type Handler struct {
 	close   context.CancelFunc
 }
 
+// setQueryParser applies an option that the gateway keeps in a global variable, which the other handlers
+// of this process read while they serve.
+var setQueryParser = sync.OnceFunc(func() { runtime.NewServeMux(runtime.SetQueryParameterParser(query{})) })
+
 // New returns the API of one master.
 func New(cfg Config) *Handler {
 	h := &Handler{cfg: cfg, conn: calls{cfg.Conn}, forward: newForwarder(cfg.Name, cfg.Gate, cfg.Leader)}
 	h.closed, h.close = context.WithCancel(context.Background())
+	setQueryParser()
 	h.mux = runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, plain),
 		runtime.WithMarshalerOption(mimeLines, lines),
 		runtime.WithMarshalerOption(mimeEvents, events),
-		runtime.SetQueryParameterParser(query{}),
 		runtime.WithErrorHandler(refuse),
 		runtime.WithRoutingErrorHandler(h.noRoute),
 		runtime.WithForwardResponseOption(answer),
