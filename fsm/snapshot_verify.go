@@ -108,7 +108,8 @@ func unknownInRecord(r *fsmpb.Record) bool {
 	case *fsmpb.Record_Meta:
 		return hasUnknownFields(k.Meta) || slices.ContainsFunc(k.Meta.DeadRetries, func(r *fsmpb.DeadRetry) bool {
 			return hasUnknownFields(r) || r.What != nil && hasUnknownFields(r.What)
-		}) || unknownInTokens(k.Meta) || anyHasUnknownFields(k.Meta.Restores)
+		}) || unknownInTokens(k.Meta) || anyHasUnknownFields(k.Meta.Restores) ||
+			k.Meta.Archive != nil && (hasUnknownFields(k.Meta.Archive) || anyHasUnknownFields(k.Meta.Archive.Erasures))
 	case *fsmpb.Record_Member:
 		return hasUnknownFields(k.Member) || k.Member.Member != nil && hasUnknownFields(k.Member.Member)
 	case *fsmpb.Record_Queue:
