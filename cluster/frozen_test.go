@@ -38,14 +38,10 @@ type frozenFacts struct {
 // either log store: a start finds the table as it was, entry for entry (C5), and works
 // on. Those of a released version never change: make freeze writes them, once.
 func TestFrozenDirectories(t *testing.T) {
-	l, err := net.Listen("tcp", strings.TrimSuffix(frozenAddr, "17401")+"0")
-	if err != nil {
-		t.Skipf("skipped: this system has no loopback address %s: %v", frozenAddr, err)
-	}
-	_ = l.Close()
+	needFrozenAddr(t)
 	if *freeze {
 		for _, store := range []string{"wal", "bolt"} {
-			freezeDirectory(t, store)
+			keepFrozen(t, busyDirectory(t, store), store)
 		}
 	}
 	archives, err := filepath.Glob("testdata/v*/*.tar.zst")
@@ -67,6 +63,21 @@ func TestFrozenDirectories(t *testing.T) {
 			openFrozen(t, dir, want)
 		})
 	}
+}
+
+// TestBusyLifeHasEveryCommand keeps the next release able to write its directories.
+func TestBusyLifeHasEveryCommand(t *testing.T) {
+	needFrozenAddr(t)
+	busyDirectory(t, "wal")
+}
+
+func needFrozenAddr(t *testing.T) {
+	t.Helper()
+	l, err := net.Listen("tcp", strings.TrimSuffix(frozenAddr, "17401")+"0")
+	if err != nil {
+		t.Skipf("skipped: this system has no loopback address %s: %v", frozenAddr, err)
+	}
+	_ = l.Close()
 }
 
 // openFrozen reads a directory as a recovery does, then starts a master from it.
@@ -150,9 +161,9 @@ func thaw(t *testing.T, archive, dir string) {
 	}
 }
 
-// freezeDirectory has a master live a short, busy life and packs what it leaves: a
+// busyDirectory has a master live a short, busy life and returns what it leaves: a
 // snapshot of its first half, and the log of all of it.
-func freezeDirectory(t *testing.T, store string) {
+func busyDirectory(t *testing.T, store string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "n1")
 	n := startFrozen(t, dir, store)
@@ -163,7 +174,7 @@ func freezeDirectory(t *testing.T, store string) {
 	log := logstore.Config{Path: n.dir.LogPath(), Owner: n.dir.Identity().Owner(), Logger: testLogger(t)}
 	n.shutdown(nil)
 	everyKind(t, log)
-	keepFrozen(t, dir, store)
+	return dir
 }
 
 // everyKind fails unless the log holds every kind of command.

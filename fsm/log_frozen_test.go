@@ -34,37 +34,51 @@ func TestFrozenLogs(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no frozen logs: %v", err)
 	}
-	seen := map[string]bool{}
 	for _, file := range files {
 		t.Run(strings.TrimPrefix(file, "testdata/"), func(t *testing.T) {
 			b, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
 			}
-			readFrozen(t, b).play(t, seen)
+			readFrozen(t, b).play(t)
 		})
 	}
-	kinds := (&fsmpb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
-	for i := range kinds.Len() {
-		_, unreleased := os.Stat(fmt.Sprintf("testdata/v%d", levelOfField(kinds.Get(i))))
-		if name := string(kinds.Get(i).Name()); !seen[name] && unreleased == nil {
-			t.Errorf("no frozen log has a %s: tell its story and freeze it", name)
+}
+
+// TestStoriesHaveEveryCommand keeps the next release's frozen logs complete.
+func TestStoriesHaveEveryCommand(t *testing.T) {
+	kinds, seen := (&fsmpb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind"), map[string]bool{}
+	stories, _ := filepath.Glob("testdata/*.txt")
+	for _, file := range stories {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, b := range tellStory(t, string(text)).log {
+			e, err := DecodeEntry(b)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, c := range e.Commands {
+				seen[string(c.ProtoReflect().WhichOneof(kinds).Name())] = true
+			}
+		}
+	}
+	for i := range kinds.Fields().Len() {
+		if name := string(kinds.Fields().Get(i).Name()); !seen[name] {
+			t.Errorf("no story has a %s", name)
 		}
 	}
 }
 
-// play applies the log to a new table, and notes the kinds of its commands.
-func (f frozenStory) play(t *testing.T, seen map[string]bool) {
+// play applies the log to a new table.
+func (f frozenStory) play(t *testing.T) {
 	t.Helper()
 	m := New()
 	for i, b := range f.entries {
 		e, err := DecodeEntry(b)
 		if err != nil {
 			t.Fatalf("entry %d: %v", i+1, err)
-		}
-		for _, c := range e.Commands {
-			r := c.ProtoReflect()
-			seen[string(r.WhichOneof(r.Descriptor().Oneofs().ByName("kind")).Name())] = true
 		}
 		m.Apply(uint64(i+1), 1, e)
 		if m.Hash() != f.hashes[i] {

@@ -277,6 +277,8 @@ func (s *story) verb(verb string, o options) *fsmpb.Command {
 		return removeTokenCmd(o.rest[0], o.flag("pause"))
 	case "retention":
 		return retentionCmd(s.number(o.rest[0]))
+	case "archive":
+		return archiveCmd(int64(o.num("days")) * oneDay)
 	case "lock":
 		return lockCmd(true)
 	case "unlock":

@@ -19,6 +19,7 @@ const (
 	QueueRemoval     = 2 // queues can be deleted, and idle queues are removed
 	NamedQueues      = 2 // the state selects the queues that metrics show by name
 	ClusterRetention = 2 // a limit on the records of all queues, and counters of why records were removed
+	CallHeader       = 2 // every master reads the call number of a forwarded HTTP request
 	LastingPause     = 2 // a paused schedule stays paused when it is replaced
 )
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -15,13 +16,9 @@ import (
 // the request at the next leader, if that is safe. It makes it safe by numbering the calls of clients
 // that send neither a number nor an Idempotency-Key.
 
-const (
-	// levelOfCallHeader is the feature level from which every member reads callHeader.
-	levelOfCallHeader = 2
-	// repeatWithin is far less than the hour for which the cluster remembers a call. Only a master that
-	// was suspended has a request for so long.
-	repeatWithin = 10 * time.Minute
-)
+// repeatWithin is far less than the hour for which the cluster remembers a call. Only a master that
+// was suspended has a request for so long.
+const repeatWithin = 10 * time.Minute
 
 // protect looks at the message that a request has become, and numbers the request if that is needed and
 // possible. Every request is tried here before it is forwarded, so this precedes any effect.
@@ -31,7 +28,7 @@ func (h *Handler) protect(req *request, m any) {
 		req.deduplicated = req.headers.key != "" || m.GetBatch().GetRequestId() != ""
 	case interface{ GetCall() *taskraftv1.Call }:
 		bare := req.headers.key == "" && req.headers.call == nil && m.GetCall() == nil
-		if bare && !req.forwarded && !req.sent && h.cfg.Level() >= levelOfCallHeader {
+		if bare && !req.forwarded && !req.sent && h.cfg.Level() >= feature.CallHeader {
 			req.headers.call, req.numberedAt = h.numbers.Take(), time.Now()
 			req.headers.call.Nonce = rand.Uint64()
 		}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/callpool"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/web/problem"
@@ -50,7 +51,7 @@ func (l *pipeListener) Close() error { return nil }
 
 // forwardingTo returns a follower's API whose leaders are handlers, by their HTTP addresses.
 func forwardingTo(known *leader.Signal[leader.Leader], leaders map[string]http.HandlerFunc) *Handler {
-	h := New(Config{Conn: following{}, Name: "n3", MaxPayload: 1 << 10, Leader: known.Get, Level: func() uint32 { return levelOfCallHeader }})
+	h := New(Config{Conn: following{}, Name: "n3", MaxPayload: 1 << 10, Leader: known.Get, Level: func() uint32 { return feature.CallHeader }})
 	h.forward.transport.DialContext = func(_ context.Context, _, addr string) (net.Conn, error) {
 		near, far := net.Pipe()
 		_ = http.Serve(&pipeListener{conn: far}, leaders[addr])
