@@ -53,6 +53,9 @@ func NewSaga(ctx context.Context, name string) (context.Context, *Saga) {
 	if s.history, s.err = historyOf(ctx); s.err == nil {
 		s.err = checkStepName(name)
 	}
+	if s.err == nil { // else a retry could continue after the compensations
+		s.err = needWorkflows(ctx, "a saga")
+	}
 	if s.err == nil {
 		s.recorded, s.err = s.history.take(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: s.marker})
 	}
@@ -218,9 +221,6 @@ func (s *Saga) forget(undos ...*undo) {
 // stop ends the saga's other branches, and records that it is compensating.
 func (s *Saga) stop(cause error) error {
 	ctx, h := s.ctx, s.history
-	if ok, err := recorderOf(ctx).hasWorkflows(ctx); !ok {
-		return err
-	}
 	h.mu.Lock()
 	s.stopped = true
 	h.mu.Unlock()

@@ -62,8 +62,7 @@ class Saga:
             raise Permanent(f"the name of compensation {given!r} is used twice in one attempt")
 
     async def __aenter__(self) -> Saga:
-        block_of.set(self._block)
-        return self
+        return await self._begin(blocking=False)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -72,13 +71,17 @@ class Saga:
 
     def __enter__(self) -> Saga:
         may_block("async with Saga()")
-        block_of.set(self._block)
-        return self
+        return finish(self._begin(blocking=True))
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         finish(self._finish(error, blocking=True))
+
+    async def _begin(self, blocking: bool) -> Saga:
+        await current().need_workflows("a saga", blocking)  # else a retry could continue after the compensations
+        block_of.set(self._block)
+        return self
 
     async def _finish(self, error: BaseException | None, blocking: bool) -> None:
         steps, block = current(), self._block
@@ -94,8 +97,7 @@ class Saga:
             return
         steps.attempt.check()  # the next attempt decides
         text = str(final).encode(errors="replace")[: execute.MAX_ERROR].decode(errors="ignore")
-        if await steps.has_workflows(blocking):
-            await self._stop(steps, text, blocking)
+        await self._stop(steps, text, blocking)
         same = final is not None and block.recorded in (None, text)
         texts = [str(final if same else block.recorded)]
         for name, undo in reversed(list(block.undos.items())):

@@ -23,6 +23,11 @@ export class Saga {
     if (running) {
       running.release ??= keepPlaces(); // branches outlive the function, and must still find their block
     }
+    const { session, replay } = this.flow;
+    if (!session.knowsWorkflows) {
+      // Without them, a retry could continue after the compensations.
+      await unwatched(() => replay.preparing(session.needWorkflows("a saga")));
+    }
     let error: unknown;
     try {
       const ended = insideBlock(block, async () => body((name, undo) => this.#add(name, undo)));
@@ -102,9 +107,6 @@ export class Saga {
   async #stop(text: string): Promise<void> {
     const { session, replay, markers, permanent } = this.flow;
     const block = this.#block;
-    if (!(await replay.preparing(session.hasWorkflows()))) {
-      return;
-    }
     block.stopped = true;
     block.waits.forEach((wait) => wait.abandon());
     if (!this.#nested) {

@@ -33,6 +33,11 @@ export class Session {
     return said;
   }
 
+  /** Whether an earlier call of hasWorkflows has returned true. */
+  get knowsWorkflows(): boolean {
+    return current.has(this.attempt.host);
+  }
+
   async hasWorkflows(): Promise<boolean> {
     const { host } = this.attempt;
     if (!current.has(host) && (await this.ask({ ask: "level" })).level >= WORKFLOWS) {
