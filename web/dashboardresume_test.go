@@ -22,6 +22,9 @@ func TestResumeAsksBeforeItDeletesDeadLetters(t *testing.T) {
 	m.want(200, "PATCH", "/v1/queues/mail", `{"retain_dead_count": 0}`)
 	_, page := m.visit("/ui/do", url.Values{"verb": {"queue.resume"}, "target": {"mail"}, "back": {"/ui/queues"}})
 	mustSay(t, "a resume", page, "Resuming deletes 1 dead letter.")
+	for _, path := range []string{"resume?validate_only=true", "purge?validate_only", "pause?dry_run=1"} {
+		m.want(400, "POST", "/v1/queues/mail:"+path, `{}`)
+	}
 	if n := m.want(200, "POST", "/v1/queues/mail:resume", `{}`).text("dead_letters_deleted"); n != "1" {
 		t.Errorf("the API reports %q deleted dead letters, want 1", n)
 	}

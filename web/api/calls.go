@@ -76,6 +76,9 @@ func complete(ctx context.Context, m any) error {
 	}
 	key, call := headersOf(ctx).key, headersOf(ctx).call
 	if t, ok := ctx.Value(trialKey{}).(*trial); ok {
+		if err := checkDryRun(t.req.URL, m); err != nil {
+			return err
+		}
 		t.handler.protect(t.req, m)
 		call = t.req.headers.call
 	}

@@ -96,3 +96,23 @@ func find(m protoreflect.MessageDescriptor, path []string) protoreflect.FieldDes
 	}
 	return nil
 }
+
+// checkDryRun rejects a request whose query asks for a dry run that its message would not be. The gateway
+// does not read the query of a route whose body is the whole message.
+func checkDryRun(u *url.URL, m any) error {
+	validated, can := m.(interface{ GetValidateOnly() bool })
+	if u.RawQuery == "" || can && validated.GetValidateOnly() {
+		return nil
+	}
+	values := u.Query()
+	for _, name := range []string{"validate_only", "validateOnly", "dry_run", "dryRun", "dry-run"} {
+		switch on, err := quantity.Switch(values.Get(name)); {
+		case !values.Has(name), err == nil && !on:
+		case can:
+			return malformed(name + ` is not a parameter of this path: send "validate_only": true in the body`)
+		default:
+			return malformed(name + ": this call has no dry run")
+		}
+	}
+	return nil
+}
