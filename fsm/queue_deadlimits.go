@@ -57,14 +57,14 @@ func (m *Machine) addDeadLetter(to *deadLetters, t *Task, l deadLimits) {
 	*list = append(*list, r)
 }
 
-// loss returns how many of them exceed the limits at a time.
-func (d *deadLetters) loss(l deadLimits, now int64) (lost uint64) {
-	for _, list := range d {
+// loss returns how many of each list exceed the limits at a time.
+func (d *deadLetters) loss(l deadLimits, now int64) (lost [2]uint64) {
+	for i, list := range d {
 		slices.SortFunc(list, func(a, b deadRecord) int { return cmp.Or(cmp.Compare(b.at, a.at), cmp.Compare(b.id, a.id)) })
 		var count, bytes uint64
 		for _, r := range list {
 			if count, bytes = count+r.count, bytes+r.bytes; count > l.count || bytes > l.bytes || r.at <= now {
-				lost++
+				lost[i]++
 			}
 		}
 	}
@@ -92,14 +92,26 @@ func (m *Machine) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) uint64 {
 			m.addDeadLetter(&dead, t, is)
 		}
 	}
-	return dead.loss(is, now)
+	return m.lossOverAll(dead.loss(is, now), m.RetainCount(), q)
 }
 
 // DeadLossOfRetention returns how many dead letters retention deletes after a SetRetention.
-func (m *Machine) DeadLossOfRetention(c *fsmpb.SetRetention) (lost uint64) {
-	limit := cmp.Or(c.GetCount(), m.defaultRetainCount())
-	for _, n := range m.kept[deadLetter : deadDependent+1] {
-		lost += uint64(n) - min(uint64(n), limit)
+func (m *Machine) DeadLossOfRetention(c *fsmpb.SetRetention) uint64 {
+	return m.lossOverAll([2]uint64{}, cmp.Or(c.GetCount(), m.defaultRetainCount()), nil)
+}
+
+// lossOverAll adds the effect of the limit over all queues to the loss of one queue, which may be nil. The
+// records of other queues with paused retention count towards that limit, and stay.
+func (m *Machine) lossOverAll(ofQueue [2]uint64, limit uint64, changed *queueState) (lost uint64) {
+	for i, class := range [...]recordClass{deadLetter, deadDependent} {
+		all, paused := uint64(m.kept[class]), uint64(0)
+		m.queues.Scan(func(name string, rec *queueRecord) bool {
+			if rec.retentionPaused && m.queueStates[name] != changed {
+				paused += uint64(m.queueStates[name].kept[class].count)
+			}
+			return all > limit
+		})
+		lost += max(ofQueue[i], all-min(all, max(limit, paused)))
 	}
 	return lost
 }
@@ -123,8 +135,8 @@ func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
 	lost := make(map[string]uint64)
 	for name, d := range dead { // order-free: each queue has its own count
 		if rec := m.queueStates[name].rec; !rec.retentionPaused {
-			if n := d.loss(deadLimitsOf(rec.settings, level), now); n > 0 {
-				lost[name] = n
+			if n := d.loss(deadLimitsOf(rec.settings, level), now); n[0]+n[1] > 0 {
+				lost[name] = n[0] + n[1]
 			}
 		}
 	}

@@ -78,6 +78,20 @@ func TestDeadLossIsPredicted(t *testing.T) {
 	})
 }
 
+func TestDeadLossBesidePausedQueues(t *testing.T) {
+	w := tableAtLevel(t, Level)
+	w.apply(submitCmd(&fsmpb.TaskSpec{Queue: "other"}), killCmd("", 1))
+	w.addDead(5, 0)
+	w.m.Rebase(RebasePoint{Index: w.index, Term: 1, Now: w.now, Level: Level, Paused: true})
+	limit, resume := retentionCmd(3), &fsmpb.SetQueue{Paused: new(false)}
+	byLimit := w.m.DeadLossOfRetention(limit.GetSetRetention())
+	w.apply(limit, tickCmd())
+	byResume := w.m.DeadLossOfQueue(resume, w.now)
+	if w.apply(queueCmd(resume), tickCmd()); byLimit != 0 || byResume != 3 || w.dead() != 2 {
+		t.Errorf("predicted %d for the limit and %d for the resume, and %d are left; want 0, 3 and 2", byLimit, byResume, w.dead())
+	}
+}
+
 func TestPausedRestorePausesRetention(t *testing.T) {
 	w := tableAtLevel(t, 3)
 	w.addDead(3, 0)

@@ -350,6 +350,10 @@ func (s *Server) decide(ctx context.Context, cmd *fsmpb.Command, id uint64) (fsm
 		}
 		if o == fsm.ParentFailed {
 			meta["parent"] = strconv.FormatUint(res.IDs[0], 10)
+			if s.reported(ctx, res.IDs[0]) == nil {
+				return 0, nil, nil, statusError(codes.FailedPrecondition, reason.ParentFailed,
+					"the task depends on task "+meta["parent"]+", which did not succeed and has been removed: to run it anyway, retry it with at_once", meta)
+			}
 		}
 		return 0, nil, nil, s.explainForgotten(ctx, id, refusal(o, meta))
 	}
