@@ -63,9 +63,7 @@ func (c *Client) SubmitBatch(ctx context.Context, b Batch) (BatchReceipt, error)
 	if bad != nil {
 		return BatchReceipt{}, invalid(op, bad...)
 	}
-	if err := c.requireOptions(ctx, op, b.Tasks, b.FollowUp, b.OnSuccess); err != nil {
-		return BatchReceipt{}, err
-	}
+	ctx = needing(ctx, b.level())
 	ctx, span := c.callSpan(ctx)
 	requests := b.requests()
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, _ *taskraftv1.Call) (*taskraftv1.SubmitBatchResponse, error) {

@@ -183,8 +183,11 @@ func numbered[Resp positioned](ctx context.Context, c *Client, calls *calls, op 
 		return resp, fmt.Errorf("%s: too many calls are in progress: %w", op, err)
 	}
 	defer calls.end(n.seq)
-	repeat, nonce := false, newNonce()
+	repeat, nonce, level := false, newNonce(), neededBy(ctx)
 	err = c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		if err := c.checkVersion(ctx, conn, level); err != nil {
+			return err
+		}
 		id := &taskraftv1.Call{ClientId: n.client, Seq: n.seq, AckedBelow: calls.ackedBelow(), Repeat: repeat, Nonce: nonce}
 		if repeat && leaderconn.Mutated("M20") { // S3
 			id = nil

@@ -61,7 +61,7 @@ func ask[R any](c *Client, op, addr string, call func(taskraftv1.ClusterServiceC
 	}
 	resp, err := call(taskraftv1.NewClusterServiceClient(conn))
 	why := wrap(op, err, false)
-	if e, ok := errors.AsType[*Error](why); ok && e.Reason == "" && e.Code != codes.DeadlineExceeded && e.Code != codes.Canceled {
+	if e, ok := errors.AsType[*Error](why); ok && e.Reason == "" && e.Code != codes.DeadlineExceeded && e.Code != codes.Canceled && !e.unknownMethod() {
 		e.Message = leaderconn.Explain(err)
 	}
 	return resp, why

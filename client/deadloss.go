@@ -46,19 +46,11 @@ func (c *Client) PreviewRetention(ctx context.Context, count uint64) (deadLetter
 
 // preview asks each master for its version first: an older one would ignore validate_only, and make the change.
 func (c *Client) preview(ctx context.Context, op string, ask func(context.Context, grpc.ClientConnInterface) (uint64, error)) (n uint64, err error) {
-	var tooOld error
-	err = c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		s, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
-		if err != nil {
-			return err
-		}
-		if tooOld = knowsLevel(op, s, feature.DeadLetterFloor); tooOld == nil {
+	err = c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		if err = c.checkVersion(ctx, conn, feature.DeadLetterFloor); err == nil {
 			n, err = ask(ctx, conn)
 		}
 		return err
 	})
-	if err != nil {
-		return 0, wrap(op, err, false)
-	}
-	return n, tooOld
+	return n, wrap(op, err, false)
 }

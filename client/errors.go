@@ -111,11 +111,16 @@ func wrap(op string, err error, changes bool) error {
 			}
 		}
 	}
-	if e.Code == codes.Unimplemented && strings.HasPrefix(e.Message, "unknown method") {
+	if e.unknownMethod() {
 		e.Message += ": the master runs an older version: upgrade the masters, and see taskraft cluster finalize"
 	}
 	e.uncertain = changes && e.indefinite()
 	return e
+}
+
+// unknownMethod reports whether the server has the service, and lacks the call.
+func (e *Error) unknownMethod() bool {
+	return e.Code == codes.Unimplemented && strings.HasPrefix(e.Message, "unknown method")
 }
 
 // indefinite reports whether the answer leaves open what happened.

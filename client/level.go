@@ -2,71 +2,89 @@ package client
 
 import (
 	"context"
-	"fmt"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A master ignores the fields of a request that its version does not know. So the client checks the
-// version before it sends an option whose loss would change what a call does.
+// A master ignores the fields of a request that its version does not know. So before the client sends a newer
+// option, it asks that very master for its version. Once the cluster has reached the option's level, it stops asking.
 
-// requireLeaderLevel fails if the leader's version does not know a feature level. Once the cluster has
-// reached that level, it makes no further call.
-func (c *Client) requireLeaderLevel(ctx context.Context, op string, level uint32) error {
+type levelKey struct{}
+
+// needing marks the changes of a context as needing a feature level.
+func needing(ctx context.Context, level uint32) context.Context {
+	if level <= neededBy(ctx) {
+		return ctx
+	}
+	return context.WithValue(ctx, levelKey{}, level)
+}
+
+func neededBy(ctx context.Context) uint32 {
+	level, _ := ctx.Value(levelKey{}).(uint32)
+	return level
+}
+
+// checkVersion returns a gRPC error if the version of a master does not know a feature level.
+func (c *Client) checkVersion(ctx context.Context, conn grpc.ClientConnInterface, level uint32) error {
 	if c.level.Load() >= level {
 		return nil
 	}
-	var s *taskraftv1.GetStatusResponse
-	if err := c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		s, err = taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
-		return err
-	}); err != nil {
-		return wrap(op, err, false)
-	}
-	if s.GetFeatureLevel() >= level {
-		c.level.Store(s.GetFeatureLevel())
-		return nil
-	}
-	leader, err := c.Leader(ctx) // any master may have answered
-	if err == nil {
-		s, err = c.Status(ctx, leader.Addr)
-	}
+	s, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
 	if err != nil {
 		return err
 	}
-	return knowsLevel(op, s, level)
-}
-
-func knowsLevel(op string, s *taskraftv1.GetStatusResponse, level uint32) error {
-	if s.GetNewestFeatureLevel() >= level {
+	if c.level.Store(s.GetFeatureLevel()); s.GetNewestFeatureLevel() >= level {
 		return nil
 	}
-	return &Error{
-		Op: op, Code: codes.FailedPrecondition, Reason: reason.LevelRefused,
-		Message: fmt.Sprintf("master %s runs version %s, and this option needs feature level %d: upgrade the masters first", s.GetName(), s.GetVersion(), level),
+	rejection, err := status.Newf(codes.FailedPrecondition,
+		"master %s runs version %s, and this option needs a version with feature level %d: upgrade the masters first", s.GetName(), s.GetVersion(), level,
+	).WithDetails(&errdetails.ErrorInfo{Domain: reason.Domain, Reason: reason.LevelRefused})
+	if err != nil {
+		return err
 	}
+	return rejection.Err()
 }
 
-// requireOptions is requireLeaderLevel for the options of tasks.
-func (c *Client) requireOptions(ctx context.Context, op string, lists ...[]Task) error {
-	for _, tasks := range lists {
-		if hasDeadline(tasks) {
-			return c.requireLeaderLevel(ctx, op, feature.Workflows)
-		}
-	}
-	return nil
-}
-
-func hasDeadline(tasks []Task) bool {
+// levelOfTasks returns the feature level of the options that a released master would ignore, or 0.
+func levelOfTasks(tasks []Task) (level uint32) {
 	for i := range tasks {
-		if t := &tasks[i]; t.Deadline != 0 || hasDeadline(t.OnSuccess) || hasDeadline(t.OnDead) {
-			return true
-		}
+		level = max(level, tasks[i].level())
 	}
-	return false
+	return level
+}
+
+func (t *Task) level() (level uint32) {
+	if t.Deadline != 0 {
+		level = feature.Workflows
+	}
+	if t.CompleteOutput {
+		level = max(level, feature.Output)
+	}
+	return max(level, levelOfTasks(t.OnSuccess), levelOfTasks(t.OnDead))
+}
+
+func (b *Batch) level() (level uint32) {
+	if b.KeepResults != 0 {
+		level = feature.Output
+	}
+	return max(level, levelOfTasks(b.Tasks), levelOfTasks(b.FollowUp), levelOfTasks(b.OnSuccess))
+}
+
+// levelOfSettings is levelOfTasks for the names of a queue's settings.
+func levelOfSettings(names []string) (level uint32) {
+	levels := map[string]uint32{
+		"ordered": feature.OrderedQueues, "require_signal_role": feature.NarrowRoles, "keep_output": feature.Output,
+		"archive": feature.Archive, "archive_payloads": feature.Archive,
+	}
+	for _, name := range names {
+		level = max(level, levels[name])
+	}
+	return level
 }

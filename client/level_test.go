@@ -28,7 +28,7 @@ func TestOlderMasterGetsNoOptionThatItWouldIgnore(t *testing.T) {
 	c, ctx, task := newClient(t, tb.c.Addrs()...), t.Context(), Task{Deadline: time.Hour}
 	rejected := func(_ any, err error) {
 		t.Helper()
-		if err == nil || !strings.Contains(err.Error(), "needs feature level 4") || changes.Load() > 0 {
+		if err == nil || !strings.Contains(err.Error(), "with feature level 4") || changes.Load() > 0 {
 			t.Errorf("got %v, and %d changes were sent", err, changes.Load())
 		}
 	}
@@ -37,6 +37,10 @@ func TestOlderMasterGetsNoOptionThatItWouldIgnore(t *testing.T) {
 	rejected(c.SubmitBatch(ctx, Batch{OnSuccess: []Task{task}}))
 	rejected(c.CreateSchedule(ctx, Schedule{Name: "nightly", Cron: "@daily", Task: task}))
 	rejected(c.PreviewUpdateQueue(ctx, "mail", QueueSettings{RetainDead: time.Second}))
+	rejected(nil, c.ReleaseBatches(ctx, nil, []uint64{1}))
+	rejected(c.Update(ctx, 1, Changes{RunNow: true}))
+	rejected(c.CountRetry(ctx, "queue=mail", RetryOptions{}))
+	rejected(c.SubmitBatch(ctx, Batch{KeepResults: time.Hour}))
 	rejected(c.PreviewRetention(ctx, 1))
 
 	level.Store(4)

@@ -257,6 +257,7 @@ func (c *Client) UpdateQueue(ctx context.Context, name string, s QueueSettings) 
 	if bad = checkText(bad, "name", name); bad != nil {
 		return nil, invalid(op, bad...)
 	}
+	ctx = needing(ctx, levelOfSettings(mask.GetPaths()))
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateQueueResponse, error) {
 		return taskraftv1.NewQueueServiceClient(conn).UpdateQueue(ctx, &taskraftv1.UpdateQueueRequest{Name: name, Settings: m, UpdateMask: mask, Call: call})
 	})

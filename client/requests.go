@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -37,7 +38,7 @@ func (c *Client) ForgetRequests(ctx context.Context, ids ...string) (time.Time, 
 // keys of the batches in requests, so that submitting such a batch again creates a new one. It ends
 // [Batch.KeepResults] for the batches in results. It requires feature level 4.
 func (c *Client) ReleaseBatches(ctx context.Context, requests, results []uint64) error {
-	_, err := change(ctx, c, "release batches", func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ForgetRequestsResponse, error) {
+	_, err := change(needing(ctx, feature.Output), c, "release batches", func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ForgetRequestsResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).ForgetRequests(ctx, &taskraftv1.ForgetRequestsRequest{BatchRequests: requests, BatchResults: results, Call: call})
 	})
 	return err

@@ -55,9 +55,7 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 		return nil, invalid(op, bad...)
 	}
 	if o.FromStep != "" || changes != nil || payload != nil { // an older master would ignore them
-		if err := c.requireLeaderLevel(ctx, op, feature.Updates); err != nil {
-			return nil, err
-		}
+		ctx = needing(ctx, feature.Updates)
 	}
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).RetryTask(ctx, &taskraftv1.RetryTaskRequest{
@@ -89,9 +87,7 @@ func (c *Client) retryAll(ctx context.Context, op, filter string, o RetryOptions
 	if bad = checkText(bad, "filter", filter); bad != nil {
 		return 0, 0, invalid(op, bad...)
 	}
-	if err := c.requireLeaderLevel(ctx, op, feature.Updates); err != nil {
-		return 0, 0, err
-	}
+	ctx = needing(ctx, feature.Updates)
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTasksResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).RetryTasks(ctx, &taskraftv1.RetryTasksRequest{
 			Filter: filter, Changes: changes, Dependents: o.Dependents, ValidateOnly: onlyCount, Call: call,

@@ -57,13 +57,9 @@ func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceip
 	if bad != nil {
 		return ScheduleReceipt{}, invalid(op, bad...)
 	}
-	if err := c.requireOptions(ctx, op, []Task{s.Task}); err != nil {
-		return ScheduleReceipt{}, err
-	}
+	ctx = needing(ctx, s.Task.level())
 	if s.Jitter != 0 || s.Overlap == taskraftv1.OverlapPolicy_OVERLAP_QUEUE || len(s.Task.OnSuccess)+len(s.Task.OnDead) > 0 {
-		if err := c.requireLeaderLevel(ctx, op, feature.ScheduleRuns); err != nil {
-			return ScheduleReceipt{}, err
-		}
+		ctx = needing(ctx, feature.ScheduleRuns)
 	}
 	req := taskraftv1.CreateScheduleRequest{Name: s.Name, Replace: s.Replace, Paused: s.Paused, Spec: s.Spec()}
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.CreateScheduleResponse, error) {
@@ -149,9 +145,7 @@ func (c *Client) TriggerScheduleAt(ctx context.Context, name string, fireTime ti
 	}
 	req := taskraftv1.TriggerScheduleRequest{Name: name}
 	if !fireTime.IsZero() { // an older master would ignore it
-		if err := c.requireLeaderLevel(ctx, op, feature.ScheduleRuns); err != nil {
-			return 0, err
-		}
+		ctx = needing(ctx, feature.ScheduleRuns)
 		req.FireTime = timestamppb.New(fireTime)
 	}
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.TriggerScheduleResponse, error) {

@@ -45,9 +45,7 @@ func (c *Client) SendSignal(ctx context.Context, s Signal) (uint64, error) {
 		return 0, fmt.Errorf("%s: %w", op, err)
 	}
 	if s.UniqueKey+s.RequestID != "" {
-		if err := c.requireLeaderLevel(ctx, op, feature.Workflows); err != nil {
-			return 0, err
-		}
+		ctx = needing(ctx, feature.Workflows)
 	}
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SignalTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).SignalTask(ctx, &taskraftv1.SignalTaskRequest{

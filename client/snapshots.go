@@ -76,15 +76,15 @@ type RestoreOptions struct {
 func (c *Client) RestoreSnapshotWith(ctx context.Context, r io.ReadSeeker, o RestoreOptions) (*taskraftv1.RestoreSnapshotResponse, error) {
 	const op = "restore snapshot"
 	if o.Paused { // older masters would ignore the option, and start the tasks
-		if err := c.requireLeaderLevel(ctx, op, feature.LoggedRestore); err != nil {
-			return nil, err
-		}
+		ctx = needing(ctx, feature.LoggedRestore)
 	}
 	first := &taskraftv1.SnapshotChunk{KeepTokens: o.KeepTokens, Paused: o.Paused, RestoreId: make([]byte, 16)}
 	rand.Read(first.RestoreId)
 	var out *taskraftv1.RestoreSnapshotResponse
 	err := c.follow.Do(ctx, func(try context.Context, conn grpc.ClientConnInterface) (err error) {
-		out, err = sendBackup(try, conn, first, r)
+		if err = c.checkVersion(try, conn, neededBy(ctx)); err == nil {
+			out, err = sendBackup(try, conn, first, r)
+		}
 		return err
 	})
 	return out, wrap(op, err, true)

@@ -188,9 +188,7 @@ func duration(d time.Duration) *durationpb.Duration {
 // submitOne makes a call of its own for one task that was checked.
 func (c *Client) submitOne(ctx context.Context, t *Task) (Receipt, error) {
 	const op = "submit"
-	if err := c.requireOptions(ctx, op, []Task{*t}); err != nil {
-		return Receipt{}, err
-	}
+	ctx = needing(ctx, t.level())
 	req := taskraftv1.SubmitTaskRequest{Task: t.Spec()}
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SubmitTaskResponse, error) {
 		req.Call = call
@@ -221,9 +219,7 @@ func (c *Client) submitMany(ctx context.Context, tasks []Task, until *timestampp
 	if bad := c.checkItems(tasks, "tasks"); bad != nil {
 		return nil, invalid(op, bad...)
 	}
-	if err := c.requireOptions(ctx, op, tasks); err != nil {
-		return nil, err
-	}
+	ctx = needing(ctx, levelOfTasks(tasks))
 	draft := drafts.Get().(*slab.Slab[taskraftv1.TaskSpec])
 	req := taskraftv1.SubmitTasksRequest{Tasks: fill(draft.Take(len(tasks)), tasks), Until: until}
 	ctx, span := c.callSpan(ctx)

@@ -60,9 +60,7 @@ func (c *Client) Update(ctx context.Context, id uint64, changes Changes) (*taskr
 	if bad != nil {
 		return nil, invalid(op, bad...)
 	}
-	if err := c.requireLeaderLevel(ctx, op, feature.Updates); err != nil {
-		return nil, err
-	}
+	ctx = needing(ctx, feature.Updates)
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).UpdateTask(ctx, &taskraftv1.UpdateTaskRequest{Id: id, Changes: m, Call: call})
 	})
@@ -87,9 +85,7 @@ func (c *Client) updateAll(ctx context.Context, op, filter string, changes Chang
 	if bad = checkText(bad, "filter", filter); bad != nil {
 		return 0, 0, invalid(op, bad...)
 	}
-	if err := c.requireLeaderLevel(ctx, op, feature.Updates); err != nil {
-		return 0, 0, err
-	}
+	ctx = needing(ctx, feature.Updates)
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateTasksResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).UpdateTasks(ctx, &taskraftv1.UpdateTasksRequest{Filter: filter, Changes: m, ValidateOnly: onlyCount, Call: call})
 	})

@@ -100,7 +100,7 @@ func (in *batchInput) next() (*batchChunk, error) {
 	case !begun:
 		in.spec = in.s.batchSpec(&v, req.GetBatch())
 		in.add(in.spec)
-		in.spec.KeepResults = in.s.keepResults(&v, req.GetBatch())
+		in.spec.KeepResults = v.duration("batch.keep_results", req.GetBatch().GetKeepResults(), time.Second, maxKeepResults)
 	case req.GetBatch() != nil:
 		v.add("batch", "allowed only in the first message")
 	}
@@ -240,13 +240,4 @@ func (s *Server) batchSpec(v *violations, b *taskraftv1.BatchSpec) *fsmpb.BatchS
 		FollowUp:  s.followUps(v, "batch.follow_up", b.GetFollowUp()),
 		OnSuccess: s.followUps(v, "batch.on_success", b.GetOnSuccess()),
 	}
-}
-
-// keepResults checks how long a batch holds its results. Below its feature level the option is dropped.
-func (s *Server) keepResults(v *violations, b *taskraftv1.BatchSpec) int64 {
-	keep := v.duration("batch.keep_results", b.GetKeepResults(), time.Second, maxKeepResults)
-	if keep == 0 || s.belowLevel(v, feature.Output) {
-		return 0
-	}
-	return keep
 }

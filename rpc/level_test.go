@@ -71,6 +71,10 @@ func TestCallsBelowLevel4(t *testing.T) {
 			_, err := tasks.SubmitTask(ctx, &taskraftv1.SubmitTaskRequest{Task: &spec{Queue: "q", Deadline: durationpb.New(time.Hour)}})
 			return err
 		}},
+		{"complete output", "complete_output", func() error {
+			_, err := tasks.SubmitTask(ctx, &taskraftv1.SubmitTaskRequest{Task: &spec{Queue: "q", CompleteOutput: true}})
+			return err
+		}},
 		{"update", "", func() error {
 			_, err := tasks.UpdateTasks(ctx, &taskraftv1.UpdateTasksRequest{Filter: "queue=q", Changes: &taskraftv1.TaskChanges{Priority: new(int32(1))}})
 			return err

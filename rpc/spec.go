@@ -99,9 +99,10 @@ func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpe
 	if out.RequestId != "" {
 		out.ContentDigest = specDigest(out)
 	}
-	// After the digest, so that a client can repeat a submit in order to wait for it. Below its level the
-	// option is dropped: whoever reads the output is told what is missing.
-	out.CompleteOutput = in.GetCompleteOutput() && !s.belowLevel(v, feature.Output)
+	// After the digest, so that a client can repeat a submit in order to wait for it.
+	if out.CompleteOutput = in.GetCompleteOutput(); out.CompleteOutput && s.belowLevel(v, feature.Output) {
+		v.add("complete_output", "%s", earlyText(feature.Output, "complete output"))
+	}
 	return out
 }
 

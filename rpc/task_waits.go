@@ -74,7 +74,7 @@ func (s *Server) suspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Failure
 	case level < feature.Steps:
 		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.Steps, "a wait")})
 	case level < feature.Workflows && (f.GetSuspend() != nil || f.GetRestart() != nil || needsWorkflows(p)):
-		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.Workflows, "this kind of wait")})
+		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.Workflows, "this kind of wait, or a child task with a deadline or complete output,")})
 	case f.GetRestart() != nil:
 		item.Restart = s.restart(&v, f.GetRestart())
 	case f.GetSuspend() != nil:
@@ -98,7 +98,7 @@ func (s *Server) suspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Failure
 // needsWorkflows reports whether a wait uses anything that only feature.Workflows has.
 func needsWorkflows(p *taskraftv1.Park) bool {
 	return p.GetKind() > taskraftv1.StepKind_STEP_CALL || p.GetIndex()|p.GetLimit() != 0 || p.GetGroup() != "" || p.GetNoInherit() ||
-		p.GetCall().GetDeadline() != nil
+		p.GetCall().GetDeadline() != nil || p.GetCall().GetCompleteOutput()
 }
 
 // suspensionDigest is what the fence of a suspension stands for. That of a single wait is as masters

@@ -33,9 +33,15 @@ func upgrade(ctx context.Context, c *localcluster.Cluster, o options) (err error
 		return err
 	}
 	defer func() { err = errors.Join(err, app.close()) }()
+	if err := submitFromShell(ctx, o.binary, root); err != nil {
+		return err
+	}
 	v, err := restartMasters(ctx, c, root, []string{"", o.released, ""})
 	if fmt.Println(v, "(upgrade from the released version, and back)"); err != nil {
 		return fmt.Errorf("upgrade from the released version and back: %w", err)
+	}
+	if err := submitFromShell(ctx, o.binary, root); err != nil {
+		return err
 	}
 	if _, err := admin.Finalize(ctx, feature.Newest, false); err != nil {
 		return fmt.Errorf("raise the feature level: %w", err)
@@ -65,10 +71,25 @@ func startReleased(ctx context.Context, c *localcluster.Cluster, o options) (roo
 	if _, err := c.Leader(ctx); err != nil || user.TokenFile == "" {
 		return root, user, err
 	}
-	create := exec.CommandContext(ctx, o.released, "token", "create", "shop", "--may", "submit:shop,receipts", "--may", "work:shop,receipts", "--out", user.TokenFile)
-	create.Env = []string{"TASKRAFT_MASTERS=" + strings.Join(c.Addrs(), ","), "TASKRAFT_CLUSTER_KEY_FILE=" + root.ClusterKeyFile}
-	if out, err := create.CombinedOutput(); err != nil {
-		return root, user, fmt.Errorf("create a token: %w: %s", err, out)
+	return root, user, cli(ctx, o.released, root, "token", "create", "shop", "--may", "submit:shop,receipts", "--may", "work:shop,receipts", "--out", user.TokenFile)
+}
+
+// submitFromShell runs the commands that use new features by default. They must work without them, too.
+func submitFromShell(ctx context.Context, binary string, root client.Config) error {
+	return errors.Join(
+		cli(ctx, binary, root, "submit", "--queue", "shop", "--kind", "mail", "--follow"),
+		cli(ctx, binary, root, "submit", "--queue", "shop", "--kind", "mail", "--batch", "mails", "--count", "2", "--wait"),
+		cli(ctx, binary, root, "queue", "set", "shop", "--max-running", "100"),
+	)
+}
+
+func cli(ctx context.Context, binary string, root client.Config, args ...string) error {
+	cmd := exec.CommandContext(ctx, binary, args...)
+	if cmd.Env = []string{"TASKRAFT_MASTERS=" + strings.Join(root.Masters, ",")}; root.ClusterKeyFile != "" {
+		cmd.Env = append(cmd.Env, "TASKRAFT_CLUSTER_KEY_FILE="+root.ClusterKeyFile)
 	}
-	return root, user, nil
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("taskraft %s: %w: %s", strings.Join(args, " "), err, out)
+	}
+	return nil
 }

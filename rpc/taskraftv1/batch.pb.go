@@ -88,7 +88,7 @@ type BatchSpec struct {
 	OnSuccess []*TaskSpec `protobuf:"bytes,4,rep,name=on_success,json=onSuccess,proto3" json:"on_success,omitempty"` // Like follow_up, but submitted only if all tasks SUCCEEDED.
 	// Keeps the records and results of the batch's tasks while it is unfinished, and for this long
 	// afterwards, whatever the retention limits of their queues. From 1 second to 30 days. It is not
-	// part of the content that request_id compares, and has no effect below feature level 4.
+	// part of the content that request_id compares. Needs feature level 4.
 	KeepResults   *durationpb.Duration `protobuf:"bytes,5,opt,name=keep_results,json=keepResults,proto3" json:"keep_results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

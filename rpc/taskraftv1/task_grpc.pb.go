@@ -78,7 +78,7 @@ type TaskServiceClient interface {
 	RetryTask(ctx context.Context, in *RetryTaskRequest, opts ...grpc.CallOption) (*RetryTaskResponse, error)
 	// RetryTasks retries the DEAD or CANCELLED tasks that match a filter when the call is applied, in
 	// the order of their ids. It proceeds in the background, and GetSweep reports its progress. Needs
-	// feature level 3.
+	// feature level 4.
 	RetryTasks(ctx context.Context, in *RetryTasksRequest, opts ...grpc.CallOption) (*RetryTasksResponse, error)
 	// UpdateTask changes the start time, priority, queue, timeout or attempts of a SCHEDULED or READY
 	// task. Needs feature level 4.
@@ -391,7 +391,7 @@ type TaskServiceServer interface {
 	RetryTask(context.Context, *RetryTaskRequest) (*RetryTaskResponse, error)
 	// RetryTasks retries the DEAD or CANCELLED tasks that match a filter when the call is applied, in
 	// the order of their ids. It proceeds in the background, and GetSweep reports its progress. Needs
-	// feature level 3.
+	// feature level 4.
 	RetryTasks(context.Context, *RetryTasksRequest) (*RetryTasksResponse, error)
 	// UpdateTask changes the start time, priority, queue, timeout or attempts of a SCHEDULED or READY
 	// task. Needs feature level 4.

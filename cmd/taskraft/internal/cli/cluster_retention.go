@@ -55,7 +55,8 @@ func (a *app) clusterRetentionCommand() *cobra.Command {
 		use: "retention [flags]", short: "Show or set how many finished tasks are kept, and how long they are archived",
 		long: `Without flags, show the number of finished task records, their cluster-wide limit, and how
 long the archive keeps tasks. Above the limit, the oldest records are removed first,
-regardless of each queue's own limit (taskraft queue set --retain-count).
+regardless of each queue's own limit (taskraft queue set --retain-count). Dead letters,
+and the records that their retries need, are counted separately against the same limit.
 
 Records that retention removes go to the archive. Shortening --archive deletes the archived
 tasks that are older, so it asks for confirmation, or needs --yes.`,

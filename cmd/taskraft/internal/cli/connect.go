@@ -147,7 +147,7 @@ var reasonExits = map[string]struct {
 	reason.CallIDReused:      {exitConflict, "run the command again"},
 	reason.CallForgotten:     {exitConflict, "taskraft task list\ncheck whether the call took effect"},
 	reason.QueueInUse:        {exitConflict, "taskraft queue get {arg}\npurge the queue and delete its schedules first; --records also deletes its finished tasks"},
-	reason.ParentFailed:      {exitConflict, "{same} --at-once\nor retry the parent task, which also retries this task"},
+	reason.ParentFailed:      {exitConflict, "{same} --at-once\nor retry the parent task if it is still there, which also retries this task"},
 	reason.TooManyCalls:      {exitError, "make fewer concurrent calls"},
 	reason.TaskNotFound:      {exitNotFound, "taskraft task list"},
 	reason.Forgotten:         {exitNotFound, "to keep records longer, raise --retain, or the queue's --retain-count and --retain-bytes"},

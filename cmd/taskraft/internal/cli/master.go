@@ -232,7 +232,7 @@ gracefully, transferring leadership first. A second signal makes it exit immedia
 
 To form a new cluster, every master listed in --peers must start once. After that, a quorum
 (a majority of the masters) is enough. Use --join to join a running cluster instead. A
-master that already has data needs neither flag, and ignores --join. Use --rejoin to replace
+master that already has data restarts with the same flags, and ignores --join. Use --rejoin to replace
 a member whose disk was lost.`,
 		example: `  taskraft master --name n1 --data-dir data/n1 --peers n1=127.0.0.1:7401
   taskraft master --name n2 --data-dir data/n2 --join 127.0.0.1:7400 \

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/taskraft/taskraft/client"
@@ -76,17 +77,12 @@ func (r *runner) checkCluster(ctx context.Context) (time.Time, error) {
 	} else if err != nil {
 		return time.Time{}, err
 	}
-	for _, addr := range r.app.config.masters { // older masters ignore what they do not know of that call
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		status, err := r.client.Status(ctx, addr)
-		cancel()
-		if err == nil && status.GetNewestFeatureLevel() < feature.Output {
-			return time.Time{}, tooOld
-		} else if err == nil {
-			break
-		}
-	}
 	return r.client.ForgetRequests(ctx)
+}
+
+// needsUpgrade reports whether a call, or one of its fields, was rejected for the cluster's feature level.
+func needsUpgrade(err error) bool {
+	return hasReason(err, reason.LevelRefused) || hasReason(err, reason.InvalidField) && strings.Contains(err.Error(), "needs feature level")
 }
 
 func hasReason(err error, why string) bool {

@@ -335,7 +335,12 @@ func (a *app) submitSame(ctx context.Context, c *client.Client, f *submitFlags) 
 	}
 	s := a.newSubmitter(c, f)
 	if f.count == 1 {
-		if err := s.one(ctx, t); err != nil {
+		err := s.one(ctx, t)
+		if t.CompleteOutput && !f.completeOutput && needsUpgrade(err) { // --wait must also work before an upgrade is finalized
+			t.CompleteOutput = false
+			err = s.one(ctx, t)
+		}
+		if err != nil {
 			return err
 		}
 		return s.finish(ctx, f)

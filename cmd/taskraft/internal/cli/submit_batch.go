@@ -37,6 +37,10 @@ func (a *app) submitBatch(ctx context.Context, c *client.Client, f *submitFlags)
 	b.Tasks = tasks
 	callCtx, cancel := a.call(ctx)
 	r, err := c.SubmitBatch(callCtx, b)
+	if b.KeepResults != f.keepResults && needsUpgrade(err) {
+		b.KeepResults = 0
+		r, err = c.SubmitBatch(callCtx, b)
+	}
 	cancel()
 	if err != nil {
 		return nameItems(err, places)
