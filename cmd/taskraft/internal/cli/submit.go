@@ -268,7 +268,7 @@ func (a *app) checkFollow(f *submitFlags) []settings.Problem {
 // printsOutput reports whether the submit goes on to print the output of its task.
 func (f *submitFlags) printsOutput() bool {
 	single := f.count == 1 && f.batch == "" && len(f.files) == 0 && !f.broadcast.selector.given
-	return f.follow || f.wait && single && (len(f.argv) > 0 || f.kind == programKind)
+	return f.follow && f.batch == "" || f.wait && single && (len(f.argv) > 0 || f.kind == programKind)
 }
 
 // task is what the flags describe.
