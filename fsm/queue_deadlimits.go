@@ -36,7 +36,8 @@ func (l deadLimits) expiry(t *Task) int64 {
 	return addTime(t.FinishedAt, t.Retain)
 }
 
-// The rest of this file predicts how many dead letters a change deletes. It changes nothing.
+// The rest of this file predicts how many dead letters a change deletes. It changes nothing. It counts a called
+// task by its own age, although that one stays as long as its caller.
 
 // deadLetters are a queue's DEAD tasks, and its tasks that were cancelled with a parent.
 type deadLetters [2][]deadRecord

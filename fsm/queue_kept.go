@@ -63,14 +63,20 @@ func (q *queueState) keptKey(class recordClass, t *Task) taskKey {
 	case class == ordinaryRecord:
 	case class == neededRecord:
 		return taskKey{id: t.ID}
+	case q.m.awaitsRetry(class, t):
+		retain = whileNeeded
 	case class != retryInput:
 		return taskKey{at: q.deadLimits().expiry(t), id: t.ID}
-	case t.State == Succeeded:
-		retain = whileNeeded
 	default: // it must expire: a cancelled task and its batch keep each other
 		retain = max(retain, q.deadLimits().age)
 	}
 	return taskKey{at: addTime(t.FinishedAt, retain), id: t.ID}
+}
+
+// awaitsRetry reports whether a record has no age limit while the task that needs it can be retried: it is
+// that task's input, or a called task that the retry would resume.
+func (m *Machine) awaitsRetry(class recordClass, t *Task) bool {
+	return class == retryInput && t.State == Succeeded || t.called() && m.pinOf(t) == loosePin
 }
 
 // whileNeeded is the age at which something expires that a retry needs. In effect only a limit on its number or
@@ -84,7 +90,7 @@ func (m *Machine) KeptUntil(t *Task) int64 {
 		return 0
 	}
 	q, class := m.queueStates[t.Queue], m.classOf(t)
-	if q.rec.retentionPaused || class == retryInput && t.State == Succeeded {
+	if q.rec.retentionPaused || m.awaitsRetry(class, t) {
 		return 0
 	}
 	return q.keptKey(class, t).at
@@ -102,13 +108,17 @@ func (m *Machine) indexKept(q *queueState, old, t *Task) {
 
 // moveRecord moves the record of a finished task to another list.
 func (m *Machine) moveRecord(t *Task, from, to recordClass) {
-	if from == to {
-		return
+	if from != to {
+		q := m.queueStates[t.Queue]
+		m.unkeep(q, from, t)
+		m.rekeep(q, t, from, to)
 	}
-	q := m.queueStates[t.Queue]
-	m.unkeep(q, from, t)
+}
+
+// rekeep adds a record that was taken out of one list to the same or another one.
+func (m *Machine) rekeep(q *queueState, t *Task, from, to recordClass) {
 	m.keep(q, to, t)
-	if t.broadcast() != nil {
+	if from != to && t.broadcast() != nil {
 		m.moveTargets(q, t, from, to)
 	}
 	m.setTrimDue(q)

@@ -36,6 +36,9 @@ const (
 	resumeCalls                     // it is a caller whose called tasks are to go on
 )
 
+// called reports whether a workflow has called t, from level 4 on.
+func (t *Task) called() bool { return t.Extras != nil && t.Extras.Called }
+
 // submitCalls creates the tasks of the new waits of a caller.
 func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, from []*fsmpb.Park) {
 	var held map[uint64]bool

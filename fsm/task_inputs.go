@@ -63,7 +63,7 @@ func (m *Machine) pinOf(t *Task) pin {
 }
 
 // repin replaces one pin on the tasks from first on, which counts has under a key, and moves their
-// records to the lists in which they now belong.
+// records to their new places in the lists.
 func (m *Machine) repin(counts map[uint64]pins, key, first, n uint64, was, is pin) {
 	if was == is {
 		return
@@ -82,9 +82,10 @@ func (m *Machine) repin(counts map[uint64]pins, key, first, n uint64, was, is pi
 		for id := first; id < first+n; id++ {
 			if t, ok := m.tasks.Get(id); ok && t.State.Terminal() && t.target() == nil {
 				set(before)
-				from := m.classOf(t)
+				q, from := m.queueStates[t.Queue], m.classOf(t)
+				m.unkeep(q, from, t)
 				set(after)
-				m.moveRecord(t, from, m.classOf(t))
+				m.rekeep(q, t, from, m.classOf(t))
 			}
 		}
 	}

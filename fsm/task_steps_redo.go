@@ -67,7 +67,7 @@ func (m *Machine) withoutFailures(s *Steps) (done []Step, calls []*Wait) {
 // isAbandoned reports whether t is a called task whose caller has gone on without it, or one of whose
 // callers further up has. Its retry would add an effect to whatever the caller did instead.
 func (m *Machine) isAbandoned(t *Task) bool {
-	for t.Extras != nil && t.Extras.Called {
+	for t.called() {
 		caller, ok := m.tasks.Get(t.Extras.Follows)
 		switch {
 		case !ok || caller.State == Succeeded:

@@ -234,6 +234,35 @@ func TestInputsOutliveRetention(t *testing.T) {
 	}
 }
 
+func TestCalledTasksLiveAsLongAsTheirCaller(t *testing.T) {
+	for _, retried := range []bool{true, false} {
+		w := newFlows(t)
+		w.do(queueCmd(&fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{RetainDead: new(int64(Minute))}}))
+		order := w.submit(&fsmpb.TaskSpec{Retain: new(int64(30 * 24 * Hour))})
+		pay, ship := order+1, order+2
+		w.suspend(order, callOf("pay"), callOf("ship"))
+		w.step(pay, "charge")
+		w.suspend(ship, signalOf("packed", 0))
+		w.die(pay)
+		w.die(order)
+		w.advance(29 * 24 * Hour)
+		w.has(pay, "charge")
+		w.is(ship, Cancelled)
+		if until := w.m.KeptUntil(w.task(pay)); until != 0 {
+			t.Errorf("the called task is kept until %d, want no time", until)
+		}
+		if retried {
+			w.do(retryFromCmd(order, ""))
+			w.has(order, "pay? ship?")
+			w.has(pay, "charge")
+			continue
+		}
+		if w.advance(2 * 24 * Hour); w.m.tasks.Len() != 0 {
+			t.Errorf("%d records have outlived the caller's", w.m.tasks.Len())
+		}
+	}
+}
+
 func TestAttemptsCountPerStep(t *testing.T) {
 	w := newFlows(t)
 	id := w.submit(&fsmpb.TaskSpec{})

@@ -40,6 +40,9 @@ func (m *Table) kindOf(t *Task) int {
 // keptUntil is when a finished task's record is removed.
 func (m *Table) keptUntil(t *Task) int64 {
 	kind := m.kindOf(t)
+	if kind == retryRecord && t.State == Succeeded || t.child && m.needed[t.ID] == forRetry { // as long as it is needed
+		return t.Finished + 36500*24*hour
+	}
 	if kind == otherRecord || kind != retryRecord && !t.keptByQueue {
 		return t.Finished + t.Retain
 	}
@@ -47,9 +50,6 @@ func (m *Table) keptUntil(t *Task) int64 {
 	asDead := pick(set.RetainDead, set.Retain, 14*24*hour)
 	if m.level >= 4 && set.RetainDead == nil {
 		asDead = max(asDead, 14*24*hour)
-	}
-	if kind == retryRecord && t.State == Succeeded { // as long as it is needed
-		return t.Finished + 36500*24*hour
 	}
 	if kind == retryRecord {
 		return t.Finished + max(asDead, t.Retain)

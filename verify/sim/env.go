@@ -134,6 +134,7 @@ func (env *simEnv) play() {
 	env.enlarge()
 	env.run(epoch + env.cfg.length)
 	env.drain()
+	env.age()
 }
 
 // run advances the clock to a time and does what is due by then.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -18,4 +19,25 @@ func (env *simEnv) changeDeadRetention() {
 		queue := []string{"a", "b"}[env.rng.IntN(2)]
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: queue, Settings: set}}}, nil)
 	})
+}
+
+// age lets weeks pass after the last task has finished, so that every limit on an age takes effect. Records keep
+// each other for a retry, but none forever.
+func (env *simEnv) age() {
+	tick := &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}}
+	for _, d := range []int64{11 * minute, 25 * hour, 15 * 24 * hour, 15 * 24 * hour} {
+		env.leader.base += d
+		for due := env.table.NextDue(); due != 0 && due <= env.tableTime(); due = env.table.NextDue() {
+			env.commit(fsm.Header{Level: 1, Term: env.leader.term, Now: env.tableTime()}, []proposal{{tick, nil}}, false)
+		}
+		env.compareAll()
+	}
+	for t := range env.table.TasksBefore(0) {
+		if q := env.table.Queue(t.Queue); fsm.Ordering(q.Settings.GetOrdered()) == fsm.OrderedStrictly && t.State == fsm.Dead {
+			return // it blocks its key until an operator acts, and keeps its inputs
+		}
+	}
+	for t := range env.table.TasksBefore(0) {
+		failf("task %d is %v, and still has a record after a month", t.ID, t.State)
+	}
 }
