@@ -288,7 +288,7 @@ func (x *SubmitBatchResponse) GetPosition() *Position {
 }
 
 // Batch is a batch's progress. The record is kept for 24 h after the batch finishes, or for its
-// keep_results if that is longer.
+// keep_results if that is longer. It is also kept while one of its tasks can be retried.
 type Batch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`

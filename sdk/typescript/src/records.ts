@@ -391,7 +391,7 @@ export interface StepWaitRecord {
 
 /**
  * Batch is a batch's progress. The record is kept for 24 h after the batch finishes, or for its keep_results if
- * that is longer.
+ * that is longer. It is also kept while one of its tasks can be retried.
  */
 export interface BatchRecord {
   id: number;
