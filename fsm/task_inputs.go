@@ -97,7 +97,7 @@ func (m *Machine) repinTask(id uint64, was, is pin) { m.repin(m.pinnedTasks, id,
 // indexPins updates the pins of a task, from old to t; either may be absent.
 func (m *Machine) indexPins(old, t *Task) {
 	was, is := old.pin(), t.pin()
-	if x := cmp.Or(t.Extras, old.Extras); x.ReadsInputs && was != is {
+	if x := cmp.Or(t.Extras, old.Extras); x.ReadsInputs && was != is && !mutated("S26") {
 		for _, p := range x.After {
 			m.repinTask(p.Task, was, is)
 		}

@@ -23,6 +23,9 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 		t.classSteps(q)
 		return
 	}
+	if mutated("S25") && t.called() {
+		t.rewrite(nil, nil)
+	}
 	if from != "" {
 		t.rewrite(s.before(from)).Round++
 	}

@@ -31,6 +31,8 @@ mutants=(
 	'S10|the back-off does not grow'
 	'S16|what follows a batch is submitted once more when it finishes again'
 	'S20|a unique key is free while its task runs'
+	'S25|a called task forgets its steps when it is retried'
+	'S26|retention removes the inputs of an unfinished task'
 	'S27|a task gives up its turn during its backoff'
 	'S28|an older version of a debounced task can be retried'
 	'S34|a late retry ignores a failed parent whose record is gone'
