@@ -369,3 +369,16 @@ def test_any_payload_is_read_or_raises_value_error(typed, data):
         values.reader(typed[0])(data)
     except ValueError as e:
         assert str(e)
+
+
+@pytest.mark.parametrize(("key", "text"), [(1, "1"), (1.5, "1.5"), (True, "true"), (None, "null"), (http.HTTPStatus.OK, "200")])
+def test_bare_dict_loses_no_entry(key, text):
+    assert as_argument(dict, {key: "a"}) == {text: "a"}
+    with pytest.raises(EncodeError, match="two keys"):
+        as_argument(dict, {key: "a", text: "b"})
+
+
+def test_ranges_and_views_arrive_as_the_annotated_collection():
+    assert as_argument(Sequence[int] | None, range(2)) == [0, 1]
+    assert as_argument(set[UUID], {ID: 1}.keys()) == {ID}
+    assert as_result(typing.Iterable[UUID], {1: ID}.values()) == [ID]

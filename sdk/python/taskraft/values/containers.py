@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import collections
 import json
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, ItemsView, Iterable, KeysView, Mapping, Sequence, ValuesView
 from typing import Any
 
 from .plain import dumps, received
 from .shape import ANY, Shape, Writing, unexpected, within
 
 _SEQUENCES = (list, tuple, set, frozenset, collections.deque)
+_VIEWS = (range, KeysView, ValuesView, ItemsView)  # no iterators: a union may write a value twice
 
 
 def write_items(shapes: Iterable[Shape], items: Iterable[Any], how: Writing) -> list[Any]:
@@ -32,7 +33,7 @@ class Items(Shape):
         self.name = f"{cls.__name__}[{item.name}]"
 
     def write(self, value: Any, how: Writing) -> Any:
-        if not isinstance(value, _SEQUENCES):
+        if not isinstance(value, _SEQUENCES) and not isinstance(value, _VIEWS):
             raise self.wrong_type(value)
         data = list(value)
         if self._item is not ANY:
@@ -97,8 +98,12 @@ class Entries(Shape):
         if not self.holds(value):
             raise self.wrong_type(value)
         data = {}
+        # The form data of Django, Werkzeug and Starlette shows only one value of each key in items().
+        all_of = getattr(type(value), "getlist", None)
         for key, item in value.items():
             try:
+                if all_of is not None and len(all_of(value, key)) > 1:
+                    raise ValueError("only one of its values would arrive: pass a dict of lists")
                 data[self._write_key(key, how)] = self._item.write(item, how)
             except ValueError as e:
                 raise within(f"key {key!r:.64}", e) from e.__cause__
@@ -107,8 +112,10 @@ class Entries(Shape):
         return data
 
     def _write_key(self, key: Any, how: Writing) -> Any:
-        if self._key is ANY:
-            return key
+        if self._key is ANY:  # converted as json would, so that 1 and "1" collide before they are sent
+            if type(key) is int:
+                return str(key)
+            return dumps(key).decode() if key is None or isinstance(key, (int, float)) else key
         data = self._key.write(key, how)
         if type(data) is str:
             return data

@@ -12,9 +12,11 @@ from asgiref.sync import async_to_sync
 from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connection, transaction
+from django.http import QueryDict
 from django.test import override_settings
 from services import RELAY, relay_of_store, running
 from store import tasks
+from trips import as_argument
 from workers import until
 
 import taskraft
@@ -159,3 +161,10 @@ def test_setting(tmp_path):
                 ready()
     finally:
         use(before)
+
+
+@pytest.mark.parametrize("annotation", [dict, dict[str, str], dict[str, str] | None])
+def test_form_data_loses_no_value(annotation):
+    assert as_argument(annotation, QueryDict("tag=a")) == {"tag": "a"}
+    with pytest.raises(taskraft.EncodeError, match="key 'tag': only one of its values"):
+        as_argument(annotation, QueryDict("tag=a&tag=b"))
