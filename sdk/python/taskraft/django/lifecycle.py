@@ -15,7 +15,7 @@ from django.db import close_old_connections, connections, reset_queries
 from .. import hooks, middleware
 from ..worker import Attempt
 from ..worker.link import Link
-from . import databases, pools
+from . import databases, pools, queries
 
 _inherit = databases.Inherit()
 _idle: dict[Any, Link] = {}  # the persistent connections of threads that are between two tasks
@@ -27,6 +27,7 @@ def install() -> None:
         # Outermost, because the application's middleware may use the database too.
         middleware.replace_all([Connections(), *middleware.installed])
     hooks.on_process_start(set_up)
+    hooks.on_process_start(queries.cancel_when_stopped)
     hooks.on_worker_start(_set_up_worker)
     hooks.on_worker_stop(_close_idle)
 

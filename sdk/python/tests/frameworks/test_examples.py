@@ -231,6 +231,40 @@ def test_pooled_connections_cost_no_attempt_after_a_restart(kind, database, task
             taskraft_master.client.submit_sync(call).result_sync(60)
 
 
+LONG_QUERY = """
+import contextlib, taskraft
+from django.db import connection, transaction
+
+@taskraft.task(queue="long", process=True)
+def report(atomic: bool) -> None:
+    try:
+        with transaction.atomic() if atomic else contextlib.nullcontext():
+            connection.cursor().execute("SELECT pg_sleep(600)")
+    finally:
+        connection.cursor().execute("INSERT INTO cleaned VALUES (%s)", [atomic])
+"""
+
+
+@pytest.mark.parametrize("options", [{}, {"pool": True}])
+def test_cancel_ends_the_query_of_a_pool_process(options, database, taskraft_master, tmp_path):
+    settings = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres", "OPTIONS": options}}
+    (tmp_path / "plain.py").write_text(f"DATABASES = {settings}")
+    (tmp_path / "long.py").write_text(LONG_QUERY)
+    env = {**database.env, "TASKRAFT_HTTP": taskraft_master.http, "DJANGO_SETTINGS_MODULE": "plain"}
+    database.query("DROP TABLE IF EXISTS cleaned; CREATE TABLE cleaned (atomic boolean)")
+
+    def sleeping():
+        return database.query("SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
+
+    with running([sys.executable, "-m", "taskraft", "long"], tmp_path / "log", env, tmp_path):
+        for atomic in (False, True):
+            task = taskraft_master.client.submit_sync(taskraft.call("report", {"atomic": atomic}, queue="long"))
+            until(sleeping, "the query runs", 60)
+            task.cancel_sync()
+            until(lambda: not sleeping(), "the query has ended", 60)
+        until(lambda: len(database.query("SELECT * FROM cleaned")) == 2, "the handlers have cleaned up", 60)
+
+
 def test_tests_of_the_django_example(database):
     env = {**os.environ, **database.env, "DJANGO_SETTINGS_MODULE": "config.settings"}
     done = subprocess.run([*MANAGE, "test"], cwd=DJANGO, env=env, capture_output=True, text=True)
