@@ -49,6 +49,9 @@ class Client(Management):
     stand_in: StandIn | None = None  # set by the test modes and fixtures
 
     def __init__(self, settings: Settings | None = None, patience: float = 60.0) -> None:
+        if settings and not isinstance(settings, Settings):
+            example = 'Client(Settings(masters=["10.0.0.1:7402"]))'
+            raise TypeError(f"settings: got {type(settings).__name__}, want Settings, as in {example}")
         self.settings = settings or Settings.from_environment()
         self._patience = patience
         self._opened: dict[str, Masters] = {}

@@ -11,6 +11,18 @@ from typing import Any
 from .records import TaskRecord
 
 
+def _reduce(self: BaseException) -> tuple[Any, ...]:
+    """Pickles an exception whose constructor does not take its args.
+
+    By default such an exception cannot be unpickled, which hangs a multiprocessing.Pool.
+    """
+    return _blank, (type(self),), {**vars(self), "args": self.args}
+
+
+def _blank(cls: type[BaseException]) -> BaseException:
+    return cls.__new__(cls)
+
+
 class TaskraftError(Exception):
     """The base of all errors that calls of this package raise."""
 
@@ -34,6 +46,8 @@ class Refused(TaskraftError):
         }
         self.metadata: dict[str, str] = problem.get("metadata") or {}
         super().__init__(f"{self.detail} ({self.reason})" if self.reason else self.detail)
+
+    __reduce__ = _reduce
 
 
 class NoMaster(TaskraftError):
@@ -77,6 +91,8 @@ class TaskFailed(TaskraftError):
         why = self.error or self.reason
         super().__init__(f"task {self.id} is {record['state']}" + (f": {why}" if why else ""))
 
+    __reduce__ = _reduce
+
 
 class TaskDead(TaskFailed):
     """The task failed for good."""
@@ -100,6 +116,8 @@ class StepFailed(Permanent):
         self.step, self.error = step, error
         super().__init__(f"step {step!r} failed: {error}")
 
+    __reduce__ = _reduce
+
 
 class WaitTimeout(TimeoutError):
     """A durable wait has timed out. Later attempts get the same result."""
@@ -115,6 +133,8 @@ class RetryAfter(Exception):
         self.seconds = _delay(seconds)
         super().__init__(why or f"again after {self.seconds:g} s")
 
+    __reduce__ = _reduce
+
 
 class Snooze(Exception):
     """Raise it in a handler to run the task again after so many seconds, at no attempt's cost."""
@@ -122,6 +142,8 @@ class Snooze(Exception):
     def __init__(self, seconds: float | datetime.timedelta | str, why: str = "") -> None:
         self.seconds = _delay(seconds)
         super().__init__(why or f"not before {self.seconds:g} s have passed")
+
+    __reduce__ = _reduce
 
 
 def _delay(given: float | datetime.timedelta | str) -> float:
@@ -161,6 +183,8 @@ class Parked(BaseException):
     def __init__(self, park: dict[str, Any]) -> None:
         self.park = park
         super().__init__(f"waits for {park['name']!r}")
+
+    __reduce__ = _reduce
 
 
 class Stopped(BaseException):
