@@ -143,6 +143,7 @@ class Chain:
         """Runs the rest of each middleware that has yielded, the innermost first."""
         while self._entered:
             steps, error = self._entered.pop(), self.error
+            frames = None if error is None else error.__traceback__
             try:
                 if inspect.isasyncgen(steps):
                     await (steps.asend(self.value) if error is None else steps.athrow(error))
@@ -157,6 +158,15 @@ class Chain:
                     self.value = returned
             except BaseException as e:
                 self.value, self.error = None, e
+                if error is not None and _passed_through(error, e):
+                    self.error = error.with_traceback(frames)  # without two frames for each layer
+
+
+def _passed_through(thrown: BaseException, raised: BaseException) -> bool:
+    """Reports whether a generator has let an exception pass. Python wraps some (PEP 479)."""
+    if isinstance(thrown, (StopIteration, StopAsyncIteration)) and type(raised) is RuntimeError:
+        return raised.__cause__ is thrown
+    return raised is thrown
 
 
 async def around_submit(

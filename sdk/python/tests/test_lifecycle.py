@@ -291,3 +291,14 @@ def test_observer_sees_the_final_outcome(caplog):
             taskraft.remove_middleware(one)
     assert seen == ["converted", taskraft.Permanent, taskraft.Stopped]
     assert "attempt 1: timed_out" in caplog.text
+
+
+@taskraft.task(queue="life", max_attempts=1)
+def first_of(items: list[int]) -> int:
+    return next(iter(items))
+
+
+def test_middleware_leaves_a_passing_exception_as_it_is(taskraft_master, caplog):
+    with installed(Noting("a", []), Noting("b", [])):
+        assert first_of.submit_sync([]).wait_sync().error.startswith("StopIteration\n")
+    assert "in first_of" in caplog.text and "middleware.py" not in caplog.text
