@@ -36,6 +36,7 @@ from .errors import (
 )
 from .follow import Update
 from .hooks import on_process_start, on_worker_start, on_worker_stop, remove_hook
+from .manage.cluster import Retention
 from .manage.queues import Rate
 from .middleware import Middleware, add_middleware, remove_middleware
 from .options import Options
@@ -101,6 +102,7 @@ __all__ = [
     "ProcessDied",
     "Rate",
     "Refused",
+    "Retention",
     "RetryAfter",
     "Saga",
     "Settings",

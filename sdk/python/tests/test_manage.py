@@ -300,7 +300,6 @@ def test_workers_and_the_cluster(client, taskraft_master):
     assert status.leader.name == "n1" == client.members_sync()[0].name
     assert client.digest_sync().index >= status.applied_index and client.state_hash_sync().hash
     assert client.finalize_sync(status.feature_level, dry_run=True) == status.feature_level
-    assert client.set_retention_sync(500_000) == 500_000 != client.set_retention_sync(0)
     for refused in (
         lambda: client.set_lock_sync(True, dry_run=True),  # it has no cluster key
         lambda: client.remove_member_sync("n1"),
@@ -319,3 +318,13 @@ def test_filters_take_tasks_and_durations(taskraft_master):
     for wrong in ({"since": "1h"}, {"kind": day.function}, {"queue": ["a"]}):
         with pytest.raises(TypeError, match="filter .*: got"):
             list(client.tasks_sync(**wrong))
+
+
+def test_retention_counts_the_dead_letters_that_it_deletes(client):
+    for task in client.submit_many_sync([day.call(32)] * 3):
+        task.wait_sync()
+    default = client.status_sync().retain_count
+    assert client.set_retention_sync(1, dry_run=True) == taskraft.Retention(default, 2)
+    assert len(list(client.dead_sync())) == 3
+    assert client.set_retention_sync(1) == taskraft.Retention(1, 2)
+    assert client.set_retention_sync(0).retain_count == default

@@ -15,6 +15,14 @@ from .base import Calls
 _SLOW = 60.0  # seconds that the masters may need for a change of their membership or leader
 
 
+@dataclasses.dataclass(frozen=True)
+class Retention:
+    """The result of set_retention: the limit in effect, and how many dead letters the change deletes."""
+
+    retain_count: int
+    dead_letters_deleted: int
+
+
 class ClusterCalls(Calls):
     """The calls for the cluster. master is the HTTP address of the one to ask; "" is any."""
 
@@ -81,10 +89,18 @@ class ClusterCalls(Calls):
         body = {"locked": locked, "validate_only": dry_run}
         await self._change("POST", "/v1/cluster:lock", body, timeout)
 
-    async def set_retention(self, count: int, *, timeout: Duration | None = None) -> int:
-        """Limits the finished task records of all queues; 0 is the default. Returns the limit."""
-        answer = await self._change("POST", "/v1/cluster:retention", {"retain_count": count}, timeout)
-        return int(answer.get("retain_count", 0))
+    async def set_retention(
+        self, count: int, *, dry_run: bool = False, timeout: Duration | None = None
+    ) -> Retention:
+        """Limits the finished task records of all queues; 0 is the default.
+
+        The result has the number of dead letters that this deletes. `dry_run` only counts them.
+        """
+        body = {"retain_count": count}
+        if dry_run:  # masters of an earlier release reject the field
+            body["validate_only"] = True
+        answer = await self._change("POST", "/v1/cluster:retention", body, timeout)
+        return Retention(int(answer.get("retain_count", 0)), int(answer.get("dead_letters_deleted", 0)))
 
     async def set_archive(self, retain: Duration, *, timeout: Duration | None = None) -> None:
         """Sets how long the archive keeps finished tasks. 0 turns it off, and deletes it."""
