@@ -107,8 +107,8 @@ A retry can change the same options as taskraft task update. A single task can a
 new payload, or a new command after --.
 
 A workflow resumes with its recorded steps and its child tasks, and repeats none of them.
-Use --from to redo a step. If a saga has compensated, --from needs --yes unless it names the
-first step, because the steps before it may have been undone.
+Use --from to redo a step. If a saga has compensated, --from needs --yes if it keeps
+earlier or parallel steps, because they may have been undone.
 
 An archived task is retried by its id only. That submits a copy, which has a new id.`,
 		example: `  taskraft task retry 1042
@@ -188,20 +188,25 @@ func keepsCompensations(ctx context.Context, c *client.Client, id uint64, from s
 		return err
 	}
 	if kept := undoneSteps(t.GetSteps(), from); len(kept) > 0 {
-		return fail(exitError, "{same} --yes", "task %d has run compensations, and a retry from %q would take earlier steps such as %q as done although they may have been undone: retry from the first step of the saga",
+		return fail(exitError, "{same} --yes", "task %d has run compensations, and a retry from %q would take other steps such as %q as done although they may have been undone: retry from a step that all of the saga's other steps follow, or submit a new task",
 			id, from, kept[len(kept)-1])
 	}
 	return nil
 }
 
-// undoneSteps returns the successful steps and calls before from, if a saga has begun to compensate after it.
+// undoneSteps returns the successful steps and calls that began before from had ended, and that a retry
+// therefore keeps, if a saga has begun to compensate after it.
 func undoneSteps(steps []*taskraftv1.Step, from string) (kept []string) {
 	at := slices.IndexFunc(steps, func(s *taskraftv1.Step) bool { return s.GetName() == from })
 	if at < 0 || !slices.ContainsFunc(steps[at:], func(s *taskraftv1.Step) bool { return strings.Contains(s.GetName(), " (compensating") }) {
 		return nil
 	}
-	for _, s := range steps[:at] {
-		if s.GetError() == "" && (s.GetKind() == taskraftv1.StepKind_STEP_RUN || s.GetKind() == taskraftv1.StepKind_STEP_CALL) {
+	early := make(map[string]bool) // a step begins with its first try
+	for i, s := range steps {
+		if i < at || s.GetSince() != nil && s.GetSince().AsTime().Before(steps[at].GetTime().AsTime()) {
+			early[s.GetName()] = s.GetName() != from
+		}
+		if early[s.GetName()] && s.GetError() == "" && (s.GetKind() == taskraftv1.StepKind_STEP_RUN || s.GetKind() == taskraftv1.StepKind_STEP_CALL) {
 			kept = append(kept, s.GetName())
 		}
 	}
