@@ -263,6 +263,9 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 		return w.consider(a, reportOf(a, Result{}, err, w.cfg.MaxResult))
 	}
 	res, err := h(ctx, t)
+	if unfinished := a.steps.Load().unfinishedSaga(); unfinished != nil && (IsPermanent(err) || !errors.Is(err, unfinished)) {
+		res, err = Result{}, unfinished
+	}
 	if err == nil {
 		err = Permanent(w.home.checkFollowing(res.FollowUp...))
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -136,8 +137,9 @@ func (s *Saga) OnFailure(name string, do func(context.Context) error) {
 // Before the first compensation, the saga's running steps end, and its waits and child tasks are
 // cancelled. From then on it starts no other step or wait, even after a manual retry.
 //
-// If a compensation fails, the attempt fails, and the next one continues with that compensation. A
-// compensation that fails permanently does not keep the others from running.
+// If a compensation fails, the attempt fails, whatever the handler returns, and the next one continues
+// with that compensation. A compensation that fails permanently does not keep the others from running.
+// Only the end of the attempt cancels a compensation's context.
 func (s *Saga) Finish(err error) error {
 	if s.err != nil {
 		return s.err
@@ -152,14 +154,52 @@ func (s *Saga) Finish(err error) error {
 	if why := context.Cause(&attemptOf(s.ctx).ctx); why != nil { // the next attempt decides
 		return why
 	}
-	if failed := s.stop(cause); failed != nil {
+	ctx, release := untilAttemptEnds(s.ctx)
+	defer release()
+	err = s.compensate(ctx, cause)
+	s.history.mu.Lock()
+	defer s.history.mu.Unlock()
+	if !IsPermanent(err) && !s.outer.closed() { // else the outer saga takes over
+		s.history.sagaErr = err
+	}
+	return err
+}
+
+// unfinishedSaga returns the error that the attempt must end with, whatever its handler has
+// returned, so that the next attempt runs the remaining compensations. h may be nil.
+func (h *history) unfinishedSaga() error {
+	if h == nil {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.sagaErr
+}
+
+// untilAttemptEnds returns a context with the values of ctx, which only the attempt's end cancels.
+func untilAttemptEnds(ctx context.Context) (context.Context, func()) {
+	attempt := &attemptOf(ctx).ctx
+	if ctx.Done() == attempt.Done() {
+		return ctx, func() {}
+	}
+	out, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(attempt, func() { cancel(context.Cause(attempt)) })
+	return out, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+// compensate returns a permanent error once the compensations have run.
+func (s *Saga) compensate(ctx context.Context, cause error) error {
+	if failed := s.stop(ctx, cause); failed != nil {
 		return failed
 	}
 	for _, u := range slices.Backward(s.pending()) {
 		s.history.mu.Lock()
 		s.history.unrecorded = nil // a failed saga does not continue
 		s.history.mu.Unlock()
-		_, failed := Step(s.ctx, u.name, func(ctx context.Context) (any, error) { return nil, u.do(ctx) })
+		_, failed := Step(ctx, u.name, func(ctx context.Context) (any, error) { return nil, u.do(ctx) })
 		if failed != nil && !IsPermanent(failed) {
 			return failed
 		}
@@ -181,6 +221,9 @@ func (s *Saga) cause(err error) error {
 	} else if _, childFailed := errors.AsType[*CallError](err); !IsPermanent(err) && !childFailed && !errors.Is(err, ErrNotInTime) {
 		err = nil
 	}
+	if err != nil && s.hasUnrecorded(err) { // of a step's own error, a replay has only the text
+		err = errors.New(err.Error())
+	}
 	if s.recorded == nil {
 		return err
 	}
@@ -189,6 +232,16 @@ func (s *Saga) cause(err error) error {
 		return errors.Join(err, unreadable)
 	}
 	return errors.New(text)
+}
+
+// hasUnrecorded reports whether err has the permanent error of one of the saga's steps without a policy.
+func (s *Saga) hasUnrecorded(err error) bool {
+	s.history.mu.Lock()
+	defer s.history.mu.Unlock()
+	return slices.ContainsFunc(s.steps, func(name string) bool {
+		text, failed := s.history.permanent[name]
+		return failed && strings.Contains(err.Error(), text)
+	})
 }
 
 // hiddenFailure returns a permanent error that an errgroup has dropped in favour of an ErrParked.
@@ -219,8 +272,8 @@ func (s *Saga) forget(undos ...*undo) {
 }
 
 // stop ends the saga's other branches, and records that it is compensating.
-func (s *Saga) stop(cause error) error {
-	ctx, h := s.ctx, s.history
+func (s *Saga) stop(ctx context.Context, cause error) error {
+	h := s.history
 	h.mu.Lock()
 	s.stopped = true
 	h.mu.Unlock()
@@ -235,7 +288,7 @@ func (s *Saga) stop(cause error) error {
 		return err
 	}
 	if s.recorded == nil {
-		if err := s.mark(cause); err != nil {
+		if err := s.mark(ctx, cause); err != nil {
 			return err
 		}
 	}
@@ -246,8 +299,8 @@ func (s *Saga) stop(cause error) error {
 }
 
 // mark records why the saga is compensating.
-func (s *Saga) mark(cause error) error {
-	ctx, h := s.ctx, s.history
+func (s *Saga) mark(ctx context.Context, cause error) error {
+	h := s.history
 	text, err := json.Marshal(trim(cause.Error(), maxError))
 	if err != nil {
 		return err

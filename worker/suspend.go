@@ -52,6 +52,8 @@ type waiting struct {
 
 	parked bool             // the handler has got an ErrParked
 	hidden map[string]error // steps that failed after that, whose errors an errgroup drops
+
+	sagaErr error // what has interrupted a saga's compensations
 }
 
 // start notes sleeps, backoffs or calls for the masters, unless an earlier attempt has started them.
