@@ -191,7 +191,19 @@ async def cancelled_saga() -> None:
     await taskraft.wait_any(order(), taskraft.sleep("limit", 0.01))
 
 
-@pytest.mark.parametrize(("name", "warning"), [("fallback", "'card' failed and runs again"), ("cancelled_saga", "saga was cancelled")])
+async def step_in_a_timeout() -> None:
+    with pytest.raises(asyncio.TimeoutError):
+        await asyncio.wait_for(taskraft.step("card", asyncio.sleep, 3600), 0.2)
+
+
+WARNINGS = {
+    "fallback": "'card' failed and runs again",
+    "cancelled_saga": "saga was cancelled",
+    "step_in_a_timeout": "'card' was cancelled and runs again",
+}
+
+
+@pytest.mark.parametrize(("name", "warning"), WARNINGS.items())
 def test_unsafe_forms_cause_a_warning(taskraft_master, caplog, name, warning):
     form.run_sync(name)
     assert caplog.text.count(warning) == 1

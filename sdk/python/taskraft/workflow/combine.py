@@ -139,6 +139,7 @@ def _on_own_loop(coroutine: Coroutine[Any, Any, R], instead: str) -> R:
         try:
             return await coroutine
         except Exception:
+            await current().replay().finish_sagas()
             await current().replay().drain()  # asyncio.run would cancel the steps that still run
             raise
 

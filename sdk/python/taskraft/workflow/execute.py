@@ -134,6 +134,13 @@ class _Step:
             await self._steps.need_workflows("a step's retry policy", self._blocking)
         if history.steps:  # the replay may yet cancel this branch, as the first run did
             await self._deliver({}, len(history.steps))
+        while (done := await self._run(index, first)) is None:
+            index += 1
+        return done
+
+    async def _run(self, index: int, first: int) -> Json | None:
+        """Makes one try. Returns None if it has failed, and its backoff has ended within the attempt."""
+        history, name, policy = self._steps.history, self._name, self._policy
         self._check_branch()
         await self._steps.apply_cancels(name, self._blocking)
         await self._check_race()
@@ -156,7 +163,7 @@ class _Step:
         assert policy is not None
         delay = error.seconds if isinstance(error, RetryAfter) else _delay(policy, index - first)
         await self._back_off(index, delay)
-        raise AssertionError("a backoff has ended within an attempt")
+        return None
 
     def _check_branch(self) -> None:
         """Ends a branch whose saga or handler has failed."""
@@ -205,6 +212,9 @@ class _Step:
 
     async def _back_off(self, index: int, seconds: float) -> None:
         seconds = await patience(self._steps, self._name, seconds, self._blocking)
+        if inside.get() and not self._blocking:  # the outer step keeps the task from being suspended
+            await asyncio.sleep(seconds)
+            return
         park = park_of((BACKOFF, self._name, index)) | {"patience": duration(seconds)}
         await self._steps.wait(self._name, [park], self._blocking)
 
@@ -230,6 +240,9 @@ class _Step:
         before = inside.set(self._name)
         try:
             return await (self._call_here() if self._blocking else self._call()), None
+        except asyncio.CancelledError:
+            self._warn_of_timeout()
+            raise
         except Exception as e:
             last = policy is None or isinstance(e, Permanent) or earlier + 1 >= policy.max_attempts
             failure = {"name": self._name, "index": index, "error": _text(e), "result": FINAL * last}
@@ -245,6 +258,14 @@ class _Step:
             return await record(steps, failure, self._blocking), e
         finally:
             inside.reset(before)
+
+    def _warn_of_timeout(self) -> None:
+        """Warns if an asyncio timeout has cancelled the step, which a replay will not see."""
+        steps = self._steps
+        if self._blocking or self._returned or steps.park or steps.attempt.stopping:
+            return
+        if steps.replay().alone or steps.replay().branches.has_native_timeout():
+            steps.warn(f"step {self._name!r} was cancelled and runs again in a replay: use StepPolicy(timeout=…), not asyncio's")
 
     def _warn_of_unrecorded(self) -> None:
         """Warns of a fallback after a failure that a replay will not see: both steps may then have their effect."""

@@ -12,7 +12,8 @@ import heapq
 import itertools
 import sys
 import time
-from typing import TYPE_CHECKING, Any
+from collections.abc import Coroutine
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from ..errors import Parked, Permanent, Stopped
 from .block import Block, block_of
@@ -34,6 +35,7 @@ _NATIVE_TIMEOUT = (
 )
 
 Future = asyncio.Future[Any]
+R = TypeVar("R")
 
 
 class Replay:
@@ -48,6 +50,7 @@ class Replay:
         self._signals: dict[Future, SignalWait] = {}
         self._blocked: dict[Future, Key] = {}  # on what the history does not have
         self._blocks: dict[Future, Block | None] = {}  # the saga of each wait
+        self._sagas: set[Task] = set()  # that are compensating
         self._closed = False
         self._failed: Task | None = None  # the task that has got the handler's error
         self._drained: Future | None = None
@@ -65,12 +68,39 @@ class Replay:
     @property
     def orphaned(self) -> bool:
         """Whether the current task is a branch that the handler's error has left behind."""
-        return self._failed is not None and asyncio.current_task() is not self._failed
+        return self._failed is not None and asyncio.current_task() not in (self._failed, *self._sagas)
 
     @property
     def racing(self) -> bool:
         """Whether the handler is in a race while one of its waits has not ended."""
         return bool(self._blocked or self._signals) and self.branches.has_race()
+
+    async def compensate(self, work: Coroutine[Any, Any, R]) -> R:
+        """Runs a saga's compensations. A cancellation waits for them, unless it ends the attempt."""
+        task = asyncio.create_task(work)
+        self.branches.add(task)
+        self._sagas.add(task)
+        task.add_done_callback(self._sagas.discard)
+        cancelled = None
+        while not task.done():
+            try:
+                await asyncio.wait([task])
+            except asyncio.CancelledError as e:
+                cancelled = e
+                if self._steps.park or self._steps.attempt.stopping:
+                    task.cancel()
+        result = task.result()
+        if cancelled is not None:
+            raise cancelled
+        return result
+
+    async def finish_sagas(self) -> None:
+        """Waits for the compensations that the handler has left behind. Other branches start no step."""
+        while self._sagas:
+            self._failed = asyncio.current_task()
+            await asyncio.wait(self._sagas)
+            if self._steps.park:
+                raise Parked(self._steps.park)
 
     async def drain(self) -> None:
         """Returns when the steps that run beside an error are recorded. Otherwise a retry would repeat them."""
@@ -249,10 +279,10 @@ class Replay:
         return [f for f in futures if not f.done()]
 
     def close(self) -> None:
-        """Cancels the waits that are left."""
+        """Cancels the waits and compensations that are left."""
         self._closed = True
         if self._timer is not None:
             self._timer.cancel()
         if not self._loop.is_closed():
-            for future in self._futures():
+            for future in (*self._futures(), *self._sagas):
                 future.cancel()

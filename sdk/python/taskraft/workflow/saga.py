@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import functools
+import inspect
 import json
 from collections.abc import Callable
 from types import TracebackType
@@ -32,8 +33,9 @@ class Saga:
 
     Final errors are Permanent, StepFailed, TaskDead, TaskCancelled and WaitTimeout. Anything else
     passes through: a suspension, a shutdown, or a failure that will be retried. If a compensation
-    fails, the attempt fails, and the next one continues with that compensation. One that fails
-    permanently does not keep the others from running. A `def` handler uses `with`.
+    fails, the attempt fails, even if the handler catches the error, and the next one continues with
+    that compensation. One that fails permanently does not keep the others from running. A `def`
+    handler uses `with`.
 
     Before the first compensation, the block's running steps end, and its waits and child tasks are
     cancelled. From then on it starts no other step or wait, even after a manual retry.
@@ -41,6 +43,7 @@ class Saga:
 
     def __init__(self) -> None:
         self._block = Block(block_of.get())
+        self._blocking = False
 
     def on_failure(self, name: str, undo: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Adds a compensation, which runs as a step with this name. Its result is discarded.
@@ -48,6 +51,8 @@ class Saga:
         Raises Permanent if the attempt has used the name for a step or another compensation. The
         compensation is then added under a numbered name, so that the failing saga still runs it.
         """
+        if self._blocking and inspect.iscoroutinefunction(undo):  # do not wait for a failure to find that out
+            raise TypeError(f"compensation {name!r} is async: it needs an async handler")
         steps, given = current(), name
         history = steps.history
         with steps.lock:
@@ -81,6 +86,7 @@ class Saga:
     async def _begin(self, blocking: bool) -> Saga:
         await current().need_workflows("a saga", blocking)  # else a retry could continue after the compensations
         block_of.set(self._block)
+        self._blocking = blocking
         return self
 
     async def _finish(self, error: BaseException | None, blocking: bool) -> None:
@@ -97,25 +103,37 @@ class Saga:
             return
         steps.attempt.check()  # the next attempt decides
         text = str(final).encode(errors="replace")[: execute.MAX_ERROR].decode(errors="ignore")
-        await self._stop(steps, text, blocking)
+        with steps.lock:
+            block.stopped = True
+            # Of a step's own exception, a replay has only the text.
+            from_step = any(failure["error"] == text for failure in list(steps.history.permanent.values()))
+        work = self._compensate(steps, text, blocking)
+        failures = await (work if blocking or inside.get() else steps.replay().compensate(work))
         same = final is not None and block.recorded in (None, text)
-        texts = [str(final if same else block.recorded)]
-        for name, undo in reversed(list(block.undos.items())):
+        if failures or from_step or not same or not isinstance(error, Permanent):
+            raise Permanent("\n".join([str(final if same else block.recorded), *failures])) from error
+
+    async def _compensate(self, steps: Steps, text: str, blocking: bool) -> list[str]:
+        """Runs the compensations, and describes those that have failed permanently."""
+        await self._stop(steps, text, blocking)
+        failures = []
+        for name, undo in reversed(list(self._block.undos.items())):
             with steps.lock:
                 steps.history.unrecorded.clear()  # a failed saga does not continue
             try:
                 await execute.run(name, undo, None, blocking, discard=True)
             except Permanent as e:
-                texts.append(f"compensation {name!r} failed: {e}")
-            block.forget(name)
-        if len(texts) > 1 or not same or not isinstance(error, Permanent):
-            raise Permanent("\n".join(texts)) from error
+                failures.append(f"compensation {name!r} failed: {e}")
+            except Exception as e:
+                steps.undo_error = e
+                raise
+            self._block.forget(name)
+        return failures
 
     async def _stop(self, steps: Steps, text: str, blocking: bool) -> None:
         """Ends the block's other branches, and records that the saga is compensating."""
         block, history = self._block, steps.history
         with steps.lock:
-            block.stopped = True
             for key in block.waits:
                 history.cancel(key)
             if blocking and not inside.get():

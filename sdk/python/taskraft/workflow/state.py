@@ -56,6 +56,7 @@ class Steps:
     park: Json | None = None  # a wait that the handler is suspended for
     failure: Json | None = None  # the fields of the report that suspends or restarts the task
     error: BaseException | None = None  # with which the attempt fails instead
+    undo_error: Exception | None = None  # of a compensation: the attempt fails with it, whatever the handler does
     running = 0  # steps whose functions run
     cancelled_root = False
     marking: tuple[int, Future[str]] | None = None  # the latest marker: History.failures then, and the answer
@@ -90,13 +91,13 @@ class Steps:
         self._thread = threading.get_ident()
         try:
             value = handler(*args, **kwargs)
-            if not self.park:
+            if not self.park and self.undo_error is None:
                 return value
         except BaseException as e:
             if isinstance(e, Exception) and self.running:  # on other threads: see Replay.drain
                 with self.lock:
                     self.lock.wait_for(lambda: not self.running)
-            if not self.park or isinstance(e, Permanent):
+            if self._prevails(e):
                 raise
         finish(self._conclude(blocking=True))
 
@@ -107,13 +108,20 @@ class Steps:
         assert root is not None
         track_tasks(root.get_loop())
         try:
-            value = await handler
-            if not self.park:
+            try:
+                value = await handler
+            except Exception:
+                if self._replays:
+                    await self.replay().finish_sagas()
+                raise
+            if self._replays:
+                await self.replay().finish_sagas()
+            if not self.park and self.undo_error is None:
                 return value
         except BaseException as e:
             if isinstance(e, Exception) and self._history is not None:
                 await self.replay().drain()
-            if not self.park or isinstance(e, Permanent):
+            if self._prevails(e):
                 raise
         finally:
             if self._replays and (replay := self._replays.get(root.get_loop())):
@@ -121,6 +129,12 @@ class Steps:
             if self.cancelled_root and sys.version_info >= (3, 11):
                 root.uncancel()
         await self._conclude(blocking=False)
+
+    def _prevails(self, error: BaseException) -> bool:
+        """Reports whether the attempt ends with what the handler has raised."""
+        if self.undo_error is not None and isinstance(error, Exception):
+            return error is self.undo_error
+        return not self.park or isinstance(error, Permanent)
 
     def adopt(self, task: Task) -> None:
         """Notes an asyncio task that the handler has created."""
@@ -402,7 +416,10 @@ class Steps:
                 raise
 
     async def _conclude(self, blocking: bool) -> NoReturn:
-        """Works out the report of a handler that was suspended."""
+        """Works out the report of a handler that was suspended, or has left a saga unfinished."""
+        if self.undo_error is not None:
+            self.failure = None
+            raise self.undo_error
         if self.error is not None:
             raise self.error
         self.failure = self.failure or await self._suspension(blocking)
