@@ -8,6 +8,7 @@ import { z } from "zod";
 
 import { type Attempt, connect, NotInTime, Permanent, RetryAfter, signal, TaskDead, task, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
+import { Attempt as BareAttempt } from "../dist/worker/attempt.js";
 import { until } from "./mocks.js";
 import { MASTER, TASKRAFT } from "./places.js";
 
@@ -284,3 +285,67 @@ for (const [when, race] of Object.entries(races)) {
     assert.equal(times("raced ship"), 0);
   });
 }
+
+class SoldOut extends Permanent {}
+
+const trip = ({ saga, step }: Attempt, name: string, release: () => unknown = () => undefined): Promise<unknown> =>
+  saga((onFailure) => {
+    onFailure(`refund ${name}`, () => did.push(name));
+    onFailure(`release ${name}`, release);
+    return step(`book ${name}`, () => Promise.reject(new SoldOut("sold out")));
+  });
+
+function flaky(): void {
+  did.push("try");
+  assert.ok(times("try") > 1, "the bank is down");
+}
+
+const failures: Record<string, [act: (attempt: Attempt) => Promise<unknown>, effects: string[]]> = {
+  "sagas that fail side by side both compensate": [(attempt) => Promise.all([trip(attempt, "a"), trip(attempt, "b")]), ["a", "b"]],
+  "a saga that loses a race finishes its compensations": [
+    (attempt) => Promise.race([trip(attempt, "a", () => signal(attempt.task, "stop").then(() => setTimeout(1100))), attempt.waitSignal("stop")]),
+    ["a"],
+  ],
+  "a compensation is retried although the handler catches its error": [(attempt) => Promise.allSettled([trip(attempt, "a", flaky)]), ["a", "try", "try"]],
+  "a step with a policy is retried inside a compensation": [
+    (attempt) => trip(attempt, "a", () => attempt.step("bank", flaky, { backoff: { base: 0 } })),
+    ["a", "try", "try"],
+  ],
+  "a saga throws the same error in a replay": [
+    async (attempt) => {
+      await trip(attempt, "a").catch((e) => did.push(`${e.constructor.name}: ${e.message}`));
+      await attempt.sleep("replay", 0.01);
+    },
+    ["Permanent: sold out", "Permanent: sold out", "a"],
+  ],
+  "a branch that fails before it is awaited is no unhandled rejection": [
+    async ({ callTask, sleep }) => {
+      const child = callTask("label", label.call(""));
+      const branches = [(async () => void (await child))(), child.then(() => 1).then(() => 2), Promise.all([child])];
+      await child.catch(() => undefined);
+      await sleep("nap", 0.01);
+      did.push((await Promise.allSettled(branches)).map(({ status }) => status).join());
+    },
+    ["label ", "rejected,rejected,rejected"],
+  ],
+};
+
+for (const [name, [act, effects]] of Object.entries(failures)) {
+  test(name, async () => {
+    did.length = 0;
+    const failing = task("failing", { queue: "failures", maxAttempts: 2, backoff: [0.01, 0.01] }, (_: undefined, attempt) => act(attempt).then(() => 0));
+    const own = new Worker([failing], { log: () => undefined });
+    try {
+      await (await failing.submit()).result({ timeout: 60 }).catch((e) => assert.match(e.message, /sold out/));
+    } finally {
+      await own.stop();
+    }
+    assert.deepEqual(did.sort(), effects);
+  });
+}
+
+test("a saga needs its feature level before any step", async () => {
+  const unfinalized = { cluster: "", record: async () => JSON.stringify({ level: 3 }) };
+  const { saga }: Attempt = Reflect.construct(BareAttempt, [{ task: "1", fence: "1" }, unfinalized]);
+  await assert.rejects(saga(() => assert.fail("the card was charged")), /a saga needs feature level 4/);
+});

@@ -36,16 +36,30 @@ export function execute(task: AnyTask, input: unknown, attempt: Attempt): Promis
       end(reject, error);
     };
     const suspend = (name: string, failure: Json): void => {
-      if (!ended) {
+      const unfinished = attempt.workflow!.sagas.failure;
+      if (unfinished) {
+        fail(unfinished.error);
+      } else if (!ended) {
         attempt.park = io || failure.restart ? failure : AGAIN;
         fail(new Parked(name));
+      }
+    };
+    const drain = (error: unknown): unknown => (attempt.workflow ? attempt.workflow.drain().then(() => reject(error)) : reject(error));
+    const conclude = (settle: (outcome: unknown) => void, outcome: unknown): void => {
+      const flow = attempt.workflow;
+      if (flow?.sagas.compensating) {
+        void flow.finishSagas().then(() => conclude(settle, outcome));
+      } else if (flow?.sagas.failure) {
+        end(drain, flow.sagas.failure.error);
+      } else {
+        end(settle, outcome);
       }
     };
     attempt.running = { ending: { suspend, fail }, io };
     const call = async (): Promise<unknown> => task.handler(input, attempt);
     (io ? io.watch(call) : call()).then(
-      (value) => end(resolve, value),
-      (error) => end(() => (attempt.workflow ? attempt.workflow.drain().then(() => reject(error)) : reject(error)), error),
+      (value) => conclude(resolve, value),
+      (error) => conclude(drain, error),
     );
   });
 }

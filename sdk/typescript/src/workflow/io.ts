@@ -6,6 +6,7 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import { setImmediate } from "node:timers";
 import * as v8 from "node:v8";
 
 import type { Block } from "./block.js";
@@ -46,6 +47,8 @@ export class Io {
   readonly #overdue = new Set<object>();
   /** The races that have a step or a durable wait as a member. */
   readonly races = new Set<Race>();
+  /** Whether the failure of a step or a wait is passing through the handler's promises. */
+  rejecting = false;
 
   constructor(readonly changed: () => void) {}
 
@@ -91,6 +94,12 @@ export class Io {
       this.#overdue.add(promise);
     }
     return 0;
+  }
+
+  /** Keeps a failure from ending the process as an unhandled rejection: the handler may await its branch later. */
+  expectRejections(): void {
+    this.rejecting = true;
+    setImmediate(() => (this.rejecting = false));
   }
 
   awaits(promise: object): void {
@@ -139,6 +148,9 @@ function init(promise: object, parent: object | undefined): void {
 }
 
 function settled(promise: object): void {
+  if (places.getStore()?.io?.rejecting && Object.getPrototypeOf(promise) === Promise.prototype) {
+    unwatched(() => queueMicrotask(() => void (promise as Promise<unknown>).catch(() => undefined)));
+  }
   const race = races.get(promise);
   if (race) {
     race.over = true;

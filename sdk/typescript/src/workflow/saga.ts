@@ -10,6 +10,36 @@ import { markerName } from "./markers.js";
 import { MAX_ERROR, read, record } from "./step.js";
 import type { OnFailure, Workflow } from "./workflow.js";
 
+/** @internal The unfinished sagas of one attempt. It does not end while one of them is compensating. */
+export class Sagas {
+  /** A compensation's error that a retry may cure. The attempt fails with it, whatever the handler does. */
+  failure: { error: unknown } | undefined;
+  readonly #blocks = new Set<Block>();
+  readonly #waiting: (() => void)[] = [];
+
+  /** An inner saga does not count once an outer one has taken over its compensations. */
+  get compensating(): boolean {
+    return [...this.#blocks].some((block) => block.stopped && !block.outwards[1]?.closed);
+  }
+
+  async track<Result>(block: Block, run: () => Promise<Result>): Promise<Result> {
+    this.#blocks.add(block);
+    try {
+      return await run();
+    } finally {
+      this.#blocks.delete(block);
+      this.#waiting.splice(0).forEach((wake) => wake());
+    }
+  }
+
+  /** Resolves when none is compensating. */
+  async finished(): Promise<void> {
+    while (this.compensating) {
+      await new Promise<void>((wake) => this.#waiting.push(wake));
+    }
+  }
+}
+
 /** @internal One call of `saga`. */
 export class Saga {
   readonly #block = new Block(runningBlock());
@@ -17,7 +47,11 @@ export class Saga {
 
   constructor(readonly flow: Workflow) {}
 
-  async run<Result>(body: (onFailure: OnFailure) => Result | Promise<Result>): Promise<Result> {
+  run<Result>(body: (onFailure: OnFailure) => Result | Promise<Result>): Promise<Result> {
+    return this.flow.sagas.track(this.#block, () => this.#run(body));
+  }
+
+  async #run<Result>(body: (onFailure: OnFailure) => Result | Promise<Result>): Promise<Result> {
     const block = this.#block;
     const { running } = this.flow.attempt;
     if (running) {
@@ -82,6 +116,8 @@ export class Saga {
       return new Stopped(flow.attempt.stopping); // the next attempt decides
     }
     const own = isFinal(error) ? error.message : undefined;
+    // Of a step's own error, a replay has only the text.
+    const fromStep = [...flow.permanent.values()].some((failure) => failure.error === cut(own ?? "", MAX_ERROR));
     await unwatched(() => this.#stop(own ?? ""));
     if (block.undos.size === 0 && flow.cancelling && !this.#nested) {
       await flow.applyCancels("saga"); // a child that has succeeded unnoticed adds its compensation in the replay
@@ -91,16 +127,17 @@ export class Saga {
     for (const [name, undo] of [...block.undos].reverse()) {
       flow.unrecorded.clear(); // a failed saga does not continue
       try {
-        await flow.step(name, async () => void (await undo()));
+        await flow.step(name, async () => void (await undo()), undefined, true);
       } catch (e) {
         if (!(e instanceof Permanent)) {
+          flow.sagas.failure = { error: e };
           throw e;
         }
         texts.push(`compensation "${name}" failed: ${e.message}`);
       }
       block.forget(name);
     }
-    return same && texts.length === 1 && error instanceof Permanent ? error : new Permanent(texts.join("\n"), { cause: error });
+    return same && !fromStep && texts.length === 1 && error instanceof Permanent ? error : new Permanent(texts.join("\n"), { cause: error });
   }
 
   /** Ends the block's other branches, and records that the saga is compensating. */

@@ -4,7 +4,8 @@ import { clearTimeout, setTimeout } from "node:timers";
 
 import { cut } from "../describe.js";
 import { type Duration, duration, toSeconds } from "../durations.js";
-import { CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Unwell } from "../errors.js";
+import { CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, Unwell } from "../errors.js";
+import { pause } from "../pause.js";
 import { CONTENT_TYPE, decode, encode, type Json } from "../values.js";
 import { keyOf, sizeOf } from "./history.js";
 import { insideStep, runningStep } from "./io.js";
@@ -45,6 +46,7 @@ export class Step {
     readonly name: string,
     readonly act: Act<unknown>,
     readonly policy: StepPolicy | undefined,
+    readonly compensation: boolean,
   ) {}
 
   /** Replays the failed tries, and returns the recorded result. It runs the function if there is none. */
@@ -86,6 +88,13 @@ export class Step {
     if (racing && flow.stale && replay.onlyWaiting && (await replay.preparing(session.hasWorkflows()))) {
       return flow.catchUp(this.promise, name, "checking waits"); // a signal or a timer may have won
     }
+    return this.#run(index, first);
+  }
+
+  /** Makes a try, and further ones if their backoff ends within the attempt. */
+  async #run(index: number, first: number): Promise<unknown> {
+    const { policy } = this;
+    const { session, replay } = this.flow;
     const tried = await replay.running(() => this.#try(index, index - first));
     if (!tried) {
       return never();
@@ -99,7 +108,8 @@ export class Step {
       session.history.failures++;
       this.#giveUp(step, error);
     }
-    return this.#backOff(index, error instanceof RetryAfter ? error.seconds : delay(policy!, index - first));
+    await this.#backOff(index, error instanceof RetryAfter ? error.seconds : delay(policy!, index - first));
+    return this.#run(index + 1, first);
   }
 
   /** Calls the function once, and records its result or its failure. It does not if the saga has failed meanwhile. */
@@ -116,7 +126,7 @@ export class Step {
       session.history.count--;
       return undefined;
     }
-    if (flow.draining && !this.#nested) {
+    if (flow.draining && !this.#nested && !this.compensation) {
       session.history.count--;
       throw new Error(`step "${name}" was not started: the handler has failed`);
     }
@@ -209,10 +219,17 @@ export class Step {
     throw new StepFailed(this.name, error, cause === undefined ? undefined : { cause });
   }
 
-  async #backOff(index: number, seconds: number): Promise<unknown> {
+  async #backOff(index: number, seconds: number): Promise<void> {
     const { flow, name } = this;
     await flow.replay.preparing(flow.session.checkWait(name, seconds));
-    return flow.wait(this.promise, name, [{ kind: "STEP_BACKOFF", name, index, patience: duration(Math.max(seconds, 0)) }]);
+    if (this.#nested) {
+      await pause(seconds, flow.attempt.signal); // the outer step keeps the task from being suspended
+      if (flow.attempt.stopping) {
+        throw new Stopped(flow.attempt.stopping);
+      }
+      return;
+    }
+    await flow.wait(this.promise, name, [{ kind: "STEP_BACKOFF", name, index, patience: duration(Math.max(seconds, 0)) }]);
   }
 }
 

@@ -35,6 +35,7 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
   #awaited = false;
   #lookedUp = false;
   #subscribing = false;
+  #quiet = false;
 
   static {
     // `await` and the combinators first look up the constructor. If it is Promise, `await` does not call `then`, and
@@ -57,7 +58,7 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
       let settle!: Pick<Durable<T>, "resolve" | "reject">;
       const made = Object.assign(new Durable<T>((resolve, reject) => (settle = { resolve, reject })), settle);
       if (quiet) {
-        made.#subscribe(undefined, () => undefined);
+        made.#silence();
       }
       return made;
     });
@@ -96,7 +97,13 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
     if (!isResolver(fulfilled)) {
       const next = Durable.make<A | B>(false);
       this.#followers.push(next as Durable<unknown>);
-      const derived = this.#subscribe(fulfilled, rejected);
+      const passOn = (error: unknown): never => {
+        if (this.#quiet) {
+          next.#silence();
+        }
+        throw error;
+      };
+      const derived = this.#subscribe(fulfilled, rejected ?? passOn);
       void unwatched(() => derived.then(next.resolve, next.reject));
       return next;
     }
@@ -119,6 +126,11 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
       async (value) => (await last?.(), value),
       async (error) => (await last?.(), Promise.reject(error)),
     );
+  }
+
+  #silence(): void {
+    this.#quiet = true;
+    void this.#subscribe(undefined, () => undefined);
   }
 
   #subscribe<A, B>(fulfilled?: ((value: T) => A | PromiseLike<A>) | null, rejected?: ((error: any) => B | PromiseLike<B>) | null): Promise<A | B> {

@@ -14,7 +14,7 @@ import { fetchOmitted, Input, listInputs } from "./inputs.js";
 import { runningBlock, runningStep, unwatched } from "./io.js";
 import { Markers } from "./markers.js";
 import { Replay } from "./replay.js";
-import { Saga } from "./saga.js";
+import { Saga, Sagas } from "./saga.js";
 import { Session } from "./session.js";
 import { type Act, read, Step, type StepPolicy } from "./step.js";
 import { Durable, never } from "./wait.js";
@@ -61,6 +61,7 @@ export class Workflow {
   readonly session: Session;
   readonly replay: Replay;
   readonly markers = new Markers(this);
+  readonly sagas = new Sagas();
   /** By step: the index of its next failure. */
   readonly tries = new Map<string, number>();
   /** By step: a permanent error that is not recorded. */
@@ -73,7 +74,7 @@ export class Workflow {
   failed = 0;
   /** Whether the handler has used a durable wait. */
   waits = false;
-  /** Whether the handler has failed, and the attempt waits for the steps that still run. */
+  /** Whether the handler has ended, and the attempt waits for the steps or compensations that still run. */
   draining = false;
   readonly #since = performance.now();
   readonly #used = new Set<string>();
@@ -84,11 +85,11 @@ export class Workflow {
     this.replay = new Replay(this.session);
   }
 
-  step(name: string, act: Act<unknown>, policy?: StepPolicy): Durable<any> {
+  step(name: string, act: Act<unknown>, policy?: StepPolicy, compensation = false): Durable<any> {
     return this.#operation(async (promise) => {
       const key = this.#take("STEP_RUN", name);
       try {
-        return await new Step(this, promise, name, act, policy).run();
+        return await new Step(this, promise, name, act, policy, compensation).run();
       } catch (e) {
         this.#used.delete(key); // the handler may try it again
         throw e;
@@ -283,6 +284,13 @@ export class Workflow {
     }
   }
 
+  /** Resolves when the compensations that the handler has left behind have run. Other branches start no step. */
+  async finishSagas(): Promise<void> {
+    this.draining = true;
+    await this.sagas.finished();
+    this.draining = false;
+  }
+
   /** Returns the step at a position when it is the handler's turn to see it. */
   async deliver(position: number): Promise<Json> {
     const { history } = this.session;
@@ -296,6 +304,9 @@ export class Workflow {
       const { attempt, session, replay } = this;
       this.#check("STEP_RESTART", "restart");
       await replay.preparing(session.needWorkflows("a restart"));
+      if (this.sagas.compensating) {
+        await this.finishSagas();
+      }
       const { payload, contentType } = attempt.callSpec(new Call(attempt.kind, input, { queue: attempt.queue }));
       replay.ending.suspend("restart", { restart: { payload, content_type: contentType, received: session.history.received() } });
       return never();
@@ -328,7 +339,13 @@ export class Workflow {
     promise.block = runningBlock();
     promise.block?.outwards.forEach((block) => block.waits.push(promise));
     if (!this.replay.over) {
-      void unwatched(() => run(promise).then(promise.resolve, promise.reject));
+      const fail = (error: unknown): void => {
+        if (this.waits) {
+          this.replay.io?.expectRejections();
+        }
+        promise.reject(error);
+      };
+      void unwatched(() => run(promise).then(promise.resolve, fail));
     }
     return promise;
   }
