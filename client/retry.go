@@ -15,7 +15,8 @@ type RetryOptions struct {
 	// directly or indirectly. They wait for their dependencies again.
 	Dependents bool
 	// AtOnce retries the task without waiting for its own dependencies, and even if it is the child of a
-	// workflow that has gone on without it. RetryDeadWith ignores it.
+	// workflow that has gone on without it, or FromStep keeps steps that a saga may have undone.
+	// RetryDeadWith ignores it.
 	AtOnce bool
 	// FromStep redoes the workflow step with this name, and all that the handler did after it, under
 	// new step keys. It requires feature level 4. RetryDeadWith rejects it.

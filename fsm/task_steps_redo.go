@@ -27,7 +27,7 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 		t.rewrite(nil, nil)
 	}
 	if from != "" {
-		t.rewrite(s.before(from)).Round++
+		t.rewrite(s.Before(from)).Round++
 	}
 	if s = t.rewrite(m.withoutFailures(t.Steps())); len(s.Calls) > 0 {
 		m.callWork = append(m.callWork, callWork{resumeCalls, t.ID})
@@ -208,9 +208,9 @@ func (s *Steps) Has(name string) bool {
 		slices.ContainsFunc(s.Calls, func(w *Wait) bool { return w.Name == name })
 }
 
-// before returns the steps and the open calls without those of a name, and without all that the
+// Before returns the steps and the open calls without those of a name, and without all that the
 // handler began after it had seen the first of them. Other signals stay: the handler did not make them.
-func (s *Steps) before(name string) (done []Step, calls []*Wait) {
+func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name })
 	dropped := func(n string, a act) bool { return n == name || first >= 0 && a.follows(s, first) }
 	began := make(map[string]act) // the tries of a step stay or go together

@@ -267,46 +267,6 @@ func (s *Server) KillTask(ctx context.Context, req *taskraftv1.KillTaskRequest) 
 	return &taskraftv1.KillTaskResponse{Outcome: outcome(o), Task: t, Position: pos}, nil
 }
 
-// RetryTask starts a new generation of a DEAD or CANCELLED task. Below feature level 2 the table knows
-// no dependents, and no task waits again.
-func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest) (*taskraftv1.RetryTaskResponse, error) {
-	var v violations
-	v.id(req.GetId())
-	v.text("from_step", req.GetFromStep(), maxStepName)
-	change := s.retryChanges(&v, req)
-	cmd := command(ctx, &v, req.GetCall())
-	if err := v.err(); err != nil {
-		return nil, err
-	}
-	if req.GetFromStep() != "" && !s.atLevel(ctx, feature.Workflows) {
-		return nil, tooEarly(feature.Workflows, "a retry from a step")
-	}
-	if change != nil && !s.atLevel(ctx, feature.Updates) {
-		return nil, tooEarly(feature.Updates, "a retry with changes")
-	}
-	switch r, archived, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, req.GetId()); {
-	case archived:
-		return s.retryArchived(ctx, cmd, req, r)
-	case err != nil && reasonOf(err) != reason.Forgotten && reasonOf(err) != reason.TaskNotFound: // else the command finds out
-		return nil, err
-	}
-	if req.Payload != nil {
-		if err := s.checkPayload(ctx, req.GetId(), change); err != nil {
-			return nil, err
-		}
-	}
-	retry := &fsmpb.Retry{Tasks: []uint64{req.GetId()}, FromStep: req.GetFromStep(), Change: change}
-	if s.atLevel(ctx, feature.RetryDependents) {
-		retry.Dependents, retry.AtOnce = req.GetDependents(), req.GetAtOnce()
-	}
-	cmd.Kind = &fsmpb.Command_Retry{Retry: retry}
-	_, t, pos, err := s.decide(ctx, cmd, req.GetId())
-	if err != nil {
-		return nil, err
-	}
-	return &taskraftv1.RetryTaskResponse{Task: t, Position: pos}, nil
-}
-
 // DeleteTask removes the record of a task that has ended.
 func (s *Server) DeleteTask(ctx context.Context, req *taskraftv1.DeleteTaskRequest) (*taskraftv1.DeleteTaskResponse, error) {
 	var v violations

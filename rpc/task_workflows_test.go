@@ -158,3 +158,39 @@ func TestLongSleeps(t *testing.T) {
 		}
 	}
 }
+
+func TestRetryFromAStepAfterCompensation(t *testing.T) {
+	saga := []string{"charge", "book", "refund (compensating)", "refund"}
+	for _, c := range []struct {
+		steps           []string
+		from            string
+		atOnce, refused bool
+	}{
+		{steps: saga, from: "charge"},
+		{steps: saga, from: "book", refused: true},
+		{steps: saga, from: "book", atOnce: true},
+		{steps: saga, from: "refund"},
+		{steps: saga[:2], from: "book"},
+	} {
+		m := startMaster(t)
+		id := submit(t, m, &spec{})
+		a := pullSteps(t, m, 1)
+		record := &taskraftv1.RecordStepsRequest{WorkerId: "w1", BootId: "b"}
+		for _, name := range c.steps {
+			record.Steps = append(record.Steps, &taskraftv1.StepDone{Task: id, Fence: a.GetFence(), Name: name})
+		}
+		if _, err := m.RecordSteps(t.Context(), record); err != nil {
+			t.Fatal(err)
+		}
+		failure := &taskraftv1.Failure{Task: id, Fence: a.GetFence(), Error: "sold out", Permanent: true}
+		if _, err := m.FailTask(t.Context(), &taskraftv1.FailTaskRequest{WorkerId: "w1", BootId: "b", Failure: failure}); err != nil {
+			t.Fatal(err)
+		}
+		_, err := m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: id, FromStep: c.from, AtOnce: c.atOnce})
+		if c.refused {
+			refused(t, err, codes.FailedPrecondition, reason.Compensated, "")
+		} else if err != nil {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}

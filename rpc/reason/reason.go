@@ -213,6 +213,10 @@ const (
 	// it may have refunded the order, or used a fallback. Retry the workflow, or retry the child with
 	// `--at-once` to run it regardless.
 	Abandoned = "ABANDONED"
+	// Compensated: FAILED_PRECONDITION. A retry from this step would forget a saga's compensations, but keep
+	// a step that they may have undone. Retry from an earlier step, or with `--at-once` if the kept steps are
+	// outside the saga.
+	Compensated = "COMPENSATED"
 	// Outdated: FAILED_PRECONDITION. A debounced submit has replaced the task, and a retry would run the
 	// older payload after the newer one. `taskraft task get` names the newer task.
 	Outdated = "OUTDATED"

@@ -4265,7 +4265,9 @@ type RetryTaskRequest struct {
 	// Also retry the tasks that were cancelled, directly or indirectly, because this task did not
 	// succeed. They wait for their parents again.
 	Dependents bool `protobuf:"varint,80,opt,name=dependents,proto3" json:"dependents,omitempty"`
-	AtOnce     bool `protobuf:"varint,81,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"` // Run without waiting for the task's own parents, and even if its workflow has gone on without it.
+	// Run without waiting for the task's own parents, and even if its workflow has gone on without it or
+	// from_step keeps steps that a saga may have undone.
+	AtOnce bool `protobuf:"varint,81,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
 	// Redo the workflow step with this name, and all that the handler did after it, under new step keys.
 	FromStep string       `protobuf:"bytes,82,opt,name=from_step,json=fromStep,proto3" json:"from_step,omitempty"`
 	Changes  *TaskChanges `protobuf:"bytes,83,opt,name=changes,proto3" json:"changes,omitempty"` // Options for the new generation. Needs feature level 4.

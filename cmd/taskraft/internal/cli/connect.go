@@ -159,6 +159,7 @@ var reasonExits = map[string]struct {
 	reason.StagingFull:       {exitError, "retry in a moment"},
 	reason.RetriesFull:       {exitError, "retry in a moment"},
 	reason.Abandoned:         {exitConflict, "taskraft task get {arg}\nnames the workflow; add --at-once to run the task regardless"},
+	reason.Compensated:       {exitConflict, "taskraft task get {arg}\nlists the steps"},
 	reason.Outdated:          {exitConflict, "taskraft task get {arg}\nnames the newer task"},
 	reason.NotChangeable:     {exitConflict, "taskraft task get {arg}"},
 	reason.StepNotFound:      {exitNotFound, "taskraft task get {arg}"},

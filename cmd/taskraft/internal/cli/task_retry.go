@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -93,7 +92,7 @@ func (a *app) taskRetryCommand() *cobra.Command {
 	var ids []uint64
 	f, changes, payload, bulk := new(retryFlags), new(changeFlags), new(payloadFlags), new(bulkFlags)
 	single := settings.Table{
-		{Flag: "at-once", Value: settings.Switch(&f.atOnce), Doc: "run without waiting for the tasks' own dependencies, and even if their workflow has gone on without them"},
+		{Flag: "at-once", Value: settings.Switch(&f.atOnce), Doc: "run without waiting for the tasks' own dependencies, and even if their workflow has gone on without them or --from keeps compensated steps"},
 		{Flag: "from", Arg: "STEP", Value: settings.Text(&f.from, nil), Doc: "redo this workflow step and all that came after it, under new step keys", Example: "charge"},
 	}
 	return a.command(commandSpec{
@@ -107,7 +106,7 @@ A retry can change the same options as taskraft task update. A single task can a
 new payload, or a new command after --.
 
 A workflow resumes with its recorded steps and its child tasks, and repeats none of them.
-Use --from to redo a step. If a saga has compensated, --from needs --yes if it keeps
+Use --from to redo a step. If a saga has compensated, --from needs --at-once if it keeps
 earlier or parallel steps, because they may have been undone.
 
 An archived task is retried by its id only. That submits a copy, which has a new id.`,
@@ -133,7 +132,7 @@ An archived task is retried by its id only. That submits a copy, which has a new
 			o := f.options()
 			o.Changes = changes.chosen()
 			if len(ids) > 0 {
-				return a.retryEach(ctx, ids, o, payload, bulk.sure)
+				return a.retryEach(ctx, ids, o, payload)
 			}
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				a.noteArchived(ctx, c, bulk.terms())
@@ -149,7 +148,7 @@ An archived task is retried by its id only. That submits a copy, which has a new
 }
 
 // retryEach retries tasks by their ids and shows them.
-func (a *app) retryEach(ctx context.Context, ids []uint64, o client.RetryOptions, payload *payloadFlags, sure bool) error {
+func (a *app) retryEach(ctx context.Context, ids []uint64, o client.RetryOptions, payload *payloadFlags) error {
 	slices.Sort(ids) // parents first, which may bring back the others
 	retried := false
 	return a.eachTask(ctx, ids, func(ctx context.Context, c *client.Client, id uint64) (t *taskraftv1.Task, err error) {
@@ -157,11 +156,6 @@ func (a *app) retryEach(ctx context.Context, ids []uint64, o client.RetryOptions
 		defer cancel()
 		if o.Payload, err = a.newPayload(ctx, c, id, payload); err != nil {
 			return nil, err
-		}
-		if o.FromStep != "" && !sure {
-			if err := keepsCompensations(ctx, c, id, o.FromStep); err != nil {
-				return nil, err
-			}
 		}
 		t, err = c.RetryWith(ctx, id, o)
 		if refused, ok := errors.AsType[*client.Error](err); ok && refused.Reason == reason.NotTerminal && retried {
@@ -178,37 +172,4 @@ func (a *app) retryEach(ctx context.Context, ids []uint64, o client.RetryOptions
 		retried = retried || err == nil
 		return t, err
 	})
-}
-
-// keepsCompensations rejects a retry that forgets a saga's compensations, but keeps steps that they
-// may have undone. It would ship an order that was refunded.
-func keepsCompensations(ctx context.Context, c *client.Client, id uint64, from string) error {
-	t, err := c.Get(ctx, id)
-	if err != nil {
-		return err
-	}
-	if kept := undoneSteps(t.GetSteps(), from); len(kept) > 0 {
-		return fail(exitError, "{same} --yes", "task %d has run compensations, and a retry from %q would take other steps such as %q as done although they may have been undone: retry from a step that all of the saga's other steps follow, or submit a new task",
-			id, from, kept[len(kept)-1])
-	}
-	return nil
-}
-
-// undoneSteps returns the successful steps and calls that began before from had ended, and that a retry
-// therefore keeps, if a saga has begun to compensate after it.
-func undoneSteps(steps []*taskraftv1.Step, from string) (kept []string) {
-	at := slices.IndexFunc(steps, func(s *taskraftv1.Step) bool { return s.GetName() == from })
-	if at < 0 || !slices.ContainsFunc(steps[at:], func(s *taskraftv1.Step) bool { return strings.Contains(s.GetName(), " (compensating") }) {
-		return nil
-	}
-	early := make(map[string]bool) // a step begins with its first try
-	for i, s := range steps {
-		if i < at || s.GetSince() != nil && s.GetSince().AsTime().Before(steps[at].GetTime().AsTime()) {
-			early[s.GetName()] = s.GetName() != from
-		}
-		if early[s.GetName()] && s.GetError() == "" && (s.GetKind() == taskraftv1.StepKind_STEP_RUN || s.GetKind() == taskraftv1.StepKind_STEP_CALL) {
-			kept = append(kept, s.GetName())
-		}
-	}
-	return kept
 }

@@ -1,0 +1,90 @@
+package rpc
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// RetryTask starts a new generation of a DEAD or CANCELLED task. Below feature level 2 the table knows
+// no dependents, and no task waits again.
+func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest) (*taskraftv1.RetryTaskResponse, error) {
+	var v violations
+	v.id(req.GetId())
+	v.text("from_step", req.GetFromStep(), maxStepName)
+	change := s.retryChanges(&v, req)
+	cmd := command(ctx, &v, req.GetCall())
+	if err := v.err(); err != nil {
+		return nil, err
+	}
+	if req.GetFromStep() != "" && !s.atLevel(ctx, feature.Workflows) {
+		return nil, tooEarly(feature.Workflows, "a retry from a step")
+	}
+	if change != nil && !s.atLevel(ctx, feature.Updates) {
+		return nil, tooEarly(feature.Updates, "a retry with changes")
+	}
+	switch r, archived, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, req.GetId()); {
+	case archived:
+		return s.retryArchived(ctx, cmd, req, r)
+	case err != nil && reasonOf(err) != reason.Forgotten && reasonOf(err) != reason.TaskNotFound: // else the command finds out
+		return nil, err
+	case err == nil && req.GetFromStep() != "" && !req.GetAtOnce():
+		if err := keepsUndoneSteps(r.Task, req.GetFromStep()); err != nil {
+			return nil, err
+		}
+	}
+	if req.Payload != nil {
+		if err := s.checkPayload(ctx, req.GetId(), change); err != nil {
+			return nil, err
+		}
+	}
+	retry := &fsmpb.Retry{Tasks: []uint64{req.GetId()}, FromStep: req.GetFromStep(), Change: change}
+	if s.atLevel(ctx, feature.RetryDependents) {
+		retry.Dependents, retry.AtOnce = req.GetDependents(), req.GetAtOnce()
+	}
+	cmd.Kind = &fsmpb.Command_Retry{Retry: retry}
+	_, t, pos, err := s.decide(ctx, cmd, req.GetId())
+	if err != nil {
+		return nil, err
+	}
+	return &taskraftv1.RetryTaskResponse{Task: t, Position: pos}, nil
+}
+
+// keepsUndoneSteps rejects a retry that forgets a saga's compensations, but keeps steps that they may have
+// undone: the order would be shipped although it was refunded.
+func keepsUndoneSteps(t *fsm.Task, from string) error {
+	kept, _ := t.Steps().Before(from)
+	if !t.State.Terminal() || failedSagas(kept) == failedSagas(t.Steps().Done) {
+		return nil
+	}
+	for _, step := range slices.Backward(kept) {
+		if step.Error == "" && (step.Kind == fsm.StepRun || step.Kind == fsm.StepCall) {
+			return statusError(codes.FailedPrecondition, reason.Compensated, fmt.Sprintf(
+				"task %d has run compensations, and a retry from %s would take %s as done although it may have been undone: "+
+					"retry from an earlier step, submit a new task, or accept that with at_once (--at-once)", t.ID, quoted(from), quoted(step.Name),
+			), map[string]string{"id": strconv.FormatUint(t.ID, 10), "step": step.Name})
+		}
+	}
+	return nil
+}
+
+// failedSagas counts the steps that the SDKs record before a saga's first compensation.
+func failedSagas(steps []fsm.Step) (n int) {
+	for i := range steps {
+		if steps[i].Kind == fsm.StepRun && strings.Contains(steps[i].Name, " (compensating") {
+			n++
+		}
+	}
+	return n
+}
