@@ -469,6 +469,9 @@ func searchSets(m *Machine) map[string][]uint64 {
 	for _, list := range m.searchIndex.labels.further {
 		labelled += list.set().len()
 	}
+	for _, c := range m.searchIndex.labels.pending {
+		labelled += 1 - 2*int(bit(c.removes))
+	}
 	out["entries of labels"] = []uint64{uint64(labelled)}
 	for t := range m.TasksBefore(0) {
 		for _, label := range t.labels() {

@@ -124,3 +124,22 @@ func (x *hashIndex) find(h keyHash) iter.Seq[uint64] {
 		}
 	}
 }
+
+// count returns how many ids find yields.
+func (x *hashIndex) count(h keyHash) (n int) {
+	for range x.find(h) {
+		n++
+	}
+	return n
+}
+
+// peek reads the slots at which the search for a hash begins, to bring them into the cache.
+func (x *hashIndex) peek(h keyHash) uint64 {
+	if x.n == 0 || x.shards[h%hashShards].n == 0 {
+		return 0
+	}
+	const slotsPerLine = 8
+	s := &x.shards[h%hashShards]
+	i := s.home(h.slot(0))
+	return s.slots[i] + s.slots[min(i+slotsPerLine, len(s.slots)-1)]
+}

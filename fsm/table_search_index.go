@@ -13,7 +13,7 @@ type searchIndex struct {
 }
 
 func newSearchIndex() searchIndex {
-	return searchIndex{kinds: newIDSets(), workers: newIDSets(), waits: newIDSets()}
+	return searchIndex{kinds: newIDSets(), workers: newIDSets(), waits: newIDSets(), labels: labelIndex{further: make(map[keyHash]*labelList)}}
 }
 
 // LastWorker is the worker that holds t, or held it last; "": none yet.

@@ -9,55 +9,114 @@ import (
 // labelIndex finds tasks by a label. Many labels, such as the number of an order, belong to one task or a
 // few, and a map with an entry for each would be most of a master's memory. So the first tasks of a label
 // are in a hashIndex, and a search reads them to be sure. Only further ones get a list of their own.
+//
+// Nearly every change misses the processor's caches. So changes are collected, and their memory is
+// fetched together.
 type labelIndex struct {
 	first   hashIndex
-	further map[Label]*idList
+	further map[keyHash]*labelList // of two labels with one hash, the second stays in first
+	pending []labelChange          // oldest first
+	fetched uint64                 // keeps the compiler from removing the reads of prefetch
 }
 
-// firstOfLabel is how many tasks with one label are in labelIndex.first at most.
-const firstOfLabel = 8
+type labelList struct {
+	idList
+	label Label
+}
+
+type labelChange struct {
+	label   Label
+	hash    keyHash
+	id      uint64
+	removes bool
+}
+
+const (
+	// firstOfLabel is how many tasks with one label are in labelIndex.first at most.
+	firstOfLabel = 8
+	// pendingLabels is how many changes are collected.
+	pendingLabels = 64
+)
 
 func (a Label) hash() keyHash { return hashOfKey(a.Key)*0x9e3779b97f4a7c15 ^ hashOfKey(a.Value) }
 
-func (x *labelIndex) add(label Label, id uint64) {
+func (x *labelIndex) add(label Label, id uint64)    { x.change(label, id, false) }
+func (x *labelIndex) remove(label Label, id uint64) { x.change(label, id, true) }
+
+func (x *labelIndex) change(label Label, id uint64, removes bool) {
 	if label == (Label{}) {
 		return
 	}
-	list := x.further[label]
-	if list == nil {
-		h, n := label.hash(), 0
-		for range x.first.find(h) {
-			n++
-		}
-		if n < firstOfLabel {
-			x.first.add(h, id)
-			return
-		}
-		if x.further == nil {
-			x.further = make(map[Label]*idList)
-		}
-		list = new(idList)
-		x.further[label] = list
+	if x.pending = append(x.pending, labelChange{label, label.hash(), id, removes}); len(x.pending) == pendingLabels {
+		x.flush()
 	}
-	list.add(id)
 }
 
-func (x *labelIndex) remove(label Label, id uint64) {
-	switch list := x.further[label]; {
-	case list == nil || !list.remove(id):
-		x.first.remove(label.hash(), id)
-	case len(list.words) == 0:
-		delete(x.further, label)
+// flush makes the pending changes.
+func (x *labelIndex) flush() {
+	x.prefetch()
+	for i := range x.pending {
+		c := &x.pending[i]
+		list := x.further[c.hash]
+		own := list != nil && list.label == c.label
+		switch {
+		case !c.removes && own:
+			list.add(c.id)
+		case !c.removes && (list != nil || x.first.count(c.hash) < firstOfLabel):
+			x.first.add(c.hash, c.id)
+		case !c.removes:
+			list = &labelList{label: c.label}
+			list.add(c.id)
+			x.further[c.hash] = list
+		case !own || !list.remove(c.id):
+			x.first.remove(c.hash, c.id)
+		case len(list.words) == 0:
+			delete(x.further, c.hash)
+		}
 	}
+	x.pending = x.pending[:0]
+}
+
+// prefetch reads what the pending changes will need. No branch waits for these values, so the processor
+// overlaps the reads.
+func (x *labelIndex) prefetch() {
+	var lists [pendingLabels]*labelList
+	for i := range x.pending {
+		lists[i] = x.further[x.pending[i].hash]
+	}
+	var sum uint64
+	for i := range x.pending {
+		c, list := &x.pending[i], lists[i]
+		if list == nil {
+			sum += x.first.peek(c.hash)
+			continue
+		}
+		sum += list.words[0] + list.words[len(list.words)-1]
+		if list.label.Value != "" {
+			sum += uint64(list.label.Value[0])
+		}
+	}
+	x.fetched = sum
 }
 
 // withLabel returns the tasks that have a label.
 func (m *Machine) withLabel(label Label) *idSet {
-	x := &m.searchIndex.labels
-	found := x.further[label].set()
-	for id := range x.first.find(label.hash()) {
-		if slices.Contains(m.head(id).labels(), label) {
+	x, h, found := &m.searchIndex.labels, label.hash(), new(idSet)
+	if list := x.further[h]; list != nil && list.label == label {
+		found = list.set()
+	}
+	for id := range x.first.find(h) {
+		if t := m.head(id); t != nil && slices.Contains(t.labels(), label) {
 			found.add(id)
+		}
+	}
+	for _, c := range x.pending {
+		switch {
+		case c.label != label:
+		case c.removes:
+			found.remove(c.id)
+		default:
+			found.add(c.id)
 		}
 	}
 	return found
@@ -114,12 +173,8 @@ func (l *idList) remove(id uint64) bool {
 	return true
 }
 
-// set returns the ids of a list, which may be nil.
 func (l *idList) set() *idSet {
 	out := new(idSet)
-	if l == nil {
-		return out
-	}
 	const wordsPerBlock = blockIDs / wordIDs
 	for words := l.words; len(words) > 0; {
 		var mask blockMask
