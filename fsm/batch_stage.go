@@ -216,7 +216,10 @@ func (m *Machine) createNext(b *batchState) {
 	id := rec.first + rec.created
 	rec.created++
 	if rec.created == ch.end() {
-		rec.chunks = rec.chunks[1:]
+		// Snapshots share the array, so it cannot be cleared. Even an empty slice would keep all its chunks alive.
+		if rec.chunks = rec.chunks[1:]; len(rec.chunks) == 0 {
+			rec.chunks = nil
+		}
 		m.countChunk(b, ch, -1)
 	}
 	m.countSpec(id, spec, -1)

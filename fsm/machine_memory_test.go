@@ -61,6 +61,27 @@ func TestBacklogMemory(t *testing.T) {
 	}
 }
 
+// TestBatchMemory: a batch releases its staged specs once their tasks have records.
+func TestBatchMemory(t *testing.T) {
+	const tasks, payload = 6000, 1024
+	w := newTable(t)
+	w.m.Spill(fileSpill(t))
+	fill := func() int64 {
+		b := w.stageMany(tasks, func(int) *fsmpb.TaskSpec { return &fsmpb.TaskSpec{Queue: "q", Payload: make([]byte, payload)} })
+		w.apply(commitCmd(b, tasks, 1))
+		for w.m.batchStates[b].rec.created < tasks {
+			w.apply(tickCmd())
+		}
+		w.log = nil
+		return int64(liveHeap())
+	}
+	before := fill()
+	if per := (fill() - before) / tasks; per > payload/4 {
+		t.Errorf("%d bytes for each task of a batch, want at most %d", per, payload/4)
+	}
+	runtime.KeepAlive(w)
+}
+
 // fileSpill keeps all blocks in a file.
 func fileSpill(tb testing.TB) *Spill {
 	f, err := os.Create(filepath.Join(tb.TempDir(), "blocks"))
