@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"math"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -20,18 +22,44 @@ func (a *app) clusterDigestCommand() *cobra.Command {
 		use: "digest [flags]", short: "Compare the masters' state by the SHA-256 of their snapshots",
 		long: `Ask every master for the SHA-256 of its replicated state and the log index at which it was
 computed. Digests at the same index must be equal, and the exit code is 1 if they are not.
-On a busy cluster each master reports a different index. Use taskraft debug hash to compare
-them at the same index.`,
+On a busy cluster each master reports a different index. The command then compares their
+state hashes at one index instead, as taskraft debug hash does. It warns about every master
+that it could not compare.`,
 		rows: a.dataRows(),
 		run: func(ctx context.Context, _ []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-				return a.compare(ctx, c, a.clusterView(ctx, c).Masters, "SHA256", func(ctx context.Context, m *masterView) (tableView, error) {
-					got, err := c.Digest(ctx, m.Address)
-					return tableView{Index: got.GetIndex(), SHA256: got.GetSha256()}, err
-				})
+				return a.compareDigests(ctx, c, a.clusterView(ctx, c).Masters)
 			})
 		},
 	})
+}
+
+// compareDigests falls back on the state hashes if the digests are of different indexes.
+func (a *app) compareDigests(ctx context.Context, c *client.Client, masters []*masterView) error {
+	digests, err := a.compare(ctx, masters, "SHA256", func(ctx context.Context, m *masterView) (tableView, error) {
+		got, err := c.Digest(ctx, m.Address)
+		return tableView{Index: got.GetIndex(), SHA256: got.GetSha256()}, err
+	})
+	if err != nil {
+		return err
+	}
+	if len(indexesOf(digests)) == 1 {
+		a.warnOfUncompared(digests)
+		return nil
+	}
+	// A digest can take longer than a master keeps a hash, so this needs a fresh index.
+	hashes, _ := a.askTables(ctx, masters, hashAt(c, 0))
+	if indexes := indexesOf(hashes); len(indexes) > 0 {
+		a.info("the digests are of different log indexes: comparing the state hashes at index %d instead", indexes[0])
+		hashes, _ = a.askTables(ctx, masters, hashAt(c, indexes[0]))
+	}
+	if _, differ := judgeTables(hashes); differ {
+		return divergence()
+	}
+	if !a.warnOfUncompared(hashes) {
+		a.info("the state hashes are equal")
+	}
+	return nil
 }
 
 func (a *app) debugHashCommand() *cobra.Command {
@@ -58,10 +86,11 @@ automatically once a second, and this command lets you see the result.`,
 				case last != 0 && at > last:
 					return fail(exitNotFound, "taskraft debug hash", "--at: entry %d has not been applied yet: the last applied entry is %d", at, last)
 				}
-				return a.compare(ctx, c, masters, "HASH", func(ctx context.Context, m *masterView) (tableView, error) {
-					got, err := c.StateHash(ctx, m.Address, at)
-					return tableView{Index: got.GetIndex(), Hash: got.GetHash(), version: m.status.GetVersion()}, err
-				})
+				hashes, err := a.compare(ctx, masters, "HASH", hashAt(c, at))
+				if err == nil {
+					a.warnOfUncompared(hashes)
+				}
+				return err
 			})
 		},
 	})
@@ -94,19 +123,20 @@ type tableView struct {
 
 func (v tableView) sum() string { return v.SHA256 + v.Hash }
 
-// compare prints what each master answers about its table, and fails when two differ
-// that must not, or none answers.
-func (a *app) compare(ctx context.Context, c *client.Client, masters []*masterView, head string,
-	ask func(ctx context.Context, m *masterView) (tableView, error),
-) error {
-	list := show.NewList(a.printer(), "tables", tableView.sum, []show.Column[tableView]{
-		{Head: "NAME", Cell: func(v tableView) string { return v.Name }},
-		{Head: "INDEX", Right: true, Cell: func(v tableView) string { return nonZero(v.Index) }},
-		{Head: head, Full: true, Cell: func(v tableView) string { return v.sum() + v.Error }},
-		{Head: "ADDRESS", Drop: 1, Cell: func(v tableView) string { return v.Address }},
-	})
-	var all []tableView
-	var unseen hidden
+// tableQuery asks one master about its table.
+type tableQuery func(context.Context, *masterView) (tableView, error)
+
+// hashAt asks for the state hash at an index; 0 is the master's latest.
+func hashAt(c *client.Client, index uint64) tableQuery {
+	return func(ctx context.Context, m *masterView) (tableView, error) {
+		got, err := c.StateHash(ctx, m.Address, index)
+		return tableView{Index: got.GetIndex(), Hash: got.GetHash(), version: m.status.GetVersion()}, err
+	}
+}
+
+// askTables returns an answer or an error for each master.
+func (a *app) askTables(ctx context.Context, masters []*masterView, ask tableQuery) (all []tableView, unseen *hidden) {
+	unseen = new(hidden)
 	for _, m := range masters {
 		v := tableView{Error: m.Error}
 		if m.Reachable {
@@ -120,22 +150,70 @@ func (a *app) compare(ctx context.Context, c *client.Client, masters []*masterVi
 		}
 		v.Address, v.Name = m.Address, m.Name
 		all = append(all, v)
+	}
+	return all, unseen
+}
+
+// compare prints and returns what each master answers about its table, and fails when two differ
+// that must not, or none answers.
+func (a *app) compare(ctx context.Context, masters []*masterView, head string, ask tableQuery) ([]tableView, error) {
+	list := show.NewList(a.printer(), "tables", tableView.sum, []show.Column[tableView]{
+		{Head: "NAME", Cell: func(v tableView) string { return v.Name }},
+		{Head: "INDEX", Right: true, Cell: func(v tableView) string { return nonZero(v.Index) }},
+		{Head: head, Full: true, Cell: func(v tableView) string { return v.sum() + v.Error }},
+		{Head: "ADDRESS", Drop: 1, Cell: func(v tableView) string { return v.Address }},
+	})
+	all, unseen := a.askTables(ctx, masters, ask)
+	for _, v := range all {
 		if err := list.Add(v); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	if err := list.Close(); err != nil {
-		return err
+		return nil, err
 	}
 	switch answered, differ := judgeTables(all); {
 	case !answered && unseen.why != nil:
-		return unseen.why
+		return nil, unseen.why
 	case !answered:
-		return fail(exitNoLeader, "taskraft cluster status", "no master answered")
+		return nil, fail(exitNoLeader, "taskraft cluster status", "no master answered")
 	case differ:
-		return fail(exitError, "keep the data directories and report this as a bug", "state divergence: the masters have different state at the same log index")
+		return nil, divergence()
 	}
-	return nil
+	return all, nil
+}
+
+func divergence() error {
+	return fail(exitError, "keep the data directories and report this as a bug", "state divergence: the masters have different state at the same log index")
+}
+
+// indexesOf returns the distinct indexes of the answers, in ascending order.
+func indexesOf(all []tableView) (indexes []uint64) {
+	for _, v := range all {
+		if v.Error == "" {
+			indexes = append(indexes, v.Index)
+		}
+	}
+	slices.Sort(indexes)
+	return slices.Compact(indexes)
+}
+
+// warnOfUncompared names the gaps in answers of one index that show no divergence.
+func (a *app) warnOfUncompared(all []tableView) (warned bool) {
+	sums := make(map[string]bool)
+	for _, v := range all {
+		if v.Error == "" {
+			sums[v.sum()] = true
+			continue
+		}
+		a.warn("%s was not compared: %s", cmp.Or(v.Name, v.Address), v.Error)
+		warned = true
+	}
+	if len(sums) > 1 {
+		a.warn("masters of different versions were not compared, because their hashes may differ: run taskraft cluster digest while the cluster is idle")
+		warned = true
+	}
+	return warned
 }
 
 // judgeTables reports whether any master answered, and whether two differ that are

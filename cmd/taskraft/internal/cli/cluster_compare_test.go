@@ -1,6 +1,76 @@
 package cli
 
-import "testing"
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// hashingMaster has applied the log up to index. Without a state, it knows no hashes.
+type hashingMaster struct {
+	taskraftv1.UnimplementedClusterServiceServer
+	index          uint64
+	state, version string
+}
+
+func (m hashingMaster) GetStateDigest(context.Context, *taskraftv1.GetStateDigestRequest) (*taskraftv1.GetStateDigestResponse, error) {
+	return &taskraftv1.GetStateDigestResponse{Index: m.index, Sha256: fmt.Sprint(m.state, m.index)}, nil
+}
+
+func (m hashingMaster) GetStateHash(_ context.Context, r *taskraftv1.GetStateHashRequest) (*taskraftv1.GetStateHashResponse, error) {
+	if m.state == "" {
+		return nil, errors.New("no hash")
+	}
+	at := cmp.Or(r.GetIndex(), m.index)
+	return &taskraftv1.GetStateHashResponse{Index: at, Hash: fmt.Sprint(m.state, at)}, nil
+}
+
+func TestDigestUnderLoad(t *testing.T) {
+	for want, other := range map[string]hashingMaster{
+		"hashes are equal":           {index: 9, state: "a"},
+		"state divergence":           {index: 9, state: "b"},
+		"versions were not compared": {index: 9, state: "b", version: "2"},
+		"n2 was not compared":        {index: 9},
+	} {
+		var masters []*masterView
+		for i, m := range []hashingMaster{{index: 7, state: "a"}, other} {
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			server := grpc.NewServer()
+			taskraftv1.RegisterClusterServiceServer(server, m)
+			go server.Serve(l)
+			t.Cleanup(server.Stop)
+			masters = append(masters, &masterView{
+				Name: fmt.Sprint("n", i+1), Address: l.Addr().String(), Reachable: true, status: &taskraftv1.GetStatusResponse{Version: m.version},
+			})
+		}
+		c, err := client.New(client.Config{Masters: []string{masters[0].Address}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var stderr strings.Builder
+		a := &app{IO: IO{Out: io.Discard, Err: &stderr}}
+		a.config.output, a.config.callTimeout = "table", time.Minute
+		err = a.compareDigests(t.Context(), c, masters)
+		c.Close()
+		if got := fmt.Sprint(&stderr, err); !strings.Contains(got, want) || (err != nil) != (want == "state divergence") {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
 
 func TestJudgeTables(t *testing.T) {
 	for name, tt := range map[string]struct {
