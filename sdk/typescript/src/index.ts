@@ -32,7 +32,7 @@ export { type OpenTelemetryApi, traceWith } from "./tracing.js";
 export type { Json, Sent } from "./values.js";
 export type { Attempt } from "./worker/attempt.js";
 export type { WorkerEvents } from "./worker/events.js";
-export type { Middleware } from "./worker/runner.js";
+export type { Middleware } from "./worker/middleware.js";
 export { work } from "./worker/work.js";
 export { Worker, type WorkerOptions } from "./worker/worker.js";
 export type { Input } from "./workflow/inputs.js";

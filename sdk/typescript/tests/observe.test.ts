@@ -5,6 +5,7 @@ import { writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 
 import { connect, type Middleware, Permanent, Refused, Snooze, task, TaskDead, traceWith, Unwell, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
@@ -35,6 +36,25 @@ test("middleware wraps handlers, the first outermost", async (t) => {
   assert.deepEqual([await half.run(4), order], ["a(b(2))", ["a half 4", "b half 4"]]);
   await assert.rejects(half.run(3), (e) => e instanceof TaskDead && e.error === "given up\nCaused by: RangeError: odd");
   assert.equal(await nap.run(), "a(b(awake))"); // a middleware cannot turn a wait into a failure
+});
+
+test("a middleware that does not return next() keeps the handler's outcome", async (t) => {
+  const styles: Record<string, Middleware> = {
+    express: (_, __, next) => void next(),
+    koa: async (_, __, next) => void (await next()),
+    outlasting: (_, __, next) => {
+      void next();
+      return setImmediate().then(() => setImmediate("own"));
+    },
+    catching: (_, __, next) => next().catch(() => undefined),
+  };
+  for (const [queue, middleware] of Object.entries(styles)) {
+    const job = task("job", { queue }, (ok: boolean) => setImmediate().then(() => ok || Promise.reject(new Permanent("no"))));
+    const worker = new Worker([job], { log, middleware: [middleware] });
+    t.after(() => worker.stop());
+    assert.equal(await job.run(true), true, queue);
+    assert.equal(await job.run(false).catch((e: TaskDead) => e.error), queue === "catching" ? undefined : "no", queue);
+  }
 });
 
 test("a worker tells of its life", async () => {

@@ -8,7 +8,8 @@ import type { Places } from "../places.js";
 import { shared } from "../shared.js";
 import type { Task } from "../task.js";
 import { Emitter } from "../worker/events.js";
-import { type Middleware, Runner } from "../worker/runner.js";
+import type { Middleware } from "../worker/middleware.js";
+import { Runner } from "../worker/runner.js";
 import { InlineCluster } from "./inline-cluster.js";
 import { InlineMasters } from "./inline-masters.js";
 

@@ -9,14 +9,9 @@ import type { Attempt } from "./attempt.js";
 import type { Emitter } from "./events.js";
 import { type AnyTask, execute, inputOf } from "./execute.js";
 import type { Isolates } from "./isolates.js";
+import { type Middleware, wrap } from "./middleware.js";
 import { failed, parked, type Report, returned, threw } from "./report.js";
 import type { ResultLimit } from "./result-limit.js";
-
-/**
- * Wraps every handler of a worker. `next` runs the rest of the middleware and the handler, and what the middleware
- * returns or throws is the outcome of the attempt. Rethrow what you catch: a handler that waits throws Parked.
- */
-export type Middleware = (input: unknown, attempt: Attempt, next: () => Promise<unknown>) => unknown;
 
 /** @internal Runs the attempts of a worker. */
 export class Runner {
@@ -74,7 +69,7 @@ export class Runner {
     const assignment = isolates && { ...attempt.assignment, ...trace }; // still encrypted: an isolate has its own keys
     const from = (i: number, input: unknown): unknown => {
       if (i < this.middleware.length) {
-        return this.middleware[i]!(input, attempt, async () => from(i + 1, input));
+        return wrap(this.middleware[i]!, input, attempt, () => from(i + 1, input));
       }
       return isolates ? isolates.execute(task, attempt, assignment!) : execute(task, input, attempt);
     };

@@ -14,7 +14,8 @@ import { Identity } from "./identity.js";
 import { Isolates } from "./isolates.js";
 import { Link } from "./link.js";
 import { failed, released, type Report } from "./report.js";
-import { type Middleware, Runner } from "./runner.js";
+import type { Middleware } from "./middleware.js";
+import { Runner } from "./runner.js";
 import { Slots } from "./slots.js";
 import { Starter } from "./starter.js";
 
