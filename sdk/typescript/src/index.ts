@@ -2,7 +2,7 @@
 
 export type { ListOptions } from "./admin/api.js";
 export type { Batches } from "./admin/batches.js";
-export type { Admin, Caller } from "./admin/cluster.js";
+export type { Admin, Caller, Retention } from "./admin/cluster.js";
 export type { DeadFilter, DeadLetters } from "./admin/dead.js";
 export type { EventOptions } from "./admin/events.js";
 export type { Queues, QueueSettings, RateLimit } from "./admin/queues.js";

@@ -179,7 +179,6 @@ test("workers and masters", async () => {
   const { leader, featureLevel } = await client.admin.status();
   assert.deepEqual([leader!.name, (await client.admin.members()).map(({ name }) => name)], ["n1", ["n1"]]);
   assert.equal(await client.admin.finalize(featureLevel, { dryRun: true }), featureLevel);
-  assert.equal(await client.admin.setRetention(50_000), 50_000);
   await assert.rejects(client.admin.removeMember("n9"), Refused);
   await client.submit(call("a", 1, { requestId: "early" }));
   assert.equal(await client.tasks.forgetRequests(["early"]), 1);
@@ -251,4 +250,14 @@ test("a retry takes the options of its call, but not those of the definition", a
   const { state, queue, spec } = await one.retry({ payload, changes: { timeout: 8, runAt: new Date(2020, 0) } });
   assert.deepEqual([state, queue, spec.priority, spec.timeout, spec.maxAttempts], ["READY", "unserved", 7, 8, 6]);
   await one.cancel();
+});
+
+test("setRetention counts the dead letters that it deletes", async () => {
+  const doomed = await client.submitMany([1, 2, 3].map((n) => call("a", n, { queue: "doomed" })));
+  await Promise.all(doomed.map((one) => one.kill()));
+  const { deadLettersDeleted } = await client.admin.setRetention(1, { dryRun: true });
+  assert.ok(deadLettersDeleted >= 2);
+  assert.equal(await client.dead.count({ queue: "doomed" }), 3);
+  assert.deepEqual(await client.admin.setRetention(1), { retainCount: 1, deadLettersDeleted });
+  await client.admin.setRetention(0);
 });

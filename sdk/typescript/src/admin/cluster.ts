@@ -9,6 +9,14 @@ import type { LeaderInfoRecord, MemberRecord, StatusRecord } from "../records.js
 import type { Json } from "../values.js";
 import { checked, named, query } from "./api.js";
 
+/** The effect of a limit on finished records. */
+export interface Retention {
+  /** The limit in effect. */
+  retainCount: number;
+  /** How many dead letters retention deletes because of the change. */
+  deadLettersDeleted: number;
+}
+
 /** The identity and the roles of a client. */
 export interface Caller {
   /** The name that events record for its changes. */
@@ -61,10 +69,12 @@ export class Admin {
     return (await this.#change("POST", "/v1/cluster:finalize", { level, validateOnly: options.dryRun }, request)).feature_level;
   }
 
-  /** Sets how many records of finished tasks the cluster keeps. 0 restores the default. Returns the limit in effect. */
-  async setRetention(count: number, options: RequestOptions = {}): Promise<number> {
-    const request = checked("admin.setRetention()", options);
-    return Number((await this.#change("POST", "/v1/cluster:retention", { retainCount: String(count) }, request)).retain_count);
+  /** Sets how many records of finished tasks the cluster keeps. 0 restores the default. `dryRun` only counts `deadLettersDeleted`. */
+  async setRetention(count: number, options: RequestOptions & { dryRun?: boolean } = {}): Promise<Retention> {
+    const request = checked("admin.setRetention()", options, { dryRun: boolean });
+    const body = { retainCount: String(count), validateOnly: options.dryRun || undefined }; // earlier releases reject the field
+    const answer = await this.#change("POST", "/v1/cluster:retention", body, request);
+    return { retainCount: Number(answer.retain_count ?? 0), deadLettersDeleted: Number(answer.dead_letters_deleted ?? 0) };
   }
 
   /** Sets how long the archive keeps finished tasks, such as "30d". "off" deletes the archive. */
