@@ -1,5 +1,6 @@
 /** Many tasks that are accepted together, and their results as they come. */
 
+import { reasonOf } from "./checks.js";
 import { toSeconds } from "./durations.js";
 import { CannotDecrypt, NotYet, Refused, TaskFailed } from "./errors.js";
 import { bounds, type RequestOptions } from "./limit.js";
@@ -96,7 +97,8 @@ export class Batch<Result> {
 
   /** Cancels what has not ended, and returns how many tasks that were. */
   async cancel(reason = "", options?: RequestOptions): Promise<number> {
-    const answer = await this.#masters.change("POST", `/v1/batches/${this.id}:cancel`, { reason }, bounds("cancel()", options));
+    const body = { reason: reasonOf("cancel", reason) };
+    const answer = await this.#masters.change("POST", `/v1/batches/${this.id}:cancel`, body, bounds("cancel()", options));
     return Number(answer.count ?? 0);
   }
 

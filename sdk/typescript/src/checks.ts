@@ -103,6 +103,12 @@ function problems(options: unknown, shape: Record<string, Rule>): string[] {
   if (typeof options !== "object" || options === null || Array.isArray(options)) {
     return [`options: got ${show(options)}, want an object`];
   }
+  if (abortSignal.accepts(options)) {
+    return ["options: got an AbortSignal, want { signal }"];
+  }
+  if (types.isPromise(options) || types.isMap(options) || types.isDate(options)) {
+    return [`options: got a ${Object.prototype.toString.call(options).slice(8, -1)}, want a plain object`]; // its content may be secret
+  }
   const found: string[] = [];
   for (const [name, value] of Object.entries(options)) {
     if (!Object.hasOwn(shape, name)) {
@@ -112,6 +118,14 @@ function problems(options: unknown, shape: Record<string, Rule>): string[] {
     }
   }
   return found;
+}
+
+/** Returns the reason of a cancellation. Options in its place would not bound the call, and masters reject them. */
+export function reasonOf(method: string, reason: string): string {
+  if (isObject(reason) && !reason.toJSON) {
+    throw new TypeError(`${method}(): got the reason ${show(reason)}, want a string: ${method}(reason, options)`);
+  }
+  return reason;
 }
 
 /** Returns the known option that a name stands for: itself, a similar spelling, or another queue's word for it. */

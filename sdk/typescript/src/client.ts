@@ -149,6 +149,7 @@ export class Client {
     const spec = call.spec();
     if (checking) {
       await checking;
+      limit.signal?.throwIfAborted();
     }
     const span = shared.tracing?.submit({ "taskraft.queue": spec.queue || "default", "taskraft.kind": spec.kind });
     try {

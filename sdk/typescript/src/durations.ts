@@ -3,8 +3,19 @@
 /** Seconds, or text such as "90s", "5m" and "1h 30m". */
 export type Duration = number | string;
 
-const UNITS: Record<string, number> = { ns: 1e-9, us: 1e-6, µs: 1e-6, ms: 1e-3, s: 1, m: 60, h: 3600, d: 86400, w: 604800 };
-const PART = /(\d+(?:\.\d+)?)\s*(ns|us|µs|ms|[smhdw])\s*/g;
+/** The spellings that masters accept, in any case, and their seconds. */
+const UNITS: [RegExp, number][] = [
+  [/^ns$/i, 1e-9],
+  [/^[uµμ]s$/i, 1e-6],
+  [/^(ms|msecs?|milliseconds?)$/i, 1e-3],
+  [/^(s|secs?|seconds?)$/i, 1],
+  [/^m$/, 60], // M may mean a month
+  [/^(mins?|minutes?)$/i, 60],
+  [/^(h|hrs?|hours?)$/i, 3600],
+  [/^(d|days?)$/i, 86400],
+  [/^(w|weeks?)$/i, 604800],
+];
+const PART = /(\d+(?:\.\d+)?|\.\d+)\s*([a-zµμ]+)\s*/gi;
 
 /** Returns the seconds of a duration, or NaN if it is none. */
 export function parseSeconds(value: unknown): number {
@@ -17,7 +28,7 @@ export function parseSeconds(value: unknown): number {
   }
   let sum = 0;
   const rest = text.replace(PART, (_, count: string, unit: string) => {
-    sum += Number(count) * UNITS[unit]!;
+    sum += Number(count) * (UNITS.find(([names]) => names.test(unit))?.[1] ?? NaN);
     return "";
   });
   return text && !rest ? sum : NaN;

@@ -119,7 +119,8 @@ export class Masters {
 
   /** @internal Returns the error of a call whose time is over while it waits for others. */
   late({ seconds }: Limit, maybe = false): NoMaster {
-    return new NoMaster(`no master has answered in time (${this.trouble || `no answer within ${seconds} s`})`, maybe);
+    const why = this.trouble || `${this.wires[this.at]!.address.text}: no answer within ${seconds} s`;
+    return new NoMaster(`no master has answered in time (${why})`, maybe);
   }
 
   /** Closes the connections that nobody uses. Later calls open new ones. */

@@ -2,6 +2,7 @@
 
 import { type Call, checkInputs } from "./call.js";
 import { shared } from "./shared.js";
+import { checkSpecs } from "./spec-checks.js";
 
 /** A database's SQL dialect. MariaDB is "mysql". */
 export type Dialect = "postgres" | "mysql" | "sqlite";
@@ -16,7 +17,8 @@ const PLACEHOLDERS: Record<Dialect, string> = { postgres: "$1", mysql: "?", sqli
 
 /**
  * Returns the statement that adds a task to the transactional outbox. Execute it in your transaction, with any
- * driver, and the task exists if and only if the transaction commits.
+ * driver, and the task exists if and only if the transaction commits. Throws Refused for an unknown option or a value
+ * out of range, which the relay would find only after the commit.
  */
 export async function outboxInsert(dialect: Dialect, call: Call<unknown>): Promise<Statement> {
   if (!Object.hasOwn(PLACEHOLDERS, dialect)) {
@@ -27,6 +29,7 @@ export async function outboxInsert(dialect: Dialect, call: Call<unknown>): Promi
     throw new TypeError("outboxInsert(): a task in the outbox cannot have a requestId or afterItems");
   }
   const spec = call.spec();
+  checkSpecs({ "": JSON.parse(JSON.stringify(spec)) }, Infinity); // only the masters know their limit on payloads
   const span = shared.tracing?.submit({ "taskraft.queue": spec.queue || "default", "taskraft.kind": spec.kind });
   span?.end();
   const sql = `INSERT INTO taskraft_outbox (task) VALUES (${PLACEHOLDERS[dialect]})`;

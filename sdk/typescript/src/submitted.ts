@@ -2,7 +2,7 @@
 
 import { type Call, checkInputs } from "./call.js";
 import { type Changes, changesRule, toChanges, withOptionsOf } from "./changes.js";
-import { boolean, requireOptions, rule, type Shape, strict, text } from "./checks.js";
+import { boolean, reasonOf, requireOptions, rule, type Shape, strict, text } from "./checks.js";
 import { type Duration, toSeconds } from "./durations.js";
 import { Refused } from "./errors.js";
 import { follow, type FollowOptions, type Update } from "./follow.js";
@@ -142,14 +142,15 @@ export class Submitted<Result> {
   }
 
   /** Cancels the task; a running one is told to stop. false: it had ended already. */
-  cancel(reason = "", options?: RequestOptions): Promise<boolean> {
-    return unlessFinished(this.#masters.change("POST", `/v1/tasks/${this.id}:cancel`, { reason }, bounds("cancel()", options)));
+  async cancel(reason = "", options?: RequestOptions): Promise<boolean> {
+    const body = { reason: reasonOf("cancel", reason) };
+    return unlessFinished(this.#masters.change("POST", `/v1/tasks/${this.id}:cancel`, body, bounds("cancel()", options)));
   }
 
   /** Moves a waiting task to the dead-letter queue. false: it had finished already. */
   async kill(reason = "", options: RequestOptions = {}): Promise<boolean> {
     requireOptions("kill()", options, REQUEST);
-    return unlessFinished(this.#masters.change("POST", `/v1/tasks/${this.id}:kill`, { reason }, options));
+    return unlessFinished(this.#masters.change("POST", `/v1/tasks/${this.id}:kill`, { reason: reasonOf("kill", reason) }, options));
   }
 
   /** Runs a DEAD or CANCELLED task again, with new attempts. */

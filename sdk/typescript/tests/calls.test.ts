@@ -81,11 +81,12 @@ test("inline mode rejects what a master rejects", async (t) => {
   t.after(tasks.close);
   const options: object[] = [
     ...[100, 101, 1.5].map((priority) => ({ priority })),
-    ...[0, -1, "300d", 86_400_000, "soon"].map((delay) => ({ delay })),
-    ...["a.b-c_1", "emailQueue"].map((queue) => ({ queue })),
+    ...[0, -1, "300d", 86_400_000, "soon", "90 min", "2 Days", "1M", ".5s"].map((delay) => ({ delay })),
+    ...["a.b-c_1", "emailQueue", "_a"].map((queue) => ({ queue })),
     ...[[1, 1], [2, 1], [0, 1]].map((backoff) => ({ backoff })),
     ...["attempts", "jobId", "max_attempts", "maxAttempts", "timeout", "retain", "expiresIn"].flatMap((name) => [{ [name]: 0 }, { [name]: 3 }]),
     { uniqueKey: "k".repeat(129) },
+    { uniqueKey: 5 },
     { uniqueUntil: "start" },
     { labels: { a: "v".repeat(257) } },
     { delay: 1, runAt: new Date() },
@@ -255,4 +256,11 @@ test("events stop at another cluster", async (t) => {
   const events = new Client({ masters: [mock.address] }).events()[Symbol.asyncIterator]();
   assert.equal((await events.next()).value?.cursor, "5.1");
   await assert.rejects(events.next(), { reason: "COMPACTED" });
+});
+
+test("submits to a silent master give up with its address", async (t) => {
+  const { address } = await open(t, Mock.open(() => NEVER));
+  const client = new Client({ masters: [address] });
+  const named = (e: Error): boolean => e instanceof NoMaster && e.message.includes(address);
+  await Promise.all([0.05, 0.2, 0.3].map((timeout) => assert.rejects(client.submit(call("a"), { timeout }), named)));
 });

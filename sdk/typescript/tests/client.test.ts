@@ -238,6 +238,8 @@ test("the outbox's row is a task", async () => {
   const { id } = await client.masters.change("POST", "/v1/tasks", values[0]); // the relay reads it as this route does
   assert.deepEqual([await client.task(id).result(), (await client.task(id).get()).spec.maxAttempts], [{ twice: 42 }, 7]);
   await assert.rejects(outboxInsert("sqlite", call("a", 1, { requestId: "mine" })), /cannot have a requestId/);
+  await assert.rejects(outboxInsert("sqlite", call("a", 1, { priority: 1000 })), /priority: got 1000/);
+  await assert.rejects(outboxInsert("sqlite", call("a", 1, { attempts: 3 } as never)), /attempts: unknown field/);
   await assert.rejects(outboxInsert("oracle" as never, call("a")), /want postgres, mysql or sqlite/);
 });
 
@@ -250,6 +252,28 @@ test("a retry takes the options of its call, but not those of the definition", a
   const { state, queue, spec } = await one.retry({ payload, changes: { timeout: 8, runAt: new Date(2020, 0) } });
   assert.deepEqual([state, queue, spec.priority, spec.timeout, spec.maxAttempts], ["READY", "unserved", 7, 8, 6]);
   await one.cancel();
+});
+
+test("arguments in the wrong place are reported", async () => {
+  const options = { timeout: 1 } as never;
+  await assert.rejects(client.task(1).cancel(options), /cancel\(reason, options\)/);
+  await assert.rejects(client.task(1).kill(options), /kill\(reason, options\)/);
+  await assert.rejects((await client.batch([])).cancel(options), /cancel\(reason, options\)/);
+  await assert.rejects(client.task(1).get(AbortSignal.abort() as never), /want \{ signal \}/);
+  await assert.rejects(client.dead.retry(Promise.resolve({ queue: "none" }) as never), /got a Promise/);
+  await assert.rejects(client.dead.retry(new Map([["queue", "none"]]) as never), /got a Map/);
+});
+
+test("a name of dots is not a path", async () => {
+  await assert.rejects(client.queues.get(".."), (e) => e instanceof Refused && e.reason !== "");
+});
+
+test("a signal that fires during an asynchronous schema check aborts the submit", async () => {
+  const input = { "~standard": { version: 1, vendor: "test", validate: async (value: unknown) => ({ value }) } } as const;
+  const controller = new AbortController();
+  const submitting = task("checked", { input }, () => 0).submit(1, { signal: controller.signal });
+  controller.abort();
+  await assert.rejects(submitting, { name: "AbortError" });
 });
 
 test("setRetention counts the dead letters that it deletes", async () => {

@@ -141,7 +141,7 @@ test("mistakes that a working program may have are warned of", async (t) => {
     [() => failing.submit("undefined", js({ delay: 5000, jobId: "a" })), /"jobId" is ignored here: want task.using\(\{ requestId:/],
     [() => failing.submit("undefined", js({ delay: 5000, lifo: true })), /unknown option "lifo"/],
     [() => assert.rejects(hopeless.run(undefined, js({ timeout: null })), TaskDead), /timeout: got null/],
-    [() => new Worker([mail], js({ drainTimeout: "30 seconds", log: handler })).stop(), /drainTimeout: got '30 seconds'/],
+    [() => new Worker([mail], js({ drainTimeout: "half a minute", log: handler })).stop(), /drainTimeout: got 'half a minute'/],
     [() => new Worker([mail], { log: handler }).stop(js(true)), /^stop\(\): true is ignored: want an AbortSignal/],
     [() => client.task(1).result(js(5)).catch(() => undefined), /result\(\): options: got 5, want an object/],
     [() => client.batch([], js({ onDead: [] })), /batch\(\): unknown option "onDead": want one of /],

@@ -36,7 +36,7 @@ export function named(name: string): string {
   if (typeof name !== "string" || name === "") {
     throw new TypeError(`got ${name === "" ? "an empty name" : typeof name}, want a name`);
   }
-  return encodeURIComponent(name);
+  return name === "." || name === ".." ? "%2E".repeat(name.length) : encodeURIComponent(name);
 }
 
 /** @internal Returns an id as a number. An id from a URL or a database may be a string. */

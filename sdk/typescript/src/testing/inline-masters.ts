@@ -4,7 +4,7 @@ import { NotYet, Refused, TaskraftError } from "../errors.js";
 import { Limit, type RequestOptions } from "../limit.js";
 import { after, onAbort } from "../pause.js";
 import type { Json } from "../values.js";
-import { checkSpecs } from "./inline-checks.js";
+import { checkSpecs } from "../spec-checks.js";
 import type { InlineCluster } from "./inline-cluster.js";
 
 /** @internal */

@@ -292,5 +292,9 @@ export class Attempt {
 }
 
 function toBytes(text: string | Uint8Array): Uint8Array {
-  return ArrayBuffer.isView(text) ? text : Buffer.from(text);
+  try {
+    return ArrayBuffer.isView(text) ? text : Buffer.from(text);
+  } catch {
+    throw new TypeError(`output: got a value of the type ${typeof text}, want a string or a Uint8Array`);
+  }
 }

@@ -1,10 +1,10 @@
-/** What a master checks in a submitted task, so that a test in inline mode fails where production would. */
+/** What a master checks in a submitted task, for where none sees it in time: in inline mode and in the outbox. */
 
-import { show } from "../checks.js";
-import { parseSeconds } from "../durations.js";
-import { Refused } from "../errors.js";
-import { FIELDS } from "../records.js";
-import type { Json } from "../values.js";
+import { show } from "./checks.js";
+import { parseSeconds } from "./durations.js";
+import { Refused } from "./errors.js";
+import { FIELDS } from "./records.js";
+import type { Json } from "./values.js";
 
 const DAY = 86400;
 const YEAR = 365 * DAY;
@@ -19,7 +19,7 @@ const seconds = (least: number, most: number): Check => (value) =>
   !(parseSeconds(value) >= least && parseSeconds(value) <= most) && `got ${show(value)}, want ${least} to ${most} seconds`;
 
 const text = (most: number): Check => (value) =>
-  (typeof value !== "string" || Buffer.byteLength(value) > most) && `got ${show(value)}, want a string of at most ${most} bytes`;
+  ((typeof value !== "string" && !Number.isInteger(value)) || Buffer.byteLength(String(value)) > most) && `got ${show(value)}, want a string of at most ${most} bytes`;
 
 const labels: Check = (given) => {
   const entries = Object.entries(given);
@@ -30,7 +30,7 @@ const labels: Check = (given) => {
 const pause = seconds(0.001, 30 * DAY);
 
 const CHECKS: Record<string, Check> = {
-  queue: (name) => !/^[a-z0-9_.-]{0,64}$/.test(name) && `got ${show(name)}, want 1 to 64 of the characters a-z 0-9 _ . -`,
+  queue: (name) => !/^([a-z0-9][a-z0-9_.-]{0,63})?$/.test(name) && `got ${show(name)}, want 1 to 64 of the characters a-z 0-9 _ . -, first a letter or digit`,
   kind: text(128),
   request_id: text(128),
   unique_key: text(128),
