@@ -61,7 +61,7 @@ export class Limit {
         giveUp();
       }
     };
-    let disarm = after(this.seconds, look);
+    let disarm = after(this.end - now(), look);
     const ignore = onAbort(this.signal, giveUp);
     return () => {
       disarm();

@@ -5,7 +5,7 @@ import { setImmediate } from "node:timers";
 import { Refused } from "./errors.js";
 import { Limit } from "./limit.js";
 import type { Masters } from "./masters.js";
-import { now, Trigger } from "./pause.js";
+import { after, now, Trigger } from "./pause.js";
 import type { Json } from "./values.js";
 
 export const MAX_TASKS = 1000; // in one request
@@ -15,6 +15,9 @@ export const MAX_BYTES = 900 << 10; // of one request, which may have 1 MiB
 // request of others.
 const FAST = 0.01; // seconds
 const MAX_REQUESTS = 4;
+
+// Most submits end within this many seconds. Until then they share one timer.
+const UNWATCHED = 0.1;
 
 /** Reasons that no single task of a request causes. */
 const GENERAL = /^(|DISK_LOW|MEMORY_LOW|TOO_MANY_CALLS|CALL_.*)$/;
@@ -40,7 +43,7 @@ interface Request {
 class Submit {
   request: Request | undefined;
   over = false;
-  dismiss: () => void = () => undefined;
+  dismiss: (() => void) | undefined;
 
   constructor(
     readonly spec: string,
@@ -51,7 +54,7 @@ class Submit {
 
   end(): this {
     this.over = true;
-    this.dismiss();
+    this.dismiss?.();
     return this;
   }
 }
@@ -64,6 +67,8 @@ export class Submitter {
   #took = 0; // by the one that ended last
   #progress = -Infinity; // when one last succeeded
   #planned = false;
+  #unwatched: Submit[] = [];
+  #disarm: (() => void) | undefined; // their timer
 
   constructor(readonly masters: Masters) {}
 
@@ -71,10 +76,20 @@ export class Submitter {
   submit(spec: string, limit: Limit): Promise<Receipt> {
     return new Promise((resolve, reject) => {
       const submit = new Submit(spec, limit, resolve, reject);
-      submit.dismiss = limit.watch(() => this.#giveUp(submit), () => (submit.request ? -Infinity : this.#progress));
+      if (limit.signal || limit.seconds <= UNWATCHED) {
+        this.#watch(submit);
+      } else if (this.#unwatched.push(submit) === 1) {
+        this.#disarm = after(UNWATCHED, () => this.#unwatched.splice(0).forEach((one) => this.#watch(one)));
+      }
       this.#queue.push(submit);
       this.#plan();
     });
+  }
+
+  #watch(submit: Submit): void {
+    if (!submit.over) {
+      submit.dismiss = submit.limit.watch(() => this.#giveUp(submit), () => (submit.request ? -Infinity : this.#progress));
+    }
   }
 
   #giveUp(submit: Submit): void {
@@ -127,6 +142,10 @@ export class Submitter {
     this.#requests++;
     await this.#send(submits);
     this.#requests--;
+    this.#unwatched = this.#unwatched.filter((submit) => !submit.over);
+    if (this.#unwatched.length === 0) {
+      this.#disarm?.();
+    }
     this.#took = now() - began;
     this.#plan();
   }

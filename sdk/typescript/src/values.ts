@@ -39,7 +39,13 @@ export function encode(value: unknown, what = "a value"): string | undefined {
   if (text === undefined && value !== undefined) {
     throw new TypeError(`a ${typeof value} has no form in JSON`);
   }
-  return text === undefined ? undefined : Buffer.from(text).toString("base64");
+  return text === undefined ? undefined : toBase64(text);
+}
+
+const scratch = Buffer.alloc(4096); // creating a Buffer costs more than encoding a short text
+
+function toBase64(text: string): string {
+  return 3 * text.length <= scratch.length ? scratch.toString("base64", 0, scratch.write(text)) : Buffer.from(text).toString("base64");
 }
 
 /** Reads JSON in base64. A person may have written it, so no content type is JSON's, too. */
