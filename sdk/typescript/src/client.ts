@@ -26,7 +26,6 @@ import { type ClustersFile, Places } from "./places.js";
 import type { EventRecord } from "./records.js";
 import { fromEnvironment, SETTINGS, type Settings } from "./settings.js";
 import { shared } from "./shared.js";
-import { specText } from "./spec-text.js";
 import { type SendSignalOptions, Submitted, toSignal } from "./submitted.js";
 import type { Task } from "./task.js";
 import type { Json, Sent } from "./values.js";
@@ -154,7 +153,7 @@ export class Client {
     }
     const span = shared.tracing?.submit({ "taskraft.queue": spec.queue || "default", "taskraft.kind": spec.kind });
     try {
-      const text = specText(span ? { ...span.fields, ...spec } : spec);
+      const text = JSON.stringify(span ? { ...span.fields, ...spec } : spec);
       // Positions would refer to the tasks of other callers.
       const alone = spec.afterItems || spec.after_items;
       const sending = alone ? masters.change("POST", "/v1/tasks", text, { limit }) : masters.submitter.submit(text, limit);

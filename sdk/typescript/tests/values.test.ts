@@ -12,7 +12,6 @@ import { z } from "zod";
 import { call, fromEnvironment, task } from "taskraft";
 import { cut } from "../dist/describe.js";
 import { addressesOf, pinOf, withToken } from "../dist/settings.js";
-import { specText } from "../dist/spec-text.js";
 import { crc32c, pinOfToken, PREFIX, toBase32 } from "../dist/token.js";
 import { decode, encode } from "../dist/values.js";
 import { Attempt } from "../dist/worker/attempt.js";
@@ -181,15 +180,6 @@ test("a handler that does not end keeps its slot", () => {
   assert.equal(table.room(), 0);
   assert.deepEqual(table.excess(table.take([third])), [third]);
   assert.deepEqual(table.held(), ["1", "2", "3", "4"]);
-});
-
-test("the JSON of a submit has nothing of the previous one", () => {
-  const needs = { gpu: 1 };
-  const fields = [{}, { queue: "a" }, { queue: "b" }, { runAt: undefined }, { needs }, { payload: undefined }, { payload: '"' }];
-  for (const one of fields.flatMap((first) => fields.flatMap((second) => [first, first, second]))) {
-    const spec = { kind: "k", payload: encode(needs.gpu++), ...one };
-    assert.deepEqual(JSON.parse(specText(spec)), JSON.parse(JSON.stringify(spec)));
-  }
 });
 
 test("texts around the size of the encoder's buffer stay whole", () => {
