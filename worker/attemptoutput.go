@@ -26,6 +26,7 @@ type attemptOutput struct {
 	sent    uint64                    // offset behind what was sent on this stream
 	ended   bool                      // the attempt writes no more
 	endSent bool                      // on this stream
+	paid    bool                      // credit was taken for the output that goes with the report
 
 	up  upload
 	ctx context.Context // the handler's; nil once the attempt has finished

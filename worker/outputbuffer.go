@@ -24,6 +24,7 @@ const (
 
 	// The last output of an attempt is sent with its report, faster than the rest
 	// as long as there is credit: it grows by creditRate, in bytes a second.
+	// Without credit it is uploaded before the report.
 	maxCredit  = 2 << 20
 	creditRate = 2 << 20
 
@@ -135,15 +136,23 @@ func (b *outputBuffer) collect(m *taskraftv1.WorkerMessage) {
 func (b *outputBuffer) appendLast(o *attemptOutput, out []*taskraftv1.OutputChunk) ([]*taskraftv1.OutputChunk, int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if !o.paid && !b.pay(o) && !o.up.complete {
+		o.sent = o.next
+	}
+	o.paid = false
+	return o.appendUnsent(out, maxKeep)
+}
+
+// pay takes the credit for an attempt's unsent output, if there is enough. Called with mu held.
+func (b *outputBuffer) pay(o *attemptOutput) bool {
 	now := time.Now()
 	b.credit = min(b.credit+int(now.Sub(b.creditAt).Seconds()*creditRate), maxCredit)
 	b.creditAt = now
-	if unsent := min(o.next-o.sent, uint64(o.bytes)); b.credit < int(unsent) && !o.up.complete {
-		o.sent = o.next
+	unsent := int(min(o.next-o.sent, uint64(o.bytes)))
+	if o.paid = b.credit >= unsent; o.paid {
+		b.credit -= unsent
 	}
-	out, n := o.appendUnsent(out, maxKeep)
-	b.credit = max(b.credit-n, 0)
-	return out, n
+	return o.paid
 }
 
 // end notes that an attempt writes no more.

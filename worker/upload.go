@@ -157,7 +157,8 @@ func (o *attemptOutput) flush(t *Task, r report) report {
 		return r
 	}
 	o.ended = true
-	if o.next == 0 || !u.active && !b.streamless || inResult && len(o.chunks) > 0 && o.chunks[0].GetOffset() <= u.stored {
+	byStream := !u.active && !b.streamless && (u.complete || b.uploads == nil || b.pay(o))
+	if o.next == 0 || byStream || inResult && len(o.chunks) > 0 && o.chunks[0].GetOffset() <= u.stored {
 		return r // the rest goes with the report
 	}
 	if u.active && u.closed { // it lacks the newest output

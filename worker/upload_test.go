@@ -120,3 +120,15 @@ func TestOutputInTheResultNeedsNoCall(t *testing.T) {
 		}
 	})
 }
+
+func TestOutputWithoutCreditIsUploaded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newUploadRig(t, false, 1<<20)
+		r.buffer.credit = 0
+		close(r.answer)
+		<-r.run([]byte("hi"), "")
+		if r.sendLast(); string(r.got.output) != "hi" || !r.got.ended {
+			t.Errorf("%q arrived, ended %v", r.got.output, r.got.ended)
+		}
+	})
+}
