@@ -131,6 +131,8 @@ type OutputSearch struct {
 	Filter     string // selects the tasks, as for [Client.List]
 	// PageTimeout limits each of the calls that the search makes. The default is no limit.
 	PageTimeout time.Duration
+	// Warn, if set, is called once for each reason why lines may be missing.
+	Warn func(warning string)
 }
 
 // SearchOutput iterates over the lines of stored output that contain a text, newest task first. It is a
@@ -138,6 +140,7 @@ type OutputSearch struct {
 func (c *Client) SearchOutput(ctx context.Context, s OutputSearch, opts ...ReadOption) iter.Seq2[*taskraftv1.OutputLine, error] {
 	const op = "search output"
 	o := readOptionsOf(taskraftv1.Consistency_STALE, opts)
+	warned := map[string]bool{}
 	return pages(func(token string) ([]*taskraftv1.OutputLine, string, error) {
 		if bad := checkText(nil, "text", s.Text, "filter", s.Filter); bad != nil {
 			return nil, "", invalid(op, bad...)
@@ -153,6 +156,10 @@ func (c *Client) SearchOutput(ctx context.Context, s OutputSearch, opts ...ReadO
 				Text: s.Text, Filter: s.Filter, IgnoreCase: s.IgnoreCase, PageSize: listPage, PageToken: token, Consistency: o.consistency, MinIndex: o.minIndex,
 			})
 		})
+		if w := resp.GetWarning(); w != "" && s.Warn != nil && !warned[w] {
+			warned[w] = true
+			s.Warn(w)
+		}
 		return resp.GetLines(), resp.GetNextPageToken(), err
 	})
 }

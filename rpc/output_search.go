@@ -1,13 +1,17 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/output"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -17,6 +21,11 @@ const (
 	maxGrepText = 1024
 )
 
+const (
+	incompleteOutput = "this master has not caught up with the output of the other masters, so lines may be missing: try again later"
+	gapsInOutput     = "the stored output of some tasks has gaps, so lines may be missing: see --keep-output and --complete-output"
+)
+
 // outputSearch finds one page of lines. It continues with the tasks below tasks.before, and in the one
 // directly below at mark.
 type outputSearch struct {
@@ -24,6 +33,7 @@ type outputSearch struct {
 	mark     output.Mark
 	grep     output.Grep
 	searched uint64
+	warning  string
 }
 
 // SearchOutput returns one page of the lines of stored output that contain a text.
@@ -37,7 +47,7 @@ func (s *Server) SearchOutput(ctx context.Context, req *taskraftv1.SearchOutputR
 			read:   leader.ReadOptions{Level: v.consistency(req.GetConsistency(), leader.Stale), MinIndex: req.GetMinIndex()},
 			filter: v.filter(req.GetFilter()), mine: seenBy(ctx, rights.Read), size: scanTasks,
 		},
-		grep: output.Grep{Text: req.GetText(), IgnoreCase: req.GetIgnoreCase(), Limit: v.pageSize(req.GetPageSize()), Until: time.Now().Add(grepFor)},
+		grep: output.Grep{Text: req.GetText(), IgnoreCase: req.GetIgnoreCase(), Limit: v.pageSize(req.GetPageSize())},
 	}
 	scope := fmt.Sprintln(req.GetText(), req.GetIgnoreCase(), req.GetFilter())
 	v.numbersToken(req.GetPageToken(), scope, &q.tasks.before, &q.mark.Fence, &q.mark.Offsets[0], &q.mark.Offsets[1])
@@ -48,7 +58,7 @@ func (s *Server) SearchOutput(ctx context.Context, req *taskraftv1.SearchOutputR
 	if err != nil {
 		return nil, s.statusOf(err)
 	}
-	out := &taskraftv1.SearchOutputResponse{Searched: q.searched, Position: s.position(q.tasks.position)}
+	out := &taskraftv1.SearchOutputResponse{Searched: q.searched, Position: s.position(q.tasks.position), Warning: cmp.Or(q.warning, q.tasks.warning)}
 	for _, l := range q.grep.Lines {
 		out.Lines = append(out.Lines, &taskraftv1.OutputLine{
 			Task: l.Task, Fence: l.Fence, Attempt: l.Attempt, Stream: taskraftv1.OutputStream(l.Stream), Text: l.Text,
@@ -65,10 +75,17 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 	if err != nil {
 		return false, err
 	}
+	if !reader.CatchUp(ctx) {
+		q.warning = incompleteOutput
+	}
+	q.grep.Until = time.Now().Add(grepFor)
 	for {
 		q.tasks.tasks = nil
 		if err := s.search(ctx, &q.tasks); err != nil {
 			return false, err
+		}
+		if q.warning == "" {
+			q.warning = s.whyUnstored(ctx, q.tasks.tasks)
 		}
 		for i, t := range q.tasks.tasks {
 			if q.tasks.before != t.GetId()+1 {
@@ -81,6 +98,10 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 			if err != nil {
 				return false, err
 			}
+			// A view that begins at a mark lacks what is before it.
+			if q.mark == (output.Mark{}) && slices.ContainsFunc(view.Attempts(), func(a output.Attempt) bool { return a.Missing > 0 }) {
+				q.warning = cmp.Or(q.warning, gapsInOutput)
+			}
 			var done bool
 			if q.mark, done, err = q.grep.Search(ctx, view, q.mark); !done {
 				return true, err
@@ -92,4 +113,27 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 			return more, nil
 		}
 	}
+}
+
+// whyUnstored names a setting that keeps the output of some of these tasks from being stored; "" if none does.
+func (s *Server) whyUnstored(ctx context.Context, tasks []*taskraftv1.Task) (why string) {
+	// The search has just read the table, and its result stands without an explanation.
+	_, _ = s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
+		for _, t := range tasks {
+			switch q := m.Queue(t.GetSpec().GetQueue()); {
+			case t.GetSpec().GetCompleteOutput():
+				continue
+			case m.FeatureLevel() < feature.Output:
+				why = fmt.Sprintf("output is not stored below feature level %d: see taskraft cluster finalize", feature.Output)
+			case m.ArchiveFor() == 0:
+				why = "only complete output is stored while the archive is off: see taskraft cluster retention --archive"
+			case q != nil && q.Settings.KeepOutput != nil && *q.Settings.KeepOutput == 0:
+				why = fmt.Sprintf("queue %s stores only complete output: see taskraft queue set --keep-output", t.GetSpec().GetQueue())
+			default:
+				continue
+			}
+			return
+		}
+	})
+	return why
 }

@@ -141,3 +141,22 @@ func TestSearchOutputNeedsRead(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestSearchOutputWarnsOfGaps(t *testing.T) {
+	m := startMaster(t)
+	if _, err := m.UpdateQueue(t.Context(), &v1.UpdateQueueRequest{Name: "q", Settings: &v1.QueueSettings{KeepOutput: new(uint64(1024))}}); err != nil {
+		t.Fatal(err)
+	}
+	id := submit(t, m, &v1.TaskSpec{Queue: "q"})
+	fence := pull(t, m, "w", 1, "q").GetFence()
+	for _, offset := range []uint64{0, 5000} {
+		chunk := &v1.OutputChunk{Task: id, Fence: fence, Offset: offset, Stream: v1.OutputStream_STDOUT, Data: []byte("line\n")}
+		if _, err := m.WriteOutput(t.Context(), &v1.WriteOutputRequest{WorkerId: "w", BootId: "w-boot", Output: []*v1.OutputChunk{chunk}}); err != nil {
+			t.Fatal(err)
+		}
+		page, err := m.SearchOutput(t.Context(), &v1.SearchOutputRequest{Text: "absent"})
+		if err != nil || strings.Contains(page.GetWarning(), "gaps") != (offset > 0) {
+			t.Errorf("after a write at %d: %v, %v", offset, page, err)
+		}
+	}
+}

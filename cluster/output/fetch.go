@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// catchUpWithin is how long a page of a search waits for missed blocks.
+const catchUpWithin = 2 * time.Second
+
 // keepFetching fetches the blocks that this master has missed. That also fills a new master.
 func (s *Store) keepFetching(ctx context.Context) {
 	compared := map[string]time.Time{}
@@ -16,7 +19,7 @@ func (s *Store) keepFetching(ctx context.Context) {
 			if time.Since(compared[p.ID]) < s.cfg.FetchEvery {
 				continue
 			}
-			if err := s.fetchFrom(ctx, p); err != nil {
+			if err := s.fetchOffers(ctx, p.files(ctx)); err != nil {
 				s.cfg.Logger.Debug("output not fetched", slog.String("peer", p.ID), slog.Any("err", err))
 				continue
 			}
@@ -32,17 +35,46 @@ type offer struct {
 	blocks, next uint64
 }
 
-func (s *Store) fetchFrom(ctx context.Context, p Peer) error {
-	var offers []offer
-	horizon, err := p.list(ctx, opFiles, 0, func(id fileID, d *decoder) {
-		offers = append(offers, offer{id, int64(d.number()), d.number(), min(d.number(), fileBlocks)})
+func (p Peer) files(ctx context.Context) answer {
+	a := answer{from: p}
+	a.horizon, a.err = p.list(ctx, opFiles, 0, func(id fileID, d *decoder) {
+		a.offers = append(a.offers, offer{id, int64(d.number()), d.number(), min(d.number(), fileBlocks)})
 	})
-	if err != nil {
-		return err
+	return a
+}
+
+// CatchUp fetches what this master has missed, for a search, which cannot ask the peers about every task. It
+// gives up after a few seconds, and reports whether this master now has what a majority has stored.
+func (r *Reader) CatchUp(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
+	defer cancel()
+	var answers []answer
+	whole := r.askAll(ctx, func(p Peer) answer { return p.files(ctx) }, func(a answer) { answers = append(answers, a) })
+	for _, a := range answers {
+		if a.offers = slices.DeleteFunc(a.offers, r.s.covers); len(a.offers) == 0 {
+			continue
+		}
+		_, err := onDisk(ctx, r.s, func() (any, error) { return nil, r.s.fetchOffers(ctx, a) })
+		whole = whole && err == nil && r.s.Stats().Err == nil
 	}
-	s.LostBefore(horizon)
-	for _, o := range slices.Backward(offers) {
-		if err := s.fetchFile(ctx, p, o); err != nil {
+	return whole
+}
+
+// covers reports whether this master has every block of an offered file. It needs no disk.
+func (s *Store) covers(o offer) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := s.files[o.id]
+	return f != nil && f.blocks == f.next && f.next >= o.next
+}
+
+func (s *Store) fetchOffers(ctx context.Context, a answer) error {
+	if a.err != nil {
+		return a.err
+	}
+	s.LostBefore(a.horizon)
+	for _, o := range slices.Backward(a.offers) {
+		if err := s.fetchFile(ctx, a.from, o); err != nil {
 			return err
 		}
 	}

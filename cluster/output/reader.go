@@ -47,11 +47,18 @@ func (s *Store) NewReader() *Reader { return &Reader{s: s, failed: map[string]bo
 func (r *Reader) AskPeers(ctx context.Context, task uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
+	return r.askAll(ctx, func(p Peer) answer { return p.extents(ctx, task) }, func(a answer) {
+		r.remote, r.horizon = append(r.remote, a.found...), max(r.horizon, a.horizon)
+	})
+}
+
+// askAll asks the peers concurrently, passes their answers to take, and reports whether a majority has answered.
+func (r *Reader) askAll(ctx context.Context, ask func(Peer) answer, take func(answer)) bool {
 	peers, voters := r.s.cfg.Peers(), 0
 	answers := make(chan answer, len(peers))
 	for _, p := range peers {
 		voters, r.failed[p.ID] = voters+int(bit(p.Voter)), true
-		go func() { answers <- p.extents(ctx, task) }() // not awaited: sending to a frozen master outlasts ctx
+		go func() { answers <- ask(p) }() // not awaited: sending to a frozen master outlasts ctx
 	}
 	need := quorumOf(voters)
 	var late <-chan time.Time
@@ -61,7 +68,8 @@ func (r *Reader) AskPeers(ctx context.Context, task uint64) bool {
 			if a.err != nil {
 				continue
 			}
-			r.remote, r.horizon, r.failed[a.from.ID] = append(r.remote, a.found...), max(r.horizon, a.horizon), false
+			take(a)
+			r.failed[a.from.ID] = false
 			if need -= int(bit(a.from.Voter)); need == 0 {
 				late = time.After(askOthersWithin)
 			}
@@ -74,10 +82,11 @@ func (r *Reader) AskPeers(ctx context.Context, task uint64) bool {
 	return need <= 0
 }
 
-// answer is what a peer has of a task.
+// answer is what a peer has of a task, or which files it has.
 type answer struct {
 	from    Peer
 	found   []source
+	offers  []offer
 	horizon int64
 	err     error
 }

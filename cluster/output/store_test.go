@@ -255,3 +255,22 @@ func TestDamageIsRepaired(t *testing.T) {
 		})
 	}
 }
+
+func TestCatchUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, data := newGroup(t, 3, nil), noise(1, 600_000)
+		g.stop(2)
+		must(t, g.write(0, durable, 1, 0, data, true))
+		g.stop(0)
+		g.start(2)
+		r := g.store(2).NewReader()
+		if !r.CatchUp(t.Context()) {
+			t.Error("not caught up with a majority")
+		}
+		g.stop(1)
+		g.wantWhole(r, 1, data)
+		if r.CatchUp(t.Context()) {
+			t.Error("caught up without a majority")
+		}
+	})
+}

@@ -5879,6 +5879,9 @@ type SearchOutputResponse struct {
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Searched      uint64                 `protobuf:"varint,3,opt,name=searched,proto3" json:"searched,omitempty"` // Number of tasks that this call has searched to their end.
 	Position      *Position              `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
+	// Set if lines may be missing: this master lacks a part of the output or of the archive,
+	// output has gaps, or it is not being stored.
+	Warning       string `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5939,6 +5942,13 @@ func (x *SearchOutputResponse) GetPosition() *Position {
 		return x.Position
 	}
 	return nil
+}
+
+func (x *SearchOutputResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 // OutputLine is a line of an attempt's output.
@@ -6509,12 +6519,13 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"page_token\x18\x05 \x01(\tR\tpageToken\x12:\n" +
 	"\vconsistency\x18\x06 \x01(\x0e2\x18.taskraft.v1.ConsistencyR\vconsistency\x12\x1b\n" +
-	"\tmin_index\x18\a \x01(\x04R\bminIndex\"\xbc\x01\n" +
+	"\tmin_index\x18\a \x01(\x04R\bminIndex\"\xd6\x01\n" +
 	"\x14SearchOutputResponse\x12-\n" +
 	"\x05lines\x18\x01 \x03(\v2\x17.taskraft.v1.OutputLineR\x05lines\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
 	"\bsearched\x18\x03 \x01(\x04R\bsearched\x121\n" +
-	"\bposition\x18\x04 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\x97\x01\n" +
+	"\bposition\x18\x04 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x18\n" +
+	"\awarning\x18\x05 \x01(\tR\awarning\"\x97\x01\n" +
 	"\n" +
 	"OutputLine\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
