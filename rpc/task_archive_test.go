@@ -275,3 +275,16 @@ func reasonOf(err error) string {
 	}
 	return ""
 }
+
+func TestTextSpansTheArgumentsOfACommand(t *testing.T) {
+	m := startMaster(t)
+	archiveDead(t, m, "old", true)
+	for _, queue := range []string{"old", "new"} {
+		for _, file := range []string{"a.log", "b.log"} {
+			submitKilled(t, m, &v1.TaskSpec{Queue: queue, Kind: "command", Payload: fmt.Appendf(nil, `{"argv":["gzip",%q]}`, file)})
+		}
+	}
+	if got := listIDs(t, m, `text="gzip a.log"`); !slices.Equal(got, []uint64{3, 1}) {
+		t.Errorf("got %v, want 3 and 1", got)
+	}
+}

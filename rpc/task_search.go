@@ -29,7 +29,8 @@ const (
 
 const incompleteArchive = "this master lacks a part of the archive, so tasks may be missing: see taskraft archive status"
 
-// matcher returns the test for the terms that need a scan. Encrypted data is never searched.
+// matcher returns the test for the terms that need a scan. Encrypted data is never searched. A text
+// with a space can span the arguments of a command, so it is also looked for in the command line that lists show.
 func (f *taskFilter) matcher() func(*fsm.Task) bool {
 	needle := f.text
 	if needle != nil {
@@ -40,7 +41,7 @@ func (f *taskFilter) matcher() func(*fsm.Task) bool {
 			return false
 		}
 		return needle == nil ||
-			t.ContentType != fsm.SealedType && needle.In(t.Payload) ||
+			t.ContentType != fsm.SealedType && (needle.In(t.Payload) || needle.HasSpace() && needle.InString(cmdline.Of(t.Kind, t.Payload))) ||
 			t.ResultContentType != fsm.SealedType && needle.In(t.Result) ||
 			needle.InString(t.Error) || needle.InString(t.RequestID) ||
 			t.Extras != nil && needle.InString(t.Extras.UniqueKey) ||

@@ -41,6 +41,9 @@ func (n *Needle) In(data []byte) bool {
 	return n.inPlain(n.decoded)
 }
 
+// HasSpace reports whether the text contains a space.
+func (n *Needle) HasSpace() bool { return bytes.IndexByte(n.lower, ' ') >= 0 }
+
 // InString is In for a string.
 func (n *Needle) InString(s string) bool { return s != "" && n.In([]byte(s)) }
 
