@@ -16,9 +16,13 @@ func (l *List) deadLetters(q *taskraftv1.Queue) {
 	if last == nil || time.Since(last.AsTime()) > evictionNews || s != nil && s.RetainDeadCount != nil && s.GetRetainDeadCount() == 0 {
 		return
 	}
-	l.Add(Note, "dead_letters", "", "retry or delete dead tasks, or raise --retain-dead-count and --retain-dead-bytes with taskraft queue set "+q.GetName(),
-		"queue %s has evicted %s because its dead-letter queue was full, most recently at %s",
-		q.GetName(), plural(int(q.GetDeadEvictedTotal()), "dead letter"), last.AsTime().Format(time.RFC3339))
+	advice, why := "retry or delete dead tasks, or raise", "because its dead-letter queue was full"
+	if s != nil && (s.RetainDeadCount != nil || s.RetainDeadBytes != nil) {
+		advice, why = "if that is not intended, raise", "to stay within the configured limits"
+	}
+	l.Add(Note, "dead_letters", "", advice+" --retain-dead-count and --retain-dead-bytes with taskraft queue set "+q.GetName(),
+		"queue %s has evicted %s %s, most recently at %s",
+		q.GetName(), plural(int(q.GetDeadEvictedTotal()), "dead letter"), why, last.AsTime().Format(time.RFC3339))
 	l.Findings[len(l.Findings)-1].Queue = q.GetName()
 }
 

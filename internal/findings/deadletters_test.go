@@ -1,7 +1,9 @@
 package findings_test
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,5 +28,15 @@ func TestEvictedDeadLetters(t *testing.T) {
 	}
 	if want := []string{"dead_letters friday"}; !slices.Equal(got, want) {
 		t.Errorf("found %q, want %q", got, want)
+	}
+}
+
+func TestLoweredLimitIsNotCalledFull(t *testing.T) {
+	var l findings.List
+	l.Queues([]*taskraftv1.Queue{{
+		Name: "q", DeadEvictedTotal: 2, DeadEvictedTime: timestamppb.Now(), Settings: &taskraftv1.QueueSettings{RetainDeadCount: new(uint64(5))},
+	}})
+	if got := fmt.Sprint(l.Findings); !strings.Contains(got, "within the configured limits") {
+		t.Error(got)
 	}
 }
