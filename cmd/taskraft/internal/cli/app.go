@@ -148,6 +148,9 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	if cmd.Name() == "queue" && hasWord("create add", name) {
 		p.Do = "a queue is created automatically by its first task or setting"
 	}
+	if cmd.Name() == "archive" && hasWord("list ls search get show logs retry delete rm", name) {
+		p.Do = "the task commands also cover archived tasks, for example taskraft task list --archived"
+	}
 	return &usageError{[]settings.Problem{p}}
 }
 

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -28,7 +30,7 @@ func (a *app) archiveExportCommand() *cobra.Command {
 	var dir string
 	finished := taskStates[4:]
 	rows := settings.Table{
-		{Flag: "dir", Arg: "DIR", Value: settings.Path(&dir), Doc: "read the files in this directory instead of asking the masters: archive/ in a data directory, or a copy of it"},
+		{Flag: "dir", Arg: "DIR", Value: settings.Path(&dir), Doc: "read the files in this directory instead of asking the masters: a data directory, its archive/, or a copy of either"},
 	}
 	return a.command(commandSpec{
 		use: "export [flags]", short: "Write finished tasks as JSON lines, with their payloads and results",
@@ -91,6 +93,9 @@ func (a *app) warnOfUnreadable(ctx context.Context, queues []string) error {
 }
 
 func exportDir(ctx context.Context, dir, filter string, write func(*taskraftv1.Task) error) error {
+	if info, err := os.Stat(filepath.Join(dir, "archive")); err == nil && info.IsDir() { // a whole data directory
+		dir = filepath.Join(dir, "archive")
+	}
 	for t, err := range rpc.ReadArchive(ctx, dir, filter) {
 		if invalid, ok := status.FromError(err); ok && err != nil {
 			return usage(invalid.Message(), "taskraft archive export --help")
@@ -134,6 +139,9 @@ func exportData(line *bytes.Buffer, name string, data []byte) {
 	case json.Valid(data):
 		value = json.RawMessage(data)
 	}
-	encoded, _ := json.Marshal(value) // strings, bytes and valid JSON always encode
-	fmt.Fprintf(line, `,"%s":%s`, name, encoded)
+	fmt.Fprintf(line, `,"%s":`, name)
+	encoder := json.NewEncoder(line)
+	encoder.SetEscapeHTML(false) // so that grep finds "Smith & Sons"
+	_ = encoder.Encode(value)    // strings, bytes and valid JSON always encode
+	line.Truncate(line.Len() - len("\n"))
 }

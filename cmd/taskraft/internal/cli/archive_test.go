@@ -26,7 +26,7 @@ func archiveMaster(t *testing.T, dir string) (m *tasktest.Master, do func(line s
 	})
 	do = func(line string) result { return run(t, append(strings.Fields(line), "--masters", m.Addrs()[0])...) }
 	do("queue set mail --retain-dead-count 0 --archive failed").wantCode(t, exitOK)
-	for _, payload := range []string{"{\n\"to\": \"ada@example.org\"}", "plain text", "\xff\x00"} {
+	for _, payload := range []string{"{\n\"to\": \"ada@example.org\"}", "plain & text", "\xff\x00"} {
 		if _, err := m.Client().Submit(t.Context(), client.Task{Queue: "mail", Kind: "send", Payload: []byte(payload)}); err != nil {
 			t.Fatal(err)
 		}
@@ -72,9 +72,12 @@ func TestArchiveExport(t *testing.T) {
 		Payload any
 		Binary  []byte `json:"payload_base64"`
 	}
-	want := []row{{ID: "3", Binary: []byte{0xff, 0}}, {ID: "2", Payload: "plain text"}, {ID: "1", Payload: map[string]any{"to": "ada@example.org"}}}
-	for _, r := range []result{online, run(t, "archive", "export", "--dir", filepath.Join(dir, "n1", "archive"))} {
+	want := []row{{ID: "3", Binary: []byte{0xff, 0}}, {ID: "2", Payload: "plain & text"}, {ID: "1", Payload: map[string]any{"to": "ada@example.org"}}}
+	for _, r := range []result{online, run(t, "archive", "export", "--dir", filepath.Join(dir, "n1", "archive")), run(t, "archive", "export", "--dir", filepath.Join(dir, "n1"))} {
 		r.wantCode(t, exitOK)
+		if !strings.Contains(r.out, "plain & text") {
+			t.Errorf("the text is escaped: %s", r.out)
+		}
 		var got []row
 		for line := range strings.Lines(r.out) {
 			var x row
@@ -108,4 +111,10 @@ func TestExportWithARestrictedToken(t *testing.T) {
 	if strings.Contains(r.errOut, "mail") || strings.Contains(r.out, "secret") || strings.Count(r.out, "\n") != 2 {
 		t.Errorf("want two tasks without payloads, and one warning: %+v", r)
 	}
+}
+
+func TestArchiveMessages(t *testing.T) {
+	_, do := archiveMaster(t, t.TempDir())
+	run(t, "archive", "list").wantCode(t, exitUsage, "taskraft task list --archived")
+	do("queue delete mail --records").wantCode(t, exitOK, "and any archived tasks")
 }

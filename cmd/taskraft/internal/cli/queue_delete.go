@@ -35,6 +35,8 @@ Unused queues without settings are removed automatically.`,
 					n, err := c.DeleteQueue(callCtx, name, records)
 					cancel()
 					switch {
+					case err == nil && records: // the count leaves out the archive
+						a.info("queue %s deleted, with %s and any archived tasks", name, plural(int(n), "record"))
 					case err == nil:
 						a.info("queue %s deleted, with %s", name, plural(int(n), "record"))
 					case len(names) == 1 || ctx.Err() != nil:
