@@ -88,3 +88,42 @@ func TestLogsAfterALeaderKill(t *testing.T) {
 		t.Errorf("of the task that succeeded: %q, %q, exit code %d", out, errOut, code)
 	}
 }
+
+// Short commands together write faster than a worker's stream allows, while the next leader is down.
+func TestGrepFindsEveryLineOnAMasterThatWasAway(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	ctx := within(t, 2*time.Minute)
+	run := func(args ...string) string {
+		t.Helper()
+		l := runTaskraft(ctx, t, c, args...)
+		if code := l.exit(t); code != 0 {
+			t.Fatalf("%q: exit code %d: %s", args, code, l.err.String())
+		}
+		return l.out.String()
+	}
+	away, err := c.Leader(ctx)
+	must(t, err)
+	must(t, away.Kill())
+	_, err = c.NextLeader(ctx, away)
+	must(t, err)
+	startWorker(t, c, "w1", c.Addrs())
+	const tasks = 300
+	run("submit", "--wait", "--count", fmt.Sprint(tasks), "--", "sh", "-c", "seq 5000")
+	run("submit", "--wait", "--", "sh", "-c", "yes | head -n 50000") // complete output makes the leader write what it has
+	must(t, away.Start())
+	for runTaskraft(ctx, t, c, "cluster", "transfer", away.Name).exit(t) != 0 { // until it has the log
+		must(t, ctx.Err())
+	}
+	for {
+		l := runTaskraft(ctx, t, c, "task", "logs", "--grep", "4999", "--limit", "0")
+		code := l.exit(t)
+		if strings.Contains(l.err.String(), "not caught up") {
+			continue
+		}
+		if n := strings.Count(l.out.String(), "\n"); code != 0 || n != tasks {
+			t.Errorf("%d of %d lines, exit code %d: %s", n, tasks, code, l.err.String())
+		}
+		return
+	}
+}

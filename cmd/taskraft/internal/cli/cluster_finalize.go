@@ -78,15 +78,11 @@ func (a *app) printLevels(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	leader, err := c.Leader(ctx)
+	level, err := featureLevel(ctx, c)
 	if err != nil {
 		return err
 	}
-	status, err := c.Status(ctx, leader.Addr)
-	if err != nil {
-		return err
-	}
-	v := levelsOf(status.GetFeatureLevel(), members)
+	v := levelsOf(level, members)
 	return a.printer().Object(v, strconv.FormatUint(uint64(v.Level), 10), v.describe)
 }
 
@@ -137,4 +133,14 @@ func (v *levelsView) describe(w io.Writer) error {
 		next = "nothing: the upgrade is finalized"
 	}
 	return show.Fields(w, append(pairs, "next", next)...)
+}
+
+// featureLevel asks the leader for the cluster's feature level.
+func featureLevel(ctx context.Context, c *client.Client) (uint32, error) {
+	leader, err := c.Leader(ctx)
+	if err != nil {
+		return 0, err
+	}
+	status, err := c.Status(ctx, leader.Addr)
+	return status.GetFeatureLevel(), err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/cron"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -173,6 +174,11 @@ tasks.`,
 				s, err := c.Schedule(ctx, args[0], 1)
 				if err != nil {
 					return err
+				}
+				if len(s.GetHistory()) == 0 {
+					if level, err := featureLevel(ctx, c); err == nil && level < feature.ScheduleRuns {
+						a.warn("runs are not recorded below feature level %d: see taskraft cluster finalize", feature.ScheduleRuns)
+					}
 				}
 				return a.printHistory(s)
 			})

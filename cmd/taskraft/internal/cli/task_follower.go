@@ -26,6 +26,7 @@ type follower struct {
 	open    bool   // its last line has no end
 	missing uint64 // bytes that were reported as lost
 	cutOff  bool   // the end of an attempt's output was reported as lost
+	crashed bool   // the worker of such an attempt never reported
 	// history makes an attempt count whose worker never reported. For a caller who waits for the task's
 	// outcome, the retry has replaced such an attempt.
 	history bool
@@ -44,6 +45,9 @@ type shownAttempt struct {
 
 // say writes a line of its own between what the task writes.
 func (f *follower) say(format string, args ...any) {
+	if f.open && !isTerminal(f.app.Out) { // stdout must stay as the task wrote it
+		f.app.info("")
+	}
 	f.endLine()
 	f.app.info("taskraft: "+format, args...)
 }
@@ -217,6 +221,9 @@ func (f *follower) verdict(whole bool) error {
 	try := "submit the task with --complete-output"
 	if f.task.GetSpec().GetCompleteOutput() {
 		try = "check that the worker is up to date, that the output is below 1GiB, and that the masters have room for it (--output-bytes)"
+	}
+	if f.crashed && f.missing == 0 && whole {
+		try = "the attempt ended without a report from its worker; --attempt N shows another attempt alone"
 	}
 	switch {
 	case f.missing > 0:

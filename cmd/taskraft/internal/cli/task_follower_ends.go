@@ -37,7 +37,7 @@ func (f *follower) checkEnds(ctx context.Context, c *client.Client, opts ...clie
 			f.say("attempt %d: its end is not marked, so output after the first %s may be lost", shown.number, plural(int(shown.size), "byte"))
 		default:
 			f.say("attempt %d: any output after the first %s is lost", shown.number, plural(int(shown.size), "byte"))
-			f.cutOff = true
+			f.cutOff, f.crashed = true, f.crashed || ended != nil && !reported
 		}
 	}
 	return nil

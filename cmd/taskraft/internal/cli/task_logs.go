@@ -117,6 +117,12 @@ func (a *app) showLogs(ctx context.Context, c *client.Client, id uint64, flags *
 	}
 	if !f.shown && keptOutput(f.task) == nil && len(f.task.GetResult()) == 0 {
 		a.info("taskraft: task %d has no output; it is %s", id, f.task.GetState())
+		if e := f.task.GetError(); e != "" {
+			a.info("  error: %s", show.Clean(e))
+		}
+		if f.task.GetSpec().GetKind() != programKind && lastFence(f.task) != 0 {
+			a.info("  hint: what a handler prints goes to its worker's log; to store output, use write (Python, TypeScript) or worker.Output (Go)")
+		}
 	} else if !f.shown && keptOutput(f.task) == nil {
 		a.info("taskraft: task %d has no stored output; this is its result. What a handler prints goes to its worker's log", id)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 
 	"github.com/taskraft/taskraft/client"
@@ -15,6 +16,7 @@ import (
 // grepLogs prints the lines of stored output that contain a text, as TASK:ATTEMPT:LINE.
 func (a *app) grepLogs(ctx context.Context, c *client.Client, f *logsFlags) error {
 	search := client.OutputSearch{Text: f.grep, IgnoreCase: f.ignoreCase, Filter: f.filter.String(), PageTimeout: a.config.callTimeout}
+	search.Warn = func(warning string) { a.warn("%s", warning) }
 	if len(f.ids) > 0 {
 		limited, cancel := a.call(ctx)
 		defer cancel()
@@ -64,7 +66,7 @@ func (a *app) showManyLogs(ctx context.Context, c *client.Client, f *logsFlags) 
 		}
 		shown++
 		a.info("taskraft: task %d", t.GetId())
-		err := a.showLogs(ctx, c, t.GetId(), f)
+		err := a.inWholeLines(func() error { return a.showLogs(ctx, c, t.GetId(), f) })
 		if hasReason(err, reason.NoRight) {
 			a.warn("%v", err)
 			denied = err
@@ -86,6 +88,34 @@ func (a *app) showManyLogs(ctx context.Context, c *client.Client, f *logsFlags) 
 		a.info("taskraft: no matching task has run")
 	}
 	return cmp.Or(denied, incompleteFailure(incomplete))
+}
+
+// inWholeLines ends the last line that write leaves open on stdout, so that the next task does not continue it.
+func (a *app) inWholeLines(write func() error) error {
+	if isTerminal(a.Out) { // where lines are always ended
+		return write()
+	}
+	out := &lineWatcher{to: a.Out}
+	a.Out = out
+	err := write()
+	if a.Out = out.to; out.open {
+		_, ended := fmt.Fprintln(a.Out)
+		return cmp.Or(ended, err)
+	}
+	return err
+}
+
+// lineWatcher notes whether the last line that was written lacks its end.
+type lineWatcher struct {
+	to   io.Writer
+	open bool
+}
+
+func (w *lineWatcher) Write(b []byte) (int, error) {
+	if len(b) > 0 {
+		w.open = b[len(b)-1] != '\n'
+	}
+	return w.to.Write(b)
 }
 
 // incompleteFailure fails a command that has printed incomplete output for some tasks.

@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/taskraft/taskraft/tasktest"
+	"github.com/taskraft/taskraft/worker"
+)
+
+// printingMaster has a worker that writes each payload as output, and then fails.
+func printingMaster(t *testing.T) (do func(line string) result) {
+	t.Helper()
+	m := tasktest.Start(t)
+	m.Work(worker.Config{Default: func(ctx context.Context, task *worker.Task) (worker.Result, error) {
+		fmt.Fprintf(worker.Output(ctx, worker.Stdout), "%s", task.Payload)
+		return worker.Result{}, errors.New("mailbox full")
+	}})
+	return func(line string) result { return run(t, append(strings.Fields(line), "--masters", m.Addrs()[0])...) }
+}
+
+func TestLogsOfSilentAndUnstoredTasks(t *testing.T) {
+	do := printingMaster(t)
+	do("submit --wait --kind send --max-attempts 1")
+	do("logs 1").wantCode(t, exitOK, "mailbox full", "worker's log")
+	if r := do("logs --grep x"); strings.Contains(r.errOut, "warning") {
+		t.Error(r.errOut)
+	}
+	do("queue set default --keep-output 0B").wantCode(t, exitOK)
+	do("logs --grep x").wantCode(t, exitOK, "--keep-output")
+	do("cluster retention --archive off --yes").wantCode(t, exitOK)
+	do("logs --grep x").wantCode(t, exitOK, "the archive is off")
+}
+
+func TestLogsKeepTasksApart(t *testing.T) {
+	do := printingMaster(t)
+	for _, text := range []string{"one", "two"} {
+		do("submit --wait --kind send --max-attempts 1 --complete-output --payload " + text)
+	}
+	for line, want := range map[string]string{"logs --kind send": "two\none\n", "logs 1": "one"} {
+		if r := do(line); r.out != want {
+			t.Errorf("%s: want %q: %+v", line, want, r)
+		}
+	}
+}
