@@ -15,6 +15,7 @@ type cellReader struct {
 	text   *text
 	rows   *csv.Reader
 	header header
+	notes  noteFinder
 	raw    *bytes.Buffer // the text of the last row; nil: a quote within a cell is an error
 
 	count  int      // rows so far
@@ -85,7 +86,7 @@ func (r *cellReader) read() (line int, cells []string, err error) {
 		return line, cells, nil
 	}
 	r.totals = true
-	if r.count == 1 || slices.ContainsFunc(cells[first+1:], func(cell string) bool { return !figure.MatchString(cell) }) {
+	if r.count == 1 || !allMatch(cells[first+1:], figure) {
 		return line, cells, nil
 	}
 	cells = slices.Clone(cells)
@@ -93,6 +94,11 @@ func (r *cellReader) read() (line int, cells []string, err error) {
 		return 0, nil, wrong(line, "the last row, %q, looks like a total row: remove it, or move it up if it is data", word)
 	}
 	return line, cells, err
+}
+
+// strayDoubts warns if the row that was just read may not be meant as data.
+func (r *cellReader) strayDoubts(cells []string) []string {
+	return append(commentDoubts(cells), r.notes.doubts(cells, r.header.comma)...)
 }
 
 // skipToData reads rows until one is neither a header nor empty.

@@ -168,7 +168,7 @@ func tableRows(r *cellReader, doubts []string) (func() (Row, error), error) {
 		if err != nil {
 			return Row{}, err
 		}
-		row := Row{Line: line, Names: names, Doubts: append(doubts, commentDoubts(cells)...)}
+		row := Row{Line: line, Names: names, Doubts: append(doubts, r.strayDoubts(cells)...)}
 		doubts = nil
 		for i, cell := range cells {
 			cell = strings.TrimSpace(cell)
@@ -201,7 +201,7 @@ func objectRows(read next) func() (Row, error) {
 			return Row{}, err
 		}
 		if r.Data[0] != '{' {
-			return Row{Line: r.Line, Names: []string{""}, Values: []string{textOf(r.Data)}}, nil
+			return Row{Line: r.Line, Names: []string{""}, Values: []string{textOf(r.Data)}, Doubts: r.Doubts}, nil
 		}
 		row := Row{Line: r.Line, Doubts: r.Doubts}
 		members := json.NewDecoder(bytes.NewReader(r.Data))

@@ -73,7 +73,7 @@ func (tab *table) next() (Record, error) {
 	if err != nil {
 		return Record{}, wrong(line, "%w", err)
 	}
-	return tab.text.whole(Record{Line: line, Data: data, Doubts: slices.Concat(commentDoubts(cells), tab.header.shortDoubts(cells), tab.doubts(cells))})
+	return tab.text.whole(Record{Line: line, Data: data, Doubts: slices.Concat(tab.strayDoubts(cells), tab.header.shortDoubts(cells), tab.doubts(cells))})
 }
 
 func filled(cell string) bool { return strings.TrimSpace(cell) != "" }

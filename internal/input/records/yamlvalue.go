@@ -97,6 +97,9 @@ func (e *expansion) value(n *yaml.Node) (any, error) {
 			}
 			e.doubts = append(e.doubts, fmt.Sprintf("%.60s keeps its quotes, because %s", n.Value, syntaxhint.CurlyQuotes))
 		}
+		if e.aliases == 0 {
+			e.doubts = append(e.doubts, scalarSlips(n)...)
+		}
 		return scalar(n, e.reading == asTexts)
 	}
 }
@@ -117,6 +120,9 @@ func (e *expansion) object(n *yaml.Node) (map[string]any, error) {
 		}
 		if _, twice := object[name]; twice {
 			return nil, wrong(key.Line, "%s: duplicate key", name)
+		}
+		if e.aliases == 0 {
+			e.doubts = append(e.doubts, memberSlips(n, key, value)...)
 		}
 		if object[name], err = e.under(name, value); err != nil {
 			return nil, err
