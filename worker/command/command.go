@@ -214,6 +214,9 @@ func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, err
 // environ returns the child's environment: later values win.
 func (r *runner) environ(ctx context.Context, p *payload, t *worker.Task, where place) []string {
 	env := append(slices.Clone(r.env), r.environAt(where)...)
+	if dir := cmp.Or(p.Dir, where.dir); dir != "" { // Makefiles read it, and only a shell would set it
+		env = append(env, "PWD="+dir)
+	}
 	if parent, state := tracing.Format(trace.SpanContextFromContext(ctx)); parent != "" {
 		env = append(env, "TRACEPARENT="+parent, "TRACESTATE="+state)
 	}

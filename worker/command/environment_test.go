@@ -57,3 +57,14 @@ func TestPassEnv(t *testing.T) {
 		})
 	}
 }
+
+func TestPWDIsTheTasksDirectory(t *testing.T) {
+	r, err := newRunner(Config{Allow: []string{"printenv"}, PassEnv: []string{"*"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	if got, err := execute(t, t.Context(), r, payload{Argv: []string{"printenv", "PWD"}, Dir: dir}); err != nil || got.Stdout != dir+"\n" {
+		t.Errorf("got %q, %v; want %s", got.Stdout, err, dir)
+	}
+}
