@@ -92,8 +92,7 @@ func (b *Batch) requests() []*taskraftv1.SubmitBatchRequest {
 	}}
 	all := []*taskraftv1.SubmitBatchRequest{at}
 	size := proto.Size(at)
-	for i := range b.Tasks {
-		spec := b.Tasks[i].Spec()
+	for _, spec := range specs(b.Tasks) {
 		n := proto.Size(spec) + 8
 		if len(at.Tasks) == maxBatch || len(at.Tasks) > 0 && size+n > chunkBytes {
 			at, size = &taskraftv1.SubmitBatchRequest{}, 0

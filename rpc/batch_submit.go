@@ -18,6 +18,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/grpccodec"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -78,6 +79,7 @@ type batchInput struct {
 	n      int       // tasks so far
 	queues []string  // of each of them; runs of one queue share their text
 	sum    hash.Hash // of all so far
+	buffer []byte    // for encoding the next task
 	traced submitTrace
 }
 
@@ -99,7 +101,7 @@ func (in *batchInput) next() (*batchChunk, error) {
 	switch {
 	case !begun:
 		in.spec = in.s.batchSpec(&v, req.GetBatch())
-		in.add(in.spec)
+		in.add(proto.MarshalOptions{Deterministic: true}.Marshal(in.spec))
 		in.spec.KeepResults = v.duration("batch.keep_results", req.GetBatch().GetKeepResults(), time.Second, maxKeepResults)
 	case req.GetBatch() != nil:
 		v.add("batch", "allowed only in the first message")
@@ -113,8 +115,10 @@ func (in *batchInput) next() (*batchChunk, error) {
 		v.add("tasks", "got none, want 1 or more until the cluster has feature level 2 (taskraft cluster finalize)")
 		return nil, v.err()
 	}
-	if size := proto.Size(req); size > maxBatchBytes {
-		v.add("tasks", "got %d bytes, want at most %d in one message", size, maxBatchBytes)
+	// The tasks take the same room in both kinds of request, and Fits needs no reflection.
+	room := maxBatchBytes - proto.Size(&taskraftv1.SubmitBatchRequest{Batch: req.GetBatch()})
+	if !grpccodec.Fits(&taskraftv1.SubmitTasksRequest{Tasks: tasks}, room) {
+		v.add("tasks", "got %d bytes, want at most %d in one message", proto.Size(req), maxBatchBytes)
 		return nil, v.err()
 	}
 	c := &batchChunk{offset: in.n, tasks: in.s.items(&v, make([]fsmpb.TaskSpec, len(tasks)), in.n, tasks)}
@@ -133,7 +137,7 @@ func (in *batchInput) next() (*batchChunk, error) {
 	for _, spec := range c.tasks {
 		complete := spec.CompleteOutput // not part of the content, as for a single task
 		spec.CompleteOutput = false
-		in.add(spec)
+		in.add(fsm.AppendSpec(in.buffer[:0], spec))
 		spec.CompleteOutput = complete
 	}
 	for _, spec := range c.tasks {
@@ -219,14 +223,14 @@ func (in *batchInput) command(cmd *fsmpb.Command) *fsmpb.Command {
 	return cmd
 }
 
-// add adds a part to what the batch's request id stands for.
-func (in *batchInput) add(part proto.Message) {
-	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(part)
+// add adds an encoded part to what the batch's request id stands for.
+func (in *batchInput) add(b []byte, err error) {
 	if err != nil {
 		panic(err) // all strings are checked to be UTF-8 by the decoder
 	}
 	in.sum.Write(binary.BigEndian.AppendUint64(nil, uint64(len(b))))
 	in.sum.Write(b)
+	in.buffer = b
 }
 
 func (in *batchInput) digest() uint64 { return binary.BigEndian.Uint64(in.sum.Sum(nil)) }
