@@ -19,6 +19,10 @@ func (t *Template) Expand(in argsource.Input, number int) (c Command, err error)
 			script, c.Argv = len(c.Argv), append(c.Argv, "")
 			continue
 		}
+		if len(w) == 1 {
+			c.Argv = append(c.Argv, w[0].text)
+			continue
+		}
 		args, err := w.expand(in, number)
 		if err != nil {
 			return c, err
@@ -57,6 +61,10 @@ func (w word) text(in argsource.Input, number int) (string, error) {
 	}
 	var text strings.Builder
 	for _, p := range w {
+		if !p.holder {
+			text.WriteString(p.text)
+			continue
+		}
 		values, err := p.values(in, number)
 		if err != nil {
 			return "", err
@@ -66,12 +74,10 @@ func (w word) text(in argsource.Input, number int) (string, error) {
 	return text.String(), nil
 }
 
-// values returns what a piece stands for.
+// values returns what a placeholder stands for.
 func (p piece) values(in argsource.Input, number int) ([]string, error) {
 	values := in.Values
 	switch {
-	case !p.holder:
-		return []string{p.text}, nil
 	case p.trim == "#":
 		return []string{strconv.Itoa(number)}, nil
 	case p.name != "":

@@ -12,6 +12,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,6 +46,7 @@ type runPlan struct {
 
 	spool spool
 	next  *bufio.Reader
+	part  []client.Task // the last one that was read, whose memory is reused
 }
 
 // baseTask returns the options that all tasks of a run have.
@@ -106,9 +108,10 @@ func (a *app) planRun(f *runFlags) (*runPlan, error) {
 // rewind makes readPart begin again with the first part.
 func (p *runPlan) rewind() { p.next = bufio.NewReaderSize(p.spool.reader(), 64<<10) }
 
-// readPart returns the next n tasks.
+// readPart returns the next n tasks, which are valid until the next call.
 func (p *runPlan) readPart(n int) ([]client.Task, error) {
-	tasks := make([]client.Task, n)
+	p.part = slices.Grow(p.part[:0], n)
+	tasks := p.part[:n]
 	for i := range tasks {
 		var fields [2][]byte
 		for j := range fields {
@@ -121,7 +124,11 @@ func (p *runPlan) readPart(n int) ([]client.Task, error) {
 				return nil, fmt.Errorf("read the commands from their temporary file: %w", err)
 			}
 		}
-		tasks[i] = withCommand(p.base, string(fields[0]), fields[1])
+		if t, input := &tasks[i], string(fields[0]); input != "" && t.Labels[inputLabel] != "" {
+			t.Labels[inputLabel], t.Payload = input, fields[1]
+		} else {
+			*t = withCommand(p.base, input, fields[1])
+		}
 	}
 	return tasks, nil
 }
