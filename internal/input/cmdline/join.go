@@ -2,6 +2,7 @@ package cmdline
 
 import (
 	"encoding/json"
+	"strings"
 
 	"github.com/kballard/go-shellquote"
 )
@@ -13,5 +14,16 @@ func Of(kind string, payload []byte) string {
 	if kind != "command" || json.Unmarshal(payload, &p) != nil || len(p.Argv) == 0 {
 		return ""
 	}
-	return shellquote.Join(p.Argv...)
+	return Join(p.Argv...)
+}
+
+// Join quotes words for a shell. Unlike shellquote.Join, it also protects a leading #, which would begin a comment.
+func Join(words ...string) string {
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		if quoted[i] = shellquote.Join(word); strings.HasPrefix(quoted[i], "#") {
+			quoted[i] = `\` + quoted[i]
+		}
+	}
+	return strings.Join(quoted, " ")
 }

@@ -17,6 +17,7 @@ const (
 	inNestedShell  hazard = `{} is in the script of another shell, which would run the value as code: pass it as an argument, as in sh -c 'echo "$1"' sh {}`
 	inShellInput   hazard = `{} is in text that a shell reads as its script, which would run the value as code: pass it as an argument, as in sh -c 'echo "$1"' sh {}, or run a file with sh {}`
 	asScript       hazard = `the input would be the script of a shell: to run each input as a shell command, omit the command`
+	asProgram      hazard = `the input would be appended where a command begins, and would run as a program: write {} where it belongs`
 	inEval         hazard = `{} is in code that eval or a similar builtin parses again, which would run the value as code: use a variable, as in v={}; eval 'echo "$v"'`
 	inTrap         hazard = `{} is in the action of a trap, which would run the value as code: use a variable, as in v={}; trap 'rm "$v"' EXIT`
 	inFormat       hazard = `{} begins the format of printf, which would interpret the value: write printf '%s\n' {}`

@@ -34,6 +34,12 @@ func (p place) up(n int) syntax.Node {
 	return p[len(p)-1-n]
 }
 
+// isProgram reports whether the place is in the first word of a command.
+func (p place) isProgram() bool {
+	call, ok := p.up(2).(*syntax.CallExpr)
+	return ok && len(call.Args) > 0 && call.Args[0] == p.up(1)
+}
+
 func is[T syntax.Node](n syntax.Node) bool {
 	_, ok := n.(T)
 	return ok
@@ -143,6 +149,8 @@ func (w word) bindScript(shell string) error {
 			if i == len(w)-1 {
 				why = inComment
 			}
+		case i == len(w)-1 && at.isProgram():
+			why = asProgram
 		default:
 			if p.quoting, why = s.quotingAt(at); why == "" && p.trim != "#" { // the number is not an input
 				why = s.evaluation(at)

@@ -92,6 +92,7 @@ func TestHazardsAreRejected(t *testing.T) {
 		},
 		inShellInput: {"sh <<E\necho {}\nE", `bash -s a <<< 'echo {}'`, `echo echo {} | cat | sudo sh`, `. <(echo {})`, `bash < <(echo {})`},
 		inEval:       {`eval echo {}`, `command eval 'echo {}'`, `\eval "$(echo {})"`, `alias a='echo {}'`, `mapfile -C {} a`},
+		asProgram:    {`echo a;`, `echo a |`, `gzip &`},
 		inTrap:       {`trap 'printf %s {}' EXIT`},
 		inFormat:     {`printf '{}\n'`},
 		inDescriptor: {`echo >& {}`},

@@ -47,7 +47,7 @@ type piece struct {
 
 // Options say how a command is written.
 type Options struct {
-	Shell   bool   // the words are a script for sh, joined by spaces
+	Shell   bool   // the words are a script, joined by spaces, for sh or, if it has its syntax, for Bash
 	Replace string // the placeholder for the whole input, in place of {}
 }
 
@@ -184,7 +184,10 @@ func (t *Template) Bind(first argsource.Input) (warnings []string, err error) {
 	if err := t.checkArguments(); err != nil || t.script == 0 {
 		return warnings, err
 	}
-	return warnings, t.argv[t.script].bindScript(t.shell)
+	if s, err := parseScript(t.argv[t.script], t.shell); t.owned && err == nil && needsBash(s.file) {
+		t.shell, t.argv[0] = "bash", word{{text: "bash"}}
+	}
+	return append(warnings, t.lostWork(len(first.Values) > 0)...), t.argv[t.script].bindScript(t.shell)
 }
 
 // checkArguments rejects a placeholder in any script but t.script, because its value would be written into the code.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/input/placeholder"
 )
 
 // runFlags are the flags of `taskraft run`.
@@ -32,7 +33,7 @@ var runTaskOptions = []string{"queue", "needs", "require", "timeout", "max-attem
 func (f *runFlags) rows() settings.Table {
 	own := settings.Table{
 		{Flag: "replace", Short: "I", Arg: "TEXT", Value: settings.Text(&f.replace, nil), Doc: "placeholder to use instead of {}", Example: "%"},
-		{Flag: "shell", Value: settings.Switch(&f.shell), Doc: "run the command as a script of sh, for pipes and redirection; implied if the command is one quoted string"},
+		{Flag: "shell", Value: settings.Switch(&f.shell), Doc: "run the command as a script of sh (or of bash, if it has Bash syntax), for pipes and redirection; implied if the command is one quoted string"},
 		{Flag: "dir", Arg: "DIR", Whole: true, Value: settings.Text(&f.dir, nil), Doc: "working directory on the workers; may have placeholders (default the current directory)"},
 		{Flag: "worker-dir", Value: settings.Switch(&f.workerDir), Doc: "run in each worker's own directory, for workers that do not share yours"},
 		{Flag: "env", Arg: "NAME[=VALUE]", List: true, Whole: true, Value: settings.List(&f.env, nil), Doc: "set an environment variable, or pass on yours; the value may have placeholders; may be repeated", Example: "SEED={}"},
@@ -142,6 +143,9 @@ func (f *runFlags) check() (out []settings.Problem) {
 		if c.both {
 			out = append(out, settings.Problem{Where: "--" + c.flag, Problem: "given together with --" + c.other, Want: "one of them", Do: "choose one"})
 		}
+	}
+	if placeholder.Parse(placeholder.Command{Dir: f.collect.results}, placeholder.Options{}).NeedsInput() {
+		out = append(out, settings.Problem{Where: "--results", Problem: "takes no placeholders", Do: "name one directory, or redirect in the command, as in 'sort {} > out/{/}'"})
 	}
 	if _, taken := f.task.labels[inputLabel]; taken {
 		out = append(out, settings.Problem{Where: "--label", Problem: "the label " + inputLabel + " holds each task's input", Do: "use another key"})

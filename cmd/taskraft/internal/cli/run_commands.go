@@ -2,13 +2,12 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
-
-	"github.com/kballard/go-shellquote"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/internal/cmdpayload"
@@ -154,7 +153,7 @@ func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
 	t.input = cmdline.Shorten(strings.ToValidUTF8(strings.ReplaceAll(text, "\x00", " "), "\ufffd"), maxLabel)
 	if t.typed, err = b.template.Expand(in, b.count); err == nil {
 		if len(b.flags.command) == 0 {
-			t.typed.Argv = []string{"sh", "-c", text}
+			t.typed.Argv = []string{placeholder.ShellFor(text), "-c", text}
 		}
 		t.payload, err = b.payload(&t.typed)
 	}
@@ -174,7 +173,7 @@ func (b *commandBuilder) payload(c *placeholder.Command) ([]byte, error) {
 			c.Env[variable] = b.app.env(variable)
 		}
 	}
-	p := cmdpayload.Payload{Argv: c.Argv, Env: c.Env, Dir: c.Dir, Stdin: b.stdin}
+	p := cmdpayload.Payload{Argv: c.Argv, Env: c.Env, Dir: cmp.Or(c.Dir, b.cwd), Stdin: b.stdin}
 	if !filepath.IsAbs(p.Dir) {
 		p.Dir = filepath.Join(b.cwd, p.Dir)
 	}
@@ -205,10 +204,10 @@ func (a *app) showCommands(f *runFlags) error {
 	err := a.eachCommand(f, func(t runTask) error {
 		var line string
 		for _, name := range sortedKeys(t.typed.Env) {
-			line += name + "=" + shellquote.Join(t.typed.Env[name]) + " "
+			line += name + "=" + cmdline.Join(t.typed.Env[name]) + " "
 		}
-		if line += shellquote.Join(t.typed.Argv...); t.typed.Dir != "" {
-			line = "(cd " + shellquote.Join(t.typed.Dir) + " && " + line + ")"
+		if line += cmdline.Join(t.typed.Argv...); t.typed.Dir != "" {
+			line = "(cd " + cmdline.Join(t.typed.Dir) + " && " + line + ")"
 		}
 		_, err := fmt.Fprintln(out, line)
 		return err

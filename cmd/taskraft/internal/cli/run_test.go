@@ -26,6 +26,8 @@ func TestRunDryRun(t *testing.T) {
 		{args: []string{"--array", "1-2%4", "-a", "-", "x", "{2}", "{1}"}, stdin: "a\n", want: "x a 1\nx a 2\n"},
 		{args: []string{"--each-row", sweep, "--env", "SEED={seed}", "--dir", "out/{#}", "./t", "{lr}"}, want: "(cd out/1 && SEED=1 ./t 0.1)\n"},
 		{args: []string{"wc -l < {}", ":::", "a;b"}, want: `sh -c 'wc -l < "${1}"' sh a\;b` + "\n"},
+		{args: []string{"x", ":::", "#fff"}, want: `x \#fff` + "\n"},
+		{args: []string{":::", "a &> b"}, want: "bash -c 'a &> b'\n"},
 		{args: []string{"-C", ",", "x", "{2}", ":::", "a,b"}, want: "x b\n"},
 		{args: []string{"x", "{}"}, stdin: "a\x00b\x00\r\x00\n\x00", want: "x ab\n"},
 		{args: []string{"--each-line", "-"}, stdin: "a | b\n", want: "sh -c 'a | b'\n"},
@@ -73,6 +75,8 @@ func TestRunRejectsBeforeSubmitting(t *testing.T) {
 		"echo {} :: a b":                     `"::" is not a separator`,
 		"--dry-run echo {} :::a":             `":::a" is not a separator`,
 		"A={} printenv A ::: a":              "is not a program",
+		"--dry-run exit ::: 1":               "is not a program",
+		"--dry-run --results o/{} x ::: a":   "takes no placeholders",
 		"cd {} ::: a":                        "is not a program",
 		"--follow x ::: a":                   "without inputs",
 		"--detach --max-failures 1 x ::: a":  "given together",
@@ -84,6 +88,7 @@ func TestRunRejectsBeforeSubmitting(t *testing.T) {
 	run(t, "run", "--dry-run", "sort", "{}", ">", "{}.sorted", ":::", "a").wantCode(t, exitOK, "without a shell", "--shell")
 	run(t, "run", "--dry-run", "x", ":::", "a", "-j4").wantCode(t, exitOK, "flags go before the command")
 	run(t, "run", "--dry-run", "x", ":::", "a", "::", "b").wantCode(t, exitOK, `"::" is an input`)
+	run(t, "run", "--dry-run", "run.go", ":::", "a").wantCode(t, exitOK, "write ./run.go")
 	run(t, "run", "--dry-run", "x", ":::a").wantCode(t, exitOK, "a space on each side")
 	runIn(t, nil, ".\x00./a\x00", "run", "--dry-run", "x", "{}").wantCode(t, exitUsage, "use --null")
 }
@@ -122,5 +127,21 @@ func TestSpoolOutgrowsMemory(t *testing.T) {
 	}
 	if _, err := got.ReadFrom(s.reader()); err != nil || s.file == nil || !bytes.Equal(got.Bytes(), want.Bytes()) {
 		t.Errorf("read %d of %d bytes, from the file %v: %v", got.Len(), want.Len(), s.file, err)
+	}
+}
+
+func TestRunPartsKeepNothingOfEarlierParts(t *testing.T) {
+	var p runPlan
+	p.base.Labels = map[string]string{"team": "x"}
+	p.spool.tail = []byte("\x01a\x01A" + "\x01b\x01B" + "\x00\x00" + "\x01c\x01C")
+	p.rewind()
+	for _, input := range []string{"a", "b", "", "c"} {
+		tasks, err := p.readPart(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := tasks[0]; got.Labels[inputLabel] != input || got.Labels["team"] != "x" || string(got.Payload) != strings.ToUpper(input) || len(p.base.Labels) != 1 {
+			t.Errorf("input %q: got %v and %q", input, got.Labels, got.Payload)
+		}
 	}
 }

@@ -1,6 +1,9 @@
 package cli
 
 import (
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -9,6 +12,9 @@ import (
 func (a *app) warnOfTypos(f *runFlags) {
 	if word := f.mistypedSeparator(); word != "" {
 		a.warn("%q is a part of the command: inputs follow :::, with a space on each side", word)
+	}
+	if len(f.command) > 0 && isOnlyHere(f.command[0]) {
+		a.warn("workers look for %s in their PATH: write ./%[1]s for the file in this directory", f.command[0])
 	}
 	rows := new(runFlags).rows()
 	for _, word := range f.inputs.words {
@@ -25,6 +31,15 @@ func (a *app) warnOfTypos(f *runFlags) {
 			}
 		}
 	}
+}
+
+// isOnlyHere reports whether a bare name is a file in the current directory, and no program in this machine's PATH.
+func isOnlyHere(program string) bool {
+	if info, err := os.Stat(program); err != nil || info.IsDir() || filepath.Base(program) != program {
+		return false
+	}
+	_, err := exec.LookPath(program)
+	return err != nil
 }
 
 func resemblesSeparator(word string) bool {
@@ -46,7 +61,7 @@ func (f *runFlags) checkProgram() error {
 		return nil
 	}
 	program := f.command[0]
-	if hasWord("cd export source", program) || assignment.MatchString(program) && !allExist(f.command[:1]) {
+	if hasWord("cd export source . exit exec eval set unset", program) || assignment.MatchString(program) && !allExist(f.command[:1]) {
 		return fail(exitUsage, "add --shell, or use --env or --dir", "%s is not a program", quoted(program))
 	}
 	return nil
