@@ -45,9 +45,10 @@ var logCodec = codec{
 // apiCodec covers the messages that carry many tasks.
 var apiCodec = codec{
 	file: "internal/grpccodec/codec.gen.go", proto: "taskraft.v1", reader: "reader", writer: "writer",
-	roots: []protoreflect.Name{"MasterMessage", "WorkerMessage", "SubmitTasksRequest"},
+	roots: []protoreflect.Name{"MasterMessage", "WorkerMessage", "SubmitTasksRequest", "SubmitBatchRequest"},
 	follow: []string{
 		"MasterMessage.assignments", "MasterMessage.outcomes", "WorkerMessage.completions", "SubmitTasksRequest.tasks", "SubmitTasksRequest.call",
+		"SubmitBatchRequest.tasks",
 	},
 	stored: []string{"Assignment.payload", "TaskSpec.payload"},
 }

@@ -690,3 +690,65 @@ func maxSizeCall(m *taskraftv1.Call) (n int) {
 	n += len(m.ClientId)
 	return n + 41
 }
+
+// readSubmitBatchRequest decodes b into the empty m. If it returns false, protobuf must decode b.
+func (r *reader) readSubmitBatchRequest(b []byte, m *taskraftv1.SubmitBatchRequest) bool {
+	n2, _ := protofast.Count(b, 2)
+	list2 := r.submitBatchRequestTasks(n2)
+	f := protofast.Read(b)
+	for f.Next() {
+		switch f.Num {
+		case 2:
+			item, previous := list2.Next()
+			f.Again(r.readTaskSpec(f.Body(), item, previous))
+		default:
+			return false
+		}
+	}
+	m.Tasks = list2.Items
+	return f.OK()
+}
+
+// writeSubmitBatchRequest appends the fields of m. If it returns false, the output is incomplete and
+// protobuf must encode m.
+func (w *writer) writeSubmitBatchRequest(m *taskraftv1.SubmitBatchRequest) bool {
+	if m == nil ||
+		protofast.HasUnknown(m) ||
+		m.Batch != nil {
+		return false
+	}
+	for _, item := range m.Tasks {
+		start := w.Open(2)
+		if !w.writeTaskSpec(item) {
+			return false
+		}
+		w.Close(start)
+	}
+	return true
+}
+
+// isFastSubmitBatchRequest reports whether writeSubmitBatchRequest would return true.
+func isFastSubmitBatchRequest(m *taskraftv1.SubmitBatchRequest) bool {
+	if m == nil ||
+		protofast.HasUnknown(m) ||
+		m.Batch != nil {
+		return false
+	}
+	for _, item := range m.Tasks {
+		if !isFastTaskSpec(item) {
+			return false
+		}
+	}
+	return true
+}
+
+// maxSizeSubmitBatchRequest returns an upper bound of the bytes that writeSubmitBatchRequest appends.
+func maxSizeSubmitBatchRequest(m *taskraftv1.SubmitBatchRequest) (n int) {
+	if m == nil {
+		return 0
+	}
+	for _, item := range m.Tasks {
+		n += 6 + maxSizeTaskSpec(item)
+	}
+	return n + 0
+}

@@ -19,7 +19,8 @@ func loads(n int) []proto.Message {
 		replies.Outcomes = append(replies.Outcomes, &taskraftv1.OutcomeReply{Task: uint64(i), Fence: 1, Outcome: taskraftv1.Outcome_ACCEPTED})
 		reports.Completions = append(reports.Completions, &taskraftv1.Completion{Task: uint64(i), Fence: 1, Result: []byte("ok")})
 	}
-	return []proto.Message{submit(n), assign(n), replies, reports}
+	batch := &taskraftv1.SubmitBatchRequest{Tasks: submit(n).(*taskraftv1.SubmitTasksRequest).Tasks}
+	return []proto.Message{submit(n), assign(n), replies, reports, batch}
 }
 
 // TestQuick: the messages of a load go the quick way.
@@ -222,7 +223,7 @@ func FuzzRead(f *testing.F) {
 		add(in(m))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for _, m := range []proto.Message{new(taskraftv1.MasterMessage), new(taskraftv1.WorkerMessage), new(taskraftv1.SubmitTasksRequest)} {
+		for _, m := range []proto.Message{new(taskraftv1.MasterMessage), new(taskraftv1.WorkerMessage), new(taskraftv1.SubmitTasksRequest), new(taskraftv1.SubmitBatchRequest)} {
 			want := m.ProtoReflect().New().Interface()
 			err := proto.Unmarshal(b, want)
 			if read(bytes.Clone(b), m) && (err != nil || !proto.Equal(m, want)) {

@@ -45,6 +45,9 @@ func read(b []byte, v any) bool {
 		r := reader{tasks: old.GetTasks()}
 		m.Reset()
 		return r.readSubmitTasksRequest(bytes.Clone(b), m) // see taskSpecPayload
+	case *taskraftv1.SubmitBatchRequest:
+		m.Reset()
+		return new(reader).readSubmitBatchRequest(bytes.Clone(b), m)
 	}
 	return false
 }
@@ -70,6 +73,10 @@ func (r *reader) workerMessageCompletions(n int) protofast.List[taskraftv1.Compl
 
 func (r *reader) submitTasksRequestTasks(n int) protofast.List[taskraftv1.TaskSpec] {
 	return protofast.Reuse(r.tasks, n)
+}
+
+func (r *reader) submitBatchRequestTasks(n int) protofast.List[taskraftv1.TaskSpec] {
+	return r.submitTasksRequestTasks(n)
 }
 
 // taskSpecPayload points into the one copy of the message, because payloads live as long as the call.

@@ -32,6 +32,10 @@ func sizeOf(v any) int {
 		if len(m.Tasks) >= many {
 			return maxSizeSubmitTasksRequest(m)
 		}
+	case *taskraftv1.SubmitBatchRequest:
+		if len(m.Tasks) >= many {
+			return maxSizeSubmitBatchRequest(m)
+		}
 	}
 	return 0
 }
@@ -73,6 +77,8 @@ func (w *writer) message(v any) bool {
 		return w.writeWorkerMessage(m)
 	case *taskraftv1.SubmitTasksRequest:
 		return w.writeSubmitTasksRequest(m)
+	case *taskraftv1.SubmitBatchRequest:
+		return w.writeSubmitBatchRequest(m)
 	}
 	return false
 }
