@@ -8,8 +8,8 @@ import (
 )
 
 // A value reaches the shell as a parameter, so it becomes code only where the shell evaluates the result of an
-// expansion. This file lists those places. It follows a value out of command substitutions and along pipes, but
-// not through variables or files.
+// expansion. This file lists those places. It follows a value out of command substitutions and along pipes, and
+// from a variable into arithmetic, but not otherwise through variables or files.
 
 var (
 	// evaluatedVariables are the shell's own: its integers, and those that it expands again.
@@ -54,6 +54,9 @@ func (s *script) evaluates(n syntax.Node, below place) hazard {
 		if n.Index == child {
 			return inSubscript
 		}
+		if n.Name != nil && !slices.ContainsFunc(below, is[*syntax.CmdSubst]) && s.calculatesWith(n.Name.Value) {
+			return inArithmetic
+		}
 		return when(n.Name != nil && slices.Contains(s.evaluated, n.Name.Value), inEvaluatedVar)
 	case *syntax.WordIter:
 		return when(slices.Contains(s.evaluated, n.Name.Value), inEvaluatedVar)
@@ -95,6 +98,25 @@ func isArithmetic(n syntax.Node) bool {
 	case *syntax.ArithmExp, *syntax.ArithmCmd, *syntax.LetClause, *syntax.CStyleLoop,
 		*syntax.BinaryArithm, *syntax.UnaryArithm, *syntax.ParenArithm, *syntax.FlagsArithm:
 		return true
+	}
+	return false
+}
+
+// calculatesWith reports whether a variable is an arithmetic operand anywhere in the script.
+func (s *script) calculatesWith(name string) bool {
+	for n := range syntax.Preorder(s.file) {
+		if test, ok := n.(*syntax.BinaryTest); !isArithmetic(n) && (!ok || !slices.Contains(arithmeticTests, test.Op.String())) {
+			continue
+		}
+		found := false
+		syntax.Walk(n, func(n syntax.Node) bool {
+			found = found || is[*syntax.Lit](n) && ownText(n) == name
+			param, ok := n.(*syntax.ParamExp)
+			return !is[*syntax.CmdSubst](n) && (!ok || !param.Length)
+		})
+		if found {
+			return true
+		}
 	}
 	return false
 }

@@ -78,6 +78,7 @@ func TestSeveralValuesAreOneWordOutsideArguments(t *testing.T) {
 func TestHazardsAreRejected(t *testing.T) {
 	for want, scripts := range map[hazard][]string{
 		inArithmetic: {
+			`x={}; [[ $x -gt 1 ]]`, `x={}; echo $((x + 1)) &> log`,
 			`echo $(({}+1))`, `echo "$[{}]"`, `(( {} ))`, `let x={}`, `let "x = {}"`, `builtin let {}`, `for ((i=0; i<{}; i++)); do :; done`,
 			`[[ {} -eq 1 ]]`, `[[ a && 1 -lt "{}" ]]`, `echo $(( $(echo {}) ))`, `echo $(( ${U:-{}} ))`, "cat <<E\n$(({}))\nE", `: ${a[1+{}]}`,
 		},
