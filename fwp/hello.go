@@ -121,7 +121,7 @@ func (c *conn) want(role rights.Role, queue string) error {
 }
 
 // errPassword begins as Faktory's does, for libraries that look at it.
-var errPassword = refused("Invalid password: put it in the URL, as in tcp://:PASSWORD@HOST:PORT, and in the masters' --fwp-password-file")
+var errPassword = refused("Invalid password: put it in the URL, as in tcp://:PASSWORD@HOST:PORT or tcp+tls://:TOKEN@HOST:PORT, and in every master's --fwp-password-file")
 
 // matching returns the password that gives a HELLO's hash. Version 1 of the protocol hashes once, and
 // a library that names no version may do either.

@@ -141,8 +141,8 @@ func (m *mutation) matches() func(*fsm.Task) bool {
 		if m.Target != "dead" && t.Attempts > 0 != (m.Target == "retries") || len(m.jids) > 0 && !m.jids[jid] {
 			return false
 		}
-		if m.Filter.Type == activeJob {
-			if j, _ := readJob(t.Payload, len(t.Payload)); j.Type != activeJob {
+		if m.Filter.Type != "" { // jobs of different types can have the same kind
+			if j, _ := readJob(t.Payload, len(t.Payload)); j.Type != m.Filter.Type {
 				return false
 			}
 		}

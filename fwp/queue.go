@@ -11,6 +11,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // latency says for how many seconds the oldest job of each queue has waited.
@@ -47,14 +48,16 @@ func (c *conn) queue(ctx context.Context, arg string) (reply, error) {
 	}
 	verb := ""
 	if len(words) > 1 {
-		verb = map[string]string{"PAUSE": "pause", "RESUME": "resume", "REMOVE": "purge"}[words[0]]
+		verb = map[string]string{"PAUSE": "pause", "RESUME": "resume", "REMOVE": "resume"}[words[0]]
 	}
 	if verb == "" {
 		return nil, refused("QUEUE: want PAUSE, RESUME, REMOVE or LATENCY, and names of queues")
 	}
 	var names []string
 	for _, name := range words[1:] {
-		names = append(names, queueName(name))
+		if faktoryQueue.MatchString(name) { // no queue has another name
+			names = append(names, queueName(name))
+		}
 	}
 	if slices.Contains(words, "*") {
 		if err := c.want(rights.Operate, auth.Some); err != nil {
@@ -74,9 +77,21 @@ func (c *conn) queue(ctx context.Context, arg string) (reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, mutateWithin)
 	defer cancel()
 	for _, name := range names {
+		if words[0] == "REMOVE" { // which also ends a pause, as in Faktory
+			if err := c.cancelEnqueued(ctx, name); err != nil {
+				return nil, err
+			}
+		}
 		if err := c.s.call(ctx, c.caller, apiCall("POST", "/v1/queues/"+url.PathEscape(name)+":"+verb, nil, nil)); err != nil && reasonOf(err) != reason.QueueNotFound {
 			return nil, err
 		}
 	}
 	return ok, nil
+}
+
+// cancelEnqueued cancels the ready tasks of a queue. Scheduled jobs and retries stay, because Faktory
+// keeps them outside the queue.
+func (c *conn) cancelEnqueued(ctx context.Context, queue string) error {
+	in := &taskraftv1.CancelTasksRequest{Filter: "queue=" + queue + " state=READY", Reason: "queue removed"}
+	return c.s.call(ctx, c.caller, apiCall("POST", "/v1/tasks:cancel", in, nil))
 }

@@ -167,3 +167,38 @@ func TestLongListsTakeLittleMemory(t *testing.T) {
 		}
 	}
 }
+
+// Faktory keeps scheduled jobs and retries outside their queue, so they survive its removal. Its pause does not.
+func TestQueueRemove(t *testing.T) {
+	m := startMasters(t, 1, nil)[0]
+	c := m.worker(t, "worker-a")
+	push := func(jid, more string) string {
+		return `PUSH {"jid":"` + jid + `","jobtype":"a","args":[],` + more + `}`
+	}
+	c.want("+OK", push("enqueued", `"queue":"Mail"`), push("next-year", `"queue":"Mail","at":"2999-01-01T00:00:00Z"`),
+		push("elsewhere", `"queue":"other"`), "QUEUE PAUSE Mail", "QUEUE REMOVE Mail oth* other,x")
+	state := func(jid string) string { return m.task(t, "label.jid="+jid).GetState().String() }
+	eventually(t, "CANCELLED", func() string { return state("enqueued") })
+	if got := state("next-year") + " " + state("elsewhere"); got != "SCHEDULED READY" {
+		t.Fatalf("the other jobs are %s", got)
+	}
+	c.want("+OK", push("afterwards", `"queue":"Mail"`))
+	if j := c.fetch("Mail"); j["jid"] != "afterwards" {
+		t.Errorf("fetched %v", j)
+	}
+}
+
+// A filter selects by the job's type, and not by the kind that jobs of different types can share.
+func TestMutateByType(t *testing.T) {
+	m := startMasters(t, 1, nil)[0]
+	c := m.worker(t, "worker-a")
+	const later = `"args":[],"at":"2999-01-01T00:00:00Z"}`
+	c.want("+OK", `PUSH {"jid":"plain-job","jobtype":"Report",`+later,
+		`PUSH {"jid":"active-job","jobtype":"ActiveJob::QueueAdapters::FaktoryAdapter::JobWrapper","custom":{"wrapped":"Report"},`+later,
+		`MUTATE {"cmd":"discard","target":"scheduled","filter":{"jobtype":"Report"}}`)
+	for jid, want := range map[string]string{"plain-job": "CANCELLED", "active-job": "SCHEDULED"} {
+		if got := m.task(t, "label.jid="+jid).GetState().String(); got != want {
+			t.Errorf("%s is %s, want %s", jid, got, want)
+		}
+	}
+}
