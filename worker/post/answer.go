@@ -1,6 +1,7 @@
 package post
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,9 +88,13 @@ func statusOf(resp *http.Response) string {
 // explained returns what a person needs besides the status: the first line of a text.
 func explained(resp *http.Response, res worker.Result) string {
 	if resp.StatusCode/100 == 3 {
-		return " (redirects are not followed: configure the final URL)"
+		const advice = " (redirects are not followed: configure the final URL)"
+		if to, err := resp.Location(); err == nil {
+			return fmt.Sprintf("%s: %.*s", advice, lineBytes, public(to))
+		}
+		return advice
 	}
-	if strings.Contains(res.ContentType, "html") {
+	if strings.Contains(cmp.Or(res.ContentType, http.DetectContentType(res.Data)), "html") {
 		return ""
 	}
 	line, _, _ := strings.Cut(strings.TrimSpace(string(res.Data)), "\n")

@@ -119,7 +119,7 @@ func (p *target) blame(ctx context.Context, task uint64, s start, f failure) err
 			}
 			return worker.Outage(f.err) // no task is involved, so this one keeps its place
 		case f.status == 0 || e.alone:
-		case status >= 500, status >= 400 && e.failing >= streak:
+		case status >= 400 && e.failing >= streak: // from a route without HEAD, or from a proxy
 			return p.postpone(later, e)
 		case status == http.StatusForbidden: // perhaps from a proxy that lets only POST through
 			denied = true

@@ -57,7 +57,7 @@ func finished(t *testing.T, m *tasktest.Master, id uint64) *taskraftv1.Task {
 func TestOutages(t *testing.T) {
 	for name, tt := range map[string]struct{ post, head, mayDie int }{
 		"proxy without a backend":     {502, 502, 0},
-		"proxy that knows only POST":  {504, 501, 0},
+		"proxy that knows only POST":  {504, 501, 2},
 		"proxy that denies HEAD":      {502, 403, 0},
 		"proxy that rejects HEAD":     {502, 405, 2},
 		"TCP proxy without a backend": {0, 0, 0},
@@ -198,5 +198,22 @@ func TestOddContentType(t *testing.T) {
 	})
 	if record := run(t, m, client.Task{}); record.GetState() != taskraftv1.TaskState_SUCCEEDED || record.GetResultContentType() != "multipart/mixed" {
 		t.Errorf("the task is %v", record)
+	}
+}
+
+// A route need not handle HEAD. Its only task is sent as often as it has attempts, and not until
+// another task succeeds.
+func TestBadTaskOfARouteWithoutHEAD(t *testing.T) {
+	for _, head := range []int{404, 405, 500, 501} {
+		m, _ := serve(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodHead {
+				answer(w, head)
+			} else if r.Header.Get("Taskraft-Attempt") == "1" {
+				answer(w, http.StatusGatewayTimeout)
+			}
+		})
+		if record := run(t, m, client.Task{MaxAttempts: 1}); record.GetState() != taskraftv1.TaskState_DEAD {
+			t.Errorf("HEAD gets %d: the task was sent again, and is %v", head, record.GetState())
+		}
 	}
 }

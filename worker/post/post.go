@@ -119,7 +119,12 @@ func (p *target) unanswered(ctx context.Context, err error) error {
 	return p.named(err)
 }
 
-// named says where an error comes from. Who reads the task sees it: neither password nor query is in it.
+// named says where an error comes from.
 func (p *target) named(err error) error {
-	return fmt.Errorf("POST %s://%s%s: %w", p.url.Scheme, p.url.Host, p.url.EscapedPath(), err)
+	return fmt.Errorf("POST %s: %w", public(p.url), err)
+}
+
+// public returns a URL as the readers of a task may see it: without credentials and query.
+func public(u *url.URL) string {
+	return (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: u.Path, RawPath: u.RawPath}).String()
 }

@@ -144,8 +144,8 @@ func TestAnswers(t *testing.T) {
 		state                     taskraftv1.TaskState
 		want                      string
 	}{
-		{"302", "", "", dead, "302 Found (redirects are not followed: configure the final URL)"},
-		{"307", "", "", dead, "307 Temporary Redirect (redirects are not followed: configure the final URL)"},
+		{"302", "", "", dead, "302 Found (redirects are not followed: configure the final URL): " + elsewhere.URL},
+		{"307", "", "", dead, "307 Temporary Redirect (redirects are not followed: configure the final URL): " + elsewhere.URL},
 		{"404", "<h1>Not here</h1>", "text/html; charset=utf-8", dead, "404 Not Found"},
 		{"422", "no such user\n  at line 7", "text/plain", dead, "422 Unprocessable Entity: no such user"},
 		{"408", "", "", again, "408 Request Timeout"},
