@@ -21,10 +21,11 @@ const canConfine = true
 // confinement is what confined programs may do.
 type confinement struct {
 	read, write []string
-	handled     uint64 // the kinds of access to files that the kernel can refuse
-	scoped      uint64 // what ends at programs that are confined together
-	calls       string // the seccomp program
-	notIsolated error  // why programs have no namespaces of their own; nil: they have
+	granted     []string // the part of read that the configuration names
+	handled     uint64   // the kinds of access to files that the kernel can refuse
+	scoped      uint64   // what ends at programs that are confined together
+	calls       string   // the seccomp program
+	notIsolated error    // why programs have no namespaces of their own; nil: they have
 }
 
 const (
@@ -56,7 +57,7 @@ func newConfinement(read, write []string) (*confinement, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot sandbox commands: Landlock is required (Linux 6.2 or later, with Landlock enabled): %w", err)
 	}
-	c := &confinement{read: slices.Concat(systemPaths(), read), write: write, handled: writeAccess | makeDevices}
+	c := &confinement{read: slices.Concat(systemPaths(), read), granted: read, write: write, handled: writeAccess | makeDevices}
 	if version < landlockIoctls {
 		c.handled &^= unix.LANDLOCK_ACCESS_FS_IOCTL_DEV
 	}
@@ -96,10 +97,20 @@ func (c *confinement) describe(plan *stub.Plan, attr *syscall.SysProcAttr, dir s
 		return
 	}
 	plan.Isolate, attr.Cloneflags = true, unix.CLONE_NEWNS|unix.CLONE_NEWIPC
+	if !reachSharedMemory(slices.Concat(plan.Writable, outermost(append([]string{plan.Path}, c.granted...)))) {
+		plan.SharedAccess = writeAccess & c.handled
+	}
 	if os.Geteuid() != 0 { // only a user namespace lets it change mounts
 		attr.Cloneflags, attr.AmbientCaps = attr.Cloneflags|unix.CLONE_NEWUSER, []uintptr{unix.CAP_SYS_ADMIN}
 		plan.MapIDs, plan.Keep = []uint64{uint64(os.Geteuid()), uint64(os.Getegid())}, 0
 	}
+}
+
+// reachSharedMemory reports whether one of the resolved paths is above or in the host's shared memory.
+// A program's own would hide those files.
+func reachSharedMemory(paths []string) bool {
+	shared, err := filepath.EvalSymlinks(stub.SharedMemory)
+	return err == nil && (within(shared, paths) || slices.ContainsFunc(paths, func(path string) bool { return within(path, []string{shared}) }))
 }
 
 // outermost resolves the paths that exist, and drops those within others. Each becomes a mount, and

@@ -49,6 +49,30 @@ func TestConfinedMetadata(t *testing.T) {
 	}
 }
 
+// A confined program has a /dev/shm of its own, unless that would hide an allowed path.
+func TestConfinedSharedMemory(t *testing.T) {
+	r := newTried(t, Config{Confine: true})
+	if err := r.confined.notIsolated; err != nil {
+		t.Skipf("this machine has no namespaces for programs: %v", err)
+	}
+	hosts, err := os.MkdirTemp("/dev/shm", "taskraft-test")
+	if err != nil {
+		t.Skipf("this machine has no shared memory: %v", err)
+	}
+	defer os.RemoveAll(hosts)
+	for range 2 { // the second finds nothing of the first
+		if got, err := execute(t, t.Context(), r, sh("mkdir "+hosts+" && cd "+hosts+" && echo x >a && ln a b && cat b")); err != nil {
+			t.Errorf("its own: %+v, %v", got, err)
+		}
+	}
+	for _, cfg := range []Config{{AllowRead: []string{hosts}}, {AllowWrite: []string{"/dev/shm"}}} {
+		cfg.Confine = true
+		if got, err := execute(t, t.Context(), newTried(t, cfg), sh("ls "+hosts)); err != nil || got.Stdout != "" {
+			t.Errorf("the host's: %+v, %v", got, err)
+		}
+	}
+}
+
 // Where there are no namespaces, Landlock still applies, and the worker says what it does not cover.
 func TestSandboxWithoutNamespaces(t *testing.T) {
 	r := newTried(t, Config{Confine: true})
@@ -165,6 +189,7 @@ func TestSandboxOfAnOrdinaryUser(t *testing.T) {
 			t.Errorf("no namespaces: %v", newTried(t, Config{Confine: true}).confined.notIsolated)
 		}
 		t.Run("metadata", TestConfinedMetadata)
+		t.Run("shared memory", TestConfinedSharedMemory)
 		t.Run("others", TestConfinedProgramLeavesOthersAlone)
 		return
 	}

@@ -2,6 +2,7 @@ package stub
 
 import (
 	"strconv"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -26,10 +27,26 @@ func (p *Plan) isolate() {
 	for i, path := range p.Writable {
 		must("mount "+path, unix.MoveMount(copies[i], "", unix.AT_FDCWD, path, unix.MOVE_MOUNT_F_EMPTY_PATH))
 	}
+	if p.SharedAccess != 0 {
+		mountSharedMemory(p.SharedAccess)
+	}
 	if p.NoStdin { // the worker's descriptor is on a writable mount
 		null, err := unix.Open("/dev/null", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		must("open /dev/null", err)
 		must("open /dev/null", unix.Dup3(null, 0, 0))
+	}
+}
+
+// mountSharedMemory gives the command its own SharedMemory, which is freed with its mount namespace.
+func mountSharedMemory(access uint64) {
+	if unix.Mount("tmpfs", SharedMemory, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=1777") != nil {
+		return // the host has no such directory or forbids the mount, and most commands need none
+	}
+	fd, err := unix.Open(SharedMemory, unix.O_PATH|unix.O_CLOEXEC, 0)
+	must("open "+SharedMemory, err)
+	rule := unix.LandlockPathBeneathAttr{Allowed_access: access, Parent_fd: int32(fd)}
+	if _, _, errno := unix.Syscall6(unix.SYS_LANDLOCK_ADD_RULE, RulesetFD, unix.LANDLOCK_RULE_PATH_BENEATH, uintptr(unsafe.Pointer(&rule)), 0, 0, 0); errno != 0 {
+		fail("allow "+SharedMemory, errno)
 	}
 }
 

@@ -8,6 +8,9 @@ import (
 // Name is the stub's only argument.
 const Name = "command-stub"
 
+// SharedMemory is the directory of POSIX shared memory and named semaphores.
+const SharedMemory = "/dev/shm"
+
 // The file descriptors that the stub inherits.
 const (
 	SocketFD  = 3 // the plan comes in, and reports go out
@@ -34,6 +37,9 @@ type Plan struct {
 	Writable []string
 	NoStdin  bool     // standard input is /dev/null
 	MapIDs   []uint64 // the worker's user and group, if the stub has its own user namespace
+
+	// SharedAccess, if not 0, is the Landlock access to an empty SharedMemory that an isolated stub mounts.
+	SharedAccess uint64
 }
 
 // Encode returns the plan as the stub reads it. Both sides are the same executable, so the format
@@ -55,6 +61,7 @@ func (p *Plan) visit(c *coder) {
 	c.text(&p.Dir)
 	c.text(&p.Filter)
 	c.number(&p.Keep)
+	c.number(&p.SharedAccess)
 	for _, flag := range []*bool{&p.Group, &p.Isolate, &p.NoStdin} {
 		text := strconv.FormatBool(*flag)
 		c.text(&text)
