@@ -70,7 +70,7 @@ func (t *table) page(ctx context.Context, limit int, skipped []string) (page []r
 		return err
 	})
 	if err != nil {
-		return nil, false, fmt.Errorf("find rows: %w", err)
+		return nil, false, fmt.Errorf("find rows: %w", t.withAdvice(err))
 	}
 	return page, cut, nil
 }

@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"fmt"
+	"regexp"
 	"time"
 )
 
@@ -69,6 +71,17 @@ func (t *table) transact(ctx context.Context, begin []string, body func(*transac
 	}
 	_, err = conn.ExecContext(ctx, "COMMIT")
 	return err
+}
+
+// noTable matches each database's error for a missing table. The drivers share no error type.
+var noTable = regexp.MustCompile(`taskraft_outbox['"] does(n't| not) exist|no such table: taskraft_outbox`)
+
+// withAdvice adds the remedy to the error for a missing table.
+func (t *table) withAdvice(err error) error {
+	if !noTable.MatchString(err.Error()) {
+		return err
+	}
+	return fmt.Errorf("%w: create it with the SQL from taskraft-outbox schema %s", err, t.dialect)
 }
 
 // abort rolls back. A connection to a server is closed for that, because it may be dead or lead to a

@@ -77,11 +77,19 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			return errUsage
 		}
 		if flags.NArg() > 0 {
-			return fmt.Errorf("run: got %q, want only flags", flags.Arg(0))
+			return fmt.Errorf("run: got %q, want only flags, such as --database URL", shown(flags.Arg(0)))
 		}
 		return relay(ctx, cfg)
 	}
-	return fmt.Errorf("got %q, want schema or run: see taskraft-outbox help", args[0])
+	return fmt.Errorf("got %q, want schema or run: see taskraft-outbox help", shown(args[0]))
+}
+
+// shown returns the part of a misplaced argument that cannot be a database's password.
+func shown(arg string) string {
+	if i := strings.IndexAny(arg, ":="); i >= 0 {
+		return arg[:i+1] + "…"
+	}
+	return arg
 }
 
 // settings are the flags of run.
@@ -93,7 +101,8 @@ type settings struct {
 func relayFlags() (*settings, *flag.FlagSet) {
 	s := new(settings)
 	f := flag.NewFlagSet("run", flag.ContinueOnError)
-	f.StringVar(&s.database, "database", os.Getenv("DATABASE_URL"), "postgres://…, mysql://… or sqlite:FILE [DATABASE_URL]")
+	f.StringVar(&s.database, "database", "", "postgres://…, mysql://… or sqlite:FILE [DATABASE_URL]")
+	s.database = os.Getenv("DATABASE_URL") // the help would print a default, with its password
 	f.StringVar(&s.masters, "masters", os.Getenv("TASKRAFT_MASTERS"), "comma-separated gRPC addresses of the masters [TASKRAFT_MASTERS]")
 	f.StringVar(&s.token, "token-file", os.Getenv("TASKRAFT_TOKEN_FILE"), "file with a token that has the submit role [TASKRAFT_TOKEN_FILE]")
 	f.StringVar(&s.key, "cluster-key-file", os.Getenv("TASKRAFT_CLUSTER_KEY_FILE"), "file with the cluster key [TASKRAFT_CLUSTER_KEY_FILE]")
@@ -119,7 +128,7 @@ func relay(ctx context.Context, s *settings) error {
 	connecting, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	if err := db.PingContext(connecting); err != nil && !errors.Is(err, errNoFile) { // the relay logs that, and waits
-		return fmt.Errorf("connect to the database: %w", err)
+		return fmt.Errorf("connect to the database: %w", withTLSAdvice(err))
 	}
 	if len(db.ignored) > 0 {
 		slog.Info("parameters of the database URL do not apply to a relay", "names", strings.Join(db.ignored, ","))

@@ -20,7 +20,7 @@ func dialectOf(name string) (outbox.Dialect, error) {
 	case "sqlite", "sqlite3", "spatialite", "file":
 		return outbox.SQLite, nil
 	}
-	return "", fmt.Errorf("got database %q, want postgres, mysql or sqlite", name)
+	return "", fmt.Errorf("got database %q, want postgres, mysql or sqlite", shown(name))
 }
 
 // database is an opened database URL.

@@ -48,7 +48,7 @@ func mysqlConfig(rest string, p parameters) (*mysql.Config, error) {
 	cfg.User, cfg.Passwd = cmp.Or(p.take("user", "username"), u.User.Username()), cmp.Or(p.take("password"), password)
 	host := cmp.Or(p.take("host"), u.Hostname())
 	cfg.Net, cfg.Addr = "tcp", net.JoinHostPort(host, cmp.Or(p.take("port"), u.Port(), "3306"))
-	cfg.DBName = strings.TrimPrefix(u.Path, "/")
+	cfg.DBName = cmp.Or(p.take("dbname", "database"), strings.TrimPrefix(u.Path, "/"))
 	if strings.HasPrefix(host, "/") {
 		socket, host = host, ""
 	}
@@ -56,6 +56,9 @@ func mysqlConfig(rest string, p parameters) (*mysql.Config, error) {
 		cfg.Net, cfg.Addr = "unix", socket
 	} else if host == "" {
 		return nil, malformed
+	}
+	if cfg.DBName == "" {
+		return nil, errors.New("the URL names no database: want mysql://USER:PASSWORD@HOST:PORT/NAME")
 	}
 	cfg.InterpolateParams = true // one round trip for a statement
 	// The server then drops the row locks of a relay that freezes or loses its network.

@@ -54,6 +54,7 @@ func TestURLs(t *testing.T) {
 		{`"pdo-pgsql://u:!ChangeMe!@127.0.0.1:5432/app?serverVersion=16&charset=utf8"`, "u:!ChangeMe! 127.0.0.1 5432 app path= map[]"},
 		{"postgresql+psycopg://u:p@127.0.0.1/app?options=-c%20a.b%3D1&app.tenant=7", "u:p 127.0.0.1 5432 app path= map[app.tenant:7 options:-c a.b=1]"},
 		{"mysql://u:p%40w@127.0.0.1/app?serverVersion=10.11.2-MariaDB&charset=utf8mb4", "u:p@w tcp 127.0.0.1:3306 app"},
+		{"pdo-mysql://u:p@127.0.0.1?dbname=app", "u:p tcp 127.0.0.1:3306 app"},
 		{"trilogy://u:p@[::1]/app?pool=5", "u:p tcp [::1]:3306 app"},
 		{"mysql2://u:p@localhost/app?socket=/run/m.sock", "u:p unix /run/m.sock app"},
 		{"mysqlgis://u:p@%2Frun%2Fm.sock/app", "u:p unix /run/m.sock app"},
@@ -129,6 +130,50 @@ func TestUnescapedPasswordIsNotShown(t *testing.T) {
 func TestKeywordStringIsNotShown(t *testing.T) {
 	if _, err := open("user=u password=s3cret host=::1"); err == nil || strings.Contains(err.Error(), "s3cret") {
 		t.Errorf("got %v, want an error without the password", err)
+	}
+}
+
+func TestHelpDoesNotShowTheURL(t *testing.T) {
+	t.Setenv("DATABASE_URL", "mysql://u:s3cret@127.0.0.1/app")
+	var help strings.Builder
+	must(t, run(t.Context(), []string{"help"}, &help))
+	if strings.Contains(help.String(), "s3cret") {
+		t.Errorf("the help has the password:\n%s", &help)
+	}
+	for _, args := range [][]string{nil, {"run"}, {"schema"}} {
+		if err := run(t.Context(), append(args, os.Getenv("DATABASE_URL")), &help); err == nil || strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("the URL after %v: got %v, want an error without the password", args, err)
+		}
+	}
+	if s, _ := relayFlags(); s.database != os.Getenv("DATABASE_URL") {
+		t.Errorf("the database is %q", s.database)
+	}
+}
+
+func TestMySQLNeedsADatabase(t *testing.T) {
+	if _, err := open("mysql://u@127.0.0.1"); err == nil || !strings.Contains(err.Error(), "names no database") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestTLSSpellings(t *testing.T) {
+	for query, want := range map[string]tlsMode{
+		`ssl={"rejectUnauthorized":true}`:        tlsVerifyFull,
+		`ssl={"rejectUnauthorized":%20false}`:    tlsRequire,
+		"sslverify=true":                         tlsVerifyFull,
+		"ssl_verify_cert=True":                   tlsVerifyCA,
+		"ssl_verify_identity=1":                  tlsVerifyFull,
+		"ssl_ca=ca.pem&ssl_check_hostname=false": tlsVerifyCA,
+		"ssl_ca=ca.pem&ssl_check_hostname=true":  tlsVerifyFull,
+		"ssl_check_hostname=false":               tlsRequire,
+		"ssl_disabled=true":                      tlsDisable,
+		"ssl_disabled=false&ssl-mode=REQUIRED":   tlsRequire,
+	} {
+		p, err := parseParameters(query)
+		must(t, err)
+		if o, err := p.takeTLS(); err != nil || o.mode != want || len(p) > 0 {
+			t.Errorf("%s: got %q (%v) without %v, want %q", query, o.mode, err, p.names(), want)
+		}
 	}
 }
 

@@ -37,12 +37,25 @@ var tlsModes = map[string]map[string]tlsMode{
 		"require": tlsRequire, "required": tlsRequire, "noverify": tlsRequire,
 		"verifyca": tlsVerifyCA, "verifyfull": tlsVerifyFull, "verifyidentity": tlsVerifyFull,
 	},
-	"sslaccept":           {"strict": tlsVerifyFull, "acceptinvalidcerts": tlsUnset}, // Prisma
-	"ssl":                 {"true": tlsRequire, "1": tlsRequire, "false": tlsDisable, "0": tlsDisable},
-	"sslverifyservercert": {"true": tlsVerifyFull, "1": tlsVerifyFull, "false": tlsUnset, "0": tlsUnset}, // MariaDB
+	"sslaccept": {"strict": tlsVerifyFull, "acceptinvalidcerts": tlsUnset}, // Prisma
+	"ssl": {
+		"true": tlsRequire, "1": tlsRequire, "false": tlsDisable, "0": tlsDisable,
+		`{"rejectunauthorized":true}`: tlsVerifyFull, `{"rejectunauthorized":false}`: tlsRequire, // mysql2 for Node.js
+	},
+	"sslverifyservercert": boolean(tlsVerifyFull, tlsUnset), // MariaDB
+	"sslverify":           boolean(tlsVerifyFull, tlsUnset), // Rails
+	"sslverifycert":       boolean(tlsVerifyCA, tlsUnset),   // from here on, SQLAlchemy's MySQL drivers
+	"sslverifyidentity":   boolean(tlsVerifyFull, tlsUnset),
+	"sslcheckhostname":    boolean(tlsVerifyFull, tlsRequire),
+	"ssldisabled":         boolean(tlsDisable, tlsUnset),
 	"tls": { // Go's MySQL driver
 		"true": tlsVerifyFull, "1": tlsVerifyFull, "false": tlsDisable, "0": tlsDisable, "skipverify": tlsRequire, "preferred": tlsPrefer,
 	},
+}
+
+// boolean returns the values of a parameter that is on or off.
+func boolean(on, off tlsMode) map[string]tlsMode {
+	return map[string]tlsMode{"true": on, "1": on, "false": off, "0": off}
 }
 
 // tlsOptions is the TLS parameters of a URL, in any framework's spelling.
@@ -61,7 +74,7 @@ func (p parameters) takeTLS() (o tlsOptions, err error) {
 		if delete(p, key); !ok {
 			continue
 		}
-		mode, ok := tlsModes[key][fold(given.value)]
+		mode, ok := tlsModes[key][fold(strings.ReplaceAll(given.value, " ", ""))]
 		switch {
 		case !ok:
 			return o, fmt.Errorf("%s: got %q, which is not a TLS mode: use sslmode=disable, prefer, require, verify-ca or verify-full", given.name, given.value)
@@ -129,4 +142,15 @@ func (o tlsOptions) config(host string) (*tls.Config, error) {
 		}
 	}
 	return cfg, nil
+}
+
+// withTLSAdvice adds the remedy to an error about the server's certificate.
+func withTLSAdvice(err error) error {
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return fmt.Errorf("%w: name the server's CA in the URL with sslrootcert=FILE", err)
+	}
+	if _, ok := errors.AsType[x509.HostnameError](err); ok {
+		return fmt.Errorf("%w: connect by a name in the certificate, or verify only your own CA with sslmode=verify-ca&sslrootcert=FILE", err)
+	}
+	return err
 }
