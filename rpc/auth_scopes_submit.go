@@ -118,7 +118,7 @@ func (a *asking) mayReplace(m *taskraftv1.CreateScheduleRequest) error {
 	}
 	if r, ok := errors.AsType[*auth.Refusal](err); ok && old != nil && !a.call.Caller().Made(old.Maker) {
 		taken := *r
-		taken.Message = "another token's schedule has this name, so choose another one; to replace it takes the role operate, and " + r.Message
+		taken.Message = "another token's schedule has this name, so choose another one; to replace it takes the role operate on its current queue and on the new one, and " + r.Message
 		return &taken
 	}
 	return err
