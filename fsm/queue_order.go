@@ -242,6 +242,16 @@ func (m *Machine) WaitsBehind(t *Task) uint64 {
 	return 0
 }
 
+// overtakesByMove reports whether a bulk update would move t away from a task that it waits behind. The
+// update goes by id, so a first task that is older or does not wait is one that stays.
+func (m *Machine) overtakesByMove(t *Task, c *fsmpb.Change) bool {
+	if c == nil || !moves(t, c) {
+		return false
+	}
+	id := m.WaitsBehind(t)
+	return id != 0 && (id < t.ID || !m.head(id).isWaiting())
+}
+
 // BlockedKey is a key of an ordered queue whose first task has failed.
 type BlockedKey struct {
 	Key    string

@@ -129,7 +129,7 @@ func (m *Machine) continueSweeps() {
 // changeOne updates or retries one task of a sweep, and reports whether it could.
 func (m *Machine) changeOne(rec *sweepRecord, t *Task) bool {
 	if rec.action == SweepUpdate {
-		return m.updateTask(t, rec.change) == Accepted
+		return !m.overtakesByMove(t, rec.change) && m.updateTask(t, rec.change) == Accepted
 	}
 	return (t.State == Dead || t.State == Cancelled) && !m.isAbandoned(t) && m.unsuccessfulParent(t) == 0 &&
 		m.retryWith(t, retrying{}, rec.change, rec.dependents) == Accepted

@@ -50,6 +50,16 @@ func (m *Table) waitsBehind(t *Task, firsts map[line]*Task) bool {
 	return m.inOrder(t) && firsts[t.line()] != t
 }
 
+// leavesFirstBehind reports whether a bulk update moves a task although the first task of its key cannot
+// follow: its turn in the update has passed, or it does not wait.
+func (m *Table) leavesFirstBehind(t *Task, c *fsmpb.Change) bool {
+	if pick(c.Queue, nil, t.Queue) == t.Queue || !m.inOrder(t) {
+		return false
+	}
+	first := m.firstTasks()[t.line()]
+	return first.ID < t.ID || !first.idle()
+}
+
 // Behind returns the waiting tasks that are not the first of their key, with the first one's id.
 func (m *Table) Behind() map[uint64]uint64 {
 	behind, firsts := make(map[uint64]uint64), m.firstTasks()

@@ -130,7 +130,7 @@ func (m *Table) stillApplies(k *bulkOperation, id uint64) bool {
 	case t == nil:
 		return false
 	case k.action == updates:
-		return m.updateOutcome(t, k.change) == "ACCEPTED"
+		return m.updateOutcome(t, k.change) == "ACCEPTED" && !m.leavesFirstBehind(t, k.change)
 	case k.action == retries:
 		return m.retryOutcomeWith(t, k.change) == "ACCEPTED" && m.wanted(t) && m.unsuccessfulParent(t) == 0
 	case k.kind == ofDead:
