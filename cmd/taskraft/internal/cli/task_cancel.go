@@ -150,6 +150,8 @@ func (a *app) sweep(ctx context.Context, c *client.Client, s sweeping) error {
 	case sweep.GetEnded() == 0:
 	case s.verb == "cancel":
 		a.info("%s had already finished", s.tasks(sweep.GetEnded()))
+	case s.verb == "update": // by its id, a task could be moved out of order
+		a.info("%s skipped: a match is updated unless %s", s.tasks(sweep.GetEnded()), s.unless)
 	default:
 		a.info("%s skipped: for the reason, %s one by its id", s.tasks(sweep.GetEnded()), s.verb)
 	}

@@ -136,6 +136,7 @@ An archived task is retried by its id only. That submits a copy, which has a new
 			}
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				a.noteArchived(ctx, c, bulk.terms())
+				a.warnOfMatches(ctx, c, bulk.terms(), taskStates[5:6], o.Changes)
 				return a.changeAll(ctx, c, bulk, taskStates[5:6], sweeping{
 					what: "matching task", verb: "retry", done: "retried",
 					unless: "a newer version has replaced it, its unique key is taken, its queue is full, it cannot take the changes, or its dependencies or workflow prevent it",
@@ -150,13 +151,14 @@ An archived task is retried by its id only. That submits a copy, which has a new
 // retryEach retries tasks by their ids and shows them.
 func (a *app) retryEach(ctx context.Context, ids []uint64, o client.RetryOptions, payload *payloadFlags) error {
 	slices.Sort(ids) // parents first, which may bring back the others
-	retried := false
+	retried, checked := false, make(map[string]bool)
 	return a.eachTask(ctx, ids, func(ctx context.Context, c *client.Client, id uint64) (t *taskraftv1.Task, err error) {
 		ctx, cancel := a.call(ctx)
 		defer cancel()
 		if o.Payload, err = a.newPayload(ctx, c, id, payload); err != nil {
 			return nil, err
 		}
+		a.warnOfMove(ctx, c, id, o.Changes.Queue, checked)
 		t, err = c.RetryWith(ctx, id, o)
 		if refused, ok := errors.AsType[*client.Error](err); ok && refused.Reason == reason.NotTerminal && retried {
 			if again, e := c.Get(ctx, id); e == nil && again.GetGeneration() > 1 { // it came back with its parent
@@ -168,6 +170,9 @@ func (a *app) retryEach(ctx context.Context, ids []uint64, o client.RetryOptions
 		}
 		if err == nil && t.GetId() != id {
 			a.info("task %d is archived: task %d is a copy of it", id, t.GetId())
+		}
+		if err == nil {
+			a.warnOfExpiry(t)
 		}
 		retried = retried || err == nil
 		return t, err

@@ -105,47 +105,6 @@ func (a *app) changeAll(ctx context.Context, c *client.Client, f *bulkFlags, usu
 	return err
 }
 
-// warnOfExpiry warns if a task was postponed beyond its expiry or its deadline, which an update does not move.
-func (a *app) warnOfExpiry(t *taskraftv1.Task) {
-	if expiresBy(t, t.GetEligibleTime().AsTime()) {
-		a.warn("task %d will not run, because its start time is past its expiry or deadline: choose an earlier time, or submit a new task", t.GetId())
-	}
-}
-
-func expiresBy(t *taskraftv1.Task, start time.Time) bool {
-	expires := t.GetAttempts() == 0 && t.GetExpireTime() != nil && !start.Before(t.GetExpireTime().AsTime())
-	return expires || t.GetDeadlineTime() != nil && !start.Before(t.GetDeadlineTime().AsTime())
-}
-
-// sampled is how many of the newest matches are checked for their expiry.
-const sampled = 1000
-
-// warnOfExpiries is warnOfExpiry for a bulk update that has yet to begin. The update reports any error.
-func (a *app) warnOfExpiries(ctx context.Context, c *client.Client, filter string, changes client.Changes) {
-	start := changes.RunAt
-	if changes.Delay > 0 {
-		start = time.Now().Add(changes.Delay)
-	}
-	if start.IsZero() {
-		return
-	}
-	if !strings.Contains(" "+filter, " state=") {
-		filter += " " + client.TaskFilter{States: taskStates[:2]}.String()
-	}
-	ctx, cancel := a.call(ctx)
-	defer cancel()
-	seen := 0
-	for t, err := range c.List(ctx, filter) {
-		if seen++; err != nil || seen > sampled {
-			return
-		}
-		if expiresBy(t, start) {
-			a.warn("some matching tasks, such as %d, will not run if they start then, because that is past their expiry or deadline", t.GetId())
-			return
-		}
-	}
-}
-
 // typed reports whether a flag is on the command line, even with an invalid value.
 func (a *app) typed(row *settings.Row) bool {
 	return slices.ContainsFunc(a.args, func(arg string) bool { return arg == "--"+row.Flag || strings.HasPrefix(arg, "--"+row.Flag+"=") })
@@ -178,11 +137,12 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 			return append(changes.check(), bulk.check()...)
 		},
 		run: func(ctx context.Context, _ []string) error {
-			chosen := changes.chosen()
+			chosen, checked := changes.chosen(), make(map[string]bool)
 			if len(ids) > 0 {
 				return a.eachTask(ctx, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 					ctx, cancel := a.call(ctx)
 					defer cancel()
+					a.warnOfMove(ctx, c, id, chosen.Queue, checked)
 					t, err := c.Update(ctx, id, chosen)
 					if err == nil {
 						a.warnOfExpiry(t)
@@ -191,10 +151,10 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 				})
 			}
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-				a.warnOfExpiries(ctx, c, bulk.terms(), chosen)
+				a.warnOfMatches(ctx, c, bulk.terms(), taskStates[:2], chosen)
 				return a.changeAll(ctx, c, bulk, taskStates[:2], sweeping{
 					what: "matching task", verb: "update", done: "updated",
-					unless: "it has started, it cannot take the changes, or its new queue is full",
+					unless: "it has started, it cannot take the changes, its new queue is full, or the move would take it past an earlier task in an ordered queue",
 					count:  func(ctx context.Context) (uint64, error) { return c.CountUpdate(ctx, bulk.terms(), chosen) },
 					begin:  func(ctx context.Context) (uint64, uint64, error) { return c.UpdateAll(ctx, bulk.terms(), chosen) },
 				})
