@@ -85,7 +85,7 @@ func (a *app) importCrontab(ctx context.Context, file string, f *crontabFlags) e
 	}
 	if f.form == "" && !system && usersFirst(jobs) {
 		return fail(exitUsage, "{same} --form system\n{same} --form user",
-			"%s: every command starts with a user name: does the file have a user column, like /etc/crontab?", inputName(file))
+			"%s: every command starts with a user name: does the file have a user column, like /etc/crontab? If so, its form is system, otherwise user", inputName(file))
 	}
 	zone := f.zone
 	if zone == "" && slices.ContainsFunc(jobs, func(j crontab.Job) bool { return j.Zone == "" }) {
@@ -100,6 +100,11 @@ func (a *app) importCrontab(ctx context.Context, file string, f *crontabFlags) e
 		table.mistakes = table.mistakes || l.Mistake
 		if l.Job {
 			lost++
+		}
+	}
+	for _, j := range jobs {
+		if doubt := j.Doubt(); doubt != "" {
+			a.warn("%s: %s", place{inputName(file), j.Line}, doubt)
 		}
 	}
 	if system && len(jobs) > 0 {

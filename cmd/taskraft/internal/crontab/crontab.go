@@ -43,6 +43,9 @@ func (l Left) String() string { return fmt.Sprintf("line %d: %s", l.Line, l.Why)
 // setting is a line like NAME = value. Quotes keep white space around either.
 var setting = regexp.MustCompile(`^(?:"([^"=]+)"|'([^'=]+)'|([^\s="'][^\s=]*))\s*=\s*(?:"([^"]*)"|'([^']*)'|([^"'].*|))\s*$`)
 
+// badSetting matches the start of a line that was meant to be a setting.
+var badSetting = regexp.MustCompile(`^(\w+)\s*=`)
+
 // ignored are variables of cron itself, and what becomes of their purpose.
 var ignored = map[string]string{
 	"MAILTO":                    "output is not mailed: it is in the task's result",
@@ -123,6 +126,9 @@ var errReboot = errors.New("@reboot is not supported: run the command from the m
 // entry reads a line with a rule, perhaps a user, and a command.
 func entry(line string, system bool) (Job, error) {
 	line = strings.TrimPrefix(line, "-") // cron would not log it
+	if m := badSetting.FindStringSubmatch(line); m != nil {
+		return Job{}, fmt.Errorf("the value of %s must end with its closing quote: not even a comment can follow it", m[1])
+	}
 	count := 5
 	if line != "" && line[0] == '@' {
 		count = 1

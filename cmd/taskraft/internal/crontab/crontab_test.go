@@ -78,6 +78,7 @@ func TestRules(t *testing.T) {
 		"0 3 * * * 7z a x.7z":        "0 3 * * *",
 		"0 3 * * * monit summary":    "0 3 * * *",
 		"0 3 * * * ~/bin/a":          "0 3 * * *",
+		"B='x' # note":               "closing quote",
 		"30~10 * * * * a":            "want a random range",
 		"*/0 * * * * a":              "want a step",
 		"5-99/90 * * * * a":          "want 0 to 59",
