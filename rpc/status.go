@@ -158,6 +158,9 @@ func refusal(o fsm.Outcome, meta map[string]string) error {
 	if !ok {
 		r = refusalStatus{codes.Internal, reason.Internal, "unexpected outcome " + strconv.Itoa(int(o))}
 	}
+	if name := meta["schedule"]; o == fsm.NoSchedule && name != "" {
+		r.message += ": " + name
+	}
 	return statusError(r.code, r.reason, r.message, meta)
 }
 

@@ -238,11 +238,14 @@ func (a *app) scheduleSwitchCommand(verb, short string, do func(*client.Client, 
 		run: func(ctx context.Context, args []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				list := a.newScheduleList(ctx, c)
-				for _, name := range args {
+				for i, name := range args {
 					callCtx, cancel := a.call(ctx)
 					s, err := do(c, callCtx, name)
 					cancel()
 					if err != nil {
+						if i > 0 {
+							_ = list.Close() // shows the schedules that have changed
+						}
 						return err
 					}
 					if err := list.Add(s); err != nil {
