@@ -84,6 +84,8 @@ type launching struct {
 	queued bool    // the overlap policy neither skips them nor cancels others for them
 }
 
+func (l launching) backfill() bool { return l.manual && l.queued }
+
 // launch submits all of the tasks or none, as the schedule's overlap policy allows. It records the
 // result in s, which is not stored yet. Without tasks it returns one id: the task that is in the way,
 // or 0.
@@ -120,7 +122,7 @@ func (m *Machine) launch(s *Schedule, how launching) (Outcome, []uint64) {
 		if !how.manual {
 			jitter, s.LastFire = s.jitterOf(m.lastTask+1), max(s.LastFire, at)
 		}
-		ids[i] = m.create(s.runSpec(jitter), &origin{schedule: s.Name, fireTime: at, maker: s.Maker, held: m.runMustWait(s)})
+		ids[i] = m.create(s.runSpec(jitter, how.backfill()), &origin{schedule: s.Name, fireTime: at, maker: s.Maker, held: m.runMustWait(s)})
 	}
 	s.LastTask = ids[n-1]
 	s.FiredTotal += uint64(n)
@@ -136,13 +138,16 @@ func (s *Schedule) jitterOf(task uint64) int64 {
 }
 
 // runSpec returns the spec of one task. It has follow-ups of its own, because submitting them changes
-// them.
-func (s *Schedule) runSpec(jitter int64) *fsmpb.TaskSpec {
-	if jitter == 0 && len(s.Task.GetOnSuccess())+len(s.Task.GetOnDead()) == 0 {
+// them. A backfilled task does not expire: it is late on purpose, and may wait for a thousand others.
+func (s *Schedule) runSpec(jitter int64, backfill bool) *fsmpb.TaskSpec {
+	if jitter == 0 && (!backfill || s.Task.GetExpiresIn() == 0) && len(s.Task.GetOnSuccess())+len(s.Task.GetOnDead()) == 0 {
 		return s.Task
 	}
 	spec := proto.CloneOf(s.Task)
 	spec.Delay = addTime(max(spec.Delay, 0), jitter)
+	if backfill {
+		spec.ExpiresIn = 0
+	}
 	return spec
 }
 

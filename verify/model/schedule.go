@@ -271,6 +271,9 @@ func (m *Table) launch(s *Schedule, times []int64, byHand, lineUp bool) (outcome
 				spec.Delay += int64(mix(m.lastTask+1) % uint64(most))
 			}
 		}
+		if byHand && lineUp { // a backfill
+			spec.ExpiresIn = 0
+		}
 		held := m.waitsItsTurn(name)
 		t := m.enter(spec)
 		t.Schedule, t.FireTime, t.Maker = name, at, s.Maker

@@ -145,6 +145,9 @@ func (a *app) backfillSchedule(ctx context.Context, c *client.Client, name strin
 	if err != nil {
 		return err
 	}
+	if limit := s.GetSpec().GetTask().GetDeadline().AsDuration(); limit > 0 && len(runs) > 1 {
+		a.warn("the task's deadline includes waiting, so all %d runs must finish within %s: backfill a shorter range if they need longer", len(runs), show.Duration(limit))
+	}
 	list := show.NewList(a.printer(), "runs", func(r backfilledRun) string { return cmp.Or(r.Task, r.Time) }, []show.Column[backfilledRun]{
 		{Head: "FIRE TIME", Cell: func(r backfilledRun) string { return r.Local }},
 		{Head: "TASK", Right: true, Cell: func(r backfilledRun) string { return r.Task }},
