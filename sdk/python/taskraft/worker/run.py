@@ -69,6 +69,10 @@ class Worker:
     ) -> None:
         if isinstance(setup_modules, str):
             raise TypeError(f"setup_modules: want a list, such as [{setup_modules!r}]")
+        if any(isinstance(t, (list, tuple, set)) for t in tasks):
+            raise TypeError("tasks: want each task as an argument, as in Worker(*tasks)")
+        if queues and not isinstance(queues, Mapping) and any(isinstance(q, str) for q in queues):
+            raise TypeError(f'queues: got {queues!r}, want names with weights, such as {{"mail": 1}}')
         self._modules = tuple(setup_modules)
         self._limits = Limits.of(max_tasks_per_process, max_memory_per_process, kill_grace)
         self._tasks = {t.kind: t for t in tasks} or dict(registry)
