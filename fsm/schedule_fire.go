@@ -129,6 +129,12 @@ func (m *Machine) launch(s *Schedule, how launching) (Outcome, []uint64) {
 	return Accepted, ids
 }
 
+// HasRoomForRuns reports whether the length limits of a schedule's queue admit n more of its tasks.
+func (m *Machine) HasRoomForRuns(s *Schedule, n int) bool {
+	q := m.queueStates[queueName(s.Task.GetQueue())]
+	return q == nil || !q.hasLengthLimit() || q.fitsLength(queueLength{int64(n), int64(n) * int64(len(s.Task.GetPayload()))})
+}
+
 // jitterOf returns the delay that the schedule's jitter gives a task. Every master draws the same.
 func (s *Schedule) jitterOf(task uint64) int64 {
 	if s.Jitter <= 0 {

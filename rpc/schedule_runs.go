@@ -45,7 +45,13 @@ func (s *Server) BackfillSchedule(ctx context.Context, req *taskraftv1.BackfillS
 	for _, at := range times {
 		out.FireTimes = append(out.FireTimes, timestamp(at))
 	}
-	if req.GetDryRun() || len(times) == 0 {
+	if len(times) == 0 {
+		return out, nil
+	}
+	if req.GetDryRun() {
+		if err := s.checkRoomForRuns(ctx, found, len(times)); err != nil {
+			return nil, err
+		}
 		return out, nil
 	}
 	if err := s.take(ctx, false, len(times)); err != nil {
@@ -58,6 +64,18 @@ func (s *Server) BackfillSchedule(ctx context.Context, req *taskraftv1.BackfillS
 	}
 	out.Tasks, out.Position = res.IDs, at
 	return out, nil
+}
+
+// checkRoomForRuns gives a dry run the error that a full queue would give the backfill.
+func (s *Server) checkRoomForRuns(ctx context.Context, c *fsm.Schedule, n int) error {
+	var fits bool
+	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { fits = m.HasRoomForRuns(c, n) }); err != nil {
+		return s.statusOf(err)
+	}
+	if !fits {
+		return refusal(fsm.QueueFull, map[string]string{"schedule": c.Name})
+	}
+	return nil
 }
 
 // fireTime checks a time that a caller gives to a schedule's task.
