@@ -22,6 +22,8 @@ type Part struct {
 	Function string   // empty if the function is anonymous
 	File     string   // without its directory
 	Library  bool     // of the language's runtime, a dependency or the SDK
+
+	sdk bool // of the TypeScript SDK, whose errors may have no frame of the application
 }
 
 // Parse splits an error into parts. Their texts add up to the error.
@@ -56,7 +58,8 @@ func pythonFrame(lines []string) (Part, int) {
 	for n < len(lines) && (strings.HasPrefix(lines[n], "    ") || strings.HasPrefix(lines[n], "  [Previous line")) {
 		n++
 	}
-	library := containsAny(file, "/site-packages/", "/dist-packages/", "/lib/python3", "/lib64/python3", `\Lib\`, "<frozen ")
+	generated := strings.HasPrefix(file, "<") // <string>, <template> and <frozen os> identify no code of the application
+	library := generated || containsAny(file, "/site-packages/", "/dist-packages/", "/lib/python3", "/lib64/python3", `\Lib\`)
 	return Part{Language: Python, Function: strings.TrimSpace(function), File: base(file), Library: library}, n
 }
 
@@ -78,8 +81,10 @@ func nodeFrame(line string) (Part, int) {
 	if !placed && !named {
 		return Part{}, 0
 	}
-	library := !placed || strings.HasPrefix(file, "node:") || containsAny(file, "/node_modules/", `\node_modules\`)
-	return Part{Language: Node, Function: function, File: base(file), Library: library}, 1
+	// npm links a checkout, and Node.js prints the link's target.
+	sdk := containsAny(strings.ReplaceAll(file, `\`, "/"), "/node_modules/taskraft/", "/sdk/typescript/dist/")
+	library := sdk || !placed || strings.HasPrefix(file, "node:") || containsAny(file, "/node_modules/", `\node_modules\`)
+	return Part{Language: Node, Function: function, File: base(file), Library: library, sdk: sdk}, 1
 }
 
 // standard are the first path elements of Go's standard library. The missing dot does not tell: an

@@ -9,6 +9,8 @@ import (
 // maxTitle is the length of a title in bytes, at most.
 const maxTitle = 256
 
+const pythonHeader = "Traceback (most recent call last)"
+
 // Title returns what errors with the same cause have in common:
 //
 //	KeyError in charge (billing.py)     with a stack: the type, and the innermost frame of the application
@@ -17,6 +19,7 @@ const maxTitle = 256
 //
 // Line numbers and directories are left out, because deployments change them.
 func Title(text string) string {
+	text = firstMember(text)
 	parts := Parse(text)
 	start := slices.IndexFunc(parts, isFrame)
 	if start < 0 {
@@ -28,6 +31,9 @@ func Title(text string) string {
 	}
 	name := typeOf(parts[start].Language, parts[:start], parts[end:])
 	f := culprit(parts[start:end])
+	if f.sdk {
+		return clip(messageTitle(Headline(text)))
+	}
 	if f.Function == "" {
 		return clip(name + " in " + f.File)
 	}
@@ -38,6 +44,20 @@ func Title(text string) string {
 func Headline(text string) string {
 	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	return strings.TrimSpace(line)
+}
+
+// firstMember returns a Python exception group from its first member on, and any other error as it is.
+// A group's own type and stack are the same whatever went wrong inside it.
+func firstMember(text string) string {
+	for strings.HasSuffix(leadingType(text), "ExceptionGroup") {
+		_, rest, _ := strings.Cut(text, "\n\nMember 1 of ")
+		member, ok := strings.CutPrefix(strings.TrimLeft(rest, digits), ": ")
+		if !ok {
+			break
+		}
+		text = member
+	}
+	return text
 }
 
 func isFrame(p Part) bool { return p.Language != 0 }
@@ -52,7 +72,7 @@ func culprit(frames []Part) Part {
 
 // typeOf finds the type of an error in the lines before and after its first stack.
 func typeOf(l Language, before, after []Part) string {
-	if len(before) > 0 && strings.HasPrefix(before[0].Text, "Traceback (most recent call last)") {
+	if len(before) > 0 && strings.HasPrefix(before[0].Text, pythonHeader) {
 		before = after // Python's own format
 	}
 	for _, p := range before {
@@ -88,6 +108,11 @@ var generic = []string{"Error", "Exception", "RuntimeError", "RuntimeException",
 
 // messageTitle returns the title of an error that has no stack.
 func messageTitle(line string) string {
+	if rest, ok := strings.CutPrefix(line, "TaskDead: task "); ok {
+		if child, ok := strings.CutPrefix(strings.TrimLeft(rest, digits), " is DEAD: "); ok {
+			return "TaskDead: " + messageTitle(child)
+		}
+	}
 	command := ""
 	if name, rest, ok := strings.Cut(line, ": exit status "); ok && !strings.Contains(name, " ") {
 		n := span(rest, isDigit)

@@ -48,17 +48,20 @@ type stackFormat struct {
 var (
 	pythonStack = stackFormat{
 		regexp.MustCompile(`(?m)^  File "(?:.*[/\\])?(?P<file>.*)", line \d+, in (?P<function>.*)\n?(?:    .*\n?)*`),
-		regexp.MustCompile(`^.*(/(site|dist)-packages/|/lib(64)?/python3|\\Lib\\|<frozen )`), true,
+		regexp.MustCompile(`^.*(/(site|dist)-packages/|/lib(64)?/python3|\\Lib\\|File "<)`), true,
 	}
 	nodeStack = stackFormat{
 		regexp.MustCompile(`(?m)^    at (?:async )?(?:(?:Object\.)?(?P<function>[^(\n]*?)(?: \[as .*\])? \()?(?:.*[/\\])?(?P<file>.*?)(?::\d+:\d+)?\)?$\n?`),
-		regexp.MustCompile(`[ (]node:|[/\\]node_modules[/\\]|\D\)\s*$`), false,
+		regexp.MustCompile(`[ (]node:|[/\\]node_modules[/\\]|sdk.typescript.dist[/\\]|\D\)\s*$`), false,
 	}
 	goStack = stackFormat{
 		regexp.MustCompile(`(?m)^(?:\S*/)?(?P<function>\S*)\(.*\)\n\t(?:.*/)?(?P<file>.*\.go):.*\n?`),
 		regexp.MustCompile(`^(panic\(|(runtime|image|net|encoding|reflect|sync|strings|slices)[./]|github.com/taskraft/taskraft/(worker|task\.|client\.))|@v|/vendor/`), false,
 	}
 
+	groupHead    = regexp.MustCompile(`(?s)^[\w.]*ExceptionGroup: .*?\n\nMember 1 of \d+: `)
+	deadChild    = regexp.MustCompile(`^TaskDead: task \d+ is DEAD: `)
+	sdkFrame     = regexp.MustCompile(`^    at .*(node_modules.taskraft|sdk.typescript.dist)[/\\]`)
 	errorType    = regexp.MustCompile(`(?m)^(?:Caused by:? )?([\w.]+)(?:: | \(|$)`)
 	runtimeError = regexp.MustCompile(`^.*runtime error: (.*)`)
 	exitStatus   = regexp.MustCompile(`^(?:\S*[/\\])?(\S*: exit status \d+(?:: )?)(.*)`)
@@ -70,12 +73,18 @@ var (
 // title returns the type of an error and the innermost frame of the application. Without a stack it
 // returns a specific type, or else the constant words of the first line.
 func title(text string) string {
+	if head := groupHead.FindString(text); head != "" {
+		return title(text[len(head):])
+	}
 	for _, f := range []*stackFormat{&pythonStack, &nodeStack, &goStack} {
 		if place := f.culprit(text); place != "" {
 			return f.errorType(text) + " in " + place
 		}
 	}
 	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
+	if head := deadChild.FindString(line); head != "" {
+		return "TaskDead: " + title(line[len(head):])
+	}
 	command := ""
 	if m := exitStatus.FindStringSubmatch(line); m != nil {
 		command, line = m[1], m[2]
@@ -86,7 +95,8 @@ func title(text string) string {
 	return command + constantWords(line)
 }
 
-// culprit names the innermost frame of the application in the first stack, or else its innermost frame.
+// culprit names the innermost frame of the application in the first stack, or else its innermost frame
+// unless that is the SDK's.
 func (f *stackFormat) culprit(text string) string {
 	at := f.frame.FindStringIndex(text)
 	if at == nil {
@@ -99,6 +109,9 @@ func (f *stackFormat) culprit(text string) string {
 	}
 	own := slices.IndexFunc(frames, func(m []string) bool { return strings.HasPrefix(m[0], "main.") || !f.library.MatchString(m[0]) })
 	m := frames[max(own, 0)]
+	if sdkFrame.MatchString(m[0]) {
+		return ""
+	}
 	function, file := m[f.frame.SubexpIndex("function")], m[f.frame.SubexpIndex("file")]
 	if function == "" {
 		return file
