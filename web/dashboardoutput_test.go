@@ -109,3 +109,10 @@ func TestOutputNeedsTheReadRole(t *testing.T) {
 		}
 	}
 }
+
+func TestSearchWarnsOfMissingOutput(t *testing.T) {
+	m := startMaster(t)
+	m.want(201, "POST", "/v1/tasks", `{"queue": "q", "max_attempts": 1, "complete_output": true}`)
+	m.prints(1, "first row\n", "", "last row\n")
+	wants(t, "the search", m.page("/ui/find?q=middle+row"), "has gaps, so lines may be missing")
+}

@@ -61,9 +61,7 @@ func (l *look) contents() []foundGroup {
 	if to := resp.GetSearchedTo(); to != 0 {
 		l.cut, l.further = append(l.cut, "Payloads, results and errors: searched back to task "+number(to)+"."), tasks.All
 	}
-	if w := resp.GetWarning(); w != "" {
-		l.cut = append(l.cut, upper(w))
-	}
+	l.warn(resp.GetWarning())
 	tasks.More = len(tasks.Items) == mostFound && resp.GetNextPageToken() != ""
 	return []foundGroup{tasks, output}
 }
@@ -77,6 +75,7 @@ func (l *look) output(token string) foundGroup {
 	if err != nil && (token != "" || problem.Of(err).Status >= http.StatusInternalServerError) {
 		l.cut = append(l.cut, "The output cannot be searched: "+visible(problem.Of(err).Detail))
 	}
+	l.warn(resp.GetWarning())
 	for _, line := range resp.GetLines() {
 		item := taskItem(line.GetTask(), fmt.Sprint("attempt ", line.GetAttempt()), l.quote(string(printed([]byte(line.GetText()))), line.GetText()))
 		item.To = fmt.Sprintf("ui/output/%d/%d/find?q=%s", line.GetTask(), line.GetFence(), url.QueryEscape(l.text))
@@ -93,6 +92,13 @@ func (l *look) output(token string) foundGroup {
 		l.furtherOutput = address("ui/find", url.Values{"q": {l.text}, "output": {next}})
 	}
 	return g
+}
+
+// warn reports why matches may be missing. Both searches read the archive, and may give the same reason.
+func (l *look) warn(why string) {
+	if why != "" && !slices.Contains(l.cut, upper(why)) {
+		l.cut = append(l.cut, upper(why))
+	}
 }
 
 func taskNote(t *taskraftv1.Task) string {
