@@ -191,7 +191,7 @@ func acts(t *testing.T, b *browser, url string) {
 	pass(t, time.Second) // what is chosen stays chosen while the page lives
 	b.press("Cancel selected")
 	b.shows("main", "Cancel 2 tasks?")
-	b.press("Cancel")
+	b.press("Yes, cancel")
 	b.shows("#says", "2 tasks cancelled")
 	b.press("Cancel selected") // nothing is chosen
 	b.shows("main", "Select at least one item first")
@@ -201,7 +201,7 @@ func acts(t *testing.T, b *browser, url string) {
 	b.press("Submit")
 	b.shows("main", "from the page")
 	b.press("Cancel")
-	b.press("Cancel")
+	b.press("Yes, cancel")
 	b.shows("main", "cancelled")
 	b.press("Retry")
 	b.press("Retry")

@@ -49,7 +49,7 @@ func TestDashboardByName(t *testing.T) {
 			b.press("Submit")
 			b.shows("main", "from the page")
 			b.press("Cancel")
-			b.press("Cancel")
+			b.press("Yes, cancel")
 			b.shows("main", "cancelled")
 			b.clean()
 			b.mu.Lock()

@@ -135,3 +135,23 @@ func TestErrorOfArchivedTasks(t *testing.T) {
 		t.Error("the list offers a bulk retry that would change nothing")
 	}
 }
+
+func TestListsShowMessagesOfSeveralLines(t *testing.T) {
+	m := startMaster(t)
+	m.want(201, "POST", "/v1/batches", `{"tasks": [{"queue": "mail"}]}`)
+	m.fails("mail", "ValidationError: 1 error\nzip\n  Field required\n\n  File \"/srv/mail.py\", line 1, in send\n    Address()\n    ^^^^^^^^^", true)
+	for _, path := range []string{"/ui/dead", "/ui/tasks"} {
+		mustSay(t, path, mainOf(m.page(path)), "ValidationError: 1 error zip Field required<")
+	}
+	mustSay(t, "the task", m.page("/ui/tasks/1"), `<span class="carets">`)
+	mustSay(t, "the batches", m.page("/ui/batches"), "finished with failures")
+}
+
+func TestSubmitFormNeedsTheSubmitRole(t *testing.T) {
+	k := startKeyed(t, 1)
+	b := k.browser(k.masters[0])
+	b.logIn(k.give("ada", "watch"))
+	if _, body := b.see("/ui/submit"); strings.Contains(body, `action="ui/submit"`) || !strings.Contains(body, "requires the role") {
+		t.Errorf("want an explanation instead of the form: %s", mainOf(body))
+	}
+}

@@ -31,7 +31,7 @@ type action struct {
 var actions = map[string]action{
 	"queue.pause":      {path: "/v1/queues/%s:pause", done: "paused", undo: "queue.resume"},
 	"queue.resume":     {path: "/v1/queues/%s:resume", done: "resumed", undo: "queue.pause"},
-	"task.cancel":      {path: "/v1/tasks/%s:cancel", ask: "Cancel %s? Running tasks are told to stop.", yes: "Cancel", done: "cancelled", undo: "task.retry", states: living},
+	"task.cancel":      {path: "/v1/tasks/%s:cancel", ask: "Cancel %s? Running tasks are told to stop.", yes: "Yes, cancel", done: "cancelled", undo: "task.retry", states: living},
 	"task.retry":       {path: "/v1/tasks/%s:retry", ask: "Retry %s?", yes: "Retry", done: "retried", body: withDependents, states: failed},
 	"task.now":         {path: "/v1/tasks/%s", method: http.MethodPatch, done: "ready to run", body: startNow},
 	"task.priority":    {path: "/v1/tasks/%s", method: http.MethodPatch, done: "priority changed", body: newPriority},

@@ -52,9 +52,9 @@ func (p place) Archived(title string) string {
 // New reports whether the error began recently.
 func (c *cause) New() bool { return time.Since(c.First) < newFor }
 
-// Headline is the first line of the example, unless it only repeats the title.
+// Headline is the message of the example, unless it only repeats the title.
 func (c *cause) Headline() string {
-	if line := traceback.Headline(c.Message); line != c.Title {
+	if line := traceback.Summary(c.Message); line != c.Title {
 		return line
 	}
 	return ""

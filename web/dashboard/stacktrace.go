@@ -23,6 +23,20 @@ type traceBlock struct {
 	Frames int
 }
 
+// traceLine is a line of a block, with its line break.
+type traceLine struct {
+	Text   string
+	Carets bool // it only underlines the line above, which makes no sense once that wraps
+}
+
+// Lines splits the block.
+func (b traceBlock) Lines() (out []traceLine) {
+	for line := range strings.Lines(b.Text) {
+		out = append(out, traceLine{line, b.Sort != "message" && strings.Trim(line, " ^~\n") == ""})
+	}
+	return out
+}
+
 func (h *Handler) traceOfTask(t *taskraftv1.Task) *stackTrace {
 	trace, title := traceOf(t.GetError()), traceback.Title(t.GetError())
 	if trace == nil {

@@ -40,7 +40,7 @@ var functions = template.FuncMap{
 	"link": link, "rows": rows, "amounts": quantity.FormatAmounts,
 	"age": age, "clock": clock, "content": content, "duration": duration, "lower": strings.ToLower, "number": number,
 	"short": short, "spared": spared, "span": span, "state": state, "stepKind": stepKind, "upper": strings.ToUpper, "visible": visible, "percent": percent,
-	"ago": timestamppb.New, "errorRows": errorRowsOf, "groupID": groupID, "headline": traceback.Headline, "lastAttempt": lastAttempt, "plural": plural, "size": func(n uint64) string { return quantity.FormatSize(int64(n)) }, "iso": iso, "moment": moment, "rfc": rfc,
+	"ago": timestamppb.New, "errorRows": errorRowsOf, "groupID": groupID, "headline": traceback.Summary, "lastAttempt": lastAttempt, "plural": plural, "size": func(n uint64) string { return quantity.FormatSize(int64(n)) }, "iso": iso, "moment": moment, "rfc": rfc,
 	"answer": answer, "author": authorOf, "masterPage": masterPage, "plain": plain, "saved": func(list string) saveLinks { return saveAs(list, nil) }, "stamp": stamp, "tasksIn": tasksIn, "schedulePage": schedulePage,
 }
 

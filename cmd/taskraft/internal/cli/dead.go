@@ -162,7 +162,7 @@ func (a *app) newGroupList() *show.List[*taskraftv1.DeadGroup] {
 		{Head: "LAST", Drop: 2, Right: true, Cell: func(g G) string { return since(now, g.GetLastTime()) }},
 		{Head: "EXAMPLE", Right: true, Cell: func(g G) string { return strconv.FormatUint(g.GetExample(), 10) }},
 		{Head: "ERROR", Room: 24, Cell: G.GetError},
-		{Head: "MESSAGE", Drop: 6, Room: 24, Cell: func(g G) string { return traceback.Headline(g.GetExampleError()) }},
+		{Head: "MESSAGE", Drop: 6, Room: 24, Cell: func(g G) string { return traceback.Summary(g.GetExampleError()) }},
 	})
 }
 
