@@ -226,6 +226,18 @@ def test_an_error_keeps_its_members_however_large():
     assert "Member 15 of 40: ValueError: row 14" in text and text.endswith("worker's log.")
 
 
+def test_a_deep_library_stack_keeps_the_frame_of_the_application():
+    library = {}
+    source = "".join(f"def f{i}(): f{i + 1}()\n" for i in range(200)) + "def f200(): raise OSError('no')"
+    exec(compile(source, "/venv/site-packages/deep.py", "exec"), library)
+    with pytest.raises(OSError) as raised:
+        library["f0"]()
+    text = describe(raised.value)
+    assert len(text.encode()) <= MAX_ERROR
+    assert "in test_a_deep_library_stack" in text and text.endswith("in f200")
+    assert text.count("[frames omitted]") == 1
+
+
 @pytest.mark.parametrize("kind", [taskraft.RetryAfter, taskraft.Snooze])
 def test_delays(kind):
     for delay in (90, "90", datetime.timedelta(seconds=90)):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import traceback
 from collections.abc import Iterator
 
@@ -10,10 +11,12 @@ MAX_ERROR = 4 << 10  # bytes that masters keep
 MAX_EXCEPTIONS = 16  # in one error
 
 _SDK = os.path.dirname(os.path.dirname(__file__)) + os.sep
+_LIBRARY = re.compile(r'  File "(<|[^"]*(-packages[/\\]|/lib(64)?/python3|\\Lib\\))')
+_GAP = "\n    [frames omitted]"  # indented as a source line, so that masters read the frames around it as one stack
 
 
 def describe(error: BaseException, plain: bool = False) -> str:
-    """Returns an exception and those behind it, each with the end of its traceback.
+    """Returns an exception and those behind it, each with its traceback.
 
     The first line is the exception itself, because dead letters are grouped by it. plain is for
     Permanent and its like: their message stands alone, and only `raise … from` adds a cause.
@@ -34,7 +37,7 @@ def describe(error: BaseException, plain: bool = False) -> str:
     shares = _shares(traces, room - sum(map(_size, heads)))
     parts = []
     for head, trace, most in zip(heads, traces, shares, strict=True):
-        parts += [head, _last_lines(trace, most)]
+        parts += [head, _shortened(trace, most)]
     return "\n\n".join(part for part in parts if part) + tail
 
 
@@ -108,8 +111,20 @@ def _shares(texts: list[str], room: int) -> list[int]:
     return sizes
 
 
-def _last_lines(text: str, most: int) -> str:
-    data = text.encode(errors="replace")
-    if len(data) > most:
-        data = data[len(data) - most - 1 :].partition(b"\n")[2]
-    return data.decode()
+def _shortened(trace: str, most: int) -> str:
+    """Drops whole frames to fit a traceback into so many bytes.
+
+    The application's innermost frame goes last, because errors are grouped by it.
+    """
+    if _size(trace) <= most:
+        return trace
+    frames = re.split(r'\n(?=  File ")', trace)
+    outwards = range(len(frames) - 1, -1, -1)
+    own = [i for i in outwards if not _LIBRARY.match(frames[i])]
+    kept = []
+    for i in dict.fromkeys([*own[:1], outwards[0], *own, *outwards]):
+        most -= _size(frames[i]) + len(_GAP) + 1
+        if most < 0:
+            break
+        kept.append(i)
+    return "\n".join(frames[i] + _GAP * (i + 1 < len(frames) and i + 1 not in kept) for i in sorted(kept))
