@@ -14,7 +14,7 @@ type Endings struct {
 	Queue, Kind string // both "": all beyond the first few thousand pairs
 	// Succeeded, Dead and Cancelled count tasks.
 	Succeeded, Dead, Cancelled uint32
-	// Runs counts attempts that succeeded, failed or timed out: Runs[0] has those below a
+	// Runs counts attempts that succeeded, were suspended, failed or timed out: Runs[0] has those below a
 	// millisecond, Runs[i] those below 2^i ms, the last one also all that took longer.
 	Runs [RunBuckets]uint32
 	// Waits counts, in the same buckets, how long finished tasks waited for their last attempt.
@@ -108,6 +108,8 @@ func (e *endings) ran(ev *fsm.Event) {
 	}
 	a := &ev.Task.Ended[n-1]
 	switch a.Cause {
+	case fsm.CauseParked: // without these, workflows that wait would leave only their failures to count
+		e.of(ev.Task.Options).Runs[bucket(a.At-a.StartedAt)]++
 	case fsm.CauseCompleted, fsm.CauseFailed, fsm.CauseTimedOut:
 		x := e.of(ev.Task.Options)
 		x.Runs[bucket(a.At-a.StartedAt)]++

@@ -26,10 +26,11 @@ func TestEndings(t *testing.T) {
 		{Kind: fsm.TaskFinished, Task: endedTask(bill, fsm.Cancelled, time.Hour, fsm.CauseFailed)}, // its attempt had ended before
 		{Kind: fsm.TaskScheduled, Fence: 3, Task: endedTask(bill, fsm.Scheduled, 30*24*time.Hour, fsm.CauseTimedOut)},
 		{Kind: fsm.TaskReady, Fence: 4, Task: endedTask(bill, fsm.Ready, time.Second, fsm.CauseExpired)}, // its worker was lost
+		{Kind: fsm.TaskScheduled, Fence: 5, Task: endedTask(mail, fsm.Scheduled, 5*time.Millisecond, fsm.CauseParked)},
 		{Kind: fsm.TaskSubmitted, Task: &fsm.Task{Options: bill, State: fsm.Ready}},
 	})
 	want := []Endings{{Queue: "mail", Kind: "send", Succeeded: 1, Dead: 1}, {Queue: "bill", Kind: "send", Cancelled: 1}}
-	want[0].Runs[0], want[0].Runs[3], want[1].Runs[RunBuckets-1] = 1, 1, 1
+	want[0].Runs[0], want[0].Runs[3], want[1].Runs[RunBuckets-1] = 1, 2, 1
 	want[0].Waits[0] = 2
 	want[0].Failures = []Failure{{At: 1000 + 5*fsm.Millisecond, Count: 1}}
 	want[1].Failures = []Failure{{At: 1000 + 30*24*fsm.Hour, Count: 1}}
