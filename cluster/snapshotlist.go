@@ -65,6 +65,9 @@ func (s *snapshotStore) readMeta(e os.DirEntry) *raft.SnapshotMeta {
 	if err != nil || meta.ID != e.Name() || meta.Version < raft.SnapshotVersionMin || meta.Version > raft.SnapshotVersionMax {
 		return nil
 	}
+	if seal := readSeal(filepath.Join(s.path, e.Name())); seal != "" && seal != sealOf(meta) {
+		return nil
+	}
 	return meta
 }
 

@@ -85,6 +85,12 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sink, err := s.FileSnapshotStore.Create(version, index, term, c, at, tr)
+	if err == nil {
+		meta := &raft.SnapshotMeta{Version: version, Index: index, Term: term, Configuration: c, ConfigurationIndex: at}
+		if err = writeSeal(filepath.Join(s.path, sink.ID()+unfinished), meta); err != nil {
+			err = errors.Join(err, sink.Cancel())
+		}
+	}
 	if err != nil {
 		s.sweep()
 		return nil, err
@@ -182,6 +188,9 @@ func (s *snapshotSink) Close() error {
 		err = s.store.removeUnless(func(_ int, meta *raft.SnapshotMeta) bool { return meta.ID == s.ID() })
 	default:
 		err = s.store.removeOld()
+	}
+	if err == nil {
+		s.store.removeUnreadable(s.index)
 	}
 	s.store.ended(s.ID())
 	return err

@@ -1,0 +1,28 @@
+package cluster
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestDamagedMembershipOfASnapshotIsRepaired(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1, onDisk)
+	c.startAll()
+	c.submit("task")
+	folder := c.snapshot(0)
+	flipAt(t, filepath.Join(folder, "meta.json"), []byte(`0,"ID":"n1/`)) // the suffrage
+	if found := scrubbed(t, c.nodes[0]); found != 1 {
+		t.Errorf("damage is found %d times", found)
+	}
+	if _, err := os.Stat(folder); err == nil {
+		t.Error("the damaged snapshot still takes disk space")
+	}
+
+	folder = c.snapshot(0)
+	flipAt(t, filepath.Join(folder, sealName), nil)
+	if list, err := c.nodes[0].raftNode.Load().snapshots.kept.List(); len(list) == 0 || list[0].ID != filepath.Base(folder) {
+		t.Errorf("a damaged seal has discarded its snapshot: %v", err)
+	}
+}
