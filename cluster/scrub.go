@@ -77,6 +77,12 @@ func (n *Node) noteDamage(err error) {
 	}
 }
 
+// foundDamage logs and counts damage.
+func (n *Node) foundDamage(what string, err error) {
+	n.scrub.found.Add(1)
+	n.log.Warn("damaged data found: check the disk", slog.String("data", what), slog.Any("err", err))
+}
+
 // runScrubber scrubs and repairs until ctx ends. A read that hangs is left behind.
 func (n *Node) runScrubber(ctx context.Context) {
 	if n.cfg.ScrubRate == 0 {
@@ -123,12 +129,14 @@ func (n *Node) scrubAll(ctx context.Context, read func(bytes int) bool) {
 		if err == nil || known || ctx.Err() != nil {
 			return false
 		}
-		s.found.Add(1)
 		s.alarm.Store(true)
-		n.log.Warn("damaged data found: check the disk", slog.String("data", what), slog.Any("err", err))
+		n.foundDamage(what, err)
 		return true
 	}
-	s.identity = isNew(s.identity, "identity", n.dir.CheckIdentity()) || s.identity
+	if isNew(s.identity, "identity", n.dir.CheckIdentity()) {
+		s.identity = true
+		n.repairAll(ctx)
+	}
 	stable := n.store.CheckStable() // it cannot be repaired, but the next write may replace it
 	s.stable = isNew(s.stable, "term and vote", stable) || s.stable && stable != nil
 	if d := n.store.Scrub(read); d != nil {

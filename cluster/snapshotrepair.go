@@ -49,8 +49,7 @@ func (n *Node) repairSnapshot(snaps *snapshotStore, tr raft.Transport) (damaged 
 	if damage == nil {
 		return false, fault(n.dir.ClearSuspect())
 	}
-	n.scrub.found.Add(1)
-	n.log.Warn("damaged data found: check the disk", slog.String("data", "snapshot"), slog.Any("err", damage))
+	n.foundDamage("snapshot", damage)
 	if err := n.checkData(list); err != nil { // another master's snapshot would hide that this is an old copy
 		return false, err
 	}

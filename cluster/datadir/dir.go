@@ -55,6 +55,8 @@ type Dir struct {
 	lock  *os.File
 	space func(path string) (Space, error)
 
+	repaired []error // by Open
+
 	mu sync.Mutex
 	id State
 
@@ -91,6 +93,7 @@ func Open(path string, o Options) (*Dir, error) {
 	if err := d.sweep(); err != nil {
 		return nil, errors.Join(diskError(path, "remove what an ended process left: %w", err), d.Close())
 	}
+	d.reconcileMirrors()
 	if err := d.finishSettingAside(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}

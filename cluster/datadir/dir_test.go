@@ -174,10 +174,10 @@ func TestBadInput(t *testing.T) {
 		},
 		{"B03/others can write", fresh, chmod(0o707), forming("n1"), Disk, []string{"mode 0707", "chmod 700"}},
 		{"B05/raft.db deleted", formed, remove("raft.db"), forming("n1"), Disk, []string{"data lost", "c1", "--rejoin"}},
-		{"B06/identity deleted", formed, remove("identity.json"), forming("n1"), Disk, []string{"identity.json", "missing beside an existing raft.db", "backup"}},
+		{"B06/identity deleted", formed, remove("identity.json", "identity.json.copy"), forming("n1"), Disk, []string{"identity.json", "missing beside an existing raft.db", "backup"}},
 		{
 			"B06/only snapshots left", formed, func(t *testing.T, path string) {
-				remove("identity.json")(t, path)
+				remove("identity.json", "identity.json.copy")(t, path)
 				remove("raft.db")(t, path)
 				if err := os.MkdirAll(filepath.Join(path, "snapshots", "2-1-1"), 0o700); err != nil {
 					t.Fatal(err)
@@ -226,11 +226,13 @@ func chmod(mode os.FileMode) func(*testing.T, string) {
 	}
 }
 
-func remove(name string) func(*testing.T, string) {
+func remove(names ...string) func(*testing.T, string) {
 	return func(t *testing.T, path string) {
 		t.Helper()
-		if err := os.Remove(filepath.Join(path, name)); err != nil {
-			t.Fatal(err)
+		for _, name := range names {
+			if err := os.Remove(filepath.Join(path, name)); err != nil {
+				t.Fatal(err)
+			}
 		}
 	}
 }

@@ -13,6 +13,7 @@
 //	DIR/rejoin.json    the data was set aside, and the master has not rejoined yet
 //	DIR/damaged-ID/    the data that was set aside, by its incarnation
 //	DIR/security.json  whether the cluster is locked, once its masters have a key
+//	DIR/*.json.copy    mirrors of identity.json and security.json
 //
 // The files are created in the order identity.json (without a cluster), raft.db,
 // identity.json (with the cluster), raft.db's owner stamp, the first log entry.

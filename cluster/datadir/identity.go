@@ -154,7 +154,7 @@ func (doc document) encode() ([]byte, error) {
 func writeIdentity(path string, s State) error {
 	b, err := document{Format: identityFormat, State: s}.encode()
 	if err == nil {
-		err = replaceFile(path, b)
+		err = replaceMirrored(path, b)
 	}
 	if err != nil {
 		return diskError(path, "write identity: %w%s", err, remedy(err))
@@ -181,7 +181,7 @@ func decodeIdentity(path string, b []byte) (State, error) {
 	if err := json.Unmarshal(b, &version); err != nil || len(b) > maxIdentity {
 		return State{}, diskError(path, "the identity is damaged: %d bytes that are not its JSON: %s", len(b), restore)
 	}
-	if version.Format > identityFormat {
+	if version.Format > identityFormat && !onlyFormatDiffers(b) {
 		return State{}, identityError(path, "identity format %d > supported %d: upgrade this node", version.Format, identityFormat)
 	}
 	var doc document
@@ -203,10 +203,23 @@ func decodeIdentity(path string, b []byte) (State, error) {
 	return doc.State, nil
 }
 
-// CheckIdentity reads identity.json and security.json back.
+// onlyFormatDiffers tells a flipped bit in the format number from a newer format: the checksum fits the current one.
+func onlyFormatDiffers(b []byte) bool {
+	var doc document
+	if json.Unmarshal(b, &doc) != nil {
+		return false
+	}
+	doc.Format = identityFormat
+	want, err := doc.encode()
+	return err == nil && bytes.Contains(want, fmt.Appendf(nil, `"checksum": %q`, doc.Checksum))
+}
+
+// CheckIdentity reads identity.json, security.json and their mirrors back.
 func (d *Dir) CheckIdentity() error {
-	_, err := readIdentity(d.file(identityName))
-	return cmp.Or(err, d.checkSecurity())
+	if _, err := readIdentity(d.file(identityName)); err != nil {
+		return diskError(d.file(identityName), "the file is missing or damaged")
+	}
+	return cmp.Or(d.checkMirror(identityName), d.checkSecurity())
 }
 
 // RewriteIdentity writes those files again, from memory.

@@ -101,6 +101,7 @@ func TestIdentityStrict(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			write(t, file, tt.content)
+			write(t, file+mirrorSuffix, tt.content)
 			_, err := Open(path, forming("n1"))
 			wantError(t, err, tt.kind, identityName, tt.part)
 		})

@@ -1,9 +1,11 @@
 package datadir
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 )
 
@@ -12,6 +14,29 @@ import (
 type Security struct {
 	Locked  bool   `json:"locked"`
 	Changes uint64 `json:"changes"` // fsm.Lock.Changes; 0: from before the first
+}
+
+// securityDocument is security.json. Older versions neither write nor read the checksum.
+type securityDocument struct {
+	Security
+	Checksum string `json:"checksum"`
+}
+
+func (s Security) checksum() string {
+	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(fmt.Appendln(nil, s.Locked, s.Changes)))
+}
+
+func decodeSecurity(b []byte) (Security, error) {
+	var doc securityDocument
+	dec := json.NewDecoder(bytes.NewReader(b))
+	dec.DisallowUnknownFields()
+	if err := dec.Decode(&doc); err != nil {
+		return Security{}, err
+	}
+	if doc.Checksum != "" && doc.Checksum != doc.checksum() {
+		return Security{}, errors.New("wrong checksum")
+	}
+	return doc.Security, nil
 }
 
 // maxSecurity bounds what is read of the file.
@@ -33,7 +58,7 @@ func (d *Dir) readSecurity() (s Security, known bool, err error) {
 		return Security{}, false, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(b, &s)
+		s, err = decodeSecurity(b)
 	}
 	if err != nil {
 		return Security{}, false, diskError(d.file(securityName), "read whether the cluster is locked: %w: write {\"locked\":true} into the file if it is", err)
@@ -48,18 +73,17 @@ func (d *Dir) SetSecurity(s Security) error {
 	return d.writeSecurity(s)
 }
 
-// checkSecurity compares the file with what it had. It has no checksum, and a flipped bit can leave valid JSON.
+// checkSecurity compares the file with what it had.
 func (d *Dir) checkSecurity() error {
 	d.securing.Lock()
 	defer d.securing.Unlock()
 	if d.security == nil {
 		return nil
 	}
-	s, known, err := d.readSecurity()
-	if err == nil && (!known || s != *d.security) {
+	if s, known, _ := d.readSecurity(); !known || s != *d.security {
 		return diskError(d.file(securityName), "the file is missing or has changed")
 	}
-	return err
+	return d.checkMirror(securityName)
 }
 
 // rewriteSecurity writes the file again, from memory.
@@ -73,9 +97,9 @@ func (d *Dir) rewriteSecurity() error {
 }
 
 func (d *Dir) writeSecurity(s Security) error {
-	b, err := json.Marshal(s)
+	b, err := json.Marshal(securityDocument{s, s.checksum()})
 	if err == nil {
-		err = replaceFile(d.file(securityName), fmt.Appendln(b))
+		err = replaceMirrored(d.file(securityName), fmt.Appendln(b))
 	}
 	if err != nil {
 		return diskError(d.file(securityName), "write whether the cluster is locked: %w%s", err, remedy(err))

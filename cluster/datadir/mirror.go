@@ -1,0 +1,66 @@
+package datadir
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"slices"
+)
+
+// A master needs identity.json and security.json before it can talk to a peer, so no peer can repair them.
+// Each has a mirror instead. An intact original always wins, because older versions update only that.
+
+const mirrorSuffix = ".copy"
+
+// replaceMirrored is replaceFile for a file and its mirror.
+func replaceMirrored(path string, content []byte) error {
+	if err := replaceFile(path, content); err != nil {
+		return err
+	}
+	return replaceFile(path+mirrorSuffix, content)
+}
+
+// reconcileMirrors repairs the mirrored files, and brings their mirrors up to date.
+func (d *Dir) reconcileMirrors() {
+	// A mirror must not revive the identity of data that was deleted or set aside.
+	if slices.ContainsFunc([]string{identityName, logName, walName, snapshotsName}, func(name string) bool { return exists(d.file(name)) }) {
+		d.reconcile(identityName, func(b []byte) bool {
+			_, err := decodeIdentity(identityName, b)
+			e, failed := errors.AsType[*Error](err)
+			return !failed || e.Kind == Identity // a newer format is no damage
+		})
+	}
+	d.reconcile(securityName, func(b []byte) bool {
+		_, err := decodeSecurity(b)
+		return err == nil
+	})
+}
+
+// reconcile returns no error: the file's reader reports a bad original, and the next scrub a bad mirror.
+func (d *Dir) reconcile(name string, intact func([]byte) bool) {
+	original, err := readFile(d.path, name, maxIdentity+1)
+	mirror, mirrorErr := readFile(d.path, name+mirrorSuffix, maxIdentity+1)
+	switch {
+	case errors.Is(err, fs.ErrPermission): // it may be intact
+	case err == nil && intact(original):
+		if !bytes.Equal(original, mirror) {
+			_ = replaceFile(d.file(name+mirrorSuffix), original)
+		}
+	case mirrorErr == nil && intact(mirror):
+		if replaceFile(d.file(name), mirror) == nil {
+			d.repaired = append(d.repaired, diskError(d.file(name), "the file is missing or damaged"))
+		}
+	}
+}
+
+// Repaired returns the damage that Open has repaired from mirrors.
+func (d *Dir) Repaired() []error { return d.repaired }
+
+// checkMirror compares a mirror with its original, which the caller has checked.
+func (d *Dir) checkMirror(name string) error {
+	original, err := readFile(d.path, name, maxIdentity+1)
+	if mirror, _ := readFile(d.path, name+mirrorSuffix, maxIdentity+1); err == nil && !bytes.Equal(original, mirror) {
+		return diskError(d.file(name+mirrorSuffix), "the file is missing or has changed")
+	}
+	return nil
+}
