@@ -3,6 +3,7 @@ package debug
 import (
 	"bytes"
 	"net/http"
+	"runtime"
 	"runtime/pprof"
 	"strconv"
 	"time"
@@ -55,6 +56,9 @@ func profile(name string) http.HandlerFunc {
 		form, contentType := 0, "application/octet-stream"
 		if r.URL.Query().Get("debug") == "1" {
 			form, contentType = 1, "text/plain; charset=utf-8"
+		}
+		if gc, _ := strconv.Atoi(r.URL.Query().Get("gc")); gc > 0 && name == "heap" {
+			runtime.GC() // the profile is as of the last collection
 		}
 		var out bytes.Buffer
 		_ = pprof.Lookup(name).WriteTo(&out, form) // a buffer accepts everything
