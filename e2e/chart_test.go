@@ -126,6 +126,20 @@ func TestChartAnnotatesPodsAndTurnsOffServiceLinks(t *testing.T) {
 	}
 }
 
+func TestChartPlacesPods(t *testing.T) {
+	place := map[string]any{
+		"autoscaled": true, "nodeSelector": map[string]any{"gpu": "yes"}, "tolerations": []any{map[string]any{"key": "gpu"}},
+		"priorityClassName": "high", "serviceAccountName": "a",
+	}
+	for _, out := range []string{render(t, place, "masters.yaml"), render(t, map[string]any{"workers": place}, "workers.yaml")} {
+		for _, want := range []string{`nodeSelector: {"gpu":"yes"}`, `tolerations: [{"key":"gpu"}]`, `priorityClassName: "high"`, `serviceAccountName: "a"`} {
+			if !strings.Contains(out, want) {
+				t.Errorf("%q is not in the %v", want, kindsOf(t, out))
+			}
+		}
+	}
+}
+
 func TestChartNetworkPolicy(t *testing.T) {
 	monitoring := map[string]any{"namespaceSelector": map[string]any{"matchLabels": map[string]any{"name": "monitoring"}}}
 	for _, clients := range [][]any{{}, {monitoring}} {

@@ -24,6 +24,7 @@ resources:
 
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
 podAnnotations: {}
 serviceAccountName: ""
 
@@ -71,3 +72,7 @@ workers:
   extraArgs: [] # of taskraft worker run
   resources: {}
   podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  serviceAccountName: ""

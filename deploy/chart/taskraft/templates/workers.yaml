@@ -25,6 +25,18 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
+      {{- with .Values.workers.nodeSelector }}
+      nodeSelector: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.workers.tolerations }}
+      tolerations: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.workers.priorityClassName }}
+      priorityClassName: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.workers.serviceAccountName }}
+      serviceAccountName: {{ toJson . }}
+      {{- end }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{ toJson . }}
       {{- end }}
