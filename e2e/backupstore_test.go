@@ -134,6 +134,9 @@ func TestDisasterDrill(t *testing.T) {
 	wg.Wait()
 
 	verify()
+	if out, err := command("verify", "--until", "now").CombinedOutput(); err != nil || !strings.Contains(string(out), "after the last change") {
+		t.Errorf("no warning that the backup ends before --until: %v\n%s", err, out)
+	}
 	restore := func(upTo uint64, args ...string) *client.Client {
 		c := newCluster(t, append(slices.Clone(flags), "--await-restore")...)
 		t.Logf("%s", snapshot(append([]string{"restore", "--masters", strings.Join(c.Addrs(), ",")}, args...)...))

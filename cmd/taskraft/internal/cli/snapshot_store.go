@@ -91,7 +91,20 @@ func (a *app) replay(ctx context.Context, r chain.Repository, files []chain.File
 	if s.Skipped != nil {
 		a.warn("the replay started from an older full backup: %v", s.Skipped)
 	}
+	if last := lastStored(files); from.until.After(last) {
+		a.warn("--until is after the last change in the store, at %s: any later changes were not backed up", last.UTC().Format(time.RFC3339))
+	}
 	return use(s)
+}
+
+// lastStored returns the time of the newest change in some files.
+func lastStored(files []chain.File) (last time.Time) {
+	for _, f := range files {
+		if f.Time.After(last) {
+			last = f.Time
+		}
+	}
+	return last
 }
 
 // verifyStore checks every file of a cluster, and replays the chosen state.
