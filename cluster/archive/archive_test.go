@@ -1,8 +1,10 @@
 package archive
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"slices"
 	"sync/atomic"
@@ -258,6 +260,8 @@ func TestDiskThatHangsOrFails(t *testing.T) {
 	for _, hangs := range []bool{true, false} {
 		inWorld(t, func(t *testing.T, w *world) {
 			good, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
+			var logged bytes.Buffer
+			cfg.Logger = slog.New(slog.NewTextHandler(&logged, nil))
 			broken, mend := context.WithCancel(context.Background())
 			cfg.Peers, cfg.BeforeWrite = peers(good), func() error {
 				if hangs {
@@ -285,6 +289,9 @@ func TestDiskThatHangsOrFails(t *testing.T) {
 			synctest.Wait()
 			if wantAll(t, a, 600); a.Stats().Err != nil {
 				t.Errorf("hangs %v: still %v", hangs, a.Stats().Err)
+			}
+			if bytes.Count(logged.Bytes(), []byte("tasks not archived")) != 1 {
+				t.Errorf("hangs %v: want one warning about the dropped tasks in\n%s", hangs, &logged)
 			}
 		})
 	}

@@ -34,6 +34,7 @@ type writer struct {
 	compressAt time.Time // from when the writer is within its share again
 	measuredAt time.Time
 	retryAt    time.Time
+	reported   uint64 // dropped records that have been logged
 }
 
 // growing is a file with its output.
@@ -68,6 +69,7 @@ func (w *writer) run(ctx context.Context) {
 			w.closeBatches(w.cfg.BatchAge)
 			w.writeBatches(ctx)
 			w.closeFiles(w.cfg.FileAge)
+			w.reportDropped()
 			if w.shrink() {
 				w.probe()
 			}
@@ -83,6 +85,17 @@ func (w *writer) run(ctx context.Context) {
 			w.closeFiles(0)
 			return
 		}
+	}
+}
+
+// reportDropped logs the records that were dropped since its last call. A burst drops them on a healthy disk too.
+func (w *writer) reportDropped() {
+	w.mu.Lock()
+	dropped, failing := w.dropped, w.err != nil
+	w.mu.Unlock()
+	if dropped > w.reported && !failing {
+		w.cfg.Logger.Warn("tasks not archived: the writer fell behind, and they are lost unless another master has them", slog.Uint64("count", dropped-w.reported))
+		w.reported = dropped
 	}
 }
 
