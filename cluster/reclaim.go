@@ -22,6 +22,9 @@ const (
 	// eighth of reclaimBytes is enough.
 	reclaimBytes = 64 << 20
 	reclaimShare = 4
+	// leastTailBytes caps the entries that a compaction keeps for followers even if no tail is wanted. With large
+	// entries, minTrailing of them would be most of the directory.
+	leastTailBytes = 4 << 20
 	// cleanupsWithin is how long the cleanups of a collection are given to close their files.
 	cleanupsWithin = 200 * time.Millisecond
 )
@@ -84,7 +87,7 @@ func (n *Node) compact(ctx context.Context, s *snapshotter, tail int64) (before,
 	before = n.dir.Usage()
 	collect(ctx) // so that the snapshot knows which files are nearly empty, and moves the rest out of them
 	n.applier.sealing.Store(true)
-	if err = s.takeKeeping(ctx, s.trailing(tail)); err == nil {
+	if err = s.takeKeeping(ctx, min(s.trailing(tail), max(n.store.TailEntries(max(tail, leastTailBytes)), 1))); err == nil {
 		err = s.kept.removeReplaced()
 	}
 	if err != nil {

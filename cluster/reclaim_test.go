@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"os"
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -47,20 +46,30 @@ func TestCompactFreesTheSpaceOfDeletedTasks(t *testing.T) {
 	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}})
 	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: ids}}})
 	n := c.nodes[0]
-	votes, err := os.Stat(n.dir.LogPath()) // bbolt's file is large and nearly empty
-	if err != nil {
-		t.Fatal(err)
-	}
 	eventually(t, "the tasks' space is free", func() bool { // cleanups may be late on a busy machine
 		_, after, err := n.Compact(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		return after-votes.Size() < 4<<20
+		return after < 4<<20
 	})
 	c.crash(0)
 	if n = c.start(0); c.submit("") == 0 || !has(n, 1) {
 		t.Error("the task that was left is gone (S1)")
 	}
 	c.sameDigest()
+}
+
+func TestCompactDeletesALogOfFewLargeEntries(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1, func(i int, cfg *Config) {
+		onDisk(i, cfg)
+		cfg.hooks.trailing = minTrailing
+	})
+	c.startAll()
+	c.spilled()
+	n := c.nodes[0]
+	if _, _, err := n.Compact(t.Context()); err != nil || n.store.Stats().Bytes > 5<<20 {
+		t.Errorf("%d bytes of log are left: %v", n.store.Stats().Bytes, err)
+	}
 }

@@ -23,3 +23,5 @@ func Measure(string) (Space, error) { return Space{}, errWindows }
 func fsType(string) (string, error) { return "", errWindows }
 
 func fdatasync(f *os.File) error { return f.Sync() }
+
+func allocated(info fs.FileInfo) int64 { return info.Size() }

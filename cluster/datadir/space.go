@@ -54,7 +54,7 @@ func (d *Dir) Space() (Space, error) {
 	return s, nil
 }
 
-// Usage returns the size in bytes of the files in the directory. A file with several names counts once.
+// Usage returns the disk space in bytes of the files in the directory, as du does. A file with several names counts once.
 func (d *Dir) Usage() (bytes int64) {
 	bySize := map[int64][]fs.FileInfo{}
 	_ = fs.WalkDir(os.DirFS(d.path), ".", func(_ string, e fs.DirEntry, err error) error {
@@ -64,7 +64,7 @@ func (d *Dir) Usage() (bytes int64) {
 		info, err := e.Info()
 		if err == nil && !slices.ContainsFunc(bySize[info.Size()], func(other fs.FileInfo) bool { return os.SameFile(info, other) }) {
 			bySize[info.Size()] = append(bySize[info.Size()], info)
-			bytes += info.Size()
+			bytes += allocated(info)
 		}
 		return nil
 	})

@@ -2,7 +2,12 @@
 
 package datadir
 
-import "golang.org/x/sys/unix"
+import (
+	"io/fs"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
 
 // Measure measures the file system that path is on.
 func Measure(path string) (Space, error) {
@@ -18,3 +23,6 @@ func Measure(path string) (Space, error) {
 		TotalInodes: uint64(st.Files),
 	}, nil
 }
+
+// allocated returns the bytes that a file takes on disk, which for a sparse file is less than its size.
+func allocated(info fs.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Blocks * 512 }

@@ -22,6 +22,13 @@ type compactView struct {
 	Error   string `json:"error,omitempty"`
 }
 
+func (v compactView) result() string {
+	if v.After >= v.Before+1<<20 {
+		return "compacted; the new snapshot is larger than the space it freed"
+	}
+	return cmp.Or(v.Error, "compacted")
+}
+
 func (a *app) clusterCompactCommand() *cobra.Command {
 	return a.command(commandSpec{
 		use: "compact [NAME...] [flags]", short: "Free the disk space that the masters no longer need",
@@ -63,7 +70,7 @@ func (a *app) compact(ctx context.Context, c *client.Client, masters []*masterVi
 		{Head: "NAME", Cell: func(v compactView) string { return cmp.Or(v.Name, v.Address) }},
 		{Head: "BEFORE", Right: true, Cell: func(v compactView) string { return size(v.Before) }},
 		{Head: "AFTER", Right: true, Cell: func(v compactView) string { return size(v.After) }},
-		{Head: "RESULT", Cell: func(v compactView) string { return cmp.Or(v.Error, "compacted") }},
+		{Head: "RESULT", Cell: compactView.result},
 	})
 	for _, m := range masters {
 		callCtx, cancel := a.call(ctx)
