@@ -181,7 +181,7 @@ func fitSnapshots(snaps raft.SnapshotStore, store *logstore.Store, fresh bool, l
 	case first == 0:
 		return list, newest, nil
 	case newest < first-1:
-		return nil, 0, &Fault{Kind: FaultDisk, Err: datadir.Lost(fmt.Errorf("the log begins at entry %d and no snapshot reaches it: remove this member and re-add it", first))}
+		return nil, 0, &Fault{Kind: FaultDisk, Err: datadir.Lost(fmt.Errorf("the log begins at entry %d and no snapshot reaches it", first))}
 	}
 	return list, first - 1, nil
 }

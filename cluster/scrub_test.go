@@ -190,7 +190,7 @@ func TestDamagedLogIsSetAsideOnlyBesideAQuorum(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	_, err := Start(ctx, c.cfgs[0])
-	if f, ok := errors.AsType[*Fault](err); !ok || f.Kind != FaultDisk || ctx.Err() == nil {
+	if f, ok := errors.AsType[*Fault](err); !ok || f.Kind != FaultDisk || ctx.Err() == nil || strings.Contains(err.Error(), "--rejoin") {
 		t.Fatalf("without a quorum: %v", err)
 	}
 	if aside, _ := filepath.Glob(c.file(0, "damaged-*")); len(aside) > 0 {
@@ -200,7 +200,7 @@ func TestDamagedLogIsSetAsideOnlyBesideAQuorum(t *testing.T) {
 	c.start(1)
 	c.leader()
 	c.cfgs[0].Admit, c.cfgs[0].AutoRejoin = c.knock(), false
-	if _, err := Start(t.Context(), c.cfgs[0]); !errors.Is(err, datadir.ErrDamaged) {
+	if _, err := Start(t.Context(), c.cfgs[0]); !errors.Is(err, datadir.ErrDamaged) || !strings.Contains(err.Error(), "--rejoin") {
 		t.Fatalf("without AutoRejoin: %v", err)
 	}
 	c.cfgs[0].AutoRejoin = true

@@ -29,11 +29,15 @@ const (
 )
 
 // setAside moves a damaged master's data out of the way, if the others can do without it. Otherwise it returns
-// damage, which is why the start has failed.
+// damage, which is why the start has failed, with advice.
 func setAside(ctx context.Context, cfg *Config, damage error) error {
+	manual := fmt.Errorf("%w: put the data back if it was moved, or start this master with an empty directory and --rejoin", damage)
+	if !cfg.AutoRejoin || cfg.Admit == nil {
+		return manual
+	}
 	dir, err := datadir.Open(cfg.DataDir, datadir.Options{Name: cfg.Name, Damaged: true})
 	if err != nil {
-		return damage
+		return manual
 	}
 	defer dir.Close()
 	addresses := slices.Collect(maps.Values(dir.Members().Addresses))
@@ -43,8 +47,11 @@ func setAside(ctx context.Context, cfg *Config, damage error) error {
 		}
 	}
 	slices.Sort(addresses)
-	if addresses = slices.Compact(addresses); len(addresses) == 0 || !dir.Identity().Formed() {
-		return damage
+	switch addresses = slices.Compact(addresses); {
+	case !dir.Identity().Formed():
+		return manual
+	case len(addresses) == 0:
+		return fmt.Errorf("%w: this master knows no other, so put the data back if it was moved, or see taskraft snapshot restore --help", damage)
 	}
 	if err := awaitQuorum(ctx, cfg, dir.Identity(), addresses); err != nil {
 		return fmt.Errorf("%w; it was left in place, because %w", damage, err)
@@ -78,7 +85,7 @@ func awaitQuorum(ctx context.Context, cfg *Config, own datadir.State, addresses 
 			case leads && member:
 				return nil
 			case leads:
-				return errors.New("this master has been removed from the cluster")
+				return errors.New("this master has been removed from the cluster: to bring it back, empty its data directory and start it with --join")
 			}
 		}
 		if !pause(ctx, formEvery) {

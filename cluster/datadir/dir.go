@@ -164,7 +164,7 @@ func (d *Dir) load(o Options) error {
 	}
 	if id.Formed() && !o.Damaged {
 		if _, err := os.Stat(d.LogPath()); errors.Is(err, fs.ErrNotExist) {
-			return Lost(diskError(d.LogPath(), "the log of %s is missing: data lost; remove this member and re-add it with --rejoin, or put the file back",
+			return Lost(diskError(d.LogPath(), "the log of %s is missing: data lost",
 				id.describe()))
 		}
 	}

@@ -173,7 +173,7 @@ func TestBadInput(t *testing.T) {
 			[]string{"mode 0700", "uid 4711", "uid 0"},
 		},
 		{"B03/others can write", fresh, chmod(0o707), forming("n1"), Disk, []string{"mode 0707", "chmod 700"}},
-		{"B05/raft.db deleted", formed, remove("raft.db"), forming("n1"), Disk, []string{"data lost", "c1", "--rejoin"}},
+		{"B05/raft.db deleted", formed, remove("raft.db"), forming("n1"), Disk, []string{"data lost", "c1"}},
 		{"B06/identity deleted", formed, remove("identity.json", "identity.json.copy"), forming("n1"), Disk, []string{"identity.json", "missing beside an existing raft.db", "backup"}},
 		{
 			"B06/only snapshots left", formed, func(t *testing.T, path string) {

@@ -6,8 +6,9 @@ import (
 )
 
 // ErrDamaged is wrapped by the errors for a log that is damaged or missing. Its master must not vote again,
-// because it may have acknowledged entries that it no longer has.
-var ErrDamaged = errors.New("damaged: remove this member and re-add it with --rejoin")
+// because it may have acknowledged entries that it no longer has. The errors give no advice: that depends
+// on the other masters.
+var ErrDamaged = errors.New("damaged")
 
 // Lost marks an error as ErrDamaged without changing its text.
 func Lost(err error) error { return lostError{err} }

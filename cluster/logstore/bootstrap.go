@@ -92,7 +92,7 @@ func (s *Store) DropSuperseded(index, term uint64) (bool, error) {
 	case last == 0 || first == index+1:
 		return false, nil
 	case first > index+1:
-		return false, lostError(s.cfg.Path, "the log begins at entry %d and the newest snapshot ends at %d, entries in between are lost: put the snapshots back, or remove this member and re-add it with --rejoin",
+		return false, lostError(s.cfg.Path, "the log begins at entry %d and the newest snapshot ends at %d, entries in between are lost",
 			first, index)
 	case last >= index:
 		var l raft.Log

@@ -108,12 +108,12 @@ func TestBadInput(t *testing.T) {
 		kind  datadir.Kind
 		parts []string
 	}{
-		{"B05/deleted", func(t *testing.T, path string) { os.Remove(path) }, datadir.Disk, []string{"data lost", "c1/n1/x", "--rejoin"}},
-		{"B07/0 bytes", resize(func(int64) int64 { return 0 }), datadir.Disk, []string{"0 bytes", "--rejoin"}},
+		{"B05/deleted", func(t *testing.T, path string) { os.Remove(path) }, datadir.Disk, []string{"data lost", "c1/n1/x"}},
+		{"B07/0 bytes", resize(func(int64) int64 { return 0 }), datadir.Disk, []string{"0 bytes", "damaged"}},
 		{"B07/one byte", resize(func(int64) int64 { return 1 }), datadir.Disk, []string{"truncated"}},
-		{"B07/half", resize(func(size int64) int64 { return 50 * 4096 }), datadir.Disk, []string{"truncated: 204800 bytes", "--rejoin"}},
+		{"B07/half", resize(func(size int64) int64 { return 50 * 4096 }), datadir.Disk, []string{"truncated: 204800 bytes", "damaged"}},
 		{"B07/one byte less", resize(func(size int64) int64 { return size - 1 }), datadir.Disk, []string{"truncated"}},
-		{"B07/random", overwrite(random), datadir.Disk, []string{"no bolt meta page", "--rejoin"}},
+		{"B07/random", overwrite(random), datadir.Disk, []string{"no bolt meta page", "damaged"}},
 		{"B07/zeros", overwrite(func() []byte { return make([]byte, 1<<20) }), datadir.Disk, []string{"no bolt meta page"}},
 		{"B07/text", overwrite(func() []byte { return []byte("hello") }), datadir.Disk, []string{"truncated"}},
 		{"B07/older bolt version", poke(20, 1), datadir.Disk, []string{"bolt file version 1 is not supported (want 2)"}},
@@ -126,7 +126,7 @@ func TestBadInput(t *testing.T) {
 		{"B07/free list of another program", saveFreelist, datadir.Disk, []string{"written by another program"}},
 		{"B07/a bucket too many", inBolt(func(tx *bbolt.Tx) error { _, err := tx.CreateBucket([]byte("more")); return err }), datadir.Disk, []string{`unexpected bucket "more"`}},
 		{"B07/a bucket too few", inBolt(func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte("conf")) }), datadir.Disk, []string{"1 buckets"}},
-		{"B08/entry", func(t *testing.T, path string) { flip(t, path, marker) }, datadir.Disk, []string{"entry 2000 checksum mismatch (stored ", ", computed ", "--rejoin"}},
+		{"B08/entry", func(t *testing.T, path string) { flip(t, path, marker) }, datadir.Disk, []string{"entry 2000 checksum mismatch (stored ", ", computed ", "damaged"}},
 		{"B08/vote", func(t *testing.T, path string) { flip(t, path, "n1/aa") }, datadir.Disk, []string{`"LastVote" checksum mismatch`}},
 		{"B08/hole", inBolt(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("logs")).Delete(key(1234)) }), datadir.Disk, []string{"entry 1234 is missing, after 1233 comes 1235"}},
 		{"B08/entry under another index", inBolt(func(tx *bbolt.Tx) error {
@@ -304,4 +304,14 @@ func FuzzPages(f *testing.F) {
 			return p.bucket(value, func([]byte, []byte, bool) error { return nil })
 		})
 	})
+}
+
+func TestCheckStableFindsADeletedFile(t *testing.T) {
+	s := owned(t, Config{})
+	if err := os.Remove(s.cfg.Path); err != nil {
+		t.Fatal(err)
+	}
+	if s.CheckStable() == nil {
+		t.Error("the check has passed")
+	}
 }

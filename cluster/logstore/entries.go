@@ -125,7 +125,7 @@ func (s *Store) walPath() string { return filepath.Join(filepath.Dir(s.cfg.Path)
 func (s *Store) openWAL(id string) error {
 	path := s.walPath()
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return lostError(path, "the log of %s is missing: data lost; remove this member and re-add it with --rejoin", s.cfg.Owner)
+		return lostError(path, "the log of %s is missing: data lost", s.cfg.Owner)
 	}
 	found, err := wal.Identify(path)
 	if err != nil {

@@ -40,12 +40,12 @@ func TestBadSegments(t *testing.T) {
 		kind  datadir.Kind
 		parts []string
 	}{
-		{"B05/deleted", func(t *testing.T, cfg Config) { os.RemoveAll(filepath.Dir(firstSegment(cfg))) }, datadir.Disk, []string{"data lost", "c1/n1/x", "--rejoin"}},
-		{"B07/no segment", func(t *testing.T, cfg Config) { os.Remove(firstSegment(cfg)) }, datadir.Disk, []string{"no log segment", "--rejoin"}},
-		{"B07/0 bytes", func(t *testing.T, cfg Config) { os.Truncate(firstSegment(cfg), 0) }, datadir.Disk, []string{"truncated", "--rejoin"}},
-		{"B07/half", func(t *testing.T, cfg Config) { os.Truncate(firstSegment(cfg), 100_000) }, datadir.Disk, []string{"100000 bytes instead of", "--rejoin"}},
-		{"B07/text", func(t *testing.T, cfg Config) { os.WriteFile(firstSegment(cfg), make([]byte, 200), 0o600) }, datadir.Disk, []string{"not a log segment", "--rejoin"}},
-		{"B08/entry", func(t *testing.T, cfg Config) { flip(t, firstSegment(cfg), marker) }, datadir.Disk, []string{"does not check", "--rejoin"}},
+		{"B05/deleted", func(t *testing.T, cfg Config) { os.RemoveAll(filepath.Dir(firstSegment(cfg))) }, datadir.Disk, []string{"data lost", "c1/n1/x"}},
+		{"B07/no segment", func(t *testing.T, cfg Config) { os.Remove(firstSegment(cfg)) }, datadir.Disk, []string{"no log segment", "damaged"}},
+		{"B07/0 bytes", func(t *testing.T, cfg Config) { os.Truncate(firstSegment(cfg), 0) }, datadir.Disk, []string{"truncated", "damaged"}},
+		{"B07/half", func(t *testing.T, cfg Config) { os.Truncate(firstSegment(cfg), 100_000) }, datadir.Disk, []string{"100000 bytes instead of", "damaged"}},
+		{"B07/text", func(t *testing.T, cfg Config) { os.WriteFile(firstSegment(cfg), make([]byte, 200), 0o600) }, datadir.Disk, []string{"not a log segment", "damaged"}},
+		{"B08/entry", func(t *testing.T, cfg Config) { flip(t, firstSegment(cfg), marker) }, datadir.Disk, []string{"does not check", "damaged"}},
 		{"B11/another log", func(t *testing.T, cfg Config) {
 			other := segmented(t)
 			if err := errors.Join(os.RemoveAll(filepath.Dir(firstSegment(cfg))), os.Rename(filepath.Dir(firstSegment(other)), filepath.Dir(firstSegment(cfg)))); err != nil {

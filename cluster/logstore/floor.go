@@ -28,7 +28,6 @@ func (s *Store) Floor() (uint64, error) { return s.GetUint64(keyFloor) }
 // master that has joined begins with nothing: fresh, until it raises its floor with
 // its first entry. Call it after Bootstrap and before DropSuperseded.
 func (s *Store) CheckFloor(newest uint64, fresh bool) error {
-	const remedy = "put the snapshots back, or remove this member and re-add it with --rejoin"
 	floor, err := s.GetUint64(keyFloor)
 	if err != nil {
 		return err
@@ -38,10 +37,10 @@ func (s *Store) CheckFloor(newest uint64, fresh bool) error {
 	case err != nil:
 		return err
 	case max(last, newest) < floor:
-		return lostError(s.cfg.Path, "the log ends at entry %d and the newest snapshot at %d, but this master had a snapshot up to %d: data lost; %s",
-			last, newest, floor, remedy)
+		return lostError(s.cfg.Path, "the log ends at entry %d and the newest snapshot at %d, but this master had a snapshot up to %d: data lost",
+			last, newest, floor)
 	case last == 0 && newest == 0 && !fresh:
-		return lostError(s.cfg.Path, "the log is empty and there is no snapshot, but this master has taken part in its cluster: data lost; %s", remedy)
+		return lostError(s.cfg.Path, "the log is empty and there is no snapshot, but this master has taken part in its cluster: data lost")
 	default:
 		return nil
 	}

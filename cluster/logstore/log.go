@@ -56,6 +56,8 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 		return nil
 	case !s.has(index): // deleted in the meantime
 		return raft.ErrLogNotFound
+	case s.wal != nil:
+		return s.guard.fail(fmt.Errorf("read entry %d from the directory wal: %w", index, err))
 	default:
 		return s.guard.fail(fmt.Errorf("read entry %d: %w", index, err))
 	}

@@ -3,6 +3,7 @@ package logstore
 import (
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -59,6 +60,9 @@ func (s *Store) Retire(d *Damage) (through uint64, gone bool, err error) {
 
 // CheckStable reads term, vote and the other stable values back, without stopping the store.
 func (s *Store) CheckStable() error {
+	if _, err := os.Stat(s.cfg.Path); errors.Is(err, os.ErrNotExist) { // the open file would still be readable
+		return err
+	}
 	for _, key := range [][]byte{keyCurrentTerm, keyVote, keyOwner, keyLog, keyFloor, keyCommitted} {
 		err := s.guard.read(func() error {
 			sealed, err := s.db.Get(key)

@@ -62,7 +62,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	if _, err := os.Stat(cfg.Path); errors.Is(err, fs.ErrNotExist) {
 		if cfg.Owner != "" {
-			return nil, lostError(cfg.Path, "the log of %s is missing: data lost; remove this member and re-add it with --rejoin", cfg.Owner)
+			return nil, lostError(cfg.Path, "the log of %s is missing: data lost", cfg.Owner)
 		}
 		if err := create(cfg.Path); err != nil {
 			return nil, diskError(cfg.Path, "create log store: %w", err)
