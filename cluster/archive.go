@@ -61,6 +61,11 @@ func (n *Node) ArchiveStats() ArchiveStats {
 	return ArchiveStats{}
 }
 
+func (n *Node) archiveBehind() bool {
+	a := n.archive.Load()
+	return a != nil && a.Behind()
+}
+
 func (n *Node) handleArchiveHoldings(ctx context.Context, _ transport.Caller, _ struct{}) (archive.Holdings, error) {
 	a := n.archive.Load()
 	if a == nil {

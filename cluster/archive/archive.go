@@ -17,11 +17,9 @@ const (
 	// DefaultBytes is the default of Config.Bytes.
 	DefaultBytes = 8 << 30
 
-	// backlogBytes is how much may wait for the writer. The last quarter is for failed tasks.
-	backlogBytes = 32 << 20
-	loadWithin   = 10 * time.Second
-	flushWithin  = time.Second
-	closeWithin  = 2 * time.Second
+	loadWithin  = 10 * time.Second
+	flushWithin = time.Second
+	closeWithin = 2 * time.Second
 	// hangsAfter is how long the disk may take for one step before that is reported.
 	hangsAfter = 30 * time.Second
 )
@@ -46,6 +44,7 @@ type Config struct {
 	FileAge      time.Duration // a file is closed after this time
 	RewriteEvery time.Duration // the least time between two rewrites of a file for deleted tasks
 	VerifyEvery  time.Duration // how often each file is read through
+	StallsAfter  time.Duration // a writer whose step takes this long gets no room for a burst
 	BeforeWrite  func() error  // for tests, which make the disk hang or fail
 }
 
@@ -54,6 +53,7 @@ func DefaultConfig() Config {
 	return Config{
 		Bytes: DefaultBytes, Logger: slog.Default(),
 		Every: 5 * time.Second, BatchAge: time.Minute, FileAge: time.Hour, RewriteEvery: 10 * time.Minute, VerifyEvery: 24 * time.Hour,
+		StallsAfter: 2 * time.Second,
 	}
 }
 
@@ -206,7 +206,7 @@ func (a *Archive) add(which fsm.Series, number uint64, r Record) {
 	switch {
 	case s.found.has(number):
 		return
-	case !a.loaded, a.backlog > backlogBytes, which == fsm.SeriesSucceeded && a.backlog > backlogBytes/4*3:
+	case !a.loaded, !a.hasRoom(which):
 		a.dropped++
 		return
 	case r.WithoutPayload:

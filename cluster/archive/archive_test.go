@@ -256,12 +256,31 @@ func TestSuccessesMakeRoomFirst(t *testing.T) {
 	})
 }
 
+func TestBurstOfOneEntry(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		cfg, slow := w.config(t.TempDir()), make(chan struct{})
+		cfg.BeforeWrite = func() error { <-slow; return nil }
+		a := w.open(cfg)
+		w.run("q", 500, 64<<10)
+		if w.keep("q", 0); !a.Behind() || a.Stats().Dropped != 0 {
+			t.Errorf("behind: %v, %+v", a.Behind(), a.Stats())
+		}
+		if time.Sleep(cfg.StallsAfter); a.Behind() {
+			t.Error("ticks would wait for a writer that has stalled")
+		}
+		close(slow)
+		a.Flush()
+		wantAll(t, a, 500)
+	})
+}
+
 func TestDiskThatHangsOrFails(t *testing.T) {
 	for _, hangs := range []bool{true, false} {
 		inWorld(t, func(t *testing.T, w *world) {
 			good, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
 			var logged bytes.Buffer
 			cfg.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+			cfg.StallsAfter = 0
 			broken, mend := context.WithCancel(context.Background())
 			cfg.Peers, cfg.BeforeWrite = peers(good), func() error {
 				if hangs {

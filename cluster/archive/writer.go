@@ -88,7 +88,7 @@ func (w *writer) run(ctx context.Context) {
 	}
 }
 
-// reportDropped logs the records that were dropped since its last call. A burst drops them on a healthy disk too.
+// reportDropped logs the records that were dropped since its last call. A disk that is too slow reports no error.
 func (w *writer) reportDropped() {
 	w.mu.Lock()
 	dropped, failing := w.dropped, w.err != nil

@@ -127,7 +127,7 @@ func (l *leadership) settleEntry(f *inflightEntry) {
 		case x.expire != nil:
 			x.expire.expiring = false
 		case x.tick:
-			l.ticking = false
+			l.ticking, l.tickedAt = false, l.e.mono()
 			l.nextDueChanged.Ring()
 		}
 	}

@@ -15,12 +15,22 @@ const (
 	leastTick = 256 // transitions
 	// otherWorkLasts is for how long after other work more of it is expected.
 	otherWorkLasts = time.Second
+
+	// Ticks can remove records faster than a disk takes them. While the archive is behind, they are short
+	// and this far apart. They do not stop, because timeouts and delayed tasks need them too.
+	archiveHoldsTicks = 500 * time.Millisecond
+	archivePoll       = 5 * time.Millisecond
 )
 
 // tickShare is what Ticks have to share the entries with.
 type tickShare struct {
 	otherWork      int           // transitions since the last Tick
 	otherWorkUntil time.Duration // monotonic
+	tickedAt       time.Duration // monotonic
+}
+
+func (l *leadership) archiveBehind() bool {
+	return l.e.cfg.ArchiveBehind != nil && l.e.cfg.ArchiveBehind()
 }
 
 func (s *tickShare) countOtherWork(d *draft, now time.Duration) {
@@ -33,7 +43,8 @@ func (s *tickShare) countOtherWork(d *draft, now time.Duration) {
 func (l *leadership) tickLimit(d *draft) uint32 {
 	other := l.otherWork
 	l.otherWork = 0
-	if l.level < feature.TickLimits || d.transitions == 0 && len(l.planned)+len(l.queuesToSpread) == 0 && l.e.mono() >= l.otherWorkUntil {
+	alone := d.transitions == 0 && len(l.planned)+len(l.queuesToSpread) == 0 && l.e.mono() >= l.otherWorkUntil
+	if l.level < feature.TickLimits || alone && !l.archiveBehind() {
 		return 0
 	}
 	return uint32(min(max(2*other, leastTick), fsm.MaxTransitions/2))

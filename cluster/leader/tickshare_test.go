@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -47,4 +48,31 @@ func TestTicksShareEntries(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTicksLeaveTheArchiveTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var behind atomic.Bool
+		behind.Store(true)
+		r := newRig(t, &Config{ArchiveBehind: behind.Load})
+		defer r.close()
+		r.raise()
+		c := submitTo("reminders", 1000)
+		for _, spec := range c.GetSubmit().Tasks[1:] {
+			spec.Delay = int64(3 * time.Second)
+		}
+		c.GetSubmit().Tasks[0].Delay = int64(time.Second) // the first tick is as long as the submit
+		if _, _, err := r.e.Propose(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(3*time.Second + archiveHoldsTicks*3/2)
+		if second, third := r.task(2*leastTick).State, r.task(3*leastTick).State; second != fsm.Ready || third != fsm.Scheduled {
+			t.Errorf("the tasks of the second tick are %v, and those of the third %v", second, third)
+		}
+		behind.Store(false)
+		time.Sleep(2 * archivePoll)
+		if last := r.task(1000); last.State != fsm.Ready {
+			t.Errorf("when the archive has caught up, the last reminder is %v", last.State)
+		}
+	})
 }

@@ -126,8 +126,14 @@ func (l *leadership) stepClock(by time.Duration) (spare time.Duration) {
 	return spare
 }
 
-// tickDelay is how long Ticks are still held back after an entry failed.
-func (l *leadership) tickDelay() time.Duration { return l.ticksFrom - l.e.mono() }
+// tickDelay is how long Ticks are still held back after an entry failed, or for the archive.
+func (l *leadership) tickDelay() time.Duration {
+	now := l.e.mono()
+	if now >= l.ticksFrom && now < l.tickedAt+archiveHoldsTicks && l.archiveBehind() {
+		return archivePoll
+	}
+	return l.ticksFrom - now
+}
 
 // endSparing ends the period of one TTL in which the attempts are spared whose timeouts
 // fell due while there was no leader: it was their workers' time to report. It also ends the period

@@ -1,0 +1,39 @@
+package archive
+
+import (
+	"time"
+
+	"github.com/taskraft/taskraft/fsm"
+)
+
+// One entry can remove thousands of large records, as in a purge or when a batch expires. All masters would
+// drop the same ones, so a writer that works gets room for such a burst, and the leader delays the next one.
+
+const (
+	// backlogBytes is how much may wait for a writer that has failed or stalled.
+	backlogBytes = 32 << 20
+	burstBytes   = 256 << 20
+	// failedBytes is the last part of either limit, which is for failed tasks.
+	failedBytes = 8 << 20
+)
+
+// hasRoom reports whether another record may wait for the writer. With mu held.
+func (a *Archive) hasRoom(which fsm.Series) bool {
+	used := a.backlog
+	if which == fsm.SeriesSucceeded {
+		used += failedBytes
+	}
+	return used <= backlogBytes || used <= burstBytes && a.writing()
+}
+
+// writing reports whether the writer makes progress. With mu held.
+func (a *Archive) writing() bool {
+	return a.err == nil && (a.busyAt.IsZero() || time.Since(a.busyAt) < a.cfg.StallsAfter)
+}
+
+// Behind reports whether the writer is working off a burst. It is false if waiting would not help.
+func (a *Archive) Behind() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.backlog > backlogBytes/2 && a.writing()
+}
