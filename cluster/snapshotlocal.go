@@ -84,7 +84,7 @@ func (l *localWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 	if damaged != nil {
 		l.log.Warn("tasks were damaged on disk and are written anew", slog.Any("err", damaged))
 	}
-	sink.named = links.Size()
+	sink.size += links.Size()
 	if err == nil {
 		err = c.Flush()
 	}

@@ -131,14 +131,16 @@ func (s *snapshotter) full(behind int64) bool {
 	members := s.raft.GetConfiguration().Configuration().Servers
 	bytes := s.bytes
 	if !s.low.Load() {
-		bytes = dueBytes(bytes, s.kept.newestOwn.Load())
+		bytes = dueBytes(bytes, s.kept.newest.Load())
 	}
 	return behind >= turnBytes(bytes, members, s.self)
 }
 
-// dueBytes is how much log makes the next snapshot after one that wrote size bytes: three times that, so
-// that writing a large table again and again does not cost more than the work on it. It is never less
-// than bytes, and at most four times that, because a restart replays all of it.
+// dueBytes is how much log makes the next snapshot after one of size bytes, those in files
+// that it only names among them: three times that, so that writing a large table again and
+// again does not cost more than the work on it, and so that a master that is sent the table
+// finds the entries behind it still in the log. It is never less than bytes, and at most four times that: all of it is read
+// when the master starts again.
 func dueBytes(bytes, size int64) int64 { return max(bytes, min(3*size, 4*bytes)) }
 
 // turnBytes is how much log makes this member's next snapshot: an eighth less than for
@@ -151,18 +153,7 @@ func turnBytes(bytes int64, members []raft.Server, self raft.ServerID) int64 {
 }
 
 // take makes one snapshot; Raft then compacts the log down to the tail.
-func (s *snapshotter) take(ctx context.Context) error {
-	return s.takeKeeping(ctx, s.trailing(s.tailBytes()))
-}
-
-// tailBytes is how much log stays behind a snapshot. A table that has spilled to disk is cheap to
-// snapshot, but expensive to send, so it gets a longer tail for followers that restart.
-func (s *snapshotter) tailBytes() int64 {
-	if s.low.Load() {
-		return s.tail
-	}
-	return max(s.tail, (dueBytes(s.bytes, s.kept.newest.Load())-dueBytes(s.bytes, s.kept.newestOwn.Load()))/2)
-}
+func (s *snapshotter) take(ctx context.Context) error { return s.takeKeeping(ctx, s.trailing(s.tail)) }
 
 // trailing returns how many entries make a tail of so many bytes.
 func (s *snapshotter) trailing(bytes int64) uint64 { return max(s.store.TailEntries(bytes), s.least) }

@@ -34,7 +34,6 @@ type snapshotStore struct {
 	own  localFiles
 
 	newest      atomic.Int64           // bytes of the newest snapshot and of what it names, 0 if there is none
-	newestOwn   atomic.Int64           // without what it names
 	newestIndex atomic.Uint64          // of its last entry
 	lastWritten atomic.Pointer[string] // its id; nil: this process has written none
 
@@ -74,7 +73,6 @@ func openSnapshots(parent string, kept func(index uint64) error, log hclog.Logge
 	}
 	if len(list) > 0 {
 		s.newest.Store(list[0].Size)
-		s.newestOwn.Store(list[0].Size)
 		s.newestIndex.Store(list[0].Index)
 	}
 	return s, nil
@@ -149,7 +147,6 @@ type snapshotSink struct {
 	store *snapshotStore
 	index uint64
 	size  int64
-	named int64 // bytes of the files that a local snapshot names
 
 	replacesAll bool // also newer snapshots, which are damaged
 }
@@ -176,8 +173,7 @@ func (s *snapshotSink) Close() error {
 		err = datadir.SyncDir(filepath.Join(s.store.path, s.ID()))
 	}
 	if err == nil {
-		s.store.newest.Store(s.size + s.named)
-		s.store.newestOwn.Store(s.size)
+		s.store.newest.Store(s.size)
 		s.store.newestIndex.Store(s.index)
 		s.store.lastWritten.Store(new(s.ID()))
 		err = s.store.kept(s.index)
