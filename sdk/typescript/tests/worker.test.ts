@@ -127,7 +127,7 @@ test("progress, output and a cancel", async () => {
   await assert.rejects(task.result({ timeout: 20 }), TaskCancelled);
 });
 
-test("handlers learn why they have to end", async () => {
+test("handlers learn why they have to end", async (t) => {
   let why: unknown;
   const slow = task("slow", { queue: "slow", timeout: 0.5, maxAttempts: 1 }, async (_: undefined, { signal }) => {
     await new Promise<void>((resolve) => signal.addEventListener("abort", () => resolve()));
@@ -135,9 +135,9 @@ test("handlers learn why they have to end", async () => {
     signal.throwIfAborted();
   });
   const own = new Worker([slow], quiet);
+  t.after(() => own.stop());
   await assert.rejects(slow.run(), (e) => e instanceof TaskDead && e.record.ended[0].cause === "timed_out");
   assert.ok(why instanceof Stopped && why.why === "timed_out");
-  await own.stop();
 });
 
 test("a batch with tasks that fail", async () => {
