@@ -50,7 +50,7 @@ func (d *draft) add(bytes, transitions int) {
 
 // build makes the next entry from everything that waits. It returns nil when there is
 // nothing, or when too much is in flight. Order inside an entry: session changes, reports,
-// tick, submits, assignments.
+// tick, failures, submits, assignments.
 func (l *leadership) build() (*inflightEntry, *fsm.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,7 +81,8 @@ func (l *leadership) build() (*inflightEntry, *fsm.Entry) {
 		l.addProposal(&d)
 	}
 	now := l.e.clock.Now()
-	if l.nextDue != 0 && l.nextDue <= now && !l.ticking && l.tickDelay() <= 0 {
+	// A Tick in flight may be older than the deadline of a failed attempt.
+	if l.nextDue != 0 && l.nextDue <= now && (!l.ticking || len(l.byClass[classFailure]) > 0) && l.tickDelay() <= 0 {
 		l.addTick(&d)
 	}
 	l.addAssigns(&d)

@@ -34,6 +34,9 @@ const (
 	classSession class = iota
 	classReport
 	classTick
+	// A worker cancels its handler at the attempt's deadline, and reports the handler's error at once. Ahead of the Tick,
+	// that report would turn the timeout into an ordinary failure.
+	classFailure
 	classSubmit
 	classAssign
 	classes
@@ -43,10 +46,12 @@ func classOf(cmd *fsmpb.Command) class {
 	switch cmd.GetKind().(type) {
 	case *fsmpb.Command_OpenSession, *fsmpb.Command_UpdateSession, *fsmpb.Command_CloseSession, *fsmpb.Command_ExpireSession:
 		return classSession
-	case *fsmpb.Command_Complete, *fsmpb.Command_Fail, *fsmpb.Command_Release, *fsmpb.Command_Cancel, *fsmpb.Command_CancelBatch:
+	case *fsmpb.Command_Complete, *fsmpb.Command_Release, *fsmpb.Command_Cancel, *fsmpb.Command_CancelBatch:
 		return classReport
 	case *fsmpb.Command_Tick:
 		return classTick
+	case *fsmpb.Command_Fail:
+		return classFailure
 	case *fsmpb.Command_Assign:
 		return classAssign
 	default:

@@ -149,6 +149,40 @@ func TestOrderInsideAnEntry(t *testing.T) {
 	})
 }
 
+// On a busy leader, the reports of handlers that return at their deadline share an entry with the Tick.
+func TestFailureAtTheDeadlineIsATimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil)
+		defer r.close()
+		s := r.attach(hello("w", "b", 3, "q"))
+		c := submitTo("q", 3)
+		for _, spec := range c.GetSubmit().Tasks {
+			spec.Timeout = new(int64(time.Second))
+		}
+		r.apply(c)
+		held := r.next(s).Assignments
+		failure := func(x *fsm.Task) []*fsmpb.Failure {
+			return []*fsmpb.Failure{{Task: x.ID, Fence: x.Fence, Digest: 1, Error: "context deadline exceeded"}}
+		}
+		filled := r.fill()
+		time.Sleep(time.Second + time.Millisecond)
+		if err := s.Report(t.Context(), nil, failure(held[0]), nil); err != nil {
+			t.Fatal(err)
+		}
+		unary := r.propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Worker: "w", Boot: "b", Items: failure(held[1])}}})
+		r.complete(s, held[2])
+		r.raft.resume()
+		if err := errors.Join(append(filled(), unary()...)...); err != nil {
+			t.Fatal(err)
+		}
+		for i, want := range []fsm.Cause{fsm.CauseTimedOut, fsm.CauseTimedOut, fsm.CauseCompleted} {
+			if got := r.task(held[i].ID).Ended; len(got) != 1 || got[0].Cause != want {
+				t.Errorf("task %d has the attempts %+v, want one with cause %v", i, got, want)
+			}
+		}
+	})
+}
+
 func TestReportsOfAStreamMergeIntoOneCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)

@@ -155,11 +155,12 @@ func (l *leadership) addReport(d *draft, s *Stream, n, frame int, cmd *fsmpb.Com
 	cmd.Principal = s.principal
 	Token{Number: s.token.Number, Revision: s.reports.revision}.sign(cmd)
 	d.bytes += frame
-	l.byClass[classReport] = append(l.byClass[classReport], entryCommand{cmd: cmd, report: report{stream: s, n: n}})
+	place := classOf(cmd)
+	l.byClass[place] = append(l.byClass[place], entryCommand{cmd: cmd, report: report{stream: s, n: n}})
 	l.e.count.reports.Add(uint64(n))
 	if mutant.On("M1") {
 		early := fsm.Result{Outcome: fsm.Accepted}
-		l.sendOutcomes(&l.byClass[classReport][len(l.byClass[classReport])-1], &early)
+		l.sendOutcomes(&l.byClass[place][len(l.byClass[place])-1], &early)
 		l.flushStreams()
 	}
 	c := &s.consumer
