@@ -152,9 +152,9 @@ func (f *Follower) Unreachable() error {
 	return errors.New(strings.Join(reasons, "; "))
 }
 
-// anyUp is called with mu held.
+// anyUp is called with mu held. A call's handshake can fail before the watcher has noticed that its stream has closed.
 func (f *Follower) anyUp() bool {
-	return slices.ContainsFunc(f.order, func(m *master) bool { return m.up })
+	return slices.ContainsFunc(f.order, func(m *master) bool { return m.up && m.barred.Load() == nil })
 }
 
 // reason says why no master answers at m's address. Called with Follower.mu held.

@@ -97,3 +97,12 @@ func TestTokenEndsWithItsKey(t *testing.T) {
 		t.Errorf("got %v, want ErrNotTrusted and both keys", err)
 	}
 }
+
+func TestFailedHandshakeIsReportedBeforeTheWatcherNotices(t *testing.T) {
+	m := &master{addr: "n1:7400", contact: contact{up: true}}
+	m.barred.Store(new("has another key"))
+	f := &Follower{order: []*master{m}}
+	if err := f.Unreachable(); err == nil || err.Error() != "n1:7400 has another key" {
+		t.Errorf("got %v, want the address and the reason", err)
+	}
+}
