@@ -21,18 +21,29 @@ import (
 // that does not respond is looked for in --peers, at the address that it gave when it last called, and where it
 // was last reached. Once there is a leader, it records the addresses in the configuration (tendMembers).
 
+// ownAddressTimeout delays each start of a master that cannot reach its own advertised address, as behind some NATs.
+const ownAddressTimeout = time.Second
+
 // checkOldAddress refuses to start a copy of a master that still runs at the address in the configuration.
+// A copy with the same settings advertises that address too. The other masters tell the two apart only by which
+// connects first, and might stop the original.
 func (n *Node) checkOldAddress(ctx context.Context) error {
 	old := n.peers.ownAddress()
-	if old == "" || old == n.cfg.self().Raft {
+	moved, limit := old != n.cfg.self().Raft, meetWithin
+	if old == "" || !moved && old == n.cfg.Bind {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, meetWithin)
+	if !moved {
+		limit = ownAddressTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if a, err := n.peers.identify(ctx, old); err == nil && a.Incarnation == n.dir.Identity().Incarnation && a.Boot != n.port.Boot() {
 		return &Fault{Kind: FaultIdentity, Err: fmt.Errorf("another live process runs with this master's identity at %s: this data directory is a copy of its data", old)}
 	}
-	n.log.Info("raft address changed", slog.String("from", old), slog.String("to", n.cfg.self().Raft))
+	if moved {
+		n.log.Info("raft address changed", slog.String("from", old), slog.String("to", n.cfg.self().Raft))
+	}
 	return nil
 }
 

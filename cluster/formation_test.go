@@ -18,6 +18,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/datadir"
 	"github.com/taskraft/taskraft/cluster/logstore"
+	"github.com/taskraft/taskraft/cluster/transport"
 )
 
 func TestDecide(t *testing.T) {
@@ -202,14 +203,23 @@ func TestB12CloneOfALiveMasterEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(at)
-	eventually(t, "the original is back", func() bool { l, _ := c.nodes[at].Leader(); return l.Name != "" })
-	clone.Bind = freeAddr(t)
+	clone.Bind = freeAddr(t) // the original may not have connected to any other master yet
 	n, err := Start(t.Context(), clone)
-	if err != nil {
-		t.Fatal(err)
+	if err == nil {
+		n.shutdown(nil)
 	}
+	if f, ok := errors.AsType[*Fault](err); !ok || f.Kind != FaultIdentity {
+		t.Fatalf("the clone starts with %v, want a fault of its identity", err)
+	}
+	id := c.submit("the cluster works on")
+	eventually(t, "the original has the task", func() bool { return has(c.nodes[at], id) })
+}
+
+// A clone that cannot reach its original learns of it from the other masters.
+func TestMasterRejectedAsADuplicateEnds(t *testing.T) {
+	n := newTestCluster(t, 1, nil).start(0)
+	n.handshakeRefused(&transport.RefusedError{Reason: transport.Duplicate})
 	ended(t, n, FaultIdentity)
-	c.submit("the cluster works on")
 }
 
 func TestD06SingleMasterMoves(t *testing.T) {
