@@ -6,10 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
-	"net"
 	"path/filepath"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -17,6 +14,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/lab/localcluster"
 )
 
 // testCluster is a cluster of real nodes in this process, over loopback and
@@ -90,27 +88,14 @@ func (o *testOutput) close() {
 	o.w = io.Discard
 }
 
-// given are the ports that freeAddr has returned: nothing may listen yet.
-var given sync.Map
-
-// freeAddr returns a loopback address that nothing listens on, below the ports
-// that outgoing connections get. It returns none twice.
+// freeAddr returns a loopback address that nothing listens on, and that no other test gets.
 func freeAddr(t *testing.T) string {
 	t.Helper()
-	for range 100 {
-		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(12000+rand.IntN(20000)))
-		if _, twice := given.LoadOrStore(addr, true); twice {
-			continue
-		}
-		l, err := net.Listen("tcp", addr)
-		if err != nil {
-			continue
-		}
-		l.Close()
-		return addr
+	addr, err := localcluster.FreeAddress()
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatal("no free port")
-	return ""
+	return addr
 }
 
 func (c *testCluster) start(i int) *Node {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc"
 )
 
@@ -35,9 +36,12 @@ func config(t *testing.T, raft string) Config {
 }
 
 func freeAddress(t *testing.T) string {
-	l := listen(t, Addrs{GRPC: anyPort})
-	defer l.Close()
-	return l.Addrs().GRPC
+	t.Helper()
+	addr, err := localcluster.FreeAddress()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return addr
 }
 
 func TestTakenPortIsNamedAndTheOthersAreReleased(t *testing.T) {

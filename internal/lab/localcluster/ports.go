@@ -1,44 +1,70 @@
 package localcluster
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
 	"sync"
 )
 
-// Ports below the range from which Linux takes the source ports of outgoing
-// connections, so that the port of a killed master is still free at its restart.
+// The ports lie below the range from which Linux takes the source ports of outgoing connections, so that
+// the port of a killed master is still free at its restart. They also lie below the fixed ports of the SDKs' tests.
 const (
-	lowestPort  = 15_000
-	highestPort = 32_000
+	lowestPort = 10_000
+	blockSize  = 25
+	blocks     = 400
+	// blocksHeld bounds the reservations of one process. Beyond it, the oldest is given up.
+	blocksHeld = 64
 )
 
-// cursor is the next port to try. It starts at random, so that processes rarely meet.
-var cursor = struct {
-	sync.Mutex
-	next int
-}{next: lowestPort + rand.IntN(highestPort-lowestPort)}
+// portSource hands out the ports of blocks that it has reserved. A reservation is a UDP socket on the block's first
+// port: it excludes other processes, leaves the TCP ports free, and ends with its process.
+type portSource struct {
+	mu    sync.Mutex
+	block int // the last one tried
+	left  int // of its ports
+	held  []net.PacketConn
+}
 
-// FreePorts returns n different loopback ports on which nothing listens now. A process gets a port
-// again only after the whole range, so parallel tests cannot take the port of each other's stopped
-// masters.
-func FreePorts(n int) ([]int, error) {
-	cursor.Lock()
-	defer cursor.Unlock()
+var ownPorts = portSource{block: rand.IntN(blocks)}
+
+// FreePorts returns n different loopback ports on which nothing listens now. No other caller gets them, in this
+// process or another, so parallel tests cannot take the ports of each other's stopped masters.
+func FreePorts(n int) ([]int, error) { return ownPorts.take(n) }
+
+func (s *portSource) take(n int) ([]int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	ports := make([]int, 0, n)
-	for range highestPort - lowestPort {
-		if len(ports) == n {
-			return ports, nil
-		}
-		if free(cursor.next) {
-			ports = append(ports, cursor.next)
-		}
-		if cursor.next++; cursor.next >= highestPort {
-			cursor.next = lowestPort
+	var err error
+	for tried := 0; len(ports) < n; {
+		switch {
+		case s.left > 0:
+			port := lowestPort + (s.block+1)*blockSize - s.left
+			if s.left--; free(port) {
+				ports = append(ports, port)
+			}
+		case tried == blocks:
+			return nil, errors.Join(fmt.Errorf("find %d free ports from %d to %d: only %d", n, lowestPort, lowestPort+blocks*blockSize, len(ports)), err)
+		default:
+			tried++
+			err = s.reserveNext()
 		}
 	}
-	return nil, fmt.Errorf("find %d free ports from %d to %d: only %d", n, lowestPort, highestPort, len(ports))
+	return ports, nil
+}
+
+func (s *portSource) reserveNext() error {
+	s.block = (s.block + 1) % blocks
+	reservation, err := net.ListenPacket("udp", loopback(lowestPort+s.block*blockSize))
+	if err != nil {
+		return err
+	}
+	if s.held, s.left = append(s.held, reservation), blockSize; len(s.held) > blocksHeld {
+		err, s.held = s.held[0].Close(), s.held[1:]
+	}
+	return err
 }
 
 // FreeAddress returns a loopback address on which nothing listens now.
