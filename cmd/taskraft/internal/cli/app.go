@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -26,6 +27,8 @@ type IO struct {
 	Out, Err io.Writer
 	Env      []string
 	Process  bool // this run has the process to itself, and may set it up
+
+	completionTimeout time.Duration // 0: completeWithin
 }
 
 // app is one run of the program.

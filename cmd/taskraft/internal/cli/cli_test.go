@@ -2,16 +2,26 @@ package cli
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 // result is what one run of the program left.
 type result struct {
 	code        int
 	out, errOut string
+}
+
+// completions returns what a shell is offered after line. It waits for the master, however busy the machine is.
+func completions(t *testing.T, env []string, line string) string {
+	t.Helper()
+	var out bytes.Buffer
+	Run(t.Context(), strings.Split("__complete "+line, " "), IO{Out: &out, Err: io.Discard, Env: env, completionTimeout: time.Minute}, "v0-test")
+	return strings.Join(strings.Fields(out.String()), " ")
 }
 
 // runIn runs the real command tree with a clean environment.

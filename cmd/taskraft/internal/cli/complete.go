@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -138,7 +139,7 @@ func (a *app) ask(cmd *cobra.Command, names func(context.Context, *client.Client
 	if bad := a.settle(a.config.clientRows(), in); len(bad) > 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), completeWithin)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cmp.Or(a.completionTimeout, completeWithin))
 	defer cancel()
 	cfg, err := a.caller.client(a.config.masters)
 	if err != nil {

@@ -184,8 +184,8 @@ func TestTokenCompletion(t *testing.T) {
 		"token create ":           ":4",
 		"token create x --may su": "submit :4",
 	} {
-		if r := runIn(t, m.env(), "", strings.Split("__complete "+line, " ")...); strings.Join(strings.Fields(r.out), " ") != want {
-			t.Errorf("%s: got %q, want %q", line, r.out, want)
+		if got := completions(t, m.env(), line); got != want {
+			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
 	}
 }

@@ -195,9 +195,8 @@ func TestCompletion(t *testing.T) {
 		"dev --masters ":              "1 3 5 :4",
 		"submit --broadcast ":         "all :4",
 	} {
-		args := strings.Split("__complete "+line, " ")
-		if r := runIn(t, env, "", args...); strings.Join(strings.Fields(r.out), " ") != want {
-			t.Errorf("%s: got %q, want %q", line, r.out, want)
+		if got := completions(t, env, line); got != want {
+			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
 	}
 	silent := listenSilently(t)
