@@ -31,6 +31,6 @@ for file in "${files[@]}"; do
 	reporters=(--test-reporter=spec --test-reporter-destination=stdout)
 	[[ -z ${STAGE_RESULTS:-} ]] || reporters+=(--test-reporter=junit "--test-reporter-destination=$STAGE_RESULTS/$id.xml")
 	echo "$id"
-	../../scripts/suite.sh "$id" node --test "${reporters[@]}" "dist-${file%.ts}.js" || status=1
+	../../scripts/suite.sh "$id" node --test --import ./dist-tests/exit.js "${reporters[@]}" "dist-${file%.ts}.js" || status=1
 done
 exit "$status"

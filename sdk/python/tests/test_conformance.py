@@ -38,6 +38,13 @@ def client(cluster: Cluster):
     use(before)
 
 
+@pytest.fixture(autouse=True)
+def no_old_workers(client: taskraft.Client):
+    """The leader may not know yet that the last test's workers were killed, and would assign to them."""
+    for worker in client.workers_sync():
+        client.drain_worker_sync(worker.worker_id)
+
+
 @pytest.fixture
 def workers(cluster: Cluster, tmp_path: Path):
     """Worker processes, none at first."""

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { writeFileSync } from "node:fs";
-import { after, before, test, type TestContext } from "node:test";
+import { after, before, beforeEach, test, type TestContext } from "node:test";
 
 import { call, Client, connect, Refused, signal, Submitted, TaskCancelled, TaskDead } from "taskraft";
 import { Cluster, NAMES } from "./cluster.js";
@@ -20,6 +20,13 @@ before(async () => {
   client = connect({ masters: cluster.http });
 });
 after(() => cluster.close());
+
+// The leader may not know yet that the last test's workers were killed, and would assign first attempts to them.
+beforeEach(async () => {
+  for await (const { workerId } of client.workers.list()) {
+    await client.workers.drain(workerId);
+  }
+});
 
 function crew(t: TestContext, masters = cluster.http): Workers {
   const workers = new Workers(masters);
