@@ -24,7 +24,7 @@ const pageTimeout = time.Minute
 
 // browser is one tab of a Chromium without a window.
 type browser struct {
-	t   *testing.T
+	t   testing.TB
 	ctx context.Context
 
 	mu       sync.Mutex // guards the rest
@@ -34,7 +34,7 @@ type browser struct {
 }
 
 // newBrowser opens a tab of a size; the test's clean-up closes it.
-func newBrowser(t *testing.T, width, height int, flags ...chromedp.ExecAllocatorOption) *browser {
+func newBrowser(t testing.TB, width, height int, flags ...chromedp.ExecAllocatorOption) *browser {
 	t.Helper()
 	path, err := exec.LookPath("chromium")
 	if err != nil {
@@ -157,7 +157,7 @@ func (b *browser) press(text string) {
 // audit runs axe-core on the page and wants no violation.
 func (b *browser) audit(page string) {
 	b.t.Helper()
-	source, err := os.ReadFile(filepath.Join(repository, ".tools", "axe.min.js"))
+	source, err := os.ReadFile(filepath.Join(repository, ".tools", "axe", "node_modules", "axe-core", "axe.min.js"))
 	if err != nil {
 		b.t.Fatalf("%v: make e2e installs it", err)
 	}

@@ -51,7 +51,7 @@ func ask(ctx context.Context, method, url, body string, header ...string) (*answ
 }
 
 // mustAsk wants an answer with that status.
-func mustAsk(t *testing.T, status int, method, url, body string, header ...string) *answer {
+func mustAsk(t testing.TB, status int, method, url, body string, header ...string) *answer {
 	t.Helper()
 	a, err := ask(within(t, time.Minute), method, url, body, header...)
 	must(t, err)

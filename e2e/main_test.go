@@ -63,19 +63,19 @@ func build(ctx context.Context, pkg, out string, flags ...string) error {
 
 // newCluster starts three masters and waits until one leads. When the test fails,
 // every process's output is in its log.
-func newCluster(t *testing.T, args ...string) *localcluster.Cluster {
+func newCluster(t testing.TB, args ...string) *localcluster.Cluster {
 	t.Helper()
 	return newClusterOf(t, binary, args...)
 }
 
 // newClusterOf does the same with another binary.
-func newClusterOf(t *testing.T, binary string, args ...string) *localcluster.Cluster {
+func newClusterOf(t testing.TB, binary string, args ...string) *localcluster.Cluster {
 	t.Helper()
 	return newClusterWithKey(t, binary, "", args...)
 }
 
 // newClusterWithKey does the same with the cluster key in a file; "": it has none.
-func newClusterWithKey(t *testing.T, binary, key string, args ...string) *localcluster.Cluster {
+func newClusterWithKey(t testing.TB, binary, key string, args ...string) *localcluster.Cluster {
 	t.Helper()
 	dir, err := os.MkdirTemp(scratch, "cluster-")
 	if err != nil {
@@ -101,7 +101,7 @@ func newClusterWithKey(t *testing.T, binary, key string, args ...string) *localc
 	return c
 }
 
-func newClient(t *testing.T, masters []string) *client.Client {
+func newClient(t testing.TB, masters []string) *client.Client {
 	t.Helper()
 	c, err := client.New(client.Config{Masters: masters})
 	if err != nil {
@@ -116,7 +116,7 @@ func newClient(t *testing.T, masters []string) *client.Client {
 }
 
 // startWorker starts a worker process; the cluster's clean-up ends it.
-func startWorker(t *testing.T, c *localcluster.Cluster, id string, masters []string, args ...string) *localcluster.Worker {
+func startWorker(t testing.TB, c *localcluster.Cluster, id string, masters []string, args ...string) *localcluster.Worker {
 	t.Helper()
 	w, err := c.Worker(id, masters, args...)
 	if err != nil {
@@ -126,7 +126,7 @@ func startWorker(t *testing.T, c *localcluster.Cluster, id string, masters []str
 }
 
 // within returns the test's context with a time limit.
-func within(t *testing.T, limit time.Duration) context.Context {
+func within(t testing.TB, limit time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), limit, fmt.Errorf("not within %v", limit))
 	t.Cleanup(cancel)
@@ -134,7 +134,7 @@ func within(t *testing.T, limit time.Duration) context.Context {
 }
 
 // must fails the test on an error.
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -142,7 +142,7 @@ func must(t *testing.T, err error) {
 }
 
 // pass waits for d, where the passing of time is itself the fault or the subject.
-func pass(t *testing.T, d time.Duration) {
+func pass(t testing.TB, d time.Duration) {
 	t.Helper()
 	timer := time.NewTimer(d)
 	defer timer.Stop()

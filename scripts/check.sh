@@ -107,7 +107,7 @@ check gofumpt quiet gofumpt -l ./*/
 check ruff added '\.pyi?$' "$venv/ruff" check --config tools/lint/ruff.toml --no-cache
 check oxlint added '\.[cm]?[jt]sx?$' oxlint --config tools/lint/oxlint.json --deny-warnings
 # SC2317 and SC2329 take functions that are called through a variable or a trap for unreachable.
-check shellcheck added '\.sh$|^\.ci/' shellcheck --exclude=SC2317,SC2329
+check shellcheck added '\.sh$|^\.ci/' shellcheck --external-sources --exclude=SC2317,SC2329
 check mypy python_types
 check tsc node sdk/typescript/node_modules/typescript/lib/tsc.js --project sdk/typescript --noEmit
 check vet each_module vet ./...

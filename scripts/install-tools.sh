@@ -19,16 +19,18 @@
 #   peers       the servers of make bench-peers
 #   celery, bullmq  these libraries and Redis, for its comparisons of the SDKs
 #
-# Go, Python and npm packages go into .tools/. So do servers, which are unpacked and never installed
-# (scripts/unpack-deb.sh), so no system service starts. Other programs are Debian packages,
-# installed as root or through sudo. What Debian lacks comes from conda-forge, into .tools/, if
-# micromamba is installed. Without micromamba, the tests that need it are skipped.
+# Go, Python and npm packages are installed once for all clones, into ~/.cache/taskraft/tools, and .tools/
+# links to them. So are servers, which are only unpacked (scripts/unpack-deb.sh), so no system service
+# starts. Other programs are Debian packages, installed as root or through sudo. What Debian lacks comes
+# from conda-forge, if micromamba is installed. Without micromamba, the tests that need it are skipped.
 #
 # The script first prints its plan. On a terminal it then asks. INSTALL=yes skips the question, and
 # INSTALL=no makes it fail instead of installing anything from Debian, PyPI, conda-forge or npm.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export PATH=$PWD/.tools/bin:$PATH
+# shellcheck source=scripts/tool-cache.sh
+source scripts/tool-cache.sh
 
 die() {
 	echo "install-tools: $*" >&2
@@ -53,8 +55,21 @@ add() {
 # program NAME PACKAGE...: plans to install the Debian packages if the program is missing.
 program() { have "$1" || add packages "${@:2}"; }
 
+# The unpacked servers depend on the libraries of this release of the system.
+servers=$(cached servers "$(cat /etc/os-release 2>/dev/null || true)")
+
+use_servers() {
+	[[ -d $servers/bin ]] || return 0
+	touch "$servers"
+	link_into .tools "$servers/debian"
+	link_into .tools/bin "$servers"/bin/*
+}
+
 # server NAME PACKAGE: plans to unpack the Debian package if the program is missing.
-server() { have "$1" || add unpack "$2"; }
+server() {
+	use_servers
+	have "$1" || add unpack "$2"
+}
 
 python=${PYTHON:-python3}
 
@@ -72,12 +87,19 @@ conda_packages() {
 }
 
 # conda_set NAME: plans to install these packages if they are missing or have other versions.
-conda_set() { ! have micromamba || [[ $(cat ".tools/$1/pins" 2>/dev/null) == "$(conda_packages "$1")" ]] || add conda_sets "$1"; }
+conda_set() { ! have micromamba || use "$1" "$(conda_packages "$1")" || add conda_sets "$1"; }
+
+# venv_pins NAME: prints everything that the virtual environment depends on.
+venv_pins() {
+	conda_packages "$1" | grep . || "$python" -c 'import sys; print(sys.base_prefix, sys.version_info[:2])' 2>/dev/null || true
+	cat "$(requirements "$1")"
+}
+
+use_venv() { use "$1" "$(venv_pins "$1")" && ".tools/$1/bin/python" -c '' 2>/dev/null; }
 
 # venv NAME: plans to create the virtual environment if it is missing, broken or has other versions.
 venv() {
-	cmp -s "$(requirements "$1")" ".tools/$1/requirements.txt" && ".tools/$1/bin/python" -c '' 2>/dev/null &&
-		[[ $(cat ".tools/$1/pins" 2>/dev/null) == "$(conda_packages "$1")" ]] && return
+	! use_venv "$1" || return 0
 	add venvs "$1"
 	[[ -n $(conda_packages "$1") ]] || "$python" -c 'import ensurepip' 2>/dev/null || add packages python3-venv
 }
@@ -101,24 +123,37 @@ npm_packages() {
 	esac
 }
 
+use_npm() {
+	use "$1" "$(npm_packages "$1")" || return
+	[[ $1 != node ]] || { link_into .tools/bin "$PWD"/.tools/node/node_modules/.bin/{node,npm} && hash -r; }
+}
+
 # npm_set SET...: plans to install the sets that are missing or have other versions.
 npm_set() {
 	local set
 	program npm npm
 	# Debian 12 has Node 18. The SDK needs 20, and oxlint 20.19.
-	node -e 'const [a, b] = process.versions.node.split(".").map(Number); process.exit(+(a * 100 + b < 2019))' 2>/dev/null ||
-		add npm_sets node
-	for set; do
-		[[ $(cat ".tools/$set/pins" 2>/dev/null) == "$(npm_packages "$set")" ]] || add npm_sets "$set"
-	done
+	if [[ -L .tools/bin/node ]] ||
+		! node -e 'const [a, b] = process.versions.node.split(".").map(Number); process.exit(+(a * 100 + b < 2019))' 2>/dev/null; then
+		set -- node "$@"
+	fi
+	for set; do use_npm "$set" || add npm_sets "$set"; done
 }
+
+# The Go tools depend on their versions and on the compiler.
+go_pins() { go version && cat tools/go.mod tools/go.sum; }
+
+use_go() { use "go-${1##*/}" "$(go_pins)" && link_into .tools "$PWD/.tools/go-${1##*/}"/bin/*; }
+
+# go_tool PATTERN: plans to build these packages of tools/go.mod if they are missing or have other versions.
+go_tool() { use_go "$1" || add go_tools "$1"; }
 
 plan() {
 	local cc
 	case $1 in
-	gotestsum) add go_tools gotest.tools/gotestsum ;;
+	gotestsum) go_tool gotest.tools/gotestsum ;;
 	generate)
-		add go_tools tool
+		go_tool tool
 		program protoc protobuf-compiler libprotobuf-dev
 		[[ $(command -v protoc) != /usr/bin/protoc || -e /usr/include/google/protobuf/duration.proto ]] || add packages libprotobuf-dev
 		;;
@@ -206,10 +241,11 @@ confirm() {
 	{
 		echo "install-tools: missing:"
 		[[ -z $packages ]] || echo "  Debian packages, to install system-wide:$packages"
-		[[ -z $unpack ]] || echo "  Debian packages, to unpack into .tools/debian (no service starts):$unpack"
-		for set in $venvs; do echo "  from PyPI, into .tools/$set: $(grep -oE '^[^# ]+' "$(requirements "$set")" | xargs)"; done
-		for set in $venvs $conda_sets; do [[ -z $(conda_packages "$set") ]] || echo "  from conda-forge, into .tools/$set: $(conda_packages "$set")"; done
-		for set in $npm_sets; do echo "  from npm, into .tools/$set: $(npm_packages "$set")"; done
+		[[ -z $unpack ]] || echo "  Debian packages, to unpack (no service starts):$unpack"
+		for set in $venvs; do echo "  from PyPI, for $set: $(grep -oE '^[^# ]+' "$(requirements "$set")" | xargs)"; done
+		for set in $venvs $conda_sets; do [[ -z $(conda_packages "$set") ]] || echo "  from conda-forge, for $set: $(conda_packages "$set")"; done
+		for set in $npm_sets; do echo "  from npm, for $set: $(npm_packages "$set")"; done
+		[[ -z $unpack$venvs$conda_sets$npm_sets ]] || echo "  Everything that is not system-wide goes into $tool_cache."
 	} >&2
 	[[ ${INSTALL:-} != no ]] || die "nothing was installed, because INSTALL=no"
 	if [[ -z ${INSTALL:-} && -t 0 ]]; then
@@ -227,68 +263,64 @@ install_debian() {
 	# shellcheck disable=SC2086 # lists of words
 	{
 		[[ -z $packages ]] || scripts/apt.sh install -y -qq --no-install-recommends $packages >/dev/null
-		[[ -z $unpack ]] || scripts/unpack-deb.sh $unpack
+		[[ -z $unpack ]] || scripts/unpack-deb.sh "$servers" $unpack
 	}
+	use_servers
 }
 
+# The installers fill the new directory DIR with the set NAME: see provide in scripts/tool-cache.sh.
+
 install_conda() {
-	local pins
-	pins=$(conda_packages "$1")
-	rm -rf ".tools/$1"
-	# shellcheck disable=SC2086 # a list of words
-	micromamba create --quiet --yes --prefix "$PWD/.tools/$1" --override-channels --channel conda-forge $pins >/dev/null
-	echo "$pins" >".tools/$1/pins"
+	# shellcheck disable=SC2046 # a list of words
+	micromamba create --quiet --yes --prefix "$2" --override-channels --channel conda-forge $(conda_packages "$1") >/dev/null
 }
 
 install_venv() {
 	if [[ -n $(conda_packages "$1") ]]; then
-		install_conda "$1"
+		install_conda "$@"
 	else
 		"$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' || die "$python is older than 3.11: set PYTHON to a newer one"
-		"$python" -m venv --clear ".tools/$1"
+		"$python" -m venv "$2"
 	fi
-	PIP_ROOT_USER_ACTION=ignore ".tools/$1/bin/python" -m pip install --quiet --disable-pip-version-check -r "$(requirements "$1")"
-	cp "$(requirements "$1")" ".tools/$1/"
+	PIP_ROOT_USER_ACTION=ignore "$2/bin/python" -m pip install --quiet --disable-pip-version-check -r "$(requirements "$1")"
 }
 
 install_npm() {
-	local pins
-	pins=$(npm_packages "$1")
-	rm -rf ".tools/$1"
-	# shellcheck disable=SC2086 # a list of words
-	npm install --loglevel=error --no-fund --no-audit --no-package-lock --prefix ".tools/$1" $pins >/dev/null
-	case $1 in
-	axe) cp .tools/axe/node_modules/axe-core/axe.min.js .tools/ ;;
-	node) ln -sf ../node/node_modules/.bin/{node,npm} .tools/bin/ && hash -r ;;
-	esac
-	echo "$pins" >".tools/$1/pins"
+	# shellcheck disable=SC2046 # a list of words
+	npm install --loglevel=error --no-fund --no-audit --no-package-lock --prefix "$2" $(npm_packages "$1") >/dev/null
 }
 
-install_go_tools() {
-	local stamp tool file
-	# The stamp names the versions of the tools and the compiler that built them.
-	stamp="$(go version) $(cat tools/go.mod tools/go.sum | cksum)"
-	for tool in $go_tools; do
-		file=.tools/${tool##*/}.stamp
-		[[ $(cat "$file" 2>/dev/null) != "$stamp" ]] || continue
-		echo "install-tools: building into .tools: $(go -C tools list "$tool" | sed 's|.*/||' | xargs)" >&2
-		GOGC=400 GOBIN=$PWD/.tools go -C tools install "$tool"
-		echo "$stamp" >"$file"
+install_go() {
+	echo "install-tools: building $(go -C tools list "$3" | sed 's|.*/||' | xargs)"
+	GOGC=400 GOBIN=$2/bin go -C tools install "$3"
+	[[ $3 != tool ]] || rm "$2/bin/gotestsum" # a set of its own, so that make quick need not build the others
+}
+
+# Each set is looked for again, because another clone may have installed it while this one waited for the lock.
+install_missing() {
+	local set
+	[[ -z $packages$unpack ]] || install_debian
+	for set in $conda_sets; do use "$set" "$(conda_packages "$set")" || provide "$set" "$(conda_packages "$set")" install_conda; done
+
+	# The three installers run concurrently. A pipeline waits for all of them, fails if one does, and unlike
+	# background jobs stops on Ctrl-C.
+	for set in $venvs; do
+		use_venv "$set" || provide "$set" "$(venv_pins "$set")" install_venv
+	done | for set in $npm_sets; do
+		use_npm "$set" || provide "$set" "$(npm_packages "$set")" install_npm
+		use_npm "$set"
+	done | for set in $go_tools; do
+		use_go "$set" || provide "go-${set##*/}" "$(go_pins)" install_go "$set"
+		use_go "$set"
 	done
 }
 
 (($# > 0)) || set -- generate lint
-for group; do plan "$group"; done
+[[ -L .tools/debian || ! -e .tools/debian ]] || rm -rf .tools/debian .tools/bin # unpacked by a commit without the cache
 mkdir -p .tools/bin
+for group; do plan "$group"; done
 [[ -z $packages$unpack$venvs$npm_sets$conda_sets ]] || confirm
-[[ -z $packages$unpack ]] || install_debian
-for set in $conda_sets; do install_conda "$set"; done
-
-# The three installers run concurrently. A pipeline waits for all of them, fails if one does, and unlike
-# background jobs stops on Ctrl-C.
-for set in $venvs; do install_venv "$set" >&2; done |
-	for set in $npm_sets; do install_npm "$set" </dev/null >&2; done |
-	install_go_tools
+[[ -z $packages$unpack$venvs$npm_sets$conda_sets$go_tools ]] || with_cache_locked install_missing
 
 # The compiler and the test libraries are kept with the other tools, not among the sources.
 modules=sdk/typescript/node_modules

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# unpack-deb.sh PACKAGE...: unpacks Debian packages of servers into .tools/debian, with the libraries
-# that this machine lacks, and writes launchers for their programs into .tools/bin. Installing such a
+# unpack-deb.sh DIR PACKAGE...: unpacks Debian packages of servers into DIR/debian, with the libraries
+# that this machine lacks, and writes launchers for their programs into DIR/bin. Installing such a
 # package would start a system service and create users. Unpacking runs none of its scripts.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-root=$PWD/.tools/debian
+root=$1/debian bin=$1/bin
+shift
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
-mkdir -p "$root" .tools/bin
+mkdir -p "$root" "$bin"
 
 # Of the dependencies, only libraries and the servers' own parts are needed. LLVM and Z3 are large,
 # and PostgreSQL loads them only to compile expensive queries.
@@ -19,11 +19,11 @@ mapfile -t packages < <({
 (cd "$scratch" && apt-get download -qq -o APT::Sandbox::User="$(id -un)" "${packages[@]}")
 for archive in "$scratch"/*.deb; do dpkg-deb --extract "$archive" "$root"; done
 
-# launcher PATH [ARGUMENT]: writes .tools/bin/NAME, if the unpacked files have that program.
+# launcher PATH [ARGUMENT]: writes DIR/bin/NAME, if the unpacked files have that program.
 launcher() {
 	local program
 	program=$(compgen -G "$root/$1" | sort -V | tail -n 1) || return 0
-	cat >".tools/bin/${1##*/}" <<END
+	cat >"$bin/${1##*/}" <<END
 #!/bin/sh
 root=\$(cd "\$(dirname "\$0")/../debian" && pwd)
 for dir in "\$root"/usr/lib/*-linux-gnu* "\$root"/lib/*-linux-gnu*; do
@@ -32,7 +32,7 @@ done
 export LD_LIBRARY_PATH
 exec "\$root${program#"$root"}" "\$@" ${2:-}
 END
-	chmod +x ".tools/bin/${1##*/}"
+	chmod +x "$bin/${1##*/}"
 }
 
 launcher usr/bin/promtool

@@ -44,7 +44,7 @@ func All() []Comparison {
 		{
 			Name: "python", command: []string{".tools/celery/bin/python", "bench/sdk/python/measure.py"},
 			env:     []string{"PYTHONPATH=sdk/python", "PYTHONPYCACHEPREFIX=.tools/pycache", "C_FORCE_ROOT=1"},
-			pins:    ".tools/celery/requirements.txt",
+			pins:    "tools/celery/requirements.txt",
 			systems: []system{masters, onRedis("Celery", "celery", "everysec")},
 			rows: []row{
 				{name: "round-trip", title: "submit to result, p50", milliseconds: true},

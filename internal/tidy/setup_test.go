@@ -71,7 +71,7 @@ func TestInstallAnnouncesItsPlan(t *testing.T) {
 		t.Run("INSTALL="+tt.install, func(t *testing.T) {
 			dir := copyOfScripts(t)
 			bin := t.TempDir()
-			for _, name := range []string{"bash", "cat", "cksum", "dirname", "env", "grep", "mkdir"} {
+			for _, name := range []string{"bash", "cat", "cksum", "dirname", "env", "find", "grep", "mkdir"} {
 				path, err := exec.LookPath(name)
 				if err == nil {
 					err = os.Symlink(path, filepath.Join(bin, name))
@@ -86,7 +86,7 @@ func TestInstallAnnouncesItsPlan(t *testing.T) {
 				}
 			}
 			cmd := exec.CommandContext(t.Context(), "scripts/install-tools.sh", "chaos")
-			cmd.Dir, cmd.Env = dir, []string{"PATH=" + bin, "INSTALL=" + tt.install}
+			cmd.Dir, cmd.Env = dir, []string{"PATH=" + bin, "HOME=" + t.TempDir(), "INSTALL=" + tt.install}
 			out, err := cmd.CombinedOutput()
 			calls, _ := os.ReadFile(filepath.Join(dir, "calls"))
 			installed := strings.HasSuffix(string(calls), " iproute2\n")
@@ -94,6 +94,42 @@ func TestInstallAnnouncesItsPlan(t *testing.T) {
 				t.Errorf("error %v, calls of apt-get %q, output:\n%s", err, calls, out)
 			}
 		})
+	}
+}
+
+// TestClonesShareTools installs gotestsum with a stand-in for go, which records its builds.
+func TestClonesShareTools(t *testing.T) {
+	bin, cache := t.TempDir(), t.TempDir()
+	const standIn = `#!/bin/sh
+[ "$3" = install ] || exit 0
+echo >>"$XDG_CACHE_HOME/builds"
+mkdir -p "$GOBIN" && cp tools/go.mod "$GOBIN/gotestsum" && [ -z "$INTERRUPTED" ]
+`
+	if err := os.WriteFile(filepath.Join(bin, "go"), []byte(standIn), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	first, second := copyOfScripts(t), copyOfScripts(t)
+	for _, step := range []struct {
+		name, clone, version, interrupted string
+		builds                            int
+	}{
+		{"an interrupted installation", first, "v1", "yes", 1},
+		{"its repetition", first, "v1", "", 2},
+		{"another clone", second, "v1", "", 2},
+		{"another version there", second, "v2", "", 3},
+		{"the first clone again", first, "v1", "", 3},
+	} {
+		if err := os.WriteFile(filepath.Join(step.clone, "tools/go.mod"), []byte(step.version), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		cmd := exec.CommandContext(t.Context(), "scripts/install-tools.sh", "gotestsum")
+		cmd.Dir, cmd.Env = step.clone, []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "XDG_CACHE_HOME=" + cache, "INTERRUPTED=" + step.interrupted}
+		out, err := cmd.CombinedOutput()
+		builds, _ := os.ReadFile(filepath.Join(cache, "builds"))
+		tool, _ := os.ReadFile(filepath.Join(step.clone, ".tools/gotestsum"))
+		if ok := step.interrupted == ""; len(builds) != step.builds || (err == nil) != ok || (string(tool) == step.version) != ok {
+			t.Fatalf("%s: %d builds, want %d; version %q, error %v, output:\n%s", step.name, len(builds), step.builds, tool, err, out)
+		}
 	}
 }
 

@@ -1,14 +1,14 @@
 /** Applications that have this package and the real frameworks installed. */
 
 import { execFile } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { TestContext } from "node:test";
 
 import { PACKAGE, REPOSITORY } from "./places.js";
 
 /** Where scripts/install-tools.sh puts the frameworks. A project below it finds them. */
-export const FRAMEWORKS = join(REPOSITORY, ".tools", "recipes");
+export const FRAMEWORKS = realpathSync(join(REPOSITORY, ".tools", "recipes"));
 
 /** Returns the path of a framework's command. */
 export function command(name: string): string {
