@@ -19,7 +19,7 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 LDFLAGS  = -s -w -X main.version=$(VERSION)$(if $(CRASH_LOG), -X "main.crashLog=$(CRASH_LOG)")
 GOBUILD  = go build -ldflags '$(LDFLAGS)'
 TIMED   := @scripts/timed.sh
-STAGE   := @scripts/stage.sh
+RUN     := @scripts/stage.sh
 LONG    := @HANG_TIMEOUT=0 scripts/stage.sh # for stages whose length you choose, or that have their own timeouts
 TOOLS   := @scripts/install-tools.sh
 
@@ -83,21 +83,30 @@ demo: build ## three masters, three workers, 300 real tasks, one kill -9 of the 
 .PHONY: quick
 quick: ## go vet and the short Go tests; needs only Go (PACKAGES=./fsm)
 	$(TOOLS) gotestsum
-	$(STAGE) quick scripts/quick.sh $(TESTARGS)
+	$(RUN) quick scripts/quick.sh $(TESTARGS)
 
 .PHONY: lint
 lint: ## linters, types, generated code and API compatibility (TESTARGS='ruff shellcheck')
 	$(TOOLS) lint
-	$(STAGE) lint scripts/check.sh $(TESTARGS)
+	$(RUN) lint scripts/check.sh $(TESTARGS)
 
 .PHONY: test
 test: export RUN_TIMEOUT ?= $(if $(CI),4800)
 test: ## the gate before a merge, which CI runs: the stages below, without their slow tests
-	$(STAGE) -group test $(MAKE) test-stages
+	$(RUN) -group test $(MAKE) test-stages
 
 .PHONY: test-all
 test-all: ## every test of every stage, without reruns, before a release; needs root
 	@TEST_GATE= scripts/stage.sh -group test-all $(MAKE) -k TIER=all test-stages $(LONG_STAGES)
+
+STAGE  ?= unit
+IDLE   ?= 5
+LOADED ?= 5
+LOAD   ?= $(shell getconf _NPROCESSORS_ONLN)
+
+.PHONY: flakes
+flakes: ## repeat a stage, idle and beside a CPU load, and print failure rates (STAGE=e2e, or PACKAGES=./rpc; IDLE=5 LOADED=5)
+	@scripts/flakes.sh '$(STAGE)' '$(IDLE)' '$(LOADED)' '$(LOAD)'
 
 LONG_STAGES := python314 sdk-failover package-test cases mutants fuzz sim sim-released sim-cluster chaos-long
 
@@ -109,12 +118,13 @@ test-stages:
 	@$(MAKE) -k -j test-foreground test-background
 
 # Stages with real processes run one after the other, and wait for much of their time. Stages that only
-# compute use that time, at the lowest priority. They get more time before they count as hung.
+# compute use that time, at a low priority: at the lowest, any other load on the machine would starve them.
+# They get more time before they count as hung.
 .PHONY: test-foreground test-background
 test-foreground:
 	@$(MAKE) -k -j1 unit sdks outbox e2e chaos rollout sdk-workflows
 test-background:
-	@HANG_TIMEOUT=$${HANG_TIMEOUT:-80m} nice -n 19 $(MAKE) -k -j1 lint seeds
+	@HANG_TIMEOUT=$${HANG_TIMEOUT:-80m} nice -n 10 $(MAKE) -k -j1 lint seeds
 
 ##@ Stages of make test (TIER=all adds their slow tests, and ONLY='PATH TEST' selects one test)
 
@@ -129,7 +139,7 @@ test-build:
 .PHONY: unit
 unit: ## Go tests in random order, with the race detector (PACKAGES=./rpc TESTARGS='-run Token')
 	$(TOOLS) unit
-	$(STAGE) unit scripts/unit.sh $(TESTARGS)
+	$(RUN) unit scripts/unit.sh $(TESTARGS)
 
 # The SDK suites mostly wait, on ports of their own. -O keeps the output of each stage together.
 .PHONY: sdks
@@ -139,40 +149,40 @@ sdks:
 .PHONY: seeds seeds-fsm seeds-cluster
 seeds: seeds-cluster seeds-fsm ## the fixed seeds of the state machine and of whole clusters
 seeds-fsm:
-	$(STAGE) seeds-fsm env GOGC=400 go run ./verify/sim/simulate -first 1 -seeds $(FSM_SEEDS) -for 0s $(TESTARGS)
+	$(RUN) seeds-fsm env GOGC=400 go run ./verify/sim/simulate -first 1 -seeds $(FSM_SEEDS) -for 0s $(TESTARGS)
 seeds-cluster:
-	$(STAGE) seeds-cluster env GOGC=400 go test -vet=off ./verify/sim/clustersim -run TestSeeds -count=1 -timeout 0 -args -first 1 -seeds $(CLUSTER_SEEDS) -for 0s $(TESTARGS)
+	$(RUN) seeds-cluster env GOGC=400 go test -vet=off ./verify/sim/clustersim -run TestSeeds -count=1 -timeout 0 -args -first 1 -seeds $(CLUSTER_SEEDS) -for 0s $(TESTARGS)
 
 .PHONY: sdk-python
 sdk-python: test-build ## the Python SDK, with the conformance cases (TESTARGS='-k steps')
 	$(TOOLS) python
-	$(STAGE) sdk-python sdk/python/check.sh $(TESTARGS)
+	$(RUN) sdk-python sdk/python/check.sh $(TESTARGS)
 
 .PHONY: python-frameworks
 python-frameworks: test-build outbox-relay ## Django and FastAPI under real servers (TESTARGS='-k outbox')
 	$(TOOLS) frameworks
-	$(STAGE) python-frameworks sdk/python/check-frameworks.sh $(TESTARGS)
+	$(RUN) python-frameworks sdk/python/check-frameworks.sh $(TESTARGS)
 
 .PHONY: sdk-typescript
 sdk-typescript: test-build ## the TypeScript SDK, with the conformance cases (TESTARGS=steps)
 	$(TOOLS) typescript
-	$(STAGE) sdk-typescript sdk/typescript/check.sh $(TESTARGS)
+	$(RUN) sdk-typescript sdk/typescript/check.sh $(TESTARGS)
 
 .PHONY: openapi
 openapi: test-build ## requests generated from the OpenAPI document, against a real master (OPENAPI_EXAMPLES=200)
 	$(TOOLS) openapi
-	$(STAGE) openapi web/tests/check.sh $(TESTARGS)
+	$(RUN) openapi web/tests/check.sh $(TESTARGS)
 
 .PHONY: outbox
 outbox: test-build ## the transactional outbox on PostgreSQL, PgBouncer, MariaDB and SQLite, with kills
 	$(TOOLS) outbox
-	$(STAGE) outbox env E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -C outbox/taskraft-outbox outbox -count=1 -timeout 20m ./... $(TESTARGS)
+	$(RUN) outbox env E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -C outbox/taskraft-outbox outbox -count=1 -timeout 20m ./... $(TESTARGS)
 
 # PGO=off is for the pages whose examples call make build.
 .PHONY: e2e
 e2e: test-build ## real masters and workers, real kills (TESTARGS='-run Failover' PARALLEL=1)
 	$(TOOLS) e2e
-	$(STAGE) e2e env PGO=off E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -v e2e -count=1 -timeout 38m -parallel $(PARALLEL) ./e2e $(TESTARGS)
+	$(RUN) e2e env PGO=off E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -v e2e -count=1 -timeout 38m -parallel $(PARALLEL) ./e2e $(TESTARGS)
 
 .PHONY: chaos-build
 chaos-build:
@@ -182,11 +192,11 @@ chaos-build:
 
 .PHONY: chaos
 chaos: chaos-build ## real processes, real faults, a checked history (CHAOSARGS='-for 10m -only "kill leader"')
-	$(if $(filter file,$(origin CHAOSARGS)),$(STAGE),$(LONG)) chaos bin/chaos -taskraft bin/taskraft-chaos -seed $(CHAOS_SEED) $(CHAOSARGS)
+	$(if $(filter file,$(origin CHAOSARGS)),$(RUN),$(LONG)) chaos bin/chaos -taskraft bin/taskraft-chaos -seed $(CHAOS_SEED) $(CHAOSARGS)
 
 .PHONY: rollout
 rollout: test-build ## restart all masters and replace all workers under load, beside a released version
-	$(STAGE) rollout scripts/rollout.sh $(RELEASES) $(TESTARGS)
+	$(RUN) rollout scripts/rollout.sh $(RELEASES) $(TESTARGS)
 
 # The tools have a newer Node where the system's is too old.
 WITH_NODE = env PATH="$(CURDIR)/.tools/bin:$$PATH"
@@ -198,23 +208,23 @@ failover-build:
 
 .PHONY: sdk-workflows
 sdk-workflows: test-build failover-build ## the same workflow cases in every SDK, with kills (TESTARGS='-children 10000')
-	$(STAGE) sdk-workflows $(WITH_NODE) E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh workflows -count=1 -timeout 30m ./e2e/workflows $(TESTARGS)
+	$(RUN) sdk-workflows $(WITH_NODE) E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh workflows -count=1 -timeout 30m ./e2e/workflows $(TESTARGS)
 
 ##@ Stages that make test-all adds
 
 .PHONY: python314
 python314: test-build ## the Python SDK's annotations on Python 3.14
 	$(TOOLS) python314
-	$(STAGE) python314 sdk/python/check-python314.sh $(TESTARGS)
+	$(RUN) python314 sdk/python/check-python314.sh $(TESTARGS)
 
 .PHONY: sdk-failover
 sdk-failover: test-build failover-build ## no call fails in any SDK when masters with tokens restart or freeze
-	$(STAGE) sdk-failover $(WITH_NODE) bin/failover -taskraft $(BIN) -tokens -faults restart,freeze -rounds 3
+	$(RUN) sdk-failover $(WITH_NODE) bin/failover -taskraft $(BIN) -tokens -faults restart,freeze -rounds 3
 
 .PHONY: package-test
 package-test: build ## install the packages of a release and run its images, in memory only (as root)
 	$(TOOLS) gotestsum
-	$(STAGE) package-test env E2E_BINARY=$(CURDIR)/$(BIN) scripts/package-test.sh
+	$(RUN) package-test env E2E_BINARY=$(CURDIR)/$(BIN) scripts/package-test.sh
 
 .PHONY: cases
 cases: build ## the known failure cases of other queues at full size (about half an hour)
@@ -244,7 +254,7 @@ sim-cluster: ## new seeds of whole clusters with Raft, in virtual time, for SIMT
 
 .PHONY: chaos-long
 chaos-long: chaos-build ## chaos for 10 minutes per cluster, with the slow faults
-	$(STAGE) chaos-long bin/chaos -taskraft bin/taskraft-chaos -for 10m -long
+	$(RUN) chaos-long bin/chaos -taskraft bin/taskraft-chaos -for 10m -long
 
 ##@ Benchmarks
 
@@ -275,6 +285,11 @@ bench-budget: ## microseconds of CPU per lifecycle, stage by stage; needs perf (
 bench-idle: build ## what an idle cluster with 100 workers uses: 20 s of CPU, and memory
 	@$(GOBUILD) -o bin/scale ./e2e/scale
 	$(TIMED) bench-idle bin/scale -taskraft $(BIN) -only idle $(SCALEARGS)
+
+.PHONY: bench-dashboard
+bench-dashboard: build ## how soon an open dashboard page shows a change, in Chromium
+	$(TOOLS) e2e
+	$(TIMED) bench-dashboard env E2E_BINARY=$(CURDIR)/$(BIN) go test ./e2e -run '^$$' -bench DashboardUpdate -benchtime 20x $(BENCHARGS)
 
 .PHONY: bench-compare
 bench-compare: ## Go benchmarks of the tree against BASE (default HEAD), by benchstat

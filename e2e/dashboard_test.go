@@ -21,7 +21,7 @@ var hostile = []string{
 }
 
 // scene is a cluster with something of everything to show.
-func scene(t *testing.T) string {
+func scene(t testing.TB) string {
 	t.Helper()
 	c := newCluster(t)
 	leader, err := c.Leader(within(t, time.Minute))
@@ -149,17 +149,17 @@ func pointsAtCharts(t *testing.T, b *browser, url string) {
 	b.open(url + "/")
 }
 
-// seesChanges lets the table change under open pages.
+// seesChanges lets the table change under open pages. BenchmarkDashboardUpdate measures how soon they show it.
 func seesChanges(t *testing.T, b *browser, url string) {
 	b.open(url + "/ui/queues")
 	pass(t, time.Second) // for the stream to be open
 	a := mustAsk(t, 201, "POST", url+"/tasks", `{"queue": "brand-new", "kind": "none"}`)
-	t.Logf("a new queue is shown after %v", b.shows("main", "brand-new"))
+	b.shows("main", "brand-new")
 	b.open(url + "/ui/tasks/" + a.text("id"))
 	b.shows("main", "ready")
 	pass(t, time.Second)
 	mustAsk(t, 200, "POST", url+"/v1/tasks/"+a.text("id")+":cancel", `{"reason": "seen live"}`)
-	t.Logf("a cancel is shown after %v", b.shows("main", "seen live"))
+	b.shows("main", "seen live")
 }
 
 // acts presses every button once.

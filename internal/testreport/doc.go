@@ -21,4 +21,7 @@
 // With -gate, a failure that passes when it runs alone is flaky, and a failure on the list of known
 // failures is reported. Neither fails the run. final.go says which failures always do. With -strict,
 // so does a skip that the list of expected skips does not cover.
+//
+// With -rates, DIR has such a directory for each run of scripts/flakes.sh, and the command prints
+// how often each test has failed.
 package main

@@ -24,13 +24,21 @@ func main() {
 	flag.BoolVar(&o.strict, "strict", false, "fail on an unexpected skip")
 	flag.StringVar(&o.only, "only", "", "fail if no test with this id has run")
 	limit := flag.Duration("limit", time.Hour, "time limit of all reruns together")
+	repeated := flag.Bool("rates", false, "print the failure rates of the repeated runs in DIR")
 	flag.Parse()
 	if flag.NArg() != 1 {
-		fmt.Fprintln(os.Stderr, "usage: testreport [-gate] [-strict] [-only ID] [-limit DURATION] DIR")
+		fmt.Fprintln(os.Stderr, "usage: testreport [-gate] [-strict] [-only ID] [-limit DURATION] DIR, or testreport -rates DIR")
 		os.Exit(2)
 	}
 	o.dir, o.deadline = flag.Arg(0), time.Now().Add(*limit)
-	ok, err := report(os.Stdout, o, runAlone)
+	if *repeated {
+		exit(reportRates(os.Stdout, o.dir))
+	} else {
+		exit(report(os.Stdout, o, runAlone))
+	}
+}
+
+func exit(ok bool, err error) {
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "testreport:", err)
 	}

@@ -88,14 +88,19 @@ func (f *failure) describe(roomy bool) string {
 	if len(f.parts) > 1 {
 		name += fmt.Sprintf(" (and %d more)", len(f.parts)-1)
 	}
-	message := []rune(cmp.Or(oneLine(f.message), "no message"))
+	if roomy {
+		return fmt.Sprintf("%s\n      %s\n      $ %s", name, shorten(f.message), f.command)
+	}
+	return fmt.Sprintf("%s: %s  $ %s", name, shorten(f.message), f.command)
+}
+
+// shorten returns a message as one line of at most messageLength characters and an ellipsis.
+func shorten(text string) string {
+	message := []rune(cmp.Or(oneLine(text), "no message"))
 	if len(message) > messageLength {
 		message = append(message[:messageLength], '…')
 	}
-	if roomy {
-		return fmt.Sprintf("%s\n      %s\n      $ %s", name, string(message), f.command)
-	}
-	return fmt.Sprintf("%s: %s  $ %s", name, string(message), f.command)
+	return string(message)
 }
 
 // oneLine joins lines, and drops the control characters that a terminal would act on.

@@ -43,6 +43,37 @@ stuck: ; @scripts/stage.sh stuck sh -c 'echo waiting for a leader; sleep 3600'
 unbuilt: ; @echo undefined: x; exit 1
 `
 
+// withStandInStages returns a command that runs beside runMakefile, and the cache that gets its results.
+func withStandInStages(t *testing.T, program string, args ...string) (cmd *exec.Cmd, cache string) {
+	t.Helper()
+	dir, cache := copyOfScripts(t), t.TempDir()
+	goCache, err := exec.Command("go", "env", "GOCACHE").Output()
+	if err := errors.Join(err,
+		os.CopyFS(filepath.Join(dir, "internal/testreport"), os.DirFS(filepath.Join(root, "internal/testreport"))),
+		os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module run\ngo 1.26\n"), 0o600),
+		os.WriteFile(filepath.Join(dir, "Makefile"), []byte(runMakefile), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	cmd = exec.CommandContext(t.Context(), program, args...)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "XDG_CACHE_HOME="+cache, "GOCACHE="+strings.TrimSpace(string(goCache)),
+		"MAKEFLAGS=", "ONLY=", "TEST_RESULTS=", "RUN_TIMEOUT=", "TEST_GATE=yes")
+	return cmd, cache
+}
+
+func TestFlakes(t *testing.T) {
+	for args, want := range map[string]string{
+		"chaos 2 1 1":   "  chaos: idle 1 of 2 (50 %), loaded 0 of 1 (0 %)\n      chaos: FAILED: too slow\n",
+		"chaos two 1 1": "IDLE=two: want a whole number",
+		"chaos 0 0 1":   "nothing to run",
+		"unbuilt 1 1 1": "STAGE=unbuilt is not a test stage",
+	} {
+		cmd, _ := withStandInStages(t, "scripts/flakes.sh", strings.Fields(args)...)
+		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
+			t.Errorf("%s: error %v, want %q in the output:\n%s", args, err, want, out)
+		}
+	}
+}
+
 // TestRun checks the verdict of whole runs: make, scripts/stage.sh and internal/testreport together.
 func TestRun(t *testing.T) {
 	for _, tt := range []struct {
@@ -61,17 +92,8 @@ func TestRun(t *testing.T) {
 			if _, err := exec.LookPath("timeout"); err != nil && tt.stages == "stuck" {
 				t.Skip(err)
 			}
-			dir, cache := copyOfScripts(t), t.TempDir()
-			goCache, err := exec.Command("go", "env", "GOCACHE").Output()
-			if err := errors.Join(err,
-				os.CopyFS(filepath.Join(dir, "internal/testreport"), os.DirFS(filepath.Join(root, "internal/testreport"))),
-				os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module run\ngo 1.26\n"), 0o600),
-				os.WriteFile(filepath.Join(dir, "Makefile"), []byte(runMakefile), 0o600)); err != nil {
-				t.Fatal(err)
-			}
-			cmd := exec.CommandContext(t.Context(), "make", "run", "STAGES="+tt.stages)
-			cmd.Dir, cmd.Env = dir, append(os.Environ(), "XDG_CACHE_HOME="+cache, "GOCACHE="+strings.TrimSpace(string(goCache)),
-				"MAKEFLAGS=", "ONLY=", "TEST_RESULTS=", "RUN_TIMEOUT=", "TEST_GATE=yes", tt.setting)
+			cmd, cache := withStandInStages(t, "make", "run", "STAGES="+tt.stages)
+			cmd.Env = append(cmd.Env, tt.setting)
 			out, err := cmd.CombinedOutput()
 			kept, _ := filepath.Glob(filepath.Join(cache, "taskraft/test-results/*/summary.txt"))
 			if _, summary, _ := strings.Cut(string(out), "\nStages:\n"); (err == nil) != tt.passes || !strings.Contains(summary, tt.want) || len(kept) != 1 {

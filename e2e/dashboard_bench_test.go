@@ -1,0 +1,45 @@
+package e2e
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+// BenchmarkDashboardUpdate measures how long after its response a change shows on an open page in Chromium.
+// The manual promises a second.
+func BenchmarkDashboardUpdate(b *testing.B) {
+	url := scene(b)
+	for _, tt := range []struct {
+		name string
+		// prepare returns the page, and a request that makes it show text.
+		prepare func(b *testing.B, text string) (page string, change func())
+	}{
+		{"new queue", func(b *testing.B, text string) (string, func()) {
+			return "queues", func() { mustAsk(b, 201, "POST", url+"/tasks", fmt.Sprintf(`{"queue": %q, "kind": "none"}`, text)) }
+		}},
+		{"cancelled task", func(b *testing.B, text string) (string, func()) {
+			task := "tasks/" + mustAsk(b, 201, "POST", url+"/tasks", `{"queue": "billing", "kind": "none"}`).text("id")
+			return task, func() { mustAsk(b, 200, "POST", url+"/v1/"+task+":cancel", fmt.Sprintf(`{"reason": %q}`, text)) }
+		}},
+	} {
+		b.Run(tt.name, func(b *testing.B) {
+			tab := newBrowser(b, 1280, 860)
+			var delays []time.Duration
+			for b.Loop() {
+				text := fmt.Sprintf("change-%08x", rand.Uint32())
+				page, change := tt.prepare(b, text)
+				tab.open(url + "/ui/" + page)
+				pass(b, time.Second+rand.N(time.Second)) // any phase of the page's updates
+				change()
+				delays = append(delays, tab.shows("main", text))
+			}
+			slices.Sort(delays)
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(float64(delays[len(delays)/2].Milliseconds()), "p50-ms")
+			b.ReportMetric(float64(delays[len(delays)-1].Milliseconds()), "max-ms")
+		})
+	}
+}

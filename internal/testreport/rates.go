@@ -1,0 +1,138 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// conditions are the two kinds of runs that scripts/flakes.sh makes, and the prefixes of their directories.
+var conditions = [...]string{"idle", "loaded"}
+
+// maxMessages is how many different messages are printed for one test.
+const maxMessages = 3
+
+// rate counts the executions of one test under each condition. A skipped test was not executed.
+type rate struct {
+	name, command string
+	failed, ran   [len(conditions)]int
+	messages      []string
+	log           string // the output of its first failure
+}
+
+func (r *rate) failures() int { return r.failed[0] + r.failed[1] }
+
+// rates has the executions of all tests in a series of runs.
+type rates struct {
+	byName map[string]*rate
+	runs   rate
+}
+
+// reportRates prints how often each test has failed in the runs under dir, and reports whether none has.
+func reportRates(w io.Writer, dir string) (ok bool, err error) {
+	all := rates{byName: map[string]*rate{}}
+	for c, condition := range conditions {
+		names, _ := fs.Glob(os.DirFS(dir), condition+"-*") // the pattern is valid
+		for _, name := range names {
+			if err := all.add(c, filepath.Join(dir, name)); err != nil {
+				return false, err
+			}
+		}
+	}
+	if all.runs.ran == [len(conditions)]int{} {
+		return false, errors.New("no run has finished")
+	}
+	text := all.summary()
+	_, err = io.WriteString(w, text)
+	return all.runs.failures() == 0, errors.Join(err, os.WriteFile(filepath.Join(dir, "summary.txt"), []byte(text), 0o600))
+}
+
+func (a *rates) of(name string) *rate {
+	if a.byName[name] == nil {
+		a.byName[name] = &rate{name: name}
+	}
+	return a.byName[name]
+}
+
+// add counts one run. A test may have several executions in it, as with go test -count.
+func (a *rates) add(condition int, dir string) error {
+	r, err := readRun(dir)
+	if err != nil {
+		return err
+	}
+	a.runs.ran[condition]++
+	if len(r.failures) > 0 {
+		a.runs.failed[condition]++
+	}
+	messages := map[string][]string{}
+	for _, t := range r.tests {
+		if t.outside || t.outcome == skipped {
+			continue
+		}
+		a.of(t.name).ran[condition]++
+		if t.outcome == failed {
+			messages[t.name] = append(messages[t.name], cmp.Or(finalSign(t.output), t.text))
+		}
+	}
+	for _, f := range r.failures {
+		if len(f.parts) == 0 { // a stage, a package or a process
+			a.of(f.name).fail(condition, f, f.message, dir)
+		}
+		for _, name := range f.parts {
+			for _, message := range messages[name] {
+				a.of(name).fail(condition, f, message, dir)
+			}
+			delete(messages, name)
+		}
+	}
+	return nil
+}
+
+func (r *rate) fail(condition int, f *failure, message, dir string) {
+	r.failed[condition]++
+	r.command, r.log = cmp.Or(r.command, f.command), cmp.Or(r.log, filepath.Join(dir, f.stage))
+	if message = shorten(message); len(r.messages) < maxMessages && !slices.Contains(r.messages, message) {
+		r.messages = append(r.messages, message)
+	}
+}
+
+// summary lists the tests that have failed, the most frequent first.
+func (a *rates) summary() string {
+	var lines []string
+	tests := 0
+	for _, r := range slices.SortedFunc(maps.Values(a.byName), func(x, y *rate) int {
+		return cmp.Or(cmp.Compare(y.failures(), x.failures()), cmp.Compare(x.name, y.name))
+	}) {
+		if r.ran == [len(conditions)]int{} { // not a test, so it could have failed once in each run
+			r.ran = a.runs.ran
+		} else {
+			tests++
+		}
+		if r.failures() > 0 {
+			head := oneLine(r.name) + ": " + r.fractions()
+			lines = append(lines, strings.Join(slices.Concat([]string{head}, r.messages, []string{"output: " + r.log, "$ " + r.command}), "\n      "))
+		}
+	}
+	var b strings.Builder
+	section(&b, "Failure rates", lines)
+	fmt.Fprintf(&b, "\nTests executed: %d. Failed runs: %s\n", tests, a.runs.fractions())
+	return b.String()
+}
+
+// fractions returns a text like "idle 0 of 5 (0 %), loaded 2 of 5 (40 %)".
+func (r *rate) fractions() string {
+	var parts []string
+	for c, condition := range conditions {
+		if r.ran[c] > 0 {
+			parts = append(parts, fmt.Sprintf("%s %d of %d (%.3g %%)", condition, r.failed[c], r.ran[c], 100*float64(r.failed[c])/float64(r.ran[c])))
+		}
+	}
+	return strings.Join(parts, ", ")
+}

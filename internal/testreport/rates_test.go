@@ -1,0 +1,67 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+func TestRates(t *testing.T) {
+	passes := goTest{"TestA", "pass", ""}
+	for name, tt := range map[string]struct {
+		runs map[string]files
+		want string
+	}{
+		"no failure": {
+			map[string]files{"idle-1": unitPasses(passes)},
+			"\nTests executed: 1. Failed runs: idle 0 of 1 (0 %)\n",
+		},
+		"executions count, but skips do not": {
+			map[string]files{
+				"idle-1":   unitPasses(passes, goTest{"TestA", "skip", ""}),
+				"loaded-1": unitFails(failsWith("TestA", "no leader"), passes, failsWith("TestA", "no leader"), failsWith("TestA", "port in use")),
+				"loaded-2": unitFails(passes, failsWith("TestB/one", "too late"), goTest{"TestB", "fail", ""}),
+			}, `
+Failure rates:
+  rpc TestA: idle 0 of 1 (0 %), loaded 3 of 5 (60 %)
+      a_test.go:3: no leader
+      a_test.go:3: port in use
+      output: all/loaded-1/unit
+      $ make unit ONLY='rpc TestA'
+  rpc TestB/one: loaded 1 of 1 (100 %)
+      a_test.go:3: too late
+      output: all/loaded-2/unit
+      $ make unit ONLY='rpc TestB'
+
+Tests executed: 3. Failed runs: idle 0 of 1 (0 %), loaded 2 of 2 (100 %)
+`,
+		},
+		"a stage without a test framework": {
+			map[string]files{
+				"idle-1": {"run/stages": "chaos 0 9\n", "run/chaos/output.log": ""},
+				"idle-2": {"run/stages": "chaos 1 9\n", "run/chaos/output.log": "chaos: FAILED: too slow\n"},
+			}, `
+Failure rates:
+  chaos: idle 1 of 2 (50 %)
+      chaos: FAILED: too slow
+      output: all/idle-2/chaos
+      $ make chaos
+
+Tests executed: 0. Failed runs: idle 1 of 2 (50 %)
+`,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			files{}.enter(t)
+			for dir, run := range tt.runs {
+				run.write(t, func(name string) string { return "all/" + dir + strings.TrimPrefix(name, "run") })
+			}
+			var out strings.Builder
+			ok, err := reportRates(&out, "all")
+			if diff := cmp.Diff(tt.want, out.String()); diff != "" || err != nil || ok == strings.Contains(tt.want, "Failure rates") {
+				t.Errorf("ok %v, error %v, summary (-want +got):\n%s", ok, err, diff)
+			}
+		})
+	}
+}
