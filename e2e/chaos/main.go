@@ -38,7 +38,7 @@ func main() {
 	var o options
 	flag.StringVar(&o.binary, "taskraft", "bin/taskraft-chaos", "the binary, built with the tag chaos")
 	flag.StringVar(&o.data, "data", ".data/chaos", "directory for the run's data, on a disk")
-	flag.DurationVar(&o.length, "for", 2*time.Minute, "inject faults for this long")
+	flag.DurationVar(&o.length, "for", 2*time.Minute, "inject faults for at least this long")
 	flag.Uint64Var(&o.seed, "seed", uint64(time.Now().UnixNano()), "of the order of faults")
 	flag.IntVar(&o.clusters, "clusters", 2, "so many, each for that long: in network namespaces and behind proxies, by turns")
 	flag.IntVar(&o.together, "together", 1, "so many clusters at once")

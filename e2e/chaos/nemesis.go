@@ -74,7 +74,8 @@ func newNemesis(s *stage, c *crowd, seed uint64, only []string, long bool) (*nem
 const faultLimit = 90 * time.Second
 
 // run does every kind once, in an order of its own, and then again, until the time
-// is over; a kind that was begun is finished.
+// is over; a kind that was begun is finished. A few slow faults can take all that time, so it also
+// continues until the run has as many as the checker demands.
 func (h *hand) run(ctx context.Context, length time.Duration) error {
 	until := time.Now().Add(length)
 	for len(h.kinds) > 0 {
@@ -82,7 +83,7 @@ func (h *hand) run(ctx context.Context, length time.Duration) error {
 			if err := sleep.For(ctx, time.Duration(200+h.rng.IntN(800))*time.Millisecond); err != nil {
 				return err
 			}
-			if time.Now().After(until) {
+			if time.Now().After(until) && h.injected() >= floor(length, nil)["fault"] {
 				return nil
 			}
 			if err := h.one(ctx, h.kinds[i]); err != nil {
@@ -91,6 +92,18 @@ func (h *hand) run(ctx context.Context, length time.Duration) error {
 		}
 	}
 	return nil
+}
+
+// injected returns how many faults are over.
+func (n *nemesis) injected() (count int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, f := range n.faults {
+		if f.Skipped == "" {
+			count++
+		}
+	}
+	return count
 }
 
 func (h *hand) one(ctx context.Context, k kind) error {
