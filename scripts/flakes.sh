@@ -31,18 +31,23 @@ repeat() {
 		loops+=" $!"
 	done
 	# Each run gets a new seed, unless make's command line has one. -count=1 disables Go's cache of results.
-	env -u CHAOS_SEED GOFLAGS="${GOFLAGS:-} -count=1" TEST_RESULTS="$dir" make "$stage" >"$dir/make.log" 2>&1 </dev/null
+	# Stages keep their own output. Standard input and error remain, for the question of install-tools.sh.
+	env -u CHAOS_SEED GOFLAGS="${GOFLAGS:-} -count=1" TEST_RESULTS="$dir" make "$stage" >/dev/null
 	status=$?
 	# shellcheck disable=SC2086 # a list of process ids
 	[[ -z $loops ]] || { kill -KILL $loops && wait $loops; } 2>/dev/null
 	if [[ -n $interrupted ]]; then
+		echo "flakes: interrupted: $1 is not counted"
 		rm -rf "$dir"
 		return
 	fi
-	((status == 0)) || die "make $stage failed before its tests:"$'\n'"$(tail -n 20 "$dir/make.log")"
+	((status == 0)) || die "make $stage failed before its tests"
 	mv .data/crashes.log "$dir/"
 	.tools/testreport "-only=${ONLY:-}" "$dir" >/dev/null || verdict=FAILED
 	[[ -e $dir/summary.txt ]] || exit 2
+	# A selection that executes no test has no rates, and is not worth repeating.
+	[[ -e $results/summary.txt ]] || .tools/testreport -rates "$results" >/dev/null
+	[[ -e $results/summary.txt ]] || exit 2
 	echo "flakes: $1: $verdict, $((SECONDS - began)) s"
 }
 

@@ -115,7 +115,7 @@ func (p *goPackage) ownFailure(build string) []test {
 	case build != "":
 		t.text = "does not compile: " + build
 	case len(running) > 0:
-		t.name, t.text = p.path+" "+strings.Join(running, ", "), "did not finish"
+		t.name, t.text, t.unfinished = p.path+" "+strings.Join(running, ", "), "did not finish", true
 	case len(p.running) > 0:
 		t.text = "did not finish"
 	case !p.failed || finalSign(t.output) != "":

@@ -32,7 +32,7 @@ func main() {
 	}
 	o.dir, o.deadline = flag.Arg(0), time.Now().Add(*limit)
 	if *repeated {
-		exit(reportRates(os.Stdout, o.dir))
+		exit(reportRates(os.Stdout, o.dir, os.Getenv("TESTARGS")))
 	} else {
 		exit(report(os.Stdout, o, runAlone))
 	}

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -36,7 +37,8 @@ type rates struct {
 }
 
 // reportRates prints how often each test has failed in the runs under dir, and reports whether none has.
-func reportRates(w io.Writer, dir string) (ok bool, err error) {
+// The runs had testArgs as TESTARGS, and a failure may need them to happen again.
+func reportRates(w io.Writer, dir, testArgs string) (ok bool, err error) {
 	all := rates{byName: map[string]*rate{}}
 	for c, condition := range conditions {
 		names, _ := fs.Glob(os.DirFS(dir), condition+"-*") // the pattern is valid
@@ -49,7 +51,7 @@ func reportRates(w io.Writer, dir string) (ok bool, err error) {
 	if all.runs.ran == [len(conditions)]int{} {
 		return false, errors.New("no run has finished")
 	}
-	text := all.summary()
+	text := all.summary(testArgs)
 	_, err = io.WriteString(w, text)
 	return all.runs.failures() == 0, errors.Join(err, os.WriteFile(filepath.Join(dir, "summary.txt"), []byte(text), 0o600))
 }
@@ -73,7 +75,7 @@ func (a *rates) add(condition int, dir string) error {
 	}
 	messages := map[string][]string{}
 	for _, t := range r.tests {
-		if t.outside || t.outcome == skipped {
+		if t.outside && !t.unfinished || t.outcome == skipped {
 			continue
 		}
 		a.of(t.name).ran[condition]++
@@ -81,7 +83,13 @@ func (a *rates) add(condition int, dir string) error {
 			messages[t.name] = append(messages[t.name], cmp.Or(finalSign(t.output), t.text))
 		}
 	}
-	for _, f := range r.failures {
+	if len(a.byName) == 0 && hasTestFramework(dir) {
+		return fmt.Errorf("no test was executed: all were skipped, none was selected, or they could not start; see %s", filepath.Join(dir, r.stages[0].name, "output.log"))
+	}
+	for i, f := range r.failures {
+		if f.name == f.stage && i > 0 && r.failures[i-1].stage == f.stage && len(r.failures[i-1].parts) == 0 {
+			continue // the stage only repeats that a package hung or a process failed
+		}
 		if len(f.parts) == 0 { // a stage, a package or a process
 			a.of(f.name).fail(condition, f, f.message, dir)
 		}
@@ -95,16 +103,28 @@ func (a *rates) add(condition int, dir string) error {
 	return nil
 }
 
+func hasTestFramework(dir string) bool {
+	events, _ := fs.Glob(os.DirFS(dir), "*/*.json") // the patterns are valid
+	junit, _ := fs.Glob(os.DirFS(dir), "*/*.xml")
+	return len(events)+len(junit) > 0
+}
+
+// address matches what differs between the reports of one data race.
+var address = regexp.MustCompile(` at 0x[0-9a-f]+ by goroutine \d+`)
+
 func (r *rate) fail(condition int, f *failure, message, dir string) {
 	r.failed[condition]++
 	r.command, r.log = cmp.Or(r.command, f.command), cmp.Or(r.log, filepath.Join(dir, f.stage))
-	if message = shorten(message); len(r.messages) < maxMessages && !slices.Contains(r.messages, message) {
+	if message = shorten(address.ReplaceAllString(message, "")); len(r.messages) < maxMessages && !slices.Contains(r.messages, message) {
 		r.messages = append(r.messages, message)
 	}
 }
 
 // summary lists the tests that have failed, the most frequent first.
-func (a *rates) summary() string {
+func (a *rates) summary(testArgs string) string {
+	if testArgs != "" {
+		testArgs = " TESTARGS='" + strings.ReplaceAll(testArgs, "'", `'\''`) + "'"
+	}
 	var lines []string
 	tests := 0
 	for _, r := range slices.SortedFunc(maps.Values(a.byName), func(x, y *rate) int {
@@ -116,13 +136,16 @@ func (a *rates) summary() string {
 			tests++
 		}
 		if r.failures() > 0 {
-			head := oneLine(r.name) + ": " + r.fractions()
-			lines = append(lines, strings.Join(slices.Concat([]string{head}, r.messages, []string{"output: " + r.log, "$ " + r.command}), "\n      "))
+			head, command := oneLine(r.name)+": "+r.fractions(), r.command
+			if strings.HasPrefix(command, "make ") {
+				command += testArgs
+			}
+			lines = append(lines, strings.Join(slices.Concat([]string{head}, r.messages, []string{"output: " + r.log, "$ " + command}), "\n      "))
 		}
 	}
 	var b strings.Builder
 	section(&b, "Failure rates", lines)
-	fmt.Fprintf(&b, "\nTests executed: %d. Failed runs: %s\n", tests, a.runs.fractions())
+	fmt.Fprintf(&b, "\nDifferent tests: %d. Failed runs: %s\n", tests, a.runs.fractions())
 	return b.String()
 }
 

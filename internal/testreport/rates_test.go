@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"strings"
 	"testing"
 
@@ -15,7 +16,7 @@ func TestRates(t *testing.T) {
 	}{
 		"no failure": {
 			map[string]files{"idle-1": unitPasses(passes)},
-			"\nTests executed: 1. Failed runs: idle 0 of 1 (0 %)\n",
+			"\nDifferent tests: 1. Failed runs: idle 0 of 1 (0 %)\n",
 		},
 		"executions count, but skips do not": {
 			map[string]files{
@@ -28,13 +29,24 @@ Failure rates:
       a_test.go:3: no leader
       a_test.go:3: port in use
       output: all/loaded-1/unit
-      $ make unit ONLY='rpc TestA'
+      $ make unit ONLY='rpc TestA' TESTARGS='-v'
   rpc TestB/one: loaded 1 of 1 (100 %)
       a_test.go:3: too late
       output: all/loaded-2/unit
-      $ make unit ONLY='rpc TestB'
+      $ make unit ONLY='rpc TestB' TESTARGS='-v'
 
-Tests executed: 3. Failed runs: idle 0 of 1 (0 %), loaded 2 of 2 (100 %)
+Different tests: 3. Failed runs: idle 0 of 1 (0 %), loaded 2 of 2 (100 %)
+`,
+		},
+		"a hang is an execution, and is listed once": {
+			map[string]files{"idle-1": {"run/stages": "unit 124 9\n", "run/unit/unit.json": goRun("rpc", "", passes, goTest{name: "TestA"})}}, `
+Failure rates:
+  rpc TestA: idle 1 of 2 (50 %)
+      did not finish
+      output: all/idle-1/unit
+      $ make unit ONLY='rpc' TESTARGS='-v'
+
+Different tests: 1. Failed runs: idle 1 of 1 (100 %)
 `,
 		},
 		"a stage without a test framework": {
@@ -46,9 +58,9 @@ Failure rates:
   chaos: idle 1 of 2 (50 %)
       chaos: FAILED: too slow
       output: all/idle-2/chaos
-      $ make chaos
+      $ make chaos TESTARGS='-v'
 
-Tests executed: 0. Failed runs: idle 1 of 2 (50 %)
+Different tests: 0. Failed runs: idle 1 of 2 (50 %)
 `,
 		},
 	} {
@@ -58,10 +70,21 @@ Tests executed: 0. Failed runs: idle 1 of 2 (50 %)
 				run.write(t, func(name string) string { return "all/" + dir + strings.TrimPrefix(name, "run") })
 			}
 			var out strings.Builder
-			ok, err := reportRates(&out, "all")
+			ok, err := reportRates(&out, "all", "-v")
 			if diff := cmp.Diff(tt.want, out.String()); diff != "" || err != nil || ok == strings.Contains(tt.want, "Failure rates") {
 				t.Errorf("ok %v, error %v, summary (-want +got):\n%s", ok, err, diff)
 			}
 		})
+	}
+}
+
+// A mistyped selection must not look like a test that never fails.
+func TestNoRatesWithoutTests(t *testing.T) {
+	for _, run := range []files{unitPasses(), unitPasses(goTest{"TestA", "skip", ""}), unitFails()} {
+		files{}.enter(t)
+		run.write(t, func(name string) string { return "idle-1" + strings.TrimPrefix(name, "run") })
+		if ok, err := reportRates(io.Discard, ".", ""); ok || err == nil || !strings.Contains(err.Error(), "no test was executed") {
+			t.Errorf("%v: ok %v, error %v", run, ok, err)
+		}
 	}
 }

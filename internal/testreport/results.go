@@ -24,6 +24,8 @@ type test struct {
 	// build error, it names the package or the file if that is known.
 	id      string
 	outside bool
+	// unfinished marks a failure outside any test whose name is that of the tests that were running.
+	unfinished bool
 	// scope is the value of ONLY for a rerun. It is wider than id if the test alone would leave out a check.
 	scope   string
 	name    string // the id, and the subtest or parameters
