@@ -76,7 +76,7 @@ func TestBacklogOnDisk(t *testing.T) {
 	must(t, lost.Start())
 	must(t, c.Rejoined(ctx, lost))
 	voters(t, c, "n1", "n2", "n3")
-	status, err := lost.Status(ctx)
+	status, err := lost.AwaitStatus(ctx)
 	must(t, err)
 	if status.GetCounters()["snapshots_installed"] == 0 {
 		t.Errorf("%s was sent no snapshot", lost.Name)

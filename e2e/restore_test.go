@@ -46,7 +46,7 @@ func TestRestoreThroughLeaderKill(t *testing.T) {
 	}()
 	leader, err := c.Leader(ctx)
 	must(t, err)
-	before, err := leader.Status(ctx)
+	before, err := leader.AwaitStatus(ctx)
 	must(t, err)
 	if alarms := strings.Join(before.GetAlarms(), " "); !strings.Contains(alarms, "AWAITING_RESTORE") {
 		t.Errorf("alarms before the restore: %s", alarms)

@@ -270,7 +270,7 @@ func slowDisks(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
 		return "", errors.Join(err, errors.New("nothing was acknowledged with slow disks"))
 	}
 	same := "the leader stayed"
-	if s, err := m.Status(ctx); err != nil || s.GetTerm() != term {
+	if s, err := m.AwaitStatus(ctx); err != nil || s.GetTerm() != term {
 		same = "the leader changed"
 	}
 	return fmt.Sprintf("%d ms a sync: %d changes acknowledged, %s", delay.Milliseconds(), changes, same), nil

@@ -90,7 +90,7 @@ func awayUntilSnapshot(ctx context.Context, h *hand, f *checker.Fault) (string, 
 	if err != nil {
 		return "", err
 	}
-	before, err := m.Status(ctx)
+	before, err := m.AwaitStatus(ctx)
 	if err != nil {
 		return "", err
 	}

@@ -175,7 +175,7 @@ func (n *nemesis) deposed(ctx context.Context, old *localcluster.Master, term ui
 	if err != nil {
 		return "", err
 	}
-	s, err := heir.Status(ctx)
+	s, err := heir.AwaitStatus(ctx)
 	if err != nil || s.GetTerm() <= term {
 		return "", err
 	}

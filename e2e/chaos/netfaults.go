@@ -124,11 +124,11 @@ func (n *nemesis) behind(ctx context.Context, m *localcluster.Master) string {
 	if err != nil {
 		return ""
 	}
-	have, err := m.Status(ctx)
+	have, err := m.AwaitStatus(ctx)
 	if err != nil {
 		return ""
 	}
-	want, err := leader.Status(ctx)
+	want, err := leader.AwaitStatus(ctx)
 	if err != nil || want.GetAppliedIndex() <= have.GetAppliedIndex() {
 		return ""
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
-	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 const (
@@ -66,22 +65,6 @@ func (b *bench) withCrowd(ctx context.Context, use func(context.Context, *localc
 		defer cancel()
 		return use(ctx, c, crowd)
 	})
-}
-
-// statusOf asks a master until it answers: under load that may take longer than one
-// question waits.
-func statusOf(ctx context.Context, m *localcluster.Master) (s *taskraftv1.GetStatusResponse, err error) {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	var last error
-	err = localcluster.Poll(ctx, 50*time.Millisecond, m.Name+" says how it is", func() bool {
-		s, last = m.Status(ctx)
-		return last == nil
-	})
-	if err != nil {
-		return nil, errors.Join(err, last)
-	}
-	return s, nil
 }
 
 // connectionsFor is how many connections this process, and a master with the same

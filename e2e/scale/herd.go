@@ -45,7 +45,7 @@ func (b *bench) herd(ctx context.Context, c *localcluster.Cluster, crowd *crowd)
 	if err := sleep.For(ctx, expiredBy); err != nil {
 		return err
 	}
-	s, err := statusOf(ctx, next)
+	s, err := next.AwaitStatus(ctx)
 	if err != nil {
 		return err
 	}

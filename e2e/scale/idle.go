@@ -58,7 +58,7 @@ func applied(ctx context.Context, c *localcluster.Cluster) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	s, err := leader.Status(ctx)
+	s, err := leader.AwaitStatus(ctx)
 	return s.GetAppliedIndex(), err
 }
 

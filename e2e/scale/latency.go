@@ -99,7 +99,7 @@ func (t *trial) latency(ctx context.Context, c *localcluster.Cluster) error {
 	if err != nil {
 		return err
 	}
-	status, err := statusOf(ctx, leader)
+	status, err := leader.AwaitStatus(ctx)
 	if err != nil {
 		return err
 	}

@@ -81,7 +81,7 @@ func (b *bench) sdkReconnect(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s, err := next.Status(ctx)
+		s, err := next.AwaitStatus(ctx)
 		if err != nil {
 			return err
 		}

@@ -93,7 +93,7 @@ func summedCounters(ctx context.Context, c *localcluster.Cluster) (map[string]in
 	sum := make(map[string]int64)
 	for _, m := range c.Masters() {
 		err := localcluster.Poll(ctx, 10*time.Millisecond, m.Name+" answers", func() bool {
-			s, err := m.Status(ctx)
+			s, err := m.AwaitStatus(ctx)
 			for name, n := range s.GetCounters() {
 				sum[name] += int64(n)
 			}

@@ -83,7 +83,7 @@ func snapshotsIn(ctx context.Context, c *localcluster.Cluster, d time.Duration) 
 
 func snapshotsTaken(ctx context.Context, c *localcluster.Cluster) (n uint64, err error) {
 	for _, m := range c.Masters() {
-		s, err := statusOf(ctx, m)
+		s, err := m.AwaitStatus(ctx)
 		if err != nil {
 			return 0, err
 		}

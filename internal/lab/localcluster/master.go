@@ -98,15 +98,25 @@ func (m *Master) Kill() error { return m.Process().Kill() }
 // Stop ends the master with SIGTERM and waits until it is gone.
 func (m *Master) Stop() error { return m.Process().Stop(stopGrace) }
 
-// Status asks the master how it is.
+// Status probes a master that may be down or frozen, and gives up after a moment. A healthy master on a busy machine
+// can take longer, so call it in a loop, or use AwaitStatus.
 func (m *Master) Status(ctx context.Context) (*taskraftv1.GetStatusResponse, error) {
+	return m.status(ctx, askTimeout)
+}
+
+// AwaitStatus returns the status of a master that is known to run. It waits up to a minute for the answer.
+func (m *Master) AwaitStatus(ctx context.Context) (*taskraftv1.GetStatusResponse, error) {
+	return m.status(ctx, time.Minute, grpc.WaitForReady(true))
+}
+
+func (m *Master) status(ctx context.Context, limit time.Duration, options ...grpc.CallOption) (*taskraftv1.GetStatusResponse, error) {
 	conn, err := m.dial()
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
+	return taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{}, options...)
 }
 
 func (m *Master) digest(ctx context.Context) (*taskraftv1.GetStateDigestResponse, error) {
