@@ -29,8 +29,12 @@ type Sum struct {
 	Complete       bool // enough seeds to expect that everything was reached
 }
 
-// enoughSeeds is how many seeds together have, by far, reached all of mustReach.
-const enoughSeeds = 200
+// A run of enoughSeeds must reach all of mustReach. The rarest situations occur once in about a hundred seeds, so
+// a run that lacks one continues until it has that, or plentySeeds.
+const (
+	enoughSeeds = 200
+	plentySeeds = 10 * enoughSeeds
+)
 
 // PlayMany plays seeds until the plan is done or too many have failed.
 func PlayMany(p Plan) *Sum {
@@ -40,7 +44,9 @@ func PlayMany(p Plan) *Sum {
 	next := func() (seed uint64, ok bool) {
 		mu.Lock()
 		defer mu.Unlock()
-		if len(sum.Failures) >= p.Failures || (sum.Seeds >= p.Least && time.Since(began) >= p.For) {
+		sum.Complete = sum.Seeds >= enoughSeeds
+		done := sum.Seeds >= p.Least && time.Since(began) >= p.For
+		if len(sum.Failures) >= p.Failures || done && (sum.Seeds >= plentySeeds || len(sum.Missed()) == 0) {
 			return 0, false
 		}
 		sum.Seeds++
@@ -62,7 +68,7 @@ func PlayMany(p Plan) *Sum {
 		})
 	}
 	playing.Wait()
-	sum.Took, sum.Complete = time.Since(began), sum.Seeds >= enoughSeeds
+	sum.Took = time.Since(began)
 	return sum
 }
 
