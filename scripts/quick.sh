@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# quick.sh [FLAG...]: go vet and the short Go tests, without the race detector and without e2e.
+# quick.sh [FLAG...]: go vet and the short Go tests, without the race detector, e2e and the tests in SLOW_TESTS.
 # It needs only Go, also on macOS (bash 3.2). FLAGs go to go test, which skips packages that have
 # not changed since they last passed. PACKAGES selects packages (default ./...).
 set -uo pipefail
@@ -15,6 +15,9 @@ if [[ -z $listed ]]; then
 	exit "$status"
 fi
 read -d '' -ra packages <<<"$listed"
-# Many tests wait, so more packages run at once than there are CPUs. go test caches no result with -exec.
-scripts/gotest.sh quick -exec= -p $((2 * $(getconf _NPROCESSORS_ONLN))) -short -timeout 20m "${packages[@]}" "$@" || status=1
+# go test caches no result with -exec, so one pattern leaves out the slow tests of all packages, and their namesakes.
+slow=$(awk -v listed=" ${packages[*]} " -v module="$(go list -m)" \
+	'index(listed, " " module "/" $1 " ") { gsub("/", "$/^", $2); printf "%s^%s$", separator, $2; separator = "|" }' "${SLOW_TESTS:-/dev/null}")
+# Many tests wait, so more packages run at once than there are CPUs.
+scripts/gotest.sh quick -exec= "-skip=$slow" -p $((2 * $(getconf _NPROCESSORS_ONLN))) -short -timeout 20m "${packages[@]}" "$@" || status=1
 exit "$status"
