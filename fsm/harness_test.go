@@ -411,6 +411,8 @@ func recount(tb reporter, m *Machine) {
 			if m.heldRuns[name].len() >= m.scheduleTasks[name].len() {
 				tb.Fatalf("S30: task %d waits for its turn, which no task of schedule %s has", t.ID, name)
 			}
+		} else if t.called() && t.waiting() {
+			checkHeldCall(tb, m, t)
 		} else if t.Extras != nil && (t.Generation == 1 || t.waiting()) {
 			checkParents(tb, m, t)
 		}
@@ -520,6 +522,30 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 	case t.Generation > 2: // an earlier one may have been started at once, without its parents
 	case failed && told && !t.Extras.AfterRun:
 		tb.Fatalf("task %d is %s though a parent did not succeed: %+v", t.ID, t.State, t.Extras)
+	}
+}
+
+// checkHeldCall checks that a called task is held only while its caller waits for it and for a full
+// group of earlier tasks. Otherwise nothing would ever release it.
+func checkHeldCall(tb reporter, m *Machine, t *Task) {
+	tb.Helper()
+	caller, ok := m.tasks.Get(t.Extras.Follows)
+	if !ok || caller.State.Terminal() {
+		tb.Fatalf("task %d is held although its caller %d has finished", t.ID, t.Extras.Follows)
+	}
+	calls := caller.Steps().Calls
+	at := slices.IndexFunc(calls, func(w *Wait) bool { return w.Task == t.ID })
+	if at < 0 {
+		tb.Fatalf("task %d is held although its caller %d does not wait for it", t.ID, caller.ID)
+	}
+	ahead := uint32(0)
+	for _, w := range calls[:at] {
+		if w.Group == calls[at].Group {
+			ahead++
+		}
+	}
+	if limit := calls[at].Limit; limit == 0 || ahead < limit {
+		tb.Fatalf("task %d is held behind %d tasks of a group whose limit is %d", t.ID, ahead, limit)
 	}
 }
 
