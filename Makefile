@@ -31,14 +31,19 @@ FSM_SEEDS     := 200
 CLUSTER_SEEDS := 20
 CHAOSARGS     ?= -for 20s
 RELEASES      := newest
+RAPID_SEED    := 1
 else ifeq ($(TIER),all)
 FSM_SEEDS     := 1000
 CLUSTER_SEEDS := 200
 CHAOSARGS     ?= -for 50s
 RELEASES      := all
+RAPID_SEED    := 0
 else
 $(error TIER=$(TIER): want gate or all)
 endif
+
+# The seed of Go's property tests. 0 draws a new one, which a failure prints.
+export RAPID_SEED
 
 # The gate leaves out the slow tests and reruns failures. Tests that you select always run, and only once.
 export TEST_GATE  := $(if $(filter all,$(TIER))$(TESTARGS)$(ONLY),,yes)
