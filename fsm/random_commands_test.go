@@ -324,7 +324,7 @@ func (c *generator) waits() (all []*fsmpb.Park) {
 	for range c.n(1, 3) {
 		p := &fsmpb.Park{Kind: uint32(min(c.n(2, 5), int64(StepCall))), Name: c.pick("a", "b", "c"), Patience: c.n(0, 20) * Second}
 		if StepKind(p.Kind) == StepCall {
-			p.Call, p.Patience, p.Group, p.Limit = c.spec(), 0, c.pick("", "g"), 1
+			p.Call, p.Patience, p.Group, p.Limit = c.spec(), 0, c.pick("", "g", "g"), uint32(c.n(0, 2))
 			p.Call.Kind = "completed"
 		}
 		all = append(all, p)

@@ -79,6 +79,28 @@ func inherit(spec *fsmpb.TaskSpec, caller *Task) {
 	}
 }
 
+// shareLimits gives each of the added waits the limit of its group's first call, which may be among the
+// open ones. With different limits in one group, releaseNext would pass over held tasks.
+func shareLimits(open, added []*Wait) {
+	if !slices.ContainsFunc(added, func(w *Wait) bool { return w.Group != "" }) {
+		return
+	}
+	limits := make(map[string]uint32)
+	for _, w := range open {
+		limits[w.Group] = w.Limit
+	}
+	for i, w := range added {
+		switch limit, known := limits[w.Group]; {
+		case !known:
+			limits[w.Group] = w.Limit
+		case limit != w.Limit:
+			changed := *w
+			changed.Limit = limit
+			added[i] = &changed
+		}
+	}
+}
+
 // heldCalls returns the called tasks that are beyond the limits of their groups.
 func (s *Steps) heldCalls() map[uint64]bool {
 	held, before := make(map[uint64]bool), make(map[string]uint32)

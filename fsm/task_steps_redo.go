@@ -64,6 +64,7 @@ func (m *Machine) withoutFailures(s *Steps) (done []Step, calls []*Wait) {
 	}
 	renumberSignals(done)
 	slices.SortFunc(calls, func(a, b *Wait) int { return cmp.Compare(a.Task, b.Task) })
+	shareLimits(nil, calls)
 	return done, calls
 }
 

@@ -34,7 +34,7 @@ type Wait struct {
 	// From level 4 on.
 	Fence  uint64 // of the attempt that started it
 	Group  string // the calls of a group wake their task when all of them have ended
-	Limit  uint32 // so many calls of the group run at once; 0: all
+	Limit  uint32 // so many calls of the group run at once; 0: all. See shareLimits
 	Resume bool   // the called task was still stopping when its caller was retried
 }
 
@@ -307,6 +307,7 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park) []*Wait
 		}
 		waits[i] = w
 	}
+	shareLimits(t.Steps().Calls, waits)
 	t.Steps().open(waits)
 	return waits
 }

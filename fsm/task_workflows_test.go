@@ -182,6 +182,42 @@ func TestFanOut(t *testing.T) {
 	}
 }
 
+// A deployment may change the limit of a fan-out that is partly started. The group keeps its first limit.
+func TestFanOutWhoseLimitChanges(t *testing.T) {
+	group := func(limit uint32, names ...string) (calls []*fsmpb.Park) {
+		for _, name := range names {
+			calls = append(calls, &fsmpb.Park{Kind: uint32(StepCall), Name: name, Group: "g", Limit: limit, Call: &fsmpb.TaskSpec{}})
+		}
+		return calls
+	}
+	for name, start := range map[string]func(w flows, id uint64, limit uint32){
+		"in the same attempt": func(w flows, id uint64, limit uint32) {
+			w.suspend(id, slices.Concat(group(2, "a", "b", "c"), group(limit, "d", "e", "f", "g"))...)
+		},
+		"in a later attempt": func(w flows, id uint64, limit uint32) {
+			w.suspend(id, append(group(2, "a", "b", "c"), signalOf("deployed", 0))...)
+			w.do(signalCmd(&fsmpb.Signal{Task: id, Name: "deployed"}))
+			w.suspend(id, group(limit, "d", "e", "f", "g")...)
+		},
+	} {
+		for _, limit := range []uint32{0, 1, 4} {
+			t.Run(fmt.Sprint(name, ", to ", limit), func(t *testing.T) {
+				w := newFlows(t)
+				id := w.submit(&fsmpb.TaskSpec{})
+				start(w, id, limit)
+				for child := id + 1; child <= id+7; child++ {
+					w.attempt(min(child+1, id+7))
+					if child+2 <= id+7 {
+						w.is(child+2, Scheduled)
+					}
+					w.succeed(child, "")
+				}
+				w.is(id, Ready)
+			})
+		}
+	}
+}
+
 // A queue that keeps nothing still keeps what a later task can read, and no longer (S26).
 func TestInputsOutliveRetention(t *testing.T) {
 	next := []*fsmpb.TaskSpec{{Queue: "later"}}

@@ -757,8 +757,9 @@ type Park struct {
 	Call  *TaskSpec `protobuf:"bytes,4,opt,name=call,proto3" json:"call,omitempty"`
 	Index uint32    `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"` // Of a signal or a backoff.
 	// For a call: the calls of one group wake the task only when all of them have ended.
-	Group         string `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
-	Limit         uint32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                          // How many calls of the group run at once; 0 means all.
+	Group string `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
+	// How many calls of the group run at once; 0 means all. A group that has open calls keeps their limit.
+	Limit         uint32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	NoInherit     bool   `protobuf:"varint,8,opt,name=no_inherit,json=noInherit,proto3" json:"no_inherit,omitempty"` // The child task does not take the caller's priority, labels and trace.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -129,6 +129,9 @@ func (m *Table) retrySteps(t *Task) {
 	if t.steps, t.waits = numbered(kept), waits; len(waits) > 0 {
 		m.later = append(m.later, chore{"resume", t.ID})
 	}
+	for _, w := range waits {
+		t.adoptLimit(w)
+	}
 }
 
 // numbered returns the steps with the signals of each name counted from 0.

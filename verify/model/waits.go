@@ -156,8 +156,16 @@ func (m *Table) beginWaits(t *Task, fence uint64, asked []*fsmpb.Park) (all []be
 		}
 		m.touch(t)
 		t.waits, all = append(slices.Clip(t.waits), w), append(all, begun{w, p})
+		t.adoptLimit(w)
 	}
 	return all, there
+}
+
+// adoptLimit gives an open wait the limit of the oldest open call of its group.
+func (t *Task) adoptLimit(w *wait) {
+	if w.kind == aCall && w.group != "" {
+		w.limit = t.callsIn(w.group)[0].limit
+	}
 }
 
 // beyondLimit reports whether a call has to wait for earlier ones of its group.

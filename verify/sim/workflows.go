@@ -105,7 +105,7 @@ func (o *worker) waits(t *fsm.Task) (all []*fsmpb.Park) {
 				p.Call.ConcurrencyKey = t.Extras.ConcurrencyKey
 			}
 			if grouped {
-				p.Group, p.Limit = "g", 1
+				p.Group, p.Limit = "g", 1+t.Attempts/2%2 // as if a deployment had changed it
 			}
 		}
 		all = append(all, p)
