@@ -38,6 +38,8 @@ CLUSTER_SEEDS := 200
 CHAOSARGS     ?= -for 50s
 RELEASES      := all
 RAPID_SEED    := 0
+export HANG_TIMEOUT    ?= 2h
+export PACKAGE_TIMEOUT ?= 90m
 else
 $(error TIER=$(TIER): want gate or all)
 endif
@@ -181,13 +183,13 @@ openapi: test-build ## requests generated from the OpenAPI document, against a r
 .PHONY: outbox
 outbox: test-build ## the transactional outbox on PostgreSQL, PgBouncer, MariaDB and SQLite, with kills
 	$(TOOLS) outbox
-	$(RUN) outbox env E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -C outbox/taskraft-outbox outbox -count=1 -timeout 20m ./... $(TESTARGS)
+	$(RUN) outbox env E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -C outbox/taskraft-outbox outbox -count=1 ./... $(TESTARGS)
 
 # PGO=off is for the pages whose examples call make build.
 .PHONY: e2e
 e2e: test-build ## real masters and workers, real kills (TESTARGS='-run Failover' PARALLEL=1)
 	$(TOOLS) e2e
-	$(RUN) e2e env PGO=off E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -v e2e -count=1 -timeout 38m -parallel $(PARALLEL) ./e2e $(TESTARGS)
+	$(RUN) e2e env PGO=off E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -v e2e -count=1 -parallel $(PARALLEL) ./e2e $(TESTARGS)
 
 .PHONY: chaos-build
 chaos-build:
@@ -213,7 +215,7 @@ failover-build:
 
 .PHONY: sdk-workflows
 sdk-workflows: test-build failover-build ## the same workflow cases in every SDK, with kills (TESTARGS='-children 10000')
-	$(RUN) sdk-workflows $(WITH_NODE) E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh workflows -count=1 -timeout 30m ./e2e/workflows $(TESTARGS)
+	$(RUN) sdk-workflows $(WITH_NODE) E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh workflows -count=1 ./e2e/workflows $(TESTARGS)
 
 ##@ Stages that make test-all adds
 

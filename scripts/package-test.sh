@@ -33,4 +33,4 @@ echo '# A line of the next version.' >>"$scratch/new/deploy/package/master.yaml"
 git -C "$scratch/new" -c user.name=test -c user.email=test@localhost commit --quiet --all --message next
 release new v0.0.2 "linux/$(go env GOARCH)"
 
-E2E_RELEASES="$scratch" scripts/gotest.sh -v package-test -count=1 -timeout 30m ./e2e -run '^TestPackage'
+E2E_RELEASES="$scratch" scripts/gotest.sh -v package-test -count=1 ./e2e -run '^TestPackage'

@@ -19,5 +19,5 @@ read -d '' -ra packages <<<"$listed"
 slow=$(awk -v listed=" ${packages[*]} " -v module="$(go list -m)" \
 	'index(listed, " " module "/" $1 " ") { gsub("/", "$/^", $2); printf "%s^%s$", separator, $2; separator = "|" }' "${SLOW_TESTS:-/dev/null}")
 # Many tests wait, so more packages run at once than there are CPUs.
-scripts/gotest.sh quick -exec= "-skip=$slow" -p $((2 * $(getconf _NPROCESSORS_ONLN))) -short -timeout 20m "${packages[@]}" "$@" || status=1
+scripts/gotest.sh quick -exec= "-skip=$slow" -p $((2 * $(getconf _NPROCESSORS_ONLN))) -short "${packages[@]}" "$@" || status=1
 exit "$status"

@@ -7,7 +7,7 @@
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 alone=(./cluster/cron ./fsm ./verify/model ./verify/sim) # but for TestSnapshotIsFrozen, and PlayMany, which has no test
-flags=(-shuffle=on -timeout 20m)
+flags=(-shuffle=on)
 read -ra patterns <<<"${PACKAGES:-./...}"
 [[ ${patterns[0]} != ./bench/* ]] || exec scripts/gotest.sh -C bench unit-bench "${flags[@]}" "${patterns[@]/#.\/bench/.}" "$@" # a module of its own
 listed=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' "${patterns[@]}") || exit
