@@ -194,6 +194,15 @@ func TestFanOutWhoseLimitChanges(t *testing.T) {
 		"in the same attempt": func(w flows, id uint64, limit uint32) {
 			w.suspend(id, slices.Concat(group(2, "a", "b", "c"), group(limit, "d", "e", "f", "g"))...)
 		},
+		"before a retry": func(w flows, id uint64, limit uint32) {
+			fence := w.attempt(id)
+			w.do(stepCmd("w01", &fsmpb.StepDone{Task: id, Fence: fence, Start: group(2, "a")}))
+			w.die(id + 1)
+			w.do(stepCmd("w01", &fsmpb.StepDone{Task: id, Fence: fence, Start: group(limit, "b", "c", "d", "e", "f", "g")}))
+			w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: fence, Error: "no", Permanent: true}))
+			w.do(retryCmd(id))
+			w.suspend(id)
+		},
 		"in a later attempt": func(w flows, id uint64, limit uint32) {
 			w.suspend(id, append(group(2, "a", "b", "c"), signalOf("deployed", 0))...)
 			w.do(signalCmd(&fsmpb.Signal{Task: id, Name: "deployed"}))
