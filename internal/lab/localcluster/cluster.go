@@ -150,9 +150,10 @@ func (c *Cluster) Followers(ctx context.Context) ([]*Master, error) {
 	return followers, nil
 }
 
-// Rejoined waits until m follows a leader and has applied what that leader had
-// applied when it was asked.
+// Rejoined waits until m follows a leader and has applied what that leader had applied when m first
+// answered in its term. The target stays fixed, because under load a follower always trails its leader.
 func (c *Cluster) Rejoined(ctx context.Context, m *Master) error {
+	var term, target uint64
 	return Poll(ctx, pollEvery, m.Name+" has caught up", func() bool {
 		leader := c.leaderNow(ctx)
 		if leader == nil {
@@ -166,8 +167,13 @@ func (c *Cluster) Rejoined(ctx context.Context, m *Master) error {
 			return false
 		}
 		have, err := m.Status(ctx)
-		return err == nil && have.GetTerm() == want.GetTerm() &&
-			have.GetAppliedIndex() >= want.GetAppliedIndex()
+		if err != nil || have.GetTerm() != want.GetTerm() {
+			return false
+		}
+		if term != want.GetTerm() {
+			term, target = want.GetTerm(), want.GetAppliedIndex()
+		}
+		return have.GetAppliedIndex() >= target
 	})
 }
 
