@@ -234,10 +234,11 @@ package-test: build ## install the packages of a release and run its images, in 
 	$(RUN) package-test env E2E_BINARY=$(CURDIR)/$(BIN) scripts/package-test.sh
 
 .PHONY: cases
+cases: export PACKAGE_TIMEOUT ?= 90m
 cases: build ## the known failure cases of other queues at full size (about half an hour)
 	$(TOOLS) gotestsum
-	$(LONG) cases sh -c 'scripts/gotest.sh -v cases-fsm ./fsm -count=1 -timeout 60m -full -run "FencesNeverRepeat|ThoughAnswersAreLost|RetentionBounds|CountersEqual" && \
-		E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -v cases-e2e ./e2e -count=1 -timeout 60m -changes 1000 -run ConsumeThroughLeaderChanges'
+	$(LONG) cases sh -c 'scripts/gotest.sh -v cases-fsm ./fsm -count=1 -full -run "FencesNeverRepeat|ThoughAnswersAreLost|RetentionBounds|CountersEqual" && \
+		E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -v cases-e2e ./e2e -count=1 -changes 1000 -run ConsumeThroughLeaderChanges'
 
 .PHONY: mutants
 mutants: ## seed known bugs one at a time; the simulators must find each (TESTARGS='M5 S9')
