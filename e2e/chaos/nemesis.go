@@ -70,8 +70,9 @@ func newNemesis(s *stage, c *crowd, seed uint64, only []string, long bool) (*nem
 	return n, []*hand{masters, workers}
 }
 
-// faultLimit bounds one fault with its healing.
-const faultLimit = 90 * time.Second
+// faultLimit is when a fault with its healing counts as hung. It is no bound on speed: on an overloaded
+// machine, a rolling restart of three healthy masters can take more than 90 s.
+const faultLimit = 5 * time.Minute
 
 // run does every kind once, in an order of its own, and then again, until the time
 // is over; a kind that was begun is finished. A few slow faults can take all that time, so it also
