@@ -22,6 +22,8 @@ type Batch struct {
 	CancelledAt int64 // 0: not cancelled
 	Reason      string
 
+	HoldsResults bool // retention keeps the records of its tasks for the client that collects them
+
 	First  uint64 // the id of its first task
 	Total  uint64 // tasks; when open: staged so far
 	Counts [Cancelled + 1]int64
@@ -108,7 +110,7 @@ func (b *batchState) view() *Batch {
 	out := &Batch{
 		ID: r.id, Name: r.name, RequestID: r.requestID, Maker: r.maker, OpenedAt: r.openedAt, CommittedAt: r.committedAt,
 		FinishedAt: r.finishedAt, CancelledAt: r.cancelledAt, Reason: r.reason, First: r.first, Total: r.total,
-		FollowUp: r.followUp, OnSuccess: r.onSuccess,
+		FollowUp: r.followUp, OnSuccess: r.onSuccess, HoldsResults: r.holdsResults(),
 	}
 	if r.committedAt == 0 {
 		return out

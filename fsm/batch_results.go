@@ -3,8 +3,8 @@ package fsm
 import "github.com/taskraft/taskraft/fsm/fsmpb"
 
 // A batch can hold its results for the client that collects them. It pins the records of its tasks firmly
-// (task_inputs.go) while it is unfinished, and for keepResults afterwards. A retry of one of its tasks makes
-// it unfinished again, and pins the records that are left.
+// (task_inputs.go) while it is unfinished, and for keepResults afterwards. A retry that makes a finished batch
+// unfinished again pins the records that are left. A retry in an unfinished batch does not undo a release.
 
 func (r *batchRecord) holdsResults() bool { return r.keepResults > 0 && !r.resultsReleased }
 

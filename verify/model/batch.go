@@ -20,6 +20,7 @@ type Batch struct {
 	Committed, Finished, Cancelled int64
 	Reason                         string
 	Counts                         map[string]int64 // recounted, with those whose records are gone
+	HoldsResults                   bool             // set only in the copies that Table.Batch returns
 
 	request             string
 	digest              uint64

@@ -93,6 +93,7 @@ func DiffBatch(have, want Batch) string {
 	field(&d, "finished", have.Finished, want.Finished)
 	field(&d, "cancelled", have.Cancelled, want.Cancelled)
 	field(&d, "reason", have.Reason, want.Reason)
+	field(&d, "holds results", have.HoldsResults, want.HoldsResults)
 	for _, state := range []string{Scheduled, Ready, Running, Stopping, Succeeded, Dead, Cancelled} {
 		field(&d, "number of "+state, have.Counts[state], want.Counts[state])
 	}

@@ -334,7 +334,7 @@ func (m *Table) Batches() []uint64 { return slices.Sorted(maps.Keys(m.batches)) 
 // Batch returns a copy of a batch's record, which must be there.
 func (m *Table) Batch(id uint64) Batch {
 	b := *m.batches[id]
-	b.Counts = m.count(&b)
+	b.Counts, b.HoldsResults = m.count(&b), b.holdsResults()
 	return b
 }
 

@@ -141,7 +141,7 @@ func (m *Table) startGeneration(t *Task) {
 		t.LimitAt = m.now + t.limit
 	}
 	m.retrySteps(t)
-	if b := m.batches[t.Batch]; b != nil {
+	if b := m.batches[t.Batch]; b != nil && b.Finished != 0 {
 		b.Finished, b.released = 0, false
 	}
 }

@@ -98,7 +98,7 @@ func workerOf(w *fsm.Worker) model.Worker {
 func batchOf(b *fsm.Batch) model.Batch {
 	out := model.Batch{
 		ID: b.ID, Maker: b.Maker, First: b.First, Total: b.Total, Committed: b.CommittedAt, Finished: b.FinishedAt, Cancelled: b.CancelledAt,
-		Reason: b.Reason, Counts: make(map[string]int64),
+		Reason: b.Reason, HoldsResults: b.HoldsResults, Counts: make(map[string]int64),
 	}
 	for s, n := range b.Counts {
 		out.Counts[fsm.State(s).String()] = n

@@ -1,0 +1,39 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// TestRetryAfterResultsWereReleased: only a retry that reopens a finished batch makes it hold its results again.
+func TestRetryAfterResultsWereReleased(t *testing.T) {
+	for name, c := range map[string]struct {
+		killed []uint64
+		holds  bool
+	}{
+		"unfinished batch": {[]uint64{1}, false},
+		"finished batch":   {[]uint64{1, 2}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newTable(t)
+			w.raise()
+			batch := w.do(submitBatchCmd(&fsmpb.BatchSpec{KeepResults: Hour}, &fsmpb.TaskSpec{Queue: "q"}, &fsmpb.TaskSpec{Queue: "q"})).Batch
+			w.do(killCmd("killed", c.killed...))
+			if !w.m.Batch(batch).HoldsResults {
+				t.Fatal("the batch does not hold its results before the release")
+			}
+			release := forgetCmd()
+			release.GetForgetRequests().BatchResults = []uint64{batch}
+			w.do(release)
+			w.do(retryCmd(1))
+			if state := w.task(1).State; state != Ready {
+				t.Fatalf("the retried task is %v, want Ready", state)
+			}
+			if got := w.m.Batch(batch).HoldsResults; got != c.holds {
+				t.Errorf("holds its results after the retry: %t, want %t", got, c.holds)
+			}
+			check(t, w.m)
+		})
+	}
+}
