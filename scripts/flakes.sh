@@ -15,11 +15,14 @@ done
 ((idle + loaded > 0)) || die "IDLE and LOADED are both 0, so there is nothing to run"
 ((load > 0 || loaded == 0)) || die "LOAD=0: to run without a load, set LOADED=0"
 [[ $stage != flakes && $(make -n "$stage" 2>/dev/null) == *scripts/stage.sh* ]] || die "STAGE=$stage is not a test stage: make lists them"
+# shellcheck disable=SC2086 # a list of patterns
+[[ -z ${PACKAGES:-} || $PACKAGES == ./bench/* || ! $stage =~ ^(unit|quick)$ ]] || go list $PACKAGES >/dev/null || die "PACKAGES=$PACKAGES: want Go packages, such as ./rpc"
 
 results=${XDG_CACHE_HOME:-$HOME/.cache}/taskraft/test-results/$(date +%Y%m%d-%H%M%S)-flakes-$$
 mkdir -p "$results" .data && go build -o .tools/testreport ./internal/testreport || exit
-interrupted=
-trap 'interrupted=yes' INT TERM HUP
+interrupted='' child=''
+trap 'interrupted=yes' INT # Ctrl-C reaches the stage, too
+trap 'interrupted=yes; [[ -z $child ]] || kill -TERM "$child" 2>/dev/null' TERM HUP
 
 # repeat NAME LOOPS: runs the stage once, with its results in the subdirectory NAME.
 repeat() {
@@ -29,13 +32,18 @@ repeat() {
 	for ((i = 0; i < $2; i++)); do
 		while kill -0 $$ 2>/dev/null; do :; done & # also stops if this script is killed
 		loops+=" $!"
+		disown # or the shell reports that it was killed
 	done
 	# Each run gets a new seed, unless make's command line has one. -count=1 disables Go's cache of results.
 	# Stages keep their own output. Standard input and error remain, for the question of install-tools.sh.
-	env -u CHAOS_SEED GOFLAGS="${GOFLAGS:-} -count=1" TEST_RESULTS="$dir" make "$stage" >/dev/null
+	(trap - INT QUIT && exec env -u CHAOS_SEED GOFLAGS="${GOFLAGS:-} -count=1" TEST_RESULTS="$dir" make "$stage") <&0 >/dev/null &
+	child=$! # in the background, because a trap waits for a command in the foreground
+	wait "$child"
 	status=$?
+	while kill -0 "$child" 2>/dev/null; do wait "$child"; done # a signal interrupted the wait
+	child=''
 	# shellcheck disable=SC2086 # a list of process ids
-	[[ -z $loops ]] || { kill -KILL $loops && wait $loops; } 2>/dev/null
+	[[ -z $loops ]] || kill -KILL $loops 2>/dev/null
 	if [[ -n $interrupted ]]; then
 		echo "flakes: interrupted: $1 is not counted"
 		rm -rf "$dir"

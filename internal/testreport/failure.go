@@ -15,8 +15,10 @@ type failure struct {
 	name      string
 	message   string
 	command   string   // runs it alone
+	shuffle   string   // see test
 	parts     []string // the names of its failed subtests, or its own
 	rerun     bool     // it may be flaky; see final.go
+	final     bool     // the gate has refused to rerun it
 	verdict   verdict
 }
 
@@ -46,7 +48,7 @@ func failuresOf(s stage, tests []test, log string) (failures []*failure) {
 		}
 		f := byID[t.id]
 		if f == nil { // a subtest ends before its parent, and has the message
-			f = &failure{stage: s.name, id: t.id, scope: t.scope, name: t.name, message: t.text, command: command(s.name, t.id)}
+			f = &failure{stage: s.name, id: t.id, scope: t.scope, name: t.name, message: t.text, command: command(s.name, t.id), shuffle: t.shuffle}
 			f.rerun = !finalTests.MatchString(t.id)
 			byID[t.id], failures = f, append(failures, f)
 		}
@@ -89,6 +91,24 @@ func command(stage, id string) string {
 		return "make " + stage
 	}
 	return fmt.Sprintf("make %s ONLY='%s'", stage, id)
+}
+
+// inSameOrder returns the command that runs the failure's package in the order in which it failed, or "" if that
+// order was not random. A test that fails because of an earlier one passes alone.
+func (f *failure) inSameOrder(testArgs string) string {
+	if f.shuffle == "" {
+		return ""
+	}
+	pkg, _, _ := strings.Cut(f.id, " ")
+	return command(f.stage, pkg) + withTestArgs(strings.TrimSpace(testArgs+" -shuffle="+f.shuffle))
+}
+
+// withTestArgs returns what to append to a make command to pass it testArgs.
+func withTestArgs(testArgs string) string {
+	if testArgs == "" {
+		return ""
+	}
+	return " TESTARGS='" + strings.ReplaceAll(testArgs, "'", `'\''`) + "'"
 }
 
 // A stage without a test framework prints its reason in a line with FAILED, and may print its own command.

@@ -15,6 +15,9 @@ import (
 
 const module = "github.com/taskraft/taskraft/"
 
+// notCompiled begins the message of a package with a build error.
+const notCompiled = "does not compile: "
+
 // goEvent is one line of go test -json.
 type goEvent struct {
 	Action, Package, Test, Output string
@@ -58,6 +61,7 @@ func readGoTests(_ string, data []byte) (tests []test) {
 				continue
 			}
 			if e.Action == "fail" {
+				p.blameTeardown(tests)
 				tests = append(tests, p.ownFailure(builds[e.FailedBuild])...)
 			}
 			delete(packages, e.Package)
@@ -81,6 +85,9 @@ func (p *goPackage) endTest(e goEvent) test {
 		if t.scope = t.id; checksLeaks(p.path) {
 			t.scope = p.path
 		}
+		if found := goShuffle.FindSubmatch(p.output[""]); found != nil {
+			t.shuffle = string(found[1])
+		}
 	case "skip":
 		t.outcome, t.text = skipped, "no reason given"
 		if logged := goEntry.FindAllStringSubmatch(output, -1); logged != nil {
@@ -102,6 +109,20 @@ func checksLeaks(dir string) bool {
 	})
 }
 
+// blameTeardown adds what TestMain printed after its tests to those that have failed. The exit status does not
+// show whether TestMain has failed too, so they are rerun with the whole package.
+func (p *goPackage) blameTeardown(tests []test) {
+	_, after, _ := strings.Cut("\n"+string(p.output[""]), "\nFAIL\n")
+	if after = lastLines(goVerdict.ReplaceAllString(after, "")); after == "" {
+		return
+	}
+	for i := range tests {
+		if t := &tests[i]; t.outcome == failed && t.text != "" && strings.HasPrefix(t.id, p.path+" ") {
+			t.scope, t.text = p.path, t.text+"; after the tests: "+after
+		}
+	}
+}
+
 // ownFailure returns the failure of the package itself, unless its failed tests explain everything.
 func (p *goPackage) ownFailure(build string) []test {
 	t := test{id: p.path, name: p.path, outside: true, outcome: failed}
@@ -113,9 +134,13 @@ func (p *goPackage) ownFailure(build string) []test {
 	}
 	switch {
 	case build != "":
-		t.text = "does not compile: " + build
+		t.text = notCompiled + build
 	case len(running) > 0:
 		t.name, t.text, t.unfinished = p.path+" "+strings.Join(running, ", "), "did not finish", true
+		// log.Fatal and os.Exit leave no other trace. After a panic, the last lines are only its stacks.
+		if last := lastLines(goVerdict.ReplaceAllString(string(p.output[running[0]]), "")); last != "" && finalSign(t.output) == "" {
+			t.text += "; its last output: " + last
+		}
 	case len(p.running) > 0:
 		t.text = "did not finish"
 	case !p.failed || finalSign(t.output) != "":
@@ -130,6 +155,7 @@ var (
 	// goEntry matches what one call of t.Log, t.Error or t.Skip prints: file, line, and text.
 	goEntry   = regexp.MustCompile(`(?m)^ {4}(\S+\.go):(\d+): (.*(?:\n {8}.*)*)`)
 	goVerdict = regexp.MustCompile(`(?m)^(PASS|FAIL|exit status \d+|-test\.shuffle|=== |\s*--- )\b.*$`)
+	goShuffle = regexp.MustCompile(`(?m)^-test\.shuffle (-?\d+)$`)
 	logCall   = regexp.MustCompile(`\.Logf?\(`)
 	failCall  = regexp.MustCompile(`\.(Error|Fatal)f?\(([^)]|$)|\bmust\(`)
 )
@@ -138,7 +164,7 @@ var (
 // not distinguish t.Log from t.Error, so it looks at the source line of each entry. An entry that
 // comes from a helper could be either, and the last of those is the likeliest.
 func goMessage(dir, output string) string {
-	var fromHelper string
+	var fromHelper, logged string
 	sources := map[string][]string{}
 	for _, entry := range goEntry.FindAllStringSubmatch(output, -1) {
 		file := entry[1]
@@ -152,11 +178,12 @@ func goMessage(dir, output string) string {
 		}
 		switch {
 		case logCall.MatchString(code):
+			logged = entry[0]
 		case failCall.MatchString(code):
 			return entry[0]
 		default:
 			fromHelper = entry[0]
 		}
 	}
-	return cmp.Or(fromHelper, lastLines(goVerdict.ReplaceAllString(goEntry.ReplaceAllString(output, ""), "")))
+	return cmp.Or(fromHelper, lastLines(goVerdict.ReplaceAllString(goEntry.ReplaceAllString(output, ""), "")), logged)
 }

@@ -22,10 +22,11 @@ const maxMessages = 3
 
 // rate counts the executions of one test under each condition. A skipped test was not executed.
 type rate struct {
-	name, command string
-	failed, ran   [len(conditions)]int
-	messages      []string
-	log           string // the output of its first failure
+	name        string
+	first       *failure
+	failed, ran [len(conditions)]int
+	messages    []string
+	log         string // the output of its first failure
 }
 
 func (r *rate) failures() int { return r.failed[0] + r.failed[1] }
@@ -83,7 +84,15 @@ func (a *rates) add(condition int, dir string) error {
 			messages[t.name] = append(messages[t.name], cmp.Or(finalSign(t.output), t.text))
 		}
 	}
-	if len(a.byName) == 0 && hasTestFramework(dir) {
+	// A setup that fails with a message may pass in the next run. A build error will not.
+	setupFailed := false
+	for _, t := range r.tests {
+		if t.outside && strings.HasPrefix(t.text, notCompiled) {
+			return fmt.Errorf("%s %s", t.name, shorten(t.text))
+		}
+		setupFailed = setupFailed || t.outside && t.text != ""
+	}
+	if len(a.byName) == 0 && !setupFailed && hasTestFramework(dir) {
 		return fmt.Errorf("no test was executed: all were skipped, none was selected, or they could not start; see %s", filepath.Join(dir, r.stages[0].name, "output.log"))
 	}
 	for i, f := range r.failures {
@@ -114,7 +123,7 @@ var address = regexp.MustCompile(` at 0x[0-9a-f]+ by goroutine \d+`)
 
 func (r *rate) fail(condition int, f *failure, message, dir string) {
 	r.failed[condition]++
-	r.command, r.log = cmp.Or(r.command, f.command), cmp.Or(r.log, filepath.Join(dir, f.stage))
+	r.first, r.log = cmp.Or(r.first, f), cmp.Or(r.log, filepath.Join(dir, f.stage))
 	if message = shorten(address.ReplaceAllString(message, "")); len(r.messages) < maxMessages && !slices.Contains(r.messages, message) {
 		r.messages = append(r.messages, message)
 	}
@@ -122,9 +131,6 @@ func (r *rate) fail(condition int, f *failure, message, dir string) {
 
 // summary lists the tests that have failed, the most frequent first.
 func (a *rates) summary(testArgs string) string {
-	if testArgs != "" {
-		testArgs = " TESTARGS='" + strings.ReplaceAll(testArgs, "'", `'\''`) + "'"
-	}
 	var lines []string
 	tests := 0
 	for _, r := range slices.SortedFunc(maps.Values(a.byName), func(x, y *rate) int {
@@ -136,9 +142,12 @@ func (a *rates) summary(testArgs string) string {
 			tests++
 		}
 		if r.failures() > 0 {
-			head, command := oneLine(r.name)+": "+r.fractions(), r.command
+			head, command := oneLine(r.name)+": "+r.fractions(), r.first.command
 			if strings.HasPrefix(command, "make ") {
-				command += testArgs
+				command += withTestArgs(testArgs)
+			}
+			if same := r.first.inSameOrder(testArgs); same != "" {
+				command += "\n      $ " + same
 			}
 			lines = append(lines, strings.Join(slices.Concat([]string{head}, r.messages, []string{"output: " + r.log, "$ " + command}), "\n      "))
 		}

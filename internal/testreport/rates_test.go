@@ -49,6 +49,29 @@ Failure rates:
 Different tests: 1. Failed runs: idle 1 of 1 (100 %)
 `,
 		},
+		"a setup that fails in the first run": {
+			map[string]files{"idle-1": unitFails(goTest{"", "", "no database\n"}), "idle-2": unitPasses(passes)}, `
+Failure rates:
+  rpc: idle 1 of 2 (50 %)
+      no database
+      output: all/idle-1/unit
+      $ make unit ONLY='rpc' TESTARGS='-v'
+
+Different tests: 1. Failed runs: idle 1 of 2 (50 %)
+`,
+		},
+		"a random order": {
+			map[string]files{"idle-1": unitFails(shuffled, failsWith("TestA", "left over"))}, `
+Failure rates:
+  rpc TestA: idle 1 of 1 (100 %)
+      a_test.go:3: left over
+      output: all/idle-1/unit
+      $ make unit ONLY='rpc TestA' TESTARGS='-v'
+      $ make unit ONLY='rpc' TESTARGS='-v -shuffle=17'
+
+Different tests: 1. Failed runs: idle 1 of 1 (100 %)
+`,
+		},
 		"a stage without a test framework": {
 			map[string]files{
 				"idle-1": {"run/stages": "chaos 0 9\n", "run/chaos/output.log": ""},
@@ -86,5 +109,15 @@ func TestNoRatesWithoutTests(t *testing.T) {
 		if ok, err := reportRates(io.Discard, ".", ""); ok || err == nil || !strings.Contains(err.Error(), "no test was executed") {
 			t.Errorf("%v: ok %v, error %v", run, ok, err)
 		}
+	}
+}
+
+func TestNoRatesOfABuildError(t *testing.T) {
+	files{
+		"idle-1/stages":         "unit 1 9\n",
+		"idle-1/unit/unit.json": `{"ImportPath":"p","Action":"build-output","Output":"undefined: x"}` + "\n" + `{"Action":"fail","Package":"p","FailedBuild":"p"}`,
+	}.enter(t)
+	if ok, err := reportRates(io.Discard, ".", ""); ok || err == nil || err.Error() != "p does not compile: undefined: x" {
+		t.Errorf("ok %v, error %v", ok, err)
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -37,6 +38,7 @@ func excuse(failures []*failure, reasons map[string]string, o options, again rer
 	for _, f := range failures {
 		switch reason := f.knownReason(reasons); {
 		case !f.rerun:
+			f.final = true
 		case reason != "":
 			f.verdict, f.message = known, reason+": "+f.message
 		default:
@@ -87,6 +89,6 @@ func (f *failure) judge(r run) {
 	}
 	ran := f.id == "" || slices.ContainsFunc(r.tests, func(t test) bool { return t.id == f.id && t.outcome == passed })
 	if ran && len(r.failures) == 0 {
-		f.verdict = flaky
+		f.verdict, f.command = flaky, cmp.Or(f.inSameOrder(""), f.command)
 	}
 }

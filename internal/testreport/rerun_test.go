@@ -12,6 +12,9 @@ import (
 var (
 	late   = failsWith("TestA", "no leader after 5 s")
 	passes = unitPasses(goTest{"TestA", "pass", ""})
+
+	shuffled       = goTest{"", "", "-test.shuffle 17\n"}
+	brokenTeardown = goTest{"", "", "FAIL\nteardown broke\nFAIL\trpc\t1s\n"}
 )
 
 func with(run, more files) files {
@@ -43,6 +46,11 @@ func TestGate(t *testing.T) {
 		{"fails three times", unitFails(late), []files{unitFails(late), unitFails(late)}, false, failedA},
 		{"is skipped or missing in its reruns", unitFails(late), []files{unitPasses(goTest{"TestA", "skip", ""}), unitPasses()}, false, failedA},
 		{"races in its rerun", unitFails(late), []files{unitFails(goTest{"TestA", "fail", race})}, false, "in its rerun: WARNING: DATA RACE"},
+		{"passes only alone", unitFails(shuffled, late), []files{passes}, true, flakyA + "      $ make unit ONLY='rpc' TESTARGS='-shuffle=17'\n"},
+		{"beside a failed teardown", unitFails(late, brokenTeardown), []files{unitFails(goTest{"", "", "PASS\nteardown broke\n"})}, false, "in its rerun: teardown broke"},
+		{"beside output of the teardown", unitFails(late, brokenTeardown), []files{passes}, true, "after 5 s; after the tests: teardown broke\n"},
+		{"says why it is not rerun", unitFails(failsWith("TestA", "S1: lost")), nil, false, "is final, and gets no rerun"},
+		{"exits in a test", unitFails(goTest{"TestA", "", "=== RUN   TestA\nno disk\n"}), nil, false, "did not finish; its last output: no disk\n"},
 		{"too many for flakes", manyFailures(maxFlaky + 1), nil, false, "0 passed, 11 failed"},
 
 		{"data race", unitFails(goTest{"TestA", "fail", race}), nil, false, "WARNING: DATA RACE Write at 0x1 by goroutine 8: rpc.serve()"},
@@ -122,6 +130,15 @@ func TestOnlyMustSelectATest(t *testing.T) {
 	for only, want := range map[string]bool{"rpc": true, "rpc TestA": true, "rpc TestTypo": false} {
 		if ok, err := report(io.Discard, options{dir: "run", only: only}, nil); ok != want || (err == nil) != want {
 			t.Errorf("%s: passed: %v, error %v", only, ok, err)
+		}
+	}
+}
+
+func TestTeardownWidensTheRerun(t *testing.T) {
+	for want, teardown := range map[string]goTest{"rpc": brokenTeardown, "rpc TestA": {"", "", "starting\nFAIL\nexit status 1\nFAIL\trpc\t1s\n"}} {
+		unitFails(late, teardown).enter(t)
+		if r, err := readRun("run"); err != nil || len(r.failures) != 1 || r.failures[0].scope != want {
+			t.Errorf("error %v, failures %+v, want one with the scope %q", err, r.failures, want)
 		}
 	}
 }

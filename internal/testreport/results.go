@@ -32,6 +32,7 @@ type test struct {
 	outcome outcome
 	text    string // the reason for a skip, or the message of a failure
 	output  string // of a failure, to search for signs that it is final
+	shuffle string // of a failure: the seed of the order of its Go package's tests, if that was random
 	seconds float64
 }
 

@@ -86,6 +86,7 @@ func TestMessage(t *testing.T) {
 		{"between logs", entry("1", "started") + entry("3", "got 41\n        want 42") + strings.Repeat(entry("1", "heartbeat"), 300), "a_test.go:3: got 41 want 42"},
 		{"before a helper's log", entry("4", "logged") + entry("3", "got 41") + entry("2", "logged"), "a_test.go:3: got 41"},
 		{"from a helper", entry("2", "logged") + entry("2", "no leader") + entry("1", "the masters' logs"), "a_test.go:2: no leader"},
+		{"only logs", entry("1", "started") + entry("1", "gave up"), "a_test.go:1: gave up"},
 		{"without an entry", "=== RUN   TestA\nprinted\n--- FAIL: TestA (0.00s)\n", "printed"},
 		{"long", entry("3", strings.Repeat("é", 1000)), "a_test.go:3: " + strings.Repeat("é", messageLength-13) + "…"},
 	} {
