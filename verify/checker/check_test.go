@@ -277,6 +277,21 @@ func TestExpiryAfterItsTime(t *testing.T) {
 	}
 }
 
+// TestTaskGivenBackAfterAnElection: a worker whose session has expired may get its tasks back from a new leader at once.
+func TestTaskGivenBackAfterAnElection(t *testing.T) {
+	second := int64(time.Second)
+	log := []Entry{
+		{Index: 1, Term: 1, At: 100 * second},
+		{Index: 2, Term: 1, At: 120 * second, Events: []Event{{Kind: "ready", Task: 1, Fence: 1, Cause: "expired"}}},
+		{Index: 3, Term: 2, At: 124 * second, Events: []Event{{Kind: "assigned", Task: 1, Fence: 1, Cause: "expired"}}},
+	}
+	r := &Report{Counts: map[string]int{}}
+	r.checkExpiries(&History{Applied: map[string][]Entry{"n1": log}}, log)
+	if len(r.Findings) > 0 || r.Counts["expiry with a time"] != 1 {
+		t.Errorf("found %v with %d expiries, want nothing with one", r.Findings, r.Counts["expiry with a time"])
+	}
+}
+
 // TestGaps: around a fault the longest time without an acknowledged change counts,
 // also when it began before or ended after the fault.
 func TestGaps(t *testing.T) {

@@ -41,7 +41,8 @@ func (r *Report) checkExpiries(h *History, log []Entry) {
 			case "assigned":
 				holders[v.Fence] = v.Session
 			}
-			if v.Cause != "expired" || v.Fence == 0 || v.Kind != "ready" && v.Kind != "assigned" {
+			// An assignment with this cause gives a task back to the worker that had lost it, which may be at any time.
+			if v.Cause != "expired" || v.Fence == 0 || v.Kind != "ready" {
 				continue
 			}
 			r.Counts["expiry with a time"]++
@@ -49,8 +50,8 @@ func (r *Report) checkExpiries(h *History, log []Entry) {
 				r.add("S7", "entry %d: task %d is taken from its worker %v after the first entry of term %d, less than a TTL", e.Index, v.Task, led, e.Term)
 			}
 			worker, ran := workers[v.Fence]
-			if v.Kind == "assigned" || !ran {
-				continue // given back to the worker that had lost it, or never begun
+			if !ran {
+				continue // never begun
 			}
 			if silent, hit := silence(h.Faults, worker, opened[holders[v.Fence]], when); !hit {
 				r.add("S7", "entry %d: task %d is taken from %s, whom no fault had hit", e.Index, v.Task, worker)
