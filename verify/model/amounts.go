@@ -123,7 +123,7 @@ func (m *Table) othersMakeRoom(queue string) bool {
 // less.
 func (m *Table) checkAmounts() {
 	needy := make(map[uint64]bool) // the sessions that hold a task which needs something
-	for _, t := range m.all {
+	for _, t := range m.live {
 		if len(t.needs) > 0 && t.held() {
 			needy[t.Session] = true
 		}

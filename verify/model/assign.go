@@ -82,7 +82,7 @@ func (m *Table) first(s *session, match func(*Task) bool) *Task {
 func (m *Table) firstOf(s *session, match func(*Task) bool, fits func(*Task, usage) bool) (best *Task) {
 	heads := make(map[lane]*Task)
 	running, firstOfKey := m.usage(), m.firstTasks()
-	for _, t := range m.all {
+	for _, t := range m.live {
 		if t.State != Ready || t.Of != 0 || !match(t) || m.awaitsCancel(t.ID) || m.waitsBehind(t, firstOfKey) {
 			continue
 		}

@@ -336,7 +336,7 @@ func (m *Table) cancelBatch(c *fsmpb.CancelBatch) Result {
 	default:
 		r.Count = m.unfinished(b)
 		b.Cancelled, b.Reason = m.now, reasonOf(c.GetReason())
-		left := m.sorted(func(t *Task) bool { return t.Batch == b.ID && t.spec == nil }, byID)
+		left := m.all.sorted(func(t *Task) bool { return t.Batch == b.ID && t.spec == nil }, byID)
 		m.makeTasks(b)
 		m.addBulkOp(&bulkOperation{kind: ofBatch, left: idsOf(left), reason: b.Reason, batch: b})
 	}

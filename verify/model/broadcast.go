@@ -90,7 +90,7 @@ func (b *broadcast) targetsTrimmed() bool { return b.gone != [2]int{} }
 
 // targetsOf returns the targets of a broadcast whose records are there, by id.
 func (m *Table) targetsOf(id uint64) []*Task {
-	return m.sorted(func(t *Task) bool { return t.Of == id }, byID)
+	return m.all.sorted(func(t *Task) bool { return t.Of == id }, byID)
 }
 
 // answers recounts the targets of a broadcast, and how those ended that have.
@@ -146,7 +146,7 @@ func (b *broadcast) setAction(cancel, revive bool) {
 
 // oldestWithWork returns the oldest broadcast whose targets are to be created or changed.
 func (m *Table) oldestWithWork() (oldest *Task) {
-	for _, t := range m.all {
+	for _, t := range m.live {
 		if t.broadcast != nil && t.broadcast.hasWork() && (oldest == nil || t.ID < oldest.ID) {
 			oldest = t
 		}

@@ -47,7 +47,7 @@ func (m *Table) sweep(c *fsmpb.Sweep) Result {
 			panic(unmodelled("a sweep of what has ended"))
 		}
 	}
-	meant := m.sorted(func(t *Task) bool { return !t.Terminal() && m.matches(t, what) }, byID)
+	meant := m.all.sorted(func(t *Task) bool { return !t.Terminal() && m.matches(t, what) }, byID)
 	m.lastSweep++
 	s := &Sweep{
 		ID: m.lastSweep, Reason: reasonOf(c.GetReason()), Started: m.now, Matched: uint64(len(meant)),
@@ -120,7 +120,7 @@ func (t *Task) lastWorker() string {
 // task whose unique key is taken stays dead. Groups are handled in the order of their ids, and the
 // tasks of a group in the order in which they died.
 func (m *Table) retryDead(c *fsmpb.RetryDead) Result {
-	meant := m.sorted(func(t *Task) bool {
+	meant := m.all.sorted(func(t *Task) bool {
 		return t.State == Dead && (c.GetQueue() == "" || t.Queue == c.GetQueue()) && (c.Kind == nil || t.Kind == c.GetKind()) &&
 			(c.GetGroup() == 0 || m.group(t) == c.GetGroup())
 	}, func(a, b *Task) int {

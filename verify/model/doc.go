@@ -3,8 +3,9 @@
 //
 // It was written from the promises in words (ARCHITECTURE.md, docs/, the list of invariants), with
 // plain maps that are searched from end to end, and shares nothing with the state machine but the
-// messages of the log. Where fsm keeps an index, the model looks at every task; where fsm copies
-// on write, the model writes. It is slow and short, and meant to be read beside the promises.
+// messages of the log. Where fsm keeps an index, the model looks at every task that could matter;
+// where fsm copies on write, the model writes. It is slow and short, and meant to be read beside the
+// promises.
 //
 // When a command changes many tasks, it is promised that later entries continue it, but not how
 // many each of them changes: see Follow.

@@ -48,9 +48,6 @@ func (m *Table) noteIdle() {
 		return
 	}
 	busy := make(map[string]bool)
-	for _, t := range m.all {
-		busy[t.Queue] = true
-	}
 	for _, s := range m.sessions {
 		for _, q := range s.queues {
 			busy[q.GetQueue()] = true
@@ -58,7 +55,8 @@ func (m *Table) noteIdle() {
 	}
 	for name, q := range m.queues {
 		switch {
-		case busy[name] || q.paused || proto.Size(q.set) > 0 || m.stagedFor(name)+m.schedulesFor(name) > 0:
+		case busy[name] || q.paused || proto.Size(q.set) > 0 || m.stagedFor(name)+m.schedulesFor(name) > 0,
+			slices.ContainsFunc(m.all, func(t *Task) bool { return t.Queue == name }):
 			q.idleSince = 0
 		case q.idleSince == 0:
 			q.idleSince = m.now
@@ -86,7 +84,7 @@ func (m *Table) deleteQueue(c *fsmpb.DeleteQueue) Result {
 		return Result{Outcome: "NO_QUEUE"}
 	}
 	unfinished, records := m.stagedFor(name), uint64(0)
-	ended := m.sorted(func(t *Task) bool { return t.Queue == name }, byID)
+	ended := m.all.sorted(func(t *Task) bool { return t.Queue == name }, byID)
 	for _, t := range ended {
 		if t.Terminal() {
 			records++

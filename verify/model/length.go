@@ -21,7 +21,7 @@ func (m *Table) takes(added loads, queue string, more load) string {
 	}
 	all := load{added[queue].tasks + more.tasks, added[queue].bytes + more.bytes}
 	added[queue] = all
-	for _, t := range m.all {
+	for _, t := range m.live {
 		if t.Queue != queue || t.Terminal() || t.Of != 0 {
 			continue
 		}

@@ -35,7 +35,7 @@ func (m *Table) blocks(t *Task) bool {
 func (m *Table) firstTasks() map[line]*Task {
 	begun := func(t *Task) bool { return t.Attempts > 0 && !t.Terminal() }
 	firsts := make(map[line]*Task)
-	for _, t := range m.all {
+	for _, t := range m.live {
 		if !m.inOrder(t) || t.Terminal() && !m.blocks(t) {
 			continue
 		}

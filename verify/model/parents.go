@@ -136,7 +136,7 @@ func (m *Table) notifyChildren() {
 	for len(m.notifying) > 0 {
 		parent := slices.Min(slices.Collect(maps.Keys(m.notifying)))
 		how := m.notifying[parent]
-		for _, t := range m.sorted(func(t *Task) bool { return t.pending[parent] }, byID) {
+		for _, t := range m.all.sorted(func(t *Task) bool { return t.pending[parent] }, byID) {
 			hopeless := how != Succeeded && !t.afterRun
 			if (hopeless || len(t.pending) == 1) && !m.mayContinue(t.ID) {
 				return

@@ -32,7 +32,7 @@ func (m *Table) checkStart(s *session, t *Task) {
 	}
 	q := m.queues[t.Queue]
 	running, ofKey := 0, 0
-	for _, o := range m.all {
+	for _, o := range m.live {
 		if o.held() && o.Of == 0 && o.Queue == t.Queue {
 			running++
 			if t.Key != "" && o.Key == t.Key {
@@ -134,7 +134,7 @@ func (m *Table) checkVersion(t *Task) {
 	if newest := m.past.versions[t.Unique]; newest > t.version {
 		breach("S28", "task %d starts with version %d of key %q after version %d", t.ID, t.version, t.Unique, newest)
 	}
-	for _, o := range m.all {
+	for _, o := range m.live {
 		if o.Unique == t.Unique && o.version != 0 && o.version < t.version && o.held() {
 			breach("S28", "task %d starts while task %d runs an older version of key %q", t.ID, o.ID, t.Unique)
 		}
@@ -145,7 +145,7 @@ func (m *Table) checkVersion(t *Task) {
 // checkUniqueKeys: of the tasks with one unique key, at most one waits for its first start (S20).
 func (m *Table) checkUniqueKeys() {
 	waiting := make(map[string]uint64)
-	for _, t := range m.all {
+	for _, t := range m.live {
 		if t.Unique == "" || t.Terminal() || t.started || t.ReplacedBy != 0 {
 			continue
 		}

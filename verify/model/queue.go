@@ -83,7 +83,7 @@ type usage map[[2]string]int
 
 func (m *Table) usage() usage {
 	u := make(usage)
-	for _, t := range m.all {
+	for _, t := range m.live {
 		if t.held() && t.Of == 0 {
 			u[[2]string{t.Queue}]++
 			if t.Key != "" {

@@ -5,24 +5,65 @@ import (
 	"slices"
 )
 
+// byIDs is a list of tasks in ascending order of their ids.
+type byIDs []*Task
+
+func (l *byIDs) put(t *Task) {
+	if i, found := l.position(t.ID); found {
+		(*l)[i] = t
+	} else {
+		*l = slices.Insert(*l, i, t)
+	}
+}
+
+func (l *byIDs) remove(id uint64) {
+	if i, found := l.position(id); found {
+		*l = slices.Delete(*l, i, i+1)
+	}
+}
+
+func (l *byIDs) position(id uint64) (int, bool) {
+	return slices.BinarySearchFunc(*l, id, func(t *Task, id uint64) int { return cmp.Compare(t.ID, id) })
+}
+
+// sorted returns the tasks that match, in an order of its own.
+func (l *byIDs) sorted(match func(*Task) bool, less func(a, b *Task) int) []*Task {
+	var found []*Task
+	for _, t := range *l {
+		if match(t) {
+			found = append(found, t)
+		}
+	}
+	slices.SortFunc(found, less)
+	return found
+}
+
 // put adds a task's record, or replaces the record with its id.
 func (m *Table) put(t *Task) {
 	m.tasks[t.ID] = t
-	if i, found := m.position(t.ID); found {
-		m.all[i] = t
-	} else {
-		m.all = slices.Insert(m.all, i, t)
-	}
+	m.all.put(t)
+	m.live.put(t)
 }
 
-// remove deletes a task's record. A loop over m.all must not call it.
+// remove deletes a task's record. A loop over m.all or m.live must not call it.
 func (m *Table) remove(id uint64) {
 	delete(m.tasks, id)
-	if i, found := m.position(id); found {
-		m.all = slices.Delete(m.all, i, i+1)
+	m.all.remove(id)
+	m.live.remove(id)
+}
+
+// touch notes that an entry changes the task. It may be retried, so it is live again.
+func (m *Table) touch(t *Task) {
+	m.touched[t.ID] = true
+	if m.tasks[t.ID] == t {
+		m.live.put(t)
 	}
 }
 
-func (m *Table) position(id uint64) (int, bool) {
-	return slices.BinarySearchFunc(m.all, id, func(t *Task, id uint64) int { return cmp.Compare(t.ID, id) })
+// pruneLive takes the tasks out of m.live that can neither run, nor block a key, nor have targets. Most records of a
+// long history are such, and to search them in every entry would take longer than the run itself.
+func (m *Table) pruneLive() {
+	m.live = slices.DeleteFunc(m.live, func(t *Task) bool {
+		return (t.State == Succeeded || t.State == Cancelled) && t.broadcast == nil
+	})
 }

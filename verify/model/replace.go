@@ -76,7 +76,7 @@ func (m *Table) heldKey(s *fsmpb.TaskSpec, becomes map[string]*fsmpb.TaskSpec, a
 // versions are marked; those that go on are waited for, and the other unfinished ones are cancelled.
 func (m *Table) debounce(s *fsmpb.TaskSpec) (outcome string, id uint64) {
 	holder := m.holder(s.GetUniqueKey())
-	older := m.sorted(func(t *Task) bool {
+	older := m.all.sorted(func(t *Task) bool {
 		return t.Unique == s.GetUniqueKey() && t != holder && t.State != Succeeded && m.givesWay(t) &&
 			(m.caller == nil || m.caller.Number == t.Maker || m.caller.may("operate", t.Queue))
 	}, byID)

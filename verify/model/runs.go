@@ -24,7 +24,7 @@ type finishedRun struct {
 }
 
 func (m *Table) unfinishedRuns(schedule string) []*Task {
-	return m.sorted(func(t *Task) bool { return t.Schedule == schedule && !t.Terminal() }, byID)
+	return m.all.sorted(func(t *Task) bool { return t.Schedule == schedule && !t.Terminal() }, byID)
 }
 
 // exclusive reports whether a schedule promises that its tasks do not overlap.
@@ -89,7 +89,7 @@ func (m *Table) tellSchedules() {
 // checkHeldRuns checks that no task waits for its turn unless another one has it (S30).
 func (m *Table) checkHeldRuns() {
 	waits, hasTurn := make(map[string]uint64), make(map[string]bool)
-	for _, t := range m.all {
+	for _, t := range m.live {
 		switch {
 		case t.Schedule == "" || t.Terminal():
 		case t.heldBack:

@@ -40,7 +40,7 @@ func (m *Table) sessionOf(name string) *session {
 
 // holding returns the tasks that a session holds, by fence.
 func (m *Table) holding(s *session) []*Task {
-	return m.sorted(func(t *Task) bool { return t.held() && t.Session == s.id }, byFence)
+	return m.live.sorted(func(t *Task) bool { return t.held() && t.Session == s.id }, byFence)
 }
 
 // open registers a worker process, or attaches it again.

@@ -39,7 +39,8 @@ type Table struct {
 	lastTask, lastFence, lastSession, lastVersion, lastBatch, lastSweep, lastToken uint64
 
 	tasks    map[uint64]*Task
-	all      []*Task // the same tasks by ascending id: scanning a slice is much faster than scanning a map
+	all      byIDs // the same tasks: scanning a slice is much faster than scanning a map
+	live     byIDs // those that are unfinished, dead or broadcasts, or that this entry has changed
 	queues   map[string]*queue
 	sessions map[uint64]*session
 	workers  map[string]*Worker
@@ -180,6 +181,7 @@ func (m *Table) Apply(index, term uint64, entry []byte) (done *Applied, err erro
 	}
 	m.advanceBroadcasts()
 	m.passOn()
+	m.pruneLive()
 	m.noteIdle()
 	m.checkAmounts()
 	m.checkUniqueKeys()
@@ -371,15 +373,3 @@ func (m *Table) Counts(name string) map[string]int64 {
 
 // Now returns the table's time.
 func (m *Table) Now() int64 { return m.now }
-
-// sorted returns the tasks that match, in an order of its own.
-func (m *Table) sorted(match func(*Task) bool, less func(a, b *Task) int) []*Task {
-	var found []*Task
-	for _, t := range m.all {
-		if match(t) {
-			found = append(found, t)
-		}
-	}
-	slices.SortFunc(found, less)
-	return found
-}

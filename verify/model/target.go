@@ -34,7 +34,7 @@ func (m *Table) join(s *session) {
 		return b != nil && b.spec.GetLate() && (t.State == Running || t.State == Succeeded) && t.Until > m.now &&
 			s.has(b.spec.GetSelector()) && s.can.runs(t) && m.mayReceive(s, t) && !b.targetsTrimmed() && !m.hasTarget(t, s.worker)
 	}
-	for _, t := range m.sorted(waits, func(a, b *Task) int { return cmp.Or(cmp.Compare(a.Until, b.Until), byID(a, b)) }) {
+	for _, t := range m.all.sorted(waits, func(a, b *Task) int { return cmp.Or(cmp.Compare(a.Until, b.Until), byID(a, b)) }) {
 		m.addTarget(t, s.worker)
 	}
 }
@@ -63,7 +63,7 @@ func (m *Table) startTarget(s *session) []Grant {
 
 // nextTarget returns the worker's next target: by priority, without ageing, then by place.
 func (m *Table) nextTarget(s *session) (next *Task) {
-	for _, t := range m.all {
+	for _, t := range m.live {
 		if t.held() && t.Session == s.id && (t.Of != 0 || t.Alone) {
 			return nil
 		}

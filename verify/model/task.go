@@ -157,9 +157,6 @@ func (t *Task) clearAttempt() {
 	t.SelfFence = false
 }
 
-// touch notes that an entry has changed the task.
-func (m *Table) touch(t *Task) { m.touched[t.ID] = true }
-
 // finish ends the task's generation.
 func (m *Table) finish(t *Task, state, reason string) {
 	m.touch(t)

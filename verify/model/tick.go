@@ -228,7 +228,7 @@ func (m *Table) tickOnce(c *fsmpb.Tick) {
 
 // nextDue returns the task whose time has passed first.
 func (m *Table) nextDue(spareBefore int64) (first *Task) {
-	for _, t := range m.all {
+	for _, t := range m.live {
 		at := t.due()
 		if at == 0 || at > m.now || t.State == Running && at <= spareBefore {
 			continue

@@ -68,7 +68,7 @@ func (m *Table) keyTurn(t *Task) moment {
 func (m *Table) settleTurns(q *queue) {
 	waiting := make(map[int32]map[string]bool)
 	firsts := m.firstTasks()
-	for _, t := range m.all {
+	for _, t := range m.live {
 		if t.Queue == q.name && t.State == Ready && t.Of == 0 && !m.waitsBehind(t, firsts) {
 			if waiting[t.Priority] == nil {
 				waiting[t.Priority] = make(map[string]bool)
@@ -118,7 +118,7 @@ func (m *Table) takeTurn(s *session, t *Task, beside func(*Task) bool) {
 func (m *Table) checkTurns(s *session, k *keyTurns, t *Task, beside func(*Task) bool) {
 	q, running, firsts := m.queues[t.Queue], m.usage(), m.firstTasks()
 	could := map[string]bool{t.Key: true}
-	for _, o := range m.all {
+	for _, o := range m.live {
 		if o.Queue == t.Queue && o.Priority == t.Priority && o.State == Ready && o.Of == 0 && beside(o) && !could[o.Key] && !m.waitsBehind(o, firsts) {
 			could[o.Key] = m.fits(s, o, running)
 		}

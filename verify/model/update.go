@@ -30,7 +30,7 @@ func (m *Table) updateTasks(c *fsmpb.Update) Result {
 
 // sweepChanging updates or retries the tasks that match at its log index, by id.
 func (m *Table) sweepChanging(c *fsmpb.Sweep) Result {
-	meant := m.sorted(func(t *Task) bool { return m.matches(t, c.GetWhat()) }, byID)
+	meant := m.all.sorted(func(t *Task) bool { return m.matches(t, c.GetWhat()) }, byID)
 	m.lastSweep++
 	s := &Sweep{ID: m.lastSweep, Started: m.now, Matched: uint64(len(meant))}
 	m.sweeps = append(m.sweeps, s)
