@@ -14,6 +14,7 @@ type broadcast struct {
 	spec     *fsmpb.BroadcastSpec
 	patience int64    // from the opening to the deadline
 	audience []string // pinned; they become targets at the end of entries
+	targeted bool     // it has had a target, so a search for its targets can find some
 	gone     [2]int   // targets whose records retention has removed: acked, and not
 
 	// What is being done to all targets, one after the other at the end of entries.
@@ -95,6 +96,9 @@ func (m *Table) targetsOf(id uint64) []*Task {
 
 // answers recounts the targets of a broadcast, and how those ended that have.
 func (m *Table) answers(t *Task) (targets, acked, failed int) {
+	if !t.broadcast.targeted {
+		return 0, 0, 0
+	}
 	acked, failed = t.broadcast.gone[0], t.broadcast.gone[1]
 	targets = acked + failed
 	for _, o := range m.all {

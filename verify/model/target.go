@@ -14,6 +14,7 @@ import (
 func (m *Table) addTarget(t *Task, worker string) {
 	m.lastTask++
 	m.touch(t)
+	t.broadcast.targeted = true
 	target := &Task{
 		ID: m.lastTask, Generation: 1, State: Ready, Of: t.ID, For: worker, Until: t.Until,
 		Queue: t.Queue, Kind: t.Kind, ContentType: t.ContentType, Payload: t.Payload, Program: t.Program, Maker: t.Maker, Priority: t.Priority, Timeout: t.Timeout, MaxAttempts: t.MaxAttempts,
