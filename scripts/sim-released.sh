@@ -17,6 +17,7 @@ export GOGC=400
 for pair in released:current current:released; do
 	writer=${pair%:*} reader=${pair#*:}
 	echo "sim-released: $seeds seeds from $first at level $level, written by the $writer version and applied by the $reader one"
-	"$scratch/$writer" -test.run FrozenSeeds -dir "$scratch/$writer-seeds" -freeze -level "$level" -first "$first" -seeds "$seeds"
+	"$scratch/$writer" -test.run FrozenSeeds -dir "$scratch/$writer-seeds" -freeze -level "$level" -first "$first" -seeds "$seeds" \
+		"-released=$([[ $writer == released ]] && echo true || echo false)"
 	"$scratch/$reader" -test.run FrozenSeeds -dir "$scratch/$writer-seeds"
 done

@@ -177,16 +177,18 @@ func (k *bulkOperation) drop(id uint64) {
 }
 
 // cancelReached cancels at once the tasks that a command found while it looked for tasks to start, or
-// to replace, and that a bulk operation is still to cancel; expired ones expire.
-func (m *Table) cancelReached() {
+// to replace, and that a bulk operation is still to cancel; expired ones expire. Only a replacing
+// submit, whose tasks are given, can find one that waits for its parents.
+func (m *Table) cancelReached(submitted ...*fsmpb.TaskSpec) {
 	for _, k := range slices.Backward(m.bulkOps) {
 		for _, id := range k.left {
 			t := m.tasks[id]
 			if t == nil || t.State != Ready && t.State != Scheduled || k.action != cancels || !k.has(id) || m.reached == nil || !m.reached(m.command, id) {
 				continue
 			}
-			if slices.ContainsFunc(t.parents, func(parent uint64) bool { return t.pending[parent] && m.notifying[parent] != "" }) {
-				continue // it has changed because it was notified of its parent's end, after the command
+			named := slices.ContainsFunc(submitted, func(s *fsmpb.TaskSpec) bool { return replaces(s) && t.Unique != "" && s.GetUniqueKey() == t.Unique })
+			if slices.ContainsFunc(t.parents, func(parent uint64) bool { return t.pending[parent] && (!named || m.notifying[parent] != "") }) {
+				continue // it has changed because it was notified of an ancestor's end, after the command
 			}
 			if at := t.unstartedBy(); at != 0 && at <= m.now {
 				m.expire(t)

@@ -23,6 +23,7 @@ var (
 	frozenDir   = flag.String("dir", "", "where the recorded seeds are (default testdata/vN)")
 	frozenFirst = flag.Uint64("first", 1, "with -freeze: the first seed")
 	frozenSeeds = flag.Int("seeds", 48, "with -freeze: how many seeds")
+	released    = flag.Bool("released", false, "with -freeze: a seed that fails is recorded up to its failure, since a release's model cannot be fixed")
 	frozenLevel = flag.Uint("level", fsm.Level, "with -freeze: the feature level that the seeds must reach, and at which they end")
 )
 
@@ -150,7 +151,7 @@ func freezeSeeds(t *testing.T) {
 			continue
 		}
 		r.env.trace = r
-		if r.env.play(); r.atLevel < frozenEvery {
+		if playNamed(t, r.env, seed); r.atLevel < frozenEvery {
 			continue
 		}
 		f := &frozenSeed{Level: uint16(*frozenLevel), Entries: r.entries}
@@ -163,6 +164,21 @@ func freezeSeeds(t *testing.T) {
 		}
 		left--
 	}
+}
+
+// playNamed plays a seed, and names it if it fails.
+func playNamed(t *testing.T, env *simEnv, seed uint64) {
+	t.Helper()
+	defer func() {
+		switch p := recover(); {
+		case p == nil:
+		case *released:
+			fmt.Printf("seed %d ends early in the release's own simulator: %v\n", seed, p)
+		default:
+			t.Fatalf("%v; again: go run ./verify/sim/simulate -seed %d", p, seed)
+		}
+	}()
+	env.play()
 }
 
 func readSeed(t *testing.T, file string) (f frozenSeed) {

@@ -14,6 +14,18 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
+// TestSeedsThatDisagreed plays the seeds in which the model once differed from the state machine.
+func TestSeedsThatDisagreed(t *testing.T) {
+	for what, seed := range map[string]uint64{
+		"a retry in a batch whose results are released":         2275321140,
+		"a poll beside the grandchildren of a cancelled parent": 669127350,
+	} {
+		if r := Run(seed, nil); r.Err != nil {
+			t.Errorf("%s: seed %d after %d entries: %v", what, seed, r.Entries, r.Err)
+		}
+	}
+}
+
 // TestReplay: a seed is one run, entry by entry.
 func TestReplay(t *testing.T) {
 	var first, second strings.Builder
