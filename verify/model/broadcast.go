@@ -131,7 +131,7 @@ func (m *Table) advanceBroadcasts() {
 			b.left = append([]uint64{}, idsOf(m.targetsOf(t.ID))...)
 		}
 		for len(b.left) > 0 && b.hasWork() && !m.cut {
-			if target := m.tasks[b.left[0]]; target.Terminal() == b.cancelling || target.State == Succeeded || m.mayContinue(target.ID) {
+			if target := m.tasks[b.left[0]]; !b.changesState(target) || m.mayContinue(target.ID) {
 				b.left = b.left[1:]
 				m.advanceTarget(t, target)
 			}
@@ -141,6 +141,14 @@ func (m *Table) advanceBroadcasts() {
 			m.decide(t)
 		}
 	}
+}
+
+// changesState reports whether the action on all targets has yet to cancel or retry this one.
+func (b *broadcast) changesState(target *Task) bool {
+	if b.cancelling {
+		return !target.Terminal() && !target.stopsForGood()
+	}
+	return target.State == Dead || target.State == Cancelled
 }
 
 // setAction sets what is to be done to all targets.

@@ -128,6 +128,9 @@ func (t *Task) held() bool {
 	return (t.State == Running || t.State == Stopping) && t.broadcast == nil
 }
 
+// stopsForGood reports whether the task was cancelled while it ran, and its worker has not stopped yet.
+func (t *Task) stopsForGood() bool { return t.State == Stopping && t.Stop == "cancelled" }
+
 func (t *Task) idle() bool { return t.State == Scheduled || t.State == Ready }
 
 // isWorkflow reports whether a handler of the task has recorded steps, or waits for one.

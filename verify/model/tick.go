@@ -53,7 +53,7 @@ func (m *Table) cancelOne(id uint64, reason string) string {
 	switch {
 	case t == nil:
 		return m.absent(id)
-	case t.State == Cancelled, t.State == Stopping && t.Stop == "cancelled":
+	case t.State == Cancelled, t.stopsForGood():
 		return "DUPLICATE"
 	case t.Terminal():
 		return "ALREADY_TERMINAL"

@@ -136,7 +136,7 @@ func (m *Table) stillApplies(k *bulkOperation, id uint64) bool {
 	case k.kind == ofDead:
 		return t.State == Dead && m.retryOutcome(t) == "ACCEPTED" && m.wanted(t) && m.unsuccessfulParent(t) == 0
 	}
-	return !t.Terminal() && !(t.State == Stopping && t.Stop == "cancelled")
+	return !t.Terminal() && !t.stopsForGood()
 }
 
 func (m *Table) turn(k *bulkOperation, id uint64) {

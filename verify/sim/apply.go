@@ -33,7 +33,9 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 	if err != nil {
 		failf("model: %v", err)
 	}
-	env.compare(done, want)
+	if !env.comparesLater {
+		env.compare(done, want)
+	}
 	env.follower.log = append(env.follower.log, record{env.index, env.leader.term, data})
 	env.restoreAndFollow()
 	if done.NotLeader {

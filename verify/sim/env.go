@@ -29,7 +29,8 @@ type simEnv struct {
 
 	options map[uint64][]string // task → the fields that its submit has set
 
-	bulkRetried bool // there was a bulk retry of thousands
+	bulkRetried   bool // there was a bulk retry of thousands
+	comparesLater bool // the table is not compared with the model after each entry: see age
 
 	table    *fsm.Machine
 	model    *model.Table

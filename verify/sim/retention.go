@@ -27,10 +27,15 @@ func (env *simEnv) age() {
 	tick := &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}}
 	for _, d := range []int64{11 * minute, 25 * hour, 15 * 24 * hour, 15 * 24 * hour} {
 		env.leader.base += d
+		// Forgetting a worker takes a part of a tick, and has no event. With thousands, the model cannot tell where
+		// a tick stops, so it is compared when all are done.
+		env.comparesLater = len(env.model.Workers()) >= fsm.MaxTransitions/2
 		for due := env.table.NextDue(); due != 0 && due <= env.tableTime(); due = env.table.NextDue() {
 			env.commit(fsm.Header{Level: 1, Term: env.leader.term, Now: env.tableTime()}, []proposal{{tick, nil}}, false)
 		}
+		env.comparesLater = false
 		env.compareAll()
+		env.compareBatches()
 	}
 	for t := range env.table.TasksBefore(0) {
 		if q := env.table.Queue(t.Queue); fsm.Ordering(q.Settings.GetOrdered()) == fsm.OrderedStrictly && t.State == fsm.Dead {

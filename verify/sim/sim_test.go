@@ -19,6 +19,7 @@ func TestSeedsThatDisagreed(t *testing.T) {
 	for what, seed := range map[string]uint64{
 		"a retry in a batch whose results are released":         2275321140,
 		"a poll beside the grandchildren of a cancelled parent": 669127350,
+		"a tick that forgets thousands of workers":              700002250,
 	} {
 		if r := Run(seed, nil); r.Err != nil {
 			t.Errorf("%s: seed %d after %d entries: %v", what, seed, r.Entries, r.Err)
