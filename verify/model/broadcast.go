@@ -131,7 +131,7 @@ func (m *Table) advanceBroadcasts() {
 			b.left = append([]uint64{}, idsOf(m.targetsOf(t.ID))...)
 		}
 		for len(b.left) > 0 && b.hasWork() && !m.cut {
-			if target := m.tasks[b.left[0]]; !b.changesState(target) || m.mayContinue(target.ID) {
+			if target := m.tasks[b.left[0]]; !t.actsOn(target) || m.mayContinue(target.ID) {
 				b.left = b.left[1:]
 				m.advanceTarget(t, target)
 			}
@@ -143,12 +143,12 @@ func (m *Table) advanceBroadcasts() {
 	}
 }
 
-// changesState reports whether the action on all targets has yet to cancel or retry this one.
-func (b *broadcast) changesState(target *Task) bool {
-	if b.cancelling {
+// actsOn reports whether a broadcast's action on all targets has yet to change this one.
+func (t *Task) actsOn(target *Task) bool {
+	if t.broadcast.cancelling {
 		return !target.Terminal() && !target.stopsForGood()
 	}
-	return target.State == Dead || target.State == Cancelled
+	return target.State != Succeeded && (target.Terminal() || target.Until != t.Until)
 }
 
 // setAction sets what is to be done to all targets.

@@ -93,7 +93,7 @@ func (m *Table) submit(c *fsmpb.Submit) Result {
 		return m.submitBatch(c, r)
 	}
 	if slices.ContainsFunc(c.GetTasks(), replaces) {
-		m.cancelReached(c.GetTasks()...)
+		m.cancelReached()
 	}
 	entering := orderOf(c.GetTasks(), &r)
 	digests, becomes, added := make(map[string]uint64), make(map[string]*fsmpb.TaskSpec), make(loads)

@@ -73,7 +73,7 @@ type Table struct {
 	turns                 int               // changes of tasks that it could have left to the next entry
 	cut                   bool              // it has left the rest to the next entry
 	unfinishedBefore      bool              // earlier entries have left something
-	reached               func(command int, task uint64) bool
+	changes               func(command int, task uint64) (Change, bool)
 }
 
 // New returns the empty table.

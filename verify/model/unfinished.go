@@ -34,28 +34,48 @@ type bulkOperation struct {
 	batch  *Batch
 	sweep  *Sweep
 
-	dependents bool // of a retry: with those that were cancelled with them
+	dependents bool  // of a retry: with those that were cancelled with them
+	until      int64 // ofDead: a task that dies again after this time is no part of it
 
 	action uint32 // ofSweep: one of cancels, updates and retries
 	change *fsmpb.Change
 }
 
+// Change is how a command has changed a task.
+type Change struct {
+	Order   int  // of its first change among those of the entry
+	Stopped bool // it has finished or begun to stop, and not because a parent has failed
+}
+
 // Follow sets which tasks the commands of the next entry have changed.
-func (m *Table) Follow(cameTo func(command int, task uint64) bool) { m.reached = cameTo }
+func (m *Table) Follow(changes func(command int, task uint64) (Change, bool)) { m.changes = changes }
+
+// changeOf returns how the present command has changed a task, if that is known.
+func (m *Table) changeOf(id uint64) (Change, bool) {
+	if m.changes == nil {
+		return Change{}, false
+	}
+	return m.changes(m.command, id)
+}
 
 // mayContinue reports whether the entry goes on to change a task. It may leave it to the next
 // entry if it has much to do.
 func (m *Table) mayContinue(id uint64) bool {
+	return m.mayContinueIf(id, func(Change) bool { return true })
+}
+
+// mayContinueIf is mayContinue for a task that something else may have changed in the same command.
+func (m *Table) mayContinueIf(id uint64, meant func(Change) bool) bool {
 	m.turns++
 	switch {
 	case !m.unfinishedBefore && len(m.touched) < turnsBeforeStop:
 		return true
-	case m.reached == nil && len(m.touched) >= turnsUnobserved:
+	case m.changes == nil && len(m.touched) >= turnsUnobserved:
 		panic(unmodelled("what one entry cuts off"))
-	case m.reached == nil:
+	case m.changes == nil:
 		return true
 	}
-	if m.turns > maxTurns || !m.reached(m.command, id) {
+	if c, changed := m.changeOf(id); m.turns > maxTurns || !changed || !meant(c) {
 		m.cut = true
 	}
 	return !m.cut
@@ -109,7 +129,7 @@ func (m *Table) advance(which func(*bulkOperation) bool) {
 			continue
 		}
 		for len(k.left) > 0 && !m.cut {
-			if id := k.left[0]; !m.stillApplies(k, id) || m.mayContinue(id) {
+			if id := k.left[0]; !m.stillApplies(k, id) || m.mayContinueIf(id, k.couldMake) {
 				k.left = k.left[1:]
 				m.turn(k, id)
 			}
@@ -120,6 +140,12 @@ func (m *Table) advance(which func(*bulkOperation) bool) {
 		m.bulkOps = slices.DeleteFunc(m.bulkOps, func(o *bulkOperation) bool { return o == k })
 		m.endSweep(k.sweep)
 	}
+}
+
+// couldMake reports whether a change can be the operation's own. Dependents learn of the ends of their parents
+// after the command, with what is left of the entry.
+func (k *bulkOperation) couldMake(c Change) bool {
+	return c.Stopped || k.kind == ofDead || k.action != cancels
 }
 
 // stillApplies reports whether a bulk operation still has to change a task: not if it has ended by
@@ -134,7 +160,7 @@ func (m *Table) stillApplies(k *bulkOperation, id uint64) bool {
 	case k.action == retries:
 		return m.retryOutcomeWith(t, k.change) == "ACCEPTED" && m.wanted(t) && m.unsuccessfulParent(t) == 0
 	case k.kind == ofDead:
-		return t.State == Dead && m.retryOutcome(t) == "ACCEPTED" && m.wanted(t) && m.unsuccessfulParent(t) == 0
+		return t.State == Dead && t.Finished <= k.until && m.retryOutcome(t) == "ACCEPTED" && m.wanted(t) && m.unsuccessfulParent(t) == 0
 	}
 	return !t.Terminal() && !t.stopsForGood()
 }
@@ -177,26 +203,37 @@ func (k *bulkOperation) drop(id uint64) {
 }
 
 // cancelReached cancels at once the tasks that a command found while it looked for tasks to start, or
-// to replace, and that a bulk operation is still to cancel; expired ones expire. Only a replacing
-// submit, whose tasks are given, can find one that waits for its parents.
-func (m *Table) cancelReached(submitted ...*fsmpb.TaskSpec) {
+// to replace, and that a bulk operation is still to cancel; expired ones expire. It keeps their order,
+// which decides the ids of their follow-ups.
+func (m *Table) cancelReached() {
+	type found struct {
+		k     *bulkOperation
+		id    uint64
+		order int
+	}
+	var all []found
 	for _, k := range slices.Backward(m.bulkOps) {
 		for _, id := range k.left {
-			t := m.tasks[id]
-			if t == nil || t.State != Ready && t.State != Scheduled || k.action != cancels || !k.has(id) || m.reached == nil || !m.reached(m.command, id) {
-				continue
+			if c, changed := m.changeOf(id); changed && k.action == cancels && c.Stopped {
+				all = append(all, found{k, id, c.Order})
 			}
-			named := slices.ContainsFunc(submitted, func(s *fsmpb.TaskSpec) bool { return replaces(s) && t.Unique != "" && s.GetUniqueKey() == t.Unique })
-			if slices.ContainsFunc(t.parents, func(parent uint64) bool { return t.pending[parent] && (!named || m.notifying[parent] != "") }) {
-				continue // it has changed because it was notified of an ancestor's end, after the command
-			}
-			if at := t.unstartedBy(); at != 0 && at <= m.now {
-				m.expire(t)
-				continue
-			}
-			k.drop(id)
-			m.turn(k, id)
 		}
+	}
+	slices.SortStableFunc(all, func(a, b found) int { return cmp.Compare(a.order, b.order) })
+	for _, f := range all {
+		t := m.tasks[f.id]
+		if t == nil || !t.idle() || !f.k.has(t.ID) {
+			continue
+		}
+		if slices.ContainsFunc(t.parents, func(parent uint64) bool { return t.pending[parent] && m.notifying[parent] != "" }) {
+			continue // it has changed because it was notified of its parent's end, after the command
+		}
+		if at := t.unstartedBy(); at != 0 && at <= m.now {
+			m.expire(t)
+			continue
+		}
+		f.k.drop(t.ID)
+		m.turn(f.k, t.ID)
 	}
 }
 

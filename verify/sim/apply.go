@@ -28,7 +28,7 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 	env.index++
 	env.traceEntry(h, batch)
 	done := env.table.Apply(env.index, env.leader.term, decoded)
-	env.model.Follow(changedTasks(done.Events))
+	env.model.Follow(env.changes(done.Events))
 	want, err := env.model.Apply(env.index, env.leader.term, data)
 	if err != nil {
 		failf("model: %v", err)
@@ -53,25 +53,38 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 	env.publish(done.Events)
 }
 
-// changedTasks returns a function that reports which tasks a command has changed. The model asks
+// changes returns a function that reports how a command has changed a task. The model asks
 // only where an entry may stop.
-func changedTasks(events []fsm.Event) func(command int, task uint64) bool {
+func (env *simEnv) changes(events []fsm.Event) func(command int, task uint64) (model.Change, bool) {
 	type turn struct {
 		command int
 		task    uint64
 	}
-	var turns map[turn]bool
-	return func(command int, task uint64) bool {
+	var turns map[turn]model.Change
+	return func(command int, task uint64) (model.Change, bool) {
 		if turns == nil {
-			turns = make(map[turn]bool)
-			for _, e := range events {
+			turns = make(map[turn]model.Change)
+			for i, e := range slices.Backward(events) {
 				if e.Task != nil {
-					turns[turn{int(e.Command), e.Task.ID}] = true
+					at := turn{int(e.Command), e.Task.ID}
+					stopped := e.Kind == fsm.TaskStopping || e.Kind == fsm.TaskFinished && e.Task.Reason != fsm.ReasonParent
+					turns[at] = model.Change{Order: i, Stopped: stopped || turns[at].Stopped}
 				}
 			}
 		}
-		return turns[turn{command, task}]
+		c, changed := turns[turn{command, task}]
+		return c, changed || env.hasNewDeadline(task)
 	}
+}
+
+// hasNewDeadline reports whether a target has a later deadline than the model knows. That change has no event.
+func (env *simEnv) hasNewDeadline(id uint64) bool {
+	t, _ := env.table.Task(id)
+	if t == nil || t.Extras == nil || t.Extras.Target == nil {
+		return false
+	}
+	known, _ := env.model.Task(id)
+	return known.ID != 0 && t.Extras.Target.Until != known.Until
 }
 
 // publish sends the workers the events that concern them.

@@ -17,9 +17,14 @@ func TestSeeds(t *testing.T) {
 // TestSeedsThatDisagreed plays the seeds in which the model once differed from the state machine.
 func TestSeedsThatDisagreed(t *testing.T) {
 	for what, seed := range map[string]uint64{
-		"a retry in a batch whose results are released":         2275321140,
-		"a poll beside the grandchildren of a cancelled parent": 669127350,
-		"a tick that forgets thousands of workers":              700002250,
+		"a retry in a batch whose results are released":           2275321140,
+		"a poll beside the grandchildren of a cancelled parent":   669127350,
+		"a tick that forgets thousands of workers":                700002250,
+		"a retry that extends the deadlines of many targets":      700007050,
+		"an assignment that finds expired tasks with follow-ups":  700008150,
+		"a task that dies again during a bulk retry":              700008550,
+		"dependents that a cancelled batch has not reached":       700009150,
+		"dependents that become ready during a bulk cancellation": 700011450,
 	} {
 		if r := Run(seed, nil); r.Err != nil {
 			t.Errorf("%s: seed %d after %d entries: %v", what, seed, r.Entries, r.Err)
