@@ -53,7 +53,7 @@ func (m *Table) startTasks(s *session, n int) []Grant {
 		if t == nil {
 			break
 		}
-		if !m.mayContinue(t.ID) {
+		if !m.mayContinueIf(t.ID, Change.startedOrExpired) {
 			break
 		}
 		if by := t.unstartedBy(); by != 0 && by <= m.now { // due, only not yet ticked

@@ -131,7 +131,7 @@ func (m *Table) advanceBroadcasts() {
 			b.left = append([]uint64{}, idsOf(m.targetsOf(t.ID))...)
 		}
 		for len(b.left) > 0 && b.hasWork() && !m.cut {
-			if target := m.tasks[b.left[0]]; !t.actsOn(target) || m.mayContinue(target.ID) {
+			if target := m.tasks[b.left[0]]; !t.actsOn(target) || m.mayContinueIf(target.ID, b.changeOf(target)) {
 				b.left = b.left[1:]
 				m.advanceTarget(t, target)
 			}
@@ -149,6 +149,17 @@ func (t *Task) actsOn(target *Task) bool {
 		return !target.Terminal() && !target.stopsForGood()
 	}
 	return target.State != Succeeded && (target.Terminal() || target.Until != t.Until)
+}
+
+// changeOf returns how to recognize what the action does to a target.
+func (b *broadcast) changeOf(target *Task) func(Change) bool {
+	switch {
+	case b.cancelling:
+		return Change.stopped
+	case target.Terminal():
+		return target.wasRetried
+	}
+	return anyChange
 }
 
 // setAction sets what is to be done to all targets.

@@ -64,7 +64,7 @@ func (m *Table) continueDependents() {
 			continue
 		}
 		if m.unsuccessfulParent(t) == 0 && m.retryOutcome(t) == "ACCEPTED" {
-			if !m.mayContinue(t.ID) {
+			if !m.mayContinueIf(t.ID, t.wasRetried) {
 				return
 			}
 			m.retryTask(t, false)

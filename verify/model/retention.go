@@ -155,7 +155,7 @@ func (m *Table) evict(t *Task, most int) bool {
 			t = targets[len(targets)-1]
 		}
 	}
-	if most > trimmedPerEnd && !m.mayContinue(t.ID) {
+	if most > trimmedPerEnd && !m.mayContinueIf(t.ID, Change.removed) {
 		return false
 	}
 	m.drop(t)

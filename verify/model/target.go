@@ -50,7 +50,7 @@ func (m *Table) hasTarget(t *Task, worker string) bool {
 // only one at a time and not beside a task that runs alone.
 func (m *Table) startTarget(s *session) []Grant {
 	for t := m.nextTarget(s); t != nil; t = m.nextTarget(s) {
-		if !m.mayContinue(t.ID) {
+		if !m.mayContinueIf(t.ID, Change.startedOrExpired) {
 			return nil
 		}
 		if t.Until > m.now {

@@ -41,46 +41,6 @@ type bulkOperation struct {
 	change *fsmpb.Change
 }
 
-// Change is how a command has changed a task.
-type Change struct {
-	Order   int  // of its first change among those of the entry
-	Stopped bool // it has finished or begun to stop, and not because a parent has failed
-}
-
-// Follow sets which tasks the commands of the next entry have changed.
-func (m *Table) Follow(changes func(command int, task uint64) (Change, bool)) { m.changes = changes }
-
-// changeOf returns how the present command has changed a task, if that is known.
-func (m *Table) changeOf(id uint64) (Change, bool) {
-	if m.changes == nil {
-		return Change{}, false
-	}
-	return m.changes(m.command, id)
-}
-
-// mayContinue reports whether the entry goes on to change a task. It may leave it to the next
-// entry if it has much to do.
-func (m *Table) mayContinue(id uint64) bool {
-	return m.mayContinueIf(id, func(Change) bool { return true })
-}
-
-// mayContinueIf is mayContinue for a task that something else may have changed in the same command.
-func (m *Table) mayContinueIf(id uint64, meant func(Change) bool) bool {
-	m.turns++
-	switch {
-	case !m.unfinishedBefore && len(m.touched) < turnsBeforeStop:
-		return true
-	case m.changes == nil && len(m.touched) >= turnsUnobserved:
-		panic(unmodelled("what one entry cuts off"))
-	case m.changes == nil:
-		return true
-	}
-	if c, changed := m.changeOf(id); m.turns > maxTurns || !changed || !meant(c) {
-		m.cut = true
-	}
-	return !m.cut
-}
-
 // addBulkOp starts a new bulk operation, after unfinished ones of its kind.
 func (m *Table) addBulkOp(k *bulkOperation) {
 	m.bulkOps = append(m.bulkOps, k)
@@ -129,7 +89,7 @@ func (m *Table) advance(which func(*bulkOperation) bool) {
 			continue
 		}
 		for len(k.left) > 0 && !m.cut {
-			if id := k.left[0]; !m.stillApplies(k, id) || m.mayContinueIf(id, k.couldMake) {
+			if id := k.left[0]; !m.stillApplies(k, id) || m.mayContinueIf(id, k.changeBy(m.tasks[id])) {
 				k.left = k.left[1:]
 				m.turn(k, id)
 			}
@@ -142,10 +102,16 @@ func (m *Table) advance(which func(*bulkOperation) bool) {
 	}
 }
 
-// couldMake reports whether a change can be the operation's own. Dependents learn of the ends of their parents
-// after the command, with what is left of the entry.
-func (k *bulkOperation) couldMake(c Change) bool {
-	return c.Stopped || k.kind == ofDead || k.action != cancels
+// changeBy returns how to recognize what a bulk operation does to a task. Dependents also change after a
+// command, when they learn of the ends of their parents.
+func (k *bulkOperation) changeBy(t *Task) func(Change) bool {
+	switch {
+	case k.kind == ofDead, k.action == retries:
+		return t.wasRetried
+	case k.action == updates:
+		return anyChange
+	}
+	return Change.stopped
 }
 
 // stillApplies reports whether a bulk operation still has to change a task: not if it has ended by

@@ -53,40 +53,6 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 	env.publish(done.Events)
 }
 
-// changes returns a function that reports how a command has changed a task. The model asks
-// only where an entry may stop.
-func (env *simEnv) changes(events []fsm.Event) func(command int, task uint64) (model.Change, bool) {
-	type turn struct {
-		command int
-		task    uint64
-	}
-	var turns map[turn]model.Change
-	return func(command int, task uint64) (model.Change, bool) {
-		if turns == nil {
-			turns = make(map[turn]model.Change)
-			for i, e := range slices.Backward(events) {
-				if e.Task != nil {
-					at := turn{int(e.Command), e.Task.ID}
-					stopped := e.Kind == fsm.TaskStopping || e.Kind == fsm.TaskFinished && e.Task.Reason != fsm.ReasonParent
-					turns[at] = model.Change{Order: i, Stopped: stopped || turns[at].Stopped}
-				}
-			}
-		}
-		c, changed := turns[turn{command, task}]
-		return c, changed || env.hasNewDeadline(task)
-	}
-}
-
-// hasNewDeadline reports whether a target has a later deadline than the model knows. That change has no event.
-func (env *simEnv) hasNewDeadline(id uint64) bool {
-	t, _ := env.table.Task(id)
-	if t == nil || t.Extras == nil || t.Extras.Target == nil {
-		return false
-	}
-	known, _ := env.model.Task(id)
-	return known.ID != 0 && t.Extras.Target.Until != known.Until
-}
-
 // publish sends the workers the events that concern them.
 func (env *simEnv) publish(events []fsm.Event) {
 	for _, e := range events {

@@ -25,6 +25,8 @@ func TestSeedsThatDisagreed(t *testing.T) {
 		"a task that dies again during a bulk retry":              700008550,
 		"dependents that a cancelled batch has not reached":       700009150,
 		"dependents that become ready during a bulk cancellation": 700011450,
+		"targets that expire while their broadcast is retried":    700012650,
+		"an assignment whose budget goes into cancellations":      700015350,
 	} {
 		if r := Run(seed, nil); r.Err != nil {
 			t.Errorf("%s: seed %d after %d entries: %v", what, seed, r.Entries, r.Err)

@@ -1,0 +1,56 @@
+package model
+
+// Where an entry stops is not promised (unfinished.go), so the model is told what each command has reached.
+
+// Change is how a command has changed a task.
+type Change struct {
+	Order            int  // of its first change among those of the entry
+	Stopped          bool // it has finished or begun to stop, and not because a parent has failed
+	Started, Removed bool
+
+	Generation uint32 // the last that it had
+}
+
+func anyChange(Change) bool    { return true }
+func (c Change) stopped() bool { return c.Stopped }
+func (c Change) removed() bool { return c.Removed }
+
+// startedOrExpired is what a search for tasks to start does to one that it finds.
+func (c Change) startedOrExpired() bool { return c.Started || c.Stopped }
+
+// wasRetried reports whether a change has begun the task's next generation.
+func (t *Task) wasRetried(c Change) bool { return c.Generation > t.Generation }
+
+// Follow sets which tasks the commands of the next entry have changed.
+func (m *Table) Follow(changes func(command int, task uint64) (Change, bool)) { m.changes = changes }
+
+// changeOf returns how the present command has changed a task, if that is known.
+func (m *Table) changeOf(id uint64) (Change, bool) {
+	if m.changes == nil {
+		return Change{}, false
+	}
+	return m.changes(m.command, id)
+}
+
+// mayContinue reports whether the entry goes on to change a task. It may leave it to the next
+// entry if it has much to do.
+func (m *Table) mayContinue(id uint64) bool {
+	return m.mayContinueIf(id, anyChange)
+}
+
+// mayContinueIf is mayContinue for a task that something else may have changed in the same command.
+func (m *Table) mayContinueIf(id uint64, meant func(Change) bool) bool {
+	m.turns++
+	switch {
+	case !m.unfinishedBefore && len(m.touched) < turnsBeforeStop:
+		return true
+	case m.changes == nil && len(m.touched) >= turnsUnobserved:
+		panic(unmodelled("what one entry cuts off"))
+	case m.changes == nil:
+		return true
+	}
+	if c, changed := m.changeOf(id); m.turns > maxTurns || !changed || !meant(c) {
+		m.cut = true
+	}
+	return !m.cut
+}
