@@ -84,8 +84,8 @@ func (m *Machine) continueUnfinished() {
 	m.continueSweeps()
 }
 
-// hasUnfinished reports whether earlier entries have left something unfinished.
-func (m *Machine) hasUnfinished() bool {
+// HasUnfinished reports whether earlier entries have left something unfinished.
+func (m *Machine) HasUnfinished() bool {
 	return m.ending.Len() > 0 || m.activeBroadcasts.Len() > 0 || m.activeBatches.Len() > 0 || m.endedParents.Len() > 0 || m.retriedParents.Len() > 0 || len(m.deadRetries)+len(m.activeSweeps) > 0
 }
 
@@ -145,7 +145,7 @@ func (m *Machine) NextDue() int64 { return m.NextDueSparing(0) }
 
 // NextDueSparing is NextDue for Ticks that spare the timeouts up to that time.
 func (m *Machine) NextDueSparing(before int64) int64 {
-	if m.hasUnfinished() || m.keepsTooMany(ordinaryRecord) || m.keepsTooMany(deadLetter) || m.keepsTooMany(deadDependent) || m.keepsTooMany(retryInput) {
+	if m.HasUnfinished() || m.keepsTooMany(ordinaryRecord) || m.keepsTooMany(deadLetter) || m.keepsTooMany(deadDependent) || m.keepsTooMany(retryInput) {
 		return m.now
 	}
 	next := int64(0)

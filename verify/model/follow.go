@@ -21,8 +21,11 @@ func (c Change) startedOrExpired() bool { return c.Started || c.Stopped }
 // wasRetried reports whether a change has begun the task's next generation.
 func (t *Task) wasRetried(c Change) bool { return c.Generation > t.Generation }
 
-// Follow sets which tasks the commands of the next entry have changed.
-func (m *Table) Follow(changes func(command int, task uint64) (Change, bool)) { m.changes = changes }
+// Follow sets which tasks the commands of the next entry have changed. busy says that work was left before or
+// after it. The model may have none: to pass over thousands of finished tasks takes an entry, too.
+func (m *Table) Follow(changes func(command int, task uint64) (Change, bool), busy bool) {
+	m.changes, m.unfinishedBefore = changes, m.unfinishedBefore || busy
+}
 
 // changeOf returns how the present command has changed a task, if that is known.
 func (m *Table) changeOf(id uint64) (Change, bool) {

@@ -27,8 +27,9 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 	}
 	env.index++
 	env.traceEntry(h, batch)
+	busy := env.table.HasUnfinished()
 	done := env.table.Apply(env.index, env.leader.term, decoded)
-	env.model.Follow(env.changes(done.Events))
+	env.model.Follow(env.changes(done.Events), busy || env.table.HasUnfinished())
 	want, err := env.model.Apply(env.index, env.leader.term, data)
 	if err != nil {
 		failf("model: %v", err)

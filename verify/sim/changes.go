@@ -31,16 +31,22 @@ func (env *simEnv) changes(events []fsm.Event) func(command int, task uint64) (m
 			}
 		}
 		c, changed := turns[turn{command, task}]
-		return c, changed || env.hasNewDeadline(task)
+		return c, changed || env.changedSilently(task)
 	}
 }
 
-// hasNewDeadline reports whether a target has a later deadline than the model knows. That change has no event.
-func (env *simEnv) hasNewDeadline(id uint64) bool {
+// changedSilently reports whether a task has had a change without an event that the model does not have yet: a
+// target has a new deadline, or a delayed task no longer waits for its parents.
+func (env *simEnv) changedSilently(id uint64) bool {
 	t, _ := env.table.Task(id)
-	if t == nil || t.Extras == nil || t.Extras.Target == nil {
-		return false
+	switch {
+	case t == nil || t.Extras == nil:
+	case t.Extras.Target != nil:
+		known, _ := env.model.Task(id)
+		return known.ID != 0 && t.Extras.Target.Until != known.Until
+	case t.State == fsm.Scheduled && len(t.Extras.After) > 0 && !t.Extras.Waiting:
+		known, _ := env.model.Task(id)
+		return known.Waiting
 	}
-	known, _ := env.model.Task(id)
-	return known.ID != 0 && t.Extras.Target.Until != known.Until
+	return false
 }
