@@ -37,6 +37,7 @@ type Schedule struct {
 	rule *Rule
 
 	exclusiveAfter uint64 // the last task from before its policy kept tasks apart
+	replacedUpTo   uint64 // its unfinished tasks up to this id are yet to be cancelled; 0: none
 }
 
 // Breach is a log entry that breaks an invariant, whatever the table does with it.
@@ -259,9 +260,8 @@ func (m *Table) launch(s *Schedule, times []int64, byHand, lineUp bool) (outcome
 		return outcome, []uint64{0}
 	}
 	if s.set.GetOverlap() == overlapOld && !lineUp {
-		for _, t := range open {
-			m.cancelOne(t.ID, "overlapped")
-		}
+		s.replacedUpTo = m.lastTask
+		m.cancelReplaced(s)
 	}
 	for _, at := range times {
 		spec := proto.CloneOf(s.set.GetTask())
@@ -288,6 +288,23 @@ func (m *Table) launch(s *Schedule, times []int64, byHand, lineUp bool) (outcome
 		m.admit(t)
 	}
 	return "ACCEPTED", ids
+}
+
+// cancelReplaced cancels the tasks that a newer one of the schedule replaces, as far as the entry goes.
+func (m *Table) cancelReplaced(s *Schedule) {
+	if s.replacedUpTo == 0 {
+		return
+	}
+	for _, t := range m.unfinishedRuns(s.set.GetSchedule()) {
+		if t.ID > s.replacedUpTo || t.stopsForGood() {
+			continue
+		}
+		if !m.mayContinueIf(t.ID, Change.stopped) {
+			return
+		}
+		m.cancelOne(t.ID, "overlapped")
+	}
+	s.replacedUpTo = 0
 }
 
 // forbidden reports whether a schedule's token could no longer submit its task. At level 4 a time then

@@ -217,6 +217,9 @@ func (m *Table) tickOnce(c *fsmpb.Tick) {
 			m.ready(t)
 		}
 	}
+	for _, name := range m.Schedules() {
+		m.cancelReplaced(m.schedules[name])
+	}
 	m.trimDue()
 	m.trimOverAll(len(m.tasks))
 	if !m.cut {

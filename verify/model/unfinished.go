@@ -50,13 +50,14 @@ func (m *Table) addBulkOp(k *bulkOperation) {
 	}
 }
 
-// continueUnfinished continues what earlier entries have left: records of batches, children of
-// ended tasks, bulk retries, sweeps.
+// continueUnfinished continues what earlier entries have left: batch by batch its records and its
+// cancellation, then children of ended tasks, bulk retries, sweeps.
 func (m *Table) continueUnfinished() {
 	for _, id := range m.Batches() {
-		m.makeTasks(m.batches[id])
+		b := m.batches[id]
+		m.makeTasks(b)
+		m.advance(func(k *bulkOperation) bool { return k.batch == b })
 	}
-	m.advance(func(k *bulkOperation) bool { return k.kind == ofBatch })
 	m.notifyChildren()
 	m.advance(func(k *bulkOperation) bool { return k.kind == ofDead })
 	m.continueDependents()
@@ -232,6 +233,11 @@ func (m *Table) remaining() (names []string) {
 			names = append(names, "retried targets")
 		default:
 			names = append(names, "an audience")
+		}
+	}
+	for _, s := range m.schedules {
+		if s.replacedUpTo != 0 {
+			names = append(names, "replaced tasks of a schedule")
 		}
 	}
 	if len(m.notifying) > 0 {

@@ -17,18 +17,20 @@ func TestSeeds(t *testing.T) {
 // TestSeedsThatDisagreed plays the seeds in which the model once differed from the state machine.
 func TestSeedsThatDisagreed(t *testing.T) {
 	for what, seed := range map[string]uint64{
-		"a retry in a batch whose results are released":              2275321140,
-		"a poll beside the grandchildren of a cancelled parent":      669127350,
-		"a tick that forgets thousands of workers":                   700002250,
-		"a retry that extends the deadlines of many targets":         700007050,
-		"an assignment that finds expired tasks with follow-ups":     700008150,
-		"a task that dies again during a bulk retry":                 700008550,
-		"dependents that a cancelled batch has not reached":          700009150,
-		"dependents that become ready during a bulk cancellation":    700011450,
-		"targets that expire while their broadcast is retried":       700012650,
-		"an assignment whose budget goes into cancellations":         700015350,
-		"a large batch that is cancelled when it is nearly finished": 700029750,
-		"a delayed task whose last parent finishes":                  700035550,
+		"a retry in a batch whose results are released":                 2275321140,
+		"a poll beside the grandchildren of a cancelled parent":         669127350,
+		"a tick that forgets thousands of workers":                      700002250,
+		"a retry that extends the deadlines of many targets":            700007050,
+		"an assignment that finds expired tasks with follow-ups":        700008150,
+		"a task that dies again during a bulk retry":                    700008550,
+		"dependents that a cancelled batch has not reached":             700009150,
+		"dependents that become ready during a bulk cancellation":       700011450,
+		"targets that expire while their broadcast is retried":          700012650,
+		"an assignment whose budget goes into cancellations":            700015350,
+		"a large batch that is cancelled when it is nearly finished":    700029750,
+		"a delayed task whose last parent finishes":                     700035550,
+		"a batch that gets its records while an older one is cancelled": 700055350,
+		"a schedule that replaces its task in a full entry":             700051850,
 	} {
 		if r := Run(seed, nil); r.Err != nil {
 			t.Errorf("%s: seed %d after %d entries: %v", what, seed, r.Entries, r.Err)
