@@ -160,6 +160,9 @@ func (s *Schedule) runSpec(jitter int64, backfill bool) *fsmpb.TaskSpec {
 // cancelOld cancels the older tasks of a schedule, for its overlap policy, within the entry's
 // budget; ticks do the rest. It records in s whether all is done.
 func (m *Machine) cancelOld(s *Schedule) {
+	if m.budget < 0 && m.atLevel(feature.ScheduleRuns) { // below that level, the tasks are then never cancelled
+		return
+	}
 	var ids []uint64
 	for id := range m.scheduleTasks[s.Name].from(0) {
 		if id >= s.cancelBelow || len(ids) > m.budget {
