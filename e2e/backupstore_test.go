@@ -141,10 +141,15 @@ func TestDisasterDrill(t *testing.T) {
 		c := newCluster(t, append(slices.Clone(flags), "--await-restore")...)
 		t.Logf("%s", snapshot(append([]string{"restore", "--masters", strings.Join(c.Addrs(), ",")}, args...)...))
 		restored := newClient(t, c.Addrs())
+		found := make(map[uint64]bool)
+		for task, err := range restored.List(ctx, "", client.WithLinearizable()) {
+			must(t, err)
+			found[task.GetId()] = true
+		}
 		n, _ := slices.BinarySearch(acknowledged, upTo)
 		for _, id := range append(slices.Clone(acknowledged[:n]), upTo) {
-			if _, err := restored.Get(ctx, id); err != nil {
-				t.Fatalf("task %d after the restore %v: %v", id, args, err)
+			if !found[id] {
+				t.Fatalf("task %d is missing after the restore %v", id, args)
 			}
 		}
 		return restored

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -162,23 +164,19 @@ func (l *load) failures() int {
 // was killed may have died between the completion and its line in the journal.
 func (l *load) check(t *testing.T, c *localcluster.Cluster, tally *localcluster.Tally, killed map[string]bool) {
 	t.Helper()
-	ctx := within(t, 2*time.Minute)
 	unwritten := make(map[uint64]bool)
-	for id, want := range l.want {
-		task, err := l.client.Wait(ctx, id)
-		if err != nil {
-			t.Fatalf("acknowledged task %d (S1): %v", id, err)
-		}
+	for id, task := range l.await(t) {
 		switch got, err := stdout(task); {
 		case err != nil:
 			t.Error(err)
-		case got != want:
-			t.Errorf("task %d printed %q, want %q", id, got, want)
+		case got != l.want[id]:
+			t.Errorf("task %d printed %q, want %q", id, got, l.want[id])
 		}
 		if n := len(task.GetEnded()); n > 0 && killed[task.GetEnded()[n-1].GetWorkerId()] {
 			unwritten[id] = true
 		}
 	}
+	ctx := within(t, 2*time.Minute)
 	for task, err := range l.client.List(ctx, "queue="+l.queue, client.WithLinearizable()) {
 		if _, ours := l.want[task.GetId()]; err != nil || !ours {
 			t.Errorf("the masters list task %d, which nobody submitted (S2), or fail: %v", task.GetId(), err)
@@ -197,6 +195,28 @@ func (l *load) check(t *testing.T, c *localcluster.Cluster, tally *localcluster.
 	if twice := tally.Duplicates(); len(twice) > 0 {
 		t.Errorf("completions recorded more than once (S4): tasks %v", twice)
 	}
+}
+
+// await returns the final record of every acknowledged task. Its time limit is on progress, not
+// on the total: on a slow machine a test runs longer, and so it leaves more tasks to wait for.
+func (l *load) await(t *testing.T) map[uint64]*taskraftv1.Task {
+	t.Helper()
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	stalled := time.AfterFunc(time.Minute, func() { cancel(errors.New("no task has finished for a minute")) })
+	defer stalled.Stop()
+	records := make(map[uint64]*taskraftv1.Task, len(l.want))
+	for ended, err := range l.client.WaitAll(ctx, slices.Values(slices.Sorted(maps.Keys(l.want)))) {
+		if ended.Task == nil {
+			t.Fatalf("acknowledged task %d (S1), after %d of %d had finished: %v", ended.ID, len(records), len(l.want), err)
+		}
+		records[ended.ID] = ended.Task
+		stalled.Reset(time.Minute)
+	}
+	if len(records) != len(l.want) {
+		t.Fatalf("%d of %d acknowledged tasks have finished (S1): %v", len(records), len(l.want), context.Cause(ctx))
+	}
+	return records
 }
 
 // missing returns the tasks whose completion should be in a journal and is not.
