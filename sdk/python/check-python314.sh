@@ -2,11 +2,12 @@
 # check-python314.sh [ARGUMENT...]: tests the Python SDK's handling of annotations on Python 3.14.
 # ARGUMENTs go to pytest.
 #
-# It needs bin/taskraft. TASKRAFT_TEST_PORT is the first of 70 loopback ports (default 21830).
+# It needs bin/taskraft.
 set -euo pipefail
 cd "$(dirname "$0")"
 ../../scripts/install-tools.sh python314
-export TASKRAFT_TEST_PORT=${TASKRAFT_TEST_PORT:-21830}
+# shellcheck source=scripts/ports.sh
+source ../../scripts/ports.sh
 ../../.tools/python314/bin/python -c 'import annotationlib' 2>/dev/null ||
 	exec ../../scripts/skipped.sh python314 "it comes from conda-forge, and micromamba is not installed"
 exec ../../scripts/pytest.sh python314 tests/test_task.py tests/test_values{,_annotations,_equal,_pydantic}.py -k 'not encrypted' "$@"

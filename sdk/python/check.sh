@@ -2,8 +2,10 @@
 # check.sh [ARGUMENT...]: runs the Python SDK's tests, with the conformance cases. ARGUMENTs go to
 # pytest: -m 'not conformance' leaves out the slow cases. make lint checks the types.
 #
-# It needs bin/taskraft. TASKRAFT_TEST_PORT is the first of 70 loopback ports (default 21630).
+# It needs bin/taskraft.
 set -euo pipefail
 cd "$(dirname "$0")"
 ../../scripts/install-tools.sh python
+# shellcheck source=scripts/ports.sh
+source ../../scripts/ports.sh
 exec ../../scripts/pytest.sh venv "$@"

@@ -3,10 +3,12 @@
 # NAMEs select test files: check.sh values steps runs tests/values.test.ts and tests/steps.test.ts.
 # So does ONLY, with a path from the repository's root. The files in the list SLOW_TESTS are left out.
 #
-# It needs bin/taskraft. TASKRAFT_TEST_PORT is the first of 70 loopback ports (default 22100).
+# It needs bin/taskraft.
 set -euo pipefail
 cd "$(dirname "$0")"
 ../../scripts/install-tools.sh typescript
+# shellcheck source=scripts/ports.sh
+source ../../scripts/ports.sh
 PATH=$(cd ../../.tools/bin && pwd):$PATH
 
 rm -rf dist dist-tests
