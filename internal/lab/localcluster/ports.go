@@ -9,7 +9,7 @@ import (
 )
 
 // The ports lie below the range from which Linux takes the source ports of outgoing connections, so that
-// the port of a killed master is still free at its restart. They also lie below the fixed ports of the SDKs' tests.
+// the port of a killed master is still free at its restart. They also lie below the ports of the SDKs' tests.
 const (
 	lowestPort = 10_000
 	blockSize  = 25
