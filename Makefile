@@ -127,11 +127,15 @@ test-stages:
 # Stages with real processes run one after the other, and wait for much of their time. Stages that only
 # compute use that time, at a low priority: at the lowest, any other load on the machine would starve them.
 # They get more time before they count as hung.
-.PHONY: test-foreground test-background
+.PHONY: test-foreground test-background unit-and-sdks
 test-foreground:
-	@$(MAKE) -k -j1 unit sdks outbox e2e chaos rollout sdk-workflows
+	@$(MAKE) -k -j1 unit-and-sdks outbox e2e chaos rollout sdk-workflows
 test-background:
 	@HANG_TIMEOUT=$${HANG_TIMEOUT:-80m} nice -n 10 $(MAKE) -k -j1 lint seeds
+
+# The SDK suites use little CPU, so they run beside the longest stage.
+unit-and-sdks:
+	@$(MAKE) -k -j unit sdks
 
 ##@ Stages of make test (TIER=all adds their slow tests, and ONLY='PATH TEST' selects one test)
 

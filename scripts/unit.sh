@@ -7,7 +7,8 @@
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 alone=(./cluster/cron ./fsm ./verify/model ./verify/sim) # but for TestSnapshotIsFrozen, and PlayMany, which has no test
-flags=(-shuffle=on)
+# Many tests wait for much of their time, so one package more than there are CPUs runs at a time.
+flags=(-shuffle=on -p "$(($(getconf _NPROCESSORS_ONLN) + 1))")
 read -ra patterns <<<"${PACKAGES:-./...}"
 [[ ${patterns[0]} != ./bench/* ]] || exec scripts/gotest.sh -C bench unit-bench "${flags[@]}" "${patterns[@]/#.\/bench/.}" "$@" # a module of its own
 listed=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' "${patterns[@]}") || exit

@@ -11,7 +11,9 @@ cd "$(dirname "$0")"
 source ../../scripts/ports.sh
 PATH=$(cd ../../.tools/bin && pwd):$PATH
 
-rm -rf dist dist-tests
+# The directories stay, because the linters and go list may be walking the tree.
+mkdir -p dist dist-tests
+find dist dist-tests -type f -delete
 node build.mjs
 node node_modules/typescript/lib/tsc.js --project tests
 files=(tests/*.test.ts)
