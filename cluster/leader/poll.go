@@ -45,7 +45,7 @@ type pendingPoll struct {
 
 	// Guarded by leadership.mu.
 	consumer consumer
-	recheck  bool // the poll that it replaced may have got tasks
+	recheck  bool // an earlier poll of the session may have got tasks
 	noMore   bool
 	err      error // why it ended
 }
@@ -197,6 +197,7 @@ func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
 	}
 	w := &pendingPoll{
 		session: s, seq: p.Seq, ttl: s.ttl, unlisted: l.e.table.M.HasUnlisted(session, p.Held), wake: NewBell(),
+		recheck: s.proposedPoll != nil, // only an entry behind that one can tell what it gets
 	}
 	w.consumer = consumer{session: session, poll: w, slots: p.Max, hadTask: rec.AssignedTotal > 0}
 	s.poll = w
@@ -251,6 +252,12 @@ func (l *leadership) nextPollAct(w *pendingPoll) (pollAct, error) {
 
 // proposePoll asks the table for tasks: the same seq gets the same tasks.
 func (l *leadership) proposePoll(ctx context.Context, w *pendingPoll, p Poll) (PollResult, Position, error) {
+	l.mu.Lock()
+	w.session.proposedPoll = w
+	l.mu.Unlock()
+	if err := ctx.Err(); err != nil { // its repeat may have been answered already
+		return PollResult{}, Position{}, err
+	}
 	res, pos, err := l.propose(ctx, updateCommand(ctx, p.Worker, &fsmpb.UpdateSession{
 		Session: w.session.id, PollSeq: p.Seq, PollMax: uint32(l.pollMax(p)), PollHeld: &fsmpb.PollHeld{Fences: p.Held},
 	}), onApply{poll: w})
@@ -307,6 +314,9 @@ func (l *leadership) answerNoTasks(ctx context.Context, w *pendingPoll, batch *p
 // poll that has replaced it checks whether it got tasks, since no caller gets that answer.
 func (l *leadership) pollApplied(w *pendingPoll) {
 	l.dropPlan(&w.consumer)
+	if w.session.proposedPoll == w {
+		w.session.proposedPoll = nil
+	}
 	if now := w.session.poll; now != nil && now != w {
 		now.recheck = true
 		now.wake.Ring()

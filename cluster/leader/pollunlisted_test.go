@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -79,6 +80,38 @@ func TestAWaitingPollGetsWhatTheOneItReplacedIsGiven(t *testing.T) {
 		before := time.Now()
 		if res := <-got; len(res.Tasks) != 1 || time.Since(before) > time.Second {
 			t.Errorf("got %v after %v", fences(res.Tasks), time.Since(before))
+		}
+	})
+}
+
+// A repeat that does not wait must not answer "no tasks" while the request that its caller
+// gave up is on its way into the log. The process may never poll again.
+func TestRepeatGetsTheTasksOfAnAbandonedPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil)
+		defer r.close()
+		r.poll(pollOf("w", 1, 0)) // opens the sessions
+		r.poll(pollOf("other", 1, 0))
+		r.submit("q", 1)
+		r.raft.pause()
+		ctx, giveUp := context.WithCancel(t.Context())
+		go r.e.Poll(ctx, pollOf("w", 2, time.Minute))
+		synctest.Wait()
+		giveUp()
+		synctest.Wait()
+		go r.e.Poll(t.Context(), pollOf("other", 2, time.Minute)) // the task is now planned for this one
+		synctest.Wait()
+		got := make(chan PollResult, 1)
+		go func() { got <- r.poll(pollOf("w", 2, 0)) }()
+		synctest.Wait()
+		r.raft.resume()
+		if res := <-got; len(res.Tasks) != 1 {
+			t.Fatalf("the repeat got %v, want the task of the first request", fences(res.Tasks))
+		}
+		synctest.Wait()
+		n := r.raft.count()
+		if r.poll(pollOf("other", 3, 0)); r.raft.count() != n {
+			t.Errorf("a later poll without tasks wrote %d entries, want 0", r.raft.count()-n)
 		}
 	})
 }

@@ -38,6 +38,7 @@ type session struct {
 	aliveUntil      time.Duration // pull: alive until then even without a message; 0: not looked up
 	stream          *Stream       // nil: none attached here
 	poll            *pendingPoll  // nil: none outstanding
+	proposedPoll    *pendingPoll  // the last one that was proposed, until it is applied
 	lastPollSeq     uint64        // the highest seq of its polls
 	detached        bool          // its stream was closed
 	pull            bool
