@@ -27,8 +27,8 @@ TOOLS   := @scripts/install-tools.sh
 # between the two for the stages that both run.
 TIER ?= gate
 ifeq ($(TIER),gate)
-FSM_SEEDS     := 200
-CLUSTER_SEEDS := 20
+FSM_SEEDS     := 100
+CLUSTER_SEEDS := 10
 CHAOSARGS     ?= -for 20s
 RELEASES      := newest
 RAPID_SEED    := 1

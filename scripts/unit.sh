@@ -22,7 +22,7 @@ for package in ${listed//"$(go list -m)"/.}; do
 done
 
 status=0
-((${#plain[@]} == 0)) || scripts/gotest.sh unit "${flags[@]}" "${plain[@]}" "$@" || status=1
+((${#plain[@]} == 0)) || GOGC=400 scripts/gotest.sh unit "${flags[@]}" "${plain[@]}" "$@" || status=1
 [[ -n ${PACKAGES:-} ]] || scripts/gotest.sh -C bench unit-bench "${flags[@]}" ./... "$@" || status=1
 # With the race detector a program sleeps for a second before it exits, and tests start hundreds.
 export GORACE="atexit_sleep_ms=0 ${GORACE-}" CGO_ENABLED=1
