@@ -45,7 +45,7 @@ func TestQueuesPageReportsAGap(t *testing.T) {
 		h.history.Put(history.Step{At: at, Watched: 5000})
 	}
 	var page strings.Builder
-	if err := templates["queues"].ExecuteTemplate(&page, "body", &view{Name: "n2", coverage: h.coverage}); err != nil {
+	if err := templates["queues"]().ExecuteTemplate(&page, "body", &view{Name: "n2", coverage: h.coverage}); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"Incomplete data.</b> n2 missed ", "cover only the last "} {

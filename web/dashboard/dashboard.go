@@ -96,7 +96,7 @@ type Handler struct {
 }
 
 var (
-	templates = parse()
+	templates = pageTemplates()
 	static    = assets()
 )
 
@@ -324,7 +324,7 @@ func (h *Handler) view(r *http.Request, name, title string) *view {
 
 func (h *Handler) render(w http.ResponseWriter, status int, v *view) {
 	var buf bytes.Buffer
-	if err := templates[v.Page].ExecuteTemplate(&buf, "layout.html", v); err != nil {
+	if err := templates[v.Page]().ExecuteTemplate(&buf, "layout.html", v); err != nil {
 		h.cfg.Logger.Error("page not written", "page", v.Page, "err", err)
 		http.Error(w, "internal error: see the master's log", http.StatusInternalServerError)
 		return
@@ -344,9 +344,10 @@ func (h *Handler) fail(w http.ResponseWriter, r *http.Request, status int, detai
 // shared are the files that every page needs.
 var shared = []string{"layout", "parts", "names", "trouble", "matching", "form", "errors"}
 
-// parse reads every page together with the layout.
-func parse() map[string]*template.Template {
-	out := make(map[string]*template.Template)
+// pageTemplates returns each page together with the layout. A page is parsed when it is first used: parsing
+// all of them at the start would take longer than most commands of this binary.
+func pageTemplates() map[string]func() *template.Template {
+	out := make(map[string]func() *template.Template)
 	names, err := fs.Glob(files, "pages/*.html")
 	if err != nil {
 		panic(err) // it is built in
@@ -356,11 +357,13 @@ func parse() map[string]*template.Template {
 		if slices.Contains(shared, base) {
 			continue
 		}
-		t := template.New(base).Funcs(functions)
-		for _, part := range shared {
-			template.Must(t.ParseFS(files, "pages/"+part+".html"))
-		}
-		out[base] = template.Must(t.ParseFS(files, name))
+		out[base] = sync.OnceValue(func() *template.Template {
+			t := template.New(base).Funcs(functions)
+			for _, part := range shared {
+				template.Must(t.ParseFS(files, "pages/"+part+".html"))
+			}
+			return template.Must(t.ParseFS(files, name))
+		})
 	}
 	return out
 }

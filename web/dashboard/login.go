@@ -48,7 +48,7 @@ func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, 
 		v.Master = r.Host
 	}
 	var buf bytes.Buffer
-	if err := templates["login"].ExecuteTemplate(&buf, "login.html", v); err != nil {
+	if err := templates["login"]().ExecuteTemplate(&buf, "login.html", v); err != nil {
 		h.cfg.Logger.Error("page not written", "page", "login", "err", err)
 		http.Error(w, "internal error: see the master's log", http.StatusInternalServerError)
 		return

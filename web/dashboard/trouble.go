@@ -117,7 +117,7 @@ func upper(s string) string {
 // banner writes the part of a page that tells of troubles.
 func (h *Handler) banner(s *sight, who viewer) string {
 	var buf bytes.Buffer
-	if err := templates["error"].ExecuteTemplate(&buf, "trouble", &view{Trouble: troubleOf(s), Alerts: alertsFor(s, who)}); err != nil {
+	if err := templates["error"]().ExecuteTemplate(&buf, "trouble", &view{Trouble: troubleOf(s), Alerts: alertsFor(s, who)}); err != nil {
 		h.cfg.Logger.Error("page not written", "page", "trouble", "err", err)
 	}
 	return buf.String()
