@@ -8,4 +8,6 @@ cd "$(dirname "$0")"
 ../../scripts/install-tools.sh python
 # shellcheck source=scripts/ports.sh
 source ../../scripts/ports.sh
+# The tests start many interpreters with -B. Without cached bytecode, each would compile the SDK again.
+../../.tools/venv/bin/python -m compileall -qq taskraft || true # pytest reports a syntax error
 exec ../../scripts/pytest.sh venv "$@"
