@@ -15,9 +15,11 @@ func TestQueuedSubmitWithoutLeader(t *testing.T) {
 		m.Kill()
 	}
 	c := newClient(t, tb.c.Addrs()...)
+	// With a free call, a submit that comes more than fastCall after the first would take the queued ones along.
+	c.batcher.inFlight = maxBatchCalls
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	const n = maxBatchCalls + 6
+	const n = 6
 	errs := make(chan error, n)
 	for range n {
 		go func() {
@@ -30,5 +32,9 @@ func TestQueuedSubmitWithoutLeader(t *testing.T) {
 		if !errors.Is(err, ErrNoLeader) || !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrUncertain) {
 			t.Errorf("error = %v", err)
 		}
+	}
+	var late sentSubmits
+	if c.batcher.take(&late) {
+		t.Errorf("the next call would send %d tasks whose callers were told that they were not sent", len(late.tasks))
 	}
 }
