@@ -49,7 +49,9 @@ func (m *Master) Start() {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	m.Addr = l.Addr().String()
+	if m.Addr == "" { // after the first start, other goroutines read it
+		m.Addr = l.Addr().String()
+	}
 	s := grpc.NewServer(grpc.UnaryInterceptor(m.unary))
 	taskraftv1.RegisterTaskServiceServer(s, m)
 	taskraftv1.RegisterQueueServiceServer(s, m)
