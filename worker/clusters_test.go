@@ -49,10 +49,11 @@ func startWorker(t *testing.T, cfg worker.Config) {
 
 func TestAWorkerServesSeveralClusters(t *testing.T) {
 	a, b := tasktest.Start(t), tasktest.Start(t)
-	var running, most atomic.Int32
+	var runs, running, most atomic.Int32
 	startWorker(t, worker.Config{
 		Clusters: twoClusters(t, a.Addrs(), b.Addrs()), Slots: 3, Queues: []worker.Queue{{Name: "a"}, {Name: "b"}, {Name: "both"}},
 		Default: func(_ context.Context, t *worker.Task) (worker.Result, error) {
+			runs.Add(1)
 			n := running.Add(1)
 			defer running.Add(-1)
 			for old := most.Load(); n > old && !most.CompareAndSwap(old, n); old = most.Load() {
@@ -74,9 +75,18 @@ func TestAWorkerServesSeveralClusters(t *testing.T) {
 	}
 	for i, h := range handles {
 		got, err := h.Result()
-		if err != nil || string(got.GetResult()) != want[i] || got.GetAttempts() > 1 {
+		if err != nil || string(got.GetResult()) != want[i] {
 			t.Fatalf("task %d: %v, %v, want cluster %s", i, got, err, want[i])
 		}
+		// A slot can move to the other cluster while an assignment is on its way. The task is then released.
+		for _, attempt := range got.GetEnded() {
+			if cause := attempt.GetCause(); cause != "completed" && cause != "released" {
+				t.Errorf("task %d has an attempt that ended as %s", i, cause)
+			}
+		}
+	}
+	if int(runs.Load()) != len(handles) {
+		t.Errorf("the handler ran %d times for %d tasks", runs.Load(), len(handles))
 	}
 	if most.Load() > 3 {
 		t.Errorf("%d handlers ran at once in 3 slots", most.Load())
