@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -199,10 +200,14 @@ func TestConnectionsAreCapped(t *testing.T) {
 			c.Close()
 		}
 	}()
-	closed := func(c net.Conn, within time.Duration) bool {
-		c.SetReadDeadline(time.Now().Add(within))
-		_, err := c.Read(make([]byte, 1))
-		return err == io.EOF || err != nil && !err.(net.Error).Timeout()
+	// After a request, a connection may be idle for minutes. A silent one would lose its place within seconds.
+	ask := func(c net.Conn) error {
+		c.SetDeadline(time.Now().Add(time.Minute))
+		if _, err := io.WriteString(c, "HEAD /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"); err != nil {
+			return err
+		}
+		_, err := http.ReadResponse(bufio.NewReaderSize(c, 256), nil)
+		return err
 	}
 	for len(held) < 4096 {
 		c, err := net.Dial("tcp", m.addr)
@@ -210,17 +215,20 @@ func TestConnectionsAreCapped(t *testing.T) {
 			t.Fatal(err)
 		}
 		held = append(held, c)
+		if err := ask(c); err != nil {
+			t.Fatalf("connection %d is under the cap, but is not served: %v", len(held), err)
+		}
 	}
 	more, err := net.Dial("tcp", m.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer more.Close()
-	if !closed(more, 10*time.Second) {
-		t.Error("a connection over the cap is served")
+	if err := ask(more); err == nil || os.IsTimeout(err) {
+		t.Errorf("a connection over the cap is not closed: %v", err)
 	}
-	if closed(held[len(held)-1], 100*time.Millisecond) { // the first ones may have been silent for too long
-		t.Error("a connection under the cap is closed")
+	if err := ask(held[len(held)-1]); err != nil {
+		t.Errorf("a connection under the cap is closed: %v", err)
 	}
 	held[0].Close()
 	deadline := time.Now().Add(10 * time.Second)
