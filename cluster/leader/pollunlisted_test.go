@@ -116,6 +116,44 @@ func TestRepeatGetsTheTasksOfAnAbandonedPoll(t *testing.T) {
 	})
 }
 
+// If leadership is lost at that moment, the repeat fails, and the next leader has the task.
+func TestRepeatOfAnAbandonedPollAcrossLeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil)
+		defer r.close()
+		r.poll(pollOf("w", 1, 0)) // opens the sessions
+		r.poll(pollOf("other", 1, 0))
+		id := r.submit("q", 1)[0]
+		r.raft.pause()
+		ctx, giveUp := context.WithCancel(t.Context())
+		go r.e.Poll(ctx, pollOf("w", 2, time.Minute))
+		synctest.Wait()
+		giveUp()
+		synctest.Wait()
+		go r.e.Poll(t.Context(), pollOf("other", 2, time.Minute))
+		synctest.Wait()
+		failed := make(chan error, 1)
+		go func() {
+			_, _, err := r.e.Poll(t.Context(), pollOf("w", 2, 0))
+			failed <- err
+		}()
+		synctest.Wait()
+
+		r.raft.fail(ErrUncertain, true) // committed, but this leader does not learn it
+		r.e.End(Leader{Name: "n2"})
+		r.raft.resume()
+		if err := <-failed; err == nil {
+			t.Error("the old leader answered the repeat, want an error")
+		}
+		synctest.Wait()
+		r.raft.fail(nil, false)
+		r.begin(r.e.leadership.Load().term + 1)
+		if res := r.poll(pollOf("w", 2, 0)); len(res.Tasks) != 1 || res.Tasks[0].ID != id {
+			t.Errorf("the new leader answered %v, want the attempt of task %d", fences(res.Tasks), id)
+		}
+	})
+}
+
 func TestUnlistedAttemptsAreAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
