@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 
@@ -355,13 +356,29 @@ func check(tb reporter, m *Machine) {
 	tb.Helper()
 	b := snapshotBytes(tb, m)
 	r := restored(tb, b)
-	if diff := gocmp.Diff(indexesOf(r), indexesOf(m), gocmp.AllowUnexported(taskKey{}, dueName{}, keyTime{}, waitingKey{}, fencedTask{}, stagedSize{}, batchRequest{}), cmpopts.EquateEmpty()); diff != "" {
+	if diff := diffIndexes(indexesOf(r), indexesOf(m)); diff != "" {
 		tb.Fatalf("indexes differ from their recount (-recount +kept):\n%s", diff)
 	}
 	if again := snapshotBytes(tb, r); !bytes.Equal(b, again) { // C3
 		tb.Fatal("the restored table writes another snapshot")
 	}
 	recount(tb, m)
+}
+
+// diffIndexes describes the fields that differ. Tests call it after every entry, so only the fields
+// that are not identical go to gocmp, which is many times slower than reflect.DeepEqual.
+func diffIndexes(a, b indexes) (diff string) {
+	fieldsOfB := reflect.ValueOf(b)
+	for field, value := range reflect.ValueOf(a).Fields() {
+		x, y := value.Interface(), fieldsOfB.FieldByIndex(field.Index).Interface()
+		if reflect.DeepEqual(x, y) {
+			continue
+		}
+		if d := gocmp.Diff(x, y, gocmp.AllowUnexported(taskKey{}, dueName{}, keyTime{}, waitingKey{}, fencedTask{}, stagedSize{}, batchRequest{}), cmpopts.EquateEmpty()); d != "" {
+			diff += field.Name + ": " + d
+		}
+	}
+	return diff
 }
 
 // recount counts the tasks of each queue without the machine's indexes.

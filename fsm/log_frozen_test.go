@@ -45,16 +45,11 @@ func TestFrozenLogs(t *testing.T) {
 	}
 }
 
-// TestStoriesHaveEveryCommand keeps the next release's frozen logs complete.
-func TestStoriesHaveEveryCommand(t *testing.T) {
+// checkEveryCommand keeps the next release's frozen logs complete: the stories use every command.
+func checkEveryCommand(t *testing.T, stories []*story) {
 	kinds, seen := (&fsmpb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind"), map[string]bool{}
-	stories, _ := filepath.Glob("testdata/*.txt")
-	for _, file := range stories {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, b := range tellStory(t, string(text)).log {
+	for _, s := range stories {
+		for _, b := range s.log {
 			e, err := DecodeEntry(b)
 			if err != nil {
 				t.Fatal(err)

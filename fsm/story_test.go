@@ -29,13 +29,16 @@ func TestStories(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no stories: %v", err)
 	}
+	var told []*story
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			b, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := playStory(t, string(b))
+			s := tellStory(t, string(b))
+			told = append(told, s)
+			got := s.out.String()
 			if *update {
 				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
@@ -47,10 +50,10 @@ func TestStories(t *testing.T) {
 			}
 		})
 	}
+	if len(told) == len(files) { // -run may have selected some
+		checkEveryCommand(t, told)
+	}
 }
-
-// playStory returns the transcript as the code would write it.
-func playStory(t *testing.T, in string) string { return tellStory(t, in).out.String() }
 
 // tellStory carries out all inputs.
 func tellStory(t *testing.T, in string) *story {
