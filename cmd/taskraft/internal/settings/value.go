@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/taskraft/taskraft/internal/input/quantity"
@@ -100,9 +101,10 @@ func (v *textValue) String() string { return *v.p }
 
 // Match returns a check for text that must match the whole expression.
 func Match(what, expr string) func(string) error {
-	re := regexp.MustCompile("^(?:" + expr + ")$")
+	// Every process declares the flags of all commands, and checks few of them.
+	re := sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile("^(?:" + expr + ")$") })
 	return func(s string) error {
-		if !re.MatchString(s) || strings.HasSuffix(s, "\n") {
+		if !re().MatchString(s) || strings.HasSuffix(s, "\n") {
 			return &Invalid{Problem: "not " + what, Want: expr}
 		}
 		return nil
