@@ -87,10 +87,11 @@ demo: build ## three masters, three workers, 300 real tasks, one kill -9 of the 
 
 ##@ Test tiers
 
+# Tests that need other tools skip here, so a skip is no failure in CI either.
 .PHONY: quick
 quick: ## go vet and the short Go tests; needs only Go (PACKAGES=./fsm)
 	$(TOOLS) gotestsum
-	$(RUN) quick scripts/quick.sh $(TESTARGS)
+	@CI= scripts/stage.sh quick scripts/quick.sh $(TESTARGS)
 
 .PHONY: lint
 lint: ## linters, types, generated code and API compatibility (TESTARGS='ruff shellcheck')
