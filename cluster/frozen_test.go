@@ -38,6 +38,9 @@ type frozenFacts struct {
 // either log store: a start finds the table as it was, entry for entry (C5), and works
 // on. Those of a released version never change: make freeze writes them, once.
 func TestFrozenDirectories(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	needFrozenAddr(t)
 	if *freeze {
 		for _, store := range []string{"wal", "bolt"} {

@@ -14,6 +14,9 @@ import (
 )
 
 func TestD05ChangesThatWouldStopTheCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	at := c.leader()

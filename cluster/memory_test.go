@@ -30,6 +30,9 @@ func TestMemoryWatermark(t *testing.T) {
 
 // TestLowMemoryRefusesSubmitsOnly: what ends tasks, or changes settings, is accepted.
 func TestLowMemoryRefusesSubmitsOnly(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	var live atomic.Uint64
 	c := newTestCluster(t, 1, func(_ int, cfg *Config) {
 		cfg.hooks.memory = func() memory { return memory{live: live.Load(), limit: 1000} }

@@ -32,6 +32,9 @@ func tokensOf(n *Node) string {
 // TestRestoreTokens: every master learns of a token. A restore drops those of the backup, unless
 // they are asked for, and never those of the cluster.
 func TestRestoreTokens(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	old := newTestCluster(t, 1, nil)
 	old.startAll()
 	old.setToken("ci")

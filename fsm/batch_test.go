@@ -140,6 +140,9 @@ func TestCancelBatchWhilePacked(t *testing.T) {
 // TestChildrenAreToldByTicks: when a task ends that very many wait for, ticks notify them. It goes
 // on in the same way from a snapshot taken in the middle, whatever happens to the task meanwhile.
 func TestChildrenAreToldByTicks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	const n = 10_000
 	w := newTable(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{}, &fsmpb.TaskSpec{Queue: "other"}))
@@ -367,6 +370,9 @@ func TestPackedBroadcastExpires(t *testing.T) {
 // TestBulkRetryOfBroadcasts: broadcasts without matching workers are dead again as soon as they
 // are retried. Each is retried once, and only those of the first entry need to be stored.
 func TestBulkRetryOfBroadcasts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	w := newTable(t)
 	const n = 2*MaxTransitions + 100
 	for made := 0; made < n; made += 1000 {

@@ -17,6 +17,9 @@ func atLatestLevel(tb reporter) *table {
 // A full table has room for new queues as long as some are idle; those that the same call names
 // stay.
 func TestIdleQueuesMakeRoom(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	w := atLatestLevel(t)
 	for i := range MaxQueues {
 		w.m.now++
@@ -67,6 +70,9 @@ func TestUnnamedTotalsOnlyGrow(t *testing.T) {
 
 // A large pipeline is retried by many entries, and a deletion of many records carried on by ticks.
 func TestLargeRetryAndDeletion(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	const children = 2*MaxTransitions + 10
 	w := atLatestLevel(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{Queue: "q"}))

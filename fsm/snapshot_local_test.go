@@ -108,6 +108,9 @@ func (p *probe) Write(b []byte) (int, error) {
 
 // TestWholeSnapshotTakesLittleMemory: who makes a snapshot whole has the table in memory already.
 func TestWholeSnapshotTakesLittleMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	const tasks, size = MaxSlots, 1900
 	disk, w := new(fakeDisk), newTable(t)
 	w.raise()

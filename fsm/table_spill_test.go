@@ -165,6 +165,9 @@ func (w *table) drain(queue string) (ids []uint64) {
 // TestLongQueue: tasks that were packed while they waited start in order and as they were
 // submitted, also after a restart. A snapshot does not change meanwhile.
 func TestLongQueue(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	const tasks = 6000
 	disk := new(fakeDisk)
 	whole := func(spill *Spill) func(*Machine) (*Machine, error) {
@@ -320,6 +323,9 @@ func TestEachBitIsChecked(t *testing.T) {
 
 // TestStragglersKeepNoBlocks: a few tasks that stay among many that go do not keep the blocks of those.
 func TestStragglersKeepNoBlocks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	const tasks, stays = 4 * sparseBlocks * blockItems, 50
 	w := newTable(t)
 	w.m.Spill(new(Spill))

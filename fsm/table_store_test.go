@@ -14,6 +14,9 @@ import (
 
 // TestTaskTable compares a table and the copies taken of it with maps.
 func TestTaskTable(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	spills := []*Spill{nil, {Keep: new(fakeDisk).keep}}
 	for _, ids := range []uint64{40, 3 * pageIDs, 100_000} {
 		rnd := rand.New(rand.NewPCG(2, ids))

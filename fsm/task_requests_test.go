@@ -10,6 +10,9 @@ import (
 // TestRequestIDsExpireInOrder: where an entry's budget ends among request ids of one instant, all masters
 // and all versions have dropped the same ones: the oldest, and of those the first in the alphabet.
 func TestRequestIDsExpireInOrder(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	const each = MaxTransitions * 3 / 4
 	name := func(instant, i int) string { return fmt.Sprintf("%d-%05d", 9-instant, i) }
 	w := newTable(t)

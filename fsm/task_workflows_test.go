@@ -132,6 +132,9 @@ func TestOrderOfArrivals(t *testing.T) {
 }
 
 func TestFanOut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	const children, limit = 10_000, 100
 	result := strings.Repeat("r", 200)
 	for _, group := range []string{"all", ""} {

@@ -102,6 +102,9 @@ func TestRateOfAToken(t *testing.T) {
 
 // SDKs wait by themselves, and no task is lost.
 func TestClientsKeepToTheirRate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	k := startKeyed(t)
 	resp, err := k.CreateToken(t.Context(), &taskraftv1.CreateTokenRequest{Name: "ci", May: []string{"submit"}, Rate: 20})
 	if err != nil {

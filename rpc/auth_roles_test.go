@@ -45,6 +45,9 @@ var scopes = []struct {
 }{{":mail", []string{"queue", "any"}}, {":other", []string{"any"}}, {"", []string{"queue", "any", "all"}}}
 
 func TestRights(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	k := startKeyed(t)
 	roles, rows := rightsTable(t)
 	known := make(map[string]bool)

@@ -193,6 +193,9 @@ func TestHostsAndOrigins(t *testing.T) {
 // TestConnectionsAreCapped (F05): one more than the cap is closed at once, and when
 // one goes there is room again.
 func TestConnectionsAreCapped(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	m := startMaster(t)
 	var held []net.Conn
 	defer func() {

@@ -12,6 +12,9 @@ import (
 // Who has logged in has the rights of the same table as with a bearer. Who may not watch all queues
 // cannot log in.
 func TestRightsOfSessions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	k, rows := startKeyed(t, 1), rightsTable(t)
 	for i, role := range rows[0][4:] {
 		b, token := k.browser(k.masters[0]), k.give(role, role)

@@ -17,6 +17,9 @@ import (
 // TestContract calls every operation of /openapi.json and compares every answer
 // with its description in the document.
 func TestContract(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	m := startMaster(t)
 	doc := newContract(t, m.want(200, "GET", "/openapi.json", "").body)
 	m.saw = doc.check

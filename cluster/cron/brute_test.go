@@ -125,6 +125,9 @@ func (m *minuteOf) fires(x *matcher) bool {
 // TestBruteForce compares Next with every minute of several years in zones whose
 // clocks jump by an hour, half an hour, at midnight, by a day, or for Ramadan (S11).
 func TestBruteForce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	zones := []struct {
 		name  string
 		from  int // year

@@ -40,6 +40,9 @@ func TestStartError(t *testing.T) {
 
 // A program's file may be replaced while the worker runs, and may be away for a moment.
 func TestProgramIsReplaced(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	bin := t.TempDir()
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	write := func(name, prints string) {

@@ -86,6 +86,9 @@ func TestDeadline(t *testing.T) {
 
 // The program ends, but children of its group or beyond hold its output.
 func TestChildrenLeftBehind(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for name, script := range map[string]string{
 		"in the group":   `sleep 1000 & { echo $!; echo .; } > $PIDS; echo done`,
 		"out of session": `setsid sh -c '{ echo $$; echo .; } > $PIDS; exec sleep 1000' & until [ -s $PIDS ]; do sleep 0.01; done; echo done`,

@@ -16,6 +16,9 @@ import (
 
 // Whatever an application does, its request ends with the attempt, and takes no more than a result may.
 func TestBadServers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	const timeout = 300 * time.Millisecond
 	ended := make(chan string, 10)
 	var sent atomic.Int64

@@ -202,6 +202,9 @@ func TestRefusesHoles(t *testing.T) {
 
 // TestModel does random things, with reopening in between, and compares with a slice.
 func TestModel(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for seed := range uint64(8) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		size := int64(small) << (seed % 2 * 4) // of one block, and of several
