@@ -46,10 +46,13 @@ const (
 // table, and leaves it no more.
 func (i *installs) Has(index uint64) bool { return index <= i.raft.AppliedIndex() }
 
-// Follows implements transport.Replica.
-func (i *installs) Follows(index, term uint64) bool {
-	first, err := i.store.FirstIndex()
-	return err == nil && first == index+1 && newestSnapshot(i.raft) == logEnd{Term: term, Index: index}
+// Compacted implements transport.Replica.
+func (i *installs) Compacted(index uint64) (end, term uint64) {
+	if first, err := i.store.FirstIndex(); err != nil || first != 0 && first <= index {
+		return 0, 0
+	}
+	s := newestSnapshot(i.raft)
+	return s.Index, s.Term
 }
 
 // Keeps implements transport.Replica.

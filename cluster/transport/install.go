@@ -14,9 +14,9 @@ import (
 type Replica interface {
 	// Has reports whether everything up to index has been applied.
 	Has(index uint64) bool
-	// Follows reports whether the log begins right behind an entry, the one that the
-	// newest snapshot ends with.
-	Follows(index, term uint64) bool
+	// Compacted returns the index and term of the newest snapshot's last entry if the log is
+	// empty or begins after index, and zeros otherwise.
+	Compacted(index uint64) (end, term uint64)
 	// Keeps reports whether a snapshot up to index must not replace the log.
 	Keeps(index uint64) bool
 	// Contradicts reports whether a leader with an entry of this index and term cannot have
@@ -128,13 +128,37 @@ func (r *Raft) hand(rpc raft.RPC) bool {
 	}
 }
 
-// continueSnapshot lets a request continue the snapshot that the log begins behind. The
-// library looks for the entry before in the log alone, unless the log ends with it:
-// entries of a deposed leader behind a snapshot could not be replaced by its successor,
-// which would go back entry by entry and then send a snapshot that brings nothing, for
-// ever. Without an entry before the library does not look.
+// continueSnapshot removes the part of a request that the newest snapshot covers, so that the
+// library accepts the rest. The library looks for the previous entry only in the log, and a
+// leader answers a rejection by going back, entry by entry and then to a snapshot that brings
+// nothing, for ever. That would happen in two cases:
+//
+//   - The log begins after the snapshot with entries of a deposed leader, which its successor
+//     has to replace.
+//   - The snapshot is a copy from another master (a repair), and ends after the entry that the
+//     leader sends next.
+//
+// A snapshot holds only committed entries, so every later leader has the same ones. A request
+// whose terms do not fit the snapshot stays as it is.
 func continueSnapshot(args *raft.AppendEntriesRequest, replica Replica) {
-	if args.PrevLogEntry > 0 && replica.Follows(args.PrevLogEntry, args.PrevLogTerm) {
-		args.PrevLogEntry, args.PrevLogTerm = 0, 0
+	if args.PrevLogEntry == 0 && len(args.Entries) == 0 { // a heartbeat
+		return
 	}
+	end, endTerm := replica.Compacted(args.PrevLogEntry)
+	if end == 0 || end < args.PrevLogEntry || args.Term < endTerm {
+		return
+	}
+	covered := min(end-args.PrevLogEntry, uint64(len(args.Entries)))
+	last, lastTerm := args.PrevLogEntry+covered, args.PrevLogTerm
+	if covered > 0 {
+		lastTerm = args.Entries[covered-1].Term
+	}
+	if lastTerm > endTerm || last == end && lastTerm != endTerm {
+		return
+	}
+	if last < end {
+		args.LeaderCommitIndex = 0 // the snapshot is further
+	}
+	// Without a previous entry the library does not look for one.
+	args.PrevLogEntry, args.PrevLogTerm, args.Entries = 0, 0, args.Entries[covered:]
 }

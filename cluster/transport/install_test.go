@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -60,12 +61,16 @@ type replica struct {
 
 func (r *replica) Has(index uint64) bool { return index <= r.AppliedIndex() }
 
-func (r *replica) Follows(index, term uint64) bool {
+func (r *replica) Compacted(index uint64) (end, term uint64) {
 	if r.Raft == nil { // the test plays it
-		return false
+		return 0, 0
 	}
-	first, _ := r.logs.FirstIndex()
-	return first == index+1 && r.Stats()["last_snapshot_index"] == fmt.Sprint(index) && r.Stats()["last_snapshot_term"] == fmt.Sprint(term)
+	if first, _ := r.logs.FirstIndex(); first != 0 && first <= index {
+		return 0, 0
+	}
+	end, _ = strconv.ParseUint(r.Stats()["last_snapshot_index"], 10, 64)
+	term, _ = strconv.ParseUint(r.Stats()["last_snapshot_term"], 10, 64)
+	return end, term
 }
 
 func (r *replica) Keeps(uint64) bool { return false }
@@ -298,6 +303,54 @@ func TestEntriesBehindASnapshotAreReplaced(t *testing.T) {
 	}
 }
 
+// The leader sends entries that the snapshot covers and the log does not have.
+func TestEntriesInsideASnapshot(t *testing.T) {
+	// send sends the entries after prev, whose terms are listed, for a leader of term 51.
+	send := func(a *alone, prev, prevTerm uint64, terms ...uint64) bool {
+		req := &raft.AppendEntriesRequest{RPCHeader: leads(), Term: 51, PrevLogEntry: prev, PrevLogTerm: prevTerm, LeaderCommitIndex: 9}
+		for i, term := range terms {
+			index := prev + 1 + uint64(i)
+			req.Entries = append(req.Entries, &raft.Log{Index: index, Term: term, Type: raft.LogCommand, Data: fmt.Append(nil, index)})
+		}
+		var resp raft.AppendEntriesResponse
+		if err := a.by.AppendEntries("n1/a", a.to, req, &resp); err != nil {
+			t.Fatal(err)
+		}
+		return resp.Success
+	}
+	start := func(bare bool) *alone {
+		a := startAlone(t, bare)
+		if !a.snapshot(50, 5, 50, "abcd") {
+			t.Fatal("the snapshot is rejected")
+		}
+		return a
+	}
+
+	a := start(false)
+	if !send(a, 0, 0, 1, 49) || !send(a, 2, 49) || !send(a, 2, 49, 50, 50) {
+		t.Error("entries that the snapshot covers are rejected")
+	}
+	if send(a, 2, 49, 51) || send(a, 3, 49, 49, 49, 51) {
+		t.Error("entries whose terms do not fit the snapshot are acknowledged")
+	}
+	if a.entry(50, 2, 49, "x", 3) {
+		t.Error("a deposed leader's entry is acknowledged")
+	}
+	a.holds("abcd", 0, 0)
+	if !send(a, 3, 50, 50, 50, 50, 51) {
+		t.Error("entries on both sides of the snapshot's end are rejected")
+	}
+	a.holds("abcd67", 6, 7)
+	if !send(a, 4, 50, 50, 50, 51, 51) {
+		t.Error("entries of the snapshot, entries of the log and a new one are rejected")
+	}
+	a.holds("abcd678", 6, 8)
+
+	if send(start(true), 2, 49, 50, 50) {
+		t.Error("the library accepts them: it changed, or the test does not work any more")
+	}
+}
+
 // TestSnapshotOverAnotherLog is the case for Replica.Installed: the library still
 // believes in the log that it has deleted.
 func TestSnapshotOverAnotherLog(t *testing.T) {
@@ -311,7 +364,9 @@ func TestSnapshotOverAnotherLog(t *testing.T) {
 		if last := a.Stats()["last_log_index"]; last != fmt.Sprint(1+len(letters)) {
 			t.Errorf("Raft's last entry is %s, not that of the deleted log: the library changed", last)
 		}
-		if a.entry(51, 5, 51, "e", 6) {
+		a = startAlone(t, true)
+		a.entries(50, letters, 2)
+		if !a.snapshot(51, 5, 51, "abcd") || a.entry(51, 5, 51, "e", 6) {
 			t.Error("the library goes on from the snapshot: it changed")
 		}
 	}

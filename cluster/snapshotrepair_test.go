@@ -1,0 +1,45 @@
+package cluster
+
+import (
+	"fmt"
+	"path/filepath"
+	"testing"
+)
+
+// A master that copies a follower's snapshot can be ahead of the leader's snapshot, and of the entry that
+// the leader sends next. It has no log then in which the leader could find a common entry.
+func TestRepairedSnapshotAheadOfTheLeaders(t *testing.T) {
+	t.Parallel()
+	const donor, damaged, lead = 0, 1, 2 // a master asks the others in the order of their names
+	c := newTestCluster(t, 3, onDisk)
+	c.startAll()
+	eventually(t, "n3 leads", func() bool {
+		at := c.leader()
+		if at != lead {
+			_ = c.nodes[at].Transfer(t.Context(), c.cfgs[lead].Name) // refused while n3 catches up
+		}
+		return at == lead
+	})
+	submit := func(prefix string) {
+		for i := range 10 {
+			c.submit(fmt.Sprint(prefix, i))
+		}
+	}
+	submit("a")
+	c.sameDigest()
+	c.snapshot(lead)
+	own := c.snapshot(damaged)
+	c.crash(damaged)
+	flipAt(t, filepath.Join(own, "state.bin"), []byte("taskraft"))
+	submit("b")
+	last := c.nodes[lead].applier.index.Load()
+	eventually(t, "n1 has applied the tasks", func() bool { return c.nodes[donor].applier.index.Load() >= last })
+	c.snapshot(donor)
+
+	n := c.start(damaged)
+	c.submit("after the repair")
+	c.sameDigest()
+	if repaired, installed := n.scrub.repaired.Load(), n.raftNode.Load().installs.installed.Load(); repaired != 1 || installed != 0 {
+		t.Errorf("%d repairs and %d snapshots from the leader, want 1 and 0", repaired, installed)
+	}
+}
