@@ -33,7 +33,8 @@ func TestLogIsKeptDuringASnapshotTransfer(t *testing.T) {
 	var slow atomic.Pointer[string] // the address behind the slow link
 	var inTransit atomic.Bool
 	release := make(chan struct{})
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) {
+	c := newTestCluster(t, 3, func(i int, cfg *Config) {
+		steadyLeader(i, cfg)
 		cfg.SnapshotBytes, cfg.TailBytes, cfg.hooks.trailing = 1<<30, 0, 1
 		cfg.hooks.dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)

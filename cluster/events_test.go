@@ -102,7 +102,7 @@ func (c *testCluster) happen(round int) uint64 {
 // TestEventsAreTheSameEverywhere (B8): every master tells the same; a reader that loses
 // one goes on with another; a restart, with or without a snapshot, changes nothing.
 func TestEventsAreTheSameEverywhere(t *testing.T) {
-	c := newTestCluster(t, 3, nil)
+	c := newTestCluster(t, 3, steadyLeader)
 	c.startAll()
 	var last uint64
 	for i := range 5 {
@@ -228,7 +228,10 @@ func TestSlowWatcherHoldsNothingUp(t *testing.T) {
 // TestEventsBehindAnInstalledSnapshot: a master that was away too long does not know
 // what happened meanwhile, and says so.
 func TestEventsBehindAnInstalledSnapshot(t *testing.T) {
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.SnapshotBytes, cfg.TailBytes = 1<<20, 0 })
+	c := newTestCluster(t, 3, func(i int, cfg *Config) {
+		steadyLeader(i, cfg)
+		cfg.SnapshotBytes, cfg.TailBytes = 1<<20, 0
+	})
 	c.startAll()
 	last := c.happen(0)
 	away := c.follower()

@@ -248,6 +248,10 @@ func (c *testCluster) sameDigest() {
 	})
 }
 
+// steadyLeader is for tests that write much and expect every write to succeed. Their masters share one process,
+// which a busy machine can stall for longer than the default heartbeat timeout: the leader would step down.
+func steadyLeader(_ int, cfg *Config) { cfg.Heartbeat = 5 * time.Second }
+
 // patience is far more than anything takes on a busy machine.
 const patience = 60 * time.Second
 

@@ -43,7 +43,8 @@ func (c *testCluster) outputHolders(id uint64) (count int) {
 // and goes with a deleted one.
 func TestOutputLivesAsLongAsItsTask(t *testing.T) {
 	hung := make(chan struct{})
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) {
+	c := newTestCluster(t, 3, func(i int, cfg *Config) {
+		steadyLeader(i, cfg)
 		cfg.hooks.output = func(o *output.Config) {
 			o.Every, o.BatchAge, o.SweepEvery, o.FetchEvery = 20*time.Millisecond, 0, 0, time.Second
 			o.BeforeWrite = func() error { <-hung; return nil }

@@ -14,7 +14,11 @@ import (
 func TestRecovery(t *testing.T) {
 	for name, change := range map[string]func(int, *Config){"log alone": nil, "snapshot and log": smallSnapshots} {
 		t.Run(name, func(t *testing.T) {
-			c := newTestCluster(t, 3, change)
+			c := newTestCluster(t, 3, func(i int, cfg *Config) {
+				if steadyLeader(i, cfg); change != nil {
+					change(i, cfg)
+				}
+			})
 			c.startAll()
 			ids := []uint64{c.submit("a")}
 			if change != nil {

@@ -19,7 +19,8 @@ import (
 )
 
 // onDisk has a master keep nearly all tasks in files, which it scrubs only when it is asked to.
-func onDisk(_ int, cfg *Config) {
+func onDisk(i int, cfg *Config) {
+	steadyLeader(i, cfg)
 	cfg.PayloadMemory, cfg.TailBytes, cfg.ScrubRate, cfg.ScrubInterval = 0, 0, 1<<30, time.Hour
 	cfg.hooks.localBytes, cfg.hooks.trailing, cfg.hooks.segmentBytes = 1, 2, 1<<20
 }

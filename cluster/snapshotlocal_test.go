@@ -26,7 +26,8 @@ const (
 )
 
 // localSnapshots has a master write what waits to disk, and local snapshots.
-func localSnapshots(_ int, cfg *Config) {
+func localSnapshots(i int, cfg *Config) {
+	steadyLeader(i, cfg)
 	cfg.PayloadMemory, cfg.TailBytes = 1<<20, 0
 	cfg.hooks.localBytes = 1
 }
