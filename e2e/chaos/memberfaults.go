@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -132,7 +133,7 @@ func (h *hand) outrun(ctx context.Context) error {
 	h.crowd.ballast.Store(ballast)
 	defer h.crowd.ballast.Store(0)
 	began := time.Now()
-	var passed uint64
+	var from, passed uint64
 	return localcluster.Poll(ctx, 100*time.Millisecond, "the others have dropped what it needs", func() bool {
 		leader, err := h.stage.cluster.Leader(ctx)
 		if err != nil {
@@ -142,7 +143,9 @@ func (h *hand) outrun(ctx context.Context) error {
 		if err != nil {
 			return false
 		}
-		if _, changes := h.crowd.answered("", began, time.Now()); passed == 0 && changes*ballast > 3*tailBytes {
+		from = cmp.Or(from, s.GetLastIndex())
+		_, changes := h.crowd.answered("", began, time.Now())
+		if passed == 0 && changes*ballast > 3*tailBytes && s.GetLastIndex() > from+2*tailEntries {
 			passed = s.GetLastIndex()
 		}
 		return passed > 0 && s.GetSnapshotIndex() >= passed

@@ -38,11 +38,12 @@ const (
 	needsCgroup = "cgroups that freeze"
 )
 
-// tailBytes of log are kept behind a snapshot, the least that there can be, and
-// ballast is what submits carry when the log should grow.
+// tailBytes of log are kept behind a snapshot, the least that there can be, but never fewer than
+// tailEntries entries (minTrailing in package cluster). ballast is what submits carry when the log should grow.
 const (
-	tailBytes = 1 << 20
-	ballast   = 32 << 10
+	tailBytes   = 1 << 20
+	tailEntries = 128
+	ballast     = 32 << 10
 )
 
 // newStage prepares cluster number n of the run. Inside namespaces of our own odd ones
