@@ -11,15 +11,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// recorded waits until the leader's configuration has every master at the address that it listens on.
+// recorded waits until each master's configuration has every master at the address that it listens on.
 func (c *testCluster) recorded() {
 	c.t.Helper()
-	eventually(c.t, "the configuration has the new addresses", func() bool {
-		servers := c.nodes[c.leader()].peers.servers()
-		return !slices.ContainsFunc(c.cfgs, func(cfg Config) bool {
-			return !slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.Address) == cfg.Bind && s.Suffrage == raft.Voter })
+	for _, n := range c.nodes {
+		eventually(c.t, "the configuration of "+n.cfg.Name+" has the new addresses", func() bool {
+			servers := n.peers.servers()
+			return !slices.ContainsFunc(c.cfgs, func(cfg Config) bool {
+				return !slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.Address) == cfg.Bind && s.Suffrage == raft.Voter })
+			})
 		})
-	})
+	}
 }
 
 func TestMastersFindEachOtherAtNewAddresses(t *testing.T) {
@@ -64,11 +66,8 @@ func TestMastersFindEachOtherAtNewAddresses(t *testing.T) {
 	}
 	c.start(i)
 	n, err := Start(t.Context(), clone)
-	if err == nil { // its directory had an older address of the original, so the peers are the first to notice
+	if err == nil {
 		defer n.shutdown(nil)
-		eventually(t, "the copy stops", n.stopped.Load)
-		<-n.Done()
-		err = n.Err()
 	}
 	if err == nil || !strings.Contains(err.Error(), "another live process") {
 		t.Errorf("the copy is refused with %v", err)
