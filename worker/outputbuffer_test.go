@@ -53,10 +53,12 @@ func (h *received) take(m *taskraftv1.WorkerMessage) {
 	}
 }
 
-// until receives until ok, answering heartbeats.
+// until receives until ok, answering heartbeats. It fails after testTimeout without new output,
+// because the time that a handler needs to write much output depends on the machine.
 func (h *received) until(sv *served, what string, ok func(*taskraftv1.WorkerMessage) bool) {
 	h.t.Helper()
-	limit := time.After(testTimeout)
+	limit := time.NewTimer(testTimeout)
+	defer limit.Stop()
 	for {
 		select {
 		case m, open := <-sv.in:
@@ -66,11 +68,15 @@ func (h *received) until(sv *served, what string, ok func(*taskraftv1.WorkerMess
 			if b := m.GetHeartbeat(); b != nil {
 				sv.send(&taskraftv1.MasterMessage{Heartbeat: &taskraftv1.HeartbeatAck{Seq: b.GetSeq()}})
 			}
+			before := h.next
 			h.take(m)
 			if ok(m) {
 				return
 			}
-		case <-limit:
+			if h.next > before {
+				limit.Reset(testTimeout)
+			}
+		case <-limit.C:
 			h.t.Fatalf("not in time: %s", what)
 		}
 	}
@@ -137,7 +143,9 @@ func TestE18(t *testing.T) {
 		began, out := time.Now(), Output(ctx, Stdout)
 		line := []byte("line 0000000\n")
 		for i := range lines {
-			copy(line[5:], fmt.Sprintf("%07d", i))
+			for at, rest := 11, i; rest > 0; at, rest = at-1, rest/10 { // fmt is slow with the race detector
+				line[at] = '0' + byte(rest%10)
+			}
 			if n, err := out.Write(line); n != len(line) || err != nil {
 				t.Errorf("line %d: %d, %v", i, n, err)
 			}
