@@ -272,7 +272,8 @@ def test_follow_across_a_restart(client, taskraft_master):
         text += b"".join(chunk.data for chunk in update.output)
         if update.progress:
             done.add(update.progress.done)
-        if text and not go_on.is_set():
+        # Progress travels apart from output, and is gone once the task has finished.
+        if text and done and not go_on.is_set():
             (now,) = task.follow_sync(wait=False)
             assert (now.task.state, now.done) == ("RUNNING", False)
             taskraft_master.stop(signal.SIGKILL)

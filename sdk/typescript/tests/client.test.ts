@@ -213,11 +213,12 @@ test("events and output are followed across a restart of the master", async () =
   })();
   let [text, message, value] = ["", "", undefined as unknown];
   for await (const update of talking.follow()) {
-    const first = text === "";
+    const seenBefore = text && message;
     text += update.output.map((piece) => piece.text).join("");
     message = update.progress?.message ?? message;
     value = update.task?.value;
-    if (first && text) {
+    // Progress travels apart from output, and is gone once the task has finished.
+    if (text && message && !seenBefore) {
       await master.stop("SIGKILL");
       await master.start();
       release();
