@@ -84,23 +84,31 @@ func TestAWaitingPollGetsWhatTheOneItReplacedIsGiven(t *testing.T) {
 	})
 }
 
+// abandonPoll submits a task, pauses Raft, and has worker w give up poll 2 while its entry is uncommitted.
+// It returns the task's id.
+func abandonPoll(t *testing.T, r *rig) uint64 {
+	t.Helper()
+	r.poll(pollOf("w", 1, 0)) // opens the sessions
+	r.poll(pollOf("other", 1, 0))
+	id := r.submit("q", 1)[0]
+	r.raft.pause()
+	ctx, giveUp := context.WithCancel(t.Context())
+	go r.e.Poll(ctx, pollOf("w", 2, time.Minute))
+	synctest.Wait()
+	giveUp()
+	synctest.Wait()
+	go r.e.Poll(t.Context(), pollOf("other", 2, time.Minute)) // the task is now planned for this one
+	synctest.Wait()
+	return id
+}
+
 // A repeat that does not wait must not answer "no tasks" while the request that its caller
 // gave up is on its way into the log. The process may never poll again.
 func TestRepeatGetsTheTasksOfAnAbandonedPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.poll(pollOf("w", 1, 0)) // opens the sessions
-		r.poll(pollOf("other", 1, 0))
-		r.submit("q", 1)
-		r.raft.pause()
-		ctx, giveUp := context.WithCancel(t.Context())
-		go r.e.Poll(ctx, pollOf("w", 2, time.Minute))
-		synctest.Wait()
-		giveUp()
-		synctest.Wait()
-		go r.e.Poll(t.Context(), pollOf("other", 2, time.Minute)) // the task is now planned for this one
-		synctest.Wait()
+		abandonPoll(t, r)
 		got := make(chan PollResult, 1)
 		go func() { got <- r.poll(pollOf("w", 2, 0)) }()
 		synctest.Wait()
@@ -121,17 +129,7 @@ func TestRepeatOfAnAbandonedPollAcrossLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.poll(pollOf("w", 1, 0)) // opens the sessions
-		r.poll(pollOf("other", 1, 0))
-		id := r.submit("q", 1)[0]
-		r.raft.pause()
-		ctx, giveUp := context.WithCancel(t.Context())
-		go r.e.Poll(ctx, pollOf("w", 2, time.Minute))
-		synctest.Wait()
-		giveUp()
-		synctest.Wait()
-		go r.e.Poll(t.Context(), pollOf("other", 2, time.Minute))
-		synctest.Wait()
+		id := abandonPoll(t, r)
 		failed := make(chan error, 1)
 		go func() {
 			_, _, err := r.e.Poll(t.Context(), pollOf("w", 2, 0))
