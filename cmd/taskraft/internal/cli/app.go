@@ -24,7 +24,7 @@ import (
 // IO is what a run of the program gets from outside.
 type IO struct {
 	In       io.Reader
-	Out, Err io.Writer
+	Out, Err io.Writer // must be safe for concurrent use, as files are
 	Env      []string
 	Process  bool // this run has the process to itself, and may set it up
 

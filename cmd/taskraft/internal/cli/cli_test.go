@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -14,6 +15,25 @@ import (
 type result struct {
 	code        int
 	out, errOut string
+}
+
+// sharedLog stands in for a file, which several goroutines may write to. Commands rely on that: a timer
+// prints what they are waiting for, for example.
+type sharedLog struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *sharedLog) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+func (l *sharedLog) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
 }
 
 // completions returns what a shell is offered after line. It waits for the master, however busy the machine is.
@@ -27,7 +47,7 @@ func completions(t *testing.T, env []string, line string) string {
 // runIn runs the real command tree with a clean environment.
 func runIn(t *testing.T, env []string, stdin string, args ...string) result {
 	t.Helper()
-	var out, errOut bytes.Buffer
+	var out, errOut sharedLog
 	std := IO{In: strings.NewReader(stdin), Out: &out, Err: &errOut, Env: env}
 	code := Run(t.Context(), args, std, "v0-test")
 	return result{code, out.String(), errOut.String()}

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"net"
@@ -40,7 +39,7 @@ func TestServiceManagerIsNotified(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	var out, errOut bytes.Buffer
+	var out, errOut sharedLog
 	code := make(chan int)
 	go func() {
 		code <- Run(ctx, with(t, "--raft-addr", raft, "--peers", "n1="+raft), IO{Out: &out, Err: &errOut}, "v0-test")
