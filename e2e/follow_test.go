@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -39,6 +40,12 @@ func (b *lockedBuffer) String() string {
 	defer b.mu.Unlock()
 	return b.b.String()
 }
+
+var waitNotice = regexp.MustCompile(`(?m)^taskraft: waiting for a master, .*\n`)
+
+// withoutWaitNotice removes the line that any command prints on stderr if it needs a second to connect,
+// as it can on a busy machine.
+func withoutWaitNotice(text string) string { return waitNotice.ReplaceAllString(text, "") }
 
 func runTaskraft(ctx context.Context, t *testing.T, c *localcluster.Cluster, args ...string) *commandLine {
 	t.Helper()

@@ -21,7 +21,7 @@ func TestLogsAfterALeaderKill(t *testing.T) {
 		t.Helper()
 		l := runTaskraft(ctx, t, c, args...)
 		code = l.exit(t)
-		return l.out.String(), l.err.String(), code
+		return l.out.String(), withoutWaitNotice(l.err.String()), code
 	}
 	submit := func(args ...string) string {
 		t.Helper()

@@ -94,7 +94,7 @@ func cli(t *testing.T, c *localcluster.Cluster, args ...string) string {
 	if err != nil {
 		t.Fatalf("taskraft %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
-	return string(out)
+	return withoutWaitNotice(string(out))
 }
 
 // voters waits until these masters, and no others, are members and vote.
