@@ -78,7 +78,7 @@ func (a *app) compact(ctx context.Context, c *client.Client, masters []*masterVi
 		cancel()
 		v := compactView{Name: m.Name, Address: m.Address, Before: got.GetBytesBefore(), After: got.GetBytesAfter()}
 		if err != nil {
-			v.Error, failed = brief(err), cmp.Or(failed, err)
+			v.Error, failed = brief(err, a.config.callTimeout), cmp.Or(failed, err)
 		}
 		if err := list.Add(v); err != nil {
 			return err

@@ -143,7 +143,7 @@ func (a *app) askTables(ctx context.Context, masters []*masterView, ask tableQue
 			callCtx, cancel := a.call(ctx)
 			var err error
 			if v, err = ask(callCtx, m); err != nil {
-				v = tableView{Error: brief(err)}
+				v = tableView{Error: brief(err, a.config.callTimeout)}
 				_ = unseen.or(m.Name, err) // the others are asked, too
 			}
 			cancel()

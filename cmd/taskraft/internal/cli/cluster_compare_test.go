@@ -90,3 +90,15 @@ func TestJudgeTables(t *testing.T) {
 		}
 	}
 }
+
+func TestSilentMasterIsReportedWithTheCallTimeout(t *testing.T) {
+	a := &app{config: config{callTimeout: time.Millisecond}}
+	silent := func(ctx context.Context, _ *masterView) (tableView, error) {
+		<-ctx.Done()
+		return tableView{}, ctx.Err()
+	}
+	got, _ := a.askTables(t.Context(), []*masterView{{Name: "n1", Reachable: true}}, silent)
+	if want := "no answer within 1ms"; len(got) != 1 || got[0].Error != want {
+		t.Errorf("got %+v, want the error %q", got, want)
+	}
+}

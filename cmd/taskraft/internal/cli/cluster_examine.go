@@ -39,7 +39,7 @@ func (m *masterView) examine(ctx context.Context, c *client.Client) {
 	defer cancel()
 	var err error
 	if m.sees, err = c.MembersSeenBy(asking, m.Address); err != nil {
-		m.status, m.Error = nil, brief(err)
+		m.status, m.Error = nil, brief(err, askTimeout)
 		return
 	}
 	m.stalled = m.Lag > 0 && !advances(ctx, m.status.GetAppliedIndex(), func(ctx context.Context) uint64 {

@@ -123,7 +123,7 @@ func askMaster(ctx context.Context, c *client.Client, addr string) *masterView {
 	defer cancel()
 	s, err := c.Status(ctx, addr)
 	if err != nil {
-		m.Error = brief(err)
+		m.Error = brief(err, askTimeout)
 		return m
 	}
 	m.Name, m.Reachable, m.status = s.GetName(), true, s
@@ -131,9 +131,9 @@ func askMaster(ctx context.Context, c *client.Client, addr string) *masterView {
 }
 
 // brief is why a master did not answer, without the layers that it came through.
-func brief(err error) string {
+func brief(err error, timeout time.Duration) string {
 	if errors.Is(err, context.DeadlineExceeded) {
-		return "no answer within " + askTimeout.String()
+		return "no answer within " + timeout.String()
 	}
 	if _, why, ok := strings.Cut(err.Error(), "authentication handshake failed: "); ok {
 		return strings.TrimSuffix(why, "\"")

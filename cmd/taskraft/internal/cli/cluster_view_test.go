@@ -66,7 +66,7 @@ func TestUnreachableInPlainWords(t *testing.T) {
 	if m := askMaster(t.Context(), c, "127.0.0.1:1"); m.Error != "connection refused" {
 		t.Errorf("got %q", m.Error)
 	}
-	if got := brief(errors.New("no colon in this")); got != "no colon in this" {
+	if got := brief(errors.New("no colon in this"), askTimeout); got != "no colon in this" {
 		t.Errorf("got %q", got)
 	}
 }
