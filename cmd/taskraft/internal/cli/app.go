@@ -43,7 +43,8 @@ type app struct {
 
 	logQueue *logqueue.Writer // in front of stderr; only a master or worker has one
 
-	checkOnly bool // validate the command line, and run nothing
+	checkOnly  bool // validate the command line, and run nothing
+	completing bool // a shell asks for completions
 }
 
 // Run runs the program with args and returns its exit code. Without a version it says what the
@@ -60,6 +61,7 @@ func Run(ctx context.Context, args []string, std IO, version string) int {
 }
 
 func (a *app) execute(ctx context.Context, args []string) error {
+	a.completing = slices.ContainsFunc(args, isCompletionRequest)
 	root := a.root()
 	a.args = expandAliases(root, args)
 	root.SetArgs(append([]string{}, a.args...)) // given nil, cobra would read os.Args

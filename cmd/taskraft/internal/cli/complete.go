@@ -27,6 +27,11 @@ type completion struct {
 	repeat bool                                                    // any number of arguments
 }
 
+// isCompletionRequest reports whether arg is the hidden command that a shell's completion script calls.
+func isCompletionRequest(arg string) bool {
+	return arg == cobra.ShellCompRequestCmd || arg == cobra.ShellCompNoDescRequestCmd
+}
+
 // complete has the shell complete a command's arguments and flags.
 func (a *app) complete(cmd *cobra.Command, c commandSpec) {
 	from, known := argumentNames(c.use)
@@ -47,6 +52,9 @@ func (a *app) complete(cmd *cobra.Command, c commandSpec) {
 		}
 	case c.args == nil:
 		cmd.ValidArgsFunction = cobra.NoFileCompletions
+	}
+	if !a.completing {
+		return // cobra keeps the flags' functions in a global map, and with them the whole command tree
 	}
 	for _, r := range c.rows {
 		if r.IsSwitch() || strings.Contains(r.Arg, "FILE") || strings.Contains(r.Arg, "DIR") || strings.Contains(r.Arg, "PROGRAM") {

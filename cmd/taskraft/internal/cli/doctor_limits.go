@@ -69,9 +69,8 @@ func lookupEnv(env []string, name string) (string, bool) {
 	return "", false
 }
 
-// tuneMemory sets the collector where the operator did not, and returns the
-// values in effect.
-func tuneMemory(env []string) (gogc, limit string) {
+// tuneMemory sets the collector where the operator did not.
+func tuneMemory(env []string) {
 	if _, set := lookupEnv(env, "GOMEMLIMIT"); !set {
 		if most := tuning.MemoryLimit(); most > 0 {
 			debug.SetMemoryLimit(int64(float64(most) * memoryShare))
@@ -80,6 +79,10 @@ func tuneMemory(env []string) (gogc, limit string) {
 	if _, set := lookupEnv(env, "GOGC"); !set {
 		tuning.PaceCollector()
 	}
+}
+
+// memorySettings returns the GOGC and the GOMEMLIMIT in effect.
+func memorySettings() (gogc, limit string) {
 	gogc, limit = strconv.Itoa(tuning.GCPercent()), "none"
 	if n := debug.SetMemoryLimit(-1); n < math.MaxInt64 {
 		limit = settings.FormatSize(n >> 20 << 20)

@@ -53,7 +53,10 @@ func (a *app) runMaster(ctx context.Context, rows settings.Table) error {
 		return err
 	}
 	defer endAudit()
-	gogc, limit := tuneMemory(a.Env)
+	if a.Process {
+		tuneMemory(a.Env)
+	}
+	gogc, limit := memorySettings()
 	planned, stop := context.WithCancel(ctx)
 	defer stop()
 	atOnce := make(chan struct{})
@@ -87,7 +90,9 @@ func (a *app) runMaster(ctx context.Context, rows settings.Table) error {
 		return masterFailure(err)
 	}
 	_, chosen := lookupEnv(a.Env, "GOMAXPROCS")
-	go tuning.PaceProcessors(planned, chosen)
+	if a.Process {
+		go tuning.PaceProcessors(planned, chosen)
+	}
 	notifySystemd(log, daemon.SdNotifyReady)
 	defer context.AfterFunc(planned, s.Shutdown)()
 	select {

@@ -114,7 +114,7 @@ func (a *app) submitFiles(ctx context.Context, f *submitFlags) error {
 		return err
 	}
 	defer closeAll()
-	if _, set := lookupEnv(a.Env, "GOGC"); !set {
+	if _, set := lookupEnv(a.Env, "GOGC"); a.Process && !set {
 		defer debug.SetGCPercent(debug.SetGCPercent(parsingGCPercent))
 	}
 	if err := files.check(); err != nil {
