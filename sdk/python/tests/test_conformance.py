@@ -45,6 +45,12 @@ def no_old_workers(client: taskraft.Client):
         client.drain_worker_sync(worker.worker_id)
 
 
+@pytest.fixture(autouse=True)
+def no_old_tasks(client: taskraft.Client):
+    """The tasks that a failed test left would run on the workers of all later tests."""
+    client.cancel_all_sync(queue="sdk")
+
+
 @pytest.fixture
 def workers(cluster: Cluster, tmp_path: Path):
     """Worker processes, none at first."""
@@ -131,8 +137,10 @@ def test_05_drain(client: taskraft.Client, workers: Workers, tmp_path: Path) -> 
     ends = jobs.hold.submit_sync(str(gate))
     stays = jobs.hold.submit_sync(str(never))
     workers.wait("begun", 2)
-    worker.send_signal(TERM)
+    [id] = [w.worker_id for w in client.workers_sync() if w.pid == worker.pid]
     later = jobs.square.submit_sync(5)  # no worker takes it before the next one starts
+    worker.send_signal(TERM)
+    until(lambda: client.worker_sync(id).state == "WORKER_DRAINING", "the worker drains")
     gate.touch()
     assert ends.result_sync(timeout=30) == str(gate)
     assert worker.wait(timeout=30) == 0

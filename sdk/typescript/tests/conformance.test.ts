@@ -8,7 +8,7 @@ import { after, before, beforeEach, test, type TestContext } from "node:test";
 import { call, Client, connect, Refused, signal, Submitted, TaskCancelled, TaskDead } from "taskraft";
 import { Cluster, NAMES } from "./cluster.js";
 import { ask, askGo, callHold, guard, hold, journey, relay, secondTime, square, takeDown } from "./jobs.js";
-import { lossy, until } from "./mocks.js";
+import { all as collect, lossy, until } from "./mocks.js";
 import { REPOSITORY } from "./places.js";
 import { ended, Workers } from "./workers.js";
 
@@ -27,6 +27,9 @@ beforeEach(async () => {
     await client.workers.drain(workerId);
   }
 });
+
+// The tasks that a failed test left would run on the workers of all later tests.
+beforeEach(() => client.tasks.cancel("queue=sdk"));
 
 function crew(t: TestContext, masters = cluster.http): Workers {
   const workers = new Workers(masters);
@@ -138,8 +141,10 @@ test("5: a worker gets SIGTERM while it runs two tasks", async (t) => {
   const [gate, never] = [workers.file("gate"), workers.file("never")];
   const [ends, stays] = [await hold.submit(gate), await hold.submit(never)];
   await workers.wait("begun", 2);
-  worker.kill("SIGTERM");
+  const { workerId } = (await collect(client.workers.list())).find(({ pid }) => pid === worker.pid)!;
   const later = await square.submit({ n: 5 }); // no worker takes it before the next one starts
+  worker.kill("SIGTERM");
+  await until(async () => (await client.workers.get(workerId)).state === "WORKER_DRAINING", "the worker drains");
   touch(gate);
   assert.equal(await ends.result({ timeout: 30 }), gate);
   assert.equal(await ended(worker), 0);
