@@ -73,7 +73,7 @@ wanted=" $* "
 # chosen ID: whether this bug is to be seeded.
 chosen() { [[ $wanted == '  ' || $wanted == *" $1 "* ]]; }
 
-# judge ID WHAT FOUND prints what was found.
+# judge ID WHAT FOUND STATUS prints what was found.
 judge() {
 	local verdict="FOUND $3"
 	if [[ $1 == none ]]; then
@@ -81,6 +81,7 @@ judge() {
 		[[ -z $3 ]] || missed=1
 	elif [[ -z $3 ]]; then
 		verdict=MISSED missed=1
+		(($4 == 0)) || verdict+=" (the simulator exited with status $4) $(head -n 1 "$scratch/out")"
 	fi
 	printf 'mutants: %-4s %-55s %s\n' "$1" "$2" "$verdict"
 }
@@ -110,7 +111,7 @@ for line in "${mutants[@]}"; do
 	found=$(seed "$scratch/out")
 	((status != 137)) || found=${found:-it never came to an end}
 	[[ $id != none ]] || ((status == 0)) || found=${found:-exit status $status}
-	judge "$id" "$what" "$found"
+	judge "$id" "$what" "$found" "$status"
 done
 for line in "${clusters[@]}"; do
 	IFS='|' read -r id what <<<"$line"
@@ -120,9 +121,10 @@ for line in "${clusters[@]}"; do
 	seeds=200 # a run ends with the first that fails
 	[[ $id != W6 ]] || seeds=600 # snapshots that come late are rare
 	[[ $id != none ]] || seeds=40
-	"$scratch/clustersim" -test.run TestSeeds -test.timeout 20m -first 1 -seeds "$seeds" -failures 1 >"$scratch/out" 2>&1 || status=$?
+	# CPU time again. The timeout only ends a deadlock, which uses none.
+	(ulimit -t 2400 && exec "$scratch/clustersim" -test.run TestSeeds -test.timeout 2h -first 1 -seeds "$seeds" -failures 1) >"$scratch/out" 2>&1 || status=$?
 	found=$(seed "$scratch/out")
 	[[ $id != none ]] || ((status == 0)) || found=${found:-exit status $status}
-	judge "$id" "$what" "$found"
+	judge "$id" "$what" "$found" "$status"
 done
 exit "$missed"
