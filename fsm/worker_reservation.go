@@ -128,22 +128,22 @@ func (m *Machine) timeToRoom(s *sessionState, needs []Amount) int64 {
 	return wait
 }
 
-// reservedCandidate returns the next task of a reserved session that may run beside others.
+// reservedCandidate returns the next task of a reserved session that may run beside others. Each queue
+// offers only its first task, because the turns of keys order a queue differently than age orders the queues.
 func (m *Machine) reservedCandidate(s *sessionState, heads []queueHead, r reservation) (best candidate) {
-	priority := r.queue.agedPriority(r.task, m.now)
+	priority, outranked := r.queue.agedPriority(r.task, m.now), false
 	for i := range heads {
-		c := candidate{heads[i].queue, heads[i].fits, heads[i].index}
-		if c.task.id != 0 && s.ranks(c, r.candidate) && c.queue.agedPriority(c.task, m.now) > priority && m.startsBefore(s, c, best) {
+		h := &heads[i]
+		c := candidate{h.queue, h.beside, h.index}
+		if h.fits.id != 0 && s.ranks(c, r.candidate) && h.queue.agedPriority(h.fits, m.now) > priority {
+			c.task, outranked = h.queue.earlier(h.beside, h.fits), true
+		}
+		if c.task.id != 0 && m.startsBefore(s, c, best) {
 			best = c
 		}
 	}
-	if best.queue == nil && r.fitsIn(s) && m.room(r.queue) > 0 {
+	if !outranked && r.fitsIn(s) && m.room(r.queue) > 0 {
 		return r.candidate
-	}
-	for i := range heads {
-		if c := (candidate{heads[i].queue, heads[i].beside, heads[i].index}); c.task.id != 0 && m.startsBefore(s, c, best) {
-			best = c
-		}
 	}
 	return best
 }

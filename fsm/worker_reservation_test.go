@@ -120,6 +120,34 @@ func TestRoomIsMadeWhereItComesSoon(t *testing.T) {
 	}
 }
 
+// TestReservedSessionKeepsTheTurnsOfKeys: the oldest task does not start before its key's turn, although
+// another queue has a task that is older than the one whose turn it is (S24).
+func TestReservedSessionKeepsTheTurnsOfKeys(t *testing.T) {
+	f := newFarm(t)
+	f.do(queueCmd(&fsmpb.SetQueue{Queue: "rendering", Settings: &fsmpb.QueueSettings{Share: new(true), Weights: map[string]uint32{"heavy": 2}}}))
+	s := f.add("gpu", 2, 1)
+	f.submit(1, "training", "", 1, 0)
+	f.do(assignCmd(s, 1))
+	large := f.submit(1, "training", "k", 2, 1)
+	f.advance(ClearAfter)
+	f.do(assignCmd(s, 1))
+	if got := f.m.Session(s).RoomFor; got != large {
+		t.Fatalf("the session is reserved for %d, want %d", got, large)
+	}
+	urgent := func(queue, key string, cards uint64) uint64 {
+		f.advance(Second)
+		return f.do(submitCmd(&fsmpb.TaskSpec{Queue: queue, ConcurrencyKey: key, Needs: cardsOf(cards), Priority: new(int32(1))})).IDs[0]
+	}
+	light, other, heavy := urgent("rendering", "light", 0), urgent("training", "", 0), urgent("rendering", "heavy", 1)
+	var got []uint64
+	for _, started := range f.do(assignCmd(s, 3)).Tasks {
+		got = append(got, started.ID)
+	}
+	if want := []uint64{other, heavy, light}; !slices.Equal(got, want) {
+		t.Errorf("tasks %v started, want %v", got, want)
+	}
+}
+
 // TestGPUsAreDistinct: attempts get the lowest free numbers, and a handler that does not return keeps
 // its own (S32).
 func TestGPUsAreDistinct(t *testing.T) {

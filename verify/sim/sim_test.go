@@ -31,6 +31,7 @@ func TestSeedsThatDisagreed(t *testing.T) {
 		"a delayed task whose last parent finishes":                     700035550,
 		"a batch that gets its records while an older one is cancelled": 700055350,
 		"a schedule that replaces its task in a full entry":             700051850,
+		"a reserved session with a queue whose keys take turns":         310075869,
 	} {
 		if r := Run(seed, nil); r.Err != nil {
 			t.Errorf("%s: seed %d after %d entries: %v", what, seed, r.Entries, r.Err)
