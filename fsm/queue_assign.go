@@ -78,9 +78,9 @@ func (m *Machine) choose(s *sessionState, heads []queueHead) candidate {
 			return candidate{h.queue, h.beside, h.index}
 		}
 	}
-	best, solo, makeRoom := m.candidates(s, heads)
+	best, solo, soloWaits, makeRoom := m.candidates(s, heads)
 	m.setMakesRoom(s, makeRoom)
-	if solo.queue == nil {
+	if !soloWaits {
 		m.setClearing(s, false)
 		return best
 	}

@@ -71,8 +71,12 @@ func (m *Machine) heads(s *sessionState, to []queueHead) []queueHead {
 }
 
 // candidates returns the first task of the session's queues that may run beside others, and the
-// first that must run alone. With makeRoom, tasks that need amounts are held back for a larger one.
-func (m *Machine) candidates(s *sessionState, heads []queueHead) (best, solo candidate, makeRoom makingRoom) {
+// first that must run alone and leads its queue. soloWaits says whether any task waits to run alone.
+// With makeRoom, tasks that need amounts are held back for a larger one.
+//
+// The tasks of one queue are compared first. Keys take turns within a queue while age decides between
+// queues, so one pass over all tasks could pick a key out of turn (S24).
+func (m *Machine) candidates(s *sessionState, heads []queueHead) (best, solo candidate, soloWaits bool, makeRoom makingRoom) {
 	shares := len(s.rec.Has) > 0
 	var reserved reservation
 	switch {
@@ -85,23 +89,31 @@ func (m *Machine) candidates(s *sessionState, heads []queueHead) (best, solo can
 	default:
 		makeRoom.on = m.shouldMakeRoom(s, heads)
 	}
+	reservedNext := shares && m.reservedIsNext(s, heads, reserved)
 	for i := range heads {
 		h := &heads[i]
 		beside := h.beside
-		if shares && !makeRoom.on {
+		switch {
+		case reservedNext && h.queue == reserved.queue:
+			beside = reserved.task
+		case reservedNext:
+			beside = taskKey{}
+		case shares && (!makeRoom.on || m.outranks(s, h, reserved)):
 			beside = h.queue.earlier(beside, h.fits)
 		}
 		if c := (candidate{h.queue, beside, h.index}); beside.id != 0 && m.startsBefore(s, c, best) {
 			best = c
 		}
-		if c := (candidate{h.queue, h.alone, h.index}); h.alone.id != 0 && m.startsBefore(s, c, solo) {
+		if h.alone.id == 0 {
+			continue
+		}
+		soloWaits = true
+		leads := !m.atLevel(feature.SoloTurns) || h.queue.startsBefore(h.alone, beside)
+		if c := (candidate{h.queue, h.alone, h.index}); leads && m.startsBefore(s, c, solo) {
 			solo = c
 		}
 	}
-	if reserved.queue != nil {
-		best = m.reservedCandidate(s, heads, reserved)
-	}
-	return best, solo, makeRoom
+	return best, solo, soloWaits, makeRoom
 }
 
 // firstFor returns the first task of a pool that may run beside others in the session, and the
@@ -266,10 +278,10 @@ func (m *Machine) Assignable(session uint64, limit int) int {
 	if room == 0 {
 		return 0
 	}
-	best, solo, makeRoom := m.candidates(s, m.heads(s, make([]queueHead, 0, 4)))
+	best, solo, soloWaits, makeRoom := m.candidates(s, m.heads(s, make([]queueHead, 0, 4)))
 	least := int(bit(makeRoom != makingRoom{s.rec.MakesRoom, s.rec.RoomFor}))
 	switch {
-	case solo.queue == nil:
+	case !soloWaits:
 	case s.held.len() == 0 && m.startsBefore(s, solo, best):
 		return 1
 	case s.held.len() == 0:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -101,5 +102,37 @@ func TestManyFullKeys(t *testing.T) {
 			t.Errorf("%d keys are left, want %d", got, want)
 		}
 		check(t, w.m)
+	}
+}
+
+// TestSoloTaskWaitsForItsTurn: a task that runs alone after crashes is the oldest of two queues, but another
+// key has the turn (S24). Level 3 starts it first, as its release does.
+func TestSoloTaskWaitsForItsTurn(t *testing.T) {
+	for level, want := range map[uint32][]string{3: {"solo", "other queue", "other key"}, 4: {"other queue", "other key", "solo"}} {
+		w := tableAtLevel(t, level)
+		open := func(worker string) uint64 {
+			return w.do(openCmd(&fsmpb.OpenSession{Worker: worker, Boot: "a", Slots: 1, Queues: []*fsmpb.QueueWeight{{Queue: "fair"}, {Queue: "plain"}}})).Session.ID
+		}
+		submit := func(queue, key, name string) {
+			w.do(submitCmd(&fsmpb.TaskSpec{Queue: queue, ConcurrencyKey: key, Payload: []byte(name), MaxAttempts: new(uint32(9))}))
+			w.advance(Second)
+		}
+		w.do(queueCmd(&fsmpb.SetQueue{Queue: "fair", Settings: &fsmpb.QueueSettings{Share: new(true), Weights: map[string]uint32{"heavy": 2}}}))
+		submit("fair", "light", "solo")
+		for i := range 2 {
+			s := open(fmt.Sprint("crashed-", i))
+			w.do(assignCmd(s, 1))
+			w.do(expireCmd(s))
+			w.advance(Hour)
+		}
+		submit("plain", "", "other queue")
+		submit("fair", "heavy", "other key")
+		var got []string
+		for i := range want {
+			got = append(got, string(w.do(assignCmd(open(strconv.Itoa(i)), 1)).Tasks[0].Payload))
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("level %d starts %q, want %q", level, got, want)
+		}
 	}
 }

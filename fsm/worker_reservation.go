@@ -128,24 +128,16 @@ func (m *Machine) timeToRoom(s *sessionState, needs []Amount) int64 {
 	return wait
 }
 
-// reservedCandidate returns the next task of a reserved session that may run beside others. Each queue
-// offers only its first task, because the turns of keys order a queue differently than age orders the queues.
-func (m *Machine) reservedCandidate(s *sessionState, heads []queueHead, r reservation) (best candidate) {
-	priority, outranked := r.queue.agedPriority(r.task, m.now), false
-	for i := range heads {
-		h := &heads[i]
-		c := candidate{h.queue, h.beside, h.index}
-		if h.fits.id != 0 && s.ranks(c, r.candidate) && h.queue.agedPriority(h.fits, m.now) > priority {
-			c.task, outranked = h.queue.earlier(h.beside, h.fits), true
-		}
-		if c.task.id != 0 && m.startsBefore(s, c, best) {
-			best = c
-		}
-	}
-	if !outranked && r.fitsIn(s) && m.room(r.queue) > 0 {
-		return r.candidate
-	}
-	return best
+// outranks reports whether the first task of a queue that fits may take the room that is being made.
+func (m *Machine) outranks(s *sessionState, h *queueHead, r reservation) bool {
+	return r.queue != nil && h.fits.id != 0 && s.ranks(candidate{h.queue, h.fits, h.index}, r.candidate) &&
+		h.queue.agedPriority(h.fits, m.now) > r.queue.agedPriority(r.task, m.now)
+}
+
+// reservedIsNext reports whether the task that the session is reserved for can start, and none outranks it.
+func (m *Machine) reservedIsNext(s *sessionState, heads []queueHead, r reservation) bool {
+	return r.queue != nil && r.fitsIn(s) && m.room(r.queue) > 0 &&
+		!slices.ContainsFunc(heads, func(h queueHead) bool { return m.outranks(s, &h, r) })
 }
 
 func (r reservation) fitsIn(s *sessionState) bool { return !r.blocked && s.fitting(r.needs, 1) > 0 }

@@ -41,6 +41,7 @@ const (
 	LastVersionWins = 4 // a debounce also replaces tasks that have started
 	ScheduleRuns    = 4 // a schedule's runs wait for each other, and have a history, callbacks, jitter and backfills
 	Reservations    = 4 // a session is reserved for one large task
+	SoloTurns       = 4 // a task that runs alone does not overtake the first task of its queue
 	GPUs            = 4 // attempts are assigned particular GPUs
 	TokenReach      = 4 // a token's broadcasts and schedules stay within its permissions
 	NarrowRoles     = 4 // the roles signal and backup

@@ -42,6 +42,9 @@ func (m *Table) startTasks(s *session, n int) []Grant {
 		if s.clearing {
 			break
 		}
+		if solo != nil && m.level >= 4 {
+			solo = m.soloInTurn(s, beside)
+		}
 		switch {
 		case solo == nil || (t != nil && m.startsBefore(s, t, solo)):
 		case len(held) == 0:
@@ -70,6 +73,18 @@ func (m *Table) startTasks(s *session, n int) []Grant {
 		got = append(got, Grant{t.ID, t.Fence})
 	}
 	return got
+}
+
+// soloInTurn returns the first of the tasks that must run alone and that nothing in their queue precedes.
+func (m *Table) soloInTurn(s *session, beside func(*Task) bool) (best *Task) {
+	for _, q := range s.queues {
+		solo := m.first(s, func(t *Task) bool { return t.Queue == q.GetQueue() && t.Crashes >= soloAfter })
+		other := m.first(s, func(t *Task) bool { return t.Queue == q.GetQueue() && beside(t) })
+		if solo != nil && (other == nil || m.before(solo, other)) && (best == nil || m.startsBefore(s, solo, best)) {
+			best = solo
+		}
+	}
+	return best
 }
 
 // first returns the next task for a session among those that match: the first of each lane, of

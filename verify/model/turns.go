@@ -124,6 +124,9 @@ func (m *Table) checkTurns(s *session, k *keyTurns, t *Task, beside func(*Task) 
 		}
 	}
 	maps.DeleteFunc(k.served, func(key string, _ bool) bool { return !could[key] })
+	if m.level < 4 && t.Crashes >= soloAfter { // it may be out of turn, so the shares count from here
+		clear(k.served)
+	}
 	for _, a := range slices.Sorted(maps.Keys(k.next)) {
 		for _, b := range slices.Sorted(maps.Keys(k.next)) {
 			if !k.leads.note([2]string{a, b}, q.weight(a), q.weight(b), t.Key, k.served[a] && k.served[b]) {
