@@ -117,6 +117,7 @@ func (m *Machine) admit(q *queueState, t *Task) {
 		return
 	}
 	if parent, s, hopeless := m.failedParent(t); hopeless {
+		m.loseMissingParents(t)
 		m.cancelWithParent(q, t, parent, s)
 	} else if t.waiting() {
 		m.waitForParents(t)
@@ -164,7 +165,6 @@ func (m *Machine) cancelWithParent(q *queueState, old *Task, parent uint64, s St
 	t.editResultFields().Error = fmt.Sprintf("task %d is %s", parent, s)
 	if s == 0 {
 		t.Error = fmt.Sprintf("task %d is forgotten", parent)
-		m.loseParent(parent)
 	}
 	m.finish(q, old, &t, Cancelled, CauseCancelled, ReasonParent)
 }

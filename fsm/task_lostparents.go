@@ -39,6 +39,15 @@ func (m *Machine) loseParent(id uint64) {
 	}
 }
 
+// loseMissingParents notes the parents whose records were removed before t was added to depend on them.
+func (m *Machine) loseMissingParents(t *Task) {
+	for _, p := range t.Extras.After {
+		if _, ok := m.tasks.Get(p.Task); !ok && m.deferredIn(p.Task) == nil {
+			m.loseParent(p.Task)
+		}
+	}
+}
+
 // hasFailed reports whether a parent has finished without success.
 func (m *Machine) hasFailed(parent uint64) bool {
 	if t, ok := m.tasks.Get(parent); ok {

@@ -46,6 +46,21 @@ func TestLateRetryKnowsItsParents(t *testing.T) {
 	}
 }
 
+// TestParentRemovedWithinTheSubmit: the second parent is cancelled and evicted before its dependent is added.
+func TestParentRemovedWithinTheSubmit(t *testing.T) {
+	const prepare, approve, pay = 1, 2, 3
+	w := tableAtLevel(t, Level)
+	w.apply(queueCmd(&fsmpb.SetQueue{Queue: "approvals", Settings: &fsmpb.QueueSettings{RetainDeadCount: new(uint64(0))}}))
+	w.apply(submitCmd(&fsmpb.TaskSpec{}), killCmd("", prepare))
+	w.apply(submitCmd(&fsmpb.TaskSpec{Queue: "approvals", After: []uint64{prepare}}, &fsmpb.TaskSpec{After: []uint64{prepare}, AfterItems: []uint32{0}}))
+	check(t, w.m)
+	w.m = restored(t, snapshotBytes(t, w.m))
+	w.apply(retryCmd(prepare))
+	if r := w.do(retryCmd(pay)); r.Outcomes[0] != ParentFailed || r.IDs[0] != approve {
+		t.Errorf("the retry gives %v %v, want PARENT_FAILED (S34)", r.Outcomes, r.IDs)
+	}
+}
+
 func TestLateRepairOfABatch(t *testing.T) {
 	for _, level := range []uint32{3, Level} {
 		w := tableAtLevel(t, level)

@@ -92,6 +92,9 @@ func (m *Table) after(t *Task, s *fsmpb.TaskSpec, at place) {
 	hopeless, how := uint64(0), ""
 	for _, id := range t.parents {
 		p := m.tasks[id]
+		if p == nil && !t.afterRun {
+			m.rememberEnd(id, "forgotten")
+		}
 		switch {
 		case p != nil && !p.Terminal():
 			t.pending[id], p.awaited = true, true
@@ -111,9 +114,6 @@ func (m *Table) after(t *Task, s *fsmpb.TaskSpec, at place) {
 }
 
 func (m *Table) cancelWithParent(t *Task, parent uint64, how string) {
-	if m.tasks[parent] == nil {
-		m.rememberEnd(parent, how)
-	}
 	t.Error = fmt.Sprintf("task %d is %s", parent, how)
 	m.finish(t, Cancelled, "parent")
 }

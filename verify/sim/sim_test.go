@@ -32,6 +32,7 @@ func TestSeedsThatDisagreed(t *testing.T) {
 		"a batch that gets its records while an older one is cancelled": 700055350,
 		"a schedule that replaces its task in a full entry":             700051850,
 		"a reserved session with a queue whose keys take turns":         310075869,
+		"a second failed parent that is evicted within the submit":      1573222955,
 	} {
 		if r := Run(seed, nil); r.Err != nil {
 			t.Errorf("%s: seed %d after %d entries: %v", what, seed, r.Entries, r.Err)
