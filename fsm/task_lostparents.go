@@ -42,7 +42,7 @@ func (m *Machine) loseParent(id uint64) {
 // loseMissingParents notes the parents whose records were removed before t was added to depend on them.
 func (m *Machine) loseMissingParents(t *Task) {
 	for _, p := range t.Extras.After {
-		if _, ok := m.tasks.Get(p.Task); !ok && m.deferredIn(p.Task) == nil {
+		if m.isMissing(p.Task) {
 			m.loseParent(p.Task)
 		}
 	}

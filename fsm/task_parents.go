@@ -69,7 +69,7 @@ func (m *Machine) failedParent(t *Task) (parent uint64, state State, hopeless bo
 		switch u, ok := m.tasks.Get(p.Task); {
 		case ok && u.Generation == p.Generation && u.State.Terminal() && u.State != Succeeded:
 			return p.Task, u.State, true
-		case !ok && m.deferredIn(p.Task) == nil:
+		case !ok && m.isMissing(p.Task):
 			return p.Task, 0, true
 		}
 	}
@@ -192,10 +192,16 @@ func (m *Machine) countEdge(t *Task, parent uint64, state State) {
 	}
 }
 
+// isMissing reports whether a task has no record, and no batch is about to create one.
+func (m *Machine) isMissing(id uint64) bool {
+	_, ok := m.tasks.Get(id)
+	return !ok && m.deferredIn(id) == nil
+}
+
 // noParent returns a parent of the spec that does not exist, if there is one.
 func (m *Machine) noParent(spec *fsmpb.TaskSpec) (id uint64, missing bool) {
 	for _, id = range spec.GetAfter() {
-		if _, ok := m.tasks.Get(id); !ok && m.deferredIn(id) == nil {
+		if m.isMissing(id) {
 			return id, true
 		}
 	}
