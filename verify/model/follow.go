@@ -55,5 +55,8 @@ func (m *Table) mayContinueIf(id uint64, meant func(Change) bool) bool {
 	if c, changed := m.changeOf(id); m.turns > maxTurns || !changed || !meant(c) {
 		m.cut = true
 	}
+	if m.cut {
+		m.turns-- // not taken: the entry may go on after a tick that has stopped at its own limit
+	}
 	return !m.cut
 }

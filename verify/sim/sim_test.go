@@ -33,6 +33,7 @@ func TestSeedsThatDisagreed(t *testing.T) {
 		"a schedule that replaces its task in a full entry":             700051850,
 		"a reserved session with a queue whose keys take turns":         310075869,
 		"a second failed parent that is evicted within the submit":      1573222955,
+		"dependents that fill an entry after a limited tick":            1798696288817526650,
 	} {
 		if r := Run(seed, nil); r.Err != nil {
 			t.Errorf("%s: seed %d after %d entries: %v", what, seed, r.Entries, r.Err)
