@@ -40,19 +40,35 @@ fi
 export STAGE_RESULTS=$TEST_RESULTS/$name
 mkdir -p "$STAGE_RESULTS" || exit
 
+# await PID: waits for a command in the background, because a trap would wait for one in the foreground.
+await() {
+	local status
+	trap 'interrupted=yes; kill -TERM '"$1"' 2>/dev/null' TERM HUP
+	wait "$1"
+	status=$?
+	while kill -0 "$1" 2>/dev/null; do # a signal interrupted the wait
+		wait "$1"
+		status=$?
+	done
+	return "$status"
+}
+
+# attached COMMAND...: runs the command on the terminal, where it can ask questions and gets Ctrl-C.
+attached() {
+	(trap - INT QUIT && exec "$@") <&0 &
+	trap 'interrupted=yes' INT QUIT
+	await $!
+}
+
 # guarded COMMAND...: runs the command under the timeout. timeout leads a process group of its
 # own, so Ctrl-C and other signals to this script have to be passed on.
 guarded() {
 	timeout --signal=QUIT --kill-after="$grace" "$limit" "$@" </dev/null &
 	local child=$! status
-	trap 'interrupted=yes; kill -TERM "$child" 2>/dev/null' INT TERM HUP
+	trap 'interrupted=yes; kill -TERM "$child" 2>/dev/null' INT
 	trap 'interrupted=yes; kill -QUIT "$child" 2>/dev/null' QUIT
-	wait "$child"
+	await "$child"
 	status=$?
-	while kill -0 "$child" 2>/dev/null; do # a signal interrupted the wait
-		wait "$child"
-		status=$?
-	done
 	((status == 0)) || kill -KILL -- "-$child" 2>/dev/null # a shell's background jobs ignore SIGQUIT
 	((status != 124 && status != 137)) || {
 		echo "$name: hung: stopped after $limit ($setting)"
@@ -69,7 +85,7 @@ copier=$!
 if [[ -n $limit ]] && command -v timeout >/dev/null; then
 	guarded "$@"
 else
-	"$@"
+	attached "$@"
 fi >&3 2>&1 3>&-
 status=$?
 exec 3>&-

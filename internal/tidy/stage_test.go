@@ -1,11 +1,14 @@
 package tidy
 
 import (
+	"bufio"
 	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -100,6 +103,32 @@ func TestRun(t *testing.T) {
 				t.Errorf("error %v, summaries %v, output:\n%s", err, kept, out)
 			}
 		})
+	}
+}
+
+// TestTerminatedRun checks that SIGTERM to make stops the stages of a run that has no timeout of its own.
+func TestTerminatedRun(t *testing.T) {
+	if _, err := exec.LookPath("timeout"); err != nil {
+		t.Skip(err)
+	}
+	cmd, _ := withStandInStages(t, "make", "run", "STAGES=stuck")
+	cmd.Env = append(cmd.Env, "HANG_TIMEOUT=2m") // ends a stage that the signal does not reach
+	pipe, err := cmd.StdoutPipe()
+	if err := errors.Join(err, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	out := bufio.NewReader(pipe)
+	for line := ""; line != "waiting for a leader\n"; {
+		if line, err = out.ReadString('\n'); err != nil {
+			t.Fatalf("wait for the stage's output: %v", err)
+		}
+	}
+	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	rest, _ := io.ReadAll(out) // waits for every process that holds the pipe
+	if err := cmd.Wait(); err == nil || strings.Contains(string(rest), "hung") {
+		t.Errorf("error %v, output after the signal:\n%s", err, rest)
 	}
 }
 
