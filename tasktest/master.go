@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"sync"
@@ -15,6 +14,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/internal/server"
+	"github.com/taskraft/taskraft/internal/testport"
 	"github.com/taskraft/taskraft/rpc"
 )
 
@@ -41,6 +41,7 @@ type Master struct {
 	temporary bool
 	raft      string // address
 	grpc      string // address
+	ports     []*testport.Port
 
 	mu      sync.Mutex
 	run     *server.Server // nil while it is down
@@ -84,28 +85,23 @@ func Open(cfg Config) (*Master, error) {
 }
 
 func (m *Master) open() error {
-	raft, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
+	for _, addr := range []*string{&m.raft, &m.grpc} {
+		port, err := testport.Reserve()
+		if err != nil {
+			return err
+		}
+		*addr, m.ports = port.Addr, append(m.ports, port)
+	}
+	var err error
+	if m.run, err = m.start(); err != nil {
 		return err
 	}
-	m.raft = raft.Addr().String()
-	listeners, err := server.Listen(context.Background(), server.Addrs{GRPC: "127.0.0.1:0"})
-	if err != nil {
-		return errors.Join(err, raft.Close())
-	}
-	m.grpc = listeners.Addrs().GRPC
-	if err := raft.Close(); err != nil {
-		return errors.Join(err, listeners.Close())
-	}
-	if m.client, err = client.New(client.Config{Masters: m.Addrs(), Logger: m.cfg.Logger}); err != nil {
-		return errors.Join(err, listeners.Close())
-	}
-	m.run, err = m.start(listeners)
+	m.client, err = client.New(client.Config{Masters: m.Addrs(), Logger: m.cfg.Logger})
 	return err
 }
 
 // start starts the master on its addresses and waits until it leads.
-func (m *Master) start(listeners *server.Listeners) (*server.Server, error) {
+func (m *Master) start() (*server.Server, error) {
 	node := cluster.DefaultConfig()
 	node.Name, node.DataDir = "n1", filepath.Join(m.cfg.Dir, "n1")
 	node.Bind, node.GRPC = m.raft, m.grpc
@@ -122,6 +118,10 @@ func (m *Master) start(listeners *server.Listeners) (*server.Server, error) {
 	node.PushDialer = rpc.NewPushDialer(api)
 	ctx, cancel := context.WithTimeoutCause(context.Background(), nodeTimeout, fmt.Errorf("not within %s", nodeTimeout))
 	defer cancel()
+	listeners, err := server.Listen(ctx, server.Addrs{GRPC: m.grpc})
+	if err != nil {
+		return nil, err
+	}
 	s, err := server.Start(ctx, server.Config{Node: node, API: api, HandOver: nodeTimeout}, listeners)
 	if err != nil {
 		return nil, err
@@ -184,11 +184,8 @@ func (m *Master) Restart() error {
 	if err := m.stop(); err != nil {
 		return err
 	}
-	listeners, err := server.Listen(context.Background(), server.Addrs{GRPC: m.grpc})
-	if err == nil {
-		m.run, err = m.start(listeners)
-	}
-	if err != nil {
+	var err error
+	if m.run, err = m.start(); err != nil {
 		return fmt.Errorf("restart test master: %w", err)
 	}
 	return nil
@@ -210,6 +207,9 @@ func (m *Master) Close() error {
 		errs = append(errs, m.client.Close())
 	}
 	errs = append(errs, m.stop())
+	for _, port := range m.ports {
+		port.Release()
+	}
 	if m.temporary {
 		errs = append(errs, os.RemoveAll(m.cfg.Dir))
 	}

@@ -3,7 +3,11 @@ package tasktest
 import (
 	"context"
 	"errors"
+	"net"
+	"net/netip"
 	"os"
+	"runtime"
+	"syscall"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -44,6 +48,26 @@ func TestRestart(t *testing.T) {
 	}
 	if got, err := c.Wait(t.Context(), after.ID); err != nil || after.ID <= before.ID || got.GetState() != taskraftv1.TaskState_SUCCEEDED {
 		t.Fatalf("got %v, %v", got, err)
+	}
+}
+
+// Linux assigns no port that has a socket. A bind without SO_REUSEADDR, as a dialer does it, fails on the same ports.
+func TestStoppedMasterKeepsItsPorts(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("depends on how Linux assigns ports")
+	}
+	m := Start(t)
+	if err := m.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	for _, addr := range []string{m.raft, m.grpc} {
+		dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr))}
+		if _, err := dialer.Dial("tcp", m.grpc); !errors.Is(err, syscall.EADDRINUSE) {
+			t.Errorf("bind %s: got %v, want the address to be in use", addr, err)
+		}
+	}
+	if err := m.Restart(); err != nil {
+		t.Fatal(err)
 	}
 }
 

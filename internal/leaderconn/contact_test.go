@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/internal/leaderconn/leaderconntest"
+	"github.com/taskraft/taskraft/internal/testport"
 )
 
 // listen returns a listener on loopback; serve has its connections, one at a time.
@@ -47,16 +48,6 @@ func listen(t *testing.T, serve func(net.Conn)) string {
 		}
 	}()
 	t.Cleanup(func() { l.Close(); <-done })
-	return l.Addr().String()
-}
-
-func refusing(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.Close()
 	return l.Addr().String()
 }
 
@@ -100,7 +91,7 @@ func TestUnreachableSaysWhy(t *testing.T) {
 		name, addr, why string
 		stranger        bool
 	}{
-		{"refuses", refusing(t), "connection refused", false},
+		{"refuses", testport.Address(t), "connection refused", false},
 		{"HTTP", speakingHTTP(t), "answers HTTP, not gRPC: the gRPC port is usually two lower", true},
 		{"another gRPC server", otherService(t), "answers, but is not a Taskraft master", true},
 		{"a gateway without masters", gateway(t), "answers with HTTP status 503 (Service Unavailable)", false},
@@ -124,7 +115,7 @@ func TestUnreachableSaysWhy(t *testing.T) {
 
 // Only what can never succeed ends a call before its context does.
 func TestCallsToStrangersEnd(t *testing.T) {
-	web, other, dead := speakingHTTP(t), otherService(t), refusing(t)
+	web, other, dead := speakingHTTP(t), otherService(t), testport.Address(t)
 	for _, tt := range []struct {
 		name     string
 		masters  []string

@@ -104,7 +104,7 @@ var layers = []layer{
 		why: grpcOnly,
 	},
 	{
-		dir: "tasktest", mine: []string{"client", "cluster", "internal/server", "rpc", "worker"}, foreign: []string{},
+		dir: "tasktest", mine: []string{"client", "cluster", "internal/server", "internal/testport", "rpc", "worker"}, foreign: []string{},
 		why: "the test kit runs a real master in its user's tests, so it alone among the libraries links one",
 	},
 	{
@@ -137,10 +137,11 @@ var layers = []layer{
 	{dir: "internal/logqueue", mine: []string{}, foreign: []string{}, why: "it passes lines on"},
 	{dir: "internal/callpool", mine: []string{"rpc/taskraftv1"}, foreign: []string{}, why: "it numbers calls, and makes none"},
 	{dir: "internal/httprecord", mine: []string{}, foreign: []string{}, why: "it stores what a handler writes"},
+	{dir: "internal/testport", mine: []string{}, foreign: []string{}, why: "tasktest links it into users' tests"},
 	{dir: "internal/sleep", mine: []string{}, foreign: []string{}, std: []string{"context", "time"}, why: "it waits, and does nothing else"},
 	{dir: "internal/trust", mine: []string{"internal/input/textfile"}, foreign: []string{}, why: "keys and TLS come from the standard library alone, and SDKs import them"},
 	{dir: "internal/localuser", mine: []string{}, foreign: []string{"golang.org/x/sys"}, why: "it asks the kernel, and nobody else"},
-	{dir: "internal/leaderconn", mine: []string{"internal/grpccodec", "internal/trust", "rpc/taskraftv1", "rpc/reason"}, foreign: grpcModules, why: grpcOnly},
+	{dir: "internal/leaderconn", mine: []string{"internal/grpccodec", "internal/testport", "internal/trust", "rpc/taskraftv1", "rpc/reason"}, foreign: grpcModules, why: grpcOnly},
 	{
 		dir: "cmd", mine: []string{"cmd/…", "client", "cluster/…", "fsm", "fwp", "fsm/rights", "fsm/traceback", "rpc/…", "worker/…", "sealed", "internal/…", "verify/checker", "web", "web/debug", "web/metrics", "web/problem"},
 		why: "the command wires the parts together",

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/testport"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/worker/post"
 )
@@ -132,12 +133,7 @@ func TestCancel(t *testing.T) {
 
 // While the application is down no task loses an attempt, and all run when it is back.
 func TestApplicationIsDown(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := l.Addr().String()
-	l.Close()
+	addr := testport.Address(t)
 	m := work(t, post.Config{URL: "http://" + addr})
 	r, err := m.Client().Submit(t.Context(), client.Task{MaxAttempts: 1})
 	if err != nil {
@@ -153,8 +149,9 @@ func TestApplicationIsDown(t *testing.T) {
 		}
 		<-time.After(10 * time.Millisecond)
 	}
-	if l, err = net.Listen("tcp", addr); err != nil {
-		t.Skip("somebody has taken the port meanwhile: ", err)
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
 	}
 	app := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
 	go func() { _ = app.Serve(l) }()

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/internal/testport"
 	"github.com/taskraft/taskraft/internal/trust"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -41,16 +42,12 @@ type Master struct {
 // Start makes a dead or new master serve.
 func (m *Master) Start() {
 	m.t.Helper()
-	addr := m.Addr
-	if addr == "" {
-		addr = "127.0.0.1:0"
+	if m.Addr == "" { // after the first start, other goroutines read it
+		m.Addr = testport.Address(m.t)
 	}
-	l, err := net.Listen("tcp", addr)
+	l, err := net.Listen("tcp", m.Addr)
 	if err != nil {
 		m.t.Fatal(err)
-	}
-	if m.Addr == "" { // after the first start, other goroutines read it
-		m.Addr = l.Addr().String()
 	}
 	s := grpc.NewServer(grpc.UnaryInterceptor(m.unary))
 	taskraftv1.RegisterTaskServiceServer(s, m)

@@ -3,6 +3,7 @@
 import asyncio
 import datetime
 import os
+import socket
 import subprocess
 import sys
 import threading
@@ -214,6 +215,16 @@ def test_fixture_isolates_tests(tmp_path):
     command = [sys.executable, "-B", "-m", "pytest", "-q", "-p", "taskraft.pytest_plugin"]
     done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True)
     assert "2 passed" in done.stdout, done.stdout + done.stderr
+
+
+def test_stopped_master_keeps_its_ports():
+    """Linux assigns no port that has a socket. A bind without SO_REUSEADDR fails on the same ports."""
+    with testing.Master() as master:
+        master.stop()
+        for address in (master._grpc, master._raft, master.http):
+            with socket.socket() as other, pytest.raises(OSError, match="in use"):
+                other.bind(("127.0.0.1", int(address.rpartition(":")[2])))
+        master.start()
 
 
 def test_binary_of_a_wheel_is_found_outside_path(tmp_path):

@@ -2,7 +2,6 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
-import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
@@ -12,6 +11,7 @@ import { TaskraftError } from "./errors.js";
 import { now, pause } from "./pause.js";
 import type { Settings } from "./settings.js";
 import findBinary from "./testing/binary.cjs";
+import { mustBeFree, type Reservation, reservePort } from "./testing/ports.js";
 import { reap } from "./testing/reaper.js";
 
 export { type Inline, inline, type InlineOptions } from "./testing/inline.js";
@@ -23,7 +23,7 @@ const PLATFORM = `taskraft-${process.platform}-${process.arch}`;
 export interface MasterOptions {
   /** The binary; default: TASKRAFT_BINARY, then the installed platform package, then `taskraft` in the PATH. */
   program?: string;
-  /** The first of its three ports; default: free ones. */
+  /** The first of its three ports; default: free ones, which stay reserved until close. */
   port?: number;
   /** With it the master speaks TLS, and settings say how it is called. */
   clusterKeyFile?: string;
@@ -37,6 +37,7 @@ export class Master {
   readonly client: Client;
   readonly #directory = mkdtempSync(join(tmpdir(), "taskraft-test-"));
   readonly #reaper = reap({ directory: this.#directory });
+  #reserved: readonly Reservation[] = [];
   #process: ChildProcess | undefined;
 
   private constructor(
@@ -51,8 +52,10 @@ export class Master {
   static async open(options: MasterOptions = {}): Promise<Master> {
     warnOfOptions("Master.open()", options, MASTER);
     const { port } = options;
-    const ports = port ? [port, port + 1, port + 2] : await freePorts(3);
+    const reserved = port ? [] : [await reservePort(), await reservePort(), await reservePort()];
+    const ports = port ? [port, port + 1, port + 2] : reserved.map((r) => r.port);
     const master = new Master(`127.0.0.1:${ports[2]}`, ports, options);
+    master.#reserved = reserved;
     try {
       await master.start();
     } catch (e) {
@@ -91,6 +94,7 @@ export class Master {
   async close(): Promise<void> {
     this.client.close();
     await this.stop("SIGKILL");
+    this.#reserved.forEach((r) => r.release());
     rmSync(this.#directory, { recursive: true, force: true });
     this.#reaper.dismiss();
   }
@@ -112,7 +116,7 @@ export async function startMaster(
   ports: readonly number[],
   log: string,
 ): Promise<ChildProcess> {
-  await Promise.all(ports.map((port) => listen(port, true)));
+  await Promise.all(ports.map(mustBeFree));
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("TASKRAFT_")));
   const out = openSync(log, "a");
   const master = spawn(program, ["master", ...flags], { env, stdio: ["ignore", out, out] });
@@ -132,23 +136,4 @@ export async function endProcess(child: ChildProcess | undefined, signal: NodeJS
     child.kill(signal);
     await gone;
   }
-}
-
-async function freePorts(count: number): Promise<number[]> {
-  const opened = await Promise.all(Array.from({ length: count }, () => listen(0, false)));
-  await Promise.all(opened.map(({ close }) => close()));
-  return opened.map(({ port }) => port);
-}
-
-/** Listens on a port of loopback; rejects if somebody else does. */
-function listen(port: number, end: boolean): Promise<{ port: number; close: () => Promise<void> }> {
-  return new Promise((resolve, reject) => {
-    const server = createServer();
-    const close = (): Promise<void> => new Promise((closed) => server.close(() => closed()));
-    server.once("error", reject);
-    server.listen({ port, host: "127.0.0.1" }, () => {
-      const opened = { port: (server.address() as AddressInfo).port, close };
-      void (end ? close() : Promise.resolve()).then(() => resolve(opened));
-    });
-  });
 }

@@ -2,12 +2,12 @@
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { mkdirSync, readdirSync, symlinkSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
 import { call, client, connect, InvalidInput, NotInTime, NotYet, Permanent, task, TaskCancelled, TaskDead } from "taskraft";
-import { inline } from "taskraft/testing";
+import { inline, Master } from "taskraft/testing";
 import { z } from "zod";
 import { until } from "./mocks.js";
 import { MASTER, NOBODY, TASKRAFT } from "./places.js";
@@ -104,6 +104,18 @@ test("a test that is killed leaves neither a master nor its data behind", async 
   await until(() => crash.signalCode, "the crash");
   await until(() => fetch(`http://127.0.0.1:${MASTER + 2}/livez`).then(() => false, () => true), "the end of the master");
   await until(() => readdirSync(tmp).length === 0, "the removal of its data");
+});
+
+test("a stopped master keeps its ports", async (t) => {
+  const master = await Master.open({ program: TASKRAFT });
+  t.after(() => master.close());
+  await master.stop();
+  // Linux assigns no port that has a socket.
+  const sockets = readFileSync("/proc/net/tcp", "utf8");
+  for (const port of master.ports) {
+    assert.match(sockets, new RegExp(`: 0100007F:0*${port.toString(16)} `, "i"));
+  }
+  await master.start();
 });
 
 test("the binary of the platform package is found", async (t) => {

@@ -2,29 +2,25 @@ package cli
 
 import (
 	"errors"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/taskraft/taskraft/internal/testport"
 )
 
 // A command that no master answers says on stderr what it waits for, once; what can never
 // answer ends it early. Standard output stays empty.
 func TestWaitingForAMaster(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.Close()
 	web := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(web.Close)
 	for _, tt := range []struct {
 		name, addr, timeout, why, end string
 	}{
-		{"refused", l.Addr().String(), "3s", "connection refused", "deadline exceeded"},
+		{"refused", testport.Address(t), "3s", "connection refused", "deadline exceeded"},
 		{"HTTP", web.Listener.Addr().String(), "1h", "answers HTTP, not gRPC", "none of the addresses belongs to a master"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

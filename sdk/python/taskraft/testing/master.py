@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sysconfig
 import tempfile
 import time
 from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from types import TracebackType
 
@@ -19,6 +19,7 @@ from ..errors import TaskraftError
 from ..settings import Settings
 from ..trust import Trust
 from ..wire import Connection
+from .ports import must_be_free, reserve
 
 START_TIME = 30.0  # seconds for a master on a busy machine
 
@@ -27,8 +28,9 @@ class Master:
     """A cluster of one master, as a process of its own on loopback.
 
     program is the path of the taskraft binary, by default the result of find_binary. port is the
-    first of its three ports, or 0 for free ones. With a cluster key it uses TLS, and settings
-    configure its client. flags are added to `taskraft master`. close deletes the data.
+    first of its three ports, or 0 for free ones, which stay reserved until close. With a cluster
+    key it uses TLS, and settings configure its client. flags are added to `taskraft master`. close
+    deletes the data.
     """
 
     def __init__(
@@ -40,7 +42,8 @@ class Master:
         flags: Sequence[str] = (),
     ) -> None:
         found = program or find_binary()
-        ports = [port, port + 1, port + 2] if port else _free_ports(3)
+        self._reserved = ExitStack()
+        ports = [port + i if port else self._reserved.enter_context(reserve()) for i in range(3)]
         self._grpc, self._raft, self.http = (f"127.0.0.1:{p}" for p in ports)
         self._program, self._key, self._flags = found, cluster_key_file, flags
         self._settings = settings or Settings((self.http,))
@@ -95,6 +98,7 @@ class Master:
         self.stop(signal.SIGKILL)
         if hasattr(self, "client"):
             self.client.close()
+        self._reserved.close()
         self._dir.cleanup()
 
     def __enter__(self) -> Master:
@@ -128,20 +132,3 @@ def find_binary() -> str:
             "add the binary to PATH, or set TASKRAFT_BINARY"
         )
     return found
-
-
-def must_be_free(address: str) -> None:
-    """Raises OSError if somebody listens there, such as a master of a test that was killed."""
-    host, _, port = address.rpartition(":")
-    try:
-        socket.create_server((host, int(port))).close()
-    except OSError as e:
-        raise OSError(e.errno, f"{address}: {e.strerror}") from None
-
-
-def _free_ports(count: int) -> list[int]:
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [s.getsockname()[1] for s in sockets]
-    for s in sockets:
-        s.close()
-    return ports
