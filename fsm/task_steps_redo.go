@@ -211,6 +211,7 @@ func (s *Steps) Has(name string) bool {
 
 // Before returns the steps and the open calls without those of a name, and without all that the
 // handler began after it had seen the first of them. Other signals stay: the handler did not make them.
+// So does a restart: it has the handler's input, and has seen none of the signals that it carried over.
 func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name })
 	dropped := func(n string, a act) bool { return n == name || first >= 0 && a.follows(s, first) }
@@ -223,7 +224,7 @@ func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 			}
 			a = began[d.Name]
 		}
-		if sent := d.Kind == StepSignal && d.Error == ""; sent && d.Name != name || !dropped(d.Name, a) {
+		if sent := d.Kind == StepSignal && d.Error == ""; sent && d.Name != name || d.Kind == StepRestart || !dropped(d.Name, a) {
 			done = append(done, d)
 		}
 	}

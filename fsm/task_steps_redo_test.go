@@ -169,3 +169,27 @@ func TestRestartKeepsUnreceivedSignals(t *testing.T) {
 		t.Errorf("the input is %q in round %d, and the signal %+v", input, task.Steps().Round, left)
 	}
 }
+
+// A signal that was sent before a restart is older than the restart, although its step comes after it.
+func TestRetryFromASignalKeepsTheRestart(t *testing.T) {
+	w := newFlows(t)
+	id := w.submit(&fsmpb.TaskSpec{Payload: []byte("first")})
+	w.suspend(id, signalOf("paid", 0))
+	paid := signalCmd(&fsmpb.Signal{Task: id, Name: "paid", RequestId: "hook"})
+	w.do(paid)
+	w.do(signalCmd(&fsmpb.Signal{Task: id, Name: "approve"}))
+	w.step(id, "mail")
+	w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: w.attempt(id), Restart: &fsmpb.Restart{
+		Payload: []byte("second"), Received: []*fsmpb.Amount{{Name: "paid", Amount: 1}},
+	}}))
+	w.step(id, "ship")
+	w.die(id)
+	w.do(retryFromCmd(id, "approve"))
+	task := w.task(id)
+	if input, _ := task.Input(); string(input) != "second" || task.Steps().Has("ship") {
+		t.Errorf("the input is %q, and the steps are %+v; want only the restart (S25)", input, task.Steps().Done)
+	}
+	if got := w.do(paid).Outcome; got != Duplicate {
+		t.Errorf("a repeat of the received signal: %v, want %v", got, Duplicate)
+	}
+}

@@ -89,12 +89,12 @@ func (t *Task) hasStep(name string) bool {
 }
 
 // goBack drops the steps of a name, and what the handler did in the knowledge of the first. What others
-// have sent stays, unless it has that name.
+// have sent stays, unless it has that name. No retry goes back beyond a restart.
 func (t *Task) goBack(name string) {
 	first := slices.IndexFunc(t.steps, func(s step) bool { return s.name == name })
 	var kept []step
 	for i, s := range t.steps {
-		later := first >= 0 && t.knew(t.deedAt(t.beginning(i)), first)
+		later := first >= 0 && s.kind != aRestart && t.knew(t.deedAt(t.beginning(i)), first)
 		if s.name != name && (!later || s.kind == aSignal && s.error == "") {
 			kept = append(kept, s)
 		}

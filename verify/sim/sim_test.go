@@ -34,6 +34,7 @@ func TestSeedsThatDisagreed(t *testing.T) {
 		"a reserved session with a queue whose keys take turns":         310075869,
 		"a second failed parent that is evicted within the submit":      1573222955,
 		"dependents that fill an entry after a limited tick":            1798696288817526650,
+		"a retry from a signal that is older than a restart":            1736729376,
 	} {
 		if r := Run(seed, nil); r.Err != nil {
 			t.Errorf("%s: seed %d after %d entries: %v", what, seed, r.Entries, r.Err)
