@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -31,7 +30,7 @@ func TestProductionPage(t *testing.T) {
 	page := readPage(t)
 	r := newRack(t)
 	addrs := map[string]string{"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
-	must(t, build(within(t, 5*time.Minute), "./cmd/taskraft", filepath.Join(r.dir, "next"), "-trimpath", "-ldflags", "-s -w -X main.version=v1.1.0"))
+	must(t, build(t.Context(), "./cmd/taskraft", filepath.Join(r.dir, "next"), "-trimpath", "-ldflags", "-s -w -X main.version=v1.1.0"))
 	boot := func(name string) {
 		r.boot(t, name, addrs[name]).run(t, "ln -s /run/wire/taskraft taskraft_1.0.0_amd64.deb; ln -s /run/wire/next taskraft_1.1.0_amd64.deb")
 	}

@@ -22,7 +22,7 @@ func nextVersion(t *testing.T) string {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "taskraft-next")
 	const build = `overlay=$(go run ./internal/lab/vnext "$1-log") && go build -tags vnext -overlay "$overlay" -ldflags '-X main.version=vnext' -o "$1" ./cmd/taskraft`
-	cmd := exec.CommandContext(within(t, 5*time.Minute), "sh", "-c", build, "sh", out)
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", build, "sh", out)
 	cmd.Dir, cmd.Env = repository, append(os.Environ(), "CGO_ENABLED=0")
 	if text, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build the next version: %v\n%s", err, text)
@@ -166,4 +166,7 @@ func oldJoiner(t *testing.T, c *localcluster.Cluster) {
 }
 
 // TestUpgradePage runs the example of docs/operate/upgrade.md.
-func TestUpgradePage(t *testing.T) { runPage(t, "docs/operate/upgrade.md") }
+func TestUpgradePage(t *testing.T) {
+	nextVersion(t) // fills the build cache, so that the page's timeout does not include compiling
+	runPage(t, "docs/operate/upgrade.md")
+}
