@@ -139,7 +139,7 @@ func (f *forwarder) send(w http.ResponseWriter, req *request, to leader.Leader) 
 		f.close() // idle connections to an earlier leader may be dead without a sign
 	}
 	o := &onward{req: req, to: to.HTTP}
-	tenure, stop := duringTenure(req.Context(), to, f.leader)
+	tenure, stop := duringTenure(req.Context(), to, req.grace(), f.leader)
 	defer stop()
 	ctx := context.WithValue(tenure, onwardKey{}, o)
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { o.sent.Store(true) }})

@@ -140,6 +140,29 @@ func TestSilentLeaderIsLeft(t *testing.T) {
 	}
 }
 
+// A transfer ends its leader's tenure on purpose. A busy leader may answer well after its successor is known.
+func TestTransferOutlastsItsLeader(t *testing.T) {
+	for answersAfter, want := range map[time.Duration]int{2 * time.Second: http.StatusOK, time.Hour: http.StatusGatewayTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			known := leader.NewSignal(leader.Leader{Name: "n1", HTTP: "n1:1", Term: 1})
+			h := forwardingTo(known, map[string]http.HandlerFunc{"n1:1": func(_ http.ResponseWriter, r *http.Request) {
+				_, _ = io.Copy(io.Discard, r.Body)
+				known.Set(leader.Leader{Name: "n2", HTTP: "n2:1", Term: 2})
+				select {
+				case <-time.After(answersAfter):
+				case <-r.Context().Done():
+				}
+			}})
+			defer h.Close()
+			r, w := httptest.NewRequest("POST", transferPath, strings.NewReader("{}")), httptest.NewRecorder()
+			r.Header.Set("Content-Type", mimeJSON)
+			if h.ServeHTTP(w, r); w.Code != want {
+				t.Errorf("a leader that answers after %v: got %d %s, want %d", answersAfter, w.Code, w.Body, want)
+			}
+		})
+	}
+}
+
 // A stream from a silent leader ends, so that its reader can resume it at the next one.
 func TestStreamOfSilentLeaderEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
