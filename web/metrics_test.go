@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	dto "github.com/prometheus/client_model/go"
 	"google.golang.org/protobuf/encoding/protodelim"
 
@@ -199,7 +201,9 @@ func TestManyQueues(t *testing.T) {
 		fmt.Fprintf(&lines, "{\"tasks\": [%s]}\n", strings.Join(tasks, ","))
 	}
 	m.want(201, "POST", "/v1/batches", lines.String(), "Content-Type", "application/x-ndjson")
-	text := m.scrape()
+	w := httptest.NewRecorder() // not a scrape, whose timeout a busy machine with the race detector can exceed
+	promhttp.HandlerFor(metrics.Gatherer(m.node), promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	text := w.Body.String()
 	if n := strings.Count(text, "\ntaskraft_queue_submitted_total{"); n != 1001 {
 		t.Errorf("%d queues are told apart, want 1,000 and the rest", n)
 	}

@@ -32,9 +32,14 @@ type Node interface {
 
 // Handler answers /metrics for one node.
 func Handler(n Node) http.Handler {
+	return promhttp.HandlerFor(Gatherer(n), promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 10 * time.Second})
+}
+
+// Gatherer collects the metrics of one node, without the limits of a scrape.
+func Gatherer(n Node) prometheus.Gatherer {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(&collector{n}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 10 * time.Second})
+	return reg
 }
 
 // collector makes all series of one scrape.
