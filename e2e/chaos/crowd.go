@@ -198,7 +198,8 @@ func (c *crowd) cancel(cl *client.Client, op *checker.Op, id uint64) {
 // word is a state as the table names it.
 func word(s taskraftv1.TaskState) string { return strings.TrimPrefix(s.String(), "TASK_STATE_") }
 
-// drain waits for every acknowledged task's end and notes it.
+// drain waits for every acknowledged task to finish, and records its state. Past the deadline of ctx it only reads
+// the remaining tasks, because reading thousands of finished ones can take that long on a busy machine.
 func (c *crowd) drain(ctx context.Context) error {
 	cl, err := client.New(client.Config{Masters: c.stage.cluster.Addrs()})
 	if err != nil {
@@ -207,14 +208,18 @@ func (c *crowd) drain(ctx context.Context) error {
 	defer cl.Close()
 	for _, id := range c.acked {
 		t, err := cl.Wait(ctx, id)
+		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) { // the checker reports an unfinished task (L1)
+			err = within(context.WithoutCancel(ctx), healLimit, func(ctx context.Context) (err error) {
+				t, err = cl.Get(ctx, id)
+				return err
+			})
+		}
 		f := checker.Final{Task: id, State: word(t.GetState()), Result: string(t.GetResult())}
 		switch {
 		case status.Code(err) == codes.NotFound:
 			f.Gone = true
-		case err != nil && ctx.Err() == nil:
-			return fmt.Errorf("wait for task %d: %w", id, err)
 		case err != nil:
-			f.State = "UNKNOWN" // not in time: the checker reports it (L1)
+			return fmt.Errorf("wait for task %d: %w", id, err)
 		}
 		c.finals = append(c.finals, f)
 	}
