@@ -36,3 +36,43 @@ func TestBroadcastInDeletedQueue(t *testing.T) {
 	}
 	check(t, w.m)
 }
+
+// queueWithPinnedInput returns a table whose queue "bench" has a dead task, the succeeded parent that its
+// retry would need, and that many full batches of cancelled tasks.
+func queueWithPinnedInput(t *testing.T, batches int) *table {
+	const parent, child = 1, 2
+	w := tableAtLevel(t, Level)
+	w.apply(submitCmd(&fsmpb.TaskSpec{Queue: "bench"}, &fsmpb.TaskSpec{Queue: "bench", AfterItems: []uint32{0}}))
+	w.do(openCmd(&fsmpb.OpenSession{Worker: "w1", Boot: "a", Slots: 1, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
+	w.do(assignCmd(1, 1))
+	w.do(completeCmd("w1/a", &fsmpb.Completion{Task: parent, Fence: w.task(parent).Fence}))
+	w.do(killCmd("", child))
+	if class := w.m.classOf(w.task(parent)); class != retryInput {
+		t.Fatalf("the parent is in list %d, want it kept for a retry", class)
+	}
+	for range batches {
+		w.do(cancelCmd("", w.do(submitCmd(benchSpecs(MaxBatch)...)).IDs...))
+	}
+	return w
+}
+
+func TestDeletionRemovesPinnedInputs(t *testing.T) {
+	w := queueWithPinnedInput(t, 0)
+	w.do(deleteQueueCmd("bench", true))
+	if q := w.m.queueStates["bench"]; q != nil {
+		t.Errorf("the queue remains with %d records", q.records())
+	}
+	check(t, w.m)
+}
+
+func TestNewTaskSavesNoRecordFromDeletion(t *testing.T) {
+	w := queueWithPinnedInput(t, MaxTransitions/MaxBatch+1)
+	w.do(deleteQueueCmd("bench", true))
+	w.do(submitCmd(benchSpecs(1)...))
+	w.do(tickCmd())
+	w.do(tickCmd())
+	if q := w.m.queueStates["bench"]; q.rec.deleting || q.records() != 0 || q.unfinished() != 1 {
+		t.Errorf("deleting: %t, %d records and %d unfinished tasks, want only the new task", q.rec.deleting, q.records(), q.unfinished())
+	}
+	check(t, w.m)
+}

@@ -22,7 +22,19 @@ func (m *Machine) retain(q *queueState) {
 // trimDue removes the queue's records that exceed its limits or are past their time, within the
 // entry's budget.
 func (m *Machine) trimDue(q *queueState) {
-	left := 0
+	// Removing a task unpins its inputs, which moves them to a list that the pass may have left already.
+	// A deletion must not miss them. Ordinary retention gets to them when the queue is due again.
+	for again := true; again; {
+		again = m.trimLists(q) && q.rec.deleting
+	}
+	m.setTrimDue(q)
+	if q.rec.deleting && !q.hasTrimmable() {
+		m.finishDeletion(q)
+	}
+}
+
+// trimLists is one pass of trimDue over the queue's lists. It reports whether it removed a record.
+func (m *Machine) trimLists(q *queueState) (removed bool) {
 	for class := range recordClasses {
 		for m.budget > 0 && q.kept[class].order.len() > 0 {
 			if at := q.trimAt(class); at == 0 || at > m.now {
@@ -30,13 +42,20 @@ func (m *Machine) trimDue(q *queueState) {
 			}
 			m.budget--
 			m.trim(q, class)
+			removed = true
 		}
-		left += q.kept[class].order.len()
 	}
-	m.setTrimDue(q)
-	if q.rec.deleting && left == 0 {
-		m.finishDeletion(q)
+	return removed
+}
+
+// hasTrimmable reports whether any of the queue's lists has a record that can be removed.
+func (q *queueState) hasTrimmable() bool {
+	for class := range recordClasses {
+		if q.kept[class].order.len() > 0 {
+			return true
+		}
 	}
+	return false
 }
 
 // trim removes the record of a class whose time comes first; for a broadcast, first its targets
