@@ -35,6 +35,11 @@ func localSnapshots(i int, cfg *Config) {
 // backlog submits tasks that wait, with payloads that tell them apart, after having ended some others.
 func (c *testCluster) backlog() {
 	c.t.Helper()
+	c.backlogOf(backlogTasks)
+}
+
+func (c *testCluster) backlogOf(tasks int) {
+	c.t.Helper()
 	do := func(cmd *fsmpb.Command) fsm.Result {
 		c.t.Helper()
 		cmd.Principal = "client:test"
@@ -60,7 +65,7 @@ func (c *testCluster) backlog() {
 		done.Items = append(done.Items, &fsmpb.Completion{Task: t.ID, Fence: t.Fence, Digest: 1})
 	}
 	do(&fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: done}})
-	for n := 0; n < backlogTasks; n += backlogStep {
+	for n := 0; n < tasks; n += backlogStep {
 		submit("work", n, backlogStep)
 	}
 }
@@ -104,12 +109,17 @@ func wantSize(t *testing.T, n *Node, snapshot string) {
 // wantPayload fails unless a task near the end of the backlog is as it was submitted.
 func wantPayload(t *testing.T, n *Node) {
 	t.Helper()
+	wantPayloadOf(t, n, backlogTasks)
+}
+
+func wantPayloadOf(t *testing.T, n *Node, id uint64) {
+	t.Helper()
 	var got *fsm.Task
-	if _, err := n.Read(t.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { got, _ = m.Task(backlogTasks) }); err != nil {
+	if _, err := n.Read(t.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { got, _ = m.Task(id) }); err != nil {
 		t.Fatal(err)
 	}
-	if got == nil || string(got.Payload) != fmt.Sprintf("payload %d", backlogTasks-backlogStep-1) {
-		t.Errorf("task %d is %+v", backlogTasks, got)
+	if got == nil || string(got.Payload) != fmt.Sprintf("payload %d", id-backlogStep-1) {
+		t.Errorf("task %d is %+v", id, got)
 	}
 }
 
@@ -180,15 +190,24 @@ func TestLocalSnapshotForOthers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	c := newTestCluster(t, 3, localSnapshots)
+	// With the race detector, installing the usual backlog takes seconds of CPU, which a busy machine may not
+	// provide in time. A tenth of the tasks spill as well if they get a tenth of the memory.
+	const tasks = backlogTasks / 10
+	c := newTestCluster(t, 3, func(i int, cfg *Config) {
+		localSnapshots(i, cfg)
+		cfg.PayloadMemory /= 10
+	})
 	c.startAll()
-	c.backlog()
+	c.backlogOf(tasks)
 	away := c.follower()
 	c.crash(away)
 	for range minTrailing + 1 {
 		c.submit("")
 	}
 	at := c.leader()
+	if len(spoolsOf(t, c.cfgs[at])) == 0 {
+		t.Fatal("the leader has spilled no task")
+	}
 	if len(pieces(t, c.snapshot(at))) == 0 {
 		t.Fatal("the leader's snapshot is whole")
 	}
@@ -201,7 +220,7 @@ func TestLocalSnapshotForOthers(t *testing.T) {
 		return c.nodes[away].Status().Counters["snapshots_installed"] > 0
 	})
 	c.sameDigest()
-	wantPayload(t, c.nodes[away])
+	wantPayloadOf(t, c.nodes[away], tasks)
 
 	ended := c.nodes[at]
 	c.crash(at) // first: what it still appends alone is not applied
@@ -221,7 +240,7 @@ func TestLocalSnapshotForOthers(t *testing.T) {
 		t.Errorf("the recovered table has hash %x at entry %d, want %x at %d", got, s.Info.Index, want, index)
 	}
 	var file bytes.Buffer
-	if err := s.Write(t.Context(), &file); err != nil || file.Len() < backlogTasks/4 {
+	if err := s.Write(t.Context(), &file); err != nil || file.Len() < tasks/4 {
 		t.Errorf("the backup has %d bytes, %v", file.Len(), err)
 	}
 }
