@@ -132,6 +132,7 @@ type Config struct {
 // hooks let tests put faults between the node and its disk and network.
 type hooks struct {
 	beforeWrite   func() error
+	beforePong    func(context.Context)
 	writeDeadline time.Duration
 	leastStagger  time.Duration
 	space         func() (datadir.Space, error)

@@ -210,14 +210,13 @@ func (n *Node) SetLock(ctx context.Context, locked, dryRun bool) error {
 
 // askMembers asks every member now, and returns ErrLock with what is lacking there.
 func (n *Node) askMembers(ctx context.Context, lacking func(masterInfo) string) error {
-	start := time.Now()
-	n.peers.round(ctx, targetTimeout)
+	got := n.peers.rollCall(ctx, memberTimeout, nil)
 	var problems []string
 	for _, s := range n.peers.servers() {
 		about, why := n.info(), ""
 		if s.ID != n.peers.self {
-			seen, ok := n.peers.of(s.ID)
-			if about = seen.masterInfo; !ok || seen.at.Before(start) {
+			seen, ok := got[s.ID]
+			if about = seen.masterInfo; !ok {
 				why = "does not answer: start it, or remove it first"
 			}
 		}

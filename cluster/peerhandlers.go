@@ -13,7 +13,10 @@ import (
 // What other masters may ask this one; identify is in formation.go.
 
 // handlePing says how this node is.
-func (n *Node) handlePing(_ context.Context, from transport.Caller, _ struct{}) (pong, error) {
+func (n *Node) handlePing(ctx context.Context, from transport.Caller, _ struct{}) (pong, error) {
+	if n.cfg.hooks.beforePong != nil {
+		n.cfg.hooks.beforePong(ctx)
+	}
 	p := pong{
 		masterInfo: n.info(), Wall: n.cfg.wallClock().UnixNano(), Applied: n.applier.index.Load(),
 		State: n.applier.hashes.last(), FsyncP99: n.fsyncP99(), FsyncNow: n.fsyncNow(), DiskLow: n.disk.low.Load(),

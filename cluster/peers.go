@@ -201,21 +201,6 @@ func (p *peers) keepReady(ctx context.Context) {
 	}
 }
 
-// round pings all other masters at once and waits for the answers.
-func (p *peers) round(ctx context.Context, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	var wg sync.WaitGroup
-	for _, o := range p.others() {
-		wg.Go(func() {
-			if err := p.ping(ctx, o); err != nil {
-				p.log.Debug("peer does not answer", slog.String("peer", memberName(o.ID)), slog.Any("err", err))
-			}
-		})
-	}
-	wg.Wait()
-}
-
 func (p *peers) ping(ctx context.Context, to raft.Server) error {
 	start, wall := time.Now(), p.wallClock()
 	var a pong

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// targetTimeout bounds the look at which masters could lead.
+	// targetTimeout bounds the wait for a master whose response is optional.
 	targetTimeout = 300 * time.Millisecond
 	// nearlyWhole is how many entries a follower may lack when a hand-over to it begins:
 	// it gets them within a fraction of a second, in which no new ones are taken.
@@ -42,8 +42,15 @@ func (s successor) handicap() int {
 // answer and have nearly the whole log, rather with space on their disks, then rather with
 // fast disks, then by what they lack and by member order. There is at least one if there is no error.
 func (n *Node) successors(ctx context.Context, m *raftNode, to string) ([]raft.Server, error) {
-	start := time.Now()
-	n.peers.round(ctx, targetTimeout)
+	// A voter that needs more than an election timeout to respond would fail in handOver.
+	got := n.peers.rollCall(ctx, max(targetTimeout, n.cfg.Heartbeat), func(got responses) bool {
+		_, err := n.successorsAmong(got, m, to)
+		return !errors.Is(err, ErrNoSuccessor)
+	})
+	return n.successorsAmong(got, m, to)
+}
+
+func (n *Node) successorsAmong(got responses, m *raftNode, to string) ([]raft.Server, error) {
 	end := endOfLog(m.raft)
 	var able []successor
 	var problems []error
@@ -53,10 +60,10 @@ func (n *Node) successors(ctx context.Context, m *raftNode, to string) ([]raft.S
 			continue
 		}
 		named = true
-		seen, ok := n.peers.of(s.ID)
+		seen := got[s.ID]
 		lacks := n.lacks(end, seen)
 		switch {
-		case !ok || seen.at.Before(start) || !seen.Running:
+		case !seen.Running:
 			problems = append(problems, fmt.Errorf("%s does not answer", memberName(s.ID)))
 		case lacks > nearlyWhole:
 			problems = append(problems, fmt.Errorf("%s lacks %d entries", memberName(s.ID), lacks))
