@@ -42,16 +42,16 @@ func (s successor) handicap() int {
 // answer and have nearly the whole log, rather with space on their disks, then rather with
 // fast disks, then by what they lack and by member order. There is at least one if there is no error.
 func (n *Node) successors(ctx context.Context, m *raftNode, to string) ([]raft.Server, error) {
+	end := endOfLog(m.raft) // before the roll call, or an early response would seem to lag
 	// A voter that needs more than an election timeout to respond would fail in handOver.
 	got := n.peers.rollCall(ctx, max(targetTimeout, n.cfg.Heartbeat), func(got responses) bool {
-		_, err := n.successorsAmong(got, m, to)
+		_, err := n.successorsAmong(got, end, m, to)
 		return !errors.Is(err, ErrNoSuccessor)
 	})
-	return n.successorsAmong(got, m, to)
+	return n.successorsAmong(got, end, m, to)
 }
 
-func (n *Node) successorsAmong(got responses, m *raftNode, to string) ([]raft.Server, error) {
-	end := endOfLog(m.raft)
+func (n *Node) successorsAmong(got responses, end logEnd, m *raftNode, to string) ([]raft.Server, error) {
 	var able []successor
 	var problems []error
 	named := false
