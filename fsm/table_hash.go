@@ -141,6 +141,9 @@ func (t *Task) hashChanging() hash {
 		if x.ReplacedBy != 0 {
 			h = h.word(x.ReplacedBy)
 		}
+		if x.Revision != 0 {
+			h = h.word(uint64(x.Revision))
+		}
 		if x.Target != nil {
 			h = h.word(x.Target.Broadcast).word(uint64(x.Target.Until)).text(x.Target.Worker)
 		}

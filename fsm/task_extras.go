@@ -58,6 +58,9 @@ type TaskExtras struct {
 	Nested        bool   // its caller has the same queue and concurrency key: it runs in the caller's turn
 	ReplacedBy    uint64 // the newer task of its unique key; 0: there is none
 	GPUs          GPUs   // of its latest attempt
+
+	// From level 5 on.
+	Revision uint32 // how often a retry has changed its payload
 }
 
 // KeyAtMost reports that a task with these extras, which may be nil, has none but a concurrency key.
@@ -197,6 +200,7 @@ func (x *TaskExtras) record() *fsmpb.TaskRecord {
 		OnSuccess: x.OnSuccess, OnDead: x.OnDead, Needs: recordOfAmounts(x.Needs), Gpus: uint64(x.GPUs),
 		TimeLimit: x.TimeLimit, TimeLimitAt: x.TimeLimitAt, BatchFirst: x.BatchFirst, BatchTotal: x.BatchTotal,
 		FollowUpBytes: x.FollowUpBytes, Called: x.Called, ReadsInputs: x.ReadsInputs, Nested: x.Nested, ReplacedBy: x.ReplacedBy,
+		Revision: x.Revision,
 	}
 	for _, label := range x.Require {
 		r.Require = append(r.Require, &fsmpb.Label{Key: label.Key, Value: label.Value})
@@ -233,7 +237,7 @@ func (x *TaskExtras) record() *fsmpb.TaskRecord {
 
 // extrasOf is extrasIn for a task of the queue: nil if it has none.
 func (q *queueState) extrasOf(r *fsmpb.TaskRecord) *TaskExtras {
-	if r.Batch|r.Follows|r.FollowsBatch == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil && r.TimeLimit == 0 && r.FollowUpBytes == 0 && !hasSteps(r) &&
+	if r.Batch|r.Follows|r.FollowsBatch == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil && r.TimeLimit == 0 && r.FollowUpBytes == 0 && r.Revision == 0 && !hasSteps(r) &&
 		len(r.Require)+len(r.Needs)+len(r.Labels)+len(r.After)+len(r.OnSuccess)+len(r.OnDead)+len(r.Superseded)+len(r.Traceparent) == 0 {
 		if x, ok := q.m.keyExtras.of(r.ConcurrencyKey); ok {
 			return x
@@ -255,6 +259,7 @@ func extrasIn(r *fsmpb.TaskRecord) *TaskExtras {
 		Trace: traceOf(r.Traceparent, r.Tracestate), Steps: stepsOf(r),
 		TimeLimit: r.TimeLimit, TimeLimitAt: r.TimeLimitAt, BatchFirst: r.BatchFirst, BatchTotal: r.BatchTotal,
 		FollowUpBytes: r.FollowUpBytes, Called: r.Called, ReadsInputs: r.ReadsInputs, Nested: r.Nested, ReplacedBy: r.ReplacedBy,
+		Revision: r.Revision,
 	}
 	for i, id := range r.After {
 		p := Parent{id, 1}

@@ -1,8 +1,10 @@
 package fsm
 
 import (
+	"bytes"
 	"cmp"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -100,6 +102,9 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 	o.Timeout = max(firstSet(c.Timeout, nil, o.Timeout), 1)
 	o.MaxAttempts = max(firstSet(c.MaxAttempts, nil, o.MaxAttempts), t.Failures+1)
 	if c.Payload != nil {
+		if m.atLevel(feature.Revisions) && !bytes.Equal(t.Payload, c.Payload) {
+			t.editExtras().Revision++
+		}
 		t.Payload = c.Payload
 		o.ContentType, o.Program = firstSet(c.ContentType, nil, o.ContentType), c.Program
 	}

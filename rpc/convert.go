@@ -196,7 +196,7 @@ func (s *Server) assignments(all []taskraftv1.Assignment, tasks []*fsm.Task, now
 		a.Timeout, a.SubmitTime = timeout, submitted
 		a.SelfFence, a.CompleteOutput = t.SelfFence, t.CompleteOutput
 		if x := t.Extras; x != nil {
-			a.Schedule, a.FireTime, a.Gpus = x.Schedule, timestamp(x.FireTime), x.GPUs.Numbers()
+			a.Schedule, a.FireTime, a.Gpus, a.Revision = x.Schedule, timestamp(x.FireTime), x.GPUs.Numbers(), x.Revision
 			a.Traceparent, a.Tracestate = s.cfg.Tracing.attempt(t)
 			if x.Steps != nil {
 				a.Steps, a.Waits, a.Round = steps(t, true), openWaits(t, true), x.Steps.Round

@@ -53,3 +53,8 @@ const (
 	LateRetries     = 4 // a dead letter keeps its batch, its inputs and the outcomes of its parents
 	RestoreIdentity = 4 // ids, fences and cursors differ between two restores of one backup
 )
+
+// The features of level 5.
+const (
+	Revisions = 5 // a task counts how often a retry has changed its payload
+)

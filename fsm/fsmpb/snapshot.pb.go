@@ -1005,6 +1005,7 @@ type TaskRecord struct {
 	FollowUpBytes int32  `protobuf:"varint,94,opt,name=follow_up_bytes,json=followUpBytes,proto3" json:"follow_up_bytes,omitempty"`
 	TimeLimit     int64  `protobuf:"varint,95,opt,name=time_limit,json=timeLimit,proto3" json:"time_limit,omitempty"` // TaskSpec.deadline
 	TimeLimitAt   int64  `protobuf:"varint,96,opt,name=time_limit_at,json=timeLimitAt,proto3" json:"time_limit_at,omitempty"`
+	Revision      uint32 `protobuf:"varint,52,opt,name=revision,proto3" json:"revision,omitempty"`                       // level 5
 	ReplacedBy    uint64 `protobuf:"varint,50,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // a newer task of its unique key
 	Nested        bool   `protobuf:"varint,51,opt,name=nested,proto3" json:"nested,omitempty"`                           // it was called by a task with its queue and concurrency key
 	Next          bool   `protobuf:"varint,111,opt,name=next,proto3" json:"next,omitempty"`                              // else as the record before, and with the next id
@@ -1570,6 +1571,13 @@ func (x *TaskRecord) GetTimeLimit() int64 {
 func (x *TaskRecord) GetTimeLimitAt() int64 {
 	if x != nil {
 		return x.TimeLimitAt
+	}
+	return 0
+}
+
+func (x *TaskRecord) GetRevision() uint32 {
+	if x != nil {
+		return x.Revision
 	}
 	return 0
 }
@@ -4866,7 +4874,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\rR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x03R\x02at\"\x9f\x14\n" +
+	"\x02at\x18\x06 \x01(\x03R\x02at\"\xbb\x14\n" +
 	"\n" +
 	"TaskRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
@@ -4967,7 +4975,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x0ffollow_up_bytes\x18^ \x01(\x05R\rfollowUpBytes\x12\x1d\n" +
 	"\n" +
 	"time_limit\x18_ \x01(\x03R\ttimeLimit\x12\"\n" +
-	"\rtime_limit_at\x18` \x01(\x03R\vtimeLimitAt\x12\x1f\n" +
+	"\rtime_limit_at\x18` \x01(\x03R\vtimeLimitAt\x12\x1a\n" +
+	"\brevision\x184 \x01(\rR\brevision\x12\x1f\n" +
 	"\vreplaced_by\x182 \x01(\x04R\n" +
 	"replacedBy\x12\x16\n" +
 	"\x06nested\x183 \x01(\bR\x06nested\x12\x12\n" +

@@ -154,6 +154,8 @@ func (r *reader) readAssignment(b []byte, m, last *taskraftv1.Assignment) bool {
 			m.Round = uint32(f.Number())
 		case 69:
 			m.CompleteOutput = f.Number() != 0
+		case 70:
+			m.Revision = uint32(f.Number())
 		default:
 			return false
 		}
@@ -188,6 +190,7 @@ func (w *writer) writeAssignment(m *taskraftv1.Assignment) bool {
 	w.Text(56, m.Tracestate)
 	w.Number(67, uint64(m.Round))
 	w.Bool(69, m.CompleteOutput)
+	w.Number(70, uint64(m.Revision))
 	return true
 }
 
@@ -215,7 +218,7 @@ func maxSizeAssignment(m *taskraftv1.Assignment) (n int) {
 	n += len(m.Schedule)
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
-	return n + 184
+	return n + 196
 }
 
 // readOutcomeReply decodes b into the empty m. If it returns false, protobuf must decode b.

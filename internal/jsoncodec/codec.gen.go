@@ -194,6 +194,10 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"complete_output":`)
 		w.flag(m.CompleteOutput)
 	}
+	if m.Revision != 0 {
+		w.key(`"revision":`)
+		w.uint32(m.Revision)
+	}
 	w.close('}')
 }
 

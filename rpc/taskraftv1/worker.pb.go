@@ -1697,8 +1697,11 @@ type Assignment struct {
 	// The task asks for complete output. If the attempt writes any, send all of it and its end with
 	// WriteOutput before you report the result.
 	CompleteOutput bool `protobuf:"varint,69,opt,name=complete_output,json=completeOutput,proto3" json:"complete_output,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// How often a retry has changed the task's payload, counted from feature level 5 on. It belongs into
+	// an idempotency key that stands for the payload.
+	Revision      uint32 `protobuf:"varint,70,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Assignment) Reset() {
@@ -1869,6 +1872,13 @@ func (x *Assignment) GetCompleteOutput() bool {
 		return x.CompleteOutput
 	}
 	return false
+}
+
+func (x *Assignment) GetRevision() uint32 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 type OutcomeReply struct {
@@ -4105,7 +4115,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\t_withheld\"$\n" +
 	"\n" +
 	"StuckSlots\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xa6\x05\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xc2\x05\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -4131,7 +4141,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x05waits\x18B \x03(\v2\x15.taskraft.v1.StepWaitR\x05waits\x12\x14\n" +
 	"\x05round\x18C \x01(\rR\x05round\x12\x12\n" +
 	"\x04gpus\x18D \x03(\rR\x04gpus\x12'\n" +
-	"\x0fcomplete_output\x18E \x01(\bR\x0ecompleteOutput\"h\n" +
+	"\x0fcomplete_output\x18E \x01(\bR\x0ecompleteOutput\x12\x1a\n" +
+	"\brevision\x18F \x01(\rR\brevision\"h\n" +
 	"\fOutcomeReply\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12.\n" +
