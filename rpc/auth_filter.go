@@ -2,11 +2,14 @@ package rpc
 
 import (
 	"context"
+	"iter"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -25,25 +28,25 @@ func seenBy(ctx context.Context, role rights.Role) seen {
 	return seen{call.Caller(), role}
 }
 
-// sees reports whether the caller may know of a task.
-func sees(ctx context.Context, t *fsm.Task) bool {
-	call := callOf(ctx)
-	return call == nil || call.Caller().Made(t.Maker) || call.Caller().Want(rights.Watch, t.Queue) == nil
+func (v seen) scope() stateview.Scope {
+	if v.caller == nil {
+		return stateview.Everything
+	}
+	return stateview.For(v.caller, v.role)
 }
 
-// some reports whether rows are left out.
-func (v seen) some() bool { return v.caller != nil }
+// sees reports whether the caller may know of a task.
+func sees(ctx context.Context, t *fsm.Task) bool { return seenBy(ctx, rights.Watch).scope().Task(t) }
 
-func (v seen) queue(name string) bool { return v.caller == nil || v.caller.May(v.role, name) }
+func (v seen) queue(name string) bool  { return v.scope().Queue(name) }
+func (v seen) event(queue string) bool { return v.scope().Queue(queue) }
 
-// event reports whether an event is for the caller: those that belong to no queue are for who may
-// see every queue.
-func (v seen) event(queue string) bool {
-	return v.caller == nil || queue != "" && v.caller.May(v.role, queue)
+func (v seen) find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq[*fsm.Task] {
+	return v.scope().Find(m, f, before)
 }
 
 // trim takes out of an answer what its caller may not read: payloads, results, output and errors
-// of queues that it may only watch.
+// of queues that it may only watch, and the parts of a record that belong to other queues.
 func (s *Server) trim(ctx context.Context, call *auth.Call, answer any) {
 	c := call.Caller()
 	if c.May(rights.Read, auth.Every) {
@@ -58,15 +61,14 @@ func (s *Server) trim(ctx context.Context, call *auth.Call, answer any) {
 	t := trimmer{s: s, ctx: ctx, caller: c}
 	switch m := answer.(type) {
 	case *taskraftv1.GetBroadcastResponse:
-		if !t.reads(m.GetTask()) {
-			t.task(m.GetTask())
+		if t.task(m.GetTask()); !t.reads(m.GetTask()) {
 			for _, x := range m.GetTargets() {
 				x.Result, x.Error = nil, ""
 			}
 		}
 	case interface{ GetTask() *taskraftv1.Task }:
 		t.task(m.GetTask())
-	case *taskraftv1.ListTasksResponse:
+	case interface{ GetTasks() []*taskraftv1.Task }:
 		for _, x := range m.GetTasks() {
 			t.row(x)
 		}
@@ -83,6 +85,7 @@ func (s *Server) trim(ctx context.Context, call *auth.Call, answer any) {
 			if !c.May(rights.Read, e.GetQueue()) || e.GetQueue() == "" {
 				e.Error = ""
 			}
+			t.move(e)
 		}
 	default:
 		trimWorkers(answer)
@@ -108,21 +111,18 @@ func (t *trimmer) made(id uint64) bool {
 
 // row is task for a list. Looking up who made each of its archived tasks would take too long.
 func (t *trimmer) row(x *taskraftv1.Task) {
-	if x.GetArchived() && !t.caller.May(rights.Read, x.GetSpec().GetQueue()) {
-		trimTask(x)
-		return
-	}
-	t.task(x)
+	t.taskOf(x, func() bool { return !x.GetArchived() && t.made(x.GetId()) })
 }
 
-func (t *trimmer) task(x *taskraftv1.Task) {
-	if !t.reads(x) {
+func (t *trimmer) task(x *taskraftv1.Task) { t.taskOf(x, func() bool { return t.made(x.GetId()) }) }
+
+func (t *trimmer) taskOf(x *taskraftv1.Task, made func() bool) {
+	if x != nil && !t.spec(x.Spec, made) {
 		trimTask(x)
 	}
 }
 
 func trimTask(x *taskraftv1.Task) {
-	trimSpec(x.Spec)
 	x.Result, x.Error, x.Superseded, x.Summary = nil, "", nil, ""
 	trimSteps(x.Steps)
 	for _, e := range x.Ended {
@@ -149,12 +149,10 @@ func (t *trimmer) ended(m *taskraftv1.WatchTasksResponse) {
 }
 
 func (t *trimmer) schedule(x *taskraftv1.Schedule) {
-	if spec := x.GetSpec().GetTask(); spec != nil && !t.caller.May(rights.Read, queueOf(spec.GetQueue())) && !t.madeSchedule(x) {
-		trimSpec(spec)
-		for _, run := range append([]*taskraftv1.ScheduleRun{x.GetLastRun()}, x.GetHistory()...) {
-			if run != nil {
-				run.Error = ""
-			}
+	reads := t.spec(x.GetSpec().GetTask(), func() bool { return t.madeSchedule(x) })
+	for _, run := range append([]*taskraftv1.ScheduleRun{x.GetLastRun()}, x.GetHistory()...) {
+		if run.GetError() != "" && (!reads || t.movedAway(run.GetTask())) {
+			run.Error = ""
 		}
 	}
 }
@@ -166,18 +164,6 @@ func (t *trimmer) madeSchedule(x *taskraftv1.Schedule) (own bool) {
 		own = found != nil && found.Version == x.GetVersion() && t.caller.Made(found.Maker)
 	})
 	return own
-}
-
-func trimSpec(spec *taskraftv1.TaskSpec) {
-	if spec == nil {
-		return
-	}
-	spec.Payload = nil
-	for _, after := range [...][]*taskraftv1.TaskSpec{spec.GetOnSuccess(), spec.GetOnDead()} {
-		for _, s := range after {
-			s.Payload = nil
-		}
-	}
 }
 
 // trimWorkers takes out the boot ids, by which a process proves to be a worker.

@@ -1,0 +1,55 @@
+package rpc
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/stateview"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// restricted replaces the queue of a callback that the caller may not see. It is no valid name, so a
+// client that submits the spec again is rejected, and does not silently lose the callback.
+const restricted = "(restricted)"
+
+// spec trims the spec of a task or schedule, and reports whether the caller may read that record. A
+// callback requires the same role in its own queue. made reports whether the record is the caller's.
+func (t *trimmer) spec(spec *taskraftv1.TaskSpec, made func() bool) (reads bool) {
+	if spec == nil {
+		return true
+	}
+	role := rights.Read
+	hidden := func(s *taskraftv1.TaskSpec) bool { return !t.caller.May(role, queueOf(s.GetQueue())) }
+	all := slices.Concat([]*taskraftv1.TaskSpec{spec}, spec.OnSuccess, spec.OnDead)
+	if !slices.ContainsFunc(all, hidden) || made() {
+		return true
+	}
+	if hidden(spec) {
+		role = rights.Watch
+		for _, s := range all {
+			s.Payload = nil
+		}
+	}
+	for _, callback := range all[1:] {
+		if hidden(callback) {
+			*callback = taskraftv1.TaskSpec{Queue: restricted}
+		}
+	}
+	return role == rights.Read
+}
+
+// movedAway reports whether a schedule's run is now in a queue that the caller may not read.
+func (t *trimmer) movedAway(id uint64) bool {
+	found, _, err := t.s.lookUp(t.ctx, leader.ReadOptions{Level: leader.Stale}, id)
+	return err == nil && !stateview.For(t.caller, rights.Read).Task(found.Task)
+}
+
+// move hides the previous queue in the event of a move, "queue=NEW (was OLD)", unless the caller may watch it.
+func (t *trimmer) move(e *taskraftv1.Event) {
+	before, rest, moved := strings.Cut(e.GetDetail(), " (was ")
+	if old, after, _ := strings.Cut(rest, ")"); moved && e.GetType() == "updated" && !t.caller.May(rights.Watch, old) {
+		e.Detail = before + after
+	}
+}

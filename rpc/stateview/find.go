@@ -1,0 +1,118 @@
+package stateview
+
+import (
+	"iter"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// maxSkipped is how many tasks of other queues Find skips before it turns to the index of each queue.
+const maxSkipped = 64
+
+// Find is m.Find in the scope's queues. Its cost does not grow with the backlog of other queues.
+func (s Scope) Find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq[*fsm.Task] {
+	if s.Queue(f.GetQueue()) {
+		return m.Find(f, before)
+	}
+	return func(yield func(*fsm.Task) bool) {
+		skipped := 0
+		for t := range m.Find(f, before) {
+			if s.Queue(t.Queue) {
+				if !yield(t) {
+					return
+				}
+			} else if skipped++; skipped == maxSkipped {
+				s.merge(m, f, t.ID, yield)
+				return
+			}
+		}
+	}
+}
+
+// merge yields the matching tasks of the scope's queues, newest first.
+func (s Scope) merge(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64, yield func(*fsm.Task) bool) {
+	type head struct {
+		task *fsm.Task // the newest task of a queue that was not yielded yet
+		next func() (*fsm.Task, bool)
+	}
+	var heads []head
+	for _, one := range s.split(m, f) {
+		next, stop := iter.Pull(m.Find(one, before))
+		defer stop()
+		if t, ok := next(); ok {
+			heads = append(heads, head{t, next})
+		}
+	}
+	for len(heads) > 0 {
+		newest := 0
+		for i := range heads {
+			if heads[i].task.ID > heads[newest].task.ID {
+				newest = i
+			}
+		}
+		h, more := &heads[newest], false
+		if !yield(h.task) {
+			return
+		}
+		if h.task, more = h.next(); !more {
+			heads = slices.Delete(heads, newest, newest+1)
+		}
+	}
+}
+
+// split returns filters that together match the tasks that f matches in the scope's queues.
+func (s Scope) split(m *fsm.Machine, f *fsmpb.TaskFilter) (out []*fsmpb.TaskFilter) {
+	switch {
+	case s.Queue(f.GetQueue()):
+		out = append(out, f)
+	case f.GetQueue() == "":
+		for q := range s.queues(m) {
+			one := proto.CloneOf(f)
+			one.Queue = q.Name
+			out = append(out, one)
+		}
+	}
+	return out
+}
+
+// queues yields the scope's queues by name. It seeks to each name and prefix in the token's grants,
+// because a cluster can have 100,000 other queues.
+func (s Scope) queues(m *fsm.Machine) iter.Seq[*fsm.Queue] {
+	if s.All() {
+		return m.QueuesAfter("")
+	}
+	var starts []string
+	if s.caller != nil {
+		for _, grant := range s.caller.Token.Rights {
+			for _, pattern := range grant.Queues {
+				starts = append(starts, strings.TrimSuffix(pattern, "*"))
+			}
+		}
+	}
+	slices.Sort(starts)
+	return func(yield func(*fsm.Queue) bool) {
+		last := ""
+		for _, start := range starts {
+			if start <= last {
+				continue
+			}
+			if q := m.Queue(start); q != nil && s.Queue(start) && !yield(q) {
+				return
+			}
+			last = start
+			for q := range m.QueuesAfter(start) {
+				if !s.Queue(q.Name) {
+					break
+				}
+				if last = q.Name; !yield(q) {
+					return
+				}
+			}
+		}
+	}
+}

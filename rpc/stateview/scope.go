@@ -1,0 +1,61 @@
+package stateview
+
+import (
+	"cmp"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/auth"
+)
+
+// Scope is the queues in which a caller has a role, and the records that its token has created elsewhere.
+// The zero value covers nothing.
+type Scope struct {
+	caller *auth.Caller
+	role   rights.Role
+}
+
+// Everything is the scope of the cluster key, and of a master that reads for itself.
+var Everything = For(new(auth.Caller), rights.Read)
+
+// For returns a caller's scope. A nil caller has not authenticated, and sees nothing.
+func For(c *auth.Caller, role rights.Role) Scope { return Scope{c, role} }
+
+// All reports whether the scope covers all queues, and with them the workers and batches that they share.
+func (s Scope) All() bool { return s.may(s.role, auth.Every) }
+
+// Queue reports whether the scope covers a queue. The name "" stands for records that belong to no
+// queue, such as the events of workers, and requires All.
+func (s Scope) Queue(name string) bool { return s.may(s.role, cmp.Or(name, auth.Every)) }
+
+// Task reports whether the scope covers a task.
+func (s Scope) Task(t *fsm.Task) bool { return s.Queue(t.Queue) || s.made(t.Maker) }
+
+// Schedule reports whether the scope covers a schedule.
+func (s Scope) Schedule(c *fsm.Schedule) bool {
+	return s.Queue(cmp.Or(c.Task.GetQueue(), fsm.DefaultQueue)) || s.made(c.Maker)
+}
+
+func (s Scope) may(role rights.Role, queue string) bool {
+	return s.caller != nil && s.caller.May(role, queue)
+}
+
+// made reports whether the caller's token has created a record. That does not let it work on a task.
+func (s Scope) made(maker uint64) bool {
+	return s.caller != nil && s.role != rights.Work && s.caller.Made(maker)
+}
+
+// Key identifies a scope in a cache. Scopes with equal keys cover the same records.
+type Key struct {
+	all             bool
+	role            rights.Role
+	token, revision uint64
+}
+
+// Key returns the scope's key, which changes with the roles of the caller's token.
+func (s Scope) Key() Key {
+	if s.All() || s.caller == nil || s.caller.Verified() != nil {
+		return Key{all: s.All()}
+	}
+	return Key{role: s.role, token: s.caller.Token.Number, revision: s.caller.Token.Revision}
+}

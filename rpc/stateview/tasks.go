@@ -1,0 +1,91 @@
+package stateview
+
+import (
+	"iter"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/rights"
+)
+
+// Task returns a task, or nil. known is true for a removed record, and false for a task outside the scope.
+func (v View) Task(id uint64) (t *fsm.Task, known bool) {
+	if t, known = v.m.Task(id); t == nil || !v.scope.Task(t) {
+		return nil, t == nil && known
+	}
+	return v.shown(t), true
+}
+
+// TaskOfRequest returns the id of the task with an idempotency key, or 0.
+func (v View) TaskOfRequest(key string) uint64 { return v.keyHolder(v.m.TaskOfRequest(key)) }
+
+// TaskOfUniqueKey returns the id of the task that holds a unique key, or 0.
+func (v View) TaskOfUniqueKey(key string) uint64 { return v.keyHolder(v.m.TaskOfUniqueKey(key)) }
+
+// keyHolder returns id, or 0 if the task may be another tenant's. A removed record has no queue to tell by.
+func (v View) keyHolder(id uint64) uint64 {
+	if t, _ := v.Task(id); t == nil && !v.scope.All() {
+		return 0
+	}
+	return id
+}
+
+// Find yields the matching tasks with id < before (0: from the newest), newest first.
+func (v View) Find(f *fsmpb.TaskFilter, before uint64) iter.Seq[*fsm.Task] {
+	return v.tasks(v.scope.Find(v.m, f, before))
+}
+
+// TasksBefore is Find without a filter.
+func (v View) TasksBefore(before uint64) iter.Seq[*fsm.Task] {
+	if v.scope.All() {
+		return v.tasks(v.m.TasksBefore(before))
+	}
+	return v.Find(new(fsmpb.TaskFilter), before)
+}
+
+// Count returns how many tasks Find yields.
+func (v View) Count(f *fsmpb.TaskFilter) (n int) {
+	for _, one := range v.scope.split(v.m, f) {
+		n += v.m.Count(one)
+	}
+	return n
+}
+
+// Size returns the number of tasks in all queues, which every token sees in a master's status.
+func (v View) Size() int {
+	tasks, _, _ := v.m.Counts()
+	return tasks
+}
+
+// AwaitedBy yields the tasks that wait for a task.
+func (v View) AwaitedBy(id uint64) iter.Seq[*fsm.Task] { return v.tasks(v.m.AwaitedBy(id)) }
+
+// Targets yields the targets of a broadcast.
+func (v View) Targets(broadcast uint64) iter.Seq[*fsm.Task] {
+	return v.tasks(v.m.Targets(broadcast, 0))
+}
+
+func (v View) tasks(all iter.Seq[*fsm.Task]) iter.Seq[*fsm.Task] {
+	return func(yield func(*fsm.Task) bool) {
+		all(func(t *fsm.Task) bool { return !v.scope.Task(t) || yield(v.shown(t)) })
+	}
+}
+
+// shown returns a task of the scope. A caller that may only watch it gets a copy of the fields that are
+// listed here, so that a new field with payloads, results or errors stays hidden.
+func (v View) shown(t *fsm.Task) *fsm.Task {
+	if v.scope.role != rights.Watch || For(v.scope.caller, rights.Read).Task(t) {
+		return t
+	}
+	out := &fsm.Task{
+		ID: t.ID, State: t.State, Options: t.Options, EligibleAt: t.EligibleAt, Attempts: t.Attempts,
+		Attempt: new(fsm.Attempt), ResultFields: new(fsm.ResultFields),
+	}
+	if x, s := t.Extras, t.Steps(); x != nil {
+		out.Extras = &fsm.TaskExtras{
+			Labels: x.Labels, After: x.After, FollowsBatch: x.FollowsBatch, Broadcast: x.Broadcast,
+			Steps: &fsm.Steps{Parked: s.Parked, Waits: s.Waits, Calls: s.Calls},
+		}
+	}
+	return out
+}

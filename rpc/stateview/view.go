@@ -1,0 +1,122 @@
+package stateview
+
+import (
+	"context"
+	"iter"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/rights"
+)
+
+// Node is a master's state, as *cluster.Node has it.
+type Node interface {
+	Read(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error)
+}
+
+// View is a state machine without the records outside a scope. Its methods are otherwise those of
+// fsm.Machine. It is valid only during the call of Read that provides it.
+type View struct {
+	m     *fsm.Machine
+	scope Scope
+}
+
+// Read is a stale read: it calls f with a master's own state, once that has reached a log index.
+func (s Scope) Read(ctx context.Context, n Node, minIndex uint64, f func(View)) (leader.Position, error) {
+	return n.Read(ctx, leader.ReadOptions{Level: leader.Stale, MinIndex: minIndex}, func(m *fsm.Machine) { f(View{m, s}) })
+}
+
+// Index returns the log index of the state.
+func (v View) Index() uint64 {
+	index, _, _ := v.m.Position()
+	return index
+}
+
+// FeatureLevel returns the cluster's feature level.
+func (v View) FeatureLevel() uint16 { return v.m.FeatureLevel() }
+
+// Members yields the masters, which every token may see.
+func (v View) Members() iter.Seq[*fsmpb.SetMember] { return v.m.Members() }
+
+// Queue returns a queue, or nil.
+func (v View) Queue(name string) *fsm.Queue {
+	if !v.scope.Queue(name) {
+		return nil
+	}
+	return v.m.Queue(name)
+}
+
+// Queues yields the queues by name.
+func (v View) Queues() iter.Seq[*fsm.Queue] { return v.scope.queues(v.m) }
+
+// DeadLossOfQueue returns how many dead letters a change of a queue would delete.
+func (v View) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) uint64 {
+	if !v.scope.Queue(c.GetQueue()) {
+		return 0
+	}
+	return v.m.DeadLossOfQueue(c, now)
+}
+
+// DeadGroups yields the groups of dead tasks with id > after, in the queues whose errors the caller may read.
+func (v View) DeadGroups(after uint64) iter.Seq[*fsm.DeadGroup] {
+	return filter(v.m.DeadGroups(new(fsmpb.RetryDead), after), func(g *fsm.DeadGroup) bool { return v.scope.may(rights.Read, g.Queue) })
+}
+
+// Schedules yields the schedules by name.
+func (v View) Schedules() iter.Seq[*fsm.Schedule] {
+	return filter(v.m.SchedulesAfter(""), v.scope.Schedule)
+}
+
+// Batch returns a batch, or nil. A batch can span queues, so it requires Scope.All or its own token.
+func (v View) Batch(id uint64) *fsm.Batch {
+	if b := v.m.Batch(id); b != nil && (v.scope.All() || v.scope.made(b.Maker)) {
+		return b
+	}
+	return nil
+}
+
+// Batches yields the batches, newest first. It requires Scope.All.
+func (v View) Batches() iter.Seq[*fsm.Batch] { return onlyIf(v.scope.All(), v.m.BatchesBefore(0)) }
+
+// Workers yields the workers by id. It requires Scope.All.
+func (v View) Workers() iter.Seq[*fsm.Worker] { return onlyIf(v.scope.All(), v.m.WorkersAfter("")) }
+
+// Sessions yields the workers' sessions. It requires Scope.All.
+func (v View) Sessions() iter.Seq[*fsm.Session] { return onlyIf(v.scope.All(), v.m.Sessions()) }
+
+// Tokens yields the tokens. It requires the role admin.
+func (v View) Tokens() iter.Seq[*fsm.Token] {
+	return onlyIf(For(v.scope.caller, rights.Admin).All(), v.m.Tokens().All())
+}
+
+// OwnWorker returns a worker whose id the caller may use, or nil if it is unknown or belongs to another token.
+func (v View) OwnWorker(id string) *fsm.Worker {
+	w, c := v.m.Worker(id), v.scope.caller
+	if w == nil || c == nil || c.Token != nil && w.Token != 0 && w.Token != c.Token.Number {
+		return nil
+	}
+	return w
+}
+
+// Replaced reports whether another process has replaced a boot id of a worker.
+func (v View) Replaced(w *fsm.Worker, boot string) bool { return v.m.Replaced(w.Name, boot) }
+
+// Fences returns the fencing tokens that a session holds.
+func (v View) Fences(s *fsm.Session) (fences []uint64) {
+	for t := range v.m.Held(s.ID) {
+		fences = append(fences, t.Fence)
+	}
+	return fences
+}
+
+func filter[T any](all iter.Seq[T], keep func(T) bool) iter.Seq[T] {
+	return func(yield func(T) bool) { all(func(x T) bool { return !keep(x) || yield(x) }) }
+}
+
+func onlyIf[T any](allowed bool, all iter.Seq[T]) iter.Seq[T] {
+	if !allowed {
+		return func(func(T) bool) {}
+	}
+	return all
+}
