@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
-	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
 // taskJID begins the jid of a task that was submitted without one; its id follows.
@@ -57,11 +57,11 @@ func (c *conn) attempt(ctx context.Context, jid string) (*attempt, *fsm.Task, er
 		}
 	}
 	var t *fsm.Task
-	look := func(m *fsm.Machine) { t = find(m, c.caller.who, jid) }
-	err := c.s.read(ctx, look)
+	look := func(m stateview.View) { t = find(m, jid) }
+	err := c.s.read(ctx, c.caller.scope(rights.Work), look)
 	if err == nil && (t == nil || t.Fence == 0 || t.Boot != c.hello.WID) { // another master may have handed it out
 		if err = c.s.catchUp(ctx); err == nil {
-			err = c.s.read(ctx, look)
+			err = c.s.read(ctx, c.caller.scope(rights.Work), look)
 		}
 	}
 	switch {
@@ -86,18 +86,15 @@ func superseded(t *fsm.Task, boot string) bool {
 }
 
 // find returns the newest task of a job's id, or an older one that has an attempt: ids are used again.
-func find(m *fsm.Machine, who *auth.Caller, jid string) (newest *fsm.Task) {
+func find(m stateview.View, jid string) (newest *fsm.Task) {
 	if id, isTask := strings.CutPrefix(jid, taskJID); isTask {
 		if n, err := strconv.ParseUint(id, 10, 64); err == nil {
-			if t, _ := m.Task(n); t != nil && who.May(rights.Work, t.Queue) && jidOf(t) == jid {
+			if t, _ := m.Task(n); t != nil && jidOf(t) == jid {
 				return t
 			}
 		}
 	}
 	for t := range m.Find(&fsmpb.TaskFilter{Labels: []*fsmpb.Label{{Key: jidLabel, Value: jid}}}, 0) {
-		if !who.May(rights.Work, t.Queue) {
-			continue
-		}
 		if t.Fence != 0 {
 			return t
 		}

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -68,20 +68,20 @@ func (c *conn) beat(ctx context.Context, arg string) (reply, error) {
 // operator has given it. The process is a worker for each master that it has fetched from.
 func (s *Server) keep(ctx context.Context, by caller, name string) (state int32, err error) {
 	var owed []string
-	err = s.read(ctx, func(m *fsm.Machine) {
+	err = s.read(ctx, by.scope(rights.Work), func(m stateview.View) {
 		for member := range m.Members() {
 			id := workerID(name, member.GetName())
-			w := m.Worker(id)
-			if w != nil && by.who.Token != nil && w.Token != 0 && w.Token != by.token() {
-				continue // another token's
+			w := m.OwnWorker(id)
+			if w == nil {
+				continue
 			}
 			switch {
-			case m.Replaced(id, name):
+			case m.Replaced(w, name):
 				state = terminating
-			case w != nil && w.Drained:
+			case w.Drained:
 				state = max(state, quiet)
 			}
-			if w != nil && w.Session != nil && w.Session.Beats {
+			if w.Session != nil && w.Session.Beats {
 				owed = append(owed, id)
 			}
 		}

@@ -13,11 +13,10 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/internal/callpool"
 	"github.com/taskraft/taskraft/internal/httprecord"
 	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
 const (
@@ -89,27 +88,29 @@ func (s *Server) call(ctx context.Context, by caller, r request) error {
 	}
 }
 
-// read calls f with this master's table as it is.
-func (s *Server) read(ctx context.Context, f func(*fsm.Machine)) error { return s.readFrom(ctx, 0, f) }
+// read calls f with a client's view of this master's table as it is.
+func (s *Server) read(ctx context.Context, scope stateview.Scope, f func(stateview.View)) error {
+	return s.readFrom(ctx, scope, 0, f)
+}
 
 // readTold calls f with this master's table once that shows all that its clients were told. A master that
 // follows hears of the newest entries with those that come next, which takes some time; one that is cut off never does.
-func (s *Server) readTold(ctx context.Context, f func(*fsm.Machine)) error {
+func (s *Server) readTold(ctx context.Context, scope stateview.Scope, f func(stateview.View)) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	if err := s.awaitRestore(ctx); err != nil {
 		return err
 	}
-	return s.readFrom(ctx, s.told.Load(), f)
+	return s.readFrom(ctx, scope, s.told.Load(), f)
 }
 
-func (s *Server) readFrom(ctx context.Context, index uint64, f func(*fsm.Machine)) error {
+func (s *Server) readFrom(ctx context.Context, scope stateview.Scope, index uint64, f func(stateview.View)) error {
 	if !s.cfg.Node.CaughtUp() { // queue settings, jobs and workers may be an hour old
 		if err := s.catchUp(ctx); err != nil {
 			return err
 		}
 	}
-	_, err := s.cfg.Node.Read(ctx, leader.ReadOptions{Level: leader.Stale, MinIndex: index}, f)
+	_, err := scope.Read(ctx, s.cfg.Node, index, f)
 	if err != nil {
 		return fmt.Errorf("read the table: %w", err)
 	}

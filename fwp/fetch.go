@@ -18,6 +18,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -91,7 +92,7 @@ func distinct(queues []string) []string {
 
 // job returns what a worker gets of a task: the job as it was pushed, with what has become of it.
 func (c *conn) job(ctx context.Context, a *assignment) (reply, error) {
-	t, err := c.s.record(ctx, a)
+	t, err := c.s.record(ctx, c.caller.scope(rights.Work), a)
 	if err != nil {
 		return nil, err
 	}
@@ -133,13 +134,13 @@ func (c *conn) job(ctx context.Context, a *assignment) (reply, error) {
 
 // record returns the record of a task that was assigned. Mostly this master has it, though not yet the news
 // that it was assigned.
-func (s *Server) record(ctx context.Context, a *assignment) (t *fsm.Task, err error) {
-	look := func(m *fsm.Machine) { t, _ = m.Task(a.GetTask()) }
-	if err := s.read(ctx, look); err != nil {
+func (s *Server) record(ctx context.Context, scope stateview.Scope, a *assignment) (t *fsm.Task, err error) {
+	look := func(m stateview.View) { t, _ = m.Task(a.GetTask()) }
+	if err := s.read(ctx, scope, look); err != nil {
 		return nil, err
 	}
 	if t == nil || t.Attempts+1 < a.GetAttempt() { // then not the end of the last attempt either
-		err = s.readTold(ctx, look)
+		err = s.readTold(ctx, scope, look)
 	}
 	if err == nil && t == nil {
 		err = errors.New("its record is gone")

@@ -15,6 +15,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/internal/trust"
 	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
 const (
@@ -117,7 +118,12 @@ func (c *conn) letIn(g greeting) error {
 
 // want returns nil if the client may do what no call of the API looks at.
 func (c *conn) want(role rights.Role, queue string) error {
-	return c.s.cfg.Callers.Authorize(c.caller.who, role, queue)
+	err := c.s.cfg.Callers.Authorize(c.caller.who, role, queue)
+	if err == nil && !c.caller.who.May(role, queue) { // this master has just learned of the role, and reads need it
+		err = c.call.Renew()
+		c.caller.who = c.call.Caller()
+	}
+	return err
 }
 
 // errPassword begins as Faktory's does, for libraries that look at it.
@@ -158,5 +164,8 @@ func (c caller) token() uint64 {
 	}
 	return c.who.Token.Number
 }
+
+// scope returns the part of the state in which the caller has a role.
+func (c caller) scope(role rights.Role) stateview.Scope { return stateview.For(c.who, role) }
 
 func (c caller) context(ctx context.Context) context.Context { return auth.With(ctx, c.who) }

@@ -9,6 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
 // spokenAs is what clients compare to find out which commands a server has.
@@ -49,9 +50,9 @@ type serverInfo struct {
 	Memory      uint64 `json:"used_memory_mb"`
 }
 
-// info counts what the table has.
+// info counts the tasks in the queues that the client may watch.
 func (c *conn) info(ctx context.Context, _ string) (reply, error) {
-	if err := c.want(rights.Watch, auth.Every); err != nil {
+	if err := c.want(rights.Watch, auth.Some); err != nil {
 		return nil, err
 	}
 	now := time.Now().UTC()
@@ -59,11 +60,14 @@ func (c *conn) info(ctx context.Context, _ string) (reply, error) {
 		Now: now.Format(time.RFC3339Nano), Clock: now.Format("15:04:05 UTC"), Tasks: tableInfo{Queues: map[string]int64{}},
 		Server: serverInfo{
 			Description: "Taskraft " + c.s.cfg.Version, Version: spokenAs, Uptime: int64(time.Since(c.s.began).Seconds()),
-			Connections: c.s.connections.Load(), Commands: c.s.commands.Load(), Memory: memory() >> 20,
 		},
 	}
-	workers := c.s.connected()
-	err := c.s.readTold(ctx, func(m *fsm.Machine) {
+	scope, workers := c.caller.scope(rights.Watch), map[string]bool{}
+	if scope.All() { // all tenants contribute to these figures
+		out.Server.Connections, out.Server.Commands, out.Server.Memory = c.s.connections.Load(), c.s.commands.Load(), memory()>>20
+		workers = c.s.connected()
+	}
+	err := c.s.readTold(ctx, scope, func(m stateview.View) {
 		out.Tasks.count(m)
 		for s := range m.Sessions() { // this master knows better which processes are connected to it
 			if s.Labels["client"] == "faktory" && s.Worker != workerID(s.Boot, c.s.cfg.Name) {
@@ -91,9 +95,9 @@ func (s *Server) connected() map[string]bool {
 	return names
 }
 
-func (t *tableInfo) count(m *fsm.Machine) {
+func (t *tableInfo) count(m stateview.View) {
 	var all [fsm.Cancelled + 1]int64
-	for q := range m.QueuesAfter("") {
+	for q := range m.Queues() {
 		t.Queues[faktoryQueueName(q.Name)] = q.Counts[fsm.Ready]
 		for s, n := range q.Counts {
 			all[s] += n

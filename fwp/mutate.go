@@ -18,6 +18,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -59,7 +60,7 @@ func (c *conn) mutate(ctx context.Context, arg string) (reply, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, mutateWithin)
 	defer cancel()
-	ids, err := c.s.jobs(ctx, m.tasks(), m.matches())
+	ids, err := c.jobs(ctx, m.tasks(), m.matches())
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +75,7 @@ func (c *conn) flush(ctx context.Context, _ string) (reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, mutateWithin)
 	defer cancel()
 	for _, states := range [][]uint32{{uint32(fsm.Scheduled), uint32(fsm.Ready), uint32(fsm.Running)}, {uint32(fsm.Dead)}} {
-		ids, err := c.s.jobs(ctx, &fsmpb.TaskFilter{States: states}, func(*fsm.Task) bool { return true })
+		ids, err := c.jobs(ctx, &fsmpb.TaskFilter{States: states}, func(*fsm.Task) bool { return true })
 		if err == nil {
 			err = each(ids, func(id uint64) error { return c.change(ctx, "discard", len(states) == 1, id) })
 		}
@@ -152,11 +153,11 @@ func (m *mutation) matches() func(*fsm.Task) bool {
 }
 
 // jobs returns the ids of matching tasks that were pushed as jobs.
-func (s *Server) jobs(ctx context.Context, what *fsmpb.TaskFilter, matches func(*fsm.Task) bool) (ids []uint64, err error) {
+func (c *conn) jobs(ctx context.Context, what *fsmpb.TaskFilter, matches func(*fsm.Task) bool) (ids []uint64, err error) {
 	for before, more := uint64(0), true; more && err == nil; {
 		more = false
 		var found []*fsm.Task
-		err = s.readTold(ctx, func(m *fsm.Machine) {
+		err = c.s.readTold(ctx, c.caller.scope(rights.Operate), func(m stateview.View) {
 			for t := range m.Find(what, before) {
 				found = append(found, t)
 				if before = t.ID; len(found) == page {

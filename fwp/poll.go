@@ -11,6 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -22,7 +24,7 @@ func (p *process) ask(ctx context.Context, by caller, r round) ([]*assignment, e
 	if r.first == nil {
 		return p.request(ctx, by, p.queues, r.n, 0)
 	}
-	if ready := p.ready(ctx, r.first.queues); len(ready) > 1 || len(r.first.set) > pollQueues {
+	if ready := p.ready(ctx, by, r.first.queues); len(ready) > 1 || len(r.first.set) > pollQueues {
 		for _, q := range ready {
 			if got, err := p.request(ctx, by, []string{q}, r.n, 0); err != nil || len(got) > 0 {
 				return got, err
@@ -36,11 +38,11 @@ func (p *process) ask(ctx context.Context, by caller, r round) ([]*assignment, e
 }
 
 // ready returns the queues that have something to start, as far as this master knows.
-func (p *process) ready(ctx context.Context, queues []string) (out []string) {
+func (p *process) ready(ctx context.Context, by caller, queues []string) (out []string) {
 	if len(queues) < 2 {
 		return nil
 	}
-	_ = p.s.read(ctx, func(m *fsm.Machine) { // without an answer all are asked at once
+	_ = p.s.read(ctx, by.scope(rights.Work), func(m stateview.View) { // without an answer all are asked at once
 		for _, name := range queues {
 			if q := m.Queue(name); q != nil && q.Counts[fsm.Ready] > 0 && q.HeldBy == fsm.NotHeld {
 				out = append(out, name)
@@ -56,7 +58,7 @@ func (p *process) request(ctx context.Context, by caller, queues []string, n uin
 	if err := p.recall(ctx, by); err != nil {
 		return nil, err
 	}
-	held, err := p.held(ctx)
+	held, err := p.held(ctx, by)
 	if err != nil {
 		return nil, err
 	}
@@ -105,18 +107,15 @@ func (p *process) recall(ctx context.Context, by caller) error {
 }
 
 // held returns the fences of all that the process was given and has not reported.
-func (p *process) held(ctx context.Context) (fences []uint64, err error) {
-	err = p.s.readFrom(ctx, p.since, func(m *fsm.Machine) {
-		if rec := m.SessionOf(p.id); rec != nil {
+func (p *process) held(ctx context.Context, by caller) (fences []uint64, err error) {
+	err = p.s.readFrom(ctx, by.scope(rights.Work), p.since, func(m stateview.View) {
+		if w := m.OwnWorker(p.id); w != nil && w.Session != nil {
 			if !p.unanswered {
-				p.seq = max(p.seq, rec.PollSeq) // it began with the time, and clocks may be set back
+				p.seq = max(p.seq, w.Session.PollSeq) // it began with the time, and clocks may be set back
 			}
-			for t := range m.Held(rec.ID) {
-				fences = append(fences, t.Fence)
-			}
+			fences = m.Fences(w.Session)
 		}
-		index, _, _ := m.Position()
-		p.given = slices.DeleteFunc(p.given, func(a *assignment) bool { return a.index <= index })
+		p.given = slices.DeleteFunc(p.given, func(a *assignment) bool { return a.index <= m.Index() })
 	})
 	for _, a := range p.given {
 		if !slices.Contains(fences, a.GetFence()) {

@@ -7,8 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -32,7 +33,7 @@ func (c *conn) push(ctx context.Context, arg string) (reply, error) {
 	if err := c.s.call(ctx, c.caller, apiCall("POST", "/v1/tasks", t, out)); err != nil {
 		return nil, err
 	}
-	if out.GetExisting() && c.s.isOther(ctx, t, out.GetId()) {
+	if out.GetExisting() && c.isOther(ctx, t, out.GetId()) {
 		return notUnique, nil
 	}
 	return ok, nil
@@ -45,9 +46,9 @@ const notUniqueText = "NOTUNIQUE an equal job waits or runs"
 
 // isOther reports whether the task that lives in place of t is another job, and not the same that was pushed
 // again.
-func (s *Server) isOther(ctx context.Context, t *taskraftv1.TaskSpec, id uint64) bool {
+func (c *conn) isOther(ctx context.Context, t *taskraftv1.TaskSpec, id uint64) bool {
 	jid := ""
-	err := s.readTold(ctx, func(m *fsm.Machine) {
+	err := c.s.readTold(ctx, c.caller.scope(rights.Submit), func(m stateview.View) {
 		if lives, _ := m.Task(id); lives != nil {
 			jid, _ = labelled(lives)
 		}
@@ -62,7 +63,7 @@ func (c *conn) toTask(ctx context.Context, b []byte) (t *taskraftv1.TaskSpec, ji
 		return nil, j.JID, err
 	}
 	var settings *fsmpb.QueueSettings
-	if err := c.s.read(ctx, func(m *fsm.Machine) {
+	if err := c.s.read(ctx, c.caller.scope(rights.Submit), func(m stateview.View) {
 		if q := m.Queue(queueName(j.Queue)); q != nil {
 			settings = q.Settings
 		}
@@ -119,7 +120,7 @@ func (c *conn) submit(ctx context.Context, tasks []*taskraftv1.TaskSpec, failed 
 	err := c.s.call(callCtx, c.caller, apiCall("POST", "/v1/tasks:batch", &taskraftv1.SubmitTasksRequest{Tasks: tasks}, out))
 	if err == nil {
 		for i, existed := range out.GetExisting() {
-			if existed && c.s.isOther(ctx, tasks[i], out.GetIds()[i]) {
+			if existed && c.isOther(ctx, tasks[i], out.GetIds()[i]) {
 				failed[pushedJID(tasks[i])] = notUniqueText
 			}
 		}

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -24,7 +24,7 @@ func (c *conn) latency(ctx context.Context, names []string) (reply, error) {
 		out[name] = 0
 	}
 	now := c.s.cfg.Node.Now()
-	err := c.s.readTold(ctx, func(m *fsm.Machine) {
+	err := c.s.readTold(ctx, c.caller.scope(rights.Watch), func(m stateview.View) {
 		for name := range out {
 			if q := m.Queue(queueName(name)); q != nil && q.OldestReadyAt != 0 {
 				out[name] = max(0, time.Duration(now-q.OldestReadyAt).Seconds())
@@ -64,11 +64,9 @@ func (c *conn) queue(ctx context.Context, arg string) (reply, error) {
 			return nil, err
 		}
 		names = nil
-		if err := c.s.readTold(ctx, func(m *fsm.Machine) {
-			for q := range m.QueuesAfter("") {
-				if c.caller.who.May(rights.Operate, q.Name) {
-					names = append(names, q.Name)
-				}
+		if err := c.s.readTold(ctx, c.caller.scope(rights.Operate), func(m stateview.View) {
+			for q := range m.Queues() {
+				names = append(names, q.Name)
 			}
 		}); err != nil {
 			return nil, err

@@ -17,6 +17,11 @@ import (
 // login says HELLO with a password, as the specification has it hashed.
 func (m *master) login(t *testing.T, password string) (*client, string) {
 	t.Helper()
+	return m.loginAs(t, "has-a-password", password)
+}
+
+func (m *master) loginAs(t *testing.T, wid, password string) (*client, string) {
+	t.Helper()
 	c, hi := m.dial(t)
 	var g struct {
 		Iterations int    `json:"i"`
@@ -30,7 +35,7 @@ func (m *master) login(t *testing.T, password string) (*client, string) {
 		sum := sha256.Sum256(hash)
 		hash = sum[:]
 	}
-	return c, c.do(`HELLO {"v":2,"wid":"has-a-password","pwdhash":"` + hex.EncodeToString(hash) + `"}`)
+	return c, c.do(`HELLO {"v":2,"wid":"` + wid + `","pwdhash":"` + hex.EncodeToString(hash) + `"}`)
 }
 
 func passwords(all ...string) func() []string { return func() []string { return all } }

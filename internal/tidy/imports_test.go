@@ -63,7 +63,7 @@ var layers = []layer{
 		why: "the HTTP side is the same API in another form: it decides nothing about tasks",
 	},
 	{
-		dir: "fwp", mine: []string{"cluster", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "internal/callpool", "internal/httprecord", "internal/localuser", "internal/trust", "rpc/auth", "rpc/reason", "rpc/taskraftv1"},
+		dir: "fwp", mine: []string{"cluster", "fsm", "fsm/fsmpb", "fsm/rights", "internal/callpool", "internal/httprecord", "internal/localuser", "internal/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1"},
 		why: "it is the same API in another protocol: it decides nothing about tasks",
 	},
 	{dir: "web/gateway", mine: []string{"rpc/taskraftv1"}, why: "generated routes know only the API's messages"},
@@ -71,7 +71,7 @@ var layers = []layer{
 	{dir: "web/debug", mine: []string{"rpc/reason", "web/problem"}, foreign: []string{}, why: "it describes the process, and never a task"},
 	{dir: "web/metrics", mine: []string{"cluster", "cluster/leader", "fsm"}, why: "it reads counters of the node and of the table"},
 	{
-		dir: "web/dashboard", mine: []string{"cluster", "cluster/cron", "cluster/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/aligned", "internal/input/cmdline", "internal/findings", "internal/httprecord", "internal/input/quantity", "internal/tasklife", "internal/trust", "rpc/auth", "rpc/reason", "rpc/taskraftv1", "web/history", "web/problem"},
+		dir: "web/dashboard", mine: []string{"cluster", "cluster/cron", "cluster/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/aligned", "internal/input/cmdline", "internal/findings", "internal/httprecord", "internal/input/quantity", "internal/tasklife", "internal/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "web/history", "web/problem"},
 		why: "pages read this master's table, and act through the API",
 	},
 	{dir: "web/dashboard/chart", mine: []string{}, foreign: []string{}, why: "a picture knows only its values"},
