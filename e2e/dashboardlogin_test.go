@@ -118,6 +118,29 @@ func TestDashboardLogin(t *testing.T) {
 	}
 }
 
+// TestTeamDashboard logs in with a token that has a role in one queue of two.
+func TestTeamDashboard(t *testing.T) {
+	t.Parallel()
+	c, key, ada := dashboardWithKey(t)
+	cli(t, c, "token", "allow", "ada", "--only", "--may", "operate:mail", "--cluster-key-file", key)
+	leader, err := c.Leader(within(t, time.Minute))
+	must(t, err)
+	b := newTrusting(t, 1280, 860)
+	b.open(at(leader))
+	b.logIn(codeFor(t, c, leader, ada))
+	b.shows("#q-mail", "mail")
+	b.audit("a team's overview")
+	b.picture("team")
+	for _, absent := range []string{"reports", "Workers", "Batches"} {
+		if strings.Contains(value[string](b, "document.body.textContent"), absent) {
+			t.Errorf("the team's overview has %q", absent)
+		}
+	}
+	cli(t, c, "token", "allow", "ada", "--may", "watch:reports", "--cluster-key-file", key)
+	b.shows("#q-reports", "reports")
+	b.clean()
+}
+
 // TestLoginSurvivesTheLeader kills the leader while somebody looks at its page. The page goes on at
 // another master, for which the browser has no cookie, and its reader stays logged in.
 func TestLoginSurvivesTheLeader(t *testing.T) {

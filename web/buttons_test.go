@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// Who has logged in has the rights of the same table as with a bearer. Who may not watch all queues
+// Who has logged in has the rights of the same table as with a bearer. Who may watch no queue
 // cannot log in.
 func TestRightsOfSessions(t *testing.T) {
 	if testing.Short() {
@@ -18,7 +18,7 @@ func TestRightsOfSessions(t *testing.T) {
 	k, rows := startKeyed(t, 1), rightsTable(t)
 	for i, role := range rows[0][4:] {
 		b, token := k.browser(k.masters[0]), k.give(role, role)
-		if rows[len(rows)-1][4+i] == "all" { // GET /ui/
+		if rows[len(rows)-1][4+i] == "any" { // GET /ui/
 			b.logIn(token)
 			k.holds(role+" with a session", b.client, "", rows, i, []string{"queue", "any", "all"})
 		} else if status, body := k.ask(k.anybody, b.at, token, "POST", "/ui/code", ""); status != http.StatusForbidden {

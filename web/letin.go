@@ -127,13 +127,12 @@ func forAnybody(path string) bool {
 	return strings.HasPrefix(path, "/ui/static/")
 }
 
-// mayLook returns a request that lasts as long as its caller may see all queues, if it is for a
-// page that shows them: those of the dashboard, the metrics and /debug/. One of a browser that has logged in
-// lasts as long as the login. Others it returns as they are; the API judges them. The caller of
-// mayLook calls end.
+// mayLook returns a request that lasts as long as its caller has the role for it, if it is for the
+// dashboard, the metrics or /debug/. One of a browser that has logged in lasts as long as the login.
+// Others it returns as they are; the API judges them. The caller of mayLook calls end.
 func (g *guard) mayLook(w http.ResponseWriter, r *http.Request) (_ *http.Request, end func()) {
 	caller := auth.Of(r.Context())
-	role, needed := roleFor(r)
+	role, queue, needed := roleFor(r)
 	looks := caller != nil && caller.Token != nil && needed
 	if !looks && (caller == nil || !caller.LoggedIn()) {
 		return r, func() {}
@@ -144,23 +143,26 @@ func (g *guard) mayLook(w http.ResponseWriter, r *http.Request) (_ *http.Request
 		return nil, nil
 	}
 	if looks {
-		if err := call.Authorize(func() error { return call.Want(role, auth.Every) }); err != nil {
+		if err := call.Authorize(func() error { return call.Want(role, queue) }); err != nil {
 			call.End()
 			g.refuse(w, r, http.StatusForbidden, err)
 			return nil, nil
 		}
 	}
-	return r.WithContext(ctx), call.End
+	return r.WithContext(auth.With(ctx, call.Caller())), call.End
 }
 
-// roleFor returns the role that a request needs on all queues, if it needs one. What the dashboard's
-// forms ask for is judged by the API.
-func roleFor(r *http.Request) (role rights.Role, needed bool) {
+// roleFor returns the role that a request needs and where, if it needs one. The dashboard filters its
+// pages by their viewer, and the API judges the requests of its forms.
+func roleFor(r *http.Request) (role rights.Role, queue string, needed bool) {
 	path := r.URL.Path
-	if strings.HasPrefix(path, debug.Prefix) {
-		return rights.Admin, true
+	switch {
+	case strings.HasPrefix(path, debug.Prefix):
+		return rights.Admin, auth.Every, true
+	case path == "/metrics":
+		return rights.Watch, auth.Every, true
 	}
-	return rights.Watch, path == "/metrics" || r.Method != http.MethodPost && strings.HasPrefix(path, "/ui/") && !forAnybody(path)
+	return rights.Watch, auth.Some, r.Method != http.MethodPost && strings.HasPrefix(path, "/ui/") && !forAnybody(path)
 }
 
 // peerOf reads IP:PORT, or an IP address alone.

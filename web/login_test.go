@@ -99,7 +99,7 @@ func TestLogin(t *testing.T) {
 // What a code is good for: once, at one master, and for no more than its maker may do.
 func TestCodes(t *testing.T) {
 	k := startKeyed(t, 3)
-	ada, mail := k.give("ada", "watch"), k.give("mail", "operate:mail")
+	ada, mail := k.give("ada", "watch"), k.give("mail", "submit:mail")
 	for _, m := range k.masters {
 		k.follow(m)
 	}

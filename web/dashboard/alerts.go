@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
 // alert is a line of the banner about the application, as opposed to the cluster.
@@ -26,7 +27,7 @@ type alert struct {
 
 // alerts finds new errors, rising failure rates and failing schedules, the most recent of each sort first.
 func (h *Handler) alerts(ctx context.Context) (out []alert) {
-	for _, c := range h.causes(ctx, func(string) bool { return true }) {
+	for _, c := range h.causes(ctx, "") {
 		if !c.New() || c.Dead == 0 && time.Since(c.Last) > time.Hour {
 			continue
 		}
@@ -45,8 +46,8 @@ func (h *Handler) alerts(ctx context.Context) (out []alert) {
 			})
 		}
 	}
-	h.table(ctx, func(m *fsm.Machine) {
-		for s := range first(m.SchedulesAfter(""), namesLooked) {
+	h.table(ctx, func(m stateview.View) {
+		for s := range first(m.Schedules(), namesLooked) {
 			var outcomes []fsm.State
 			since := int64(0)
 			for _, run := range slices.Backward(s.History) {

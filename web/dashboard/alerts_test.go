@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/rpc/auth"
 )
 
 // TestRetriedFailuresRaiseAnAlert has no dead task: the errors come from the attempts that the sampler has seen.
@@ -24,7 +25,7 @@ func TestRetriedFailuresRaiseAnAlert(t *testing.T) {
 	fail("bill", "KeyError: 'price'", 4*time.Minute)
 	(&sampler{h: h}).look(t.Context(), time.Now())
 	var got []any
-	for _, a := range alertsFor(&sight{alerts: h.alerts(t.Context())}, viewer{}) {
+	for _, a := range alertsFor(&sight{alerts: h.alerts(auth.With(t.Context(), keyHolder.caller))}, keyHolder) {
 		got = append(got, a.Fact, a.Detail, a.Others)
 	}
 	if want := "[New error KeyError 1]"; fmt.Sprint(got) != want {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
 const (
@@ -32,30 +34,36 @@ type callbackSearch struct {
 	found []uint64
 }
 
+// searchedBatch is a batch, and the scope in which its callbacks are searched.
+type searchedBatch struct {
+	id    uint64
+	scope stateview.Key
+}
+
 // callbackSearches lets a page continue the search of the previous one.
 type callbackSearches struct {
 	mu      sync.Mutex
-	byBatch map[uint64]callbackSearch
+	byBatch map[searchedBatch]callbackSearch
 }
 
-func (c *callbackSearches) get(batch uint64) callbackSearch {
+func (c *callbackSearches) get(batch searchedBatch) callbackSearch {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.byBatch[batch]
 	return callbackSearch{s.next, slices.Clone(s.found)}
 }
 
-func (c *callbackSearches) put(batch uint64, s callbackSearch) {
+func (c *callbackSearches) put(batch searchedBatch, s callbackSearch) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, known := c.byBatch[batch]; !known && (c.byBatch == nil || len(c.byBatch) >= searchesKept) {
-		c.byBatch = make(map[uint64]callbackSearch)
+		c.byBatch = make(map[searchedBatch]callbackSearch)
 	}
 	c.byBatch[batch] = s
 }
 
 // advance covers the next ids, and reports whether more remain.
-func (s *callbackSearch) advance(m *fsm.Machine, b *fsm.Batch) (more bool) {
+func (s *callbackSearch) advance(m stateview.View, b *fsm.Batch) (more bool) {
 	if b.CommittedAt == 0 || b.Total == 0 || len(b.FollowUp) > 0 { // it cannot have finished twice
 		return false
 	}
@@ -72,7 +80,7 @@ func (s *callbackSearch) advance(m *fsm.Machine, b *fsm.Batch) (more bool) {
 }
 
 // followers returns the callbacks of a batch among the tasks that match a filter.
-func followers(m *fsm.Machine, batch uint64, f *fsmpb.TaskFilter) (ids []uint64) {
+func followers(m stateview.View, batch uint64, f *fsmpb.TaskFilter) (ids []uint64) {
 	for t := range first(m.Find(f, 0), idsPerLock) {
 		if t.Extras != nil && t.Extras.FollowsBatch == batch {
 			ids = append(ids, t.ID)
@@ -84,16 +92,17 @@ func followers(m *fsm.Machine, batch uint64, f *fsmpb.TaskFilter) (ids []uint64)
 // callbacksOf returns the callbacks that a batch has submitted, and those that still wait. If searching is
 // true, the next call may find more.
 func (h *Handler) callbacksOf(ctx context.Context, id uint64) (out []followUp, searching bool) {
-	s, searching := h.callbacks.get(id), true
+	key := searchedBatch{id, scopeOf(ctx, rights.Watch).Key()}
+	s, searching := h.callbacks.get(key), true
 	for i := 0; i < locksPerPage && searching; i++ {
 		searching = false
-		h.table(ctx, func(m *fsm.Machine) {
+		h.table(ctx, func(m stateview.View) {
 			b := m.Batch(id)
 			searching = b != nil && s.advance(m, b)
 		})
 	}
-	h.callbacks.put(id, s)
-	h.table(ctx, func(m *fsm.Machine) {
+	h.callbacks.put(key, s)
+	h.table(ctx, func(m stateview.View) {
 		b := m.Batch(id)
 		if b == nil {
 			return

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/traceback"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -155,18 +155,13 @@ func (h *Handler) batch(r *http.Request) (string, any, error) {
 func (h *Handler) failures(r *http.Request, id uint64) (out []failure, cut bool) {
 	looked := 0
 	groups := make(map[failure]*failure)
-	who := viewerOf(r)
-	// A stale read of a running node cannot fail; of a stopped one there is nothing.
-	_, _ = h.cfg.Node.Read(r.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
+	h.table(r.Context(), func(m stateview.View) {
 		for t := range m.Find(&fsmpb.TaskFilter{Batch: id, States: []uint32{uint32(fsm.Dead)}}, 0) {
 			if looked++; looked > mostLooked {
 				cut = true
 				return
 			}
-			alike := failure{Queue: t.Queue, Kind: t.Kind}
-			if who.May("read", t.Queue) {
-				alike.Error = traceback.Title(cmp.Or(t.Error, t.Reason))
-			}
+			alike := failure{Queue: t.Queue, Kind: t.Kind, Error: traceback.Title(cmp.Or(t.Error, t.Reason))}
 			if groups[alike] == nil {
 				groups[alike] = &failure{Queue: t.Queue, Kind: t.Kind, Error: alike.Error, Example: t.ID}
 			}

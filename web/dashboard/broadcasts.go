@@ -7,8 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -83,8 +82,7 @@ func (h *Handler) broadcastList(r *http.Request) (string, any, error) {
 func (h *Handler) findBroadcasts(ctx context.Context, before uint64) (ids []uint64, looked uint64) {
 	for passed := 0; passed < mostPassed; passed += passedAtOnce {
 		more := false
-		// A stale read of a running node cannot fail; of a stopped one there is nothing.
-		_, _ = h.cfg.Node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
+		h.table(ctx, func(m stateview.View) {
 			for t := range first(m.TasksBefore(before), passedAtOnce) {
 				before, more = t.ID, t.ID > 1
 				if t.Extras != nil && t.Extras.Broadcast != nil {

@@ -8,11 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
-	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/traceback"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/web/history"
 )
@@ -78,8 +77,8 @@ func (c *cause) add(p place, first, last time.Time, example uint64) {
 	c.Places = append(c.Places, p)
 }
 
-// causes returns the errors in the queues that visible accepts, in no order.
-func (h *Handler) causes(ctx context.Context, visible func(queue string) bool) []*cause {
+// causes returns the errors that the viewer may read in a queue, or in all for "", in no order.
+func (h *Handler) causes(ctx context.Context, queue string) []*cause {
 	var out []*cause
 	byID := make(map[causeID]*cause)
 	of := func(kind, title string) *cause {
@@ -90,8 +89,8 @@ func (h *Handler) causes(ctx context.Context, visible func(queue string) bool) [
 		}
 		return byID[id]
 	}
-	for _, g := range h.allDeadGroups(ctx) {
-		if visible(g.Queue) {
+	for _, g := range h.deadGroups(ctx) {
+		if queue == "" || g.Queue == queue {
 			c := of(g.Kind, g.Error)
 			c.Groups, c.Dead = append(c.Groups, g), c.Dead+uint64(g.Count)
 			if c.add(place{g.Queue, g.Kind}, time.Unix(0, g.FirstAt), time.Unix(0, g.LastAt), g.Example); c.Example == g.Example {
@@ -99,8 +98,8 @@ func (h *Handler) causes(ctx context.Context, visible func(queue string) bool) [
 			}
 		}
 	}
-	for _, e := range h.history.Errors() {
-		if visible(e.Queue) {
+	for _, e := range h.countedErrors(ctx) {
+		if queue == "" || e.Queue == queue {
 			c := of(e.Kind, e.Title)
 			c.counted, c.Failures, c.Workers = append(c.counted, e), c.Failures+e.Count, append(c.Workers, e.Workers...)
 			c.add(place{e.Queue, e.Kind}, e.First, e.Last, e.Example)
@@ -116,7 +115,7 @@ func (h *Handler) causes(ctx context.Context, visible func(queue string) bool) [
 
 // addMessages reads the errors of examples, which the history does not keep.
 func (h *Handler) addMessages(ctx context.Context, causes []*cause) {
-	h.table(ctx, func(m *fsm.Machine) {
+	h.table(ctx, func(m stateview.View) {
 		for _, c := range causes {
 			t, _ := m.Task(c.Example)
 			if t == nil {
@@ -151,11 +150,6 @@ func (h *Handler) archivedMessage(ctx context.Context, c *cause) string {
 	return ""
 }
 
-// table reads this master's state. A stale read of a running node cannot fail, and a stopped one has nothing.
-func (h *Handler) table(ctx context.Context, f func(*fsm.Machine)) {
-	_, _ = h.cfg.Node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, f)
-}
-
 // deadCache keeps the groups of dead tasks if there are so many that reading them takes noticeable time.
 type deadCache struct {
 	mu     sync.Mutex
@@ -176,8 +170,8 @@ func (h *Handler) allDeadGroups(ctx context.Context) []*fsm.DeadGroup {
 	c.groups = nil
 	for after, more := uint64(0), true; more; {
 		more = false
-		h.table(ctx, func(m *fsm.Machine) {
-			for g := range first(m.DeadGroups(new(fsmpb.RetryDead), after), groupsAtOnce) {
+		_, _ = stateview.Everything.Read(ctx, h.cfg.Node, 0, func(m stateview.View) { // as in table
+			for g := range first(m.DeadGroups(after), groupsAtOnce) {
 				if m.FeatureLevel() < feature.ErrorTitles {
 					g.Error = traceback.Title(g.Message)
 				}

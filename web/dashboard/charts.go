@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/web/dashboard/chart"
 	"github.com/taskraft/taskraft/web/history"
 )
@@ -50,7 +52,12 @@ type charts struct {
 // drawings keeps charts until there is something new to see, since open pages ask often.
 type drawings struct {
 	mu   sync.Mutex
-	made map[string]drawing
+	made map[drawingKey]drawing
+}
+
+type drawingKey struct {
+	scope             stateview.Key
+	span, queue, kind string
 }
 
 type drawing struct {
@@ -67,7 +74,8 @@ func (h *Handler) charts(r *http.Request, queue string) *charts {
 	// Long spans do not change to be seen every five seconds.
 	span := h.since(timeSpans[i], to)
 	version := to / min(span.Step, 60)
-	key := span.Name + " " + queue + " " + q.Get("kind")
+	scope := scopeOf(r.Context(), rights.Watch)
+	key := drawingKey{scope.Key(), span.Name, queue, q.Get("kind")}
 	d := &h.drawings
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -75,13 +83,13 @@ func (h *Handler) charts(r *http.Request, queue string) *charts {
 		return x.charts
 	}
 	if d.made == nil || len(d.made) > 2*len(timeSpans)*kindsNamed {
-		d.made = make(map[string]drawing)
+		d.made = make(map[drawingKey]drawing)
 	}
 	var c *charts
 	if queue == "" {
-		c = h.draw(span, q.Get("kind"), to)
+		c = h.draw(scope, span, q.Get("kind"), to)
 	} else {
-		c = h.drawQueue(span, queue, to)
+		c = h.drawQueue(scope, span, queue, to)
 	}
 	d.made[key] = drawing{version, c}
 	return c
@@ -120,10 +128,9 @@ func (h *Handler) since(s timeSpan, to int64) *timeSpan {
 	return &s
 }
 
-func (h *Handler) draw(span *timeSpan, kind string, to int64) *charts {
-	from := span.begin(to, span.Step)
-	t := newSeries(span, from, h.history.Read(from, to, span.Step))
-	lines := []*chart.Lines{t.rates(), t.byQueue("ended", "Finished per second, by queue", false), t.byQueue("running", "Running, by queue", true), t.oldest()}
+func (h *Handler) draw(scope stateview.Scope, span *timeSpan, kind string, to int64) *charts {
+	t := h.series(scope, span, to)
+	lines := []*chart.Lines{t.byQueue("ended", "Finished per second, by queue", false), t.byQueue("running", "Running, by queue", true)}
 	kinds := busiestKinds(t.seen)
 	if !slices.Contains(kinds, kind) {
 		kind = ""
@@ -131,8 +138,12 @@ func (h *Handler) draw(span *timeSpan, kind string, to int64) *charts {
 			kind = kinds[0]
 		}
 	}
-	runs := heat(span, kind, to, t.seen)
-	c := &charts{Heat: runs.Draw()}
+	c := new(charts)
+	var runs *chart.Heat
+	if scope.All() { // these charts add up all queues
+		lines, runs = []*chart.Lines{t.rates(), lines[0], lines[1], t.oldest()}, heat(span, kind, to, t.seen)
+		c.Heat = runs.Draw()
+	}
 	for _, l := range lines {
 		c.Lines = append(c.Lines, l.Draw())
 	}

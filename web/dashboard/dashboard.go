@@ -24,18 +24,19 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/events"
 	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/web/history"
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-//go:embed pages/*.html static
+//go:embed pages static
 var files embed.FS
 
 // Node is what the pages show of a master.
 type Node interface {
+	stateview.Node
 	ClusterID() string
 	Status() cluster.Status
 	Position() leader.Position
@@ -43,7 +44,6 @@ type Node interface {
 	CatchUp(context.Context) error
 	Leader() (leader.Leader, <-chan struct{})
 	Members(context.Context) []cluster.Member
-	Read(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error)
 	TakeEndings() []cluster.Endings
 	Events(cluster.EventsFrom, events.Filter) (*events.Stream, error)
 	MoreEvents(context.Context, *events.Stream) error
@@ -96,8 +96,9 @@ type Handler struct {
 }
 
 var (
-	templates = pageTemplates()
-	static    = assets()
+	templates     = pageTemplates()
+	teamTemplates = pageTemplates("pages/team/names.html") // for viewers that may watch only some queues
+	static        = assets()
 )
 
 // New returns the dashboard of one master and begins to sample it.
@@ -170,6 +171,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if pattern == "" {
 		if has := h.methods(r); len(has) > 0 {
 			problem.Methods(w, r, has...)
+			return
+		}
+		if auth.Of(r.Context()) == nil { // the layout names the masters
+			http.NotFound(w, r)
 			return
 		}
 		h.fail(w, r, http.StatusNotFound, "Page not found.")
@@ -266,7 +271,7 @@ type view struct {
 	Data        any
 	Refreshable bool
 	traces      *traces
-	trends      func() map[string]queueTrend
+	trend       func(stateview.Scope, string) queueTrend
 	coverage    func() coverage
 }
 
@@ -306,8 +311,8 @@ func (h *Handler) view(r *http.Request, name, title string) *view {
 		viewer: viewer{caller, caller != nil && caller.LoggedIn() || r.Header.Get(auth.UIHeader) != ""},
 		Page:   name, Title: title, Name: h.cfg.Name, Leader: leader,
 		Root: root(r), Here: strings.TrimPrefix(r.URL.RequestURI(), "/"), Static: "ui/static/" + static.version,
-		Term: pos.Term, Index: pos.Index, Age: pos.Age, Stale: pos.Age > 2*time.Second || leader.Name == "", Trouble: troubleOf(seen),
-		Path: r.URL.RequestURI(), Now: time.Now(), traces: h.traces, trends: h.queueTrends, coverage: h.coverage, Alerts: alertsFor(seen, viewerOf(r)),
+		Term: pos.Term, Index: pos.Index, Age: pos.Age, Stale: pos.Age > 2*time.Second || leader.Name == "", Trouble: troubleOf(seen, viewerOf(r)),
+		Path: r.URL.RequestURI(), Now: time.Now(), traces: h.traces, trend: h.trend, coverage: h.coverage, Alerts: alertsFor(seen, viewerOf(r)),
 	}
 	var others []string
 	for _, m := range h.members.get(r.Context(), h.cfg.Node) {
@@ -324,7 +329,11 @@ func (h *Handler) view(r *http.Request, name, title string) *view {
 
 func (h *Handler) render(w http.ResponseWriter, status int, v *view) {
 	var buf bytes.Buffer
-	if err := templates[v.Page]().ExecuteTemplate(&buf, "layout.html", v); err != nil {
+	pages := templates
+	if !v.May("watch", auth.Every) {
+		pages = teamTemplates
+	}
+	if err := pages[v.Page]().ExecuteTemplate(&buf, "layout.html", v); err != nil {
 		h.cfg.Logger.Error("page not written", "page", v.Page, "err", err)
 		http.Error(w, "internal error: see the master's log", http.StatusInternalServerError)
 		return
@@ -346,7 +355,7 @@ var shared = []string{"layout", "parts", "names", "trouble", "matching", "form",
 
 // pageTemplates returns each page together with the layout. A page is parsed when it is first used: parsing
 // all of them at the start would take longer than most commands of this binary.
-func pageTemplates() map[string]func() *template.Template {
+func pageTemplates(overrides ...string) map[string]func() *template.Template {
 	out := make(map[string]func() *template.Template)
 	names, err := fs.Glob(files, "pages/*.html")
 	if err != nil {
@@ -362,7 +371,7 @@ func pageTemplates() map[string]func() *template.Template {
 			for _, part := range shared {
 				template.Must(t.ParseFS(files, "pages/"+part+".html"))
 			}
-			return template.Must(t.ParseFS(files, name))
+			return template.Must(t.ParseFS(files, append([]string{name}, overrides...)...))
 		})
 	}
 	return out

@@ -23,7 +23,8 @@
 //
 // Where callers need a token, people log in with a code (login.go). An open page has a ticket for
 // each other master, since its browser has no session there. What a page shows and offers follows
-// the rights of who looks at it (rights.go).
+// the rights of its viewer (rights.go). Pages read through the API, or through the viewer's scope
+// (scope.go). A cache either has that scope in its key, or is filtered when it is read.
 //
 // Every page begins with what is wrong in the cluster (trouble.go). While somebody looks, each master
 // asks the others every two seconds how they are (watch.go, sight.go), so that no page waits for one

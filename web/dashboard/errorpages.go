@@ -48,8 +48,7 @@ type errorRow struct {
 
 // errorsOf returns so many of the errors that the viewer may read, in a queue or in all.
 func (h *Handler) errorsOf(r *http.Request, queue string, order causeOrder, from, most int) *errorList {
-	reads := readerOf(r.Context())
-	all := h.causes(r.Context(), func(q string) bool { return (queue == "" || q == queue) && reads(q) })
+	all := h.causes(r.Context(), queue)
 	slices.SortFunc(all, func(a, b *cause) int {
 		return cmp.Or(order.compare(a, b), cmp.Compare(a.Title, b.Title), cmp.Compare(a.Kind, b.Kind))
 	})
@@ -127,7 +126,7 @@ func (h *Handler) errorPage(r *http.Request) (string, any, error) {
 	if err := h.mayReadErrors(r); err != nil {
 		return "", nil, err
 	}
-	all := h.causes(r.Context(), readerOf(r.Context()))
+	all := h.causes(r.Context(), "")
 	i := slices.IndexFunc(all, func(c *cause) bool { return c.Key() == r.PathValue("key") })
 	if i < 0 {
 		return "", nil, &refusedError{http.StatusNotFound, "No dead task has this error, and it has not occurred in the last seven days."}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/events"
+	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -94,6 +95,7 @@ func (b *eventsBack) scan(from, to events.Cursor) (places []events.Cursor, err e
 		return nil, err
 	}
 	defer feed.Close()
+	scope := scopeOf(b.ctx, rights.Watch)
 	for feed.Cursor().Before(to) {
 		if err := b.h.cfg.Node.MoreEvents(b.ctx, feed); err != nil {
 			return nil, err
@@ -106,7 +108,7 @@ func (b *eventsBack) scan(from, to events.Cursor) (places []events.Cursor, err e
 			if e == nil || !e.Cursor().Before(to) {
 				break
 			}
-			if b.by == nil || b.by(e.Principal) {
+			if scope.Queue(e.Queue) && (b.by == nil || b.by(e.Principal)) {
 				places = append(places, e.Cursor())
 			}
 		}

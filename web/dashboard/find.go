@@ -51,7 +51,7 @@ func (h *Handler) find(w http.ResponseWriter, r *http.Request) {
 		}
 		l := newLook(h, r, text)
 		if p.Groups = l.everywhere(); len(p.Groups) == 0 && l.only != "" { // the word was a part of the text
-			l = &look{h: h, r: r, who: l.who, text: text, low: strings.ToLower(text)}
+			l = &look{h: h, r: r, text: text, low: strings.ToLower(text)}
 			p.Groups = l.everywhere()
 		}
 		p.Cut, p.Further, p.FurtherOutput = l.cut, l.further, l.furtherOutput

@@ -8,8 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -34,15 +33,14 @@ func (h *Handler) known(ctx context.Context) known {
 			seen[list][value] = text
 		}
 	}
-	// A stale read of a running node cannot fail; of a stopped one there are no names.
-	_, _ = h.cfg.Node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
-		for q := range first(m.QueuesAfter(""), namesOffered) {
+	h.table(ctx, func(m stateview.View) {
+		for q := range first(m.Queues(), namesOffered) {
 			add("queues", q.Name, "")
 		}
-		for w := range first(m.WorkersAfter(""), namesOffered) {
+		for w := range first(m.Workers(), namesOffered) {
 			add("workers", w.Name, "")
 		}
-		for b := range first(m.BatchesBefore(0), namesOffered) {
+		for b := range first(m.Batches(), namesOffered) {
 			add("batches", strconv.FormatUint(b.ID, 10), b.Name)
 		}
 		for t := range first(m.TasksBefore(0), tasksForThem) {

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
 const (
@@ -38,6 +38,16 @@ func (h *Handler) live(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	defer context.AfterFunc(h.ended, cancel)()
+	caller := func() *auth.Caller { return auth.Of(ctx) }
+	if caller().Token != nil { // it may lose some of its queues while the page is open
+		_, call, err := h.cfg.Callers.Begin(ctx, caller())
+		if err != nil {
+			http.Error(w, err.Error(), refusalStatus(err))
+			return
+		}
+		defer call.End()
+		caller = call.Caller
+	}
 	id := r.Header.Get("Last-Event-ID")
 	if id == "" {
 		id = r.URL.Query().Get("after")
@@ -62,7 +72,7 @@ func (h *Handler) live(w http.ResponseWriter, r *http.Request) {
 		}
 		last = x
 		// These come before the news, at which a hidden page closes its stream.
-		h.sendTrouble(w, viewerOf(r), &shown)
+		h.sendTrouble(w, viewer{caller: caller()}, &shown)
 		if time.Since(moved) > ticketsEvery {
 			moved = time.Now()
 			h.sendTickets(w, r)
@@ -116,5 +126,5 @@ func (h *Handler) reach(ctx context.Context, id string) {
 	ctx, cancel := context.WithTimeout(ctx, catchUp)
 	defer cancel()
 	// After that the page gets what there is: the event has its age.
-	_, _ = h.cfg.Node.Read(ctx, leader.ReadOptions{Level: leader.Stale, MinIndex: index}, func(*fsm.Machine) {})
+	_, _ = scopeOf(ctx, rights.Watch).Read(ctx, h.cfg.Node, index, func(stateview.View) {})
 }

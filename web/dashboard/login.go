@@ -80,7 +80,7 @@ func (h *Handler) logIn(w http.ResponseWriter, r *http.Request) {
 	to := ours(r.PostForm.Get("to")).String()
 	cookie, caller, end, err := h.logins.LogIn(r.PostForm.Get("code"), addrOf(r))
 	if err == nil {
-		err = h.cfg.Callers.Authorize(caller, rights.Watch, auth.Every)
+		err = h.cfg.Callers.Authorize(caller, rights.Watch, auth.Some)
 	}
 	if err != nil {
 		h.cfg.Callers.Refused(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
@@ -107,7 +107,7 @@ func (h *Handler) sessionCookie(value string, end time.Time) *http.Cookie {
 // code answers taskraft ui --code.
 func (h *Handler) code(w http.ResponseWriter, r *http.Request) {
 	caller := auth.Of(r.Context())
-	err := h.cfg.Callers.Authorize(caller, rights.Watch, auth.Every)
+	err := h.cfg.Callers.Authorize(caller, rights.Watch, auth.Some)
 	var code string
 	if err == nil {
 		code, err = h.logins.Code(caller)

@@ -6,8 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
 // namesLooked is how many names of one kind are compared with a text.
@@ -17,7 +16,6 @@ const namesLooked = 10_000
 type look struct {
 	h    *Handler
 	r    *http.Request
-	who  viewer
 	text string // without the word before it
 	low  string // in small letters
 	only string // the kind that the text names, as in "task 12"; "": any
@@ -31,7 +29,7 @@ type look struct {
 var findable = []string{"task", "batch", "queue", "worker", "schedule", "master", "token", "broadcast"}
 
 func newLook(h *Handler, r *http.Request, text string) *look {
-	l := &look{h: h, r: r, who: viewerOf(r), text: text}
+	l := &look{h: h, r: r, text: text}
 	if id, is := strings.CutPrefix(text, "#"); is {
 		l.only, l.text = "task", id
 	}
@@ -46,16 +44,16 @@ func newLook(h *Handler, r *http.Request, text string) *look {
 // contains it.
 func (l *look) everywhere() []foundGroup {
 	var ids []foundGroup
-	l.table(func(m *fsm.Machine) { ids = []foundGroup{l.tasks(m), l.batchIDs(m)} })
+	l.table(func(m stateview.View) { ids = []foundGroup{l.tasks(m), l.batchIDs(m)} })
 	if ids = full(ids); len(ids) > 0 {
 		return ids
 	}
 	var out []foundGroup
-	l.table(func(m *fsm.Machine) { out = append(out, l.queues(m), l.workers(m)) })
-	l.table(func(m *fsm.Machine) { out = append(out, l.schedules(m), l.batchNames(m)) })
+	l.table(func(m stateview.View) { out = append(out, l.queues(m), l.workers(m)) })
+	l.table(func(m stateview.View) { out = append(out, l.schedules(m), l.batchNames(m)) })
 	out = append(out, l.masters(), l.tokens())
 	if l.only == "" {
-		l.table(func(m *fsm.Machine) { out = append(out, l.lists(m)) })
+		l.table(func(m stateview.View) { out = append(out, l.lists(m)) })
 		out = append(out, l.errors())
 		out = append(out, l.contents()...)
 	}
@@ -66,10 +64,7 @@ func full(groups []foundGroup) []foundGroup {
 	return slices.DeleteFunc(groups, func(g foundGroup) bool { return len(g.Items) == 0 })
 }
 
-// table reads this master's table. That of a running node can be read; a stopped one has nothing.
-func (l *look) table(f func(*fsm.Machine)) {
-	_, _ = l.h.cfg.Node.Read(l.r.Context(), leader.ReadOptions{Level: leader.Stale}, f)
-}
+func (l *look) table(f func(stateview.View)) { l.h.table(l.r.Context(), f) }
 
 func (l *look) wants(kind string) bool { return l.only == "" || l.only == kind }
 
@@ -93,7 +88,7 @@ func (g *foundGroup) add(l *look, to, name, note string) bool {
 }
 
 // tasks looks for a task by its id, request id and unique key, each by an index.
-func (l *look) tasks(m *fsm.Machine) foundGroup {
+func (l *look) tasks(m stateview.View) foundGroup {
 	g := foundGroup{Title: "Tasks"}
 	if !l.wants("task") && !l.wants("broadcast") {
 		return g
@@ -121,7 +116,7 @@ func (l *look) tasks(m *fsm.Machine) foundGroup {
 	return g
 }
 
-func (l *look) batchIDs(m *fsm.Machine) foundGroup {
+func (l *look) batchIDs(m stateview.View) foundGroup {
 	g := foundGroup{Title: "Batches"}
 	id, err := strconv.ParseUint(l.text, 10, 64)
 	if b := m.Batch(id); err == nil && b != nil && l.wants("batch") {

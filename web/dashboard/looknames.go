@@ -5,14 +5,14 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
-func (l *look) queues(m *fsm.Machine) foundGroup {
+func (l *look) queues(m stateview.View) foundGroup {
 	g := foundGroup{Title: "Queues"}
 	if l.wants("queue") {
-		for q := range first(m.QueuesAfter(""), namesLooked) {
+		for q := range first(m.Queues(), namesLooked) {
 			if !g.add(l, "ui/queues/"+q.Name, q.Name, "") {
 				break
 			}
@@ -21,10 +21,10 @@ func (l *look) queues(m *fsm.Machine) foundGroup {
 	return g
 }
 
-func (l *look) workers(m *fsm.Machine) foundGroup {
+func (l *look) workers(m stateview.View) foundGroup {
 	g := foundGroup{Title: "Workers"}
 	if l.wants("worker") {
-		for w := range first(m.WorkersAfter(""), namesLooked) {
+		for w := range first(m.Workers(), namesLooked) {
 			note := "gone"
 			if w.Session != nil {
 				note = w.Session.Host
@@ -37,10 +37,10 @@ func (l *look) workers(m *fsm.Machine) foundGroup {
 	return g
 }
 
-func (l *look) schedules(m *fsm.Machine) foundGroup {
+func (l *look) schedules(m stateview.View) foundGroup {
 	g := foundGroup{Title: "Schedules"}
 	if l.wants("schedule") {
-		for s := range first(m.SchedulesAfter(""), namesLooked) {
+		for s := range first(m.Schedules(), namesLooked) {
 			if !g.add(l, schedulePage(s.Name), s.Name, "") {
 				break
 			}
@@ -49,12 +49,12 @@ func (l *look) schedules(m *fsm.Machine) foundGroup {
 	return g
 }
 
-func (l *look) batchNames(m *fsm.Machine) foundGroup {
+func (l *look) batchNames(m stateview.View) foundGroup {
 	g := foundGroup{Title: "Batches"}
 	if !l.wants("batch") {
 		return g
 	}
-	for b := range first(m.BatchesBefore(0), namesLooked) {
+	for b := range first(m.Batches(), namesLooked) {
 		to, id := "ui/batches/"+strconv.FormatUint(b.ID, 10), "batch "+strconv.FormatUint(b.ID, 10)
 		if b.RequestID == l.text {
 			g.Items = slices.Insert(g.Items, 0, foundItem{To: to, Text: id, Note: "by its idempotency key", Exact: true})
@@ -77,9 +77,9 @@ func (l *look) masters() foundGroup {
 
 func (l *look) tokens() foundGroup {
 	g := foundGroup{Title: "Tokens"}
-	if l.wants("token") && l.who.May("admin", "*") {
-		l.table(func(m *fsm.Machine) {
-			for t := range m.Tokens().All() {
+	if l.wants("token") {
+		l.table(func(m stateview.View) {
+			for t := range m.Tokens() {
 				g.add(l, "ui/tokens/"+t.Name, t.Name, strings.Join(t.Rights.Strings(), " "))
 			}
 		})
@@ -89,7 +89,7 @@ func (l *look) tokens() foundGroup {
 
 // lists are those of tasks with a label or of a kind. Whole ones are counted by an index; parts are
 // looked for among those of the newest tasks.
-func (l *look) lists(m *fsm.Machine) foundGroup {
+func (l *look) lists(m stateview.View) foundGroup {
 	g := foundGroup{Title: "Tasks with this label or kind"}
 	seen := make(map[string]bool)
 	offer := func(name, value string, f *fsmpb.TaskFilter, exact bool) {

@@ -19,7 +19,7 @@ import (
 func (l *look) errors() foundGroup {
 	g := foundGroup{Title: "Errors"}
 	alike := strings.ToLower(traceback.Title(l.text))
-	all := l.h.causes(l.r.Context(), readerOf(l.r.Context()))
+	all := l.h.causes(l.r.Context(), "")
 	slices.SortFunc(all, causeOrders[0].compare)
 	for _, c := range all {
 		if c.Dead == 0 && c.Failures == 1 { // contents finds its one task

@@ -7,8 +7,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cluster"
-	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -95,8 +94,7 @@ func (h *Handler) overview(r *http.Request) (string, any, error) {
 	}
 	slices.SortStableFunc(queues, func(a, b *taskraftv1.Queue) int { return int(live(b) - live(a)) })
 	o.Queues = queues[:min(len(queues), 8)]
-	// A stale read of a running node cannot fail; of a stopped one there is nothing.
-	_, _ = h.cfg.Node.Read(r.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
+	h.table(r.Context(), func(m stateview.View) {
 		for s := range m.Sessions() {
 			o.Sessions++
 			o.Slots += s.Slots

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -47,12 +48,12 @@ func (h *Handler) pipelineOf(ctx context.Context, t *taskraftv1.Task, r *relatio
 	if len(t.GetSpec().GetAfter()) == 0 && !slices.ContainsFunc(r.After, func(g group) bool { return g.Title == "Dependents" }) {
 		return nil
 	}
-	h.table(ctx, func(m *fsm.Machine) {
+	h.table(ctx, func(m stateview.View) {
 		ids, parents, cut := connected(m, t.GetId())
 		if len(ids) < 3 {
 			return
 		}
-		f := family{m: m, reads: readerOf(ctx)}
+		f := family{m: m}
 		p = layOut(ids, parents, f.node)
 		p.Cut, p.Boxes[slices.Index(ids, t.GetId())].Self = cut, true
 	})
@@ -61,7 +62,7 @@ func (h *Handler) pipelineOf(ctx context.Context, t *taskraftv1.Task, r *relatio
 
 // connected returns the tasks nearest to one in the graph of dependencies, by id, with their parents.
 // Only waiting dependents are indexed, so the others are looked for among nearby ids.
-func connected(m *fsm.Machine, id uint64) (ids []uint64, parents map[uint64][]uint64, cut bool) {
+func connected(m stateview.View, id uint64) (ids []uint64, parents map[uint64][]uint64, cut bool) {
 	children := make(map[uint64][]uint64)
 	parentsOf := func(t *fsm.Task) (out []uint64) {
 		if t != nil && t.Extras != nil {

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/web/dashboard/chart"
 	"github.com/taskraft/taskraft/web/history"
 )
 
 // drawQueue draws the charts of one queue.
-func (h *Handler) drawQueue(span *timeSpan, queue string, to int64) *charts {
-	from := span.begin(to, span.Step)
-	t := newSeries(span, from, h.history.Read(from, to, span.Step))
+func (h *Handler) drawQueue(scope stateview.Scope, span *timeSpan, queue string, to int64) *charts {
+	t := h.series(scope, span, to)
 	throughput := t.chart("throughput", "Throughput, per second",
 		chart.Line{Name: "tasks finished", Class: "succeeded", Values: t.values(func(s *history.Step) float64 { return each(s.Queue(queue).Ended, s) })},
 		chart.Line{Name: "attempts failed", Class: "died", Values: t.values(func(s *history.Step) float64 { return each(attemptsOf(s, queue).Failed, s) })},
@@ -26,9 +26,9 @@ func (h *Handler) drawQueue(span *timeSpan, queue string, to int64) *charts {
 	failures.Unit, failures.Least, failures.Sparse = "%", 4, true
 	waits := t.percentiles("waits", "Wait time", func(s *history.Step) *history.Histogram { return &attemptsOf(s, queue).Waits })
 	runs := t.percentiles("runtimes", "Run time", func(s *history.Step) *history.Histogram { return &attemptsOf(s, queue).Runs })
-	trend := h.queueTrends()[queue]
+	trend := h.trend(scope, queue)
 	for c, r := range map[*chart.Lines]*rise{failures: trend.Failing, waits: trend.Waiting, runs: trend.Running} {
-		if r != nil && r.Since.Unix() >= from {
+		if r != nil && r.Since.Unix() >= t.from {
 			c.Marks = append([]chart.Mark{{At: r.Since.Unix(), Text: "rise"}}, c.Marks...)
 		}
 	}

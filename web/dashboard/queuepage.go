@@ -8,9 +8,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/internal/input/quantity"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -22,8 +22,7 @@ const workersNamed = 50
 
 func (h *Handler) queuePage(ctx context.Context, q *taskraftv1.Queue, tasks []*taskraftv1.Task) *queuePage {
 	p := &queuePage{Queue: q, Tasks: tasks, Options: options(q.GetSettings())}
-	// A stale read of a running node cannot fail; of a stopped one there is nothing.
-	_, _ = h.cfg.Node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
+	h.table(ctx, func(m stateview.View) {
 		for s := range m.Sessions() {
 			switch serves := slices.ContainsFunc(s.Queues, func(w fsm.QueueWeight) bool { return w.Queue == q.GetName() }); {
 			case serves && len(p.Workers) < workersNamed:

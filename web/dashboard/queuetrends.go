@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/web/history"
 )
 
@@ -156,4 +158,6 @@ func (t queueTrend) FailureRate() string {
 }
 
 // Trend returns how a queue is doing.
-func (v *view) Trend(queue string) queueTrend { return v.trends()[queue] }
+func (v *view) Trend(queue string) queueTrend {
+	return v.trend(stateview.For(v.caller, rights.Watch), queue)
+}

@@ -10,9 +10,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -47,8 +47,7 @@ func (r *relations) Any() bool { return len(r.Before)+len(r.After) > 0 || r.Batc
 
 // family collects relations while the table may be read.
 type family struct {
-	m     *fsm.Machine
-	reads func(queue string) bool // whether the viewer may read payloads
+	m stateview.View
 	relations
 }
 
@@ -60,9 +59,8 @@ func nameOf(kind string, payload []byte) string {
 // relations finds the tasks around one.
 func (h *Handler) relations(ctx context.Context, t *taskraftv1.Task) *relations {
 	followUps := h.followUps(ctx, t)
-	f := family{reads: readerOf(ctx)}
-	// A stale read of a running node cannot fail; of a stopped one there is nothing.
-	_, _ = h.cfg.Node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
+	var f family
+	h.table(ctx, func(m stateview.View) {
 		f.m = m
 		f.before(t)
 		f.after(t, followUps)
@@ -75,10 +73,13 @@ func (h *Handler) relations(ctx context.Context, t *taskraftv1.Task) *relations 
 
 // state is that of a task; nobody knows how one has ended whose record is removed.
 func (f *family) state(id uint64) string {
-	if t, _ := f.m.Task(id); t != nil {
+	switch t, known := f.m.Task(id); {
+	case t != nil:
 		return strings.ToLower(t.State.String())
+	case known:
+		return "removed"
 	}
-	return "removed"
+	return "restricted"
 }
 
 // node describes a task.
@@ -87,11 +88,7 @@ func (f *family) node(id uint64) node {
 	if t == nil {
 		return node{ID: id, State: f.state(id)}
 	}
-	name := t.Kind
-	if f.reads == nil || f.reads(t.Queue) {
-		name = nameOf(t.Kind, t.Payload)
-	}
-	return node{id, visible(name), f.state(id)}
+	return node{id, visible(nameOf(t.Kind, t.Payload)), f.state(id)}
 }
 
 // group draws the first tasks, those that did not succeed before the others, and counts the rest.
@@ -101,7 +98,7 @@ func (f *family) group(title string, ids []uint64) group {
 		states[id] = f.state(id)
 	}
 	rank := func(id uint64) int {
-		return slices.Index([]string{"dead", "cancelled", "stopping", "running", "ready", "scheduled", "removed", "succeeded"}, states[id])
+		return slices.Index([]string{"dead", "cancelled", "stopping", "running", "ready", "scheduled", "removed", "restricted", "succeeded"}, states[id])
 	}
 	slices.SortStableFunc(ids, func(a, b uint64) int { return rank(a) - rank(b) })
 	for i, id := range ids {
@@ -140,7 +137,7 @@ func (f *family) before(t *taskraftv1.Task) {
 func (f *family) after(t *taskraftv1.Task, followUps []uint64) {
 	var called, waiting, targets []uint64
 	if t.GetBroadcast() != nil {
-		for target := range f.m.Targets(t.GetId(), 0) {
+		for target := range f.m.Targets(t.GetId()) {
 			targets = append(targets, target.ID)
 		}
 	}
@@ -183,7 +180,7 @@ func (f *family) after(t *taskraftv1.Task, followUps []uint64) {
 		}
 		x := group{Title: g.title}
 		for _, s := range g.specs[:min(len(g.specs), nodesShown)] {
-			x.Nodes = append(x.Nodes, node{Name: visible(nameOf(s.GetKind(), s.GetPayload())), State: "later"})
+			x.Nodes = append(x.Nodes, node{Name: visible(cmp.Or(nameOf(s.GetKind(), s.GetPayload()), s.GetQueue())), State: "later"})
 		}
 		if n := len(g.specs) - nodesShown; n > 0 {
 			x.Others = number(n) + " more"

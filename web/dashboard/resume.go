@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
 // confirmResume asks before queues are resumed whose paused retention would then delete dead letters. It
@@ -14,7 +14,9 @@ func (h *Handler) confirmResume(w http.ResponseWriter, r *http.Request, queues [
 	v, lost, now := h.view(r, "confirm", "Resume, and delete expired dead letters?"), uint64(0), time.Now().UnixNano()
 	for _, name := range queues {
 		if v.May("operate", name) {
-			h.table(r.Context(), func(m *fsm.Machine) { lost += m.DeadLossOfQueue(&fsmpb.SetQueue{Queue: name, Paused: new(false)}, now) })
+			h.table(r.Context(), func(m stateview.View) {
+				lost += m.DeadLossOfQueue(&fsmpb.SetQueue{Queue: name, Paused: new(false)}, now)
+			})
 		}
 	}
 	if lost == 0 {

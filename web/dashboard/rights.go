@@ -31,7 +31,7 @@ func (v viewer) Who() string {
 // May reports whether the viewer has a role in a queue; in "*" it is all queues, in "" any. A page
 // shows no button that would be refused.
 func (v viewer) May(role, queue string) bool {
-	return v.caller == nil || v.caller.May(rights.Role(role), queue)
+	return v.caller != nil && v.caller.May(rights.Role(role), queue)
 }
 
 // taskRows are tasks for a table, with boxes to choose those that the viewer may change, or without.

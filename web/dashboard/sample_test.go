@@ -17,6 +17,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/web/history"
 )
@@ -98,6 +99,9 @@ func newTable(tb testing.TB, queues ...string) *table {
 func (n *table) assign(tb testing.TB, tasks uint32) {
 	n.apply(tb, &fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: tasks}}})
 }
+
+// keyHolder may see everything.
+var keyHolder = viewer{caller: new(auth.Caller)}
 
 func newHandler(tb testing.TB, n Node) *Handler {
 	h := &Handler{cfg: Config{Node: n}, history: history.Open("", slog.New(slog.DiscardHandler)), traces: newTraces()}
@@ -267,7 +271,7 @@ func BenchmarkCharts(b *testing.B) {
 			size, before := 0, cpu()
 			for b.Loop() {
 				h.drawings.made = nil
-				c := h.charts(httptest.NewRequest("GET", "/ui/?span="+span.Name, nil), "")
+				c := h.charts(httptest.NewRequestWithContext(auth.With(b.Context(), keyHolder.caller), "GET", "/ui/?span="+span.Name, nil), "")
 				size = len(c.Heat)
 				for _, l := range c.Lines {
 					size += len(l)
@@ -339,7 +343,7 @@ func BenchmarkOverview(b *testing.B) {
 		}
 		n++
 		w := httptest.NewRecorder()
-		page(w, httptest.NewRequest("GET", "/ui/", nil))
+		page(w, httptest.NewRequestWithContext(auth.With(b.Context(), keyHolder.caller), "GET", "/ui/", nil))
 		size = w.Body.Len()
 	}
 	cost := float64(cpu()-before) / float64(b.N)

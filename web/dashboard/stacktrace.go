@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -37,13 +38,13 @@ func (b traceBlock) Lines() (out []traceLine) {
 	return out
 }
 
-func (h *Handler) traceOfTask(t *taskraftv1.Task) *stackTrace {
+func (h *Handler) traceOfTask(ctx context.Context, t *taskraftv1.Task) *stackTrace {
 	trace, title := traceOf(t.GetError()), traceback.Title(t.GetError())
 	if trace == nil {
 		return nil
 	}
 	grouped := t.GetState() == taskraftv1.TaskState_DEAD && !t.GetArchived()
-	if grouped || slices.ContainsFunc(h.history.Errors(), func(e history.Error) bool {
+	if grouped || slices.ContainsFunc(h.countedErrors(ctx), func(e history.Error) bool {
 		return e.ErrorKey == history.ErrorKey{Queue: t.GetSpec().GetQueue(), Kind: t.GetSpec().GetKind(), Title: title}
 	}) {
 		trace.To = causeOf(t.GetSpec().GetKind(), title).To()

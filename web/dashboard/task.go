@@ -10,12 +10,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
 	"github.com/taskraft/taskraft/internal/tasklife"
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/web/problem"
 )
@@ -68,15 +68,14 @@ func (h *Handler) task(r *http.Request) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	key := trailKey{id, readerOf(ctx)(t.GetSpec().GetQueue())}
-	facts, complete, err := h.trails.read(ctx, h.events, key, t)
+	facts, complete, err := h.trails.read(ctx, h.events, t)
 	if err != nil {
 		return "", nil, err
 	}
 	if t, err = h.taskNow(ctx, id); err != nil { // again: it must not be older than the events
 		return "", nil, err
 	}
-	if t.GetState() == taskraftv1.TaskState_READY {
+	if t.GetState() == taskraftv1.TaskState_READY && scopeOf(ctx, rights.Watch).Queue(t.GetSpec().GetQueue()) { // its submitter may see only the task
 		q, err := h.queues.GetQueue(ctx, &taskraftv1.GetQueueRequest{Name: t.GetSpec().GetQueue(), Consistency: stale})
 		if err != nil {
 			return "", nil, err
@@ -93,7 +92,7 @@ func (h *Handler) task(r *http.Request) (string, any, error) {
 		v.Progress = progress
 	}
 	v.Texts, v.Steps = textsOf(t, output, v.Output.hasLast(t)), h.stepLines(ctx, t, facts.Events)
-	v.Trace, v.Graph, v.Place = h.traceOfTask(t), h.pipelineOf(ctx, t, v.Related), h.placeOf(ctx, t)
+	v.Trace, v.Graph, v.Place = h.traceOfTask(ctx, t), h.pipelineOf(ctx, t, v.Related), h.placeOf(ctx, t)
 	for _, x := range v.Texts {
 		x.To = fmt.Sprintf("ui/tasks/%d/%s", id, x.Part)
 	}
@@ -108,7 +107,7 @@ func (h *Handler) task(r *http.Request) (string, any, error) {
 // they do not.
 func (h *Handler) removedTask(r *http.Request, id uint64, gone error) (string, any, error) {
 	ctx := r.Context()
-	facts, complete, err := h.trails.read(ctx, h.events, trailKey{id, readerOf(ctx)(auth.Every)}, &taskraftv1.Task{Id: id})
+	facts, complete, err := h.trails.read(ctx, h.events, &taskraftv1.Task{Id: id})
 	if err != nil {
 		return "", nil, err
 	}
@@ -120,12 +119,6 @@ func (h *Handler) removedTask(r *http.Request, id uint64, gone error) (string, a
 	v := &taskView{Task: t, Removed: true, Life: lineOf(t, facts, r.URL.Query().Has("all")), Related: new(relations), Trace: traceOf(t.GetError())}
 	v.Life.Reading = !complete
 	return "Task " + strconv.FormatUint(id, 10), v, nil
-}
-
-// readerOf tells in which queues the viewer may read payloads and errors.
-func readerOf(ctx context.Context) func(queue string) bool {
-	v := viewer{caller: auth.Of(ctx)}
-	return func(queue string) bool { return v.May("read", queue) }
 }
 
 func (h *Handler) taskNow(ctx context.Context, id uint64) (*taskraftv1.Task, error) {
@@ -148,8 +141,7 @@ func (h *Handler) made(ctx context.Context, id uint64) (own bool) {
 	if caller == nil || caller.Token == nil {
 		return false
 	}
-	// A stale read of a running node cannot fail; on a stopped one nothing is anybody's.
-	_, _ = h.cfg.Node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
+	h.table(ctx, func(m stateview.View) {
 		t, _ := m.Task(id)
 		own = t != nil && caller.Made(t.Maker)
 	})

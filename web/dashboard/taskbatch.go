@@ -5,8 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -51,8 +50,8 @@ func (h *Handler) batchOf(ctx context.Context, t *taskraftv1.Task) *batchOf {
 		return nil // its record is removed a day after its end
 	}
 	b := &batchOf{Batch: resp.GetBatch(), Place: t.GetId() - resp.GetBatch().GetFirstTask() + 1}
-	_, _ = h.cfg.Node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
-		f := family{m: m, reads: readerOf(ctx)}
+	h.table(ctx, func(m stateview.View) {
+		f := family{m: m}
 		if b.Place > 1 {
 			b.Previous = new(f.node(t.GetId() - 1))
 		}

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/web/problem"
 )
@@ -128,8 +128,8 @@ func (h *Handler) explain(ctx context.Context, f *taskFilter) (found bool) {
 // can count them.
 func (h *Handler) countByState(ctx context.Context, f *taskFilter) (counts map[string]int) {
 	search := f.search(time.Now())
-	h.table(ctx, func(m *fsm.Machine) {
-		if all, _, _ := m.Counts(); all > mostCounted || f.scans() {
+	h.table(ctx, func(m stateview.View) {
+		if m.Size() > mostCounted || f.scans() {
 			return
 		}
 		counts = make(map[string]int)

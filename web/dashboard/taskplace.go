@@ -6,13 +6,14 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // placeOf says where a READY task stands among the ready tasks of its queue, by priority and then by
 // wait time. In a long queue it only counts the tasks that were submitted earlier, which an index knows.
 func (h *Handler) placeOf(ctx context.Context, t *taskraftv1.Task) (text string) {
-	h.table(ctx, func(m *fsm.Machine) {
+	h.table(ctx, func(m stateview.View) {
 		self, _ := m.Task(t.GetId())
 		if self == nil || self.State != fsm.Ready {
 			return

@@ -9,8 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/taskraft/taskraft/cluster/leader"
-	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/web/problem"
 )
@@ -124,9 +123,9 @@ func (h *Handler) token(r *http.Request) (string, any, error) {
 		p.Events = p.Events[:min(len(p.Events), back.keep)]
 		p.LastUse = p.Events[0].GetTime()
 	}
-	_, _ = h.cfg.Node.Read(r.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
+	h.table(r.Context(), func(m stateview.View) {
 		number := uint64(0)
-		for t := range m.Tokens().All() {
+		for t := range m.Tokens() {
 			if t.Name == name {
 				number = t.Number
 			}

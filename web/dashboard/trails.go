@@ -5,17 +5,19 @@ import (
 	"sync"
 	"time"
 
+	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/internal/tasklife"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // trailsKept is how many tasks' events are remembered: an open page reads on where it was.
 const trailsKept = 64
 
-// trailKey is a task, and whether the viewer reads errors: events come without them otherwise.
+// trailKey is a task with the scopes that decide which of its events and errors a viewer gets.
 type trailKey struct {
-	task  uint64
-	reads bool
+	task        uint64
+	watch, read stateview.Key
 }
 
 // trails remember the events of the tasks that were looked at last. To find those of one task, a
@@ -58,8 +60,8 @@ func (s *trails) of(key trailKey) *keptTrail {
 }
 
 // read reads what has happened to a task since the last time; complete: there is no more.
-func (s *trails) read(ctx context.Context, events taskraftv1.EventServiceClient, key trailKey, t *taskraftv1.Task) (f tasklife.Facts, complete bool, err error) {
-	k := s.of(key)
+func (s *trails) read(ctx context.Context, events taskraftv1.EventServiceClient, t *taskraftv1.Task) (f tasklife.Facts, complete bool, err error) {
+	k := s.of(trailKey{t.GetId(), scopeOf(ctx, rights.Watch).Key(), scopeOf(ctx, rights.Read).Key()})
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	err = k.trail.Read(ctx, func(ctx context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {

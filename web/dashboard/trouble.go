@@ -11,7 +11,9 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/internal/findings"
+	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
 // trouble is what stands above every page: the findings of `taskraft cluster health`, worst first.
@@ -54,14 +56,18 @@ func (t trouble) Others() string {
 // More is how many are not shown.
 func (t trouble) More() int { return t.Bad + t.Notes - len(t.Shown) }
 
-// troubleOf returns what is known of the cluster's troubles, none before the first sight.
-func troubleOf(s *sight) trouble {
+// troubleOf returns the troubles that a viewer may see, none before the first sight. Every token may see
+// the status of the masters.
+func troubleOf(s *sight, who viewer) trouble {
 	if s == nil {
 		return trouble{}
 	}
 	var t trouble
 	for _, f := range s.found.Findings {
 		m := meaningOf(f)
+		if (f.Queue != "" || f.Check == "workers") && !stateview.For(who.caller, rights.Watch).Queue(f.Queue) {
+			continue
+		}
 		a := finding{rank: m.rank, Bad: f.Severity == findings.Problem, Text: f.Text, Means: m.means, Do: partsOf(upper(f.Do)), To: m.to, At: m.at, Key: f.Check + " " + f.Who + " " + f.Queue}
 		if f.Who != "" {
 			a.Text = f.Who + " " + f.Text
@@ -117,7 +123,7 @@ func upper(s string) string {
 // banner writes the part of a page that tells of troubles.
 func (h *Handler) banner(s *sight, who viewer) string {
 	var buf bytes.Buffer
-	if err := templates["error"]().ExecuteTemplate(&buf, "trouble", &view{Trouble: troubleOf(s), Alerts: alertsFor(s, who)}); err != nil {
+	if err := templates["error"]().ExecuteTemplate(&buf, "trouble", &view{Trouble: troubleOf(s, who), Alerts: alertsFor(s, who)}); err != nil {
 		h.cfg.Logger.Error("page not written", "page", "trouble", "err", err)
 	}
 	return buf.String()

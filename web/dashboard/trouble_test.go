@@ -39,7 +39,7 @@ func TestEveryTroubleHasAMeaning(t *testing.T) {
 	bad := true
 	var all trouble
 	for _, f := range everyTrouble() {
-		all.Shown = append(all.Shown, troubleOf(&sight{found: findings.List{Findings: []findings.Finding{f}}}).Shown...)
+		all.Shown = append(all.Shown, troubleOf(&sight{found: findings.List{Findings: []findings.Finding{f}}}, keyHolder).Shown...)
 	}
 	for i, a := range all.Shown {
 		check, _, _ := strings.Cut(a.Key, " ")
@@ -63,24 +63,24 @@ func TestEveryTroubleHasAMeaning(t *testing.T) {
 // The banner names the worst first and hides the rest; what users have typed is text.
 func TestBanner(t *testing.T) {
 	h := &Handler{}
-	html := h.banner(&sight{found: findings.List{Findings: everyTrouble()}}, viewer{})
+	html := h.banner(&sight{found: findings.List{Findings: everyTrouble()}}, keyHolder)
 	if first, _, _ := strings.Cut(html, "<details>"); !strings.Contains(first, "There is no leader: 3 of 4 masters respond") || !strings.Contains(first, `href="ui/cluster"`) {
 		t.Errorf("first comes %s", first)
 	}
 	var typed findings.List
 	typed.Queues([]*taskraftv1.Queue{{Name: "mail", Unserved: []*taskraftv1.Unserved{{Kind: "<b>send</b>", Tasks: 3}}}})
-	if html = h.banner(&sight{found: typed}, viewer{}); !strings.Contains(html, "&lt;b&gt;send") || strings.Contains(html, "<b>send") {
+	if html = h.banner(&sight{found: typed}, keyHolder); !strings.Contains(html, "&lt;b&gt;send") || strings.Contains(html, "<b>send") {
 		t.Errorf("a kind is not text: %s", html)
 	}
 	lacking := findings.List{Findings: everyTrouble()[:1]}
 	for range 1000 {
 		lacking.Queues([]*taskraftv1.Queue{{Name: "q", Unserved: []*taskraftv1.Unserved{{Tasks: 1}}}})
 	}
-	html = h.banner(&sight{found: lacking}, viewer{})
+	html = h.banner(&sight{found: lacking}, keyHolder)
 	if !strings.Contains(html, "and 1\u202f000 notes more") || len(html) > 20<<10 {
 		t.Errorf("a thousand notes take %d bytes: %.2000s", len(html), html)
 	}
-	if got := strings.TrimSpace(h.banner(nil, viewer{})); got != "" {
+	if got := strings.TrimSpace(h.banner(nil, keyHolder)); got != "" {
 		t.Errorf("without a sight there is %q", got)
 	}
 }

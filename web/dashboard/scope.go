@@ -1,0 +1,57 @@
+package dashboard
+
+import (
+	"context"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/stateview"
+	"github.com/taskraft/taskraft/web/history"
+)
+
+// scopeOf returns the part of the state in which a request's viewer has a role.
+func scopeOf(ctx context.Context, role rights.Role) stateview.Scope {
+	return stateview.For(auth.Of(ctx), role)
+}
+
+// table reads the viewer's part of this master's state. A stale read of a running node cannot fail, and a
+// stopped one has nothing.
+func (h *Handler) table(ctx context.Context, f func(stateview.View)) {
+	_, _ = scopeOf(ctx, rights.Watch).Read(ctx, h.cfg.Node, 0, f)
+}
+
+// series reads a scope's part of the history. Totals and kinds are not recorded by queue, so they are
+// empty unless the scope has all queues.
+func (h *Handler) series(scope stateview.Scope, span *timeSpan, to int64) *series {
+	from := span.begin(to, span.Step)
+	steps := h.history.Read(from, to, span.Step)
+	if !scope.All() {
+		for i, s := range steps {
+			queues := slices.DeleteFunc(s.Queues, func(q history.Queue) bool { return !scope.Queue(q.Name) })
+			steps[i] = history.Step{At: s.At, Watched: s.Watched, Term: s.Term, Leader: s.Leader, Queues: queues}
+		}
+	}
+	return newSeries(span, from, steps)
+}
+
+// trend returns how a queue is doing, or nothing if it is outside the scope.
+func (h *Handler) trend(scope stateview.Scope, queue string) queueTrend {
+	if !scope.Queue(queue) {
+		return queueTrend{}
+	}
+	return h.queueTrends()[queue]
+}
+
+// countedErrors returns the history's errors that the viewer may read.
+func (h *Handler) countedErrors(ctx context.Context) []history.Error {
+	scope := scopeOf(ctx, rights.Read)
+	return slices.DeleteFunc(h.history.Errors(), func(e history.Error) bool { return !scope.Queue(e.Queue) })
+}
+
+// deadGroups returns the groups of dead tasks that the viewer may read.
+func (h *Handler) deadGroups(ctx context.Context) []*fsm.DeadGroup {
+	scope := scopeOf(ctx, rights.Read)
+	return slices.DeleteFunc(slices.Clone(h.allDeadGroups(ctx)), func(g *fsm.DeadGroup) bool { return !scope.Queue(g.Queue) })
+}

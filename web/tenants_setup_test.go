@@ -1,0 +1,167 @@
+package web_test
+
+import (
+	"bufio"
+	"encoding/base64"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// tenants is a cluster that acme and globex share. Every name and text of a tenant contains the tenant's
+// name, and its payloads, results, output and errors end in "-secret".
+type tenants struct {
+	*keyed
+	tokens map[string]string
+	values map[string][]string // for the placeholders of requests, of both tenants
+	shared []string            // requests whose answers have data of the other tenant
+	polls  int
+}
+
+func startTenants(t *testing.T) *tenants {
+	w := &tenants{keyed: startKeyed(t, 1), tokens: map[string]string{}, values: map[string][]string{
+		"{part}": {"payload", "output"}, "{master}": {"n1"}, "{worker}": {"both"},
+	}}
+	w.tokens["platform"] = w.give("platform", "submit", "work")
+	w.tokens["admin"] = w.give("admin", "admin")
+	for _, name := range []string{"acme", "globex"} {
+		w.tokens[name] = w.give(name+"-token", "operate:"+name+".*", "command:"+name+".*", "work:"+name+".*")
+	}
+	w.tokens["acme watcher"] = w.give("acme-watcher", "watch:acme.*")
+	w.tokens["acme submitter"] = w.give("acme-submitter", "submit:acme.*")
+	w.populate("acme", "globex")
+	last, _ := strconv.Atoi(find(`"id":"(\d+)"`, w.must("admin", "GET /v1/tasks"))[0])
+	for id := 1; id <= last; id++ {
+		w.add("{task}", strconv.Itoa(id))
+	}
+	w.populate("globex", "acme") // its tasks mirror those ids, which both tenants request
+	// The copy of an archived task belongs to the token that retries it, with its callbacks.
+	w.shared = append(w.shared, "POST /v1/tasks/1:retry", "POST /ui/do verb=task.retry&priority=4&signal=go&yes=1&target=1")
+	w.awaitHistory()
+	w.add("{error}", find(`id="g-([^"]+)"`, w.must("admin", "GET /ui/dead"))...)
+	w.add("{group}", find(`"id":"(\w+)"`, w.must("admin", "GET /v1/dead/groups"))...)
+	return w
+}
+
+func (w *tenants) add(placeholder string, values ...string) {
+	w.values[placeholder] = append(w.values[placeholder], values...)
+}
+
+// find returns the first group of every match.
+func find(pattern, text string) (out []string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		out = append(out, m[1])
+	}
+	return out
+}
+
+// must returns the answer to a request that has to succeed.
+func (w *tenants) must(who, request string) string {
+	w.t.Helper()
+	status, answer := w.play(who, request)
+	if status >= 300 {
+		w.t.Fatalf("%s, %s: %d %s", who, request, status, answer)
+	}
+	return answer
+}
+
+// populate creates the records of one tenant, and those that lead from its queues to the other's.
+func (w *tenants) populate(us, them string) {
+	secret := func(tenant string) string { return base64.StdEncoding.EncodeToString([]byte(tenant + "-secret")) }
+	spec := func(tenant, queue string) string {
+		return fmt.Sprintf(`"queue": "%s.%s", "kind": "%[1]s-kind", "labels": {"of": "%[1]s-label"}, "payload": %[3]q`, tenant, queue, secret(tenant))
+	}
+	callback := `"on_success": [{` + spec(them, "callback") + `}]`
+	marks := strings.NewReplacer("$us", us, "$them", them, "$secret", secret(us), "$callback", callback)
+	do := func(who, format string, args ...any) string {
+		w.t.Helper()
+		return w.must(who, marks.Replace(fmt.Sprintf(format, args...)))
+	}
+	create := func(who, format string, args ...any) string {
+		w.t.Helper()
+		return find(`"(?:id|task|sweep)":"(\d+)"`, do(who, format, args...))[0]
+	}
+	// start assigns the next task of a queue, and returns the fields that name its attempt.
+	start := func(who, worker, queue string) string {
+		w.t.Helper()
+		w.polls++
+		answer := do(who, `POST /v1/workers/%s:poll {"boot_id": "b", "max": 1, "poll_seq": %d, "steps": true, "wait": "20s", "queues": [{"queue": %q}]}`, worker, w.polls, queue)
+		return find(`("task":"\d+","fence":"\d+")`, answer)[0]
+	}
+	// run ends the next attempt in a queue, on a worker that serves both tenants.
+	run := func(queue, report, fields string) {
+		w.t.Helper()
+		do("platform", `POST /v1/workers/both:report {"boot_id": "b", %q: [{%s, %s}]}`, report, start("platform", "both", queue), fields)
+	}
+	const dies = `"error": "$us-secret", "permanent": true`
+
+	// Dead, archived and succeeded tasks, each with a callback in the other's queue.
+	do(us, `PATCH /v1/queues/$us.old {"retain_dead_count": 0, "archive": "ARCHIVING_ALL"}`)
+	for _, queue := range []string{"old", "main"} {
+		do("platform", `POST /v1/tasks {%s, "request_id": "$us-%s", $callback}`, spec(us, queue), queue)
+		run("$us."+queue, "failures", dies)
+	}
+	id, _ := strconv.Atoi(create("platform", `POST /v1/tasks {%s, $callback}`, spec(us, "main")))
+	run("$us.main", "completions", `"result": "$secret"`)
+	w.shared = append(w.shared, fmt.Sprintf("GET /v1/tasks/%d/inputs", id+1)) // a callback reads the task that it follows
+
+	// A workflow with a child there. The parent's steps have the child's result.
+	parent := create(us, `POST /v1/tasks {%s}`, spec(us, "flow"))
+	run("$us.flow", "failures", `"park": {"kind": "STEP_CALL", "name": "$us-step", "call": {`+spec(them, "child")+`}}`)
+	run("$them.child", "completions", `"result": "b2s="`)
+	id, _ = strconv.Atoi(parent)
+	w.add("{child}", strconv.Itoa(id+1))
+	w.shared = append(w.shared, fmt.Sprintf("GET /v1/tasks/%d/inputs?children=%d", id, id+1))
+
+	// A failing schedule. One of its runs moves, and fails again with an error of the same title.
+	schedule := fmt.Sprint("nightly-", len(us)) // a run takes this name along
+	do("platform", `POST /v1/schedules {"name": %q, "spec": {"cron": "0 3 1 1 *", "task": {"queue": "$us.main"}}}`, schedule)
+	moved := create(us, `POST /v1/schedules/%s:trigger {}`, schedule)
+	run("$us.main", "failures", `"error": "KeyError: 'name'", "retry_after": "1h"`)
+	do("admin", `PATCH /v1/tasks/%s {"queue": "$them.moved", "delay": "0s"}`, moved)
+	run("$them.moved", "failures", `"error": "KeyError: '$them-secret'", "permanent": true`)
+	do("platform", `POST /v1/schedules {"name": "$us-schedule", "spec": {"cron": "0 3 1 1 *", "task": {%s, $callback}}}`, spec(us, "main"))
+	do(us, `POST /v1/schedules/$us-schedule:trigger {}`)
+	run("$us.main", "failures", dies)
+
+	// A running task with output, a command that no worker can run, and a broadcast.
+	running := create(us, `POST /v1/tasks {%s, "unique_key": "$us-key", "timeout": "1h"}`, spec(us, "main"))
+	attempt := start(us, "$us-worker", "$us.main")
+	do(us, `POST /v1/workers/$us-worker:output {"boot_id": "b", "output": [{%s, "stream": "STDOUT", "data": "$secret"}]}`, attempt)
+	do(us, `POST /v1/tasks {"queue": "$us.main", "cmd": "$us-program $us-secret", "require": {"site": "$us-site"}}`)
+	do(us, `POST /v1/tasks {%s, "broadcast": {"deadline": "1h"}}`, spec(us, "main"))
+
+	// A batch of its own, and one whose dependencies cross the boundary twice.
+	w.add("{batch}", create(us, `POST /v1/batches {"batch": {"name": "$us-batch"}, "tasks": [{%s}]}`, spec(us, "later")))
+	w.add("{batch}", create("platform", `POST /v1/batches {"batch": {"follow_up": [{%[1]s}]}, "tasks": [{%[1]s, "after": [%[3]s]}, {%[2]s, "after": [%[3]s]}]}`,
+		spec(them, "later"), spec(us, "later"), running))
+	w.add("{sweep}", create(us, `POST /v1/tasks:update {"filter": "queue=$us.later", "changes": {"priority": 1}}`))
+
+	w.add("{attempt}", attempt)
+	w.add("{output}", strings.Join(find(`(\d+)`, attempt), "/"))
+	w.add("{queue}", us+".main", us+".old")
+	w.add("{schedule}", us+"-schedule", schedule)
+	w.add("{worker}", us+"-worker")
+	w.add("{token}", us+"-token")
+	w.add("{key}", us+"-key", us+"-main", us+"-old")
+	w.add("{word}", us[:3], us+"-kind", "of%3D"+us+"-label", us+"-secret")
+}
+
+// awaitHistory waits until the charts, the banner and the archive have the tenant that was populated last.
+func (w *tenants) awaitHistory() {
+	resp := w.open(w.root, w.masters[0], "", "GET", "/ui/live", "")
+	defer resp.Body.Close()
+	news := bufio.NewScanner(resp.Body)
+	for request, want := range map[string]string{
+		"GET /ui/charts": "globex.main", "GET /ui/submit": "globex-site", "GET /ui/dead?queue=globex.old": `id="g-`,
+		"GET /v1/tasks?filter=archived%3Dtrue": "globex.old",
+	} {
+		for !strings.Contains(w.must("admin", request), want) {
+			if !news.Scan() {
+				w.t.Fatalf("%s never had %s: %v", request, want, news.Err())
+			}
+		}
+	}
+}

@@ -1,0 +1,313 @@
+package web_test
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/base64"
+	"html"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/coder/websocket"
+)
+
+// parameters turns the parameters in a route's path into placeholders.
+var parameters = strings.NewReplacer(
+	"tasks/{id}", "tasks/{task}", "broadcasts/{id}", "broadcasts/{task}", "rerun/{id}", "rerun/{task}", "batches/{id}", "batches/{batch}",
+	"sweeps/{id}", "sweeps/{sweep}", "workers/{id}", "workers/{worker}", "{worker_id}", "{worker}", "queues/{name}", "queues/{queue}",
+	"limits/{name}", "limits/{queue}", "schedules/{name}", "schedules/{schedule}", "backfill/{name}", "backfill/{schedule}",
+	"tokens/{name}", "tokens/{token}", "members/{name}", "members/{master}", "errors/{key}", "errors/{error}", "{id}/{fence}", "{output}", "{$}", "",
+)
+
+// variants has the queries and bodies of the routes that need any.
+var variants = map[string][]string{
+	"GET /v1/tasks":             {"?full=true", "?filter=archived%3Dtrue&full=true", "?filter=text%3D{word}", "?filter=batch%3D{batch}", "?filter=worker%3D{worker}", "?filter=error%3D{group}"},
+	"GET /v1/tasks:find":        {"?unique_key={key}"},
+	"GET /v1/tasks:watch":       {` {"ids": [{task}, 999]}`},
+	"GET /v1/tasks/{id}:wait":   {"?timeout=0s"},
+	"GET /v1/tasks/{id}:follow": {"?once=true"},
+	"GET /v1/tasks/{id}/inputs": {"", "?children={child}"},
+	"GET /v1/batches/{id}:wait": {"?timeout=0s"},
+	"GET /v1/output:search":     {"?text={word}"},
+	"GET /v1/dead":              {"", "?filter.group={group}"},
+	"GET /v1/events":            {"?page_size=1000", "?queue={queue}"},
+	"GET /v1/events:watch":      {"?once=true&since=oldest"},
+	"GET /v1/workers:work":      {` {"attach": {"worker_id": "stream", "boot_id": "b", "slots": 1, "queues": [{"queue": "{queue}"}]}}`},
+
+	"POST /tasks":                        {` {"queue": "{queue}"}`},
+	"POST /v1/tasks":                     {` {"queue": "{queue}", "request_id": "{key}"}`, ` {"queue": "{queue}", "unique_key": "{key}"}`, ` {"queue": "acme.main", "after": [{task}]}`},
+	"POST /v1/tasks:batch":               {` {"tasks": [{"queue": "{queue}"}]}`},
+	"POST /v1/batches":                   {` {"tasks": [{"queue": "{queue}"}]}`},
+	"POST /v1/tasks:cancel":              {` {"filter": "queue={queue}"}`},
+	"POST /v1/tasks:retry":               {` {"filter": "queue={queue}"}`},
+	"POST /v1/tasks:update":              {` {"filter": "queue={queue}", "changes": {"priority": 2}}`},
+	"POST /v1/tasks:signal":              {` {"unique_key": "{key}", "name": "go"}`},
+	"POST /v1/tasks/{id}:signal":         {` {"name": "go"}`},
+	"PATCH /v1/tasks/{id}":               {` {"priority": 3}`},
+	"PATCH /v1/queues/{name}":            {` {"max_running": 9}`},
+	"POST /v1/requests:forget":           {` {"request_ids": ["{key}"]}`},
+	"POST /v1/dead:retry":                {` {"filter": {"queue": "{queue}"}}`},
+	"POST /v1/schedules":                 {` {"name": "{schedule}", "spec": {"cron": "@yearly", "task": {"queue": "{queue}"}}}`, ` {"name": "{schedule}", "replace": true, "spec": {"cron": "@yearly", "task": {"queue": "acme.main"}}}`},
+	"POST /v1/schedules/{name}:backfill": {` {"start_time": "2025-01-01T00:00:00Z", "end_time": "2025-02-01T00:00:00Z"}`},
+
+	"POST /v1/workers/{worker_id}:poll":      {` {"boot_id": "b", "max": 1, "poll_seq": 99, "wait": "0s", "queues": [{"queue": "{queue}"}]}`},
+	"POST /v1/workers/{worker_id}:heartbeat": {` {"boot_id": "b"}`},
+	"POST /v1/workers/{worker_id}:complete":  {` {"boot_id": "b", "completion": {{attempt}}}`},
+	"POST /v1/workers/{worker_id}:fail":      {` {"boot_id": "b", "failure": {{attempt}}}`},
+	"POST /v1/workers/{worker_id}:report":    {` {"boot_id": "b", "releases": [{{attempt}}]}`},
+	"POST /v1/workers/{worker_id}:steps":     {` {"boot_id": "b", "steps": [{{attempt}, "name": "s"}]}`},
+	"POST /v1/workers/{worker_id}:output":    {` {"boot_id": "b", "output": [{{attempt}}]}`},
+	"POST /v1/workers/{worker_id}:waits":     {` {"boot_id": "b", {attempt}, "start": [{"kind": "STEP_SIGNAL", "name": "s"}]}`},
+
+	"GET /ui/tasks":    {"", "?archived=true", "?queue={queue}", "?batch={batch}", "?worker={worker}", "?error={group}", "?text={word}"},
+	"GET /ui/events":   {"", "?queue={queue}", "?worker={worker}", "?batch={batch}"},
+	"GET /ui/find":     {"?q={word}", "?q={key}", "?q={task}", "?q=KeyError"},
+	"GET /ui/dead":     {"", "?queue={queue}"},
+	"GET /ui/charts":   {"", "?queue={queue}"},
+	"GET /ui/schedule": {"", "?name={schedule}"},
+	"GET /ui/static/":  {"{version}/app.css"},
+
+	"POST /ui/submit":          {" queue={queue}", " queue={queue}&kind=k&request_id={key}"},
+	"POST /ui/schedule":        {" name={schedule}&old=1&version=1&cron=@yearly&kind=k", " name=new&cron=@yearly&kind=k"},
+	"POST /ui/limits/{name}":   {" max_running=8"},
+	"POST /ui/backfill/{name}": {" start_time=2025-01-01&end_time=2025-02-01"},
+}
+
+// targets has the targets of the dashboard's actions, by the first word of their verbs.
+var targets = map[string]string{
+	"task": "{task}", "queue": "{queue}", "filter": "queue%3D{queue}", "schedule": "{schedule}", "cluster": "{master}",
+	"worker": "{worker}", "batch": "{batch}", "dead": "{group}+{queue}",
+}
+
+// declared returns the first group of every match in some source files.
+func declared(t *testing.T, files, pattern string) (out []string) {
+	names, _ := filepath.Glob(files)
+	for _, name := range names {
+		source, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		out = append(out, find(pattern, string(source))...)
+	}
+	if len(out) == 0 {
+		t.Fatalf("%s has no %s", files, pattern)
+	}
+	return out
+}
+
+// routes reads every route, page, export and action from the sources, so that a new one is played too.
+// Reads come first and deletions last.
+func (w *tenants) routes() []string {
+	all := append(declared(w.t, "dashboard/*.go", `mux\.Handle(?:Func)?\("?([^",]+)`), "GET /metrics", "GET /readyz", "GET /debug/pprof/heap")
+	for _, route := range declared(w.t, "routes.yaml", `(?m)^[ -]+(\w+: /\S*)`) {
+		method, path, _ := strings.Cut(route, ":")
+		all = append(all, strings.ToUpper(method)+path)
+	}
+	all = slices.DeleteFunc(all, func(route string) bool { return route == "POST /ui/do" })
+	for _, verb := range declared(w.t, "dashboard/actions.go", `(?m)^\t"(\w+\.\w+)": +\{`) {
+		kind, _, _ := strings.Cut(verb, ".")
+		all = append(all, "POST /ui/do verb="+verb+"&priority=4&signal=go&yes={yes}&target="+targets[kind])
+	}
+	for _, list := range declared(w.t, "dashboard/save.go", `(?m)^\t"(\w+)": +\{`) {
+		w.add("{file}", list+".json", list+".csv")
+	}
+	w.add("{yes}", "", "1")
+	w.add("{version}", find(`static/(\w+)/`, w.must("admin", "GET /ui/"))[0])
+	rank := func(route string) int {
+		if strings.Contains(route, ".delete") {
+			return 3
+		}
+		return strings.IndexByte("GPD", route[0])
+	}
+	slices.SortStableFunc(all, func(a, b string) int { return rank(a) - rank(b) })
+	return all
+}
+
+var placeholder = regexp.MustCompile(`\{\w+\}`)
+
+// expand returns a request with every combination of values for its placeholders.
+func (w *tenants) expand(request string) (out []string) {
+	name := placeholder.FindString(request)
+	if name == "" {
+		return []string{request}
+	}
+	for _, value := range w.values[name] {
+		out = append(out, w.expand(strings.Replace(request, name, value, 1))...)
+	}
+	return out
+}
+
+// play sends "METHOD PATH BODY". A GET with a body opens a WebSocket. Of an endless stream it returns the
+// first message.
+func (w *tenants) play(who, request string) (int, string) {
+	w.t.Helper()
+	method, rest, _ := strings.Cut(request, " ")
+	path, body, _ := strings.Cut(rest, " ")
+	if method == "GET" && body != "" {
+		s, resp := dial(w.t, "wss://"+w.masters[0].addr+path, &websocket.DialOptions{HTTPClient: w.anybody, HTTPHeader: http.Header{"Authorization": {"Bearer " + w.tokens[who]}}})
+		if s == nil {
+			return resp.StatusCode, ""
+		}
+		defer s.conn.CloseNow()
+		s.send("%s", body)
+		for {
+			_, data, err := s.conn.Read(s.ctx)
+			if err != nil {
+				w.t.Fatalf("%s, %s: %v", who, request, err)
+			}
+			if !strings.HasPrefix(string(data), `{"position"`) { // else it only confirms that the stream is open
+				return http.StatusOK, string(data)
+			}
+		}
+	}
+	media := "application/json"
+	if strings.HasPrefix(path, "/ui/") {
+		media = "application/x-www-form-urlencoded"
+	}
+	resp := w.open(w.anybody, w.masters[0], w.tokens[who], method, path, body, "Content-Type", media)
+	defer resp.Body.Close()
+	var answer strings.Builder
+	for r := bufio.NewReader(resp.Body); ; {
+		line, err := r.ReadString('\n')
+		answer.WriteString(line)
+		if err == io.EOF || strings.HasPrefix(line, "event: news") || strings.HasSuffix(path, ":watch") {
+			return resp.StatusCode, answer.String()
+		} else if err != nil {
+			w.t.Fatalf("%s, %s: %v", who, request, err)
+		}
+	}
+}
+
+var (
+	mark = map[string]*regexp.Regexp{"acme": regexp.MustCompile(`acme[.-]\w+`), "globex": regexp.MustCompile(`globex[.-]\w+`)}
+	// A refusal by id names the queue in which the role is missing.
+	refusedQueue = regexp.MustCompile(`\.\w+: taskraft token allow \S+ --may \w+:[\w.]+`)
+	encoded      = regexp.MustCompile(`":"[\w+/]{8,}=*"`)
+)
+
+// marksIn returns the texts of a tenant in an answer, also in base64, unless the request had them too.
+func marksIn(tenant, request, answer string) []string {
+	answer = refusedQueue.ReplaceAllString(answer, "")
+	for _, field := range encoded.FindAllString(answer, -1) {
+		data, _ := base64.StdEncoding.DecodeString(strings.Trim(field, `":`)) // most fields are no base64
+		answer += " " + string(data)
+	}
+	return slices.DeleteFunc(mark[tenant].FindAllString(answer, -1), func(m string) bool { return strings.Contains(request, m) })
+}
+
+// TestTenantsSeeNothingOfEachOther plays every route with the ids and names of both tenants.
+func TestTenantsSeeNothingOfEachOther(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	t.Parallel()
+	w := startTenants(t)
+	w.checkTeamDashboard()
+	seen := make(map[string]bool)
+	for _, route := range w.routes() {
+		statuses, least := make(map[int]string), "acme submitter"
+		if strings.HasPrefix(route, "GET") {
+			least = "acme watcher"
+		}
+		suffixes := variants[route]
+		if suffixes == nil {
+			suffixes = []string{""}
+		}
+		for _, suffix := range suffixes {
+			for _, request := range w.expand(parameters.Replace(route) + suffix) {
+				if strings.HasPrefix(request, "GET /ui/") {
+					w.play("admin", request) // fills the caches that viewers share
+				}
+				for _, who := range []string{least, "acme", "globex"} {
+					status, answer := w.play(who, request)
+					statuses[status] = answer
+					us, them := "acme", "globex"
+					if who == them {
+						us, them = them, us
+					}
+					leaks := marksIn(them, request, answer)
+					for _, m := range marksIn(us, request, answer) {
+						if seen[m] = true; who != us && m == "acme-secret" { // it lacks the role read
+							leaks = append(leaks, m)
+						}
+					}
+					if len(leaks) > 0 && !slices.Contains(w.shared, request) {
+						t.Errorf("%s, %s: %d with %q", who, request, status, slices.Compact(leaks))
+					}
+				}
+			}
+		}
+		// A route was played if it has answered a tenant, or is refused to all of them.
+		got := slices.Sorted(maps.Keys(statuses))
+		if len(got) == 0 || got[0] >= 300 && !slices.Equal(got, []int{403}) && !slices.Contains(got, 409) || slices.Contains(got, 500) {
+			t.Errorf("%s was not played: it needs a row in parameters, variants or targets: got %v %.300s", route, got, cmp.Or(statuses[400], statuses[500]))
+		}
+	}
+	for _, m := range []string{"secret", "kind", "label", "step", "schedule", "key", "worker", "program", "site", "batch"} {
+		if !seen["acme-"+m] || !seen["globex-"+m] {
+			t.Errorf("a tenant never saw its own %s", m)
+		}
+	}
+}
+
+// checkTeamDashboard checks that a team's pages have its own data, and that their links work.
+func (w *tenants) checkTeamDashboard() {
+	b, opened := w.browser(w.masters[0]), make(map[string]bool)
+	b.logIn(w.tokens["acme watcher"])
+	for page, want := range map[string]string{
+		"/ui/": "Running, by queue", "/ui/charts": "acme.main", "/ui/submit": "acme-site", "/ui/queues/acme.main": "acme-worker",
+		"/ui/tasks?kind=globex-kind": "all <b>0</b>", "/ui/tasks?worker=acme-worker&state=RUNNING": "running <b>1</b>",
+		"/ui/events?queue=acme.later": "acme-token", "/ui/broadcasts": "acme-kind", "/ui/find?q=globex-old": "No results",
+	} {
+		_, body := b.see(page)
+		if !strings.Contains(body, want) {
+			w.t.Errorf("%s lacks %s: %s", page, want, body)
+		}
+		for _, link := range find(`<a [^>]*href="([^"#:]+)["#]`, body) {
+			if !opened[link] {
+				opened[link] = true
+				if status, _ := b.see("/" + html.UnescapeString(link)); status != http.StatusOK {
+					w.t.Errorf("%s links to %s: %d", page, link, status)
+				}
+			}
+		}
+	}
+	for _, page := range []string{"/ui/workers", "/ui/workers/both", "/ui/batches", "/ui/tokens", "/metrics"} {
+		if status, _ := b.see(page); status != http.StatusForbidden {
+			w.t.Errorf("%s: %d, want 403", page, status)
+		}
+	}
+	if _, page := w.play("nobody", "GET /ui/static%2Fmissing"); strings.Contains(page, "n1") {
+		w.t.Errorf("a page for a caller without a token: %s", page)
+	}
+}
+
+// An open page follows the roles of its token: its banner loses the queue that the token loses.
+func TestLiveUpdatesFollowTheToken(t *testing.T) {
+	t.Parallel()
+	k := startKeyed(t, 1)
+	k.deadTask("mail")
+	resp := k.open(k.anybody, k.masters[0], k.give("team", "read:mail,other"), "GET", "/ui/live", "")
+	defer resp.Body.Close()
+	lines := bufio.NewScanner(resp.Body)
+	awaitBanner := func(withError bool) {
+		for lines.Scan() {
+			if line := lines.Text(); strings.HasPrefix(line, `data: "`) && strings.Contains(line, "secret error") == withError {
+				return
+			}
+		}
+		t.Fatalf("want a banner, with the error: %v: %v", withError, lines.Err())
+	}
+	awaitBanner(true)
+	if status, body := k.ask(k.root, k.masters[0], "", "PATCH", "/v1/tokens/team", `{"may": ["read:other"]}`); status != http.StatusOK {
+		t.Fatalf("%d %s", status, body)
+	}
+	awaitBanner(false)
+}
