@@ -1,21 +1,23 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/internal/grpccodec"
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// maxIncoming is what the requests of all unary calls under way may take, in bytes: 256 of the
+// maxIncoming is what the requests of all calls under way may take, in bytes: 256 of the
 // largest submits.
 const maxIncoming = 256 << 20
 
@@ -25,8 +27,8 @@ const maxParts = 250_000
 
 // incoming judges requests before they are decoded.
 type incoming struct {
-	bytes atomic.Int64
-	turns turns // of compressed requests
+	bytes    atomic.Int64
+	inflater inflater
 }
 
 // incomingRegistrar registers services whose unary calls incoming judges. An interceptor could
@@ -48,88 +50,99 @@ func (r incomingRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 
 func (in *incoming) judge(next grpc.MethodHandler) grpc.MethodHandler {
 	return func(impl any, ctx context.Context, decode func(any) error, around grpc.UnaryServerInterceptor) (any, error) {
-		reserved, endTurn, err := in.reserve(ctx)
-		taken := reserved
-		defer func() { in.bytes.Add(int64(-taken)) }()
-		defer endTurn()
-		if err != nil {
-			return nil, err
+		c := &incomingCall{in: in}
+		defer c.end()
+		return next(impl, ctx, func(req any) error { return c.receive(ctx, decode, req) }, around)
+	}
+}
+
+// judgeStream returns a stream whose messages are judged, and the function to call at its end.
+func (in *incoming) judgeStream(s grpc.ServerStream) (grpc.ServerStream, func()) {
+	if grpc.ServerTransportStreamFromContext(s.Context()) == nil { // no message of it is encoded
+		return s, func() {}
+	}
+	c := &incomingCall{in: in, stream: true}
+	return incomingStream{s, c}, c.end
+}
+
+type incomingStream struct {
+	grpc.ServerStream
+	call *incomingCall
+}
+
+func (s incomingStream) RecvMsg(m any) error {
+	return s.call.receive(s.Context(), s.ServerStream.RecvMsg, m)
+}
+
+// incomingCall counts for maxIncoming with its largest message, until it ends.
+type incomingCall struct {
+	in *incoming
+	// stream exempts uncompressed messages. A stream has one or two at a time, and rejecting one
+	// would disconnect a worker.
+	stream bool
+
+	mu      sync.Mutex // a stream may still be receiving when its handler returns
+	largest int
+	ended   bool
+}
+
+// receive has a message decoded, unless it has too many parts or there is no room for it.
+func (c *incomingCall) receive(ctx context.Context, decode func(any) error, to any) error {
+	var refusal error
+	err := decode(&grpccodec.Incoming{Message: to, Accept: func(encoded []byte) bool {
+		if gzipped(encoded) {
+			refusal = c.decodeCompressed(ctx, encoded, to)
+			return false
 		}
-		return next(impl, ctx, func(req any) error {
-			defer endTurn()
-			return receive(decode, req, func(size int) error {
-				taken = size
-				return in.take(size - reserved)
-			})
-		}, around)
-	}
+		if refusal = checkParts(encoded, to); refusal == nil && !c.stream {
+			refusal = c.count(len(encoded))
+		}
+		return refusal == nil
+	}})
+	return cmp.Or(refusal, err)
 }
 
-// reserve waits for a compressed call's turn, and takes room for the largest message that it can
-// become. The caller calls endTurn when the message is decoded, and gives the room back even after an error.
-func (in *incoming) reserve(ctx context.Context) (reserved int, endTurn func(), err error) {
-	if !compressed(ctx) {
-		return 0, func() {}, nil
+// decodeCompressed counts a message with its compressed size while it waits, and then with its full size.
+func (c *incomingCall) decodeCompressed(ctx context.Context, compressed []byte, to any) error {
+	refusal := c.count(len(compressed))
+	if refusal != nil {
+		return refusal
 	}
-	if endTurn, err = in.turns.wait(ctx); err != nil {
-		return 0, func() {}, err
-	}
-	return maxMessage, endTurn, in.take(maxMessage)
+	err := c.in.inflater.inflate(ctx, compressed, func(plain mem.BufferSlice) error {
+		return grpccodec.Proto{}.Unmarshal(plain, &grpccodec.Incoming{Message: to, Accept: func(encoded []byte) bool {
+			refusal = cmp.Or(checkParts(encoded, to), c.count(len(encoded)))
+			return refusal == nil
+		}})
+	})
+	return cmp.Or(refusal, err)
 }
 
-// take counts n more bytes, also when there is no room for them and it returns an error.
-func (in *incoming) take(n int) error {
-	if in.bytes.Add(int64(n)) > maxIncoming && n > 0 {
-		return statusError(codes.ResourceExhausted, reason.Overloaded, "too many large calls are in progress", nil)
+func checkParts(encoded []byte, to any) error {
+	if m, ok := to.(proto.Message); ok && grpccodec.TooManyParts(encoded, m, maxParts) {
+		return violated("message", fmt.Sprintf("has more than %d parts", maxParts))
 	}
 	return nil
 }
 
-// receive has a message decoded, unless it has too many parts or accept returns an error.
-func receive(decode func(any) error, to any, accept func(size int) error) error {
-	var refusal error
-	err := decode(&grpccodec.Incoming{Message: to, Accept: func(encoded []byte) bool {
-		if m, ok := to.(proto.Message); ok && grpccodec.TooManyParts(encoded, m, maxParts) {
-			refusal = violated("message", fmt.Sprintf("has more than %d parts", maxParts))
-			return false
-		}
-		refusal = accept(len(encoded))
-		return refusal == nil
-	}})
-	if refusal != nil {
-		return refusal
+// count takes room for a message of that size, or returns an error if there is none.
+func (c *incomingCall) count(size int) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	more := int64(size - c.largest)
+	if more <= 0 || c.ended {
+		return nil
 	}
-	return err
-}
-
-// incomingStream judges the messages of a stream. They do not count for maxIncoming: a stream
-// has one or two at a time.
-type incomingStream struct {
-	grpc.ServerStream
-	endTurn func() // only the first message has a turn: later ones arrive at any time
-}
-
-func (s incomingStream) RecvMsg(m any) error {
-	defer s.endTurn()
-	return receive(s.ServerStream.RecvMsg, m, func(int) error { return nil })
-}
-
-// judgeStream returns a stream whose messages are judged, and what to call at its end. As long
-// as a compressed one lasts, it counts as one message of the largest size.
-func (in *incoming) judgeStream(s grpc.ServerStream) (grpc.ServerStream, func(), error) {
-	if grpc.ServerTransportStreamFromContext(s.Context()) == nil { // no message of it is encoded
-		return s, func() {}, nil
+	if c.in.bytes.Add(more) > maxIncoming {
+		c.in.bytes.Add(-more)
+		return statusError(codes.ResourceExhausted, reason.Overloaded, "too many large calls are in progress", nil)
 	}
-	reserved, endTurn, err := in.reserve(s.Context())
-	return incomingStream{s, endTurn}, func() {
-		endTurn()
-		in.bytes.Add(int64(-reserved))
-	}, err
+	c.largest = size
+	return nil
 }
 
-// compressed reports whether a call's requests are compressed. A few kilobytes of them may become
-// megabytes before they can be judged, so that room is taken before.
-func compressed(ctx context.Context) bool {
-	s, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ RecvCompress() string })
-	return ok && s.RecvCompress() != "" && s.RecvCompress() != encoding.Identity
+func (c *incomingCall) end() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ended = true
+	c.in.bytes.Add(int64(-c.largest))
 }

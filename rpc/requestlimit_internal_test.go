@@ -1,18 +1,22 @@
 package rpc
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/internal/grpccodec"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // TestIncomingIsBounded: a request counts from before it is decoded until its call ends.
@@ -51,55 +55,86 @@ func TestIncomingIsBounded(t *testing.T) {
 	}
 }
 
-// gzipped is the transport stream of a compressed call.
-type gzipped struct{ grpc.ServerTransportStream }
+func gzipOf(b []byte) []byte {
+	var out bytes.Buffer
+	z := gzip.NewWriter(&out)
+	_, _ = z.Write(b) // a buffer does not fail
+	_ = z.Close()
+	return out.Bytes()
+}
 
-func (gzipped) RecvCompress() string { return "gzip" }
+// receiveEncoded passes a message to a call as gRPC does.
+func receiveEncoded(ctx context.Context, c *incomingCall, encoded []byte) error {
+	decode := func(v any) error { return grpccodec.Proto{}.Unmarshal(mem.BufferSlice{mem.SliceBuffer(encoded)}, v) }
+	return c.receive(ctx, decode, new(taskraftv1.TaskSpec))
+}
 
-func TestCompressedRequestsTakeTurns(t *testing.T) {
+// TestCompressedMessagesWait: however long decoding takes on a busy machine, other messages stay compressed.
+func TestCompressedMessagesWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var in incoming
-		ctx := grpc.NewContextWithServerTransportStream(t.Context(), gzipped{})
-		call := func(decompress func()) {
-			handler := func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-				err := decode(nil)
-				time.Sleep(time.Second) // the call itself needs no turn
-				return nil, err
+		counted := func(when string, want int) {
+			t.Helper()
+			if got := in.bytes.Load(); got != int64(want) {
+				t.Errorf("%s: %d bytes are counted, want %d", when, got, want)
 			}
-			_, err := in.judge(handler)(nil, ctx, func(v any) error {
-				decompress()
-				v.(*grpccodec.Incoming).Accept(nil)
-				return nil
-			}, nil)
-			if err != nil {
+		}
+		plain, _ := proto.Marshal(&taskraftv1.TaskSpec{Payload: make([]byte, 100_000)})
+		compressed := gzipOf(plain)
+		receive := func(c *incomingCall, encoded []byte) {
+			if err := receiveEncoded(t.Context(), c, encoded); err != nil {
 				t.Error(err)
 			}
 		}
+		unary, stream := &incomingCall{in: &in}, &incomingCall{in: &in, stream: true}
+		receive(stream, gzipOf(nil))
+
 		var calls sync.WaitGroup
+		decoded := make(chan error)
 		for range maxDecompressing {
-			calls.Go(func() { call(func() { time.Sleep(time.Hour) }) }) // its client never sends the rest
-		}
-		synctest.Wait()
-		var together, done atomic.Int32
-		for range 100 {
 			calls.Go(func() {
-				call(func() {
-					if n := together.Add(1); n > maxDecompressing {
-						t.Errorf("%d requests are decompressed together", n)
-					}
-					time.Sleep(time.Millisecond)
-					together.Add(-1)
-					done.Add(1)
-				})
+				_ = in.inflater.inflate(t.Context(), compressed, func(mem.BufferSlice) error { return <-decoded })
 			})
 		}
-		time.Sleep(longestTurn + 100*time.Millisecond)
-		if done.Load() != 100 {
-			t.Errorf("%d of 100 requests got past the stalled ones", done.Load())
+		synctest.Wait()
+		calls.Go(func() { receive(unary, compressed) })
+		calls.Go(func() { receive(stream, compressed) })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		impatient := &incomingCall{in: &in}
+		if err := receiveEncoded(ctx, impatient, compressed); status.Code(err) != codes.DeadlineExceeded {
+			t.Errorf("a call with a deadline: %v", err)
 		}
+		impatient.end()
+		counted("while they wait", 2*len(compressed))
+
+		close(decoded)
 		calls.Wait()
-		if n := in.bytes.Load(); n != 0 {
-			t.Errorf("%d bytes are still counted", n)
-		}
+		counted("after decoding", 2*len(plain))
+		unary.end()
+		stream.end()
+		receive(stream, gzipOf(append(plain, plain...)))
+		counted("after the calls", 0)
 	})
+}
+
+func TestRejectedCompressedMessages(t *testing.T) {
+	plain, _ := proto.Marshal(&taskraftv1.TaskSpec{Payload: make([]byte, 2000)})
+	var in incoming
+	in.bytes.Store(maxIncoming - 1000)
+	for name, tt := range map[string]struct {
+		encoded []byte
+		want    codes.Code
+	}{
+		"no room for its full size": {gzipOf(plain), codes.ResourceExhausted},
+		"incomplete header":         {gzipOf(plain)[:4], codes.Internal},
+		"incomplete body":           {gzipOf(plain)[:20], codes.Internal},
+		"compressed twice":          {gzipOf(gzipOf(nil)), codes.Internal},
+	} {
+		c := &incomingCall{in: &in, stream: true}
+		if err := receiveEncoded(t.Context(), c, tt.encoded); status.Code(err) != tt.want {
+			t.Errorf("%s: %v, want %v", name, err, tt.want)
+		}
+		c.end()
+	}
 }

@@ -2,8 +2,8 @@ package rpc_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -20,7 +20,7 @@ func TestMessagesOfManyParts(t *testing.T) {
 	specs := slices.Repeat([]*spec{{}}, 1_000_000) // of two bytes each
 	_, err := m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: specs})
 	refused(t, err, codes.InvalidArgument, reason.InvalidField, "message")
-	_, err = m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{OnSuccess: specs}})
+	_, err = m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{OnSuccess: specs}}, grpc.UseCompressor(gzip.Name))
 	refused(t, err, codes.InvalidArgument, reason.InvalidField, "message")
 	s, err := m.SubmitBatch(t.Context())
 	if err != nil {
@@ -42,15 +42,24 @@ func TestCompressedRequests(t *testing.T) {
 	if err := submit(60<<10, zip); err != nil {
 		t.Errorf("a task: %v", err)
 	}
-	if err := submit(5<<20, zip); status.Code(err) != codes.ResourceExhausted {
+	// The message shows that gRPC has left the decompression to the server.
+	if err := submit(5<<20, zip); status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "bytes after decompression") {
 		t.Errorf("5 MiB in a few kilobytes: %v", err)
 	}
-	// Each compressed stream takes the room of the largest message, until none is left.
-	var err error
-	for end := time.Now().Add(10 * time.Second); err == nil && time.Now().Before(end); err = submit(1, zip) {
-		if _, err := m.WatchLeader(t.Context(), &taskraftv1.WatchLeaderRequest{}, zip); err != nil {
+	// Neither streams with small messages nor clients that have yet to send one keep other calls out.
+	for range 100 {
+		if _, err := m.SubmitBatch(t.Context(), zip); err != nil {
+			t.Fatal(err)
+		}
+		s, err := m.WatchLeader(t.Context(), &taskraftv1.WatchLeaderRequest{}, zip)
+		if err == nil {
+			_, err = s.Recv()
+		}
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	refused(t, err, codes.ResourceExhausted, reason.Overloaded, "")
+	if err := submit(1, zip); err != nil {
+		t.Errorf("beside 200 streams: %v", err)
+	}
 }

@@ -108,6 +108,8 @@ func NewServer(node *cluster.Node, cfg Config) *Server {
 	options := []grpc.ServerOption{
 		grpc.Creds(s.limiter),
 		grpc.ForceServerCodecV2(grpccodec.Proto{}),
+		//lint:ignore SA1019 Its successor applies to the whole process, which with tasktest is a user's.
+		grpc.RPCDecompressor(keepCompressed{}),
 		grpc.MaxRecvMsgSize(maxMessage),
 		grpc.MaxSendMsgSize(maxAnswer),
 		grpc.MaxHeaderListSize(maxHeaders),
@@ -231,11 +233,8 @@ func (s *Server) recoverStream(srv any, stream grpc.ServerStream, info *grpc.Str
 	if err := s.awaitRestore(info.FullMethod); err != nil {
 		return err
 	}
-	stream, end, err := s.in.judgeStream(stream)
+	stream, end := s.in.judgeStream(stream)
 	defer end()
-	if err != nil {
-		return err
-	}
 	return s.admitStream(srv, stream, info, next)
 }
 

@@ -1,0 +1,76 @@
+package rpc
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"io"
+	"sync"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+)
+
+// maxDecompressing is how many messages are decompressed and decoded at a time. Each can grow from
+// a few kilobytes to maxMessage, and exists three times while it is decoded.
+const maxDecompressing = 2
+
+// keepCompressed is a grpc.Decompressor that leaves its work to the inflater. gRPC would decompress
+// every message as it arrives, however many arrive together.
+type keepCompressed struct{}
+
+func (keepCompressed) Type() string { return "gzip" }
+
+func (keepCompressed) Do(r io.Reader) ([]byte, error) {
+	b, err := io.ReadAll(r)
+	if err == nil && !gzipped(b) {
+		return nil, gzip.ErrHeader
+	}
+	return b, err
+}
+
+// gzipped reports whether a message is still compressed. No protobuf message starts with these bytes:
+// the first one would be a tag with the invalid wire type 7.
+func gzipped(b []byte) bool { return bytes.HasPrefix(b, []byte{0x1f, 0x8b}) }
+
+// inflater makes compressed messages wait while they are still small. They have arrived completely,
+// so a slow client delays no other. The zero value is ready for use.
+type inflater struct {
+	init sync.Once
+	idle chan *gzip.Reader
+}
+
+// inflate waits for an idle reader, and keeps it until decode has returned. Its errors have the
+// codes that gRPC's own decompression returns.
+func (f *inflater) inflate(ctx context.Context, compressed []byte, decode func(mem.BufferSlice) error) error {
+	f.init.Do(func() {
+		f.idle = make(chan *gzip.Reader, maxDecompressing)
+		for range maxDecompressing {
+			f.idle <- new(gzip.Reader)
+		}
+	})
+	var z *gzip.Reader
+	select {
+	case z = <-f.idle:
+		defer func() { f.idle <- z }()
+	case <-ctx.Done():
+		return status.FromContextError(ctx.Err()).Err()
+	}
+	var plain mem.BufferSlice
+	err := z.Reset(bytes.NewReader(compressed))
+	if err == nil {
+		plain, err = mem.ReadAll(io.LimitReader(z, maxMessage+1), mem.DefaultBufferPool())
+		defer plain.Free()
+	}
+	if plain.Len() > maxMessage {
+		return status.Errorf(codes.ResourceExhausted, "the message is larger than %d bytes after decompression", maxMessage)
+	}
+	if err == nil {
+		err = decode(plain)
+	}
+	if err != nil {
+		return status.Errorf(codes.Internal, "read compressed message: %v", err)
+	}
+	return nil
+}
