@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // recorded waits until each master's configuration has every master at the address that it listens on.
@@ -43,7 +45,7 @@ func TestMastersFindEachOtherAtNewAddresses(t *testing.T) {
 	}
 	c.startAll()
 	if !has(c.nodes[c.leader()], id) {
-		t.Error("the task is lost (S1)")
+		t.Error(invariant.Violation("S1", "the task is lost"))
 	}
 	c.recorded()
 

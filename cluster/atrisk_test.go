@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // TestOldCopyOfADirectory: a master comes back from an old copy of its data and elects a
@@ -95,7 +97,7 @@ func TestOldCopyOfADirectory(t *testing.T) {
 			}
 			defer s.Close()
 			if task, _ := s.table.Task(lost); task == nil || string(task.Payload) != "on two masters" {
-				t.Errorf("the acknowledged task is not saved (S1): %+v", task)
+				t.Error(invariant.Violation("S1", "the acknowledged task is not saved: %+v", task))
 			}
 		})
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/backup"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // TestBackupAndRestore takes a backup of one cluster and restores it into another of
@@ -42,8 +43,8 @@ func TestBackupAndRestore(t *testing.T) {
 	if _, err := lead.Restore(t.Context(), bytes.NewReader(file.Bytes())); err != nil {
 		t.Fatal(err)
 	}
+	c.kept(first, second)
 	for _, n := range c.nodes {
-		eventually(t, "every master has what the backup had", func() bool { return has(n, first) && has(n, second) })
 		if has(n, lost) || n.ClusterID() != cluster || cluster == info.ClusterID {
 			t.Errorf("%s: has a task from after the backup (%v), or a wrong cluster id %s", n.cfg.Name, has(n, lost), n.ClusterID())
 		}
@@ -61,12 +62,12 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	c.startAll()
 	c.submit("after the restart")
+	c.kept(first, second)
 	for _, n := range c.nodes {
-		eventually(t, "nothing is lost at the restart", func() bool { return has(n, first) && has(n, second) })
 		var fence uint64
 		_, _ = n.Read(t.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { fence = m.LastFence() })
 		if fence < 1<<40 {
-			t.Errorf("%s goes on with fence %d, which the old cluster may have given out (S6)", n.cfg.Name, fence)
+			t.Error(invariant.Violation("S6", "%s goes on with fence %d, which the old cluster may have given out", n.cfg.Name, fence))
 		}
 	}
 	eventually(t, "the members are the new ones", func() bool { return len(c.nodes[c.leader()].records()) == 3 })

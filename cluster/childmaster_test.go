@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // children are masters in processes of their own, so that they can be killed.
@@ -174,7 +175,7 @@ func (c *children) agree() {
 			} else if s.Index != first.Index {
 				return false
 			} else if s.Digest != first.Digest {
-				c.t.Fatalf("digests differ at index %d (C1)", s.Index)
+				c.t.Fatal(invariant.Violation("C1", "digests differ at index %d", s.Index))
 			}
 		}
 		return true

@@ -107,8 +107,9 @@ func TestB16HungDiskOfTheLeader(t *testing.T) {
 	disks[old].release()
 	eventually(t, "the hung master comes back", func() bool {
 		on, _ := c.nodes[old].Isolated()
-		return !on && has(c.nodes[old], first) && has(c.nodes[old], second)
+		return !on
 	})
+	c.kept(first, second)
 	if l := c.leader(); l == old {
 		t.Error("the hung master leads again")
 	}

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // TestForeignFiles: what others leave in the data directory stops no start, and a link is
@@ -34,7 +36,7 @@ func TestForeignFiles(t *testing.T) {
 		c.startAll()
 		c.leader() // it serves what its log holds
 		if !has(c.nodes[0], task) {
-			t.Error("an acknowledged task is lost (S1)")
+			t.Error(invariant.Violation("S1", "an acknowledged task is lost"))
 		}
 		before := c.nodes[0].Status().Counters["snapshots"]
 		c.bulk(minTrailing + 30)

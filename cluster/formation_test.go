@@ -19,6 +19,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/datadir"
 	"github.com/taskraft/taskraft/cluster/logstore"
 	"github.com/taskraft/taskraft/cluster/transport"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 func TestDecide(t *testing.T) {
@@ -126,7 +127,7 @@ func TestWipedMasterElectsNobody(t *testing.T) {
 	asked.Store(0)
 	eventually(t, "C has asked B for its vote many times", func() bool { return asked.Load() > 10 })
 	if l, _ := survivor.Leader(); l.Name != "" {
-		t.Fatalf("%+v was elected without the entry", l)
+		t.Fatal(invariant.Violation("S18", "%+v was elected without the entry", l))
 	}
 	c.crash(wiped)
 
@@ -137,8 +138,7 @@ func TestWipedMasterElectsNobody(t *testing.T) {
 	}
 	c.nodes[wiped] = nil
 	c.start(a)
-	c.leader()
-	eventually(t, "C has the entry", func() bool { return has(survivor, id) })
+	c.kept(id)
 }
 
 func TestDifferentListsNeverForm(t *testing.T) {
@@ -246,7 +246,7 @@ func TestEditedPeersDoNotStopAMemberOrAddOne(t *testing.T) {
 	c.cfgs[0].Peers, c.cfgs[0].Logger = list, slog.New(slog.NewTextHandler(logged, nil))
 	c.start(0)
 	if !has(c.nodes[c.leader()], task) {
-		t.Error("the task is lost (S1)")
+		t.Error(invariant.Violation("S1", "the task is lost"))
 	}
 	eventually(t, "a warning about --peers", func() bool {
 		logged.mu.Lock()

@@ -18,6 +18,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/logstore"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // frozenBacklog is so many tasks that a master spills most of them.
@@ -68,7 +69,7 @@ func TestFrozenBackups(t *testing.T) {
 		}
 		n.table.Mu.RUnlock()
 		if n.shutdown(nil); found != frozenBacklog {
-			t.Errorf("%s: %d of %d waiting tasks were restored (C5)", name, found, frozenBacklog)
+			t.Error(invariant.Violation("C5", "%s: %d of %d waiting tasks were restored", name, found, frozenBacklog))
 		}
 	}
 }

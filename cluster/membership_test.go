@@ -15,6 +15,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 func (c *testCluster) joiner(name string) int {
@@ -281,7 +282,7 @@ func TestMembersChangeUnderLoadAndLeaderChange(t *testing.T) {
 	c.sameDigest()
 	for _, id := range acked {
 		if !has(c.nodes[fourth], id) {
-			t.Fatalf("task %d was acknowledged and is not in the new member's table (S1)", id)
+			t.Fatal(invariant.Violation("S1", "task %d was acknowledged and is not in the new member's table", id))
 		}
 	}
 }

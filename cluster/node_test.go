@@ -11,6 +11,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 func TestThreeMastersFormElectAndServe(t *testing.T) {
@@ -89,7 +90,7 @@ func TestSingleMaster(t *testing.T) {
 	c.startAll()
 	c.leader()
 	if !has(c.nodes[0], id) {
-		t.Error("the task is gone after a restart (S1)")
+		t.Error(invariant.Violation("S1", "the task is gone after a restart"))
 	}
 	st := c.nodes[0].Status()
 	if st.Role != "leader" || !st.Serving || st.Counters["elections"] != 1 {
@@ -113,9 +114,7 @@ func TestRestartOfOneAndOfAll(t *testing.T) {
 	}
 	c.startAll()
 	third := c.submit("c")
-	for _, n := range c.nodes {
-		eventually(t, "nothing is lost", func() bool { return has(n, first) && has(n, second) && has(n, third) })
-	}
+	c.kept(first, second, third)
 	c.sameDigest()
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 )
 
@@ -220,6 +221,25 @@ func has(n *Node, id uint64) (found bool) {
 	return found
 }
 
+// kept checks that the leader has these acknowledged tasks, and waits until all running nodes have them.
+// The linearizable read tells a lost task from a slow node.
+func (c *testCluster) kept(ids ...uint64) {
+	c.t.Helper()
+	for _, id := range ids {
+		var task *fsm.Task
+		eventually(c.t, "the leader answers", func() bool {
+			_, err := c.nodes[c.leader()].Read(c.t.Context(), leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { task, _ = m.Task(id) })
+			return err == nil
+		})
+		if task == nil {
+			c.t.Fatal(invariant.Violation("S1", "task %d is lost", id))
+		}
+		for _, n := range c.nodes {
+			eventually(c.t, "every master has the task", func() bool { return n == nil || has(n, id) })
+		}
+	}
+}
+
 // sameDigest waits until all running nodes have applied the same entries and
 // compares their tables (C1).
 func (c *testCluster) sameDigest() {
@@ -240,7 +260,7 @@ func (c *testCluster) sameDigest() {
 				return false
 			}
 			if some && sum != first {
-				c.t.Fatalf("digests differ at index %d (C1)", index)
+				c.t.Fatal(invariant.Violation("C1", "digests differ at index %d", index))
 			}
 			first, at, some = sum, index, true
 		}

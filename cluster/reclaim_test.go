@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 func TestShrinkage(t *testing.T) {
@@ -55,7 +56,7 @@ func TestCompactFreesTheSpaceOfDeletedTasks(t *testing.T) {
 	})
 	c.crash(0)
 	if n = c.start(0); c.submit("") == 0 || !has(n, 1) {
-		t.Error("the task that was left is gone (S1)")
+		t.Error(invariant.Violation("S1", "the task that was left is gone"))
 	}
 	c.sameDigest()
 }

@@ -60,9 +60,7 @@ func TestRecovery(t *testing.T) {
 			if info.Index != s.Info.Index || info.Master != "n1" || info.Index == 0 {
 				t.Errorf("the backup says %+v", info)
 			}
-			for _, id := range ids {
-				eventually(t, "it has what was acknowledged", func() bool { return has(next.nodes[next.leader()], id) })
-			}
+			next.kept(ids...)
 			next.submit("goes on")
 			next.sameDigest()
 		})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/logstore"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // watchedDisk calls a function before each sync, once there is one.
@@ -148,7 +149,7 @@ func TestOrphanAhead(t *testing.T) {
 			c.sameDigest()
 			for _, n := range c.nodes {
 				if !has(n, again) {
-					t.Errorf("%s lacks the task (S1)", n.cfg.Name)
+					t.Error(invariant.Violation("S1", "%s lacks the task", n.cfg.Name))
 				}
 			}
 		})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -56,7 +57,7 @@ func TestAmountsHoldAcrossLeaderKills(t *testing.T) {
 		}
 	}
 	if _, _, err := c.Digest(within(t, time.Minute)); err != nil {
-		t.Errorf("the masters' tables (C1): %v", err)
+		t.Error(invariant.Violation("C1", "the masters' tables: %v", err))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/worker"
 )
@@ -102,7 +103,7 @@ func runBacklog(t *testing.T, c *localcluster.Cluster, payloads map[uint64]strin
 			mu.Lock()
 			defer mu.Unlock()
 			if want, ok := payloads[task.ID]; !ok || string(task.Payload) != want {
-				t.Errorf("task %d has the payload %q, want %q", task.ID, task.Payload, want)
+				t.Error(invariant.Violation("S1", "task %d has the payload %q, want %q", task.ID, task.Payload, want))
 				stop()
 			}
 			if ran[task.ID] = true; len(ran) == len(payloads) {
@@ -112,6 +113,6 @@ func runBacklog(t *testing.T, c *localcluster.Cluster, payloads map[uint64]strin
 		},
 	}))
 	if len(ran) != len(payloads) {
-		t.Errorf("%d of %d tasks have run (S1)", len(ran), len(payloads))
+		t.Error(invariant.Violation("S1", "%d of %d tasks have run", len(ran), len(payloads)))
 	}
 }

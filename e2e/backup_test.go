@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -50,7 +51,7 @@ func TestRestoreDrill(t *testing.T) {
 		must(t, err)
 		must(t, json.Unmarshal(out, &v))
 		if v.Counts.Tasks < len(acked)+1 {
-			t.Errorf("%s has %d tasks, at least %d were acknowledged before (S1)", name, v.Counts.Tasks, len(acked)+1)
+			t.Error(invariant.Violation("S1", "%s has %d tasks, at least %d were acknowledged before", name, v.Counts.Tasks, len(acked)+1))
 		}
 	}
 	must(t, c.Close())
@@ -60,16 +61,16 @@ func TestRestoreDrill(t *testing.T) {
 	now := newClient(t, next.Addrs())
 	for id := range acked {
 		if _, err := now.Get(within(t, time.Minute), id); err != nil {
-			t.Errorf("task %d was acknowledged before the backup (S1): %v", id, err)
+			t.Error(invariant.Violation("S1", "task %d was acknowledged before the backup: %v", id, err))
 		}
 	}
 	ghost := newPuller(t, next, "old-worker", "nothing")
 	if o := ghost.complete(given, "late"); o == taskraftv1.Outcome_ACCEPTED || o == taskraftv1.Outcome_DUPLICATE {
-		t.Errorf("a fence of the old cluster was answered %s (S6)", o)
+		t.Error(invariant.Violation("S6", "a fence of the old cluster was answered %s", o))
 	}
 	again := newPuller(t, next, "new-worker", "held").take()
 	if again.GetTask() != held.ID || again.GetFence() <= given.GetFence() || again.GetFence() < 1<<40 {
-		t.Errorf("task %d runs with fence %d after fence %d", again.GetTask(), again.GetFence(), given.GetFence())
+		t.Error(invariant.Violation("S6", "task %d runs with fence %d after fence %d", again.GetTask(), again.GetFence(), given.GetFence()))
 	}
 	refuseRestore(t, next, file)
 	_, _, err = next.Digest(within(t, time.Minute))

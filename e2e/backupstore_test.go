@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/internal/sleep"
 )
@@ -149,7 +150,7 @@ func TestDisasterDrill(t *testing.T) {
 		n, _ := slices.BinarySearch(acknowledged, upTo)
 		for _, id := range append(slices.Clone(acknowledged[:n]), upTo) {
 			if !found[id] {
-				t.Fatalf("task %d is missing after the restore %v", id, args)
+				t.Fatal(invariant.Violation("S1", "task %d is missing after the restore %v", id, args))
 			}
 		}
 		return restored

@@ -15,6 +15,7 @@ import (
 	"unicode"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/worker"
@@ -82,12 +83,12 @@ func TestBatchIsWholeOrNotAtAll(t *testing.T) {
 	for task, err := range cl.List(ctx, "", client.WithLinearizable()) {
 		must(t, err)
 		if task.GetBatch() != a.r.ID {
-			t.Errorf("task %d is of batch %d, want none but %d", task.GetId(), task.GetBatch(), a.r.ID)
+			t.Error(invariant.Violation("S16", "task %d is of batch %d, want none but %d", task.GetId(), task.GetBatch(), a.r.ID))
 		}
 		total++
 	}
 	if total != n {
-		t.Errorf("%d tasks are listed, want %d (S1)", total, n)
+		t.Error(invariant.Violation("S1", "%d tasks are listed, want %d", total, n))
 	}
 	workOff(t, c, cl, a.r)
 	followed(t, c, cl)
@@ -153,10 +154,10 @@ func followed(t *testing.T, c *localcluster.Cluster, cl *client.Client) {
 	}
 	slices.Sort(kinds)
 	if got := strings.Join(kinds, " "); got != "cheers report" {
-		t.Errorf("submitted with the batch's end: %q, want each once", got)
+		t.Error(invariant.Violation("S16", "submitted with the batch's end: %q, want each once", got))
 	}
 	if _, _, err := c.Digest(within(t, time.Minute)); err != nil {
-		t.Errorf("the masters' tables (C1): %v", err)
+		t.Error(invariant.Violation("C1", "the masters' tables: %v", err))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -76,7 +77,7 @@ func TestBroadcastWithFaults(t *testing.T) {
 		t.Errorf("attempts %d, %d, %d, want 2, 1, 1", all["w1"].GetAttempts(), all["w2"].GetAttempts(), all["w3"].GetAttempts())
 	}
 	if n := executions(t, ran); n != 4 { // w1 twice: its first execution was killed with it
-		t.Errorf("it was executed %d times, want 4 (S7)", n)
+		t.Error(invariant.Violation("S7", "it was executed %d times, want 4", n))
 	}
 }
 

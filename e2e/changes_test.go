@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -63,7 +64,7 @@ func TestWorkersConsumeThroughLeaderChanges(t *testing.T) {
 		}
 	}
 	if want := *changes * 4; total != want {
-		t.Errorf("%d tasks are listed, want %d", total, want)
+		t.Error(invariant.Violation("S1, S2", "%d tasks are listed, want %d", total, want))
 	}
 	t.Logf("%d changes, %d of them kills; all four workers had done a task each within %v of any", *changes, killed, slowest.Round(time.Millisecond))
 }

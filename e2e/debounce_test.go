@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // TestDebounceThroughALeaderKill: of a thousand submits with one unique key the last one runs, and
@@ -43,7 +44,7 @@ func TestDebounceThroughALeaderKill(t *testing.T) {
 	tasks, _, err := cl.ListPage(within(t, time.Minute), "", 10, "", client.WithLinearizable())
 	must(t, err)
 	if len(tasks) != 1 {
-		t.Errorf("there are %d tasks, want one", len(tasks))
+		t.Error(invariant.Violation("S20", "there are %d tasks, want one", len(tasks)))
 	}
 	must(t, c.Rejoined(within(t, time.Minute), leader))
 	_, _, err = c.Digest(within(t, time.Minute))

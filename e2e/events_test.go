@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 )
 
@@ -64,7 +65,7 @@ func TestEventsOverLeaderKills(t *testing.T) {
 		got = append(got, e.Task)
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("told of %d tasks, want %d, each once and in order: %v", len(got), len(want), got)
+		t.Error(invariant.Violation("S1, S4", "told of %d tasks, want %d, each once and in order: %v", len(got), len(want), got))
 	}
 	must(t, follower.cmd.Process.Kill())
 	_ = follower.cmd.Wait()
@@ -83,7 +84,7 @@ func TestEventsOverLeaderKills(t *testing.T) {
 			first = all.out.String()
 		}
 		if n := len(readEvents(t, all.out.String())); n < tasks || all.out.String() != first {
-			t.Errorf("%s tells of %d events, or other ones than the first master", m.Name, n)
+			t.Error(invariant.Violation("C4", "%s tells of %d events, or other ones than the first master", m.Name, n))
 		}
 	}
 	last := events[len(events)-1].Cursor

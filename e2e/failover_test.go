@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 )
 
@@ -66,7 +67,7 @@ func TestFailover(t *testing.T) {
 	must(t, c.StopWorkers())
 	index, digest, err := c.Digest(within(t, time.Minute))
 	if err != nil {
-		t.Errorf("the masters' tables (C1): %v", err)
+		t.Error(invariant.Violation("C1", "the masters' tables: %v", err))
 	}
 	t.Logf("%d tasks acknowledged and completed once; outcomes in the journals: %v", len(l.want), tally.Outcomes())
 	t.Logf("all three tables have digest %s at index %d", digest, index)
@@ -145,10 +146,10 @@ func workerKilled(t *testing.T, c *localcluster.Cluster, restart bool) {
 		t.Errorf("the task printed %q (%v), want done", got, err)
 	}
 	if second.GetAttempt().GetFence() <= first.GetAttempt().GetFence() {
-		t.Errorf("fence %d after %d, want a greater one (S6)", second.GetAttempt().GetFence(), first.GetAttempt().GetFence())
+		t.Error(invariant.Violation("S6", "fence %d after %d, want a greater one", second.GetAttempt().GetFence(), first.GetAttempt().GetFence()))
 	}
 	if task.GetFailures() != 0 {
-		t.Errorf("the crash counts as %d failures, want 0 (S8)", task.GetFailures())
+		t.Error(invariant.Violation("S8", "the crash counts as %d failures, want 0", task.GetFailures()))
 	}
 	if len(task.GetEnded()) == 0 || !slices.Contains([]string{"taken_over", "expired"}, task.GetEnded()[0].GetCause()) {
 		t.Errorf("ended attempts %v, want the first taken over or expired", task.GetEnded())

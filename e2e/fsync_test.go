@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 )
 
@@ -23,7 +24,7 @@ func TestSyncedBeforeAcknowledged(t *testing.T) {
 	needStrace(t)
 	acks, unsynced := audit(t, binary)
 	for _, u := range unsynced {
-		t.Error(u)
+		t.Error(invariant.Violation("S18", "%s", u))
 	}
 	t.Logf("%d acknowledgements, each with its entry synced on a majority of the masters before", acks)
 }
@@ -79,7 +80,7 @@ func audit(t *testing.T, binary string) (acks int, unsynced []string) {
 			}
 		}
 		if len(synced) < len(logs)/2+1 {
-			unsynced = append(unsynced, fmt.Sprintf("%q was acknowledged when its entry was synced on %d of %d masters %v (S18)", s.mark, len(synced), len(logs), synced))
+			unsynced = append(unsynced, fmt.Sprintf("%q was acknowledged when its entry was synced on %d of %d masters %v", s.mark, len(synced), len(logs), synced))
 		}
 	}
 	return len(calls), unsynced

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -41,7 +42,7 @@ func newLesson(t *testing.T, c *localcluster.Cluster, queue string, backoff time
 		}
 		a := w.take()
 		if a.GetTask() != l.ids[n-1] || string(a.GetPayload()) != fmt.Sprint(n) {
-			t.Fatalf("%s got task %d %q, want task %d: the order of submits (S9)", w.id, a.GetTask(), a.GetPayload(), l.ids[n-1])
+			t.Fatal(invariant.Violation("S9", "%s got task %d %q, want task %d: the order of submits", w.id, a.GetTask(), a.GetPayload(), l.ids[n-1]))
 		}
 		if n == 3 {
 			l.third = a
@@ -59,7 +60,7 @@ func (l *lesson) end() {
 	task, err := l.client.Wait(within(l.t, time.Minute), l.ids[2])
 	must(l.t, err)
 	if task.GetState() != taskraftv1.TaskState_SUCCEEDED || string(task.GetResult()) != "in time" {
-		l.t.Errorf("task 3 is %v with %q, want SUCCEEDED with w02's result (S5)", task.GetState(), task.GetResult())
+		l.t.Error(invariant.Violation("S5", "task 3 is %v with %q, want SUCCEEDED with w02's result", task.GetState(), task.GetResult()))
 	}
 	if task.GetFailures() != 1 || len(task.GetEnded()) == 0 || task.GetEnded()[0].GetCause() != "timed_out" {
 		l.t.Errorf("task 3 has %d failures and attempts %v, want one that timed out", task.GetFailures(), task.GetEnded())

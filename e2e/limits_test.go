@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -67,7 +68,7 @@ func TestLimitsHoldAcrossLeaderKills(t *testing.T) {
 	checkRate(t, assigned, every)
 	must(t, c.StopWorkers())
 	if _, _, err := c.Digest(within(t, time.Minute)); err != nil {
-		t.Errorf("the masters' tables (C1): %v", err)
+		t.Error(invariant.Violation("C1", "the masters' tables: %v", err))
 	}
 }
 
@@ -159,7 +160,7 @@ func TestUniqueKeyAcrossLeaderKills(t *testing.T) {
 		again, err := cl.Submit(within(t, time.Minute), task)
 		must(t, err)
 		if again.ID != first.ID || !again.Existing {
-			t.Errorf("submitted as task %d, existing %v, want task %d", again.ID, again.Existing, first.ID)
+			t.Error(invariant.Violation("S20", "submitted as task %d, existing %v, want task %d", again.ID, again.Existing, first.ID))
 		}
 		_, err = cl.Submit(within(t, time.Minute), program(t, "reports", "true"))
 		if refused, ok := errors.AsType[*client.Error](err); !ok || refused.Reason != reason.QueueFull {
@@ -173,7 +174,7 @@ func TestUniqueKeyAcrossLeaderKills(t *testing.T) {
 	next, err := cl.Submit(t.Context(), task)
 	must(t, err)
 	if next.ID == first.ID || next.Existing {
-		t.Errorf("after its end the key is still taken: %+v", next)
+		t.Error(invariant.Violation("S20", "after its end the key is still taken: %+v", next))
 	}
 	_, err = cl.Wait(within(t, time.Minute), next.ID)
 	must(t, err)

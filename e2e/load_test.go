@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -148,7 +149,7 @@ func (l *load) finish(t *testing.T) {
 		t.Errorf("%d of %d submits failed, want none: %v", len(l.failed), len(l.failed)+len(l.want), errors.Join(l.failed...))
 	}
 	if len(l.twice) > 0 {
-		t.Errorf("two submits were answered with one task (S3): %v", l.twice)
+		t.Error(invariant.Violation("S3", "two submits were answered with one task: %v", l.twice))
 	}
 }
 
@@ -170,7 +171,7 @@ func (l *load) check(t *testing.T, c *localcluster.Cluster, tally *localcluster.
 		case err != nil:
 			t.Error(err)
 		case got != l.want[id]:
-			t.Errorf("task %d printed %q, want %q", id, got, l.want[id])
+			t.Error(invariant.Violation("S5", "task %d printed %q, want %q", id, got, l.want[id]))
 		}
 		if n := len(task.GetEnded()); n > 0 && killed[task.GetEnded()[n-1].GetWorkerId()] {
 			unwritten[id] = true
@@ -179,7 +180,7 @@ func (l *load) check(t *testing.T, c *localcluster.Cluster, tally *localcluster.
 	ctx := within(t, 2*time.Minute)
 	for task, err := range l.client.List(ctx, "queue="+l.queue, client.WithLinearizable()) {
 		if _, ours := l.want[task.GetId()]; err != nil || !ours {
-			t.Errorf("the masters list task %d, which nobody submitted (S2), or fail: %v", task.GetId(), err)
+			t.Error(invariant.Violation("S2", "the masters list task %d, which nobody submitted, or fail: %v", task.GetId(), err))
 		}
 	}
 	var broken error
@@ -193,7 +194,7 @@ func (l *load) check(t *testing.T, c *localcluster.Cluster, tally *localcluster.
 		t.Errorf("%v: tasks %v", err, l.missing(tally, unwritten))
 	}
 	if twice := tally.Duplicates(); len(twice) > 0 {
-		t.Errorf("completions recorded more than once (S4): tasks %v", twice)
+		t.Error(invariant.Violation("S4", "completions recorded more than once: tasks %v", twice))
 	}
 }
 
@@ -208,13 +209,13 @@ func (l *load) await(t *testing.T) map[uint64]*taskraftv1.Task {
 	records := make(map[uint64]*taskraftv1.Task, len(l.want))
 	for ended, err := range l.client.WaitAll(ctx, slices.Values(slices.Sorted(maps.Keys(l.want)))) {
 		if ended.Task == nil {
-			t.Fatalf("acknowledged task %d (S1), after %d of %d had finished: %v", ended.ID, len(records), len(l.want), err)
+			t.Fatal(invariant.Violation("S1", "acknowledged task %d, after %d of %d had finished: %v", ended.ID, len(records), len(l.want), err))
 		}
 		records[ended.ID] = ended.Task
 		stalled.Reset(time.Minute)
 	}
 	if len(records) != len(l.want) {
-		t.Fatalf("%d of %d acknowledged tasks have finished (S1): %v", len(records), len(l.want), context.Cause(ctx))
+		t.Fatal(invariant.Violation("S1", "%d of %d acknowledged tasks have finished: %v", len(records), len(l.want), context.Cause(ctx)))
 	}
 	return records
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -141,7 +142,7 @@ func TestLostPollReply(t *testing.T) {
 		}
 		a := p.take()
 		if a.GetTask() != r.ID || want != 0 && a.GetFence() != want || a.GetAttempt() != 1 {
-			t.Fatalf("the poll again got %v, want task %d, fence %d, attempt 1 (S7)", a, r.ID, want)
+			t.Fatal(invariant.Violation("S7", "the poll again got %v, want task %d, fence %d, attempt 1", a, r.ID, want))
 		}
 		expect(t, "the completion", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
 	}
@@ -165,7 +166,7 @@ func TestLeaderDiesBetweenCommitAndSend(t *testing.T) {
 		began := time.Now()
 		a := p.take()
 		if a.GetTask() != r.ID || a.GetFence() != task.GetAttempt().GetFence() || a.GetAttempt() != 1 {
-			t.Fatalf("the next leader gave %v, want task %d, fence %d, attempt 1 (S7)", a, r.ID, task.GetAttempt().GetFence())
+			t.Fatal(invariant.Violation("S7", "the next leader gave %v, want task %d, fence %d, attempt 1", a, r.ID, task.GetAttempt().GetFence()))
 		}
 		t.Logf("%v after the next leader served", time.Since(began).Round(time.Millisecond))
 		expect(t, "the completion", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
@@ -193,7 +194,7 @@ func TestTheNextPollGetsWhatTheLastOneLost(t *testing.T) {
 		}
 		a := p.take()
 		if a.GetTask() != r.ID || a.GetFence() != task.GetAttempt().GetFence() || a.GetAttempt() != 1 {
-			t.Fatalf("the next poll got %v, want task %d, fence %d, attempt 1 (S7)", a, r.ID, task.GetAttempt().GetFence())
+			t.Fatal(invariant.Violation("S7", "the next poll got %v, want task %d, fence %d, attempt 1", a, r.ID, task.GetAttempt().GetFence()))
 		}
 		expect(t, "the completion", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
 		if round%2 == 1 {

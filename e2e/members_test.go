@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -197,11 +199,23 @@ func sameHash(t *testing.T, c *localcluster.Cluster, n int) {
 // TestDrill kills the leader of a cluster that the drill starts itself.
 func TestDrill(t *testing.T) {
 	cmd := exec.CommandContext(within(t, 2*time.Minute), binary, "drill", "kill-leader", "--n", "2", "--producers", "8", "--slots", "8", "--data-dir", scratch, "-o", "json")
+	checkDrill(t, cmd, `"kills": 2`, `"gap_p50_ms"`, `"gap_p99_ms"`)
+}
+
+// checkDrill runs a drill, whose JSON must have no violation and each of these fields.
+func checkDrill(t *testing.T, cmd *exec.Cmd, fields ...string) {
+	t.Helper()
 	out, err := cmd.Output()
+	var report struct{ Violations []string }
+	err = errors.Join(err, json.Unmarshal(out, &report))
+	for _, v := range report.Violations {
+		id, text, _ := strings.Cut(v, ": ")
+		t.Error(invariant.Violation(id, "%s", text))
+	}
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, want := range []string{`"kills": 2`, `"gap_p50_ms"`, `"gap_p99_ms"`, `"lost": 0`, `"duplicate_completions": 0`, `"violations": []`} {
+	for _, want := range append(fields, `"lost": 0`, `"duplicate_completions": 0`, `"violations": []`) {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("no %s in:\n%s", want, out)
 		}
@@ -219,14 +233,7 @@ func TestDrillFreeze(t *testing.T) {
 		}
 		return `case "$TASKRAFT_LEADER" in ` + strings.Join(cases, " ") + " esac"
 	}
-	out, err := exec.CommandContext(within(t, 2*time.Minute), binary, "drill", "freeze-leader", "--n", "1", "--producers", "4", "--slots", "4", "-o", "json",
-		"--masters", strings.Join(c.Addrs(), ","), "--freeze-command", signal("STOP"), "--thaw-command", signal("CONT")).Output()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	for _, want := range []string{`"fault": "freeze"`, `"kills": 1`, `"lost": 0`, `"duplicate_completions": 0`, `"violations": []`} {
-		if !strings.Contains(string(out), want) {
-			t.Errorf("no %s in:\n%s", want, out)
-		}
-	}
+	cmd := exec.CommandContext(within(t, 2*time.Minute), binary, "drill", "freeze-leader", "--n", "1", "--producers", "4", "--slots", "4", "-o", "json",
+		"--masters", strings.Join(c.Addrs(), ","), "--freeze-command", signal("STOP"), "--thaw-command", signal("CONT"))
+	checkDrill(t, cmd, `"fault": "freeze"`, `"kills": 1`)
 }

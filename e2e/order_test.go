@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/worker"
 )
@@ -79,7 +80,7 @@ func TestOrderPerKey(t *testing.T) {
 	for key, ids := range journal {
 		attempts += len(ids)
 		if !slices.IsSorted(ids) || len(slices.Compact(slices.Clone(ids))) != perKey {
-			t.Errorf("%s ran as %v, want %d tasks in order (S27)", key, ids, perKey)
+			t.Error(invariant.Violation("S27", "%s ran as %v, want %d tasks in order", key, ids, perKey))
 		}
 	}
 	if len(journal) != keys || attempts <= keys*perKey {

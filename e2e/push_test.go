@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -134,7 +135,7 @@ func TestPushSurvivesTheLeader(t *testing.T) {
 		t.Errorf("it printed %q (%v)", got, err)
 	}
 	if n := executions(t, ran); n != 1 || task.GetAttempts() != 1 {
-		t.Errorf("executed %d times in %d attempts, want once (S7)", n, task.GetAttempts())
+		t.Error(invariant.Violation("S7", "executed %d times in %d attempts, want once", n, task.GetAttempts()))
 	}
 	if got := task.GetEnded()[0].GetFence(); got != first.GetAttempt().GetFence() {
 		t.Errorf("completed under fence %d, want %d", got, first.GetAttempt().GetFence())

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // TestRecoverDrill kills all masters at once and takes two disks away: what the third
@@ -52,7 +53,7 @@ func TestRecoverDrill(t *testing.T) {
 	now := newClient(t, next.Addrs())
 	for id := range acked {
 		if _, err := now.Get(within(t, time.Minute), id); err != nil {
-			t.Errorf("task %d was acknowledged before the disaster (S1): %v", id, err)
+			t.Error(invariant.Violation("S1", "task %d was acknowledged before the disaster: %v", id, err))
 		}
 	}
 	_, _, err = next.Digest(within(t, time.Minute))

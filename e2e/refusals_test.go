@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -87,9 +88,11 @@ func TestEveryAnswer(t *testing.T) {
 			must(s.T, err)
 			expect(s.T, "cancel", outcome, taskraftv1.Outcome_ACCEPTED)
 			expect(s.T, "complete", s.worker.complete(s.held, "a"), taskraftv1.Outcome_TASK_CANCELLED)
-			s.wait("it is cancelled (S14)", func(t *taskraftv1.Task, err error) bool {
-				return err == nil && t.GetState() == taskraftv1.TaskState_CANCELLED
-			})
+			task, err := s.client.Get(within(s.T, time.Minute), s.held.GetTask())
+			must(s.T, err)
+			if task.GetState() != taskraftv1.TaskState_CANCELLED {
+				s.Error(invariant.Violation("S14", "the cancelled task is %v", task.GetState()))
+			}
 		}},
 		{name: "forgotten", task: client.Task{Retain: time.Second}, play: func(s *stand) {
 			expect(s.T, "first", s.worker.complete(s.held, "a"), taskraftv1.Outcome_ACCEPTED)

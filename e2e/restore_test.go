@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 )
 
@@ -68,7 +69,7 @@ func TestRestoreThroughLeaderKill(t *testing.T) {
 	q, err := now.Queue(ctx, "bulk")
 	must(t, err)
 	if q.GetReady() != tasks || !q.GetPaused() || early.ID <= 1_000_000_000 {
-		t.Errorf("the queue is %v, and the early submit got id %d", q, early.ID)
+		t.Error(invariant.Violation("S1", "the queue is %v, and the early submit got id %d", q, early.ID))
 	}
 	_, _, err = c.Digest(ctx)
 	must(t, err)

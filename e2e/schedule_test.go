@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 )
 
@@ -76,7 +77,7 @@ func allTimes(t *testing.T, cl *client.Client, first time.Time, period time.Dura
 	slices.SortFunc(times, time.Time.Compare)
 	for i, at := range times {
 		if want := first.Add(time.Duration(i) * period); !at.Equal(want) {
-			t.Fatalf("nominal time %d is %v, want %v (S11): %v", i, at, want, times)
+			t.Fatal(invariant.Violation("S11", "nominal time %d is %v, want %v: %v", i, at, want, times))
 		}
 	}
 	if len(times) < least {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/worker"
 )
@@ -73,7 +74,7 @@ func TestFairShare(t *testing.T) {
 			compared++
 			ahead := float64(started[key])/float64(weights[key]) - float64(n)/float64(weights[other])
 			if ahead > 1/float64(weights[key])+1/float64(weights[other]) {
-				t.Fatalf("%s has started %d tasks and %s %d, with weights %d and %d", key, started[key], other, n, weights[key], weights[other])
+				t.Fatal(invariant.Violation("S24", "%s has started %d tasks and %s %d, with weights %d and %d", key, started[key], other, n, weights[key], weights[other]))
 			}
 		}
 	}

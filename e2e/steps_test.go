@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -96,7 +97,7 @@ func (s *shop) checkSteps(ctx context.Context, cl *client.Client, ids []uint64) 
 	for _, a := range readLedger(s.t, s.ledger) {
 		fence, ok := recorded[a.key]
 		if !ok || a.fence > fence {
-			s.t.Errorf("order %d was %s under fence %d, and recorded under %d (S23)", a.task, a.what, a.fence, fence)
+			s.t.Error(invariant.Violation("S23", "order %d was %s under fence %d, and recorded under %d", a.task, a.what, a.fence, fence))
 		}
 		if seen[a.key] {
 			again++
@@ -104,7 +105,7 @@ func (s *shop) checkSteps(ctx context.Context, cl *client.Client, ids []uint64) 
 		seen[a.key] = true
 	}
 	if len(seen) != len(recorded) {
-		s.t.Errorf("%d steps are recorded, and %d in the ledger", len(recorded), len(seen))
+		s.t.Error(invariant.Violation("S23", "%d steps are recorded, and %d in the ledger", len(recorded), len(seen)))
 	}
 	return len(seen), again
 }
@@ -137,7 +138,7 @@ func TestOrderKilledAtEveryStep(t *testing.T) {
 	}
 	done, again := s.checkSteps(ctx, cl, []uint64{r.ID})
 	if done != 4 {
-		t.Errorf("%d steps were done, want 4", done)
+		t.Error(invariant.Violation("S23", "%d steps were done, want 4", done))
 	}
 	t.Logf("4 steps, of which %d were done again since the kill came before the record", again)
 }
@@ -188,7 +189,7 @@ func TestStepsThroughKills(t *testing.T) {
 	}
 	done, again := s.checkSteps(ctx, cl, ids)
 	if done != orders*4 {
-		t.Errorf("%d steps were done, want %d", done, orders*4)
+		t.Error(invariant.Violation("S23", "%d steps were done, want %d", done, orders*4))
 	}
 	t.Logf("%d steps of %d orders, %d of them done again since a kill came before the record", done, orders, again)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -56,7 +57,7 @@ func TestPurgeAcrossLeaderKill(t *testing.T) {
 	q, err := cl.Queue(ctx, "long")
 	must(t, err)
 	if q.GetCancelled()+q.GetTrimmedTotal() != n || q.GetSucceeded() != 1 || q.GetSubmittedTotal() != n+1 {
-		t.Errorf("the purged queue: %v", q)
+		t.Error(invariant.Violation("S14, S16", "the purged queue: %v", q))
 	}
 	if ran, err := cl.CountLive(ctx, "queue=long"); err != nil || ran != 0 {
 		t.Errorf("%d tasks are left, %v", ran, err)
@@ -64,7 +65,7 @@ func TestPurgeAcrossLeaderKill(t *testing.T) {
 	must(t, c.Rejoined(ctx, leader))
 	must(t, c.StopWorkers())
 	if _, _, err := c.Digest(within(t, time.Minute)); err != nil {
-		t.Errorf("the masters' tables (C1): %v", err)
+		t.Error(invariant.Violation("C1", "the masters' tables: %v", err))
 	}
 }
 

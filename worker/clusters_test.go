@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/tasktest"
 	"github.com/taskraft/taskraft/worker"
@@ -86,7 +87,7 @@ func TestAWorkerServesSeveralClusters(t *testing.T) {
 		}
 	}
 	if int(runs.Load()) != len(handles) {
-		t.Errorf("the handler ran %d times for %d tasks", runs.Load(), len(handles))
+		t.Error(invariant.Violation("S7", "the handler ran %d times for %d tasks", runs.Load(), len(handles)))
 	}
 	if most.Load() > 3 {
 		t.Errorf("%d handlers ran at once in 3 slots", most.Load())

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/leaderconn/leaderconntest"
 	"github.com/taskraft/taskraft/internal/trust"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -129,7 +130,7 @@ func TestPushExecutionsAreJoined(t *testing.T) {
 		}
 	}
 	if n := ran.Load(); n != 1 {
-		t.Errorf("the handler ran %d times (S7)", n)
+		t.Error(invariant.Violation("S7", "the handler ran %d times", n))
 	}
 	ld.check(&taskraftv1.OutcomeReply{Task: 1, Fence: 101, Outcome: taskraftv1.Outcome_ACCEPTED})
 	r.wantSettled(Settled{Task: 1, Fence: 101, Attempt: 1, Queue: "q", Verb: VerbComplete, Outcome: taskraftv1.Outcome_ACCEPTED})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/task"
 	"github.com/taskraft/taskraft/tasktest"
@@ -121,7 +122,7 @@ func TestSteps(t *testing.T) {
 	defer did.mu.Unlock()
 	for _, once := range []string{"pay", "break", "print tea", "print "} {
 		if did.done[once] != 1 {
-			t.Errorf("%s was done %d times (S23)", once, did.done[once])
+			t.Error(invariant.Violation("S23", "%s was done %d times", once, did.done[once]))
 		}
 	}
 	if key := <-keys; !strings.HasSuffix(key, "/pay") || did.done["start"] < 6 {
@@ -243,7 +244,7 @@ func TestStepsOfStoppedHandlers(t *testing.T) {
 	defer did.mu.Unlock()
 	for i, times := range did.done {
 		if times != 1 {
-			t.Errorf("%s was paid %d times", i, times)
+			t.Error(invariant.Violation("S23", "%s was paid %d times", i, times))
 		}
 	}
 }

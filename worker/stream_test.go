@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/leaderconn/leaderconntest"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -349,14 +350,14 @@ func TestNothingIsLostOrRunTwiceOverManyStreams(t *testing.T) {
 			sv.outcome(taskraftv1.Outcome_ACCEPTED, s.Task)
 			got := <-r.settled
 			if settled[got.Task] {
-				t.Fatalf("task %d settled twice (S4)", got.Task)
+				t.Fatal(invariant.Violation("S4", "task %d settled twice", got.Task))
 			}
 			settled[got.Task] = true
 		}
 	}
 	for id, n := range ran {
 		if n != 1 {
-			t.Errorf("task %d ran %d times (S7)", id, n)
+			t.Error(invariant.Violation("S7", "task %d ran %d times", id, n))
 		}
 	}
 	r.finish(sv)

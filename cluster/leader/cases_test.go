@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // Case 3 (polls are given up under load): a worker that ends its request, at any
@@ -63,7 +64,7 @@ func TestPollsGivenUpUnderLoadLoseNothing(t *testing.T) {
 		wg.Wait()
 		for id, n := range done {
 			if n != 1 {
-				t.Errorf("task %d was done %d times (S4)", id, n)
+				t.Error(invariant.Violation("S4", "task %d was done %d times", id, n))
 			}
 		}
 		if givenUp < tasks/10 {

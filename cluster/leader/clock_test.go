@@ -8,6 +8,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // hands is a clock source that tests set.
@@ -305,7 +306,7 @@ func TestStepOfTheClockBesideADueSchedule(t *testing.T) {
 			}
 		}
 		if got != misfires {
-			t.Errorf("%d of the newest misfires have run, want %d (S11)", got, misfires)
+			t.Error(invariant.Violation("S11", "%d of the newest misfires have run, want %d", got, misfires))
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // rig is an engine over a fake of Raft: one table that the engine sees and one
@@ -290,7 +291,7 @@ func (r *rig) sameTables() {
 	r.table.Mu.Lock()
 	defer r.table.Mu.Unlock()
 	if a, b := dump(r.t, r.table.M), dump(r.t, r.follower); string(a) != string(b) {
-		r.t.Error("the two tables differ (C1)")
+		r.t.Error(invariant.Violation("C1", "the two tables differ"))
 	}
 }
 

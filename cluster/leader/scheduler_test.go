@@ -13,6 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/cron"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 func setSchedule(s *fsmpb.SetSchedule) *fsmpb.Command {
@@ -159,7 +160,7 @@ func TestSchedulesFireThroughChangesOfLeader(t *testing.T) {
 		synctest.Wait()
 		n := int(time.Since(first)/(10*time.Second)) + 1
 		if diff := gocmp.Diff(every(first, 10*time.Second, n), r.fires("s")); diff != "" {
-			t.Errorf("fire times (-want +got):\n%s", diff)
+			t.Error(invariant.Violation("S11", "fire times (-want +got):\n%s", diff))
 		}
 		if entries := r.raft.count(); entries > n+2+5 { // the times, set and plan, the first entry of each term
 			t.Errorf("%d entries for %d times", entries, n)
@@ -188,7 +189,7 @@ func TestTwoLeadersFireOnce(t *testing.T) {
 		synctest.Wait()
 		got := r.fires("s")
 		if diff := gocmp.Diff(every(first, time.Second, len(got)), got); diff != "" || len(got) < 20 {
-			t.Errorf("%d fire times (-want +got):\n%s", len(got), diff)
+			t.Error(invariant.Violation("S11", "%d fire times (-want +got):\n%s", len(got), diff))
 		}
 	})
 }

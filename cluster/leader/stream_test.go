@@ -10,6 +10,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 func fences(tasks []*fsm.Task) []uint64 {
@@ -70,7 +71,7 @@ func TestAttachAgainResendsWhatWasLost(t *testing.T) {
 			t.Errorf("aborts %v", b.Aborts)
 		}
 		if x := r.task(got[1].ID); x.Attempts != 1 || x.Crashes != 0 {
-			t.Errorf("a lost reply cost %d attempts and %d crashes", x.Attempts-1, x.Crashes)
+			t.Error(invariant.Violation("S8", "a lost reply cost %d attempts and %d crashes", x.Attempts-1, x.Crashes))
 		}
 		r.submit("q", 2) // one slot is free
 		if b := r.next(s); len(b.Assignments) != 1 {

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // TestMain turns this binary into the process that is to be killed, when asked to.
@@ -131,7 +133,7 @@ func testKillWhileStoring(t *testing.T) {
 		s := mustOpen(t, cfg)
 		last, _ := s.LastIndex()
 		if last != acked && last != acked+1 {
-			t.Errorf("last = %d, acknowledged up to %d (S18)", last, acked)
+			t.Error(invariant.Violation("S18", "last = %d, acknowledged up to %d", last, acked))
 		}
 		wantLog(t, s, 1, last, 300)
 		if err := s.Close(); err != nil {

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/internal/lab/netspace"
 	"github.com/taskraft/taskraft/verify/checker"
@@ -156,7 +157,7 @@ func (r *run) suffer(ctx context.Context, o options, outside error) (_ *checker.
 		unhealed = errors.Join(unhealed, within(ctx, healLimit, last))
 	}
 	if unhealed != nil {
-		unhealed = fmt.Errorf("after the last fault (L1, L4): %w", unhealed)
+		unhealed = invariant.Violation("L1, L4", "after the last fault: %w", unhealed)
 	}
 	if err := errors.Join(unhealed, n.save(), crowd.save(), s.saveRuns()); err != nil {
 		return nil, errors.Join(struck, err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/internal/sleep"
 	"github.com/taskraft/taskraft/verify/checker"
@@ -84,7 +85,7 @@ func cutLeaderWithClients(ctx context.Context, h *hand, f *checker.Fault) (strin
 	}
 	switch {
 	case changes > 0:
-		return effect, fmt.Errorf("%d of %d calls on the side of the old leader were acknowledged (L3)", changes, calls)
+		return effect, invariant.Violation("L3", "%d of %d calls on the side of the old leader were acknowledged", changes, calls)
 	case calls == 0:
 		return "", h.stage.cluster.Rejoined(ctx, m)
 	}
@@ -153,7 +154,7 @@ func cutAll(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
 		return "", err
 	}
 	if changes > 0 {
-		return "", fmt.Errorf("%d of %d calls were acknowledged without a majority (L3)", changes, calls)
+		return "", invariant.Violation("L3", "%d of %d calls were acknowledged without a majority", changes, calls)
 	}
 	healed := time.Now()
 	if _, err := h.stage.cluster.Leader(ctx); err != nil {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/internal/lab/netspace"
 	"github.com/taskraft/taskraft/verify/checker"
@@ -216,7 +217,7 @@ func (s *stage) compare(ctx context.Context) error {
 	}
 	index, digest, err := s.cluster.Digest(ctx)
 	if err != nil {
-		return fmt.Errorf("the masters' tables (C1): %w", err)
+		return invariant.Violation("C1", "the masters' tables: %w", err)
 	}
 	fmt.Printf("chaos: %s: all three tables have digest %.16s at index %d\n", s.label, digest, index)
 	return nil

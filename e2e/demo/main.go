@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 )
 
@@ -65,7 +66,7 @@ func run(ctx context.Context, binary, data, tree string) (v verdict, err error) 
 		v, err = s.judge(ctx)
 	}
 	if err == nil && !v.good() {
-		err = errors.New("this is not what was promised")
+		err = invariant.Violation("S1, S4, S5", "this is not what was promised")
 	}
 	err = errors.Join(err, s.close())
 	if err != nil && !errors.Is(err, errInterrupted) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 )
 
@@ -130,9 +131,9 @@ func rollOut(ctx context.Context, c *localcluster.Cluster, o options) (v verdict
 	v.replaced = fleet.replaced
 	switch {
 	case v.missing+v.twice > 0:
-		err = fmt.Errorf("%d tasks are lost, and %d ran twice at once (S1, S7)", v.missing, v.twice)
+		err = invariant.Violation("S1, S7", "%d tasks are lost, and %d ran twice at once", v.missing, v.twice)
 	case v.crashes > 0:
-		err = fmt.Errorf("deployments count as a crash for %d tasks (S8)", v.crashes)
+		err = invariant.Violation("S8", "deployments count as a crash for %d tasks", v.crashes)
 	case v.submitted == 0 || v.succeeded != v.submitted:
 		err = fmt.Errorf("%d of %d tasks succeeded during deployments", v.succeeded, v.submitted)
 	}

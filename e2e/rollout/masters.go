@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/worker"
@@ -156,7 +157,7 @@ func compareHashes(ctx context.Context, c *localcluster.Cluster, cl *client.Clie
 				return false
 			}
 			if first = cmp.Or(first, h); h.GetHash() != first.GetHash() {
-				diverged = fmt.Errorf("%s and %s have different hashes at index %d (C1)", c.Masters()[0].Name, m.Name, h.GetIndex())
+				diverged = invariant.Violation("C1", "%s and %s have different hashes at index %d", c.Masters()[0].Name, m.Name, h.GetIndex())
 			}
 		}
 		return true

@@ -11,6 +11,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/worker"
 )
@@ -142,7 +143,7 @@ func (s *shop) finish(ctx context.Context, admin *client.Client) error {
 	fmt.Printf("rollout: orders=%d dead_letters_retried=%d batch_callbacks=%d workflows=%d charges=%d schedule_runs=%d unsuccessful=%d\n",
 		s.orders, dead, s.reports.Load(), len(s.workflows), s.charges.Load(), s.clocks.Load(), failed)
 	if err == nil && (failed > 0 || int(dead) != s.orders || int(s.reports.Load()) != s.orders || int(s.charges.Load()) != len(s.workflows)) {
-		err = errors.New("work was lost or repeated (S1, S4)")
+		err = invariant.Violation("S1, S4", "work was lost or repeated")
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -61,7 +62,7 @@ func TestClientsThroughRestore(t *testing.T) {
 	for language, id := range running {
 		r.allow(id, "answer")
 		if task := r.dies(id, "no stock"); task.GetAttempts() < 2 {
-			t.Errorf("%s: an attempt of the old cluster finished its task (S6): %v", language, task)
+			t.Error(invariant.Violation("S6", "%s: an attempt of the old cluster finished its task: %v", language, task))
 		}
 		fanOut(s.run(t, language), 20, 1, false) // with large ids and fences
 	}

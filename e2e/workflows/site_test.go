@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -188,12 +189,12 @@ func (r *run) ends(id uint64, state taskraftv1.TaskState) *taskraftv1.Task {
 	keys := map[string]string{}
 	for _, e := range r.effects(id) {
 		if first, ok := keys[e.name]; ok && first != e.key {
-			r.Errorf("%s had the keys %s and %s (S25)", e.name, first, e.key)
+			r.Error(invariant.Violation("S25", "%s had the keys %s and %s", e.name, first, e.key))
 		}
 		keys[e.name] = e.key
 		for _, s := range task.GetSteps() {
 			if s.GetKind() == taskraftv1.StepKind_STEP_RUN && s.GetName() == e.name && e.fence > s.GetFence() {
-				r.Errorf("%s was recorded with fence %d, and ran again with fence %d (S23)", e.name, s.GetFence(), e.fence)
+				r.Error(invariant.Violation("S23", "%s was recorded with fence %d, and ran again with fence %d", e.name, s.GetFence(), e.fence))
 			}
 		}
 	}

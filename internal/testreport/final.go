@@ -20,10 +20,8 @@ var finalTests = regexp.MustCompile(`^(fsm|verify/(sim|model|checker))[ /]| Test
 var finalSigns = []*regexp.Regexp{
 	regexp.MustCompile(`WARNING: DATA RACE(\n.*){0,3}|race detected (during|outside).*`),
 	regexp.MustCompile(`(?m)^\s*(panic|fatal error): .*|(handler panicked|http: panic serving).*`),
-	// A check for a lost or repeated task cites its invariant, as "S4: …" or "… (S1, S4)".
-	regexp.MustCompile(`.*(\b[SCL]\d{1,2}: |\([SCL]\d{1,2}(, [SCL]\d{1,2})*\)).*`),
-	regexp.MustCompile(`checker: VIOLATION .*`),
-	// The masters do not know an id that they have given out, whatever the test was about.
+	regexp.MustCompile(`.*\bVIOLATION .*`), // the mark of internal/invariant
+	// A test that checks something else has run into a lost task. TestSignsOfTheProduct pins the wording.
 	regexp.MustCompile(`.*\bno such task\b.*`),
 }
 

@@ -7,10 +7,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 var (
 	late   = failsWith("TestA", "no leader after 5 s")
+	lost   = failsWith("TestA", invariant.Violation("S1", "task %d", 7).Error())
 	passes = unitPasses(goTest{"TestA", "pass", ""})
 
 	shuffled       = goTest{"", "", "-test.shuffle 17\n"}
@@ -49,7 +52,7 @@ func TestGate(t *testing.T) {
 		{"passes only alone", unitFails(shuffled, late), []files{passes}, true, flakyA + "      $ make unit ONLY='rpc' TESTARGS='-shuffle=17'\n"},
 		{"beside a failed teardown", unitFails(late, brokenTeardown), []files{unitFails(goTest{"", "", "PASS\nteardown broke\n"})}, false, "in its rerun: teardown broke"},
 		{"beside output of the teardown", unitFails(late, brokenTeardown), []files{passes}, true, "after 5 s; after the tests: teardown broke\n"},
-		{"says why it is not rerun", unitFails(failsWith("TestA", "S1: lost")), nil, false, "is final, and gets no rerun"},
+		{"says why it is not rerun", unitFails(lost), nil, false, "is final, and gets no rerun"},
 		{"exits in a test", unitFails(goTest{"TestA", "", "=== RUN   TestA\nno disk\n"}), nil, false, "did not finish; its last output: no disk\n"},
 		{"too many for flakes", manyFailures(maxFlaky + 1), nil, false, "0 passed, 11 failed"},
 
@@ -59,8 +62,8 @@ func TestGate(t *testing.T) {
 		{"panic in a master's log", unitFails(failsWith("TestA", "logs:\n        panic: nil map")), nil, false, "panic: nil map"},
 		{"panic that no test notices", with(passes, files{"run/crashes.log": "panic: nil map\n\ngoroutine 1"}), nil, false, "crashed\n      panic: nil map"},
 		{"stacks after SIGQUIT", with(passes, files{"run/crashes.log": "SIGQUIT: quit\n"}), nil, true, "1 passed, 0 failed"},
-		{"invariant", unitFails(failsWith("TestA", "task 7 completed twice (S4)")), nil, false, "completed twice"},
-		{"invariant in front", unitFails(failsWith("TestA", "S1: task 7 is lost")), nil, false, "is lost"},
+		{"invariant", unitFails(lost), nil, false, "a_test.go:3: VIOLATION S1: task 7"},
+		{"resembles an invariant", unitFails(failsWith("TestA", "upload to S3: timeout")), []files{passes}, true, "timeout"},
 		{"unknown task", unitFails(failsWith("TestA", "wait for task 7: no such task")), nil, false, "no such task"},
 		{"frozen data", unitFails(failsWith("TestFrozenDirectories/v1", "does not open")), nil, false, "does not open"},
 		{"state machine", with(unitFails(), files{"run/unit/unit.json": goRun("fsm", "fail", late)}), nil, false, "Failed:\n  fsm TestA"},

@@ -58,7 +58,7 @@ func summarize(r run, expected expectedSkips, o options) (text string, ok bool) 
 	section(&b, "Flaky (failed with this message, and passed in a rerun)", failures[flaky])
 	section(&b, "Failed", failures[blocking])
 	if slices.ContainsFunc(r.failures, func(f *failure) bool { return f.final && f.id != "" }) {
-		b.WriteString("  A data race, a panic, a cited invariant such as S4, or a failure of a deterministic test is final, and gets no rerun.\n")
+		b.WriteString("  A data race, a panic, a violated invariant, or a failure of a deterministic test is final, and gets no rerun.\n")
 	}
 	fmt.Fprintf(&b, "\nFull output: %s\n", o.dir)
 	if len(r.tests) > 0 {

@@ -137,6 +137,7 @@ var layers = []layer{
 	{dir: "internal/logqueue", mine: []string{}, foreign: []string{}, why: "it passes lines on"},
 	{dir: "internal/callpool", mine: []string{"rpc/taskraftv1"}, foreign: []string{}, why: "it numbers calls, and makes none"},
 	{dir: "internal/httprecord", mine: []string{}, foreign: []string{}, why: "it stores what a handler writes"},
+	{dir: "internal/invariant", mine: []string{}, foreign: []string{}, why: "the tests of every package may import it"},
 	{dir: "internal/testport", mine: []string{}, foreign: []string{}, why: "tasktest links it into users' tests"},
 	{dir: "internal/sleep", mine: []string{}, foreign: []string{}, std: []string{"context", "time"}, why: "it waits, and does nothing else"},
 	{dir: "internal/trust", mine: []string{"internal/input/textfile"}, foreign: []string{}, why: "keys and TLS come from the standard library alone, and SDKs import them"},
@@ -271,6 +272,8 @@ func (l layer) allows(from, imported string) bool {
 	switch {
 	case imported == module+"/fsm/feature": // constants that SDKs and masters share
 		return !within(from, "verify/model") && !within(from, "verify/checker")
+	case imported == module+"/internal/invariant": // for the programs that test
+		return within(from, "e2e") || within(from, "internal/lab")
 	case within(imported, module):
 		mine := strings.TrimPrefix(strings.TrimPrefix(imported, module), "/")
 		return within(mine, from) || slices.ContainsFunc(l.mine, func(allowed string) bool {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/internal/leaderconn"
 	"github.com/taskraft/taskraft/internal/leaderconn/leaderconntest"
@@ -82,7 +83,7 @@ func TestLateSubmit(t *testing.T) {
 		t.Errorf("the late submit: %v, want it refused with %s", err, reason.TooLate)
 	}
 	if n := tasks(t, api); n != 1 {
-		t.Errorf("the row made %d tasks, want 1 (S3)", n)
+		t.Error(invariant.Violation("S3", "the row made %d tasks, want 1", n))
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/outbox"
 )
@@ -129,7 +130,7 @@ func testDatabase(t *testing.T, db *sql.DB, d outbox.Dialect, api *client.Client
 	}
 	want := map[string]int{`it's "quoted" \ äöü 😀`: 1, "plain": 1, "command": 1, "mended": 1}
 	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("tasks by kind (S1, S3), -want +got:\n%s", diff)
+		t.Error(invariant.Violation("S1, S3", "tasks by kind, -want +got:\n%s", diff))
 	}
 }
 
@@ -261,7 +262,7 @@ func TestThroughKills(t *testing.T) {
 		got[task.GetSpec().GetKind()]++
 	}
 	if !maps.Equal(want, got) {
-		t.Errorf("%d commits made %d tasks (S1, S3): %s", len(want), len(got), cmp.Diff(want, got))
+		t.Error(invariant.Violation("S1, S3", "%d commits made %d tasks: %s", len(want), len(got), cmp.Diff(want, got)))
 	}
 	ids := remembered(t, c)
 	if ids != 0 {

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/lab/localcluster"
 	"github.com/taskraft/taskraft/internal/leaderconn/leaderconntest"
 	"github.com/taskraft/taskraft/outbox"
@@ -73,7 +74,7 @@ func (s *shop) wantInOrder(t *testing.T, queue string, n int) {
 		want[i] = strconv.Itoa(i)
 	}
 	if diff := cmp.Diff(want, s.kinds(t, queue, n)); diff != "" {
-		t.Errorf("tasks of %s (S1, S3), -want +got:\n%s", queue, diff)
+		t.Error(invariant.Violation("S1, S3", "tasks of %s, -want +got:\n%s", queue, diff))
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 // stopGrace is how long a process may take to stop after SIGTERM.
@@ -194,7 +196,7 @@ func (c *Cluster) Digest(ctx context.Context) (index uint64, sha256 string, err 
 			case d.GetIndex() != index:
 				return false
 			case d.GetSha256() != sha256:
-				diverged = fmt.Errorf("tables differ at index %d (C1): %s has %s, %s has %s",
+				diverged = invariant.Violation("C1", "tables differ at index %d: %s has %s, %s has %s",
 					index, c.masters[0].Name, sha256, m.Name, d.GetSha256())
 				return true
 			}

@@ -11,6 +11,7 @@ from pathlib import Path
 import jobs
 import pytest
 from cluster import NAMES, Cluster
+from invariants import invariant
 from mocks import Lossy
 from places import CLUSTER, ROOT
 from workers import CONT, STOP, TERM, KILL, Workers, until
@@ -72,18 +73,22 @@ def test_01_kills(cluster: Cluster, client: taskraft.Client, workers: Workers) -
     workers.start("--slots", "8")
     cluster.start(leader)
     submitted += client.submit_many_sync([jobs.square.call(n) for n in range(200, 300)])
-    assert [t.result_sync(timeout=60) for t in submitted] == [n * n for n in range(300)], "S5: every result is right"
+    with invariant("S5"):
+        assert [t.result_sync(timeout=60) for t in submitted] == [n * n for n in range(300)], "every result is right"
 
-    assert len({t.id for t in submitted}) == 300, "S3: a task for each submit"
+    with invariant("S3"):
+        assert len({t.id for t in submitted}) == 300, "a task for each submit"
     assert set(Counter(task for task, _, _ in workers.journal("done")).values()) <= {1, 2}
     seen = Counter(task for task, _, _ in workers.journal("begun"))
     held = {task for task, _, pid in workers.journal("begun") if pid == first.pid}
-    assert {task for task, times in seen.items() if times > 1} <= held, "S7: only the killed worker's tasks run again"
+    with invariant("S7"):
+        assert {task for task, times in seen.items() if times > 1} <= held, "only the killed worker's tasks run again"
     # Each master serves its own copy of the events, which may be a moment behind the results.
     completions = "/v1/events?types=completed&queue=sdk&page_size=1000"
     until(lambda: len(client.masters.get(completions).get("events", [])) >= 300, "300 completions among the events")
     ends = client.masters.get(completions)["events"]
-    assert Counter(int(e["task"]) for e in ends) == Counter(t.id for t in submitted), "S4: each task completes once"
+    with invariant("S4"):
+        assert Counter(int(e["task"]) for e in ends) == Counter(t.id for t in submitted), "each task completes once"
     second.send_signal(TERM)
     assert second.wait(timeout=30) == 0
 
@@ -101,8 +106,10 @@ def test_02_lost_answers(client: taskraft.Client, cluster: Cluster, tmp_path: Pa
         assert sum(t.result_sync() for t in many) == 285
         assert {"/v1/tasks", "/v1/batches", "batch", "poll", "report"} <= set(lossy.lost)
         ids = {one.id} | {t.id for t in batch.tasks + many}
-        assert Counter(t for t, _, _ in workers.journal("begun")) == Counter(ids), "S7: each task runs once"
-        assert len(ids) == 21, "S3: a task for each submit"
+        with invariant("S7"):
+            assert Counter(t for t, _, _ in workers.journal("begun")) == Counter(ids), "each task runs once"
+        with invariant("S3"):
+            assert len(ids) == 21, "a task for each submit"
 
 
 @pytest.mark.parametrize("task", [jobs.hold, jobs.hold_on_thread], ids=["async", "thread"])
@@ -249,7 +256,8 @@ def test_11_no_masters(
     for name in NAMES:
         cluster.start(name)
     assert held.result_sync(timeout=60) == str(gate)
-    assert len(workers.journal("begun")) == 1, "S7: the task runs once"
+    with invariant("S7"):
+        assert len(workers.journal("begun")) == 1, "the task runs once"
 
 
 def test_12_frozen_worker(client: taskraft.Client, workers: Workers, tmp_path: Path) -> None:
@@ -305,7 +313,8 @@ def test_14_waiting_through_a_change_of_leader(
                 cluster.start(leader)
         return got
 
-    assert asyncio.run(main()) == Counter(n * n for n in range(100)), "S4: each result arrives once"
+    with invariant("S4"):
+        assert asyncio.run(main()) == Counter(n * n for n in range(100)), "each result arrives once"
 
 
 def test_15_handler_that_takes_its_worker_down(client: taskraft.Client, workers: Workers) -> None:
@@ -382,9 +391,10 @@ def test_17_steps(cluster: Cluster, client: taskraft.Client, workers: Workers) -
         steps[int(task)].append((int(fence), int(place), receipt))
     for id, receipts in results.items():
         done = sorted(steps[id], key=lambda step: step[:2])
-        assert [place for _, place, _ in done] == sorted(place for _, place, _ in done), "S23: no recorded step runs again"
-        assert len({step[:2] for step in done}) == len(done), "S23: no step runs twice in one attempt"
-        assert receipts == list({place: receipt for _, place, receipt in done}.values()), "S23: each attempt gets the recorded value"
+        with invariant("S23"):
+            assert [place for _, place, _ in done] == sorted(place for _, place, _ in done), "no recorded step runs again"
+            assert len({step[:2] for step in done}) == len(done), "no step runs twice in one attempt"
+            assert receipts == list({place: receipt for _, place, receipt in done}.values()), "each attempt gets the recorded value"
 
 
 @pytest.mark.parametrize("kind", [jobs.ask, jobs.ask_on_thread], ids=["async", "thread"])

@@ -44,12 +44,12 @@ function goPeer(workers: Workers): string {
   return peer;
 }
 
-/** Compares two values, and cites the invariant that a difference breaks. Such a failure is never rerun. */
+/** Compares two values, and marks a difference as the violation of an invariant. Such a failure is never rerun. */
 function invariant(number: string, actual: unknown, expected: unknown): void {
   try {
     assert.deepEqual(actual, expected);
   } catch (cause) {
-    throw new Error(`${number}: ${(cause as Error).message}`, { cause });
+    throw new Error(`VIOLATION ${number}: ${(cause as Error).message}`, { cause });
   }
 }
 
@@ -74,7 +74,7 @@ test("1: 300 tasks while the leader and a worker are killed", async (t) => {
   workers.start("--slots", "8");
   await cluster.start(leader);
   tasks.push(...(await client.submitMany(squares(200, 300))));
-  assert.deepEqual(await results(tasks), numbers(0, 300).map((n) => n * n));
+  invariant("S5", await results(tasks), numbers(0, 300).map((n) => n * n));
 
   const ids = tasks.map((task) => task.id).sort((a, b) => a - b);
   invariant("S3", new Set(ids).size, 300);

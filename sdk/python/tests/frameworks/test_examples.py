@@ -15,6 +15,7 @@ import time
 
 import pytest
 from cluster import Cluster
+from invariants import invariant
 from places import CLUSTER, MOCKS
 from services import BIN, RELAY, REPOSITORY, Postgres, running
 from workers import until
@@ -151,14 +152,16 @@ def test_no_accepted_request_is_lost(server, shop, faults):
     assert faults[server] == [], "a request fails only while the database is down"
     assert len(customer.accepted) >= 20
     for id in customer.accepted:
-        until(lambda id=id: customer.is_done(id) or time.sleep(0.1), f"{server}: {id} is done (S1)", 120)
+        with invariant("S1"):
+            until(lambda id=id: customer.is_done(id) or time.sleep(0.1), f"{server}: {id} is done", 120)
 
 
 def test_each_order_has_its_tasks_once(shop, faults, database):
     client = shop[0].client()
     until(lambda: database.query("SELECT count(*) FROM shop_order WHERE charged IS NULL") == [(0,)], "all orders are charged", 120)
     ((orders,),) = database.query("SELECT count(*) FROM shop_order")
-    assert len(list(client.tasks_sync(kind="charge"))) == orders, "S3: a task for each order"
+    with invariant("S3"):
+        assert len(list(client.tasks_sync(kind="charge"))) == orders, "a task for each order"
     assert not list(client.tasks_sync("state=DEAD,CANCELLED"))
     assert [schedule.name for schedule in client.schedules_sync()] == ["shop.tasks.delete_old_orders"]
     assert client.trigger_sync("shop.tasks.delete_old_orders").result_sync(60) == 0
