@@ -61,23 +61,25 @@ func PaceCollector() {
 // heap past its goal: the first goroutine that allocates there has to do all that is
 // left of a collection, half a second with ten thousand workers. So GOGC allows for it, which may
 // be fifty times as much as usual, and only until the next collection ends: the one
-// after that would come when all memory is full of garbage.
-func makeRoom() {
+// after that would come when all memory is full of garbage. collect is runtime.GC, which in a busy
+// process returns seconds after its collection has ended, so lowering GOGC must not wait for it.
+func makeRoom(collect func()) {
 	collected, live := metric(gcCycles), metric("/gc/heap/live:bytes")
 	scanned := live + metric("/gc/scan/stack:bytes") + metric("/gc/scan/globals:bytes")
 	debug.SetGCPercent(percentNow() + int(hugeStep*100/max(scanned, 1)))
 	block := layOut()
 	poll := time.NewTicker(roomPoll)
 	defer poll.Stop()
-	for range time.Second / roomPoll {
-		if <-poll.C; metric(gcCycles) != collected {
-			break
-		}
+	overdue := time.AfterFunc(time.Second, collect) // little is allocated
+	for metric(gcCycles) == collected {
+		<-poll.C
 	}
-	if block.Value() != nil { // little is allocated, or that collection had begun before
-		runtime.GC()
-	}
+	overdue.Stop()
 	debug.SetGCPercent(percentNow())
+	if block.Value() != nil { // that collection had begun before
+		collect()
+		debug.SetGCPercent(percentNow())
+	}
 }
 
 // outgrown reports whether the heap may need more address space than it has before
@@ -99,7 +101,7 @@ func repace() {
 		percent := percentNow()
 		if outgrown(live + live*uint64(percent)/100) {
 			go func() {
-				makeRoom()
+				makeRoom(runtime.GC)
 				repace()
 			}()
 			return

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -65,6 +66,25 @@ func TestGarbageIsBounded(t *testing.T) {
 		t.Errorf("at most %d MiB with %d in use, want at most %d", most>>20, live, bound>>20)
 	}
 	runtime.KeepAlive(held)
+}
+
+func TestPercentFallsBeforeAForcedCollectionReturns(t *testing.T) {
+	if ranInChild(t) {
+		return
+	}
+	synctest.Test(t, func(t *testing.T) {
+		runtime.GC()
+		returns := make(chan struct{})
+		defer close(returns)
+		go makeRoom(func() {
+			runtime.GC()
+			<-returns
+		})
+		<-time.After(time.Minute)
+		if got := GCPercent(); got > gcPercent {
+			t.Errorf("GOGC is still %d, want at most %d", got, gcPercent)
+		}
+	})
 }
 
 func TestPercentFor(t *testing.T) {
