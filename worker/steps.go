@@ -205,7 +205,8 @@ type stepKey struct{}
 
 // StepKey returns an idempotency key for the current step, for use with payment APIs and the like.
 // It is unique to the step, and the same in every attempt, even after a manual retry. Only [Restart]
-// and a retry from a step give new keys. Outside a [Step], it returns a key for the whole task.
+// and a retry from a step give new keys. Outside a [Step], it returns a key for the whole task,
+// which changes only when a retry changes the payload.
 func StepKey(ctx context.Context) string {
 	a := attemptOf(ctx)
 	if a == nil {
@@ -214,6 +215,9 @@ func StepKey(ctx context.Context) string {
 	key := strconv.FormatUint(a.task.ID, 10) + "-" + strconv.FormatInt(a.task.SubmitTime.UnixNano(), 36)
 	name, ok := ctx.Value(stepKey{}).(string)
 	if !ok {
+		if a.revision > 0 {
+			key += "-p" + strconv.FormatUint(uint64(a.revision), 10)
+		}
 		return key
 	}
 	if round := a.steps.Load().round; round > 0 {

@@ -28,6 +28,7 @@ const (
 type attempt struct {
 	task           Task
 	ctx            taskContext
+	revision       uint32 // of the payload
 	stage          stage
 	trace          bool        // ctx names a trace
 	selfFence      bool        // it ends when the self-fence lease does
@@ -122,7 +123,7 @@ func (t *table) assign(in []*taskraftv1.Assignment) {
 		if t.held[as.GetFence()] != nil {
 			continue
 		}
-		a := &attempt{buffer: t.output, selfFence: as.GetSelfFence(), completeOutput: as.GetCompleteOutput(), task: Task{
+		a := &attempt{buffer: t.output, selfFence: as.GetSelfFence(), completeOutput: as.GetCompleteOutput(), revision: as.GetRevision(), task: Task{
 			ID: as.GetTask(), Fence: as.GetFence(), Attempt: int(as.GetAttempt()), Worker: t.worker,
 			Queue: as.GetQueue(), Kind: as.GetKind(), Payload: as.GetPayload(), ContentType: as.GetContentType(),
 			SubmitTime: as.GetSubmitTime().AsTime(), Broadcast: as.GetBroadcast(), Cluster: t.cluster,

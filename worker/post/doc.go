@@ -12,7 +12,7 @@
 //	Taskraft-Task, -Fence, -Attempt     the task id, fencing token and attempt number
 //	Taskraft-Queue, -Kind               the task's queue and kind
 //	Taskraft-Schedule, -Fire-Time       the schedule's name and scheduled time (RFC 3339), if any
-//	Idempotency-Key                     unique to the task, and equal for all its attempts
+//	Idempotency-Key                     unique to the task, and equal until a retry changes its payload
 //	traceparent, tracestate             the trace context, if the task is traced
 //	webhook-id, -timestamp, -signature  the Standard Webhooks signature, if a key is configured
 //

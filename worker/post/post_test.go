@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -87,6 +88,30 @@ func TestRequest(t *testing.T) {
 	delete(want, "Accept-Encoding")
 	if diff := cmp.Diff(want, r.Header); diff != "" || r.Method != http.MethodPost || r.URL.String() != "/task?key=secret" {
 		t.Errorf("%s %s: %s", r.Method, r.URL, diff)
+	}
+}
+
+func TestCorrectedPayloadHasANewKey(t *testing.T) {
+	keys := make(chan string, 1)
+	m, _ := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		keys <- r.Header.Get("Idempotency-Key")
+		w.WriteHeader(http.StatusBadRequest)
+	})
+	record := run(t, m, client.Task{Payload: []byte("-5")})
+	// Workers of every version must agree on this key.
+	first := "1-" + strconv.FormatInt(record.GetSubmitTime().AsTime().UnixNano(), 36)
+	got := []string{<-keys}
+	for _, payload := range []*client.Payload{nil, {Data: []byte("-5")}, {Data: []byte("5")}, nil, {Data: []byte("6")}} {
+		if _, err := m.Client().RetryWith(t.Context(), record.GetId(), client.RetryOptions{Payload: payload}); err != nil {
+			t.Fatal(err)
+		}
+		got = append(got, <-keys)
+		if ended, err := m.Client().Wait(t.Context(), record.GetId()); ended == nil {
+			t.Fatal(err)
+		}
+	}
+	if diff := cmp.Diff([]string{first, first, first, first + "-p1", first + "-p1", first + "-p2"}, got); diff != "" {
+		t.Errorf("keys (-want +got):\n%s", diff)
 	}
 }
 

@@ -68,12 +68,13 @@ def step_key() -> str:
     """Returns an idempotency key for the running step, for payments and the like.
 
     It is unique to the step, and the same in every attempt, even after a manual retry. Only restart
-    and a retry from a step give new keys. Outside a step, it is the key of the whole task.
+    and a retry from a step give new keys. Outside a step, it is the key of the whole task, which
+    changes only when a retry changes the payload.
     """
     assignment = current().attempt.assignment
     key = f"{assignment['task']}-{_base36(nanoseconds(assignment['submit_time']))}"
     if not inside.get():
-        return key
+        return key + (f"-p{assignment['revision']}" if assignment.get("revision") else "")
     return key + (f"-r{assignment['round']}" if assignment.get("round") else "") + f"/{inside.get()}"
 
 

@@ -86,3 +86,5 @@ def test_step_key_is_that_of_go() -> None:
         context = contextvars.Context()
         context.run(attempt(1, submit_time=time).enter, None)
         assert context.run(taskraft.step_key) == key
+        context.run(attempt(1, submit_time=time, revision=2).enter, None)
+        assert context.run(taskraft.step_key) == key + "-p2"

@@ -349,3 +349,24 @@ test("a saga needs its feature level before any step", async () => {
   const { saga }: Attempt = Reflect.construct(BareAttempt, [{ task: "1", fence: "1" }, unfinalized]);
   await assert.rejects(saga(() => assert.fail("the card was charged")), /a saga needs feature level 4/);
 });
+
+test("a corrected payload changes the task's key, and no step's key", async () => {
+  const keys: string[] = [];
+  const refund = task("refund", { queue: "refunds", maxAttempts: 1 }, async (amount: number, { step, stepKey }) => {
+    keys.push(stepKey());
+    await step("pay", () => {
+      keys.push(stepKey());
+      assert.ok(amount > 0, "a negative amount");
+    });
+  });
+  const own = new Worker([refund], { log: () => undefined });
+  try {
+    const submitted = await refund.submit(-5);
+    await assert.rejects(submitted.result({ timeout: 60 }), /a negative amount/);
+    await submitted.retry({ payload: refund.call(5) });
+    await submitted.result({ timeout: 60 });
+  } finally {
+    await own.stop();
+  }
+  assert.deepEqual(keys, ["", "/pay", "-p1", "/pay"].map((suffix) => keys[0] + suffix));
+});

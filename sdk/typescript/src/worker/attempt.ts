@@ -167,7 +167,8 @@ export class Attempt {
 
   /**
    * Returns an idempotency key for the running step, which is the same in every attempt. Only `restart` and a retry
-   * from a step give new keys. Outside a step, it is the key of the whole task.
+   * from a step give new keys. Outside a step, it is the key of the whole task, which changes only when a retry
+   * changes the payload.
    */
   get stepKey(): () => string {
     return () => this.#flow.key();

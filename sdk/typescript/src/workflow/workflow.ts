@@ -99,11 +99,12 @@ export class Workflow {
 
   /** Returns the idempotency key of the step in which it is called, or that of the whole task. */
   key(): string {
-    const { task, submit_time, round } = this.attempt.assignment;
+    const { task, submit_time, round, revision } = this.attempt.assignment;
     const [head, fraction = ""] = submit_time.replace("Z", "").split(".");
     const nanoseconds = BigInt(Date.parse(`${head}Z`)) * 1_000_000n + BigInt(fraction.padEnd(9, "0"));
     const step = runningStep();
-    return `${task}-${nanoseconds.toString(36)}${step ? `${round ? `-r${round}` : ""}/${step}` : ""}`;
+    const key = `${task}-${nanoseconds.toString(36)}`;
+    return step ? `${key}${round ? `-r${round}` : ""}/${step}` : `${key}${revision ? `-p${revision}` : ""}`;
   }
 
   sleep(name: string, time: Duration): Durable<any> {
