@@ -47,9 +47,17 @@ endif
 # The seed of Go's property tests. 0 draws a new one, which a failure prints.
 export RAPID_SEED
 
-# The gate leaves out the slow tests and reruns failures. Tests that you select always run, and only once.
+# The gate leaves out most slow tests and reruns failures. Tests that you select always run, and only once.
 export TEST_GATE  := $(if $(filter all,$(TIER))$(TESTARGS)$(ONLY),,yes)
 export SLOW_TESTS := $(if $(TEST_GATE),$(CURDIR)/scripts/slow-tests.txt)
+
+# The tenth of the slow tests that the gate runs: 1 to 10, or 0 for none. The commit chooses it, once for the whole run.
+ifndef TENTH
+TENTH := $(shell commit=$$(git rev-parse --verify HEAD 2>/dev/null); echo $$((0x0$${commit:0:7} % 10 + 1)))
+else ifeq ($(filter $(TENTH),0 1 2 3 4 5 6 7 8 9 10),)
+$(error TENTH=$(TENTH): want 1 to 10, or 0 for no slow tests)
+endif
+export TENTH
 
 # ONLY='PATH TEST' selects one test of a stage, as the summary of a run prints it.
 ifneq ($(ONLY),)
@@ -91,7 +99,7 @@ demo: build ## three masters, three workers, 300 real tasks, one kill -9 of the 
 .PHONY: quick
 quick: ## go vet and the short Go tests; needs only Go (PACKAGES=./fsm)
 	$(TOOLS) gotestsum
-	@CI= scripts/stage.sh quick scripts/quick.sh $(TESTARGS)
+	@CI= TENTH=0 scripts/stage.sh quick scripts/quick.sh $(TESTARGS)
 
 .PHONY: lint
 lint: ## linters, types, generated code and API compatibility (TESTARGS='ruff shellcheck')
@@ -100,7 +108,7 @@ lint: ## linters, types, generated code and API compatibility (TESTARGS='ruff sh
 
 .PHONY: test
 test: export RUN_TIMEOUT ?= $(if $(CI),4800)
-test: ## the gate before a merge, which CI runs: the stages below, without their slow tests
+test: ## the gate before a merge, which CI runs: the stages below, with a tenth of their slow tests (TENTH=3)
 	$(RUN) -group test $(MAKE) test-stages
 
 .PHONY: test-all
@@ -138,7 +146,7 @@ test-background:
 unit-and-sdks:
 	@$(MAKE) -k -j unit sdks
 
-##@ Stages of make test (TIER=all adds their slow tests, and ONLY='PATH TEST' selects one test)
+##@ Stages of make test (TIER=all runs all their slow tests, and ONLY='PATH TEST' selects one test)
 
 # The binaries that tests run copy their panics into this file (cmd/taskraft/crashlog.go).
 test-build chaos-build e2e: export CRASH_LOG := $(CURDIR)/.data/crashes.log

@@ -2,7 +2,7 @@
 # gotest.sh [-C DIR] [-v] NAME ARGUMENT...: runs go test ARGUMENT... as part of a stage
 # (scripts/stage.sh), and saves the results as NAME.json for the summary. It prints one line per
 # package, or with -v one line per test, and at the end the output of the tests that failed.
-# ONLY='PACKAGE TEST' selects one test, and the tests in the file SLOW_TESTS are left out. A package counts
+# ONLY='PACKAGE TEST' selects one test, and the tests of left-out.sh do not run. A package counts
 # as hung after PACKAGE_TIMEOUT (default 30m).
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -20,4 +20,4 @@ name=$1
 shift
 read -r _ only <<<"${ONLY:-}"
 exec "$root/scripts/suite.sh" "$name" "$root/.tools/gotestsum" --format "$format" --hide-summary=skipped --jsonfile "$STAGE_RESULTS/$name.json" -- \
-	-vet=off -timeout "${PACKAGE_TIMEOUT:-30m}" -exec "'$root/scripts/gotest-exec.sh' '${SLOW_TESTS:-/dev/null}'" ${only:+"-run=^$only\$"} "$@"
+	-vet=off -timeout "${PACKAGE_TIMEOUT:-30m}" -exec "'$root/scripts/gotest-exec.sh'" ${only:+"-run=^$only\$"} "$@"

@@ -1,7 +1,7 @@
 // Command testreport ends a test run: it reruns the failures that may be flaky, prints the summary,
 // and decides the exit status.
 //
-//	go run ./internal/testreport [-gate] [-strict] [-only ID] [-limit DURATION] DIR
+//	go run ./internal/testreport [-gate] [-tenth N] [-strict] [-only ID] [-limit DURATION] DIR
 //
 // It runs in the repository's root. DIR is filled by scripts/stage.sh:
 //

@@ -15,19 +15,21 @@ import (
 type options struct {
 	dir, only    string
 	gate, strict bool
+	tenth        int
 	deadline     time.Time // of the reruns
 }
 
 func main() {
 	var o options
 	flag.BoolVar(&o.gate, "gate", false, "rerun failures, and accept flaky tests and known failures")
+	flag.IntVar(&o.tenth, "tenth", 0, "the tenth of the slow tests that the run took, for the summary")
 	flag.BoolVar(&o.strict, "strict", false, "fail on an unexpected skip")
 	flag.StringVar(&o.only, "only", "", "fail if no test with this id has run")
 	limit := flag.Duration("limit", time.Hour, "time limit of all reruns together")
 	repeated := flag.Bool("rates", false, "print the failure rates of the repeated runs in DIR")
 	flag.Parse()
 	if flag.NArg() != 1 {
-		fmt.Fprintln(os.Stderr, "usage: testreport [-gate] [-strict] [-only ID] [-limit DURATION] DIR, or testreport -rates DIR")
+		fmt.Fprintln(os.Stderr, "usage: testreport [-gate] [-tenth N] [-strict] [-only ID] [-limit DURATION] DIR, or testreport -rates DIR")
 		os.Exit(2)
 	}
 	o.dir, o.deadline = flag.Arg(0), time.Now().Add(*limit)

@@ -22,10 +22,11 @@ const (
 // rerunner runs a failure alone, for at most limit, and leaves its results in dir.
 type rerunner func(f *failure, dir string, limit time.Duration) error
 
-// runAlone runs the failure's scope through make, as a person would.
+// runAlone runs the failure's scope through make, as a person would, but leaves out the same slow
+// tests as the run did.
 func runAlone(f *failure, dir string, limit time.Duration) error {
 	fmt.Printf("\n== rerun: %s\n", f.name)
-	cmd := exec.Command("make", f.stage, "ONLY="+f.scope)
+	cmd := exec.Command("make", f.stage, "ONLY="+f.scope, "SLOW_TESTS="+os.Getenv("SLOW_TESTS"))
 	cmd.Env = append(os.Environ(), "TEST_RESULTS="+dir, fmt.Sprintf("HANG_TIMEOUT=%.0fs", limit.Seconds()))
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	return cmd.Run()

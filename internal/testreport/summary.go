@@ -62,6 +62,9 @@ func summarize(r run, expected expectedSkips, o options) (text string, ok bool) 
 	}
 	fmt.Fprintf(&b, "\nFull output: %s\n", o.dir)
 	if len(r.tests) > 0 {
+		if o.tenth > 0 {
+			fmt.Fprintf(&b, "Slow tests: TENTH=%d\n", o.tenth)
+		}
 		fmt.Fprintf(&b, "%d passed, %d failed, %d skipped\n", counts[passed]+len(failures[flaky]), failedCount, counts[skipped])
 	}
 	return b.String(), failedCount == 0

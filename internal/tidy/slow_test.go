@@ -1,11 +1,29 @@
 package tidy
 
 import (
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
+
+func TestTenths(t *testing.T) {
+	const entries = "XABabcdefghijklmnop"
+	list := "# 90 s each\nX\n\n# 10 s each: long\nA\nB\n# 5 s each\n# Others.\n" + strings.Join(strings.Split(entries[3:], ""), "\n")
+	for tenth, want := range []string{"", "A", "B", "ai", "bj", "ck", "dl", "em", "fn", "go", "hp"} {
+		cmd := exec.Command("scripts/left-out.sh")
+		cmd.Dir, cmd.Stdin = root, strings.NewReader(list)
+		cmd.Env = append(os.Environ(), "SLOW_TESTS=-", fmt.Sprint("TENTH=", tenth))
+		leftOut, err := cmd.Output()
+		got := slices.DeleteFunc([]byte(entries), func(entry byte) bool { return slices.Contains(leftOut, entry) })
+		if err != nil || string(got) != want {
+			t.Errorf("TENTH=%d runs %q, want %q: %v", tenth, got, want, err)
+		}
+	}
+}
 
 // TestSlowTestsExist keeps scripts/slow-tests.txt exact. After a rename, its entry would match nothing,
 // and the slow test would be back in make test unnoticed.

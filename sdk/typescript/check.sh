@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # check.sh [NAME...]: compiles the TypeScript SDK and runs its tests, with the conformance cases.
 # NAMEs select test files: check.sh values steps runs tests/values.test.ts and tests/steps.test.ts.
-# So does ONLY, with a path from the repository's root. The files in the list SLOW_TESTS are left out.
+# So does ONLY, with a path from the repository's root. The files of scripts/left-out.sh do not run.
 #
 # It needs bin/taskraft.
 set -euo pipefail
@@ -31,7 +31,7 @@ trap 'rm -rf "$TMPDIR"' EXIT
 status=0
 for file in "${files[@]}"; do
 	id=sdk/typescript/$file
-	! grep -qxF "$id" "${SLOW_TESTS:-/dev/null}" || continue
+	! grep -qxF "$id" <(../../scripts/left-out.sh) || continue
 	reporters=(--test-reporter=spec --test-reporter-destination=stdout)
 	[[ -z ${STAGE_RESULTS:-} ]] || reporters+=(--test-reporter=junit "--test-reporter-destination=$STAGE_RESULTS/$id.xml")
 	echo "$id"
