@@ -66,6 +66,11 @@ func (s *Server) trim(ctx context.Context, call *auth.Call, answer any) {
 				x.Result, x.Error = nil, ""
 			}
 		}
+	case *taskraftv1.FollowTaskResponse:
+		t.task(m.GetTask())
+		if len(m.Output) > 0 && t.movedAway(m.Output[0].GetTask()) || m.Progress != nil && t.movedAway(m.Progress.GetTask()) {
+			m.Output, m.Progress = nil, nil
+		}
 	case interface{ GetTask() *taskraftv1.Task }:
 		t.task(m.GetTask())
 	case interface{ GetTasks() []*taskraftv1.Task }:

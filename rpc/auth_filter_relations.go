@@ -40,7 +40,7 @@ func (t *trimmer) spec(spec *taskraftv1.TaskSpec, made func() bool) (reads bool)
 	return role == rights.Read
 }
 
-// movedAway reports whether a schedule's run is now in a queue that the caller may not read.
+// movedAway reports whether a task is now in a queue that the caller may not read.
 func (t *trimmer) movedAway(id uint64) bool {
 	found, _, err := t.s.lookUp(t.ctx, leader.ReadOptions{Level: leader.Stale}, id)
 	return err == nil && !stateview.For(t.caller, rights.Read).Task(found.Task)

@@ -107,7 +107,7 @@ func (w *tenants) populate(us, them string) {
 	run("$us.main", "completions", `"result": "$secret"`)
 	w.shared = append(w.shared, fmt.Sprintf("GET /v1/tasks/%d/inputs", id+1)) // a callback reads the task that it follows
 
-	// A workflow with a child there. The parent's steps have the child's result.
+	// A workflow with a child there. The parent may read the child's outcome.
 	parent := create(us, `POST /v1/tasks {%s}`, spec(us, "flow"))
 	run("$us.flow", "failures", `"park": {"kind": "STEP_CALL", "name": "$us-step", "call": {`+spec(them, "child")+`}}`)
 	run("$them.child", "completions", `"result": "b2s="`)

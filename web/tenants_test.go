@@ -311,3 +311,26 @@ func TestLiveUpdatesFollowTheToken(t *testing.T) {
 	}
 	awaitBanner(false)
 }
+
+// A stream that follows a task has no output from after the task's move to another tenant.
+func TestFollowingAMovedTask(t *testing.T) {
+	t.Parallel()
+	k := startKeyed(t, 1)
+	w := &tenants{keyed: k, tokens: map[string]string{"admin": k.give("admin", "admin")}}
+	w.must("admin", `POST /v1/tasks {"queue": "acme.main"}`)
+	resp := k.open(k.anybody, k.masters[0], k.give("acme", "read:acme.*"), "GET", "/v1/tasks/1:follow", "")
+	defer resp.Body.Close()
+	stream := bufio.NewReader(resp.Body)
+	if first, err := stream.ReadString('\n'); !strings.Contains(first, "acme.main") {
+		t.Fatalf("got %s, %v, want the task", first, err)
+	}
+	w.must("admin", `PATCH /v1/tasks/1 {"queue": "globex.main"}`)
+	attempt := find(`("task":"1","fence":"\d+")`, w.must("admin", `POST /v1/workers/w:poll {"boot_id": "b", "max": 1, "poll_seq": 1, "wait": "20s", "queues": [{"queue": "globex.main"}]}`))[0]
+	secret := base64.StdEncoding.EncodeToString([]byte("globex-secret"))
+	w.must("admin", `POST /v1/workers/w:heartbeat {"boot_id": "b", "progress": [{`+attempt+`, "message": "globex-progress"}], "output": [{`+attempt+`, "stream": "STDOUT", "data": "`+secret+`"}]}`)
+	w.must("admin", `POST /v1/workers/w:complete {"boot_id": "b", "completion": {`+attempt+`}}`)
+	rest, err := io.ReadAll(stream)
+	if leaks := marksIn("globex", "globex.main", string(rest)); err != nil || len(leaks) > 0 || !strings.Contains(string(rest), "SUCCEEDED") {
+		t.Errorf("got %q, %v in %s, want only the task's queue and state", leaks, err, rest)
+	}
+}
