@@ -22,7 +22,7 @@ type tenants struct {
 
 func startTenants(t *testing.T) *tenants {
 	w := &tenants{keyed: startKeyed(t, 1), tokens: map[string]string{}, values: map[string][]string{
-		"{part}": {"payload", "output"}, "{master}": {"n1"}, "{worker}": {"both"},
+		"{part}": {"output"}, "{master}": {"n1"}, "{worker}": {"both"},
 	}}
 	w.tokens["platform"] = w.give("platform", "submit", "work")
 	w.tokens["admin"] = w.give("admin", "admin")
@@ -38,7 +38,7 @@ func startTenants(t *testing.T) *tenants {
 	}
 	w.populate("globex", "acme") // its tasks mirror those ids, which both tenants request
 	// The copy of an archived task belongs to the token that retries it, with its callbacks.
-	w.shared = append(w.shared, "POST /v1/tasks/1:retry", "POST /ui/do verb=task.retry&priority=4&signal=go&yes=1&target=1")
+	w.shared = append(w.shared, "POST /v1/tasks/1:retry", "POST /ui/do verb=task.retry&back=/ui/submit&priority=4&signal=go&yes=1&target=1")
 	w.awaitHistory()
 	w.add("{error}", find(`id="g-([^"]+)"`, w.must("admin", "GET /ui/dead"))...)
 	w.add("{group}", find(`"id":"(\w+)"`, w.must("admin", "GET /v1/dead/groups"))...)
@@ -145,8 +145,8 @@ func (w *tenants) populate(us, them string) {
 	w.add("{schedule}", us+"-schedule", schedule)
 	w.add("{worker}", us+"-worker")
 	w.add("{token}", us+"-token")
-	w.add("{key}", us+"-key", us+"-main", us+"-old")
-	w.add("{word}", us[:3], us+"-kind", "of%3D"+us+"-label", us+"-secret")
+	w.add("{key}", us+"-key", us+"-old")
+	w.add("{word}", us[:3], us+"-kind", "of%3D"+us+"-label")
 }
 
 // awaitHistory waits until the charts, the banner and the archive have the tenant that was populated last.

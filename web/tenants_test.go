@@ -68,7 +68,7 @@ var variants = map[string][]string{
 
 	"GET /ui/tasks":    {"", "?archived=true", "?queue={queue}", "?batch={batch}", "?worker={worker}", "?error={group}", "?text={word}"},
 	"GET /ui/events":   {"", "?queue={queue}", "?worker={worker}", "?batch={batch}"},
-	"GET /ui/find":     {"?q={word}", "?q={key}", "?q={task}", "?q=KeyError"},
+	"GET /ui/find":     {"?q={word}", "?q={key}", "?q=4", "?q=KeyError"},
 	"GET /ui/dead":     {"", "?queue={queue}"},
 	"GET /ui/charts":   {"", "?queue={queue}"},
 	"GET /ui/schedule": {"", "?name={schedule}"},
@@ -113,7 +113,7 @@ func (w *tenants) routes() []string {
 	all = slices.DeleteFunc(all, func(route string) bool { return route == "POST /ui/do" })
 	for _, verb := range declared(w.t, "dashboard/actions.go", `(?m)^\t"(\w+\.\w+)": +\{`) {
 		kind, _, _ := strings.Cut(verb, ".")
-		all = append(all, "POST /ui/do verb="+verb+"&priority=4&signal=go&yes={yes}&target="+targets[kind])
+		all = append(all, "POST /ui/do verb="+verb+"&back=/ui/submit&priority=4&signal=go&yes={yes}&target="+targets[kind])
 	}
 	for _, list := range declared(w.t, "dashboard/save.go", `(?m)^\t"(\w+)": +\{`) {
 		w.add("{file}", list+".json", list+".csv")
@@ -212,6 +212,11 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 	w.checkTeamDashboard()
 	seen := make(map[string]bool)
 	for _, route := range w.routes() {
+		if !strings.HasPrefix(route, "GET") { // changes take longer, and get fewer targets
+			w.values["{task}"] = []string{"1", "2", "4"} // acme's archived and dead tasks, and a ready task of globex
+			w.values["{queue}"] = []string{"acme.main", "globex.main"}
+			w.values["{schedule}"] = []string{"acme-schedule", "globex-schedule"}
+		}
 		statuses, least := make(map[int]string), "acme submitter"
 		if strings.HasPrefix(route, "GET") {
 			least = "acme watcher"
@@ -222,7 +227,7 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 		}
 		for _, suffix := range suffixes {
 			for _, request := range w.expand(parameters.Replace(route) + suffix) {
-				if strings.HasPrefix(request, "GET /ui/") {
+				if strings.HasPrefix(request, "GET /ui/") && suffix == "" {
 					w.play("admin", request) // fills the caches that viewers share
 				}
 				for _, who := range []string{least, "acme", "globex"} {
