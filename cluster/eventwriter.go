@@ -93,7 +93,7 @@ func ofTask(v *events.Event, ev *fsm.Event, command *fsmpb.Command) {
 	case events.Updated:
 		v.Detail = changeText(ev)
 	case events.Parked:
-		v.Detail = waitText(t.Steps().ParkedFor())
+		v.Detail = waitText(t)
 	case events.Failed, events.TimedOut, events.Dead, events.Cancelled, events.Expired:
 		v.Error, v.Reason = capped(t.Error), capped(t.Reason)
 	case events.Stopping:
@@ -137,7 +137,11 @@ func workerOf(ev *fsm.Event) string {
 }
 
 // waitText says what a parked task waits for.
-func waitText(w *fsm.Wait) string {
+func waitText(t *fsm.Task) string {
+	if d := t.WaitsForRoom(); d != nil {
+		return "room " + fsm.HoldReason(d.GetReason()).String()
+	}
+	w := t.Steps().ParkedFor()
 	switch w.Kind {
 	case fsm.StepSleep:
 		return "sleep " + w.Name

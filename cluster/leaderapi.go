@@ -86,9 +86,6 @@ func (n *Node) Progress(t *fsm.Task) *leader.Progress { return n.engine.Progress
 // deadlines of tasks are compared with it.
 func (n *Node) Now() int64 { return n.engine.Now() }
 
-// LimitSchedules makes the tasks of a token's schedules count against its rate limit.
-func (n *Node) LimitSchedules(take leader.RateLimit) { n.engine.LimitSchedules(take) }
-
 // Attach opens the worker's session or takes it up again and registers its
 // stream. Errors: as Propose, and *RefusedError (WORKER_ID_IN_USE, BootReplaced).
 func (n *Node) Attach(ctx context.Context, h leader.Hello) (*leader.Stream, error) {

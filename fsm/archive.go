@@ -70,6 +70,12 @@ func (m *Machine) Archives(t *Task) bool {
 	return q != nil && m.archives(q.rec.settings, t)
 }
 
+// ArchivesSuccessOf reports whether retention would archive a task with the options of t that has succeeded.
+func (m *Machine) ArchivesSuccessOf(t *Task) bool {
+	q := m.queueStates[t.Queue] // a queue with settings is not removed
+	return q == nil || m.archives(q.rec.settings, &Task{State: Succeeded, Options: t.Options})
+}
+
 func (m *Machine) archives(s *fsmpb.QueueSettings, t *Task) bool {
 	switch {
 	case m.archive.Retain == 0:

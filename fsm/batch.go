@@ -93,7 +93,8 @@ type batchState struct {
 	due    int64                // its key in Machine.batchDue; 0: not there
 	pin    pin                  // that it has on its tasks
 
-	resultsDue int64 // its key in Machine.resultsDue; 0: not there
+	evictableAt int64 // its key in Machine.evictable; 0: not there
+	resultsDue  int64 // its key in Machine.resultsDue; 0: not there
 }
 
 // ended returns how many of the batch's tasks have ended in this state.
@@ -141,10 +142,10 @@ func (m *Machine) batchDueAt(b *batchState) int64 {
 }
 
 func (m *Machine) setBatchDue(b *batchState) {
-	if due := m.batchDueAt(b); due != b.due {
-		m.batchDue.remove(b.due, b.rec.id)
-		m.batchDue.add(due, b.rec.id)
-		b.due = due
+	due := m.batchDueAt(b)
+	m.batchDue.move(b.rec.id, &b.due, due)
+	if b.rec.committedAt != 0 {
+		m.evictable.move(b.rec.id, &b.evictableAt, due)
 	}
 }
 
@@ -200,7 +201,7 @@ func (m *Machine) indexBatch(b *batchState) {
 // reindexBatch updates the indexes of batches that are due and of those with work.
 func (m *Machine) reindexBatch(b *batchState) {
 	m.setBatchDue(b)
-	m.setResultsDue(b, b.rec.resultsDueAt())
+	m.resultsDue.move(b.rec.id, &b.resultsDue, b.rec.resultsDueAt())
 	m.repinBatch(b, b.rec.needs())
 	if b.hasWork() {
 		m.activeBatches.Set(b.rec.id, b)
@@ -220,27 +221,27 @@ func (m *Machine) editBatch(b *batchState) *batchRecord {
 	return b.rec
 }
 
-// roomForBatch reports whether one more batch fits. At the limit the oldest finished one is
-// dropped.
-func (m *Machine) roomForBatch() bool {
-	if m.batches.Len() < MaxBatches {
-		return true
+// admitBatch decides whether one more batch fits. At the limit the oldest finished one is dropped.
+func (m *Machine) admitBatch(spec *fsmpb.BatchSpec) Outcome {
+	if o := m.callbackOutcome(spec.GetFollowUp(), spec.GetOnSuccess()); o != Accepted || m.batches.Len() < MaxBatches {
+		return o
 	}
-	it, ok := m.batchDue.first()
-	if !ok || m.batchStates[it.id].rec.committedAt == 0 {
-		return false
+	it, ok := m.evictable.first()
+	if next, _ := m.batchDue.first(); !ok || next != it && !m.atLevel(feature.BatchEviction) {
+		return BatchesFull
 	}
 	m.dropBatch(m.batchStates[it.id])
-	return true
+	return Accepted
 }
 
 // dropBatch removes a batch. Its tasks stay.
 func (m *Machine) dropBatch(b *batchState) {
 	m.batchDue.remove(b.due, b.rec.id)
+	m.evictable.remove(b.evictableAt, b.rec.id)
 	for _, c := range b.rec.chunks {
 		m.countChunk(b, c, -1)
 	}
-	m.setResultsDue(b, 0)
+	m.resultsDue.remove(b.resultsDue, b.rec.id)
 	m.repinBatch(b, noPin)
 	m.activeBatches.Delete(b.rec.id)
 	if m.batchIDs[b.rec.request()] == b.rec.id {

@@ -16,14 +16,6 @@ func (r *batchRecord) resultsDueAt() int64 {
 	return addTime(r.finishedAt, r.keepResults)
 }
 
-func (m *Machine) setResultsDue(b *batchState, at int64) {
-	if at != b.resultsDue {
-		m.resultsDue.remove(b.resultsDue, b.rec.id)
-		m.resultsDue.add(at, b.rec.id)
-		b.resultsDue = at
-	}
-}
-
 // releaseResults leaves the records of a batch's tasks to the retention of their queues.
 func (m *Machine) releaseResults(b *batchState) {
 	m.editBatch(b).resultsReleased = true

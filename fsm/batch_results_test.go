@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -35,5 +36,20 @@ func TestRetryAfterResultsWereReleased(t *testing.T) {
 			}
 			check(t, w.m)
 		})
+	}
+}
+
+func TestAnOpenBatchDoesNotBlockEviction(t *testing.T) {
+	w := newFlows(t)
+	open := w.do(openBatchCmd(new(fsmpb.BatchSpec))).Batch
+	for range MaxBatches / 1000 {
+		for _, r := range w.apply(slices.Repeat([]*fsmpb.Command{submitBatchCmd(new(fsmpb.BatchSpec))}, 1000)...).Results {
+			if r.Outcome != Accepted {
+				t.Fatal(r.Outcome)
+			}
+		}
+	}
+	if w.m.Batch(open) == nil || w.m.Batch(open+1) != nil {
+		t.Error("the oldest finished batch was not the one that made room")
 	}
 }

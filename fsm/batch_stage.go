@@ -54,8 +54,8 @@ func (m *Machine) openBatch(c *fsmpb.OpenBatch) Result {
 		}
 		return Result{Outcome: Existing, Batch: b.rec.id, Count: b.rec.total}
 	}
-	if !m.roomForBatch() {
-		return Result{Outcome: BatchesFull}
+	if o := m.admitBatch(spec); o != Accepted {
+		return Result{Outcome: o}
 	}
 	return Result{Outcome: Accepted, Batch: m.addBatch(spec).rec.id}
 }

@@ -35,7 +35,8 @@
 // transition (two if a refused report also ends STOPPING). An entry has a budget of MaxTransitions
 // for assignments, ticks and ends of sessions. What exceeds it stays due, and the following ticks
 // continue it: the tasks of an ended session (Session.Ending), deferred tasks of batches,
-// cancelled batches, children of an ended parent, bulk retries, sweeps. What an entry's own items
+// cancelled batches, children of an ended parent, bulk retries, sweeps, cascades over child
+// tasks, relistings of kept records. What an entry's own items
 // ask for is always done.
 //
 // # The table
@@ -70,7 +71,8 @@
 //	task_*           submit, reports on attempts (attempt, handback), cancel, sweep (bulk cancel),
 //	                 retry of dead tasks (dead), delete; parents, follow-ups, request ids,
 //	                 unique keys and limits of length (unique); what handlers have done (steps);
-//	                 changes of waiting tasks (update), debounce (replace)
+//	                 changes of waiting tasks (update), debounce (replace), retries and moves (reentry);
+//	                 child tasks (calls, cascade, fanout, deferral)
 //	queue_*          which task a session gets (assign, choose, heads), ready lists (pool, class, keys),
 //	                 order per key, rate limits, settings, retention (retainall: over all queues)
 //	batch_*          batches; staging in chunks

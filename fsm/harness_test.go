@@ -201,6 +201,7 @@ type indexes struct {
 	Left            map[string]map[waitingKey]struct{}
 	NamedQueues     int
 	Pins            [2]map[uint64]pins
+	Children        map[string]string // fan-outs, lengths by depth and lines for room
 }
 
 func indexesOf(m *Machine) indexes {
@@ -219,6 +220,11 @@ func indexesOf(m *Machine) indexes {
 		Dry: m.dryKeys.Items(), Full: m.fullKeys.Items(), Left: map[string]map[waitingKey]struct{}{},
 		Pins: [2]map[uint64]pins{maps.Clone(m.pinnedTasks), maps.Clone(m.pinnedBatches)}, NeededParents: maps.Clone(m.neededParents),
 	}
+	x.Terminal["evictable batches"] = m.evictable.keys()
+	x.Children = map[string]string{"": fmt.Sprint(m.unbalanced.Keys(), m.deferred.Items())}
+	for key, s := range m.fanOuts {
+		x.Children[fmt.Sprint(key)] = fmt.Sprint(s.placed, s.unstarted.Keys(), s.held.Keys())
+	}
 	ids := func(o *sortedTasks) (ids []uint64) {
 		for _, it := range o.keys() {
 			ids = append(ids, it.id)
@@ -232,6 +238,7 @@ func indexesOf(m *Machine) indexes {
 		return out
 	}
 	for name, q := range m.queueStates {
+		x.Children[name] = fmt.Sprint(q.called)
 		x.Packed[name], x.Left[name] = q.deferred, q.left
 		x.Packed[name+" targets"], x.Bytes[name+" targets"], x.Packed[name+" beside"] = q.targets.tasks, q.targets.bytes, q.runningBroadcasts
 		x.Counts[name], x.Bytes[name], x.Bytes[name+" live"] = q.counts, q.kept[ordinaryRecord].bytes, q.liveBytes
@@ -546,6 +553,12 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 // group of earlier tasks. Otherwise nothing would ever release it.
 func checkHeldCall(tb reporter, m *Machine, t *Task) {
 	tb.Helper()
+	if m.atLevel(5) {
+		if f := t.Extras.FanOut; f == nil || m.fanOuts[fanOutKey{t.Extras.Follows, f.Group}].placed == 0 && !m.HasUnfinished() {
+			tb.Fatalf("S37: task %d is held although no task of its fan-out has a place", t.ID)
+		}
+		return
+	}
 	caller, ok := m.tasks.Get(t.Extras.Follows)
 	if !ok || caller.State.Terminal() {
 		tb.Fatalf("task %d is held although its caller %d has finished", t.ID, t.Extras.Follows)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -158,6 +159,14 @@ func (m *Machine) parentsEnded(q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskReady, Task: &t})
 }
 
+// holdBack makes a child task that has not started wait for a place in its fan-out again.
+func (m *Machine) holdBack(q *queueState, old *Task) {
+	t := *old
+	t.State, t.editExtras().Waiting = Scheduled, true
+	m.put(q, old, &t)
+	m.emit(Event{Kind: TaskScheduled, Task: &t})
+}
+
 // cancelWithParent cancels a task because a parent did not succeed. State 0: how the parent ended
 // is no longer known.
 func (m *Machine) cancelWithParent(q *queueState, old *Task, parent uint64, s State) {
@@ -260,6 +269,9 @@ func (m *Machine) start(s *sessionState, q *queueState, old *Task, alone bool) *
 	t.Deadline = earliest(t.Deadline, t.timeLimitAt())
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskAssigned, Task: t, Fence: t.Fence, Session: t.Session})
+	if t.Generation > 1 && t.Attempts == 1 && m.atLevel(feature.Cascades) {
+		m.resumeChildren(t)
+	}
 	return t
 }
 
@@ -501,20 +513,13 @@ func (m *Machine) killTask(q *queueState, old *Task, reason string) {
 	m.finish(q, old, &t, Dead, CauseCancelled, reason)
 }
 
-// retrying is how a task is retried.
-type retrying struct {
-	atOnce bool   // not after its parents
-	held   bool   // it is a called task beyond the limit of its group
-	from   string // the step that is done again; "": none
-}
-
 // retryTask starts the next generation of a Dead or Cancelled task, at once or after its parents.
 // The fences of earlier generations are kept.
 func (m *Machine) retryTask(q *queueState, old *Task, how retrying) {
 	t := *old
 	t.startGeneration(m.now)
 	m.prepareSteps(q, &t, how.from)
-	if how.held = how.held || m.retriedRunMustWait(old); how.held {
+	if how.held = how.held || m.retriedRunMustWait(old) || m.retriedCallMustWait(old); how.held {
 		t.editExtras().Waiting = true
 	}
 	if how.held || !how.atOnce && m.waitAgain(&t) {
@@ -522,6 +527,7 @@ func (m *Machine) retryTask(q *queueState, old *Task, how retrying) {
 	}
 	m.holdRequest(&t)
 	m.removeFromSweeps(t.ID)
+	m.visits.Delete(t.ID)
 	if t.Extras != nil && t.Extras.Batch != 0 {
 		m.reopenBatch(&t)
 	}
@@ -541,6 +547,7 @@ func (m *Machine) retryTask(q *queueState, old *Task, how retrying) {
 		m.put(q, old, &t)
 		m.emit(Event{Kind: TaskReady, Task: &t})
 	}
+	m.renest(&t)
 	m.setTrimDue(q)
 }
 
@@ -577,6 +584,7 @@ func (t *Task) startGeneration(now int64) {
 	t.State, t.EligibleAt, t.ExpiresAt, t.FinishedAt = Ready, now, 0, 0
 	t.Attempts, t.Failures, t.Crashes, t.SoloCrashes = 0, 0, 0, 0
 	t.ResultFields = &noResultFields
+	t.clearDeferral()
 	if t.timeLimitAt() != 0 {
 		x := t.editExtras()
 		x.TimeLimitAt = addTime(now, x.TimeLimit)
@@ -635,6 +643,7 @@ func (m *Machine) finish(q *queueState, old, t *Task, s State, cause Cause, reas
 		next = t.takeFollowUps()
 		m.keepFor(t, next)
 		m.endSteps(t)
+		t.clearDeferral()
 	}
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskFinished, Cause: cause, Task: t, Fence: old.Fence, Session: old.Session})

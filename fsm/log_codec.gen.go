@@ -245,6 +245,8 @@ func (d *Decoder) readSubmit(b []byte, m *fsmpb.Submit) bool {
 			f.Again(d.readTaskSpec(f.Body(), item, previous))
 		case 66:
 			m.Until = int64(f.Number())
+		case 67:
+			m.Maker = new(f.Number())
 		default:
 			return false
 		}
@@ -269,6 +271,9 @@ func (e *encoder) writeSubmit(m *fsmpb.Submit) bool {
 		e.Close(start)
 	}
 	e.Number(66, uint64(m.Until))
+	if m.Maker != nil {
+		e.Present(67, *m.Maker)
+	}
 	return true
 }
 
@@ -294,6 +299,9 @@ func sizeSubmit(m *fsmpb.Submit) (n int) {
 	}
 	if m.Until != 0 {
 		n += 2 + protowire.SizeVarint(uint64(m.Until))
+	}
+	if m.Maker != nil {
+		n += 2 + protowire.SizeVarint(*m.Maker)
 	}
 	return n
 }

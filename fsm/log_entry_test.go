@@ -156,6 +156,7 @@ func TestEntryGolden(t *testing.T) {
 				whole.Token, whole.TokenRevision = 1, 1
 			}
 			setLaterFields(whole) // TestLevel4Golden shows them
+			setLevel5Fields(whole)
 			everyFieldSet(t, whole.ProtoReflect(), map[protoreflect.FullName]bool{})
 			checkGolden(t, name, c)
 		})
@@ -260,6 +261,29 @@ func TestLevel4Golden(t *testing.T) {
 		c := proto.CloneOf(everyCommand()[name])
 		setLaterFields(c)
 		checkGolden(t, name+"_level4", c)
+	}
+}
+
+func setLevel5Fields(c *fsmpb.Command) {
+	deferral := &fsmpb.Deferral{Reason: uint32(HeldByLength), Queue: "q", Bytes: 2, Wait: 3}
+	switch k := c.Kind.(type) {
+	case *fsmpb.Command_Submit:
+		k.Submit.Maker = new(uint64(4))
+	case *fsmpb.Command_Fail:
+		k.Fail.Items[0].Suspend.Deferral = deferral
+	case *fsmpb.Command_Checkpoint:
+		k.Checkpoint.Items[0].Deferral = deferral
+	case *fsmpb.Command_Tick:
+		k.Tick.Shortage = uint32(HeldByDisk)
+	}
+}
+
+func TestLevel5Golden(t *testing.T) {
+	for _, name := range []string{"submit", "fail", "checkpoint", "tick"} {
+		c := proto.CloneOf(everyCommand()[name])
+		setLaterFields(c)
+		setLevel5Fields(c)
+		checkGolden(t, name+"_level5", c)
 	}
 }
 

@@ -47,6 +47,9 @@ var addedFields = [...]struct {
 	{feature.ScheduleRuns, "SetSchedule.jitter TriggerSchedule.fire_times TriggerSchedule.backfill"},
 	{feature.NarrowRoles, "QueueSettings.require_signal_role"},
 	{feature.TickLimits, "Tick.most"},
+
+	{feature.Admission, "Suspend.deferral StepDone.deferral Tick.shortage"},
+	{feature.CopyOwners, "Submit.maker"},
 }
 
 // Requirement is a part of a command, and the feature level from which masters know it.

@@ -84,7 +84,7 @@ func unknownInKind(c *fsmpb.Command) bool {
 	case *fsmpb.Command_ExpireSession:
 		return hasUnknownFields(k.ExpireSession)
 	case *fsmpb.Command_Tick:
-		return hasUnknownFields(k.Tick)
+		return hasUnknownFields(k.Tick) || k.Tick.Shortage > uint32(lastHoldReason)
 	case *fsmpb.Command_SetSchedule:
 		return hasUnknownFields(k.SetSchedule) || k.SetSchedule.Task != nil && unknownInSpecs([]*fsmpb.TaskSpec{k.SetSchedule.Task}) ||
 			k.SetSchedule.Misfire > uint32(lastMisfire) || k.SetSchedule.Overlap > uint32(lastOverlap)
@@ -126,7 +126,7 @@ func unknownInKind(c *fsmpb.Command) bool {
 		return hasUnknownFields(k.RetryDead)
 	case *fsmpb.Command_Checkpoint:
 		return hasUnknownFields(k.Checkpoint) || slices.ContainsFunc(k.Checkpoint.Items, func(s *fsmpb.StepDone) bool {
-			return hasUnknownFields(s) || slices.ContainsFunc(s.Start, unknownInPark)
+			return hasUnknownFields(s) || slices.ContainsFunc(s.Start, unknownInPark) || unknownInDeferral(s.Deferral)
 		})
 	case *fsmpb.Command_Signal:
 		return hasUnknownFields(k.Signal)
@@ -151,7 +151,12 @@ func unknownInPark(p *fsmpb.Park) bool {
 }
 
 func unknownInSuspend(s *fsmpb.Suspend) bool {
-	return hasUnknownFields(s) || slices.ContainsFunc(s.Start, unknownInPark) || slices.ContainsFunc(s.Cancel, unknownInPark)
+	return hasUnknownFields(s) || slices.ContainsFunc(s.Start, unknownInPark) || slices.ContainsFunc(s.Cancel, unknownInPark) ||
+		unknownInDeferral(s.Deferral)
+}
+
+func unknownInDeferral(d *fsmpb.Deferral) bool {
+	return d != nil && (hasUnknownFields(d) || d.Reason > uint32(lastHoldReason))
 }
 
 func unknownInBroadcast(s *fsmpb.BroadcastSpec) bool {

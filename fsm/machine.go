@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -34,6 +35,8 @@ type Machine struct {
 	removed     queueTotals        // of queues that are gone
 	unnamed     queueTotals        // see queue_named.go
 	archive     Archive
+	shortage    HoldReason // what the leader is low on
+	admitAt     int64      // see admitDeferred
 	chain, sum  hash
 
 	// The primary tables: Snapshot copies them in O(1). Tasks, requests, members, schedules and
@@ -49,8 +52,10 @@ type Machine struct {
 	batches        *btree.Map[uint64, *batchRecord]
 	endedParents   *btree.Map[uint64, *parentEnd] // by the task that has ended
 	schedules      *btree.Map[string, *Schedule]
-	retriedParents *btree.Map[uint64, uint64]   // retried task → the last of its dependents that was looked at
-	lostParents    *btree.Map[uint64, struct{}] // see task_lostparents.go
+	retriedParents *btree.Map[uint64, uint64]           // retried task → the last of its dependents that was looked at
+	lostParents    *btree.Map[uint64, struct{}]         // see task_lostparents.go
+	visits         *btree.Map[uint64, uint64]           // see task_cascade.go
+	relistings     *btree.Map[string, *fsmpb.Relisting] // see queue_relist.go
 	sweeps         *btree.Map[uint64, *sweepRecord]
 	pushes         *btree.Map[string, *Push]
 
@@ -89,6 +94,7 @@ type Machine struct {
 	batchStates   map[uint64]*batchState
 	batchIDs      map[batchRequest]uint64 // request id → batch
 	batchDue      dueIndex
+	evictable     dueIndex                        // the finished ones of batchDue
 	resultsDue    dueIndex                        // of batches that hold their results
 	activeBatches *btree.Map[uint64, *batchState] // those with tasks to create or cancel
 	staged        stagedSize
@@ -100,16 +106,21 @@ type Machine struct {
 	pendingParents map[uint64]int      // waiting task → parents that have not ended
 	neededParents  map[uint64]int      // task → dependents that run only if it succeeds
 
+	fanOuts    map[fanOutKey]*fanOutState      // see task_fanout.go
+	unbalanced btree.Map[uint64, *fanOutState] // by their first held task
+	deferred   *btree.BTreeG[roomRequest]      // see task_deferral.go
+
 	pinnedTasks   map[uint64]pins // see task_inputs.go
 	pinnedBatches map[uint64]pins
 
 	deadGroups  *btree.Map[uint64, *deadGroup]
 	groupOfDead *btree.Map[uint64, uint64] // task → group
 
-	linesPending bool // the lines of ordered queues are being built: no task is first yet
+	loading bool // a snapshot is being read, so the indexes are incomplete
 
 	// The entry being applied.
 	budget       int     // transitions left
+	touched      int     // see Touched
 	commandIndex int32   // of the command being applied
 	principal    string  // of its caller
 	caller       *Token  // its caller's; nil: he has none
@@ -170,6 +181,10 @@ func New() *Machine {
 		neededParents:  make(map[uint64]int),
 		pendingParents: make(map[uint64]int),
 		dependents:     make(map[uint64]*idSet),
+		visits:         new(btree.Map[uint64, uint64]),
+		relistings:     new(btree.Map[string, *fsmpb.Relisting]),
+		fanOuts:        make(map[fanOutKey]*fanOutState),
+		deferred:       btree.NewBTreeGOptions(roomRequest.before, btree.Options{NoLocks: true}),
 		pinnedTasks:    make(map[uint64]pins),
 		pinnedBatches:  make(map[uint64]pins),
 		deadGroups:     new(btree.Map[uint64, *deadGroup]),
@@ -205,7 +220,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	m.holdStores(true)
 	defer m.holdStores(false)
 	m.trimBuffers.reset()
-	m.budget = MaxTransitions
+	m.budget, m.tasks.packer.accesses = MaxTransitions, 0
 	stale := len(m.events)
 	m.events = slices.Grow(m.events[:0], expectedEvents(e))
 	if m.fullKeys.Len() > 0 {
@@ -224,16 +239,28 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	}
 	clear(m.events[len(m.events):max(len(m.events), stale)]) // they would keep old records
 	a.Events = m.events
+	m.touched = m.tasks.packer.accesses
 	m.extendChain(a)
 	m.tidyStores()
 	return a
 }
 
-// settle passes the last changes on to called tasks, callers, dependents and schedules. Only dependents may
-// be left for the next entry.
+// Touched returns how often the last entry has read or written the record of a task (S36).
+func (m *Machine) Touched() int { return m.touched }
+
+// spend charges the entry's budget for work that is free below level 5.
+func (m *Machine) spend(transitions int) {
+	if m.atLevel(feature.Cascades) {
+		m.budget -= transitions
+	}
+}
+
+// settle passes the last changes on to called tasks, callers, dependents and schedules. What exceeds the
+// budget is left to ticks.
 func (m *Machine) settle() {
-	for len(m.callWork)+len(m.endedRuns) > 0 || m.endedParents.Len() > 0 && m.budget > 0 {
+	for len(m.callWork)+len(m.endedRuns) > 0 || m.endedParents.Len()+m.unbalanced.Len() > 0 && m.budget > 0 {
 		m.settleCalls()
+		m.balanceFanOuts()
 		m.notifyChildren()
 		m.settleRuns()
 	}

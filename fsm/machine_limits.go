@@ -54,6 +54,9 @@ const (
 	stepSlack     = 1000
 	stepByteSlack = 1 << 20
 
+	// partsPerTransition is how many steps, waits or parents of a task cost as much to walk as one transition.
+	partsPerTransition = 16
+
 	maxQueuesAtLevel1     = 10_000
 	maxUnpackedRequestIDs = 2_000_000
 	maxBasicSteps         = 1000

@@ -17,6 +17,7 @@ var (
 		"STEPS_FULL", "NO_HANDLER", "NOT_WAITING", "REPLACED", "TOO_LATE", "AGEING_SHARED", "WEIGHTS_FULL",
 		"CALL_REUSED", "NOT_PERMITTED", "NO_STEP", "ABANDONED",
 		"OUTDATED", "NOT_CHANGEABLE", "ORDERED_PER_KEY",
+		"DEFERRED", "CALLBACK_QUEUE_FULL", "UNTRUSTED_STEPS", "UNTRUSTED_SIGNAL",
 	}
 
 	causeNames = [...]string{
@@ -27,7 +28,7 @@ var (
 
 	trimReasonNames = [...]string{"age", "count", "bytes", "deleted"}
 
-	holdReasonNames = [...]string{"", "paused", "concurrency", "rate", "key_concurrency", "key_rate"}
+	holdReasonNames = [...]string{"", "paused", "concurrency", "rate", "key_concurrency", "key_rate", "queue_full", "disk_low", "memory_low", "token_rate"}
 
 	eventNames = [...]string{
 		"", "submitted", "assigned", "ready", "scheduled", "stopping", "finished", "void",

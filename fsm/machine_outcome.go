@@ -84,7 +84,12 @@ const (
 	Outdated      // retry: a newer task of its unique key has replaced it
 	NotChangeable // update, retry with changes: the task is not waiting, or is of a sort that cannot take the change
 	OrderedPerKey // set queue: an ordered queue runs one task per key
+
+	Deferred          // checkpoint: done, except for child tasks that have no room
+	CallbackQueueFull // submit, fire: the queue of a callback has no room for it
+	UntrustedSteps    // move: the caller may not bring recorded steps into that queue
+	UntrustedSignal   // move: the sender of one of the task's signals may not signal in that queue
 )
 
 // lastOutcome is the newest number that this binary knows.
-const lastOutcome = OrderedPerKey
+const lastOutcome = UntrustedSignal

@@ -12,6 +12,7 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 		kept = max(m.budget-int(min(c.GetMost(), MaxTransitions)), 0)
 	}
 	m.budget -= kept
+	m.shortage = HoldReason(c.GetShortage())
 	m.expireTokens() // whatever is left of the budget
 	for left := -1; m.budget > 0 && m.budget != left; {
 		if due := m.NextDueSparing(spareBefore); due == 0 || due > m.now {
@@ -26,7 +27,8 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 
 // tickOnce does what is due: first what earlier entries left unfinished (ends of sessions,
 // batches, children to notify, bulk retries, sweeps), then tasks, then queues, workers, request
-// ids, clients, schedules, idle queues and batches, each in the order of their times.
+// ids, clients, schedules, idle queues and batches, each in the order of their times. Cascades come after
+// the tasks, whose timers they would delay, and before retention, which must not overtake a relisting.
 func (m *Machine) tickOnce(spareBefore int64) {
 	for m.budget > 0 {
 		_, s, ok := m.ending.Min()
@@ -44,6 +46,10 @@ func (m *Machine) tickOnce(spareBefore int64) {
 		t, _ := m.tasks.Get(it.id)
 		m.handleDueTask(m.queueStates[t.Queue], t)
 	}
+	m.admitDeferred()
+	m.balanceFanOuts()
+	m.continueVisits()
+	m.continueRelistings()
 	for m.budget > 0 {
 		m.queueDueRequests()
 		it, ok := m.nextDueName()
@@ -86,7 +92,8 @@ func (m *Machine) continueUnfinished() {
 
 // HasUnfinished reports whether earlier entries have left something unfinished.
 func (m *Machine) HasUnfinished() bool {
-	return m.ending.Len() > 0 || m.activeBroadcasts.Len() > 0 || m.activeBatches.Len() > 0 || m.endedParents.Len() > 0 || m.retriedParents.Len() > 0 || len(m.deadRetries)+len(m.activeSweeps) > 0
+	return m.ending.Len() > 0 || m.activeBroadcasts.Len() > 0 || m.activeBatches.Len() > 0 || m.endedParents.Len() > 0 || m.retriedParents.Len() > 0 || len(m.deadRetries)+len(m.activeSweeps) > 0 ||
+		m.visits.Len()+m.unbalanced.Len()+m.relistings.Len() > 0
 }
 
 // nextTask returns the task that is due next; timeouts up to spareBefore do not count.
@@ -156,6 +163,7 @@ func (m *Machine) NextDueSparing(before int64) int64 {
 		next = it.at
 	}
 	next = earliest(next, m.requests.firstDue)
+	next = earliest(next, m.admissionDue())
 	if it, ok := m.dryKeys.Min(); ok && (next == 0 || it.at < next) {
 		next = it.at
 	}

@@ -38,10 +38,10 @@ func (q *Queue) Unfinished() int64 {
 	return q.Counts[Scheduled] + q.Counts[Ready] + q.Counts[Running] + q.Counts[Stopping]
 }
 
-// HoldReason is what keeps all tasks of a queue from starting.
+// HoldReason is what keeps tasks from starting.
 type HoldReason uint8
 
-// The reasons.
+// The reasons. Their numbers stand in the log: append, never reuse.
 const (
 	NotHeld HoldReason = iota
 	HeldByPause
@@ -50,7 +50,15 @@ const (
 	// These hold only the tasks of one concurrency key.
 	HeldByKeyConcurrency
 	HeldByKeyRate
+
+	// These defer the child tasks of a workflow (task_deferral.go).
+	HeldByLength // their queue is full
+	HeldByDisk
+	HeldByMemory
+	HeldByTokenRate
 )
+
+const lastHoldReason = HeldByTokenRate
 
 // Demand is what a queue could start now.
 type Demand struct {
@@ -119,11 +127,12 @@ type queueState struct {
 	kept              [recordClasses]keptRecords
 	liveBytes         int64 // of the payloads of tasks that have not ended
 	counts            [Cancelled + 1]int64
-	deferred          int64       // tasks of batches without records yet; see batch_stage.go
-	ids               idSet       // of all its tasks
-	largeCount        int64       // its key in Machine.largeQueues; 0: not there
-	runningBroadcasts int64       // broadcasts and their targets that run
-	targets           queueLength // unfinished targets of broadcasts
+	deferred          int64         // tasks of batches without records yet; see batch_stage.go
+	ids               idSet         // of all its tasks
+	largeCount        int64         // its key in Machine.largeQueues; 0: not there
+	runningBroadcasts int64         // broadcasts and their targets that run
+	targets           queueLength   // unfinished targets of broadcasts
+	called            []queueLength // unfinished child tasks, by depth from 1
 	interned          interned
 }
 

@@ -39,7 +39,7 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 			heads.find(m, s, 0) // the end of a task may change other queues
 			continue
 		}
-		if m.cancelIfMarked(c.queue, t) {
+		if m.cancelIfMarked(c.queue, t) || m.visitBeforeStart(t) {
 			heads.find(m, s, 0)
 			continue
 		}

@@ -66,9 +66,9 @@ func (q *queueState) keptKey(class recordClass, t *Task) taskKey {
 	case q.m.awaitsRetry(class, t):
 		retain = whileNeeded
 	case class != retryInput:
-		return taskKey{at: q.deadLimits().expiry(t), id: t.ID}
+		return taskKey{at: q.deadLimitsFor(t).expiry(t), id: t.ID}
 	default: // it must expire: a cancelled task and its batch keep each other
-		retain = max(retain, q.deadLimits().age)
+		retain = max(retain, q.deadLimitsFor(t).age)
 	}
 	return taskKey{at: addTime(t.FinishedAt, retain), id: t.ID}
 }
@@ -160,7 +160,7 @@ func (m *Machine) unkeep(q *queueState, class recordClass, t *Task) {
 	}
 }
 
-// reorderDeadLetters applies a changed age limit to the dead letters that the queue already has.
+// reorderDeadLetters sorts the dead letters of a queue again, whatever they were sorted by.
 func (m *Machine) reorderDeadLetters(q *queueState) {
 	for class := deadLetter; class < neededRecord; class++ {
 		var order sortedTasks

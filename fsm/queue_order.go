@@ -28,8 +28,8 @@ const (
 // String returns the setting's value, as in "strict".
 func (o Ordering) String() string { return name([]string{"off", "on", "strict"}, int(o)) }
 
-// takesTurns reports whether t has a place in a line if its queue is ordered. A task that the first one
-// of its own key has called has none: its caller would wait for it, and it for its caller.
+// takesTurns reports whether t has a place in a line if its queue is ordered. A nested child
+// (queue_order_nested.go) has none: its caller would wait for it, and it for its caller.
 func (t *Task) takesTurns() bool {
 	x := t.Extras
 	return x != nil && x.ConcurrencyKey != "" && (x.KeyAtMost() || !x.Nested && x.Broadcast == nil)
@@ -60,7 +60,7 @@ func (q *queueState) placeInLine(t *Task) taskKey {
 
 // firstOf returns the id of a key's first task; 0: none.
 func (q *queueState) firstOf(k *concurrencyKey) uint64 {
-	if q.m.linesPending {
+	if q.m.loading {
 		return 0
 	}
 	it, _ := k.line.first()

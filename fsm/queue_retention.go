@@ -10,6 +10,10 @@ const trimsPerFinish = 4
 
 // retain removes records above the limits of the queue and of all queues, oldest first.
 func (m *Machine) retain(q *queueState) {
+	if m.relistings.Len() > 0 { // a record that is needed may still be in a list of those that are not
+		m.setTrimDue(q)
+		return
+	}
 	for class := range recordClasses {
 		for n := 0; n < trimsPerFinish && q.overfull(class); n++ {
 			m.trim(q, class)

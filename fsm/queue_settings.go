@@ -66,7 +66,7 @@ func (m *Machine) applyChanged(q *queueState, settings *fsmpb.QueueSettings) {
 		q.updateKeys()
 	}
 	if q.deadLimits().age != retainDead {
-		m.reorderDeadLetters(q)
+		m.relist(&fsmpb.Relisting{Queue: q.rec.name, New: retainDead})
 	}
 	m.changeOrdering(q, Ordering(settings.GetOrdered()))
 	m.noteRetainCount(q)
@@ -150,5 +150,8 @@ func (m *Machine) raiseLevel(level uint16) {
 	}
 	if passes(feature.ErrorTitles) {
 		m.regroupDead()
+	}
+	if passes(feature.Cascades) {
+		m.beginFanOuts()
 	}
 }

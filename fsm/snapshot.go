@@ -65,6 +65,7 @@ type Snapshot struct {
 	releasing *btree.Map[uint64, *parentEnd]
 	retried   *btree.Map[uint64, uint64]
 	lost      *btree.Map[uint64, struct{}]
+	visits    *btree.Map[uint64, uint64]
 	tasks     taskTable
 	requests  store[request, requestFormat]
 	clients   *btree.Map[string, *client]
@@ -89,11 +90,12 @@ func (m *Machine) Snapshot() *Snapshot {
 			UnnamedSubmitted: m.unnamed.submitted, UnnamedTrimmed: m.unnamed.trimmed,
 			Locked: m.lock.Locked, LockChanges: m.lock.Changes, LastToken: m.lastToken, RetainCount: m.retainCount,
 			RestoreId: []byte(m.restoreID), Restores: m.restores, Archive: m.archive.record(),
+			Relistings: m.copyRelistings(), Shortage: uint32(m.shortage), AdmitAt: m.admitAt,
 		},
 		members: m.members.Copy(), queues: m.queues.Copy(), workers: m.workers.Copy(), sessions: m.sessions.Copy(),
 		batches: m.batches.Copy(), releasing: m.endedParents.Copy(), retried: m.retriedParents.Copy(), lost: m.lostParents.Copy(),
 		tasks: m.tasks.Copy(), requests: m.requests.Copy(), clients: m.clients.Copy(),
-		schedules: m.schedules.Copy(), sweeps: m.sweeps.Copy(), pushes: m.pushes.Copy(),
+		schedules: m.schedules.Copy(), sweeps: m.sweeps.Copy(), pushes: m.pushes.Copy(), visits: m.visits.Copy(),
 	}
 }
 
@@ -125,6 +127,9 @@ func (s *Snapshot) write(b *snapshotWriter, version uint16, stores func()) {
 	meta := proto.CloneOf(s.meta)
 	s.tokens.record(meta)
 	meta.LostParents = s.lost.Keys()
+	for id, resumer := range s.visits.Scan {
+		meta.Visits = append(meta.Visits, id, resumer)
+	}
 	b.record(metaKind, &fsmpb.Record{Kind: &fsmpb.Record_Meta{Meta: meta}})
 	s.members.Scan(func(_ string, c *fsmpb.SetMember) bool {
 		return b.record(memberKind, &fsmpb.Record{Kind: &fsmpb.Record_Member{Member: &fsmpb.MemberRecord{Member: c}}})

@@ -52,7 +52,7 @@ func newLoader(s *Spill) *loader {
 	if s != nil { // without Lost: what cannot be read now is an error of the snapshot
 		m.Spill(&Spill{Above: s.Above, Eager: s.Eager, Keep: s.Keep})
 	}
-	m.linesPending = true
+	m.loading = true
 	m.holdStores(true)
 	m.due.loading = new(dueLoad)
 	return &loader{
@@ -222,6 +222,13 @@ func (l *loader) meta(r *fsmpb.Meta) error {
 	for _, id := range r.LostParents {
 		m.lostParents.Set(id, struct{}{})
 	}
+	for i := 1; i < len(r.Visits); i += 2 {
+		m.visits.Set(r.Visits[i-1], r.Visits[i])
+	}
+	for _, one := range r.Relistings {
+		m.relistings.Set(relistingKey(one.Batch, one.Queue), one)
+	}
+	m.shortage, m.admitAt = HoldReason(r.Shortage), r.AdmitAt
 	m.chain, l.sum = hash(r.HashChain), hash(r.HashSum)
 	return consistentIf(r.Level > 0 && r.Now >= 0 && len(r.DeadRetries) <= MaxDeadRetries && l.restores(r.Restores) && l.tokens(r) && l.archive(r.Archive))
 }
@@ -408,7 +415,7 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 	}
 	trimmed := l.m.trimmed - l.m.removed.trimmed
 	conserved := true
-	l.m.linesPending = false
+	l.m.loading = false
 	l.m.queues.Scan(func(name string, rec *queueRecord) bool {
 		q := l.m.queueStates[name]
 		l.m.setTrimDue(q)

@@ -77,7 +77,7 @@ func (e *encoder) task(t *Task) {
 	e.Bool(114, t.QueueRetain)
 	e.Bool(116, t.CompleteOutput)
 	if t.Extras != nil && t.Extras.Steps != nil {
-		e.Message(t.Extras.Steps.record()) // 120 to 124
+		e.Message(t.Extras.Steps.record()) // 120 to 125
 	}
 }
 

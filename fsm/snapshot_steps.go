@@ -8,7 +8,7 @@ import (
 
 // record returns the fields of a task's record that s makes up.
 func (s *Steps) record() *fsmpb.TaskRecord {
-	r := &fsmpb.TaskRecord{WakeAt: s.WakeAt, Round: s.Round}
+	r := &fsmpb.TaskRecord{WakeAt: s.WakeAt, Round: s.Round, Parked: s.Parked && s.ParkedFor() == nil}
 	for i := range s.Done {
 		d := &s.Done[i]
 		r.Steps = append(r.Steps, &fsmpb.StepRecord{
@@ -39,7 +39,7 @@ func (w *Wait) record() *fsmpb.WaitRecord {
 
 // hasSteps reports whether a task's record has any of the fields that Steps.record writes.
 func hasSteps(r *fsmpb.TaskRecord) bool {
-	return len(r.Steps)+len(r.MoreWaits) > 0 || r.Wait != nil || r.Round != 0
+	return len(r.Steps)+len(r.MoreWaits) > 0 || r.Wait != nil || r.Round != 0 || r.Parked
 }
 
 // stepsOf is the inverse of record; nil if there are none.
@@ -47,7 +47,7 @@ func stepsOf(r *fsmpb.TaskRecord) *Steps {
 	if !hasSteps(r) {
 		return nil
 	}
-	s := &Steps{Done: make([]Step, 0, len(r.Steps)), Parked: r.Wait != nil, WakeAt: r.WakeAt, Round: r.Round}
+	s := &Steps{Done: make([]Step, 0, len(r.Steps)), Parked: r.Wait != nil || r.Parked, WakeAt: r.WakeAt, Round: r.Round}
 	for _, d := range r.Steps {
 		s.add(Step{
 			StepKey: StepKey{StepKind(d.Kind), d.Index, d.Name}, Result: d.Result, ContentType: d.ContentType, Error: d.Error,

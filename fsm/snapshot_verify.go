@@ -26,7 +26,7 @@ func (l *loader) consistent(t *Task) bool {
 		t.Failures <= t.MaxAttempts && t.SoloCrashes <= PoisonCrashes && (t.FinishedAt != 0) == t.State.Terminal()
 	if x := t.Extras; !x.KeyAtMost() {
 		ok = ok && l.consistentSteps(t) && (!x.Waiting || t.State == Scheduled && (len(x.After) > 0 || x.Called || x.Schedule != "")) &&
-			x.TimeLimitAt >= 0 && x.BatchTotal <= MaxStagedTasks && x.BatchFirst <= l.m.lastTask+1
+			uint64(x.Depth) < t.ID && x.Deferral.GetUntil() >= 0 && x.TimeLimitAt >= 0 && x.BatchTotal <= MaxStagedTasks && x.BatchFirst <= l.m.lastTask+1
 	}
 	for _, e := range t.Ended {
 		ok = ok && e.Fence != 0 && e.Fence <= l.m.lastFence
@@ -108,7 +108,7 @@ func unknownInRecord(r *fsmpb.Record) bool {
 	case *fsmpb.Record_Meta:
 		return hasUnknownFields(k.Meta) || slices.ContainsFunc(k.Meta.DeadRetries, func(r *fsmpb.DeadRetry) bool {
 			return hasUnknownFields(r) || r.What != nil && hasUnknownFields(r.What)
-		}) || unknownInTokens(k.Meta) || anyHasUnknownFields(k.Meta.Restores) ||
+		}) || unknownInTokens(k.Meta) || anyHasUnknownFields(k.Meta.Restores) || anyHasUnknownFields(k.Meta.Relistings) ||
 			k.Meta.Archive != nil && (hasUnknownFields(k.Meta.Archive) || anyHasUnknownFields(k.Meta.Archive.Erasures))
 	case *fsmpb.Record_Member:
 		return hasUnknownFields(k.Member) || k.Member.Member != nil && hasUnknownFields(k.Member.Member)
@@ -163,5 +163,6 @@ func unknownInTokens(r *fsmpb.Meta) bool {
 // unknownInExtras checks the fields that few tasks have.
 func unknownInExtras(r *fsmpb.TaskRecord) bool {
 	return anyHasUnknownFields(r.Require) || anyHasUnknownFields(r.Needs) || unknownInSteps(r) || r.Target != nil && hasUnknownFields(r.Target) ||
+		r.Deferral != nil && (hasUnknownFields(r.Deferral) || unknownInDeferral(r.Deferral.What)) ||
 		r.Broadcast != nil && (hasUnknownFields(r.Broadcast) || r.Broadcast.Spec != nil && unknownInBroadcast(r.Broadcast.Spec))
 }

@@ -141,8 +141,14 @@ func (t *Task) hashChanging() hash {
 		if x.ReplacedBy != 0 {
 			h = h.word(x.ReplacedBy)
 		}
-		if x.Revision != 0 {
-			h = h.word(uint64(x.Revision))
+		if x.Revision|x.Depth != 0 {
+			h = h.word(uint64(x.Revision) | uint64(x.Depth)<<32)
+		}
+		if f := x.FanOut; f != nil {
+			h = h.word(uint64(f.Limit)).text(f.Group)
+		}
+		if d := x.Deferral; d != nil {
+			h = h.word(d.Fence).word(uint64(d.Until)).word(uint64(d.Tries)).word(uint64(d.What.GetBytes())).text(d.What.GetQueue())
 		}
 		if x.Target != nil {
 			h = h.word(x.Target.Broadcast).word(uint64(x.Target.Until)).text(x.Target.Worker)
@@ -208,6 +214,9 @@ func (m *Machine) Hash() uint64 {
 	h = m.restores.addTo(h)
 	if n := m.lostParents.Len(); n > 0 {
 		h = h.word(uint64(n))
+	}
+	if n := m.visits.Len() + m.relistings.Len(); n > 0 || m.shortage != NotHeld {
+		h = h.word(uint64(n)).word(uint64(m.shortage))
 	}
 	if m.retainCount != 0 {
 		h = h.word(m.retainCount)

@@ -59,6 +59,8 @@ func TestHashSeesEveryField(t *testing.T) {
 				f.SetInt(77)
 			case reflect.Uint8, reflect.Uint32, reflect.Uint64:
 				f.SetUint(77)
+			case reflect.Pointer:
+				f.Set(reflect.New(f.Type().Elem()))
 			default:
 				t.Fatalf("field %s%s of kind %s: hash it, or say why not", prefix, name, f.Kind())
 			}

@@ -16,7 +16,7 @@ func (m *Machine) put(q *queueState, old, t *Task) {
 }
 
 // exchange stores t in place of old, which has another queue, other options, other extras or another
-// payload. Both wait. They have the same attempt, steps and parents, and in a batch the same state.
+// payload. Both are unfinished. They have the same attempt, steps and parents, and in a batch the same state.
 func (m *Machine) exchange(old, t *Task) {
 	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
 	m.budget--
@@ -28,6 +28,8 @@ func (m *Machine) exchange(old, t *Task) {
 	q.counts[t.State]++
 	from.liveBytes -= int64(len(old.Payload)) + old.liveExtraBytes()
 	q.liveBytes += int64(len(t.Payload)) + t.liveExtraBytes()
+	q.countCalled(t, 1)
+	from.countCalled(old, -1)
 	from.unindexReady(old)
 	q.indexReady(&absent, t)
 	m.dueIn(old).remove(old.due(), t.ID)
@@ -56,6 +58,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 		m.trimmedFromBatch(t)
 		m.indexPins(t, &absent)
 		m.indexNeededParents(t, &absent)
+		m.dropDeferred(t)
 	}
 	if t.State != Succeeded {
 		m.loseParent(t.ID)
@@ -106,6 +109,8 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 	m.searchIndex.update(q, old, t)
 	if !t.Extras.KeyAtMost() {
 		q.liveBytes += t.liveExtraBytes() - old.liveExtraBytes()
+		q.countCalled(t, 1)
+		q.countCalled(old, -1)
 		m.indexExtras(old, t)
 	}
 }
@@ -116,6 +121,8 @@ func (m *Machine) indexExtras(old, t *Task) {
 		m.countInBatch(old, t)
 	}
 	m.indexFired(old, t)
+	m.indexFanOut(old, t)
+	m.indexDeferral(old, t)
 	m.indexPins(old, t)
 	m.indexNeededParents(old, t)
 	m.indexDependent(old.cancelledWithParent(), t.cancelledWithParent(), t)
@@ -204,6 +211,15 @@ func (x *dueIndex) add(at int64, id uint64) {
 func (x *dueIndex) remove(at int64, id uint64) {
 	if at != 0 {
 		x.sortedTasks.remove(taskKey{at: at, id: id})
+	}
+}
+
+// move changes the due time of an id, which its owner remembers in at.
+func (x *dueIndex) move(id uint64, at *int64, to int64) {
+	if *at != to {
+		x.remove(*at, id)
+		x.add(to, id)
+		*at = to
 	}
 }
 

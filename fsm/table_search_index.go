@@ -128,3 +128,9 @@ func (s *idSets) remove(key string, id uint64) {
 		s.last = nil
 	}
 }
+
+// hasFinished reports whether a task has a record and has finished. It does not read the record.
+func (m *Machine) hasFinished(id uint64) bool {
+	in := &m.searchIndex.states
+	return in[Succeeded].has(id) || in[Dead].has(id) || in[Cancelled].has(id)
+}

@@ -90,6 +90,7 @@ func (s *store[T, F]) Get(id uint64) (item *T, ok bool) {
 func (s *store[T, F]) Head(id uint64) *T { return s.read(id, withoutPayload) }
 
 func (s *store[T, F]) read(id uint64, part itemPart) *T {
+	s.countAccess()
 	i, ok := s.find(id >> idBits)
 	if !ok {
 		return nil
@@ -102,6 +103,12 @@ func (s *store[T, F]) read(id uint64, part itemPart) *T {
 		return s.mustUnpack(s.reader(), id, at, part)
 	}
 	return nil
+}
+
+func (s *store[T, F]) countAccess() {
+	if s.packer != nil && s.packer.exclusive {
+		s.packer.accesses++
+	}
 }
 
 // reader returns a reader for the caller alone. Outside Apply, several goroutines may read at once.
@@ -152,6 +159,7 @@ func (s *store[T, F]) pageFor(id uint64) *page[T] {
 
 // Set stores a record under its id, in place of the item that is there.
 func (s *store[T, F]) Set(id uint64, item *T) {
+	s.countAccess()
 	p := s.pageFor(id)
 	if !p.records.set(uint8(id), item) && !s.dropRow(p, id) {
 		s.n++

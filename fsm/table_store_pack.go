@@ -36,6 +36,8 @@ var inMemoryShares = [blockClasses]int64{waitingBlock: 1, finishedBlock: 3}
 
 // packer is the part of a store that its copies do not need.
 type packer struct {
+	accesses int // reads and writes of items by the entry being applied
+
 	spill *Spill // nil: blocks stay in memory
 	part  int64  // the store gets 1/part of recentBytes and of Spill.Above
 

@@ -46,7 +46,7 @@ func TestPackingKeepsEachField(t *testing.T) {
 			task := &Task{ID: 1, State: Ready, Options: new(Options), Attempt: &noAttempt, ResultFields: &noResultFields}
 			field := reflect.ValueOf(part(task)).Elem().FieldByIndex(f.Index)
 			switch f.Name {
-			case "OnSuccess", "OnDead", "Broadcast", "Target", "Steps": // as a snapshot has them
+			case "OnSuccess", "OnDead", "Broadcast", "Target", "Steps", "Deferral": // as a snapshot has them
 				if f.Type.Kind() == reflect.Pointer {
 					field.Set(reflect.New(f.Type.Elem()))
 				} else {

@@ -63,7 +63,7 @@ func TestApplyPanics(t *testing.T) {
 func TestNames(t *testing.T) {
 	if len(outcomeNames) != int(lastOutcome)+1 || len(causeNames) != int(lastCause)+1 ||
 		len(stateNames) != int(Cancelled)+1 || len(eventNames) != int(TaskUpdated)+1 ||
-		len(holdReasonNames) != int(HeldByKeyRate)+1 || len(trimReasonNames) != int(TrimDeleted)+1 {
+		len(holdReasonNames) != int(lastHoldReason)+1 || len(trimReasonNames) != int(TrimDeleted)+1 {
 		t.Error("a number without a name, or a name without a number")
 	}
 	if s := State(99).String() + Outcome(99).String() + Cause(99).String() + EventKind(99).String(); s != strings.Repeat("unknown", 4) {

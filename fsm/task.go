@@ -291,7 +291,7 @@ func (t *Task) due() int64 {
 	switch t.State {
 	case Scheduled:
 		if s := t.Steps(); s.Parked {
-			return earliest(s.due(), t.expiry())
+			return earliest(earliest(s.due(), t.Extras.Deferral.GetUntil()), t.expiry())
 		}
 		if at := t.expiry(); at != 0 && at < t.EligibleAt || t.waiting() {
 			return at

@@ -48,13 +48,30 @@ func (e *admission) admits(spec *fsmpb.TaskSpec) (o Outcome, holder uint64) {
 		}
 		e.note(spec)
 	}
-	return e.outcome(spec, queueLength{1, e.size(spec)}), 0
+	if o = e.outcome(spec, queueLength{1, e.m.sizeOf(spec)}); o != Accepted {
+		return o, 0
+	}
+	return e.m.callbackOutcome(spec.GetOnSuccess()), 0
+}
+
+// callbackOutcome checks the queues of callbacks when these are declared. Later a callback is part of a
+// completion, which nothing may reject, so this is where a full queue slows down those who feed it.
+func (m *Machine) callbackOutcome(lists ...[]*fsmpb.TaskSpec) Outcome {
+	for _, specs := range lists {
+		for _, spec := range specs {
+			q := m.queueStates[queueName(spec.GetQueue())]
+			if q != nil && m.atLevel(feature.Admission) && !q.fitsLength(queueLength{1, m.sizeOf(spec)}) {
+				return CallbackQueueFull
+			}
+		}
+	}
+	return Accepted
 }
 
 // admitsAgain checks a task whose unique key is taken by an earlier one of these or, if that is nil,
 // by a task of the table.
 func (e *admission) admitsAgain(spec, earlier *fsmpb.TaskSpec, holder uint64) (Outcome, uint64) {
-	queue, frees := earlier.GetQueue(), queueLength{1, e.size(earlier)}
+	queue, frees := earlier.GetQueue(), queueLength{1, e.m.sizeOf(earlier)}
 	if earlier == nil {
 		t := e.m.replacedBy(spec)
 		if t == nil {
@@ -75,12 +92,12 @@ func (e *admission) admitsAgain(spec, earlier *fsmpb.TaskSpec, holder uint64) (O
 		return UniqueKeyTaken, holder
 	}
 	e.note(spec)
-	return e.outcome(spec, queueLength{1, e.size(spec)}.minus(frees)), 0
+	return e.outcome(spec, queueLength{1, e.m.sizeOf(spec)}.minus(frees)), 0
 }
 
-// size is what a task counts towards its queue's max_bytes.
-func (e *admission) size(spec *fsmpb.TaskSpec) int64 {
-	return int64(len(spec.GetPayload())) + e.m.followUpBytes(spec)
+// sizeOf is what a task counts towards its queue's max_bytes.
+func (m *Machine) sizeOf(spec *fsmpb.TaskSpec) int64 {
+	return int64(len(spec.GetPayload())) + m.followUpBytes(spec)
 }
 
 // note keeps what the task of a unique key becomes.
@@ -117,8 +134,36 @@ func (q *queueState) hasLengthLimit() bool {
 }
 
 // fitsLength reports whether the queue has room for more, by its limits of length.
-func (q *queueState) fitsLength(more queueLength) bool {
-	s, all := q.rec.settings, queueLength{q.unfinished(), q.liveBytes}.minus(q.targets).plus(more)
+func (q *queueState) fitsLength(more queueLength) bool { return q.allows(q.lengthFrom(0).plus(more)) }
+
+// lengthFrom returns the length of the queue as a task of some depth sees it: only tasks that are at least as
+// deep count. Callers wait for their children, so a queue that is full of callers must still admit children.
+func (q *queueState) lengthFrom(depth uint32) (n queueLength) {
+	if depth == 0 {
+		return queueLength{q.unfinished(), q.liveBytes}.minus(q.targets)
+	}
+	for _, one := range q.called[min(int(depth)-1, len(q.called)):] {
+		n = n.plus(one)
+	}
+	return n
+}
+
+// countCalled adds a task to queueState.called, or removes it.
+func (q *queueState) countCalled(t *Task, sign int64) {
+	if !t.called() || !t.unfinished() {
+		return
+	}
+	i := int(t.depth()) - 1
+	q.called = append(q.called, make([]queueLength, max(i+1-len(q.called), 0))...)
+	q.called[i] = q.called[i].plus(queueLength{sign, sign * (int64(len(t.Payload)) + t.extraBytes())})
+	for n := len(q.called); n > 0 && q.called[n-1].tasks == 0; n-- {
+		q.called = q.called[:n-1]
+	}
+}
+
+// allows reports whether a length is within the queue's limits.
+func (q *queueState) allows(all queueLength) bool {
+	s := q.rec.settings
 	return (s.MaxTasks == nil || uint64(all.tasks) <= *s.MaxTasks) && (s.MaxBytes == nil || uint64(all.bytes) <= *s.MaxBytes)
 }
 

@@ -9,8 +9,7 @@ import (
 )
 
 // A called task lives with its caller. It is cancelled when the caller finishes, and from level 4 on
-// a retry of the caller resumes it with its steps (S25). A called task beyond the limit of its group
-// is held: it is Waiting, without parents, until an earlier one of the group has ended.
+// a retry of the caller resumes it with its steps (S25). Both happen in task_cascade.go.
 
 const (
 	// copiedBytes is the size of a task's steps up to which they take the results of called tasks.
@@ -21,28 +20,21 @@ const (
 	maxLabels = 16
 )
 
-// callWork is what a change of one task means for another one. It is done after the command, in
-// order, so that no transition begins inside another.
-type callWork struct {
-	what callAction
-	task uint64
-}
-
-type callAction uint8
-
-const (
-	cancelCalled  callAction = iota // its caller no longer waits for it
-	releaseCalled                   // there is room for it in its group
-	resumeCalls                     // it is a caller whose called tasks are to go on
-)
-
 // called reports whether a workflow has called t, from level 4 on.
 func (t *Task) called() bool { return t.Extras != nil && t.Extras.Called }
+
+// depth is how many callers t has, one above the other. A child from before level 5 counts as 1.
+func (t *Task) depth() uint32 {
+	if !t.called() {
+		return 0
+	}
+	return max(t.Extras.Depth, 1)
+}
 
 // submitCalls creates the tasks of the new waits of a caller.
 func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, from []*fsmpb.Park) {
 	var held map[uint64]bool
-	if slices.ContainsFunc(waits, func(w *Wait) bool { return w.Limit > 0 }) {
+	if !m.atLevel(feature.Cascades) && slices.ContainsFunc(waits, func(w *Wait) bool { return w.Limit > 0 }) {
 		held = caller.Steps().heldCalls()
 	}
 	for i, w := range waits {
@@ -58,6 +50,10 @@ func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, from [
 			if !from[i].GetNoInherit() {
 				inherit(spec, caller)
 			}
+		}
+		if m.atLevel(feature.Cascades) {
+			o.depth, o.fanOut = caller.depth()+1, fanOutOf(w.Group, w.Limit)
+			o.held, o.nested = m.fanOutIsFull(caller.ID, o.fanOut), m.lendsTurn(caller, queueName(spec.GetQueue()), spec.GetConcurrencyKey())
 		}
 		m.enter(w.Task, spec, o)
 	}
@@ -101,35 +97,6 @@ func shareLimits(open, added []*Wait) {
 	}
 }
 
-// heldCalls returns the called tasks that are beyond the limits of their groups.
-func (s *Steps) heldCalls() map[uint64]bool {
-	held, before := make(map[uint64]bool), make(map[string]uint32)
-	for _, w := range s.Calls {
-		if w.Limit > 0 && before[w.Group] >= w.Limit {
-			held[w.Task] = true
-		}
-		before[w.Group]++
-	}
-	return held
-}
-
-// releaseNext releases the task that takes the place of a call that was just closed.
-func (m *Machine) releaseNext(s *Steps, closed *Wait) {
-	if closed.Limit == 0 {
-		return
-	}
-	n := uint32(0)
-	for _, w := range s.Calls {
-		if w.Group != closed.Group {
-			continue
-		}
-		if n++; n == closed.Limit {
-			m.callWork = append(m.callWork, callWork{releaseCalled, w.Task})
-			return
-		}
-	}
-}
-
 // callOf returns the open call of a task, nil if there is none.
 func (s *Steps) callOf(id uint64) *Wait {
 	if i, ok := slices.BinarySearchFunc(s.Calls, id, func(w *Wait, id uint64) int { return cmp.Compare(w.Task, id) }); ok {
@@ -138,21 +105,38 @@ func (s *Steps) callOf(id uint64) *Wait {
 	return nil
 }
 
-// answerCall tells its caller how a task has ended, if one waits for it.
-func (m *Machine) answerCall(called *Task) {
-	caller, ok := m.tasks.Get(called.Extras.Follows)
-	if !ok || !caller.unfinished() {
-		return
+// openCall returns a caller and its call of a task, or nil for both if it does not wait for that task.
+func (m *Machine) openCall(caller, called uint64) (*Task, *Wait) {
+	if !m.hasFinished(caller) {
+		if t, ok := m.tasks.Get(caller); ok {
+			if w := t.Steps().callOf(called); w != nil {
+				return t, w
+			}
+		}
 	}
-	switch w := caller.Steps().callOf(called.ID); {
+	return nil, nil
+}
+
+// answerCall tells its caller how a task has ended, if one waits for it. A caller that was retried does not learn
+// of a cancellation that it is about to undo.
+func (m *Machine) answerCall(called *Task) {
+	resumer, _ := m.visits.Get(called.ID)
+	switch caller, w := m.openCall(called.Extras.Follows, called.ID); {
 	case w == nil:
+	case m.atLevel(feature.Cascades) && (w.Resume || called.State == Cancelled && (caller.Attempts == 0 || resumer != 0)):
+		m.planVisit(called.ID, caller.ID)
 	case w.Resume:
 		m.callWork = append(m.callWork, callWork{resumeCalls, caller.ID})
 	default:
-		t, s := m.editForArrival(caller)
-		m.endCall(s, w, called)
-		m.storeArrivals(caller, t)
+		m.deliverEnd(caller, w, called)
 	}
+}
+
+// deliverEnd is endCall for a stored caller.
+func (m *Machine) deliverEnd(caller *Task, w *Wait, called *Task) {
+	t, s := m.editForArrival(caller)
+	m.endCall(s, w, called)
+	m.storeArrivals(caller, t)
 }
 
 // endCall records the end of a called task, which is nil if its record is gone.
@@ -179,65 +163,3 @@ func (m *Machine) endCall(s *Steps, w *Wait, called *Task) {
 
 // ErrorTooLarge is the error of a call whose result is not in its step.
 const ErrorTooLarge = "its result is too large for the steps of one task"
-
-// abandon has the tasks of these calls cancelled.
-func (m *Machine) abandon(calls []*Wait) {
-	for _, w := range calls {
-		m.callWork = append(m.callWork, callWork{cancelCalled, w.Task})
-	}
-}
-
-// settleCalls does the work that the last changes have left for callers and called tasks.
-func (m *Machine) settleCalls() {
-	for i := 0; i < len(m.callWork); i++ { // it grows meanwhile
-		work := m.callWork[i]
-		t, ok := m.tasks.Get(work.task)
-		switch {
-		case !ok || t.State.Terminal() || t.cancelling():
-		case work.what == cancelCalled:
-			m.cancelTask(m.queueStates[t.Queue], t, ReasonCaller)
-		case work.what == resumeCalls:
-			m.resumeCalls(t)
-		case t.waiting():
-			m.parentsEnded(m.queueStates[t.Queue], t)
-		}
-	}
-	m.callWork = nil
-}
-
-// resumeCalls brings the open calls of a retried task up to date: it gets the results of tasks that
-// have succeeded meanwhile, and those that are Dead or Cancelled are retried.
-func (m *Machine) resumeCalls(old *Task) {
-	t, s := m.editForArrival(old)
-	var again []uint64
-	s.Calls = slices.Clone(s.Calls)
-	var ended []*Wait
-	for i, w := range s.Calls {
-		called, _ := m.tasks.Get(w.Task)
-		stopping := called != nil && called.cancelling()
-		if stopping != w.Resume {
-			changed := *w
-			changed.Resume = stopping
-			s.openHash += changed.hash() - w.hash()
-			w, s.Calls[i] = &changed, &changed
-		}
-		switch {
-		case called != nil && called.unfinished():
-		case called == nil || called.State == Succeeded || m.retryOutcome(called) == Forgotten:
-			ended = append(ended, w)
-		default:
-			again = append(again, w.Task)
-		}
-	}
-	for _, w := range ended {
-		called, _ := m.tasks.Get(w.Task)
-		m.endCall(s, w, called)
-	}
-	held := s.heldCalls()
-	m.storeArrivals(old, t)
-	for _, id := range again {
-		if called, ok := m.tasks.Get(id); ok && called.State.Terminal() {
-			m.retryTask(m.queueStates[called.Queue], called, retrying{held: held[id]})
-		}
-	}
-}

@@ -211,11 +211,7 @@ func (m *Machine) continueDeadRetries() {
 			}
 			next.DoneAt, next.DoneId = it.at, it.id
 			t, _ := m.tasks.Get(it.id)
-			if m.retryOutcome(t) == Accepted && !m.isAbandoned(t) && m.unsuccessfulParent(t) == 0 || mutated("W3") {
-				m.retryTask(m.queueStates[t.Queue], t, retrying{})
-				if r.What.GetDependents() {
-					m.retryDependents(it.id)
-				}
+			if m.retryOne(t, retrying{dependents: r.What.GetDependents()}) == Accepted {
 				if t, _ := m.tasks.Get(it.id); t != nil && t.State == Dead && t.FinishedAt <= r.Until {
 					i, _ := slices.BinarySearch(next.Again, it.id)
 					next.Again = slices.Insert(slices.Clip(next.Again), i, it.id)

@@ -62,7 +62,7 @@ func (f *DeadForecast) admit(q *queueState, t *Task) bool {
 	if q.hasLengthLimit() {
 		added := f.added[t.Queue]
 		added.tasks++
-		added.bytes += int64(len(t.Payload))
+		added.bytes += q.m.reentrySize(t)
 		if !q.fitsLength(added) {
 			return false
 		}

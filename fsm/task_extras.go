@@ -55,12 +55,15 @@ type TaskExtras struct {
 	FollowUpBytes int32  // of the payloads of OnSuccess and OnDead when it was submitted
 	Called        bool   // Follows is its caller
 	ReadsInputs   bool   // retention keeps its inputs for it
-	Nested        bool   // its caller has the same queue and concurrency key: it runs in the caller's turn
+	Nested        bool   // it runs in the turn of a caller with the same queue and concurrency key
 	ReplacedBy    uint64 // the newer task of its unique key; 0: there is none
 	GPUs          GPUs   // of its latest attempt
 
 	// From level 5 on.
-	Revision uint32 // how often a retry has changed its payload
+	Revision uint32                // how often a retry has changed its payload
+	Depth    uint32                // how many callers it has, one above the other
+	FanOut   *FanOut               // nil: it is in no group of calls with a limit
+	Deferral *fsmpb.DeferralRecord // see task_deferral.go
 }
 
 // KeyAtMost reports that a task with these extras, which may be nil, has none but a concurrency key.
@@ -137,6 +140,8 @@ type origin struct {
 	followsBatch *batchRecord
 	called, held bool // follows is its caller; it waits for its turn
 	nested       bool // TaskExtras.Nested
+	depth        uint32
+	fanOut       *FanOut
 	schedule     string
 	fireTime     int64
 	maker        uint64      // Options.Maker
@@ -166,6 +171,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *
 		Require: labelsOf(spec.GetRequire()), Needs: amountsOf(spec.GetNeeds()), ConcurrencyKey: spec.GetConcurrencyKey(),
 		UniqueKey: spec.GetUniqueKey(), UntilStart: spec.GetUniqueKey() != "" && spec.GetUniqueUntilStart(),
 		Batch: from.batch, Follows: from.follows, Called: from.called, Nested: from.nested, Waiting: from.held,
+		Depth: from.depth, FanOut: from.fanOut,
 		Schedule: from.schedule, FireTime: from.fireTime,
 		OnSuccess: spec.GetOnSuccess(), OnDead: spec.GetOnDead(),
 		Broadcast: broadcastOf(spec.GetBroadcast()),
@@ -200,7 +206,10 @@ func (x *TaskExtras) record() *fsmpb.TaskRecord {
 		OnSuccess: x.OnSuccess, OnDead: x.OnDead, Needs: recordOfAmounts(x.Needs), Gpus: uint64(x.GPUs),
 		TimeLimit: x.TimeLimit, TimeLimitAt: x.TimeLimitAt, BatchFirst: x.BatchFirst, BatchTotal: x.BatchTotal,
 		FollowUpBytes: x.FollowUpBytes, Called: x.Called, ReadsInputs: x.ReadsInputs, Nested: x.Nested, ReplacedBy: x.ReplacedBy,
-		Revision: x.Revision,
+		Revision: x.Revision, Depth: x.Depth, Deferral: x.Deferral,
+	}
+	if f := x.FanOut; f != nil {
+		r.FanOut, r.FanOutLimit = f.Group, f.Limit
 	}
 	for _, label := range x.Require {
 		r.Require = append(r.Require, &fsmpb.Label{Key: label.Key, Value: label.Value})
@@ -237,7 +246,7 @@ func (x *TaskExtras) record() *fsmpb.TaskRecord {
 
 // extrasOf is extrasIn for a task of the queue: nil if it has none.
 func (q *queueState) extrasOf(r *fsmpb.TaskRecord) *TaskExtras {
-	if r.Batch|r.Follows|r.FollowsBatch == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil && r.TimeLimit == 0 && r.FollowUpBytes == 0 && r.Revision == 0 && !hasSteps(r) &&
+	if r.Batch|r.Follows|r.FollowsBatch == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil && r.TimeLimit == 0 && r.FollowUpBytes == 0 && r.Revision == 0 && r.Deferral == nil && !hasSteps(r) &&
 		len(r.Require)+len(r.Needs)+len(r.Labels)+len(r.After)+len(r.OnSuccess)+len(r.OnDead)+len(r.Superseded)+len(r.Traceparent) == 0 {
 		if x, ok := q.m.keyExtras.of(r.ConcurrencyKey); ok {
 			return x
@@ -259,7 +268,7 @@ func extrasIn(r *fsmpb.TaskRecord) *TaskExtras {
 		Trace: traceOf(r.Traceparent, r.Tracestate), Steps: stepsOf(r),
 		TimeLimit: r.TimeLimit, TimeLimitAt: r.TimeLimitAt, BatchFirst: r.BatchFirst, BatchTotal: r.BatchTotal,
 		FollowUpBytes: r.FollowUpBytes, Called: r.Called, ReadsInputs: r.ReadsInputs, Nested: r.Nested, ReplacedBy: r.ReplacedBy,
-		Revision: r.Revision,
+		Revision: r.Revision, Depth: r.Depth, FanOut: fanOutOf(r.FanOut, r.FanOutLimit), Deferral: r.Deferral,
 	}
 	for i, id := range r.After {
 		p := Parent{id, 1}

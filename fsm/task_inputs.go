@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -56,48 +57,56 @@ func (m *Machine) pinOf(t *Task) pin {
 	if len(m.pinnedTasks) > 0 {
 		p = m.pinnedTasks[t.ID].strongest()
 	}
-	if len(m.pinnedBatches) > 0 && !t.Extras.KeyAtMost() {
-		p = max(p, m.pinnedBatches[t.Extras.Batch].strongest())
+	if !t.Extras.KeyAtMost() && t.Extras.Batch != 0 {
+		p = max(p, pin(m.listedBy(t.Extras.Batch, "", t.ID, int64(m.pinnedBatches[t.Extras.Batch].strongest()))))
 	}
 	return p
 }
 
-// repin replaces one pin on the tasks from first on, which counts has under a key, and moves their
-// records to their new places in the lists.
-func (m *Machine) repin(counts map[uint64]pins, key, first, n uint64, was, is pin) {
-	if was == is {
-		return
-	}
-	before := counts[key]
-	after := before
-	after[was]--
-	after[is]++
-	after[noPin] = 0
-	set := func(p pins) {
-		if counts[key] = p; p == (pins{}) {
-			delete(counts, key)
-		}
-	}
-	if before.strongest() != after.strongest() {
-		for id := first; id < first+n; id++ {
-			if t, ok := m.tasks.Get(id); ok && t.State.Terminal() && t.target() == nil {
-				set(before)
-				q, from := m.queueStates[t.Queue], m.classOf(t)
-				m.unkeep(q, from, t)
-				set(after)
-				m.rekeep(q, t, from, m.classOf(t))
-			}
-		}
-	}
-	set(after)
+// replace returns p with another pin in place of one.
+func (p pins) replace(was, is pin) pins {
+	p[was]--
+	p[is]++
+	p[noPin] = 0
+	return p
 }
 
-func (m *Machine) repinTask(id uint64, was, is pin) { m.repin(m.pinnedTasks, id, id, 1, was, is) }
+func setPins(counts map[uint64]pins, key uint64, p pins) {
+	if counts[key] = p; p == (pins{}) {
+		delete(counts, key)
+	}
+}
+
+// repinTask replaces one pin on a task.
+func (m *Machine) repinTask(id uint64, was, is pin) {
+	before := m.pinnedTasks[id]
+	after := before.replace(was, is)
+	set := func() { setPins(m.pinnedTasks, id, after) }
+	if before.strongest() != after.strongest() && m.hasFinished(id) {
+		m.relistRecord(id, set)
+	} else if was != is {
+		set()
+	}
+}
+
+// repinTasksOf replaces one pin on the n tasks of a batch.
+func (m *Machine) repinTasksOf(batch, first, n uint64, was, is pin) {
+	if was == is || n == 0 {
+		return
+	}
+	before := m.pinnedBatches[batch]
+	setPins(m.pinnedBatches, batch, before.replace(was, is))
+	m.relist(&fsmpb.Relisting{Batch: batch, First: first, Last: first + n - 1, New: int64(before.strongest())})
+}
 
 // indexPins updates the pins of a task, from old to t; either may be absent.
 func (m *Machine) indexPins(old, t *Task) {
 	was, is := old.pin(), t.pin()
-	if x := cmp.Or(t.Extras, old.Extras); x.ReadsInputs && was != is && !mutated("S26") {
+	x := cmp.Or(t.Extras, old.Extras)
+	if was != is {
+		m.spend((len(x.After) + old.Steps().Len()) / partsPerTransition)
+	}
+	if x.ReadsInputs && was != is && !mutated("S26") {
 		for _, p := range x.After {
 			m.repinTask(p.Task, was, is)
 		}
@@ -105,7 +114,7 @@ func (m *Machine) indexPins(old, t *Task) {
 			m.repinTask(x.Follows, was, is)
 		}
 		if x.FollowsBatch != 0 {
-			m.repin(m.pinnedBatches, x.FollowsBatch, x.BatchFirst, uint64(x.BatchTotal), was, is)
+			m.repinTasksOf(x.FollowsBatch, x.BatchFirst, uint64(x.BatchTotal), was, is)
 		}
 	}
 	a, b := old.Steps(), t.Steps()
@@ -163,7 +172,7 @@ func (r *batchRecord) needs() pin {
 
 // repinBatch replaces a batch's own pin on its tasks.
 func (m *Machine) repinBatch(b *batchState, is pin) {
-	m.repin(m.pinnedBatches, b.rec.id, b.rec.first, b.rec.created, b.pin, is)
+	m.repinTasksOf(b.rec.id, b.rec.first, b.rec.total, b.pin, is)
 	b.pin = is
 }
 

@@ -7,59 +7,98 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// retry starts the next generation of Dead and Cancelled tasks. Like a submit, it is refused if
-// the queue is full or the unique key is taken. From level 2 on a task waits again for those of its
-// parents that have not ended, and the command may include the dependents that the task's failure
-// had cancelled.
+// retrying is how a task is retried.
+type retrying struct {
+	atOnce     bool          // not after its parents
+	held       bool          // at level 4: it is a called task beyond the limit of its group
+	from       string        // the step that is done again; "": none
+	dependents bool          // with the tasks that its failure has cancelled
+	change     *fsmpb.Change // nil: none
+	mover      uint64        // the token that has asked for the change
+}
+
+// retry starts the next generation of Dead and Cancelled tasks.
 func (m *Machine) retry(c *fsmpb.Retry) Result {
 	r := Result{Outcome: Accepted, Outcomes: make([]Outcome, len(c.GetTasks()))}
-	how := retrying{atOnce: c.GetAtOnce()}
+	how := retrying{atOnce: c.GetAtOnce(), dependents: c.GetDependents(), change: c.GetChange(), mover: m.maker()}
 	if m.atLevel(feature.Workflows) {
 		how.from = c.GetFromStep()
 	}
 	for i, id := range c.GetTasks() {
 		t, o := m.find(id)
-		switch {
-		case t == nil:
-			r.Outcomes[i] = o
-			continue
-		case t.State != Dead && t.State != Cancelled:
-			r.Outcomes[i] = NotTerminal
-			continue
-		case how.from != "" && !t.Steps().Has(how.from):
-			r.Outcomes[i] = NoStep
-			continue
-		case !c.GetAtOnce() && m.isAbandoned(t):
-			r.Outcomes[i] = Abandoned
-			continue
+		if t != nil {
+			o = m.retryOne(t, how)
 		}
-		if parent := m.unsuccessfulParent(t); parent != 0 && !c.GetAtOnce() {
-			r.Outcomes[i] = ParentFailed
+		if r.Outcomes[i] = o; o == ParentFailed {
 			r.IDs = slices.Grow(r.IDs, len(c.GetTasks()))[:len(c.GetTasks())]
-			r.IDs[i] = parent
-			continue
+			r.IDs[i] = m.unsuccessfulParent(t)
 		}
-		r.Outcomes[i] = m.retryWith(t, how, c.GetChange(), c.GetDependents())
 	}
 	m.continueDependentRetries()
 	return r
 }
 
-// retryWith retries a Dead or Cancelled task if it can be, and changes it unless c is nil.
-func (m *Machine) retryWith(t *Task, how retrying, c *fsmpb.Change, dependents bool) Outcome {
-	if o := m.retryOutcomeWith(t, c); o != Accepted {
+// retryOne retries a task if it can be retried. It is the path of every retry that a caller asks for: by
+// id, by filter, of dead letters and of dependents.
+func (m *Machine) retryOne(t *Task, how retrying) Outcome {
+	switch {
+	case t.State != Dead && t.State != Cancelled:
+		return NotTerminal
+	case how.from != "" && !t.Steps().Has(how.from):
+		return NoStep
+	case !how.atOnce && m.isAbandoned(t):
+		return Abandoned
+	case !how.atOnce && m.unsuccessfulParent(t) != 0:
+		return ParentFailed
+	}
+	if o := m.retryOutcomeWith(t, how); o != Accepted && !(mutated("W3") && o == UniqueKeyTaken) {
 		return o
 	}
 	how.atOnce = how.atOnce && !m.followsOlderVersion(t)
 	m.retryTask(m.queueStates[t.Queue], t, how)
-	if c != nil {
+	if how.change != nil {
 		retried, _ := m.tasks.Get(t.ID)
-		m.change(retried, c)
+		m.change(retried, how.change)
 	}
-	if dependents {
+	if how.dependents {
 		m.retryDependents(t.ID)
 	}
 	return Accepted
+}
+
+// retryOutcome checks whether a Dead or Cancelled task can be retried. For a target, its broadcast
+// is checked if it has ended without success, since it opens again with it. While a broadcast is
+// being cancelled, its targets cannot be retried; once retention has begun to remove them, neither
+// can the broadcast.
+func (m *Machine) retryOutcome(t *Task) Outcome { return m.retryOutcomeWith(t, retrying{}) }
+
+// retryOutcomeWith is retryOutcome for a retry that may also change the task.
+func (m *Machine) retryOutcomeWith(t *Task, how retrying) Outcome {
+	switch {
+	case t.outdated() && !mutated("S28"):
+		return Outdated
+	case how.change != nil && !t.allows(how.change):
+		return NotChangeable
+	}
+	target := t.target() != nil
+	if target {
+		t = m.broadcastOfTarget(t)
+	}
+	if t.broadcast() != nil && m.targetsTrimmed(t) {
+		return Forgotten
+	}
+	if target {
+		switch t.State {
+		case Stopping:
+			return NotTerminal
+		case Running, Succeeded:
+			return Accepted
+		}
+	}
+	if !m.uniqueKeyFree(t) {
+		return UniqueKeyTaken
+	}
+	return m.reentryOutcome(t, how.change, how.mover)
 }
 
 // cancelledWithParent reports whether t never started since a parent did not succeed.
@@ -139,9 +178,6 @@ func (m *Machine) continueDependentRetries() {
 		m.budget--
 		m.retriedParents.Set(parent, id)
 		t, _ := m.tasks.Get(id)
-		if m.unsuccessfulParent(t) == 0 && m.retryOutcome(t) == Accepted {
-			m.retryTask(m.queueStates[t.Queue], t, retrying{})
-			m.retryDependents(id)
-		}
+		m.retryOne(t, retrying{dependents: true})
 	}
 }

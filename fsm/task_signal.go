@@ -14,10 +14,7 @@ import (
 // signal records what somebody sends to a task, whether it waits for that already or not. Before
 // level 4 a task takes one signal of a name.
 func (m *Machine) signal(c *fsmpb.Signal) Result {
-	id := c.GetTask()
-	if c.GetUniqueKey() != "" && m.atLevel(feature.Workflows) {
-		id = m.TaskOfUniqueKey(c.GetUniqueKey())
-	}
+	id := m.signalled(c, m.callerSignals)
 	t, o := m.find(id)
 	switch {
 	case t == nil:
@@ -39,10 +36,72 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	return Result{Outcome: o, IDs: []uint64{id}}
 }
 
+// recipientOf returns the task that a signal by unique key is for. That is the key's holder, unless an older
+// version waits for this signal: the holder cannot start before that version has finished. A repeated signal
+// finds the version that has received it.
+func (m *Machine) recipientOf(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
+	key := c.GetUniqueKey()
+	holder, _ := m.Task(m.TaskOfUniqueKey(key))
+	var older []uint64
+	if holder != nil {
+		for _, p := range holder.Extras.After {
+			older = append(older, p.Task)
+		}
+	}
+	for id := range m.olderVersions[key].from(0) {
+		if !m.hasFinished(id) {
+			older = append(older, id)
+		}
+	}
+	slices.Sort(older)
+	waiting := uint64(0)
+	for _, id := range older {
+		switch t := m.tasks.Head(id); {
+		case t == nil || !t.outdated() || t.Extras.UniqueKey != key || !permitted(t):
+		case t.Steps().hasSignal(c.GetName(), c.GetRequestId()):
+			return id
+		case waiting == 0 && m.waitsForSignal(t, c.GetName()):
+			waiting = id
+		}
+	}
+	if holder != nil && (waiting == 0 || holder.Steps().hasSignal(c.GetName(), c.GetRequestId())) {
+		return holder.ID
+	}
+	return waiting
+}
+
+// signalled returns the id of the task that a signal is for; 0: its unique key has none.
+func (m *Machine) signalled(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
+	switch {
+	case c.GetUniqueKey() == "" || !m.atLevel(feature.Workflows):
+		return c.GetTask()
+	case !m.atLevel(feature.VersionSignals) || mutated("W7"):
+		return m.TaskOfUniqueKey(c.GetUniqueKey())
+	}
+	return m.recipientOf(c, permitted)
+}
+
+// IsAwaited reports whether the task of a signal waits for it.
+func (m *Machine) IsAwaited(c *fsmpb.Signal) bool {
+	t := m.tasks.Head(m.signalled(c, func(*Task) bool { return true }))
+	return t != nil && m.waitsForSignal(t, c.GetName())
+}
+
+func (m *Machine) waitsForSignal(t *Task, name string) bool {
+	return !t.cancelling() && slices.ContainsFunc(t.Steps().Waits, func(w *Wait) bool {
+		return w.Kind == StepSignal && w.Name == name && (w.Until == 0 || w.Until > m.now)
+	})
+}
+
 // callerSignals reports whether the caller may signal a task. Before level 4 only the edge checks that.
 func (m *Machine) callerSignals(t *Task) bool {
 	return !m.atLevel(feature.Workflows) || m.callerMay(rights.Signal, t.Queue) ||
-		m.callerOperates(t) && !m.queueStates[t.Queue].rec.settings.GetRequireSignalRole()
+		m.callerOperates(t) && !m.requiresSignalRole(t.Queue)
+}
+
+func (m *Machine) requiresSignalRole(queue string) bool {
+	q := m.queueStates[queue]
+	return q != nil && q.rec.settings.GetRequireSignalRole()
 }
 
 // hasSignal reports whether a signal was sent with this request id.

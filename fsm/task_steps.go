@@ -200,7 +200,7 @@ func (m *Machine) endSteps(t *Task) {
 			done[i].Result, done[i].ContentType = nil, ""
 		}
 		t.rewrite(done, nil)
-	case len(s.Waits)+len(s.Calls) == 0:
+	case len(s.Waits)+len(s.Calls) == 0 && !s.Parked:
 	case m.atLevel(feature.Workflows):
 		t.rewrite(s.Done, s.Calls)
 	default:
@@ -210,7 +210,15 @@ func (m *Machine) endSteps(t *Task) {
 
 // liveExtraBytes is what t counts towards its queue's max_bytes beside its payload.
 func (t *Task) liveExtraBytes() int64 {
-	if !t.unfinished() || t.Extras == nil {
+	if !t.unfinished() {
+		return 0
+	}
+	return t.extraBytes()
+}
+
+// extraBytes is liveExtraBytes in any state.
+func (t *Task) extraBytes() int64 {
+	if t.Extras == nil {
 		return 0
 	}
 	return int64(t.Steps().bytes) + int64(t.Extras.FollowUpBytes)
@@ -225,10 +233,10 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 	outcomes := make([]Outcome, len(c.GetItems()))
 	for i, it := range c.GetItems() {
 		t, o := m.checkFence(attemptReport{worker: c.GetWorker(), boot: c.GetBoot(), task: it.GetTask(), fence: it.GetFence()})
-		starts := len(it.GetStart()) > 0 && m.atLevel(feature.Workflows)
+		starts := (len(it.GetStart()) > 0 || it.GetDeferral() != nil) && m.atLevel(feature.Workflows)
 		switch {
 		case o == Accepted && starts:
-			o = m.startWaitsBeside(t, it.GetStart())
+			o = m.startWaitsBeside(t, it)
 		case o == Accepted:
 			o = m.recordStep(t, it)
 		case o == Conflict: // the attempt has ended by a report

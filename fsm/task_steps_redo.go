@@ -29,7 +29,7 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 	if from != "" {
 		t.rewrite(s.Before(from)).Round++
 	}
-	if s = t.rewrite(m.withoutFailures(t.Steps())); len(s.Calls) > 0 {
+	if s = t.rewrite(m.withoutFailures(t.Steps())); len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
 		m.callWork = append(m.callWork, callWork{resumeCalls, t.ID})
 	}
 	t.classSteps(q)

@@ -57,6 +57,7 @@ func TestCallsOfLevel2GoOn(t *testing.T) {
 	w.succeed(parked+1, "paid")
 	w.is(parked, Ready)
 	w.do(retryCmd(dead))
+	w.attempt(dead)
 	w.has(dead, "pay?")
 	w.has(dead+1, "charge")
 	w.succeed(dead+1, "paid")

@@ -23,15 +23,15 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if r.Outcome != Accepted {
 		return r
 	}
-	m.createAll(specs, order, &r)
+	m.createAll(specs, order, &r, firstSet(c.Maker, nil, m.maker()))
 	return r
 }
 
 // createAll adds the tasks, in order or as given, and returns their ids in r. Of several tasks
 // with the same unique key only the first is created, even if it is a broadcast that ends at once:
 // checkSubmit has counted one. Later ones may replace it.
-func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result) {
-	from := &origin{items: r.IDs, maker: m.maker()}
+func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, maker uint64) {
+	from := &origin{items: r.IDs, maker: maker}
 	var entered map[string]uint64 // unique key → task
 	for n := range specs {
 		i := n
@@ -95,8 +95,8 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	if r.Outcome == Accepted {
 		r.Outcome = m.checkSubmit(specs, nil, &r, &admission{m: m, refuseTakenKeys: true})
 	}
-	if r.Outcome == Accepted && !m.roomForBatch() {
-		r.Outcome = BatchesFull
+	if r.Outcome == Accepted {
+		r.Outcome = m.admitBatch(c.Batch)
 	}
 	if len(specs) == 0 && m.atLevel(feature.EmptyBatches) && !m.hasRoomForFollowUps(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()) {
 		r.Outcome = QueuesFull

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -50,6 +51,7 @@ type sweepRecord struct {
 	action     SweepAction
 	change     *fsmpb.Change // nil: none
 	dependents bool
+	mover      uint64 // the token that has asked for the change
 
 	reason                    string
 	startedAt, finishedAt     int64
@@ -73,6 +75,9 @@ func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 		epoch: m.epoch, id: m.lastSweep, what: c.GetWhat(), reason: Clip(c.GetReason(), MaxError),
 		startedAt: m.now, matched: uint64(left.len()), left: left,
 		action: SweepAction(c.GetAction()), change: c.GetChange(), dependents: c.GetDependents(),
+	}
+	if rec.change != nil && m.atLevel(feature.TrustedMoves) {
+		rec.mover = m.maker()
 	}
 	if rec.reason == "" && rec.action == SweepCancel {
 		rec.reason = ReasonCancelled
@@ -129,10 +134,9 @@ func (m *Machine) continueSweeps() {
 // changeOne updates or retries one task of a sweep, and reports whether it could.
 func (m *Machine) changeOne(rec *sweepRecord, t *Task) bool {
 	if rec.action == SweepUpdate {
-		return !m.overtakesByMove(t, rec.change) && m.updateTask(t, rec.change) == Accepted
+		return !m.overtakesByMove(t, rec.change) && m.updateTask(t, rec.change, rec.mover) == Accepted
 	}
-	return (t.State == Dead || t.State == Cancelled) && !m.isAbandoned(t) && m.unsuccessfulParent(t) == 0 &&
-		m.retryWith(t, retrying{}, rec.change, rec.dependents) == Accepted
+	return m.retryOne(t, retrying{dependents: rec.dependents, change: rec.change, mover: rec.mover}) == Accepted
 }
 
 // sweepOne cancels one task of a sweep, unless it has ended or is gone.
@@ -222,7 +226,7 @@ func recordOfSweep(r *sweepRecord) *fsmpb.SweepRecord {
 	return &fsmpb.SweepRecord{
 		Id: r.id, What: r.what, Reason: r.reason, StartedAt: r.startedAt, FinishedAt: r.finishedAt,
 		Matched: r.matched, Cancelled: r.cancelled, Ended: r.ended, Left: r.left.runs(),
-		Action: uint32(r.action), Change: r.change, Dependents: r.dependents,
+		Action: uint32(r.action), Change: r.change, Dependents: r.dependents, Mover: r.mover,
 	}
 }
 
@@ -233,7 +237,7 @@ func (l *loader) sweep(r *fsmpb.SweepRecord) error {
 	rec := &sweepRecord{
 		epoch: m.epoch, id: r.Id, what: r.What, reason: r.Reason, startedAt: r.StartedAt, finishedAt: r.FinishedAt,
 		matched: r.Matched, cancelled: r.Cancelled, ended: r.Ended, left: left,
-		action: SweepAction(r.Action), change: r.Change, dependents: r.Dependents,
+		action: SweepAction(r.Action), change: r.Change, dependents: r.Dependents, mover: r.Mover,
 	}
 	if !ok || r.Id <= last || r.Id > m.lastSweep || r.Matched != r.Cancelled+r.Ended+uint64(left.len()) ||
 		r.FinishedAt != 0 && left.len() > 0 {

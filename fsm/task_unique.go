@@ -1,7 +1,5 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/fsmpb"
-
 // Unique keys: at most one unfinished task has a given key. The index is a function of the tasks,
 // so a key is free again in the very entry in which its task ends, for whatever reason, starts, or is
 // replaced by a newer one.
@@ -82,39 +80,4 @@ func (m *Machine) batchConflict(b *batchState) (o Outcome, place, holder uint64)
 		}
 	}
 	return Accepted, 0, 0
-}
-
-// retryOutcome checks whether a Dead or Cancelled task can be retried. For a target, its broadcast
-// is checked if it has ended without success, since it opens again with it. While a broadcast is
-// being cancelled, its targets cannot be retried; once retention has begun to remove them, neither
-// can the broadcast.
-func (m *Machine) retryOutcome(t *Task) Outcome { return m.retryOutcomeWith(t, nil) }
-
-// retryOutcomeWith is retryOutcome for a retry that also changes the task, unless c is nil.
-func (m *Machine) retryOutcomeWith(t *Task, c *fsmpb.Change) Outcome {
-	switch {
-	case t.outdated() && !mutated("S28"):
-		return Outdated
-	case c != nil && !t.allows(c):
-		return NotChangeable
-	}
-	target := t.target() != nil
-	if target {
-		t = m.broadcastOfTarget(t)
-	}
-	if t.broadcast() != nil && m.targetsTrimmed(t) {
-		return Forgotten
-	}
-	if target {
-		switch t.State {
-		case Stopping:
-			return NotTerminal
-		case Running, Succeeded:
-			return Accepted
-		}
-	}
-	if !m.uniqueKeyFree(t) {
-		return UniqueKeyTaken
-	}
-	return m.roomAfter(t, c)
 }

@@ -30,7 +30,7 @@ func (m *Machine) update(c *fsmpb.Update) Result {
 	for i, id := range c.GetTasks() {
 		t, o := m.find(id)
 		if t != nil {
-			o = m.updateTask(t, c.GetChange())
+			o = m.updateTask(t, c.GetChange(), m.maker())
 		}
 		outcomes[i] = o
 	}
@@ -39,12 +39,12 @@ func (m *Machine) update(c *fsmpb.Update) Result {
 
 // updateTask changes a task, if it can be changed. When a parked task goes on is its handler's
 // decision: an earlier start would cut a sleep short, or find no signal.
-func (m *Machine) updateTask(t *Task, c *fsmpb.Change) Outcome {
+func (m *Machine) updateTask(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 	if c == nil || !t.isWaiting() || !t.allows(c) || t.Steps().Parked && changesStart(c) {
 		return NotChangeable
 	}
 	if moves(t, c) {
-		if o := m.roomAfter(t, c); o != Accepted {
+		if o := m.reentryOutcome(t, c, mover); o != Accepted {
 			return o
 		}
 	}
@@ -65,25 +65,6 @@ func (t *Task) allows(c *fsmpb.Change) bool {
 func changesStart(c *fsmpb.Change) bool { return c.Delay != nil || c.RunAt != 0 }
 
 func moves(t *Task, c *fsmpb.Change) bool { return c.Queue != nil && queueName(*c.Queue) != t.Queue }
-
-// roomAfter reports whether the queue that t is in after a change, which may be nil, can take it as one
-// more unfinished task.
-func (m *Machine) roomAfter(t *Task, c *fsmpb.Change) Outcome {
-	name, payload := t.Queue, t.Payload
-	if c != nil && c.Queue != nil {
-		name = queueName(*c.Queue)
-	}
-	if c != nil && c.Payload != nil {
-		payload = c.Payload
-	}
-	switch q := m.queueStates[name]; {
-	case q == nil && !m.hasRoomForQueues(1, nil, nil):
-		return QueuesFull
-	case q != nil && q.hasLengthLimit() && !q.fitsLength(queueLength{1, int64(len(payload))}):
-		return QueueFull
-	}
-	return Accepted
-}
 
 // change applies a change to a waiting task.
 func (m *Machine) change(old *Task, c *fsmpb.Change) {
@@ -118,6 +99,9 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 		m.editQueue(q).moved++
 		m.updateIdle(from)
 		m.updateIdle(q)
+		if t.concurrencyKey() != "" {
+			m.renestTree(t)
+		}
 	}
 	set := bit(q != from) | bit(c.Priority != nil)<<1 | bit(c.Timeout != nil)<<2 | bit(c.MaxAttempts != nil)<<3 |
 		bit(changesStart(c))<<4 | bit(c.Payload != nil)<<5

@@ -66,10 +66,11 @@ func (s *Steps) Open() iter.Seq[*Wait] {
 	}
 }
 
-// ParkedFor returns the first wait of a parked task, and nil for any other.
+// ParkedFor returns the first wait of a parked task, and nil for any other task. It is also nil if the
+// task waits only for room (task_deferral.go).
 func (s *Steps) ParkedFor() *Wait {
 	switch {
-	case !s.Parked:
+	case !s.Parked, len(s.Waits)+len(s.Calls) == 0:
 		return nil
 	case len(s.Waits) > 0:
 		return s.Waits[0]
@@ -183,7 +184,7 @@ func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 func (m *Machine) storeArrivals(old, t *Task) {
 	q, s := m.queueStates[t.Queue], t.Steps()
 	t.classSteps(q)
-	if s.Parked && m.shouldWake(s, s.Done[len(old.Steps().Done):]) {
+	if s.Parked && m.shouldWake(t, s.Done[len(old.Steps().Done):]) {
 		m.wake(q, old, t)
 		return
 	}
@@ -191,9 +192,10 @@ func (m *Machine) storeArrivals(old, t *Task) {
 }
 
 // shouldWake reports whether a handler has to run now because of these arrivals. If it has to run
-// soon, s notes when.
-func (m *Machine) shouldWake(s *Steps, arrivals []Step) bool {
-	if len(s.Waits)+len(s.Calls) == 0 || s.WakeAt != 0 && s.WakeAt <= m.now {
+// soon, its steps note when.
+func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
+	s := t.Steps()
+	if len(s.Waits)+len(s.Calls) == 0 && t.deferral() == nil || s.WakeAt != 0 && s.WakeAt <= m.now {
 		return true
 	}
 	unfinished := "" // a group that has open calls
@@ -218,6 +220,7 @@ func (m *Machine) shouldWake(s *Steps, arrivals []Step) bool {
 func (m *Machine) wakeDue(old *Task) {
 	t := *old
 	m.endTimers(t.editSteps())
+	t.endDeferralDelay(m.now)
 	m.storeArrivals(old, &t)
 }
 
@@ -307,25 +310,32 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park) []*Wait
 		}
 		waits[i] = w
 	}
+	if m.atLevel(feature.Cascades) {
+		t.Steps().joinGroups(waits, t.deferral() != nil)
+	}
 	shareLimits(t.Steps().Calls, waits)
 	t.Steps().open(waits)
 	return waits
 }
 
 // startWaitsBeside starts waits of an attempt that goes on running.
-func (m *Machine) startWaitsBeside(old *Task, start []*fsmpb.Park) Outcome {
-	fresh, _ := m.newWaits(old.Steps(), start)
-	switch {
-	case len(fresh) == 0:
-		return Duplicate
-	case !m.hasRoomForWaits(old.Steps(), fresh):
+func (m *Machine) startWaitsBeside(old *Task, c *fsmpb.StepDone) Outcome {
+	fresh, _ := m.newWaits(old.Steps(), c.GetStart())
+	if !m.hasRoomForWaits(old.Steps(), fresh) {
 		return StepsFull
 	}
 	q, t := m.queueStates[old.Queue], *old
+	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral())
+	if len(fresh) == 0 && !deferred {
+		return Duplicate
+	}
 	t.editSteps()
 	waits := m.startWaits(&t, old.Fence, fresh)
 	m.put(q, old, &t)
 	m.submitCalls(q, &t, waits, fresh)
+	if deferred {
+		return Deferred
+	}
 	return Accepted
 }
 
@@ -340,16 +350,23 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 		m.fail(q, old, failure{verb: VerbFail, digest: digest, err: "it has recorded as many steps, or bytes of them, as a task may", permanent: true})
 		return
 	}
+	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral())
+	if deferred && len(s.Calls) < len(old.Steps().Calls) {
+		arrived = true // the calls that it has cancelled were still counted
+	}
 	t.endAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
 	t.ResultFields = &noResultFields
 	waits := m.startWaits(&t, old.Fence, fresh)
+	if !deferred {
+		t.clearDeferral()
+	}
 	if m.atLevel(feature.Workflows) {
 		if len(fresh) > 0 {
 			t.Crashes, t.SoloCrashes = 0, 0
 		}
 		m.endTimers(s)
 		t.classSteps(q)
-		arrived = arrived || m.shouldWake(s, s.unseenBy(old.Fence))
+		arrived = arrived || m.shouldWake(&t, s.unseenBy(old.Fence))
 	}
 	if arrived {
 		s.WakeAt = 0

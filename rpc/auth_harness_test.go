@@ -51,7 +51,7 @@ func (l *textLog) String() string {
 }
 
 // startKeyed runs a master with a cluster key until the test ends.
-func startKeyed(t *testing.T) *keyed {
+func startKeyed(t *testing.T, configure ...func(*cluster.Config)) *keyed {
 	t.Helper()
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
@@ -67,6 +67,9 @@ func startKeyed(t *testing.T) *keyed {
 	cfg.Peers = []cluster.Peer{{Name: "n1", Raft: raft}}
 	cfg.Gate = trust.NewGate(partyOf(t, trust.Master, key), false)
 	cfg.Logger = slog.New(slog.DiscardHandler)
+	for _, change := range configure {
+		change(&cfg)
+	}
 	node, err := cluster.Start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)

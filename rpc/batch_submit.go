@@ -97,9 +97,8 @@ func (in *batchInput) next() (*batchChunk, error) {
 		return nil, err
 	}
 	var v violations
-	begun := in.spec != nil
 	switch {
-	case !begun:
+	case in.spec == nil:
 		in.spec = in.s.batchSpec(&v, req.GetBatch())
 		in.add(proto.MarshalOptions{Deterministic: true}.Marshal(in.spec))
 		in.spec.KeepResults = v.duration("batch.keep_results", req.GetBatch().GetKeepResults(), time.Second, maxKeepResults)
@@ -131,9 +130,6 @@ func (in *batchInput) next() (*batchChunk, error) {
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if err := in.count(c.tasks, begun); err != nil {
-		return nil, err
-	}
 	for _, spec := range c.tasks {
 		complete := spec.CompleteOutput // not part of the content, as for a single task
 		spec.CompleteOutput = false
@@ -155,14 +151,6 @@ func (in *batchInput) next() (*batchChunk, error) {
 		in.s.namePrograms(in.spec.GetOnSuccess()...)
 	}
 	return c, nil
-}
-
-// count counts the tasks of a message, and with the first one what follows the batch.
-func (in *batchInput) count(tasks []*fsmpb.TaskSpec, begun bool) error {
-	if begun {
-		return in.s.count(in.stream.Context(), true, tasks)
-	}
-	return in.s.count(in.stream.Context(), false, tasks, in.spec.GetFollowUp(), in.spec.GetOnSuccess())
 }
 
 // stage opens the batch, adds what is not there yet and commits the whole.

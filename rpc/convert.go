@@ -85,6 +85,9 @@ func task(t *fsm.Task, whole bool) *taskraftv1.Task {
 		if t.Extras.Called {
 			out.Caller = t.Extras.Follows
 		}
+		if d := t.WaitsForRoom(); fsm.HoldReason(d.GetReason()) == fsm.HeldByLength {
+			out.FullQueue = d.GetQueue()
+		}
 		out.Held = t.Extras.Waiting && len(t.Extras.After) == 0
 	}
 	if (t.State == fsm.Running || t.State == fsm.Stopping) && t.Fence != 0 {

@@ -24,12 +24,16 @@ import (
 
 // startUpgraded starts a master from the data directory of the release with this feature level.
 func startUpgraded(t *testing.T, level int) *master {
-	return startMasterWith(t, nil, func(cfg *cluster.Config) {
+	return startMasterWith(t, nil, releasedData(t, level))
+}
+
+func releasedData(t *testing.T, level int) func(*cluster.Config) {
+	return func(cfg *cluster.Config) {
 		unpack(t, fmt.Sprintf("../cluster/testdata/v%d/wal.tar.zst", level), cfg.DataDir)
 		// The only member's address is part of the data. Nothing listens on it or dials it.
 		cfg.Advertise = "127.84.65.83:17401"
 		cfg.Peers[0].Raft = cfg.Advertise
-	})
+	}
 }
 
 // A cluster that was upgraded from level 3 rejects the calls of level 4 until it is finalized.

@@ -59,7 +59,7 @@ type waitReasons struct {
 
 func (w *waitReasons) of(t *fsm.Task) (needs, heldBy string) {
 	if t.State != fsm.Ready {
-		return "", ""
+		return "", fsm.HoldReason(t.WaitsForRoom().GetReason()).String()
 	}
 	if w.last == nil || !t.NeedsSameWorker(w.last) {
 		w.last, w.needs = t, waitsForWorker(w.m, t)

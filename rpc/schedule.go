@@ -146,9 +146,6 @@ func (s *Server) TriggerSchedule(ctx context.Context, req *taskraftv1.TriggerSch
 		}
 		trigger.FireTimes = []int64{v.fireTime("fire_time", req.GetFireTime()).UnixNano()}
 	}
-	if err := s.take(ctx, false, 1); err != nil {
-		return nil, err
-	}
 	res, _, pos, err := s.changeSchedule(ctx, v, cmd, req.GetName())
 	if err != nil {
 		return nil, err

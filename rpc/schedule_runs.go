@@ -54,9 +54,6 @@ func (s *Server) BackfillSchedule(ctx context.Context, req *taskraftv1.BackfillS
 		}
 		return out, nil
 	}
-	if err := s.take(ctx, false, len(times)); err != nil {
-		return nil, err
-	}
 	cmd.Kind = &fsmpb.Command_TriggerSchedule{TriggerSchedule: &fsmpb.TriggerSchedule{Schedule: req.GetName(), FireTimes: times, Backfill: true}}
 	res, _, at, err := s.changeSchedule(ctx, v, cmd, req.GetName())
 	if err != nil {

@@ -18,7 +18,6 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/taskraft/taskraft/cluster"
-	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/internal/grpccodec"
 	"github.com/taskraft/taskraft/internal/localuser"
 	"github.com/taskraft/taskraft/internal/trust"
@@ -104,7 +103,7 @@ func NewServer(node *cluster.Node, cfg Config) *Server {
 		Gate: cfg.Gate, Tokens: node.Tokens, Age: node.TableAge, Logger: cfg.Logger, Audit: cfg.Audit,
 		Leads: func() bool { l, _ := node.Leader(); return l.Self }, Table: node,
 	})
-	node.LimitSchedules(func(t *fsm.Token) time.Duration { return s.callers.Take(t, 1, false) })
+
 	options := []grpc.ServerOption{
 		grpc.Creds(s.limiter),
 		grpc.ForceServerCodecV2(grpccodec.Proto{}),

@@ -69,6 +69,10 @@ func (s *Server) statusOf(err error) error {
 	if refused, ok := errors.AsType[*leader.RefusedError](err); ok {
 		return refusal(refused.Outcome, nil)
 	}
+	if limited, ok := errors.AsType[*leader.RateError](err); ok {
+		return statusError(codes.ResourceExhausted, reason.Overloaded, limited.Error(), map[string]string{"token": limited.Token.Name},
+			&errdetails.RetryInfo{RetryDelay: durationpb.New(limited.Wait)})
+	}
 	if r, ok := errors.AsType[*auth.Refusal](err); ok {
 		return callerRefused(r)
 	}
@@ -222,5 +226,8 @@ var refusals = map[fsm.Outcome]refusalStatus{
 	fsm.NoHandler:         {codes.FailedPrecondition, reason.NoHandler, "a broadcast cannot receive signals: signal its targets instead"},
 	fsm.NotWaiting:        {codes.FailedPrecondition, reason.NotWaiting, "the task is running, and only waiting tasks can be killed: cancel it, or wait for its attempt to finish"},
 	fsm.TooLate:           {codes.FailedPrecondition, reason.TooLate, "the call arrived after its until deadline: nothing was submitted"},
+	fsm.CallbackQueueFull: {codes.ResourceExhausted, reason.QueueFull, "the queue of a callback is full: it has reached its task or byte limit, and nothing was submitted"},
+	fsm.UntrustedSteps:    {codes.PermissionDenied, reason.NoRight, "the task has recorded workflow steps, so moving it needs the role work or operate in the new queue, and with operate also signal if that queue requires it: or submit a new task there"},
+	fsm.UntrustedSignal:   {codes.PermissionDenied, reason.SignalDenied, "the new queue requires the role signal, and the task has a signal from a token without that role there: grant it to the sender that the task's steps name, or submit a new task"},
 	fsm.TokensFull:        {codes.ResourceExhausted, reason.TokensFull, "too many tokens: revoke some first"},
 }

@@ -45,9 +45,6 @@ func (s *Server) SubmitTask(ctx context.Context, req *taskraftv1.SubmitTaskReque
 	if err := s.mayReplace(ctx, specs); err != nil {
 		return nil, err
 	}
-	if err := s.count(ctx, false, specs); err != nil {
-		return nil, err
-	}
 	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}
 	traced := s.accept(ctx)
 	traced.stamp([]*taskraftv1.TaskSpec{req.GetTask()}, specs)
@@ -80,9 +77,6 @@ func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksReq
 		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "a submit deadline (until) requires feature level 2: see taskraft cluster finalize", nil)
 	}
 	if err := s.mayReplace(ctx, specs); err != nil {
-		return nil, err
-	}
-	if err := s.count(ctx, false, specs); err != nil {
 		return nil, err
 	}
 	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs, Until: until}}
@@ -174,10 +168,8 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 		id := cmp.Or(req.GetId(), m.TaskOfUniqueKey(req.GetUniqueKey()))
 		found, known = m.Task(id)
 		waits, archiveFor = m.Awaits(id), m.ArchiveFor()
-		if found != nil && found.State == fsm.Ready {
-			needs, heldBy = waitsForWorker(m, found), m.HeldBy(found).String()
-		}
 		if found != nil {
+			needs, heldBy = (&waitReasons{m: m}).of(found)
 			keptUntil, behind = m.KeptUntil(found), m.WaitsBehind(found)
 		}
 	})
@@ -289,6 +281,9 @@ func (s *Server) DeleteTask(ctx context.Context, req *taskraftv1.DeleteTaskReque
 
 // decide proposes a command about one task and returns its outcome and record.
 func (s *Server) decide(ctx context.Context, cmd *fsmpb.Command, id uint64) (fsm.Outcome, *taskraftv1.Task, *taskraftv1.Position, error) {
+	if err := s.checkMove(ctx, cmd, id); err != nil {
+		return 0, nil, nil, err
+	}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	if err != nil {
 		return 0, nil, nil, s.statusOf(err)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"maps"
-	"slices"
 	"strconv"
 
 	"google.golang.org/grpc/codes"
@@ -17,9 +15,6 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
-
-// retryOfLabel is the label by which the copy of an archived task names it.
-const retryOfLabel = "retry_of"
 
 // archivedTask converts a record of the archive.
 func archivedTask(r archive.Record, whole bool) *taskraftv1.Task {
@@ -129,116 +124,6 @@ func (s *Server) hasArchived(ctx context.Context, queue string) (bool, error) {
 	}
 	found, err := s.node.SearchArchive(ctx, archive.Query{High: 1<<64 - 1, Filter: &fsmpb.TaskFilter{Queue: queue}, Limit: 1})
 	return len(found.Records) > 0 || found.Incomplete, err
-}
-
-// retryArchived submits a copy of an archived task.
-func (s *Server) retryArchived(ctx context.Context, cmd *fsmpb.Command, req *taskraftv1.RetryTaskRequest, r archive.Record) (*taskraftv1.RetryTaskResponse, error) {
-	if err := copyable(req, r); err != nil {
-		return nil, err
-	}
-	var v violations
-	specs := []*fsmpb.TaskSpec{s.spec(&v, "", copyOf(req, r))}
-	if err := v.err(); err != nil {
-		return nil, err
-	}
-	s.namePrograms(specs...)
-	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}
-	res, pos, err := s.submit(ctx, cmd)
-	if err != nil {
-		return nil, err
-	}
-	if existing(res, 0) {
-		meta := map[string]string{"id": strconv.FormatUint(r.ID, 10)}
-		return nil, keyHeldBy(res.IDs[0], waitOrCancel, meta)
-	}
-	id := r.ID // without ids this repeats a call that retried the task while it was in the table
-	if len(res.IDs) > 0 {
-		id = res.IDs[0]
-	}
-	now, archived, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, id)
-	out := &taskraftv1.RetryTaskResponse{Task: &taskraftv1.Task{Id: id}, Position: s.position(pos)}
-	if archived {
-		out.Task = archivedTask(now, true)
-	} else if err == nil {
-		out.Task = task(now.Task, true)
-	}
-	return out, nil
-}
-
-// copyable rejects the retries that a copy cannot stand in for.
-func copyable(req *taskraftv1.RetryTaskRequest, r archive.Record) error {
-	x, why := r.Extras, ""
-	if x == nil {
-		x = new(fsm.TaskExtras)
-	}
-	done := r.Steps().Done
-	first := slices.IndexFunc(done, func(s fsm.Step) bool { return s.Kind != fsm.StepSignal })
-	meta := map[string]string{"id": strconv.FormatUint(r.ID, 10)}
-	switch to := req.GetChanges().GetQueue(); {
-	case r.State == fsm.Succeeded:
-		return statusError(codes.FailedPrecondition, reason.NotTerminal, fmt.Sprintf("task %d is SUCCEEDED: only DEAD or CANCELLED tasks can be retried", r.ID), meta)
-	case x.Broadcast != nil || x.Target != nil:
-		why = "is a broadcast or one of its targets: submit it again"
-	case x.ReplacedBy != 0:
-		why = fmt.Sprintf("was replaced by task %d, whose newer payload must be the last to run", x.ReplacedBy)
-	case r.WithoutPayload && req.Payload == nil:
-		why = "its payload was not kept: give one with the retry"
-	case r.ContentType == fsm.SealedType && req.Payload == nil && to != "" && to != r.Queue:
-		why = "has an encrypted payload, which cannot be decrypted in another queue: submit it again there"
-	case r.ContentType == fsm.SealedType && req.Payload != nil && req.ContentType == nil:
-		return violated("content_type", "missing: the task's payload is encrypted, so encrypt the new one too, and give its content type")
-	case first >= 0 && req.GetFromStep() != done[first].Name:
-		why = fmt.Sprintf("a copy would repeat all of its workflow steps: to accept that, retry it from its first step %s", quoted(done[first].Name))
-	case first < 0 && r.HasSteps && req.GetFromStep() == "":
-		why = "a copy would repeat all of its workflow steps: to accept that, retry it from its first step"
-	case (len(x.After) > 0 || x.Follows != 0 || x.FollowsBatch != 0) && !req.GetAtOnce():
-		why = "a copy would have no link to the tasks that came before it, nor their results: to accept that, retry it with at_once (--at-once)"
-	default:
-		return nil
-	}
-	return statusError(codes.FailedPrecondition, reason.NotChangeable, fmt.Sprintf("task %d is archived, and %s", r.ID, why), meta)
-}
-
-// copyOf returns the options of an archived task, with the changes of its retry.
-func copyOf(req *taskraftv1.RetryTaskRequest, r archive.Record) *taskraftv1.TaskSpec {
-	spec, c := task(r.Task, true).GetSpec(), req.GetChanges()
-	spec.RequestId, spec.After, spec.AfterPolicy = "", nil, 0
-	if r.QueueRetain {
-		spec.Retain = nil
-	}
-	if len(spec.Labels) < maxLabels {
-		labels := map[string]string{}
-		maps.Copy(labels, spec.Labels)
-		labels[retryOfLabel], spec.Labels = strconv.FormatUint(r.ID, 10), labels
-	}
-	if req.Payload != nil {
-		spec.Payload = req.Payload
-	}
-	if req.ContentType != nil {
-		spec.ContentType = req.GetContentType()
-	}
-	if c == nil {
-		return spec
-	}
-	if c.Queue != nil {
-		spec.Queue = c.GetQueue()
-	}
-	if c.Priority != nil {
-		spec.Priority = c.Priority
-	}
-	if c.MaxAttempts != nil {
-		spec.MaxAttempts = c.MaxAttempts
-	}
-	if c.Timeout != nil {
-		spec.Timeout = c.Timeout
-	}
-	switch start := c.GetStart().(type) {
-	case *taskraftv1.TaskChanges_Delay:
-		spec.Start = &taskraftv1.TaskSpec_Delay{Delay: start.Delay}
-	case *taskraftv1.TaskChanges_RunAt:
-		spec.Start = &taskraftv1.TaskSpec_RunAt{RunAt: start.RunAt}
-	}
-	return spec
 }
 
 // ReadArchive yields the tasks that match a filter from a directory with the files of an archive, newest

@@ -82,6 +82,9 @@ func (s *Server) sweep(ctx context.Context, cmd *fsmpb.Command, what *taskFilter
 		}
 		return 0, count, s.position(pos), nil
 	}
+	if err := s.checkBulkMove(ctx, what, sweep.GetChange()); err != nil {
+		return 0, 0, nil, err
+	}
 	cmd.Kind = &fsmpb.Command_Sweep{Sweep: sweep}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {

@@ -57,6 +57,7 @@ type taskSearch struct {
 	before uint64 // 0: from the newest
 	size   int
 	full   bool // with payloads and results
+	long   bool // the scan releases the table's lock at intervals, whatever the filter is
 
 	tasks    []*taskraftv1.Task
 	low      uint64 // all matches from this id up are in tasks; above 1, more may follow
@@ -135,7 +136,7 @@ func (s *Server) scanTable(ctx context.Context, q *taskSearch, limit time.Durati
 			}
 			tasks, bytes, waiting := 0, 0, waitReasons{m: m}
 			for t := range q.mine.find(m, f.TaskFilter, before) {
-				if paused = f.scans() && (tasks >= scanTasks || bytes >= scanBytes); paused {
+				if paused = (q.long || f.scans()) && (tasks >= scanTasks || bytes >= scanBytes); paused {
 					return
 				}
 				if match(t) && !take(&waiting, t) {

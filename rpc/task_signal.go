@@ -33,9 +33,6 @@ func (s *Server) SignalTask(ctx context.Context, req *taskraftv1.SignalTaskReque
 	if req.GetUniqueKey()+req.GetRequestId() != "" && !s.atLevel(ctx, feature.Workflows) {
 		return nil, tooEarly(feature.Workflows, "a signal's unique_key or request_id")
 	}
-	if err := s.take(ctx, false, 1); err != nil {
-		return nil, err
-	}
 	cmd.Kind = &fsmpb.Command_Signal{Signal: &fsmpb.Signal{
 		Task: req.GetId(), Name: req.GetName(), Payload: req.GetPayload(), ContentType: req.GetContentType(),
 		UniqueKey: req.GetUniqueKey(), RequestId: req.GetRequestId(),

@@ -54,11 +54,15 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.RecordStepsResponse{Outcomes: outcomes, Position: pos}, nil
+	out := &taskraftv1.RecordStepsResponse{Position: pos}
+	for _, o := range outcomes {
+		out.Outcomes = append(out.Outcomes, stepOutcome(o))
+	}
+	return out, nil
 }
 
 // checkpoint proposes steps or waits, and returns the outcome of each.
-func (s *Server) checkpoint(ctx context.Context, c *fsmpb.Checkpoint) ([]taskraftv1.StepOutcome, *taskraftv1.Position, error) {
+func (s *Server) checkpoint(ctx context.Context, c *fsmpb.Checkpoint) ([]fsm.Outcome, *taskraftv1.Position, error) {
 	res, pos, err := s.node.Propose(ctx, &fsmpb.Command{
 		Principal: workerPrincipal(ctx, c.GetWorker()), Kind: &fsmpb.Command_Checkpoint{Checkpoint: c},
 	})
@@ -68,16 +72,12 @@ func (s *Server) checkpoint(ctx context.Context, c *fsmpb.Checkpoint) ([]taskraf
 	case len(res.Outcomes) != len(c.Items):
 		return nil, nil, refusal(res.Outcome, nil)
 	}
-	out := make([]taskraftv1.StepOutcome, len(res.Outcomes))
-	for i, o := range res.Outcomes {
-		out[i] = stepOutcome(o)
-	}
-	return out, s.position(pos), nil
+	return res.Outcomes, s.position(pos), nil
 }
 
 func stepOutcome(o fsm.Outcome) taskraftv1.StepOutcome {
 	switch o {
-	case fsm.Accepted, fsm.Duplicate:
+	case fsm.Accepted, fsm.Duplicate, fsm.Deferred:
 		return taskraftv1.StepOutcome_STEP_RECORDED
 	case fsm.Conflict:
 		return taskraftv1.StepOutcome_STEP_OTHER

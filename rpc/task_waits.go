@@ -42,7 +42,7 @@ func (s *Server) StartWaits(ctx context.Context, req *taskraftv1.StartWaitsReque
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.StartWaitsResponse{Outcome: outcomes[0], Position: pos}, nil
+	return &taskraftv1.StartWaitsResponse{Outcome: stepOutcome(outcomes[0]), Deferred: outcomes[0] == fsm.Deferred, Position: pos}, nil
 }
 
 // suspends reports whether a failure is none: its attempt waits, or starts anew.

@@ -13,6 +13,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
+// maxRate is the highest rate limit of a token, in tasks per second.
+const maxRate = 1_000_000
+
 // maxFrom is how many addresses or prefixes a token may be taken from.
 const maxFrom = 64
 

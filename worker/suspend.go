@@ -45,6 +45,8 @@ type waiting struct {
 	starts  []*taskraftv1.Park              // not sent yet
 	cancels []*taskraftv1.Park              // sent with the suspension
 
+	deferred bool // the masters have no room for more child tasks of this attempt
+
 	signals   map[stepID]awaitedSignal
 	received  map[string]uint32 // by name: the index of the next signal
 	abandoned map[string]bool   // names for which the handler has given up a wait
@@ -157,7 +159,7 @@ func (h *history) flush(ctx context.Context) error {
 		if req.Start = h.nextBatch(); len(req.GetStart()) == 0 {
 			return nil
 		}
-		if err := r.startWaits(ctx, req); err != nil {
+		if err := h.startWaits(ctx, r, req); err != nil {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			h.starts = append(req.GetStart(), h.starts...)
@@ -170,6 +172,9 @@ func (h *history) flush(ctx context.Context) error {
 func (h *history) nextBatch() (start []*taskraftv1.Park) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.deferred { // a later attempt starts them
+		h.starts = slices.DeleteFunc(h.starts, func(p *taskraftv1.Park) bool { return p.GetCall() != nil })
+	}
 	n := fitting(h.starts, maxStartBytes)
 	start, h.starts = h.starts[:n:n], h.starts[n:]
 	for _, p := range start {
@@ -188,7 +193,7 @@ func fitting(parks []*taskraftv1.Park, bytes int) int {
 	return len(parks)
 }
 
-func (r *recorder) startWaits(ctx context.Context, req *taskraftv1.StartWaitsRequest) error {
+func (h *history) startWaits(ctx context.Context, r *recorder, req *taskraftv1.StartWaitsRequest) error {
 	var resp *taskraftv1.StartWaitsResponse
 	var code codes.Code
 	err := r.ask(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
@@ -197,6 +202,9 @@ func (r *recorder) startWaits(ctx context.Context, req *taskraftv1.StartWaitsReq
 		return err
 	})
 	if err == nil {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.deferred = resp.GetDeferred()
 		return stepError("", resp.GetOutcome())
 	}
 	if err = fmt.Errorf("start waits: %w", err); code == codes.InvalidArgument || code == codes.PermissionDenied {

@@ -53,7 +53,6 @@ type Engine struct {
 	count       counters
 	latencies   latencies
 	traceEvents traceEvents
-	rateLimit   atomic.Pointer[RateLimit] // nil: schedules have none
 
 	proposals sync.Pool
 
@@ -199,22 +198,11 @@ func (e *Engine) Restored() {
 	}
 }
 
-// shortage returns an error if there is too little disk or memory to accept submits.
-func (e *Engine) shortage() error {
-	switch {
-	case e.diskLow.Load():
-		return ErrDiskLow
-	case e.memoryLow.Load():
-		return ErrMemoryLow
-	}
-	return nil
-}
+// RefuseForDisk holds back new work while free disk space is low.
+func (e *Engine) RefuseForDisk(on bool) { e.setShort(&e.diskLow, on) }
 
-// RefuseForDisk refuses submits while free disk space is low.
-func (e *Engine) RefuseForDisk(on bool) { e.diskLow.Store(on) }
-
-// RefuseForMemory refuses submits while the process's memory is nearly full.
-func (e *Engine) RefuseForMemory(on bool) { e.memoryLow.Store(on) }
+// RefuseForMemory holds back new work while the process's memory is nearly full.
+func (e *Engine) RefuseForMemory(on bool) { e.setShort(&e.memoryLow, on) }
 
 // Now is the table's time by this master's clock, Unix nanoseconds.
 func (e *Engine) Now() int64 { return e.clock.Now() }

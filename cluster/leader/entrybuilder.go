@@ -82,7 +82,7 @@ func (l *leadership) build() (*inflightEntry, *fsm.Entry) {
 	}
 	now := l.e.clock.Now()
 	// A Tick in flight may be older than the deadline of a failed attempt.
-	if l.nextDue != 0 && l.nextDue <= now && (!l.ticking || len(l.byClass[classFailure]) > 0) && l.tickDelay() <= 0 {
+	if at := l.tickAt(); at != 0 && at <= now && (!l.ticking || len(l.byClass[classFailure]) > 0) && l.tickDelay() <= 0 {
 		l.addTick(&d)
 	}
 	l.addAssigns(&d)
@@ -202,6 +202,9 @@ func (l *leadership) addReports(d *draft) {
 func (l *leadership) addTick(d *draft) {
 	l.ticking, d.ticks = true, 1
 	cmd := &fsmpb.Command{Principal: l.principal, Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{SpareBefore: l.spareBefore, Most: l.tickLimit(d)}}}
+	if short, _ := l.e.shortage(); l.level >= feature.Admission {
+		cmd.GetTick().Shortage = uint32(short)
+	}
 	l.byClass[classTick] = append(l.byClass[classTick], entryCommand{cmd: cmd, tick: true})
 	d.add(len(l.principal)+28, 1)
 	l.e.count.ticks.Add(1)
@@ -244,8 +247,9 @@ func (l *leadership) addFirstHeartbeats(d *draft) {
 
 // hasWork reports whether build would find something.
 func (l *leadership) hasWork() bool {
+	at := l.tickAt()
 	return l.inbox.waiting.Load() > 0 || len(l.dirty) > 0 || len(l.expired) > 0 || len(l.firstHeartbeats) > 0 || len(l.planned) > 0 ||
-		(l.nextDue != 0 && !l.ticking && l.nextDue <= l.e.clock.Now() && l.tickDelay() <= 0)
+		(at != 0 && !l.ticking && at <= l.e.clock.Now() && l.tickDelay() <= 0)
 }
 
 // failQueued fails every proposal that is not in an entry yet: it is not applied.

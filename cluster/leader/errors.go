@@ -3,6 +3,7 @@ package leader
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/taskraft/taskraft/fsm"
 )
@@ -35,6 +36,16 @@ func (e *NotLeaderError) Error() string {
 		return "no leader is known"
 	}
 	return fmt.Sprintf("not the leader: ask %s at %s", e.Leader.Name, e.Leader.GRPC)
+}
+
+// RateError says that a token has exceeded its rate limit: nothing was proposed.
+type RateError struct {
+	Token *fsm.Token
+	Wait  time.Duration
+}
+
+func (e *RateError) Error() string {
+	return fmt.Sprintf("%s is rate limited to %d tasks per second: retry in %s", e.Token.Name, e.Token.Rate, e.Wait.Round(time.Millisecond))
 }
 
 // RefusedError is a refusal of the state machine where the caller needs an error.

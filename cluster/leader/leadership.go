@@ -36,6 +36,7 @@ type leadership struct {
 	sessions
 	entryBuilder
 	scheduler
+	admission
 	linger
 	nextDue     int64         // table time of the next Tick, 0: none
 	spareBefore int64         // Ticks ignore timeouts due before this table time for now; 0: none
@@ -81,6 +82,7 @@ func (l *leadership) load(m *fsm.Machine) {
 	l.loadSessions(m)
 	_, _, l.loadedAt = m.Position()
 	l.spareBefore = l.loadedAt
+	l.observe(m)
 	l.nextDue = m.NextDueSparing(l.spareBefore)
 }
 
@@ -98,6 +100,7 @@ func (l *leadership) reload(m *fsm.Machine) {
 		}
 	}
 	l.loadSessions(m)
+	l.observe(m)
 	l.nextDue = m.NextDueSparing(l.spareBefore)
 	l.nextDueChanged.Ring()
 	l.schedulesChanged.Ring()
@@ -179,6 +182,7 @@ func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 		l.settleEntry(f)
 	}
 	l.refresh(m)
+	l.observe(m)
 	if next := m.NextDueSparing(l.spareBefore); next != l.nextDue {
 		l.nextDue = next
 		l.nextDueChanged.Ring()

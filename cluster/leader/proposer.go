@@ -71,7 +71,17 @@ func weightOf(cmd *fsmpb.Command) int {
 		}
 		return n
 	case *fsmpb.Command_Fail:
-		return len(k.Fail.GetItems())
+		n := len(k.Fail.GetItems())
+		for _, f := range k.Fail.GetItems() {
+			n += len(f.GetSuspend().GetStart())
+		}
+		return n
+	case *fsmpb.Command_Checkpoint:
+		n := len(k.Checkpoint.GetItems())
+		for _, s := range k.Checkpoint.GetItems() {
+			n += len(s.GetStart())
+		}
+		return n
 	case *fsmpb.Command_Release:
 		return len(k.Release.GetItems())
 	case *fsmpb.Command_Cancel:
@@ -153,16 +163,29 @@ func (e *Engine) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, P
 // propose queues a command of the context's caller and waits for its result.
 func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, t onApply) (fsm.Result, Position, error) {
 	TokenOf(ctx).sign(cmd)
-	c := classOf(cmd)
-	if err := l.e.shortage(); err != nil && refusable(cmd) {
+	d := demandOf(cmd)
+	admitted, err := l.admit(cmd, d)
+	if err != nil {
 		return fsm.Result{}, Position{}, err
 	}
+	res, pos, err := l.commit(ctx, admitted, t)
+	switch {
+	case d.bulk:
+		l.takeRate(cmd.Token, int(res.Count), true)
+	case admitted != cmd && len(res.Outcomes) == 1: // see snooze
+		res.Outcomes = []fsm.Outcome{fsm.StaleTimedOut}
+	}
+	return res, pos, err
+}
+
+// commit is propose for a command that has been admitted.
+func (l *leadership) commit(ctx context.Context, cmd *fsmpb.Command, t onApply) (fsm.Result, Position, error) {
 	size := fsm.EncodedSize(cmd) + 8 // and its frame
 	if size > maxCommandBytes {
 		return fsm.Result{}, Position{}, fmt.Errorf("propose %d bytes: %w", size, errTooLarge)
 	}
 	p := l.e.newProposal()
-	p.cmd, p.class, p.size, p.weight, p.onApply = cmd, c, size, weightOf(cmd), t
+	p.cmd, p.class, p.size, p.weight, p.onApply = cmd, classOf(cmd), size, weightOf(cmd), t
 	p.state.Store(queued)
 	if err := l.enqueue(p); err != nil {
 		l.e.recycle(p)
@@ -175,16 +198,6 @@ func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, t onApply)
 	case <-ctx.Done():
 		return p.abandon(ctx)
 	}
-}
-
-// refusable reports whether a command is refused while disk or memory is low: one that
-// adds tasks, unless it is a repeat. Only the table knows whether that was applied before.
-func refusable(cmd *fsmpb.Command) bool {
-	switch cmd.GetKind().(type) {
-	case *fsmpb.Command_Submit, *fsmpb.Command_StageBatch, *fsmpb.Command_Fire, *fsmpb.Command_TriggerSchedule:
-		return !cmd.GetCall().GetRepeat()
-	}
-	return false
 }
 
 // abandon withdraws a proposal whose caller has stopped waiting. Before it is in an entry

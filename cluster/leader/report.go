@@ -41,6 +41,7 @@ func (s *Stream) Report(ctx context.Context, c []*fsmpb.Completion, f []*fsmpb.F
 		return err
 	}
 	l := s.l
+	l.admitReports(s.token.Number, c, f)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s.err != nil {

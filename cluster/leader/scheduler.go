@@ -44,28 +44,15 @@ func (s *scheduler) init() {
 	s.firing = make(chan struct{}, 1)
 }
 
-// RateLimit counts one task of a token and returns 0, or returns how long the token must wait first.
-type RateLimit func(*fsm.Token) time.Duration
-
-// LimitSchedules makes the tasks of a token's schedules count against its rate limit. A fire time
-// that exceeds it is proposed later, and may become a misfire.
-func (e *Engine) LimitSchedules(take RateLimit) { e.rateLimit.Store(&take) }
-
-// withinRate returns the first items of a schedule, as far as its token's rate limit allows them.
+// withinRate returns the first items of a schedule, as far as its token's rate limit allows them. A later fire
+// time is proposed later, and may become a misfire.
 func (l *leadership) withinRate(s *fsm.Schedule, items []*fsmpb.FireItem, now int64) []*fsmpb.FireItem {
-	take := l.e.rateLimit.Load()
-	if take == nil || s.Maker == 0 {
-		return items
-	}
-	l.e.table.Mu.RLock()
-	token := l.e.table.M.Tokens().Numbered(s.Maker)
-	l.e.table.Mu.RUnlock()
 	for i, it := range items {
-		if token == nil || it.GetFireTime() == 0 || it.GetSkip() { // no limit, or no task
+		if it.GetFireTime() == 0 || it.GetSkip() { // no task
 			continue
 		}
-		if wait := (*take)(token); wait > 0 {
-			l.throttled[s.Maker] = now + int64(min(max(wait, minThrottle), maxThrottle))
+		if limited := l.takeRate(s.Maker, 1, false); limited != nil {
+			l.throttled[s.Maker] = now + int64(min(max(limited.Wait, minThrottle), maxThrottle))
 			return items[:i]
 		}
 	}

@@ -62,13 +62,14 @@ func (l *leadership) endStreamsAfterClose() {
 func (l *leadership) untilDue() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.nextDue == 0 || l.ticking {
+	at := l.tickAt()
+	if at == 0 || l.ticking {
 		return time.Hour // applied rings nextDueChanged
 	}
 	if wait := l.tickDelay(); wait > 0 {
 		return wait
 	}
-	left := time.Duration(l.nextDue - l.e.clock.Now())
+	left := time.Duration(at - l.e.clock.Now())
 	if left <= 0 {
 		l.work.Ring()
 		return sweepEvery // the proposer may have no room now

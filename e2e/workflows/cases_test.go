@@ -105,6 +105,28 @@ func fanOut(r *run, n, size int, native bool) {
 	r.succeeds(r.start("fan", map[string]any{"n": n, "size": size, "limit": 100, "native": native}), fmt.Sprint(n*size))
 }
 
+// fullQueue limits the queue, so no other case can run beside it. The large fan-out takes several messages.
+func fullQueue(r *run) {
+	limit := func(tasks uint64) {
+		_, err := r.site.client.UpdateQueue(r.ctx, r.queue, client.QueueSettings{MaxTasks: &tasks})
+		must(r.T, err)
+	}
+	defer limit(1_000_000)
+	limit(1)
+	id := r.start("limited", nil)
+	for i := range 3 {
+		gate := r.waitsFor(id, fmt.Sprint("gate/", i)).GetTask()
+		r.until(id, "wait for room", func(t *taskraftv1.Task) bool {
+			return len(t.GetWaits()) == 1 && (i == 2 || t.GetHeldBy() == "queue_full" && t.GetFullQueue() == r.queue)
+		})
+		r.signal(gate, "open", fmt.Sprint(i))
+	}
+	r.succeeds(id, `["0","1","2"]`)
+	fanOut(r, 10, 1, true)
+	limit(400)
+	fanOut(r, 1100, 1, false)
+}
+
 func limit(r *run) {
 	id := r.start("limited", nil)
 	var gates []uint64

@@ -28,6 +28,11 @@ func TestWorkflows(t *testing.T) {
 			}
 		}
 	})
+	t.Run("full queue", func(t *testing.T) {
+		for _, language := range languages {
+			t.Run(language, func(t *testing.T) { fullQueue(s.run(t, language)) })
+		}
+	})
 	t.Run("released", s.runReleased)
 	t.Run("kills", func(t *testing.T) {
 		killed := make(chan struct{})

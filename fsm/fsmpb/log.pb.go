@@ -910,8 +910,9 @@ func (x *Call) GetDigest() uint64 {
 type Submit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tasks         []*TaskSpec            `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
-	Batch         *BatchSpec             `protobuf:"bytes,25,opt,name=batch,proto3" json:"batch,omitempty"`  // set: the tasks are one batch
-	Until         int64                  `protobuf:"varint,66,opt,name=until,proto3" json:"until,omitempty"` // level 2: later it does nothing; 0: it always counts
+	Batch         *BatchSpec             `protobuf:"bytes,25,opt,name=batch,proto3" json:"batch,omitempty"`        // set: the tasks are one batch
+	Until         int64                  `protobuf:"varint,66,opt,name=until,proto3" json:"until,omitempty"`       // level 2: later it does nothing; 0: it always counts
+	Maker         *uint64                `protobuf:"varint,67,opt,name=maker,proto3,oneof" json:"maker,omitempty"` // level 5: the token that the tasks belong to, instead of the caller's; not for a batch
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -963,6 +964,13 @@ func (x *Submit) GetBatch() *BatchSpec {
 func (x *Submit) GetUntil() int64 {
 	if x != nil {
 		return x.Until
+	}
+	return 0
+}
+
+func (x *Submit) GetMaker() uint64 {
+	if x != nil && x.Maker != nil {
+		return *x.Maker
 	}
 	return 0
 }
@@ -2229,7 +2237,8 @@ func (x *Failure) GetRestart() *Restart {
 type Suspend struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Start         []*Park                `protobuf:"bytes,1,rep,name=start,proto3" json:"start,omitempty"`
-	Cancel        []*Park                `protobuf:"bytes,2,rep,name=cancel,proto3" json:"cancel,omitempty"` // only kind, name and index count
+	Cancel        []*Park                `protobuf:"bytes,2,rep,name=cancel,proto3" json:"cancel,omitempty"`     // only kind, name and index count
+	Deferral      *Deferral              `protobuf:"bytes,3,opt,name=deferral,proto3" json:"deferral,omitempty"` // level 5
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2278,6 +2287,82 @@ func (x *Suspend) GetCancel() []*Park {
 	return nil
 }
 
+func (x *Suspend) GetDeferral() *Deferral {
+	if x != nil {
+		return x.Deferral
+	}
+	return nil
+}
+
+// Deferral stands for child tasks that were not started, because there was no room for them.
+type Deferral struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reason        uint32                 `protobuf:"varint,1,opt,name=reason,proto3" json:"reason,omitempty"` // fsm.HoldReason
+	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`    // of the first child; empty for a rate limit
+	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`   // its size
+	Wait          int64                  `protobuf:"varint,4,opt,name=wait,proto3" json:"wait,omitempty"`     // for a rate limit: ns until it admits tasks again
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Deferral) Reset() {
+	*x = Deferral{}
+	mi := &file_log_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Deferral) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Deferral) ProtoMessage() {}
+
+func (x *Deferral) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Deferral.ProtoReflect.Descriptor instead.
+func (*Deferral) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Deferral) GetReason() uint32 {
+	if x != nil {
+		return x.Reason
+	}
+	return 0
+}
+
+func (x *Deferral) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Deferral) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Deferral) GetWait() int64 {
+	if x != nil {
+		return x.Wait
+	}
+	return 0
+}
+
 // Restart drops a task's steps, except for the signals that its handler has not received.
 type Restart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2290,7 +2375,7 @@ type Restart struct {
 
 func (x *Restart) Reset() {
 	*x = Restart{}
-	mi := &file_log_proto_msgTypes[20]
+	mi := &file_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2302,7 +2387,7 @@ func (x *Restart) String() string {
 func (*Restart) ProtoMessage() {}
 
 func (x *Restart) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[20]
+	mi := &file_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2315,7 +2400,7 @@ func (x *Restart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restart.ProtoReflect.Descriptor instead.
 func (*Restart) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{20}
+	return file_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Restart) GetPayload() []byte {
@@ -2356,7 +2441,7 @@ type Park struct {
 
 func (x *Park) Reset() {
 	*x = Park{}
-	mi := &file_log_proto_msgTypes[21]
+	mi := &file_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2368,7 +2453,7 @@ func (x *Park) String() string {
 func (*Park) ProtoMessage() {}
 
 func (x *Park) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[21]
+	mi := &file_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2381,7 +2466,7 @@ func (x *Park) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Park.ProtoReflect.Descriptor instead.
 func (*Park) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{21}
+	return file_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Park) GetKind() uint32 {
@@ -2452,7 +2537,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_log_proto_msgTypes[22]
+	mi := &file_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +2549,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[22]
+	mi := &file_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +2562,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{22}
+	return file_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Checkpoint) GetWorker() string {
@@ -2512,14 +2597,15 @@ type StepDone struct {
 	Index       uint32                 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"` // level 4: which try, from 0
 	Start       []*Park                `protobuf:"bytes,8,rep,name=start,proto3" json:"start,omitempty"`  // level 4: instead of a step, waits that begin now
 	// Level 4: the step began before this many of its attempt's latest failed tries were recorded.
-	ConcurrentFailures uint32 `protobuf:"varint,9,opt,name=concurrent_failures,json=concurrentFailures,proto3" json:"concurrent_failures,omitempty"`
+	ConcurrentFailures uint32    `protobuf:"varint,9,opt,name=concurrent_failures,json=concurrentFailures,proto3" json:"concurrent_failures,omitempty"`
+	Deferral           *Deferral `protobuf:"bytes,10,opt,name=deferral,proto3" json:"deferral,omitempty"` // level 5: with start, or in place of it
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
 
 func (x *StepDone) Reset() {
 	*x = StepDone{}
-	mi := &file_log_proto_msgTypes[23]
+	mi := &file_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2617,7 @@ func (x *StepDone) String() string {
 func (*StepDone) ProtoMessage() {}
 
 func (x *StepDone) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[23]
+	mi := &file_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2630,7 @@ func (x *StepDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepDone.ProtoReflect.Descriptor instead.
 func (*StepDone) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{23}
+	return file_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StepDone) GetTask() uint64 {
@@ -2610,6 +2696,13 @@ func (x *StepDone) GetConcurrentFailures() uint32 {
 	return 0
 }
 
+func (x *StepDone) GetDeferral() *Deferral {
+	if x != nil {
+		return x.Deferral
+	}
+	return nil
+}
+
 // Signal gives a task something that it waits for, or will wait for.
 type Signal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2625,7 +2718,7 @@ type Signal struct {
 
 func (x *Signal) Reset() {
 	*x = Signal{}
-	mi := &file_log_proto_msgTypes[24]
+	mi := &file_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2637,7 +2730,7 @@ func (x *Signal) String() string {
 func (*Signal) ProtoMessage() {}
 
 func (x *Signal) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[24]
+	mi := &file_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2650,7 +2743,7 @@ func (x *Signal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Signal.ProtoReflect.Descriptor instead.
 func (*Signal) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{24}
+	return file_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Signal) GetTask() uint64 {
@@ -2707,7 +2800,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_log_proto_msgTypes[25]
+	mi := &file_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2719,7 +2812,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[25]
+	mi := &file_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2732,7 +2825,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{25}
+	return file_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Release) GetWorker() string {
@@ -2769,7 +2862,7 @@ type Handback struct {
 
 func (x *Handback) Reset() {
 	*x = Handback{}
-	mi := &file_log_proto_msgTypes[26]
+	mi := &file_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2781,7 +2874,7 @@ func (x *Handback) String() string {
 func (*Handback) ProtoMessage() {}
 
 func (x *Handback) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[26]
+	mi := &file_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2794,7 +2887,7 @@ func (x *Handback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handback.ProtoReflect.Descriptor instead.
 func (*Handback) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{26}
+	return file_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Handback) GetTask() uint64 {
@@ -2842,7 +2935,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_log_proto_msgTypes[27]
+	mi := &file_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +2947,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[27]
+	mi := &file_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +2960,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{27}
+	return file_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Cancel) GetTasks() []uint64 {
@@ -2895,7 +2988,7 @@ type Kill struct {
 
 func (x *Kill) Reset() {
 	*x = Kill{}
-	mi := &file_log_proto_msgTypes[28]
+	mi := &file_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2907,7 +3000,7 @@ func (x *Kill) String() string {
 func (*Kill) ProtoMessage() {}
 
 func (x *Kill) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[28]
+	mi := &file_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2920,7 +3013,7 @@ func (x *Kill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kill.ProtoReflect.Descriptor instead.
 func (*Kill) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{28}
+	return file_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Kill) GetTasks() []uint64 {
@@ -2950,7 +3043,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_log_proto_msgTypes[29]
+	mi := &file_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2962,7 +3055,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[29]
+	mi := &file_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2975,7 +3068,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{29}
+	return file_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Retry) GetTasks() []uint64 {
@@ -3024,7 +3117,7 @@ type Update struct {
 
 func (x *Update) Reset() {
 	*x = Update{}
-	mi := &file_log_proto_msgTypes[30]
+	mi := &file_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3036,7 +3129,7 @@ func (x *Update) String() string {
 func (*Update) ProtoMessage() {}
 
 func (x *Update) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[30]
+	mi := &file_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3049,7 +3142,7 @@ func (x *Update) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Update.ProtoReflect.Descriptor instead.
 func (*Update) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{30}
+	return file_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Update) GetTasks() []uint64 {
@@ -3084,7 +3177,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_log_proto_msgTypes[31]
+	mi := &file_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3096,7 +3189,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[31]
+	mi := &file_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3109,7 +3202,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{31}
+	return file_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Change) GetQueue() string {
@@ -3187,7 +3280,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_log_proto_msgTypes[32]
+	mi := &file_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3199,7 +3292,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[32]
+	mi := &file_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3212,7 +3305,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{32}
+	return file_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Delete) GetTasks() []uint64 {
@@ -3248,7 +3341,7 @@ type ForgetRequests struct {
 
 func (x *ForgetRequests) Reset() {
 	*x = ForgetRequests{}
-	mi := &file_log_proto_msgTypes[33]
+	mi := &file_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3260,7 +3353,7 @@ func (x *ForgetRequests) String() string {
 func (*ForgetRequests) ProtoMessage() {}
 
 func (x *ForgetRequests) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[33]
+	mi := &file_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3273,7 +3366,7 @@ func (x *ForgetRequests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequests.ProtoReflect.Descriptor instead.
 func (*ForgetRequests) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{33}
+	return file_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ForgetRequests) GetRequestIds() []string {
@@ -3312,7 +3405,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_log_proto_msgTypes[34]
+	mi := &file_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3324,7 +3417,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[34]
+	mi := &file_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3337,7 +3430,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{34}
+	return file_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Sweep) GetWhat() *TaskFilter {
@@ -3397,7 +3490,7 @@ type TaskFilter struct {
 
 func (x *TaskFilter) Reset() {
 	*x = TaskFilter{}
-	mi := &file_log_proto_msgTypes[35]
+	mi := &file_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3409,7 +3502,7 @@ func (x *TaskFilter) String() string {
 func (*TaskFilter) ProtoMessage() {}
 
 func (x *TaskFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[35]
+	mi := &file_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3422,7 +3515,7 @@ func (x *TaskFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFilter.ProtoReflect.Descriptor instead.
 func (*TaskFilter) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{35}
+	return file_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TaskFilter) GetStates() []uint32 {
@@ -3526,7 +3619,7 @@ type QueueWeight struct {
 
 func (x *QueueWeight) Reset() {
 	*x = QueueWeight{}
-	mi := &file_log_proto_msgTypes[36]
+	mi := &file_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3538,7 +3631,7 @@ func (x *QueueWeight) String() string {
 func (*QueueWeight) ProtoMessage() {}
 
 func (x *QueueWeight) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[36]
+	mi := &file_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3551,7 +3644,7 @@ func (x *QueueWeight) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueWeight.ProtoReflect.Descriptor instead.
 func (*QueueWeight) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{36}
+	return file_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *QueueWeight) GetQueue() string {
@@ -3596,7 +3689,7 @@ type OpenSession struct {
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_log_proto_msgTypes[37]
+	mi := &file_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3608,7 +3701,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[37]
+	mi := &file_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3621,7 +3714,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{37}
+	return file_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *OpenSession) GetWorker() string {
@@ -3774,7 +3867,7 @@ type UpdateSession struct {
 
 func (x *UpdateSession) Reset() {
 	*x = UpdateSession{}
-	mi := &file_log_proto_msgTypes[38]
+	mi := &file_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3786,7 +3879,7 @@ func (x *UpdateSession) String() string {
 func (*UpdateSession) ProtoMessage() {}
 
 func (x *UpdateSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[38]
+	mi := &file_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3799,7 +3892,7 @@ func (x *UpdateSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSession.ProtoReflect.Descriptor instead.
 func (*UpdateSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{38}
+	return file_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UpdateSession) GetSession() uint64 {
@@ -3882,7 +3975,7 @@ type StuckSlots struct {
 
 func (x *StuckSlots) Reset() {
 	*x = StuckSlots{}
-	mi := &file_log_proto_msgTypes[39]
+	mi := &file_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3894,7 +3987,7 @@ func (x *StuckSlots) String() string {
 func (*StuckSlots) ProtoMessage() {}
 
 func (x *StuckSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[39]
+	mi := &file_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3907,7 +4000,7 @@ func (x *StuckSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckSlots.ProtoReflect.Descriptor instead.
 func (*StuckSlots) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{39}
+	return file_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *StuckSlots) GetFences() []uint64 {
@@ -3926,7 +4019,7 @@ type PollHeld struct {
 
 func (x *PollHeld) Reset() {
 	*x = PollHeld{}
-	mi := &file_log_proto_msgTypes[40]
+	mi := &file_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3938,7 +4031,7 @@ func (x *PollHeld) String() string {
 func (*PollHeld) ProtoMessage() {}
 
 func (x *PollHeld) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[40]
+	mi := &file_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3951,7 +4044,7 @@ func (x *PollHeld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollHeld.ProtoReflect.Descriptor instead.
 func (*PollHeld) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{40}
+	return file_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PollHeld) GetFences() []uint64 {
@@ -3971,7 +4064,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_log_proto_msgTypes[41]
+	mi := &file_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3983,7 +4076,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[41]
+	mi := &file_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3996,7 +4089,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{41}
+	return file_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CloseSession) GetSession() uint64 {
@@ -4016,7 +4109,7 @@ type ExpireSession struct {
 
 func (x *ExpireSession) Reset() {
 	*x = ExpireSession{}
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4028,7 +4121,7 @@ func (x *ExpireSession) String() string {
 func (*ExpireSession) ProtoMessage() {}
 
 func (x *ExpireSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4041,7 +4134,7 @@ func (x *ExpireSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSession.ProtoReflect.Descriptor instead.
 func (*ExpireSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{42}
+	return file_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ExpireSession) GetSession() uint64 {
@@ -4057,14 +4150,15 @@ type Tick struct {
 	// Timeouts that fell due up to this time wait: nobody led then, and the workers
 	// could not report.
 	SpareBefore   int64  `protobuf:"varint,1,opt,name=spare_before,json=spareBefore,proto3" json:"spare_before,omitempty"`
-	Most          uint32 `protobuf:"varint,2,opt,name=most,proto3" json:"most,omitempty"` // level 4: transitions; 0: all that the entry has left
+	Most          uint32 `protobuf:"varint,2,opt,name=most,proto3" json:"most,omitempty"`         // level 4: transitions; 0: all that the entry has left
+	Shortage      uint32 `protobuf:"varint,3,opt,name=shortage,proto3" json:"shortage,omitempty"` // level 5: the fsm.HoldReason for what the leader is low on, until the next tick
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4076,7 +4170,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4089,7 +4183,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{43}
+	return file_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Tick) GetSpareBefore() int64 {
@@ -4102,6 +4196,13 @@ func (x *Tick) GetSpareBefore() int64 {
 func (x *Tick) GetMost() uint32 {
 	if x != nil {
 		return x.Most
+	}
+	return 0
+}
+
+func (x *Tick) GetShortage() uint32 {
+	if x != nil {
+		return x.Shortage
 	}
 	return 0
 }
@@ -4119,7 +4220,7 @@ type SetQueue struct {
 
 func (x *SetQueue) Reset() {
 	*x = SetQueue{}
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4131,7 +4232,7 @@ func (x *SetQueue) String() string {
 func (*SetQueue) ProtoMessage() {}
 
 func (x *SetQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4144,7 +4245,7 @@ func (x *SetQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQueue.ProtoReflect.Descriptor instead.
 func (*SetQueue) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{44}
+	return file_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SetQueue) GetQueue() string {
@@ -4187,7 +4288,7 @@ type DeleteQueue struct {
 
 func (x *DeleteQueue) Reset() {
 	*x = DeleteQueue{}
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4199,7 +4300,7 @@ func (x *DeleteQueue) String() string {
 func (*DeleteQueue) ProtoMessage() {}
 
 func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4212,7 +4313,7 @@ func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueue.ProtoReflect.Descriptor instead.
 func (*DeleteQueue) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{45}
+	return file_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DeleteQueue) GetQueue() string {
@@ -4272,7 +4373,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4284,7 +4385,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4297,7 +4398,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{46}
+	return file_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *QueueSettings) GetPriority() int32 {
@@ -4495,7 +4596,7 @@ type RateLimit struct {
 
 func (x *RateLimit) Reset() {
 	*x = RateLimit{}
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4507,7 +4608,7 @@ func (x *RateLimit) String() string {
 func (*RateLimit) ProtoMessage() {}
 
 func (x *RateLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4520,7 +4621,7 @@ func (x *RateLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateLimit.ProtoReflect.Descriptor instead.
 func (*RateLimit) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{47}
+	return file_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RateLimit) GetTokens() uint32 {
@@ -4556,7 +4657,7 @@ type DrainWorker struct {
 
 func (x *DrainWorker) Reset() {
 	*x = DrainWorker{}
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4568,7 +4669,7 @@ func (x *DrainWorker) String() string {
 func (*DrainWorker) ProtoMessage() {}
 
 func (x *DrainWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4581,7 +4682,7 @@ func (x *DrainWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorker.ProtoReflect.Descriptor instead.
 func (*DrainWorker) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{48}
+	return file_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DrainWorker) GetWorker() string {
@@ -4610,7 +4711,7 @@ type RemoveWorker struct {
 
 func (x *RemoveWorker) Reset() {
 	*x = RemoveWorker{}
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4622,7 +4723,7 @@ func (x *RemoveWorker) String() string {
 func (*RemoveWorker) ProtoMessage() {}
 
 func (x *RemoveWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4635,7 +4736,7 @@ func (x *RemoveWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorker.ProtoReflect.Descriptor instead.
 func (*RemoveWorker) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{49}
+	return file_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RemoveWorker) GetWorker() string {
@@ -4665,7 +4766,7 @@ type SetPush struct {
 
 func (x *SetPush) Reset() {
 	*x = SetPush{}
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4677,7 +4778,7 @@ func (x *SetPush) String() string {
 func (*SetPush) ProtoMessage() {}
 
 func (x *SetPush) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4690,7 +4791,7 @@ func (x *SetPush) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPush.ProtoReflect.Descriptor instead.
 func (*SetPush) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{50}
+	return file_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetPush) GetAddr() string {
@@ -4729,7 +4830,7 @@ type SetMember struct {
 
 func (x *SetMember) Reset() {
 	*x = SetMember{}
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4741,7 +4842,7 @@ func (x *SetMember) String() string {
 func (*SetMember) ProtoMessage() {}
 
 func (x *SetMember) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4754,7 +4855,7 @@ func (x *SetMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMember.ProtoReflect.Descriptor instead.
 func (*SetMember) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{51}
+	return file_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SetMember) GetName() string {
@@ -4810,7 +4911,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4822,7 +4923,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +4936,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52}
+	return file_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RemoveMember) GetName() string {
@@ -4862,7 +4963,7 @@ type Finalize struct {
 
 func (x *Finalize) Reset() {
 	*x = Finalize{}
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4874,7 +4975,7 @@ func (x *Finalize) String() string {
 func (*Finalize) ProtoMessage() {}
 
 func (x *Finalize) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4887,7 +4988,7 @@ func (x *Finalize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finalize.ProtoReflect.Descriptor instead.
 func (*Finalize) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{53}
+	return file_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Finalize) GetLevel() uint32 {
@@ -4907,7 +5008,7 @@ type SetRetention struct {
 
 func (x *SetRetention) Reset() {
 	*x = SetRetention{}
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4919,7 +5020,7 @@ func (x *SetRetention) String() string {
 func (*SetRetention) ProtoMessage() {}
 
 func (x *SetRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4932,7 +5033,7 @@ func (x *SetRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetention.ProtoReflect.Descriptor instead.
 func (*SetRetention) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{54}
+	return file_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SetRetention) GetCount() uint64 {
@@ -4952,7 +5053,7 @@ type SetArchive struct {
 
 func (x *SetArchive) Reset() {
 	*x = SetArchive{}
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4964,7 +5065,7 @@ func (x *SetArchive) String() string {
 func (*SetArchive) ProtoMessage() {}
 
 func (x *SetArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4977,7 +5078,7 @@ func (x *SetArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchive.ProtoReflect.Descriptor instead.
 func (*SetArchive) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{55}
+	return file_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SetArchive) GetRetain() int64 {
@@ -4997,7 +5098,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5009,7 +5110,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5022,7 +5123,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{56}
+	return file_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SetLock) GetLocked() bool {
@@ -5048,7 +5149,7 @@ type SetToken struct {
 
 func (x *SetToken) Reset() {
 	*x = SetToken{}
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5060,7 +5161,7 @@ func (x *SetToken) String() string {
 func (*SetToken) ProtoMessage() {}
 
 func (x *SetToken) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5073,7 +5174,7 @@ func (x *SetToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetToken.ProtoReflect.Descriptor instead.
 func (*SetToken) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{57}
+	return file_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SetToken) GetName() string {
@@ -5139,7 +5240,7 @@ type TokenSecret struct {
 
 func (x *TokenSecret) Reset() {
 	*x = TokenSecret{}
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5151,7 +5252,7 @@ func (x *TokenSecret) String() string {
 func (*TokenSecret) ProtoMessage() {}
 
 func (x *TokenSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5164,7 +5265,7 @@ func (x *TokenSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenSecret.ProtoReflect.Descriptor instead.
 func (*TokenSecret) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{58}
+	return file_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TokenSecret) GetId() []byte {
@@ -5206,7 +5307,7 @@ type RemoveToken struct {
 
 func (x *RemoveToken) Reset() {
 	*x = RemoveToken{}
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5218,7 +5319,7 @@ func (x *RemoveToken) String() string {
 func (*RemoveToken) ProtoMessage() {}
 
 func (x *RemoveToken) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5231,7 +5332,7 @@ func (x *RemoveToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveToken.ProtoReflect.Descriptor instead.
 func (*RemoveToken) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{59}
+	return file_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RemoveToken) GetName() string {
@@ -5267,7 +5368,7 @@ type SetSchedule struct {
 
 func (x *SetSchedule) Reset() {
 	*x = SetSchedule{}
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5279,7 +5380,7 @@ func (x *SetSchedule) String() string {
 func (*SetSchedule) ProtoMessage() {}
 
 func (x *SetSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5292,7 +5393,7 @@ func (x *SetSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSchedule.ProtoReflect.Descriptor instead.
 func (*SetSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{60}
+	return file_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SetSchedule) GetSchedule() string {
@@ -5376,7 +5477,7 @@ type PauseSchedule struct {
 
 func (x *PauseSchedule) Reset() {
 	*x = PauseSchedule{}
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5388,7 +5489,7 @@ func (x *PauseSchedule) String() string {
 func (*PauseSchedule) ProtoMessage() {}
 
 func (x *PauseSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5401,7 +5502,7 @@ func (x *PauseSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseSchedule.ProtoReflect.Descriptor instead.
 func (*PauseSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{61}
+	return file_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PauseSchedule) GetSchedule() string {
@@ -5427,7 +5528,7 @@ type DeleteSchedule struct {
 
 func (x *DeleteSchedule) Reset() {
 	*x = DeleteSchedule{}
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5439,7 +5540,7 @@ func (x *DeleteSchedule) String() string {
 func (*DeleteSchedule) ProtoMessage() {}
 
 func (x *DeleteSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5452,7 +5553,7 @@ func (x *DeleteSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSchedule.ProtoReflect.Descriptor instead.
 func (*DeleteSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{62}
+	return file_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DeleteSchedule) GetSchedule() string {
@@ -5474,7 +5575,7 @@ type TriggerSchedule struct {
 
 func (x *TriggerSchedule) Reset() {
 	*x = TriggerSchedule{}
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5486,7 +5587,7 @@ func (x *TriggerSchedule) String() string {
 func (*TriggerSchedule) ProtoMessage() {}
 
 func (x *TriggerSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5499,7 +5600,7 @@ func (x *TriggerSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSchedule.ProtoReflect.Descriptor instead.
 func (*TriggerSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{63}
+	return file_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *TriggerSchedule) GetSchedule() string {
@@ -5534,7 +5635,7 @@ type Fire struct {
 
 func (x *Fire) Reset() {
 	*x = Fire{}
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5546,7 +5647,7 @@ func (x *Fire) String() string {
 func (*Fire) ProtoMessage() {}
 
 func (x *Fire) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5559,7 +5660,7 @@ func (x *Fire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fire.ProtoReflect.Descriptor instead.
 func (*Fire) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{64}
+	return file_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Fire) GetItems() []*FireItem {
@@ -5582,7 +5683,7 @@ type FireItem struct {
 
 func (x *FireItem) Reset() {
 	*x = FireItem{}
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5594,7 +5695,7 @@ func (x *FireItem) String() string {
 func (*FireItem) ProtoMessage() {}
 
 func (x *FireItem) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5607,7 +5708,7 @@ func (x *FireItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireItem.ProtoReflect.Descriptor instead.
 func (*FireItem) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{65}
+	return file_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *FireItem) GetSchedule() string {
@@ -5713,11 +5814,13 @@ const file_log_proto_rawDesc = "" +
 	"\vacked_below\x18\x03 \x01(\x04R\n" +
 	"ackedBelow\x12\x16\n" +
 	"\x06repeat\x18\x04 \x01(\bR\x06repeat\x12\x16\n" +
-	"\x06digest\x18\x05 \x01(\x06R\x06digest\"{\n" +
+	"\x06digest\x18\x05 \x01(\x06R\x06digest\"\xa0\x01\n" +
 	"\x06Submit\x12,\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x16.taskraft.fsm.TaskSpecR\x05tasks\x12-\n" +
 	"\x05batch\x18\x19 \x01(\v2\x17.taskraft.fsm.BatchSpecR\x05batch\x12\x14\n" +
-	"\x05until\x18B \x01(\x03R\x05until\"\xf9\t\n" +
+	"\x05until\x18B \x01(\x03R\x05until\x12\x19\n" +
+	"\x05maker\x18C \x01(\x04H\x00R\x05maker\x88\x01\x01B\b\n" +
+	"\x06_maker\"\xf9\t\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +
@@ -5845,10 +5948,16 @@ const file_log_proto_rawDesc = "" +
 	"\x04park\x18\n" +
 	" \x01(\v2\x12.taskraft.fsm.ParkR\x04park\x12/\n" +
 	"\asuspend\x18\v \x01(\v2\x15.taskraft.fsm.SuspendR\asuspend\x12/\n" +
-	"\arestart\x18\f \x01(\v2\x15.taskraft.fsm.RestartR\arestart\"_\n" +
+	"\arestart\x18\f \x01(\v2\x15.taskraft.fsm.RestartR\arestart\"\x93\x01\n" +
 	"\aSuspend\x12(\n" +
 	"\x05start\x18\x01 \x03(\v2\x12.taskraft.fsm.ParkR\x05start\x12*\n" +
-	"\x06cancel\x18\x02 \x03(\v2\x12.taskraft.fsm.ParkR\x06cancel\"x\n" +
+	"\x06cancel\x18\x02 \x03(\v2\x12.taskraft.fsm.ParkR\x06cancel\x122\n" +
+	"\bdeferral\x18\x03 \x01(\v2\x16.taskraft.fsm.DeferralR\bdeferral\"b\n" +
+	"\bDeferral\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\rR\x06reason\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x12\n" +
+	"\x04wait\x18\x04 \x01(\x03R\x04wait\"x\n" +
 	"\aRestart\x12\x18\n" +
 	"\apayload\x18\x01 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x02 \x01(\tR\vcontentType\x120\n" +
@@ -5867,7 +5976,7 @@ const file_log_proto_rawDesc = "" +
 	"Checkpoint\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12,\n" +
-	"\x05items\x18\x03 \x03(\v2\x16.taskraft.fsm.StepDoneR\x05items\"\x8a\x02\n" +
+	"\x05items\x18\x03 \x03(\v2\x16.taskraft.fsm.StepDoneR\x05items\"\xbe\x02\n" +
 	"\bStepDone\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x12\n" +
@@ -5877,7 +5986,9 @@ const file_log_proto_rawDesc = "" +
 	"\x05error\x18\x06 \x01(\tR\x05error\x12\x14\n" +
 	"\x05index\x18\a \x01(\rR\x05index\x12(\n" +
 	"\x05start\x18\b \x03(\v2\x12.taskraft.fsm.ParkR\x05start\x12/\n" +
-	"\x13concurrent_failures\x18\t \x01(\rR\x12concurrentFailures\"\xab\x01\n" +
+	"\x13concurrent_failures\x18\t \x01(\rR\x12concurrentFailures\x122\n" +
+	"\bdeferral\x18\n" +
+	" \x01(\v2\x16.taskraft.fsm.DeferralR\bdeferral\"\xab\x01\n" +
 	"\x06Signal\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -6015,10 +6126,11 @@ const file_log_proto_rawDesc = "" +
 	"\fCloseSession\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\")\n" +
 	"\rExpireSession\x12\x18\n" +
-	"\asession\x18\x01 \x01(\x04R\asession\"=\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\"Y\n" +
 	"\x04Tick\x12!\n" +
 	"\fspare_before\x18\x01 \x01(\x03R\vspareBefore\x12\x12\n" +
-	"\x04most\x18\x02 \x01(\rR\x04most\"\x97\x01\n" +
+	"\x04most\x18\x02 \x01(\rR\x04most\x12\x1a\n" +
+	"\bshortage\x18\x03 \x01(\rR\bshortage\"\x97\x01\n" +
 	"\bSetQueue\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1b\n" +
 	"\x06paused\x18\x02 \x01(\bH\x00R\x06paused\x88\x01\x01\x127\n" +
@@ -6188,7 +6300,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_log_proto_goTypes = []any{
 	(*Commands)(nil),        // 0: taskraft.fsm.Commands
 	(*Command)(nil),         // 1: taskraft.fsm.Command
@@ -6210,55 +6322,56 @@ var file_log_proto_goTypes = []any{
 	(*Fail)(nil),            // 17: taskraft.fsm.Fail
 	(*Failure)(nil),         // 18: taskraft.fsm.Failure
 	(*Suspend)(nil),         // 19: taskraft.fsm.Suspend
-	(*Restart)(nil),         // 20: taskraft.fsm.Restart
-	(*Park)(nil),            // 21: taskraft.fsm.Park
-	(*Checkpoint)(nil),      // 22: taskraft.fsm.Checkpoint
-	(*StepDone)(nil),        // 23: taskraft.fsm.StepDone
-	(*Signal)(nil),          // 24: taskraft.fsm.Signal
-	(*Release)(nil),         // 25: taskraft.fsm.Release
-	(*Handback)(nil),        // 26: taskraft.fsm.Handback
-	(*Cancel)(nil),          // 27: taskraft.fsm.Cancel
-	(*Kill)(nil),            // 28: taskraft.fsm.Kill
-	(*Retry)(nil),           // 29: taskraft.fsm.Retry
-	(*Update)(nil),          // 30: taskraft.fsm.Update
-	(*Change)(nil),          // 31: taskraft.fsm.Change
-	(*Delete)(nil),          // 32: taskraft.fsm.Delete
-	(*ForgetRequests)(nil),  // 33: taskraft.fsm.ForgetRequests
-	(*Sweep)(nil),           // 34: taskraft.fsm.Sweep
-	(*TaskFilter)(nil),      // 35: taskraft.fsm.TaskFilter
-	(*QueueWeight)(nil),     // 36: taskraft.fsm.QueueWeight
-	(*OpenSession)(nil),     // 37: taskraft.fsm.OpenSession
-	(*UpdateSession)(nil),   // 38: taskraft.fsm.UpdateSession
-	(*StuckSlots)(nil),      // 39: taskraft.fsm.StuckSlots
-	(*PollHeld)(nil),        // 40: taskraft.fsm.PollHeld
-	(*CloseSession)(nil),    // 41: taskraft.fsm.CloseSession
-	(*ExpireSession)(nil),   // 42: taskraft.fsm.ExpireSession
-	(*Tick)(nil),            // 43: taskraft.fsm.Tick
-	(*SetQueue)(nil),        // 44: taskraft.fsm.SetQueue
-	(*DeleteQueue)(nil),     // 45: taskraft.fsm.DeleteQueue
-	(*QueueSettings)(nil),   // 46: taskraft.fsm.QueueSettings
-	(*RateLimit)(nil),       // 47: taskraft.fsm.RateLimit
-	(*DrainWorker)(nil),     // 48: taskraft.fsm.DrainWorker
-	(*RemoveWorker)(nil),    // 49: taskraft.fsm.RemoveWorker
-	(*SetPush)(nil),         // 50: taskraft.fsm.SetPush
-	(*SetMember)(nil),       // 51: taskraft.fsm.SetMember
-	(*RemoveMember)(nil),    // 52: taskraft.fsm.RemoveMember
-	(*Finalize)(nil),        // 53: taskraft.fsm.Finalize
-	(*SetRetention)(nil),    // 54: taskraft.fsm.SetRetention
-	(*SetArchive)(nil),      // 55: taskraft.fsm.SetArchive
-	(*SetLock)(nil),         // 56: taskraft.fsm.SetLock
-	(*SetToken)(nil),        // 57: taskraft.fsm.SetToken
-	(*TokenSecret)(nil),     // 58: taskraft.fsm.TokenSecret
-	(*RemoveToken)(nil),     // 59: taskraft.fsm.RemoveToken
-	(*SetSchedule)(nil),     // 60: taskraft.fsm.SetSchedule
-	(*PauseSchedule)(nil),   // 61: taskraft.fsm.PauseSchedule
-	(*DeleteSchedule)(nil),  // 62: taskraft.fsm.DeleteSchedule
-	(*TriggerSchedule)(nil), // 63: taskraft.fsm.TriggerSchedule
-	(*Fire)(nil),            // 64: taskraft.fsm.Fire
-	(*FireItem)(nil),        // 65: taskraft.fsm.FireItem
-	nil,                     // 66: taskraft.fsm.OpenSession.LabelsEntry
-	nil,                     // 67: taskraft.fsm.UpdateSession.LabelsEntry
-	nil,                     // 68: taskraft.fsm.QueueSettings.WeightsEntry
+	(*Deferral)(nil),        // 20: taskraft.fsm.Deferral
+	(*Restart)(nil),         // 21: taskraft.fsm.Restart
+	(*Park)(nil),            // 22: taskraft.fsm.Park
+	(*Checkpoint)(nil),      // 23: taskraft.fsm.Checkpoint
+	(*StepDone)(nil),        // 24: taskraft.fsm.StepDone
+	(*Signal)(nil),          // 25: taskraft.fsm.Signal
+	(*Release)(nil),         // 26: taskraft.fsm.Release
+	(*Handback)(nil),        // 27: taskraft.fsm.Handback
+	(*Cancel)(nil),          // 28: taskraft.fsm.Cancel
+	(*Kill)(nil),            // 29: taskraft.fsm.Kill
+	(*Retry)(nil),           // 30: taskraft.fsm.Retry
+	(*Update)(nil),          // 31: taskraft.fsm.Update
+	(*Change)(nil),          // 32: taskraft.fsm.Change
+	(*Delete)(nil),          // 33: taskraft.fsm.Delete
+	(*ForgetRequests)(nil),  // 34: taskraft.fsm.ForgetRequests
+	(*Sweep)(nil),           // 35: taskraft.fsm.Sweep
+	(*TaskFilter)(nil),      // 36: taskraft.fsm.TaskFilter
+	(*QueueWeight)(nil),     // 37: taskraft.fsm.QueueWeight
+	(*OpenSession)(nil),     // 38: taskraft.fsm.OpenSession
+	(*UpdateSession)(nil),   // 39: taskraft.fsm.UpdateSession
+	(*StuckSlots)(nil),      // 40: taskraft.fsm.StuckSlots
+	(*PollHeld)(nil),        // 41: taskraft.fsm.PollHeld
+	(*CloseSession)(nil),    // 42: taskraft.fsm.CloseSession
+	(*ExpireSession)(nil),   // 43: taskraft.fsm.ExpireSession
+	(*Tick)(nil),            // 44: taskraft.fsm.Tick
+	(*SetQueue)(nil),        // 45: taskraft.fsm.SetQueue
+	(*DeleteQueue)(nil),     // 46: taskraft.fsm.DeleteQueue
+	(*QueueSettings)(nil),   // 47: taskraft.fsm.QueueSettings
+	(*RateLimit)(nil),       // 48: taskraft.fsm.RateLimit
+	(*DrainWorker)(nil),     // 49: taskraft.fsm.DrainWorker
+	(*RemoveWorker)(nil),    // 50: taskraft.fsm.RemoveWorker
+	(*SetPush)(nil),         // 51: taskraft.fsm.SetPush
+	(*SetMember)(nil),       // 52: taskraft.fsm.SetMember
+	(*RemoveMember)(nil),    // 53: taskraft.fsm.RemoveMember
+	(*Finalize)(nil),        // 54: taskraft.fsm.Finalize
+	(*SetRetention)(nil),    // 55: taskraft.fsm.SetRetention
+	(*SetArchive)(nil),      // 56: taskraft.fsm.SetArchive
+	(*SetLock)(nil),         // 57: taskraft.fsm.SetLock
+	(*SetToken)(nil),        // 58: taskraft.fsm.SetToken
+	(*TokenSecret)(nil),     // 59: taskraft.fsm.TokenSecret
+	(*RemoveToken)(nil),     // 60: taskraft.fsm.RemoveToken
+	(*SetSchedule)(nil),     // 61: taskraft.fsm.SetSchedule
+	(*PauseSchedule)(nil),   // 62: taskraft.fsm.PauseSchedule
+	(*DeleteSchedule)(nil),  // 63: taskraft.fsm.DeleteSchedule
+	(*TriggerSchedule)(nil), // 64: taskraft.fsm.TriggerSchedule
+	(*Fire)(nil),            // 65: taskraft.fsm.Fire
+	(*FireItem)(nil),        // 66: taskraft.fsm.FireItem
+	nil,                     // 67: taskraft.fsm.OpenSession.LabelsEntry
+	nil,                     // 68: taskraft.fsm.UpdateSession.LabelsEntry
+	nil,                     // 69: taskraft.fsm.QueueSettings.WeightsEntry
 }
 var file_log_proto_depIdxs = []int32{
 	1,  // 0: taskraft.fsm.Commands.commands:type_name -> taskraft.fsm.Command
@@ -6267,44 +6380,44 @@ var file_log_proto_depIdxs = []int32{
 	14, // 3: taskraft.fsm.Command.assign:type_name -> taskraft.fsm.Assign
 	15, // 4: taskraft.fsm.Command.complete:type_name -> taskraft.fsm.Complete
 	17, // 5: taskraft.fsm.Command.fail:type_name -> taskraft.fsm.Fail
-	25, // 6: taskraft.fsm.Command.release:type_name -> taskraft.fsm.Release
-	27, // 7: taskraft.fsm.Command.cancel:type_name -> taskraft.fsm.Cancel
-	29, // 8: taskraft.fsm.Command.retry:type_name -> taskraft.fsm.Retry
-	37, // 9: taskraft.fsm.Command.open_session:type_name -> taskraft.fsm.OpenSession
-	38, // 10: taskraft.fsm.Command.update_session:type_name -> taskraft.fsm.UpdateSession
-	41, // 11: taskraft.fsm.Command.close_session:type_name -> taskraft.fsm.CloseSession
-	42, // 12: taskraft.fsm.Command.expire_session:type_name -> taskraft.fsm.ExpireSession
-	43, // 13: taskraft.fsm.Command.tick:type_name -> taskraft.fsm.Tick
-	44, // 14: taskraft.fsm.Command.set_queue:type_name -> taskraft.fsm.SetQueue
-	51, // 15: taskraft.fsm.Command.set_member:type_name -> taskraft.fsm.SetMember
-	53, // 16: taskraft.fsm.Command.finalize:type_name -> taskraft.fsm.Finalize
-	32, // 17: taskraft.fsm.Command.delete:type_name -> taskraft.fsm.Delete
-	34, // 18: taskraft.fsm.Command.sweep:type_name -> taskraft.fsm.Sweep
+	26, // 6: taskraft.fsm.Command.release:type_name -> taskraft.fsm.Release
+	28, // 7: taskraft.fsm.Command.cancel:type_name -> taskraft.fsm.Cancel
+	30, // 8: taskraft.fsm.Command.retry:type_name -> taskraft.fsm.Retry
+	38, // 9: taskraft.fsm.Command.open_session:type_name -> taskraft.fsm.OpenSession
+	39, // 10: taskraft.fsm.Command.update_session:type_name -> taskraft.fsm.UpdateSession
+	42, // 11: taskraft.fsm.Command.close_session:type_name -> taskraft.fsm.CloseSession
+	43, // 12: taskraft.fsm.Command.expire_session:type_name -> taskraft.fsm.ExpireSession
+	44, // 13: taskraft.fsm.Command.tick:type_name -> taskraft.fsm.Tick
+	45, // 14: taskraft.fsm.Command.set_queue:type_name -> taskraft.fsm.SetQueue
+	52, // 15: taskraft.fsm.Command.set_member:type_name -> taskraft.fsm.SetMember
+	54, // 16: taskraft.fsm.Command.finalize:type_name -> taskraft.fsm.Finalize
+	33, // 17: taskraft.fsm.Command.delete:type_name -> taskraft.fsm.Delete
+	35, // 18: taskraft.fsm.Command.sweep:type_name -> taskraft.fsm.Sweep
 	6,  // 19: taskraft.fsm.Command.open_batch:type_name -> taskraft.fsm.OpenBatch
 	7,  // 20: taskraft.fsm.Command.stage_batch:type_name -> taskraft.fsm.StageBatch
 	8,  // 21: taskraft.fsm.Command.commit_batch:type_name -> taskraft.fsm.CommitBatch
 	9,  // 22: taskraft.fsm.Command.cancel_batch:type_name -> taskraft.fsm.CancelBatch
 	10, // 23: taskraft.fsm.Command.retry_dead:type_name -> taskraft.fsm.RetryDead
-	60, // 24: taskraft.fsm.Command.set_schedule:type_name -> taskraft.fsm.SetSchedule
-	61, // 25: taskraft.fsm.Command.pause_schedule:type_name -> taskraft.fsm.PauseSchedule
-	62, // 26: taskraft.fsm.Command.delete_schedule:type_name -> taskraft.fsm.DeleteSchedule
-	63, // 27: taskraft.fsm.Command.trigger_schedule:type_name -> taskraft.fsm.TriggerSchedule
-	64, // 28: taskraft.fsm.Command.fire:type_name -> taskraft.fsm.Fire
-	48, // 29: taskraft.fsm.Command.drain_worker:type_name -> taskraft.fsm.DrainWorker
-	49, // 30: taskraft.fsm.Command.remove_worker:type_name -> taskraft.fsm.RemoveWorker
-	50, // 31: taskraft.fsm.Command.set_push:type_name -> taskraft.fsm.SetPush
-	52, // 32: taskraft.fsm.Command.remove_member:type_name -> taskraft.fsm.RemoveMember
-	45, // 33: taskraft.fsm.Command.delete_queue:type_name -> taskraft.fsm.DeleteQueue
-	56, // 34: taskraft.fsm.Command.set_lock:type_name -> taskraft.fsm.SetLock
-	57, // 35: taskraft.fsm.Command.set_token:type_name -> taskraft.fsm.SetToken
-	59, // 36: taskraft.fsm.Command.remove_token:type_name -> taskraft.fsm.RemoveToken
-	22, // 37: taskraft.fsm.Command.checkpoint:type_name -> taskraft.fsm.Checkpoint
-	24, // 38: taskraft.fsm.Command.signal:type_name -> taskraft.fsm.Signal
-	28, // 39: taskraft.fsm.Command.kill:type_name -> taskraft.fsm.Kill
-	54, // 40: taskraft.fsm.Command.set_retention:type_name -> taskraft.fsm.SetRetention
-	33, // 41: taskraft.fsm.Command.forget_requests:type_name -> taskraft.fsm.ForgetRequests
-	30, // 42: taskraft.fsm.Command.update:type_name -> taskraft.fsm.Update
-	55, // 43: taskraft.fsm.Command.set_archive:type_name -> taskraft.fsm.SetArchive
+	61, // 24: taskraft.fsm.Command.set_schedule:type_name -> taskraft.fsm.SetSchedule
+	62, // 25: taskraft.fsm.Command.pause_schedule:type_name -> taskraft.fsm.PauseSchedule
+	63, // 26: taskraft.fsm.Command.delete_schedule:type_name -> taskraft.fsm.DeleteSchedule
+	64, // 27: taskraft.fsm.Command.trigger_schedule:type_name -> taskraft.fsm.TriggerSchedule
+	65, // 28: taskraft.fsm.Command.fire:type_name -> taskraft.fsm.Fire
+	49, // 29: taskraft.fsm.Command.drain_worker:type_name -> taskraft.fsm.DrainWorker
+	50, // 30: taskraft.fsm.Command.remove_worker:type_name -> taskraft.fsm.RemoveWorker
+	51, // 31: taskraft.fsm.Command.set_push:type_name -> taskraft.fsm.SetPush
+	53, // 32: taskraft.fsm.Command.remove_member:type_name -> taskraft.fsm.RemoveMember
+	46, // 33: taskraft.fsm.Command.delete_queue:type_name -> taskraft.fsm.DeleteQueue
+	57, // 34: taskraft.fsm.Command.set_lock:type_name -> taskraft.fsm.SetLock
+	58, // 35: taskraft.fsm.Command.set_token:type_name -> taskraft.fsm.SetToken
+	60, // 36: taskraft.fsm.Command.remove_token:type_name -> taskraft.fsm.RemoveToken
+	23, // 37: taskraft.fsm.Command.checkpoint:type_name -> taskraft.fsm.Checkpoint
+	25, // 38: taskraft.fsm.Command.signal:type_name -> taskraft.fsm.Signal
+	29, // 39: taskraft.fsm.Command.kill:type_name -> taskraft.fsm.Kill
+	55, // 40: taskraft.fsm.Command.set_retention:type_name -> taskraft.fsm.SetRetention
+	34, // 41: taskraft.fsm.Command.forget_requests:type_name -> taskraft.fsm.ForgetRequests
+	31, // 42: taskraft.fsm.Command.update:type_name -> taskraft.fsm.Update
+	56, // 43: taskraft.fsm.Command.set_archive:type_name -> taskraft.fsm.SetArchive
 	4,  // 44: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
 	5,  // 45: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
 	11, // 46: taskraft.fsm.TaskSpec.require:type_name -> taskraft.fsm.Label
@@ -6321,40 +6434,42 @@ var file_log_proto_depIdxs = []int32{
 	16, // 57: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
 	4,  // 58: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
 	18, // 59: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
-	21, // 60: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
+	22, // 60: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
 	19, // 61: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
-	20, // 62: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
-	21, // 63: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
-	21, // 64: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
-	12, // 65: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
-	4,  // 66: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
-	23, // 67: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
-	21, // 68: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
-	26, // 69: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
-	31, // 70: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
-	31, // 71: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
-	35, // 72: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
-	31, // 73: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
-	11, // 74: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
-	36, // 75: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
-	66, // 76: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
-	12, // 77: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
-	36, // 78: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
-	67, // 79: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
-	40, // 80: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
-	39, // 81: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
-	46, // 82: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
-	47, // 83: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
-	68, // 84: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
-	47, // 85: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
-	58, // 86: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
-	4,  // 87: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
-	65, // 88: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
-	89, // [89:89] is the sub-list for method output_type
-	89, // [89:89] is the sub-list for method input_type
-	89, // [89:89] is the sub-list for extension type_name
-	89, // [89:89] is the sub-list for extension extendee
-	0,  // [0:89] is the sub-list for field type_name
+	21, // 62: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
+	22, // 63: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
+	22, // 64: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
+	20, // 65: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
+	12, // 66: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
+	4,  // 67: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
+	24, // 68: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
+	22, // 69: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
+	20, // 70: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
+	27, // 71: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
+	32, // 72: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
+	32, // 73: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
+	36, // 74: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
+	32, // 75: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
+	11, // 76: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
+	37, // 77: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
+	67, // 78: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
+	12, // 79: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
+	37, // 80: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
+	68, // 81: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
+	41, // 82: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
+	40, // 83: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
+	47, // 84: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
+	48, // 85: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
+	69, // 86: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
+	48, // 87: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
+	59, // 88: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
+	4,  // 89: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
+	66, // 90: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
+	91, // [91:91] is the sub-list for method output_type
+	91, // [91:91] is the sub-list for method input_type
+	91, // [91:91] is the sub-list for extension type_name
+	91, // [91:91] is the sub-list for extension extendee
+	0,  // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -6406,18 +6521,19 @@ func file_log_proto_init() {
 		(*Command_Update)(nil),
 		(*Command_SetArchive)(nil),
 	}
+	file_log_proto_msgTypes[3].OneofWrappers = []any{}
 	file_log_proto_msgTypes[4].OneofWrappers = []any{}
 	file_log_proto_msgTypes[10].OneofWrappers = []any{}
-	file_log_proto_msgTypes[31].OneofWrappers = []any{}
-	file_log_proto_msgTypes[44].OneofWrappers = []any{}
-	file_log_proto_msgTypes[46].OneofWrappers = []any{}
+	file_log_proto_msgTypes[32].OneofWrappers = []any{}
+	file_log_proto_msgTypes[45].OneofWrappers = []any{}
+	file_log_proto_msgTypes[47].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   69,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

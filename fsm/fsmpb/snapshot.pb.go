@@ -57,8 +57,13 @@ type Meta struct {
 	Restores         []*RestoreRecord      `protobuf:"bytes,131,rep,name=restores,proto3" json:"restores,omitempty"`                                  // level 4: the restores that led to this table, oldest first
 	Archive          *ArchiveRecord        `protobuf:"bytes,140,opt,name=archive,proto3" json:"archive,omitempty"`                                    // level 4; none: there never was an archive
 	LostParents      []uint64              `protobuf:"varint,150,rep,packed,name=lost_parents,json=lostParents,proto3" json:"lost_parents,omitempty"` // level 4: removed tasks that did not succeed, and that others depend on
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Level 5.
+	Visits        []uint64     `protobuf:"varint,160,rep,packed,name=visits,proto3" json:"visits,omitempty"` // pairs of a child task and the caller that resumes it, or 0; by child
+	Relistings    []*Relisting `protobuf:"bytes,161,rep,name=relistings,proto3" json:"relistings,omitempty"`
+	Shortage      uint32       `protobuf:"varint,162,opt,name=shortage,proto3" json:"shortage,omitempty"`              // Tick.shortage
+	AdmitAt       int64        `protobuf:"varint,163,opt,name=admit_at,json=admitAt,proto3" json:"admit_at,omitempty"` // no deferred task is admitted earlier
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Meta) Reset() {
@@ -287,6 +292,196 @@ func (x *Meta) GetLostParents() []uint64 {
 	return nil
 }
 
+func (x *Meta) GetVisits() []uint64 {
+	if x != nil {
+		return x.Visits
+	}
+	return nil
+}
+
+func (x *Meta) GetRelistings() []*Relisting {
+	if x != nil {
+		return x.Relistings
+	}
+	return nil
+}
+
+func (x *Meta) GetShortage() uint32 {
+	if x != nil {
+		return x.Shortage
+	}
+	return 0
+}
+
+func (x *Meta) GetAdmitAt() int64 {
+	if x != nil {
+		return x.AdmitAt
+	}
+	return 0
+}
+
+// Relisting moves the records of a batch or a queue to their new places in retention's lists.
+type Relisting struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Batch         uint64                 `protobuf:"varint,1,opt,name=batch,proto3" json:"batch,omitempty"` // its pin has changed, or
+	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`  // its age limit for dead letters
+	First         uint64                 `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"` // ids
+	Last          uint64                 `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
+	Next          uint64                 `protobuf:"varint,5,opt,name=next,proto3" json:"next,omitempty"` // the records from first to next are still listed by the old value
+	Old           int64                  `protobuf:"varint,6,opt,name=old,proto3" json:"old,omitempty"`
+	New           int64                  `protobuf:"varint,7,opt,name=new,proto3" json:"new,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Relisting) Reset() {
+	*x = Relisting{}
+	mi := &file_snapshot_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Relisting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Relisting) ProtoMessage() {}
+
+func (x *Relisting) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Relisting.ProtoReflect.Descriptor instead.
+func (*Relisting) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Relisting) GetBatch() uint64 {
+	if x != nil {
+		return x.Batch
+	}
+	return 0
+}
+
+func (x *Relisting) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Relisting) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *Relisting) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *Relisting) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *Relisting) GetOld() int64 {
+	if x != nil {
+		return x.Old
+	}
+	return 0
+}
+
+func (x *Relisting) GetNew() int64 {
+	if x != nil {
+		return x.New
+	}
+	return 0
+}
+
+// DeferralRecord is a Deferral that a task has.
+type DeferralRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	What          *Deferral              `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
+	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"` // of the attempt whose calls were deferred
+	Until         int64                  `protobuf:"varint,3,opt,name=until,proto3" json:"until,omitempty"` // when the task begins to wait for room; 0: it has begun
+	Tries         uint32                 `protobuf:"varint,4,opt,name=tries,proto3" json:"tries,omitempty"` // attempts in a row that could start no child
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeferralRecord) Reset() {
+	*x = DeferralRecord{}
+	mi := &file_snapshot_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeferralRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeferralRecord) ProtoMessage() {}
+
+func (x *DeferralRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeferralRecord.ProtoReflect.Descriptor instead.
+func (*DeferralRecord) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DeferralRecord) GetWhat() *Deferral {
+	if x != nil {
+		return x.What
+	}
+	return nil
+}
+
+func (x *DeferralRecord) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *DeferralRecord) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *DeferralRecord) GetTries() uint32 {
+	if x != nil {
+		return x.Tries
+	}
+	return 0
+}
+
 // RestoreRecord is one restore. The task ids above last_task, up to and including skipped_to, are not this table's.
 type RestoreRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -300,7 +495,7 @@ type RestoreRecord struct {
 
 func (x *RestoreRecord) Reset() {
 	*x = RestoreRecord{}
-	mi := &file_snapshot_proto_msgTypes[1]
+	mi := &file_snapshot_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -312,7 +507,7 @@ func (x *RestoreRecord) String() string {
 func (*RestoreRecord) ProtoMessage() {}
 
 func (x *RestoreRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[1]
+	mi := &file_snapshot_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -325,7 +520,7 @@ func (x *RestoreRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRecord.ProtoReflect.Descriptor instead.
 func (*RestoreRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{1}
+	return file_snapshot_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RestoreRecord) GetAt() int64 {
@@ -368,7 +563,7 @@ type ArchiveRecord struct {
 
 func (x *ArchiveRecord) Reset() {
 	*x = ArchiveRecord{}
-	mi := &file_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -380,7 +575,7 @@ func (x *ArchiveRecord) String() string {
 func (*ArchiveRecord) ProtoMessage() {}
 
 func (x *ArchiveRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -393,7 +588,7 @@ func (x *ArchiveRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveRecord.ProtoReflect.Descriptor instead.
 func (*ArchiveRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{2}
+	return file_snapshot_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ArchiveRecord) GetRetain() int64 {
@@ -436,7 +631,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -448,7 +643,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -461,7 +656,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{3}
+	return file_snapshot_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Erasure) GetTask() uint64 {
@@ -497,7 +692,7 @@ type TokenRecord struct {
 
 func (x *TokenRecord) Reset() {
 	*x = TokenRecord{}
-	mi := &file_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -509,7 +704,7 @@ func (x *TokenRecord) String() string {
 func (*TokenRecord) ProtoMessage() {}
 
 func (x *TokenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -522,7 +717,7 @@ func (x *TokenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRecord.ProtoReflect.Descriptor instead.
 func (*TokenRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{4}
+	return file_snapshot_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TokenRecord) GetNumber() uint64 {
@@ -568,7 +763,7 @@ type RemovedTokenRecord struct {
 
 func (x *RemovedTokenRecord) Reset() {
 	*x = RemovedTokenRecord{}
-	mi := &file_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -580,7 +775,7 @@ func (x *RemovedTokenRecord) String() string {
 func (*RemovedTokenRecord) ProtoMessage() {}
 
 func (x *RemovedTokenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -593,7 +788,7 @@ func (x *RemovedTokenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedTokenRecord.ProtoReflect.Descriptor instead.
 func (*RemovedTokenRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{5}
+	return file_snapshot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RemovedTokenRecord) GetName() string {
@@ -661,7 +856,7 @@ type DeadRetry struct {
 
 func (x *DeadRetry) Reset() {
 	*x = DeadRetry{}
-	mi := &file_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +868,7 @@ func (x *DeadRetry) String() string {
 func (*DeadRetry) ProtoMessage() {}
 
 func (x *DeadRetry) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +881,7 @@ func (x *DeadRetry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadRetry.ProtoReflect.Descriptor instead.
 func (*DeadRetry) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{6}
+	return file_snapshot_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeadRetry) GetWhat() *RetryDead {
@@ -748,7 +943,7 @@ type EndedFence struct {
 
 func (x *EndedFence) Reset() {
 	*x = EndedFence{}
-	mi := &file_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -760,7 +955,7 @@ func (x *EndedFence) String() string {
 func (*EndedFence) ProtoMessage() {}
 
 func (x *EndedFence) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -773,7 +968,7 @@ func (x *EndedFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedFence.ProtoReflect.Descriptor instead.
 func (*EndedFence) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{7}
+	return file_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *EndedFence) GetFence() uint64 {
@@ -853,7 +1048,7 @@ type SupersededResult struct {
 
 func (x *SupersededResult) Reset() {
 	*x = SupersededResult{}
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +1060,7 @@ func (x *SupersededResult) String() string {
 func (*SupersededResult) ProtoMessage() {}
 
 func (x *SupersededResult) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +1073,7 @@ func (x *SupersededResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupersededResult.ProtoReflect.Descriptor instead.
 func (*SupersededResult) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SupersededResult) GetFence() uint64 {
@@ -997,6 +1192,7 @@ type TaskRecord struct {
 	MoreWaits         []*WaitRecord          `protobuf:"bytes,122,rep,name=more_waits,json=moreWaits,proto3" json:"more_waits,omitempty"`                 // level 4: the others, or all if it is not parked
 	WakeAt            int64                  `protobuf:"varint,123,opt,name=wake_at,json=wakeAt,proto3" json:"wake_at,omitempty"`                         // level 4
 	Round             uint32                 `protobuf:"varint,124,opt,name=round,proto3" json:"round,omitempty"`                                         // level 4
+	Parked            bool                   `protobuf:"varint,125,opt,name=parked,proto3" json:"parked,omitempty"`                                       // level 5: without a wait
 	// Level 4. These are written with the fields 37 to 101.
 	Called        bool   `protobuf:"varint,90,opt,name=called,proto3" json:"called,omitempty"`
 	ReadsInputs   bool   `protobuf:"varint,91,opt,name=reads_inputs,json=readsInputs,proto3" json:"reads_inputs,omitempty"`
@@ -1005,17 +1201,22 @@ type TaskRecord struct {
 	FollowUpBytes int32  `protobuf:"varint,94,opt,name=follow_up_bytes,json=followUpBytes,proto3" json:"follow_up_bytes,omitempty"`
 	TimeLimit     int64  `protobuf:"varint,95,opt,name=time_limit,json=timeLimit,proto3" json:"time_limit,omitempty"` // TaskSpec.deadline
 	TimeLimitAt   int64  `protobuf:"varint,96,opt,name=time_limit_at,json=timeLimitAt,proto3" json:"time_limit_at,omitempty"`
-	Revision      uint32 `protobuf:"varint,52,opt,name=revision,proto3" json:"revision,omitempty"`                       // level 5
 	ReplacedBy    uint64 `protobuf:"varint,50,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // a newer task of its unique key
 	Nested        bool   `protobuf:"varint,51,opt,name=nested,proto3" json:"nested,omitempty"`                           // it was called by a task with its queue and concurrency key
-	Next          bool   `protobuf:"varint,111,opt,name=next,proto3" json:"next,omitempty"`                              // else as the record before, and with the next id
+	// Level 5. These too are written with the fields 37 to 101.
+	Revision      uint32          `protobuf:"varint,52,opt,name=revision,proto3" json:"revision,omitempty"`
+	Depth         uint32          `protobuf:"varint,53,opt,name=depth,proto3" json:"depth,omitempty"`
+	FanOut        string          `protobuf:"bytes,45,opt,name=fan_out,json=fanOut,proto3" json:"fan_out,omitempty"` // the group of its call, if that has a limit
+	FanOutLimit   uint32          `protobuf:"varint,46,opt,name=fan_out_limit,json=fanOutLimit,proto3" json:"fan_out_limit,omitempty"`
+	Deferral      *DeferralRecord `protobuf:"bytes,47,opt,name=deferral,proto3" json:"deferral,omitempty"`
+	Next          bool            `protobuf:"varint,111,opt,name=next,proto3" json:"next,omitempty"` // else as the record before, and with the next id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskRecord) Reset() {
 	*x = TaskRecord{}
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1228,7 @@ func (x *TaskRecord) String() string {
 func (*TaskRecord) ProtoMessage() {}
 
 func (x *TaskRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1241,7 @@ func (x *TaskRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecord.ProtoReflect.Descriptor instead.
 func (*TaskRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TaskRecord) GetId() uint64 {
@@ -1526,6 +1727,13 @@ func (x *TaskRecord) GetRound() uint32 {
 	return 0
 }
 
+func (x *TaskRecord) GetParked() bool {
+	if x != nil {
+		return x.Parked
+	}
+	return false
+}
+
 func (x *TaskRecord) GetCalled() bool {
 	if x != nil {
 		return x.Called
@@ -1575,13 +1783,6 @@ func (x *TaskRecord) GetTimeLimitAt() int64 {
 	return 0
 }
 
-func (x *TaskRecord) GetRevision() uint32 {
-	if x != nil {
-		return x.Revision
-	}
-	return 0
-}
-
 func (x *TaskRecord) GetReplacedBy() uint64 {
 	if x != nil {
 		return x.ReplacedBy
@@ -1594,6 +1795,41 @@ func (x *TaskRecord) GetNested() bool {
 		return x.Nested
 	}
 	return false
+}
+
+func (x *TaskRecord) GetRevision() uint32 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *TaskRecord) GetDepth() uint32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
+}
+
+func (x *TaskRecord) GetFanOut() string {
+	if x != nil {
+		return x.FanOut
+	}
+	return ""
+}
+
+func (x *TaskRecord) GetFanOutLimit() uint32 {
+	if x != nil {
+		return x.FanOutLimit
+	}
+	return 0
+}
+
+func (x *TaskRecord) GetDeferral() *DeferralRecord {
+	if x != nil {
+		return x.Deferral
+	}
+	return nil
 }
 
 func (x *TaskRecord) GetNext() bool {
@@ -1626,7 +1862,7 @@ type StepRecord struct {
 
 func (x *StepRecord) Reset() {
 	*x = StepRecord{}
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1638,7 +1874,7 @@ func (x *StepRecord) String() string {
 func (*StepRecord) ProtoMessage() {}
 
 func (x *StepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1651,7 +1887,7 @@ func (x *StepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepRecord.ProtoReflect.Descriptor instead.
 func (*StepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StepRecord) GetKind() uint32 {
@@ -1771,7 +2007,7 @@ type WaitRecord struct {
 
 func (x *WaitRecord) Reset() {
 	*x = WaitRecord{}
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1783,7 +2019,7 @@ func (x *WaitRecord) String() string {
 func (*WaitRecord) ProtoMessage() {}
 
 func (x *WaitRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1796,7 +2032,7 @@ func (x *WaitRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRecord.ProtoReflect.Descriptor instead.
 func (*WaitRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WaitRecord) GetKind() uint32 {
@@ -1902,7 +2138,7 @@ type BatchRecord struct {
 
 func (x *BatchRecord) Reset() {
 	*x = BatchRecord{}
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1914,7 +2150,7 @@ func (x *BatchRecord) String() string {
 func (*BatchRecord) ProtoMessage() {}
 
 func (x *BatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1927,7 +2163,7 @@ func (x *BatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRecord.ProtoReflect.Descriptor instead.
 func (*BatchRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BatchRecord) GetId() uint64 {
@@ -2111,7 +2347,7 @@ type ChunkRecord struct {
 
 func (x *ChunkRecord) Reset() {
 	*x = ChunkRecord{}
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2123,7 +2359,7 @@ func (x *ChunkRecord) String() string {
 func (*ChunkRecord) ProtoMessage() {}
 
 func (x *ChunkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2136,7 +2372,7 @@ func (x *ChunkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkRecord.ProtoReflect.Descriptor instead.
 func (*ChunkRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChunkRecord) GetBatch() uint64 {
@@ -2184,7 +2420,7 @@ type ReleaseRecord struct {
 
 func (x *ReleaseRecord) Reset() {
 	*x = ReleaseRecord{}
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2196,7 +2432,7 @@ func (x *ReleaseRecord) String() string {
 func (*ReleaseRecord) ProtoMessage() {}
 
 func (x *ReleaseRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2209,7 +2445,7 @@ func (x *ReleaseRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRecord.ProtoReflect.Descriptor instead.
 func (*ReleaseRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_snapshot_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReleaseRecord) GetParent() uint64 {
@@ -2270,7 +2506,7 @@ type BroadcastRecord struct {
 
 func (x *BroadcastRecord) Reset() {
 	*x = BroadcastRecord{}
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2282,7 +2518,7 @@ func (x *BroadcastRecord) String() string {
 func (*BroadcastRecord) ProtoMessage() {}
 
 func (x *BroadcastRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2295,7 +2531,7 @@ func (x *BroadcastRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRecord.ProtoReflect.Descriptor instead.
 func (*BroadcastRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{15}
+	return file_snapshot_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BroadcastRecord) GetSpec() *BroadcastSpec {
@@ -2365,7 +2601,7 @@ type TargetRecord struct {
 
 func (x *TargetRecord) Reset() {
 	*x = TargetRecord{}
-	mi := &file_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2613,7 @@ func (x *TargetRecord) String() string {
 func (*TargetRecord) ProtoMessage() {}
 
 func (x *TargetRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2626,7 @@ func (x *TargetRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetRecord.ProtoReflect.Descriptor instead.
 func (*TargetRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{16}
+	return file_snapshot_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TargetRecord) GetBroadcast() uint64 {
@@ -2442,7 +2678,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2454,7 +2690,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2467,7 +2703,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{17}
+	return file_snapshot_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *QueueRecord) GetName() string {
@@ -2615,7 +2851,7 @@ type RoundsRecord struct {
 
 func (x *RoundsRecord) Reset() {
 	*x = RoundsRecord{}
-	mi := &file_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2627,7 +2863,7 @@ func (x *RoundsRecord) String() string {
 func (*RoundsRecord) ProtoMessage() {}
 
 func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2640,7 +2876,7 @@ func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundsRecord.ProtoReflect.Descriptor instead.
 func (*RoundsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{18}
+	return file_snapshot_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RoundsRecord) GetPriority() int32 {
@@ -2674,7 +2910,7 @@ type KeyTimeRecord struct {
 
 func (x *KeyTimeRecord) Reset() {
 	*x = KeyTimeRecord{}
-	mi := &file_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2686,7 +2922,7 @@ func (x *KeyTimeRecord) String() string {
 func (*KeyTimeRecord) ProtoMessage() {}
 
 func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2699,7 +2935,7 @@ func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyTimeRecord.ProtoReflect.Descriptor instead.
 func (*KeyTimeRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{19}
+	return file_snapshot_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *KeyTimeRecord) GetKey() string {
@@ -2760,7 +2996,7 @@ type SessionRecord struct {
 
 func (x *SessionRecord) Reset() {
 	*x = SessionRecord{}
-	mi := &file_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2772,7 +3008,7 @@ func (x *SessionRecord) String() string {
 func (*SessionRecord) ProtoMessage() {}
 
 func (x *SessionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2785,7 +3021,7 @@ func (x *SessionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRecord.ProtoReflect.Descriptor instead.
 func (*SessionRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{20}
+	return file_snapshot_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SessionRecord) GetId() uint64 {
@@ -3038,7 +3274,7 @@ type StuckNeedsRecord struct {
 
 func (x *StuckNeedsRecord) Reset() {
 	*x = StuckNeedsRecord{}
-	mi := &file_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3050,7 +3286,7 @@ func (x *StuckNeedsRecord) String() string {
 func (*StuckNeedsRecord) ProtoMessage() {}
 
 func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3063,7 +3299,7 @@ func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckNeedsRecord.ProtoReflect.Descriptor instead.
 func (*StuckNeedsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{21}
+	return file_snapshot_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StuckNeedsRecord) GetFence() uint64 {
@@ -3101,7 +3337,7 @@ type WorkerRecord struct {
 
 func (x *WorkerRecord) Reset() {
 	*x = WorkerRecord{}
-	mi := &file_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3113,7 +3349,7 @@ func (x *WorkerRecord) String() string {
 func (*WorkerRecord) ProtoMessage() {}
 
 func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3126,7 +3362,7 @@ func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerRecord.ProtoReflect.Descriptor instead.
 func (*WorkerRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{22}
+	return file_snapshot_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WorkerRecord) GetWorker() string {
@@ -3184,7 +3420,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3196,7 +3432,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3209,7 +3445,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{23}
+	return file_snapshot_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -3258,7 +3494,7 @@ type CallRecord struct {
 
 func (x *CallRecord) Reset() {
 	*x = CallRecord{}
-	mi := &file_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3270,7 +3506,7 @@ func (x *CallRecord) String() string {
 func (*CallRecord) ProtoMessage() {}
 
 func (x *CallRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3283,7 +3519,7 @@ func (x *CallRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRecord.ProtoReflect.Descriptor instead.
 func (*CallRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{24}
+	return file_snapshot_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CallRecord) GetSeq() uint64 {
@@ -3319,7 +3555,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3331,7 +3567,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3344,7 +3580,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{25}
+	return file_snapshot_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ClientRecord) GetClient() []byte {
@@ -3388,7 +3624,7 @@ type PushRecord struct {
 
 func (x *PushRecord) Reset() {
 	*x = PushRecord{}
-	mi := &file_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3400,7 +3636,7 @@ func (x *PushRecord) String() string {
 func (*PushRecord) ProtoMessage() {}
 
 func (x *PushRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3413,7 +3649,7 @@ func (x *PushRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushRecord.ProtoReflect.Descriptor instead.
 func (*PushRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{26}
+	return file_snapshot_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PushRecord) GetAddr() string {
@@ -3460,7 +3696,7 @@ type MemberRecord struct {
 
 func (x *MemberRecord) Reset() {
 	*x = MemberRecord{}
-	mi := &file_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3708,7 @@ func (x *MemberRecord) String() string {
 func (*MemberRecord) ProtoMessage() {}
 
 func (x *MemberRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3721,7 @@ func (x *MemberRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRecord.ProtoReflect.Descriptor instead.
 func (*MemberRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{27}
+	return file_snapshot_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MemberRecord) GetMember() *SetMember {
@@ -3531,7 +3767,7 @@ type ScheduleRecord struct {
 
 func (x *ScheduleRecord) Reset() {
 	*x = ScheduleRecord{}
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3543,7 +3779,7 @@ func (x *ScheduleRecord) String() string {
 func (*ScheduleRecord) ProtoMessage() {}
 
 func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3556,7 +3792,7 @@ func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRecord.ProtoReflect.Descriptor instead.
 func (*ScheduleRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{28}
+	return file_snapshot_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ScheduleRecord) GetName() string {
@@ -3764,7 +4000,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3776,7 +4012,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3789,7 +4025,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{29}
+	return file_snapshot_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RunRecord) GetFireTime() int64 {
@@ -3860,13 +4096,14 @@ type SweepRecord struct {
 	Action        uint32  `protobuf:"varint,10,opt,name=action,proto3" json:"action,omitempty"`
 	Change        *Change `protobuf:"bytes,11,opt,name=change,proto3" json:"change,omitempty"`
 	Dependents    bool    `protobuf:"varint,12,opt,name=dependents,proto3" json:"dependents,omitempty"`
+	Mover         uint64  `protobuf:"varint,13,opt,name=mover,proto3" json:"mover,omitempty"` // level 5: the token that has asked for the change
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SweepRecord) Reset() {
 	*x = SweepRecord{}
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3878,7 +4115,7 @@ func (x *SweepRecord) String() string {
 func (*SweepRecord) ProtoMessage() {}
 
 func (x *SweepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3891,7 +4128,7 @@ func (x *SweepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SweepRecord.ProtoReflect.Descriptor instead.
 func (*SweepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{30}
+	return file_snapshot_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SweepRecord) GetId() uint64 {
@@ -3978,6 +4215,13 @@ func (x *SweepRecord) GetDependents() bool {
 	return false
 }
 
+func (x *SweepRecord) GetMover() uint64 {
+	if x != nil {
+		return x.Mover
+	}
+	return 0
+}
+
 type Record struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -4008,7 +4252,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4020,7 +4264,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4033,7 +4277,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{31}
+	return file_snapshot_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Record) GetKind() isRecord_Kind {
@@ -4350,7 +4594,7 @@ type BlockRecord struct {
 
 func (x *BlockRecord) Reset() {
 	*x = BlockRecord{}
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4606,7 @@ func (x *BlockRecord) String() string {
 func (*BlockRecord) ProtoMessage() {}
 
 func (x *BlockRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4619,7 @@ func (x *BlockRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRecord.ProtoReflect.Descriptor instead.
 func (*BlockRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{32}
+	return file_snapshot_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BlockRecord) GetRequests() bool {
@@ -4439,7 +4683,7 @@ type RowsRecord struct {
 
 func (x *RowsRecord) Reset() {
 	*x = RowsRecord{}
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4451,7 +4695,7 @@ func (x *RowsRecord) String() string {
 func (*RowsRecord) ProtoMessage() {}
 
 func (x *RowsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4464,7 +4708,7 @@ func (x *RowsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowsRecord.ProtoReflect.Descriptor instead.
 func (*RowsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{33}
+	return file_snapshot_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RowsRecord) GetRequests() bool {
@@ -4495,7 +4739,7 @@ type SpilledRecord struct {
 
 func (x *SpilledRecord) Reset() {
 	*x = SpilledRecord{}
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4507,7 +4751,7 @@ func (x *SpilledRecord) String() string {
 func (*SpilledRecord) ProtoMessage() {}
 
 func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4520,7 +4764,7 @@ func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpilledRecord.ProtoReflect.Descriptor instead.
 func (*SpilledRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{34}
+	return file_snapshot_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SpilledRecord) GetLike() *TaskRecord {
@@ -4571,7 +4815,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4583,7 +4827,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4596,7 +4840,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{35}
+	return file_snapshot_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GroupRecord) GetPiece() []byte {
@@ -4643,7 +4887,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4655,7 +4899,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4668,7 +4912,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{36}
+	return file_snapshot_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Group) GetCommon() []*TaskRecord {
@@ -4732,7 +4976,7 @@ type GroupedRecord struct {
 
 func (x *GroupedRecord) Reset() {
 	*x = GroupedRecord{}
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4744,7 +4988,7 @@ func (x *GroupedRecord) String() string {
 func (*GroupedRecord) ProtoMessage() {}
 
 func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4757,7 +5001,7 @@ func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupedRecord.ProtoReflect.Descriptor instead.
 func (*GroupedRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{37}
+	return file_snapshot_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GroupedRecord) GetFirst() uint64 {
@@ -4785,7 +5029,7 @@ var File_snapshot_proto protoreflect.FileDescriptor
 
 const file_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\x8e\b\n" +
+	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\x9a\t\n" +
 	"\x04Meta\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x10\n" +
@@ -4820,7 +5064,26 @@ const file_snapshot_proto_rawDesc = "" +
 	"restore_id\x18\x82\x01 \x01(\fR\trestoreId\x128\n" +
 	"\brestores\x18\x83\x01 \x03(\v2\x1b.taskraft.fsm.RestoreRecordR\brestores\x126\n" +
 	"\aarchive\x18\x8c\x01 \x01(\v2\x1b.taskraft.fsm.ArchiveRecordR\aarchive\x12\"\n" +
-	"\flost_parents\x18\x96\x01 \x03(\x04R\vlostParents\"o\n" +
+	"\flost_parents\x18\x96\x01 \x03(\x04R\vlostParents\x12\x17\n" +
+	"\x06visits\x18\xa0\x01 \x03(\x04R\x06visits\x128\n" +
+	"\n" +
+	"relistings\x18\xa1\x01 \x03(\v2\x17.taskraft.fsm.RelistingR\n" +
+	"relistings\x12\x1b\n" +
+	"\bshortage\x18\xa2\x01 \x01(\rR\bshortage\x12\x1a\n" +
+	"\badmit_at\x18\xa3\x01 \x01(\x03R\aadmitAt\"\x99\x01\n" +
+	"\tRelisting\x12\x14\n" +
+	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
+	"\x05first\x18\x03 \x01(\x04R\x05first\x12\x12\n" +
+	"\x04last\x18\x04 \x01(\x04R\x04last\x12\x12\n" +
+	"\x04next\x18\x05 \x01(\x04R\x04next\x12\x10\n" +
+	"\x03old\x18\x06 \x01(\x03R\x03old\x12\x10\n" +
+	"\x03new\x18\a \x01(\x03R\x03new\"~\n" +
+	"\x0eDeferralRecord\x12*\n" +
+	"\x04what\x18\x01 \x01(\v2\x16.taskraft.fsm.DeferralR\x04what\x12\x14\n" +
+	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x14\n" +
+	"\x05until\x18\x03 \x01(\x03R\x05until\x12\x14\n" +
+	"\x05tries\x18\x04 \x01(\rR\x05tries\"o\n" +
 	"\rRestoreRecord\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x03R\x02at\x12\x1b\n" +
 	"\tlast_task\x18\x02 \x01(\x04R\blastTask\x12\x1d\n" +
@@ -4874,7 +5137,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\rR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x03R\x02at\"\xbb\x14\n" +
+	"\x02at\x18\x06 \x01(\x03R\x02at\"\xe0\x15\n" +
 	"\n" +
 	"TaskRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
@@ -4966,6 +5229,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"more_waits\x18z \x03(\v2\x18.taskraft.fsm.WaitRecordR\tmoreWaits\x12\x17\n" +
 	"\awake_at\x18{ \x01(\x03R\x06wakeAt\x12\x14\n" +
 	"\x05round\x18| \x01(\rR\x05round\x12\x16\n" +
+	"\x06parked\x18} \x01(\bR\x06parked\x12\x16\n" +
 	"\x06called\x18Z \x01(\bR\x06called\x12!\n" +
 	"\freads_inputs\x18[ \x01(\bR\vreadsInputs\x12\x1f\n" +
 	"\vbatch_first\x18\\ \x01(\x04R\n" +
@@ -4975,11 +5239,15 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x0ffollow_up_bytes\x18^ \x01(\x05R\rfollowUpBytes\x12\x1d\n" +
 	"\n" +
 	"time_limit\x18_ \x01(\x03R\ttimeLimit\x12\"\n" +
-	"\rtime_limit_at\x18` \x01(\x03R\vtimeLimitAt\x12\x1a\n" +
-	"\brevision\x184 \x01(\rR\brevision\x12\x1f\n" +
+	"\rtime_limit_at\x18` \x01(\x03R\vtimeLimitAt\x12\x1f\n" +
 	"\vreplaced_by\x182 \x01(\x04R\n" +
 	"replacedBy\x12\x16\n" +
-	"\x06nested\x183 \x01(\bR\x06nested\x12\x12\n" +
+	"\x06nested\x183 \x01(\bR\x06nested\x12\x1a\n" +
+	"\brevision\x184 \x01(\rR\brevision\x12\x14\n" +
+	"\x05depth\x185 \x01(\rR\x05depth\x12\x17\n" +
+	"\afan_out\x18- \x01(\tR\x06fanOut\x12\"\n" +
+	"\rfan_out_limit\x18. \x01(\rR\vfanOutLimit\x128\n" +
+	"\bdeferral\x18/ \x01(\v2\x1c.taskraft.fsm.DeferralRecordR\bdeferral\x12\x12\n" +
 	"\x04next\x18o \x01(\bR\x04next\"\xf3\x02\n" +
 	"\n" +
 	"StepRecord\x12\x12\n" +
@@ -5221,7 +5489,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x02at\x18\x04 \x01(\x03R\x02at\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x18\n" +
 	"\askipped\x18\x06 \x01(\rR\askipped\x12\x14\n" +
-	"\x05count\x18\a \x01(\x04R\x05count\"\xeb\x02\n" +
+	"\x05count\x18\a \x01(\x04R\x05count\"\x81\x03\n" +
 	"\vSweepRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12,\n" +
 	"\x04what\x18\x02 \x01(\v2\x18.taskraft.fsm.TaskFilterR\x04what\x12\x16\n" +
@@ -5239,7 +5507,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x06change\x18\v \x01(\v2\x14.taskraft.fsm.ChangeR\x06change\x12\x1e\n" +
 	"\n" +
 	"dependents\x18\f \x01(\bR\n" +
-	"dependents\"\xfc\a\n" +
+	"dependents\x12\x14\n" +
+	"\x05mover\x18\r \x01(\x04R\x05mover\"\xfc\a\n" +
 	"\x06Record\x12(\n" +
 	"\x04meta\x18\x01 \x01(\v2\x12.taskraft.fsm.MetaH\x00R\x04meta\x12.\n" +
 	"\x04task\x18\x02 \x01(\v2\x18.taskraft.fsm.TaskRecordH\x00R\x04task\x121\n" +
@@ -5309,128 +5578,134 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_snapshot_proto_goTypes = []any{
 	(*Meta)(nil),               // 0: taskraft.fsm.Meta
-	(*RestoreRecord)(nil),      // 1: taskraft.fsm.RestoreRecord
-	(*ArchiveRecord)(nil),      // 2: taskraft.fsm.ArchiveRecord
-	(*Erasure)(nil),            // 3: taskraft.fsm.Erasure
-	(*TokenRecord)(nil),        // 4: taskraft.fsm.TokenRecord
-	(*RemovedTokenRecord)(nil), // 5: taskraft.fsm.RemovedTokenRecord
-	(*DeadRetry)(nil),          // 6: taskraft.fsm.DeadRetry
-	(*EndedFence)(nil),         // 7: taskraft.fsm.EndedFence
-	(*SupersededResult)(nil),   // 8: taskraft.fsm.SupersededResult
-	(*TaskRecord)(nil),         // 9: taskraft.fsm.TaskRecord
-	(*StepRecord)(nil),         // 10: taskraft.fsm.StepRecord
-	(*WaitRecord)(nil),         // 11: taskraft.fsm.WaitRecord
-	(*BatchRecord)(nil),        // 12: taskraft.fsm.BatchRecord
-	(*ChunkRecord)(nil),        // 13: taskraft.fsm.ChunkRecord
-	(*ReleaseRecord)(nil),      // 14: taskraft.fsm.ReleaseRecord
-	(*BroadcastRecord)(nil),    // 15: taskraft.fsm.BroadcastRecord
-	(*TargetRecord)(nil),       // 16: taskraft.fsm.TargetRecord
-	(*QueueRecord)(nil),        // 17: taskraft.fsm.QueueRecord
-	(*RoundsRecord)(nil),       // 18: taskraft.fsm.RoundsRecord
-	(*KeyTimeRecord)(nil),      // 19: taskraft.fsm.KeyTimeRecord
-	(*SessionRecord)(nil),      // 20: taskraft.fsm.SessionRecord
-	(*StuckNeedsRecord)(nil),   // 21: taskraft.fsm.StuckNeedsRecord
-	(*WorkerRecord)(nil),       // 22: taskraft.fsm.WorkerRecord
-	(*RequestRecord)(nil),      // 23: taskraft.fsm.RequestRecord
-	(*CallRecord)(nil),         // 24: taskraft.fsm.CallRecord
-	(*ClientRecord)(nil),       // 25: taskraft.fsm.ClientRecord
-	(*PushRecord)(nil),         // 26: taskraft.fsm.PushRecord
-	(*MemberRecord)(nil),       // 27: taskraft.fsm.MemberRecord
-	(*ScheduleRecord)(nil),     // 28: taskraft.fsm.ScheduleRecord
-	(*RunRecord)(nil),          // 29: taskraft.fsm.RunRecord
-	(*SweepRecord)(nil),        // 30: taskraft.fsm.SweepRecord
-	(*Record)(nil),             // 31: taskraft.fsm.Record
-	(*BlockRecord)(nil),        // 32: taskraft.fsm.BlockRecord
-	(*RowsRecord)(nil),         // 33: taskraft.fsm.RowsRecord
-	(*SpilledRecord)(nil),      // 34: taskraft.fsm.SpilledRecord
-	(*GroupRecord)(nil),        // 35: taskraft.fsm.GroupRecord
-	(*Group)(nil),              // 36: taskraft.fsm.Group
-	(*GroupedRecord)(nil),      // 37: taskraft.fsm.GroupedRecord
-	nil,                        // 38: taskraft.fsm.SessionRecord.LabelsEntry
-	(*SetToken)(nil),           // 39: taskraft.fsm.SetToken
-	(*RetryDead)(nil),          // 40: taskraft.fsm.RetryDead
-	(*Label)(nil),              // 41: taskraft.fsm.Label
-	(*Amount)(nil),             // 42: taskraft.fsm.Amount
-	(*TaskSpec)(nil),           // 43: taskraft.fsm.TaskSpec
-	(*BroadcastSpec)(nil),      // 44: taskraft.fsm.BroadcastSpec
-	(*QueueSettings)(nil),      // 45: taskraft.fsm.QueueSettings
-	(*QueueWeight)(nil),        // 46: taskraft.fsm.QueueWeight
-	(*SetMember)(nil),          // 47: taskraft.fsm.SetMember
-	(*TaskFilter)(nil),         // 48: taskraft.fsm.TaskFilter
-	(*Change)(nil),             // 49: taskraft.fsm.Change
+	(*Relisting)(nil),          // 1: taskraft.fsm.Relisting
+	(*DeferralRecord)(nil),     // 2: taskraft.fsm.DeferralRecord
+	(*RestoreRecord)(nil),      // 3: taskraft.fsm.RestoreRecord
+	(*ArchiveRecord)(nil),      // 4: taskraft.fsm.ArchiveRecord
+	(*Erasure)(nil),            // 5: taskraft.fsm.Erasure
+	(*TokenRecord)(nil),        // 6: taskraft.fsm.TokenRecord
+	(*RemovedTokenRecord)(nil), // 7: taskraft.fsm.RemovedTokenRecord
+	(*DeadRetry)(nil),          // 8: taskraft.fsm.DeadRetry
+	(*EndedFence)(nil),         // 9: taskraft.fsm.EndedFence
+	(*SupersededResult)(nil),   // 10: taskraft.fsm.SupersededResult
+	(*TaskRecord)(nil),         // 11: taskraft.fsm.TaskRecord
+	(*StepRecord)(nil),         // 12: taskraft.fsm.StepRecord
+	(*WaitRecord)(nil),         // 13: taskraft.fsm.WaitRecord
+	(*BatchRecord)(nil),        // 14: taskraft.fsm.BatchRecord
+	(*ChunkRecord)(nil),        // 15: taskraft.fsm.ChunkRecord
+	(*ReleaseRecord)(nil),      // 16: taskraft.fsm.ReleaseRecord
+	(*BroadcastRecord)(nil),    // 17: taskraft.fsm.BroadcastRecord
+	(*TargetRecord)(nil),       // 18: taskraft.fsm.TargetRecord
+	(*QueueRecord)(nil),        // 19: taskraft.fsm.QueueRecord
+	(*RoundsRecord)(nil),       // 20: taskraft.fsm.RoundsRecord
+	(*KeyTimeRecord)(nil),      // 21: taskraft.fsm.KeyTimeRecord
+	(*SessionRecord)(nil),      // 22: taskraft.fsm.SessionRecord
+	(*StuckNeedsRecord)(nil),   // 23: taskraft.fsm.StuckNeedsRecord
+	(*WorkerRecord)(nil),       // 24: taskraft.fsm.WorkerRecord
+	(*RequestRecord)(nil),      // 25: taskraft.fsm.RequestRecord
+	(*CallRecord)(nil),         // 26: taskraft.fsm.CallRecord
+	(*ClientRecord)(nil),       // 27: taskraft.fsm.ClientRecord
+	(*PushRecord)(nil),         // 28: taskraft.fsm.PushRecord
+	(*MemberRecord)(nil),       // 29: taskraft.fsm.MemberRecord
+	(*ScheduleRecord)(nil),     // 30: taskraft.fsm.ScheduleRecord
+	(*RunRecord)(nil),          // 31: taskraft.fsm.RunRecord
+	(*SweepRecord)(nil),        // 32: taskraft.fsm.SweepRecord
+	(*Record)(nil),             // 33: taskraft.fsm.Record
+	(*BlockRecord)(nil),        // 34: taskraft.fsm.BlockRecord
+	(*RowsRecord)(nil),         // 35: taskraft.fsm.RowsRecord
+	(*SpilledRecord)(nil),      // 36: taskraft.fsm.SpilledRecord
+	(*GroupRecord)(nil),        // 37: taskraft.fsm.GroupRecord
+	(*Group)(nil),              // 38: taskraft.fsm.Group
+	(*GroupedRecord)(nil),      // 39: taskraft.fsm.GroupedRecord
+	nil,                        // 40: taskraft.fsm.SessionRecord.LabelsEntry
+	(*Deferral)(nil),           // 41: taskraft.fsm.Deferral
+	(*SetToken)(nil),           // 42: taskraft.fsm.SetToken
+	(*RetryDead)(nil),          // 43: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 44: taskraft.fsm.Label
+	(*Amount)(nil),             // 45: taskraft.fsm.Amount
+	(*TaskSpec)(nil),           // 46: taskraft.fsm.TaskSpec
+	(*BroadcastSpec)(nil),      // 47: taskraft.fsm.BroadcastSpec
+	(*QueueSettings)(nil),      // 48: taskraft.fsm.QueueSettings
+	(*QueueWeight)(nil),        // 49: taskraft.fsm.QueueWeight
+	(*SetMember)(nil),          // 50: taskraft.fsm.SetMember
+	(*TaskFilter)(nil),         // 51: taskraft.fsm.TaskFilter
+	(*Change)(nil),             // 52: taskraft.fsm.Change
 }
 var file_snapshot_proto_depIdxs = []int32{
-	6,  // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
-	4,  // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
-	5,  // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
-	1,  // 3: taskraft.fsm.Meta.restores:type_name -> taskraft.fsm.RestoreRecord
-	2,  // 4: taskraft.fsm.Meta.archive:type_name -> taskraft.fsm.ArchiveRecord
-	3,  // 5: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
-	39, // 6: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
-	40, // 7: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
-	7,  // 8: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
-	8,  // 9: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
-	41, // 10: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
-	41, // 11: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
-	42, // 12: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
-	15, // 13: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
-	16, // 14: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
-	43, // 15: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	43, // 16: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
-	10, // 17: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
-	11, // 18: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
-	11, // 19: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
-	11, // 20: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
-	43, // 21: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	43, // 22: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	43, // 23: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
-	44, // 24: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
-	45, // 25: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
-	18, // 26: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
-	19, // 27: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
-	19, // 28: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
-	46, // 29: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
-	38, // 30: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
-	42, // 31: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
-	21, // 32: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
-	42, // 33: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
-	24, // 34: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
-	47, // 35: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
-	43, // 36: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
-	29, // 37: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
-	29, // 38: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
-	48, // 39: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
-	49, // 40: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
-	0,  // 41: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
-	9,  // 42: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
-	17, // 43: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
-	20, // 44: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
-	22, // 45: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
-	23, // 46: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
-	25, // 47: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
-	27, // 48: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
-	30, // 49: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
-	12, // 50: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
-	13, // 51: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
-	14, // 52: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
-	28, // 53: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
-	26, // 54: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
-	32, // 55: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
-	33, // 56: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
-	34, // 57: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
-	35, // 58: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
-	37, // 59: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
-	9,  // 60: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
-	9,  // 61: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
-	9,  // 62: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	8,  // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
+	6,  // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
+	7,  // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
+	3,  // 3: taskraft.fsm.Meta.restores:type_name -> taskraft.fsm.RestoreRecord
+	4,  // 4: taskraft.fsm.Meta.archive:type_name -> taskraft.fsm.ArchiveRecord
+	1,  // 5: taskraft.fsm.Meta.relistings:type_name -> taskraft.fsm.Relisting
+	41, // 6: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
+	5,  // 7: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
+	42, // 8: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
+	43, // 9: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
+	9,  // 10: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
+	10, // 11: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
+	44, // 12: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
+	44, // 13: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
+	45, // 14: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
+	17, // 15: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
+	18, // 16: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
+	46, // 17: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	46, // 18: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
+	12, // 19: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
+	13, // 20: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
+	13, // 21: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
+	2,  // 22: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
+	13, // 23: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
+	46, // 24: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	46, // 25: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	46, // 26: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
+	47, // 27: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
+	48, // 28: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
+	20, // 29: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
+	21, // 30: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
+	21, // 31: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
+	49, // 32: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
+	40, // 33: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
+	45, // 34: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
+	23, // 35: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
+	45, // 36: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
+	26, // 37: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
+	50, // 38: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
+	46, // 39: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
+	31, // 40: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
+	31, // 41: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
+	51, // 42: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
+	52, // 43: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
+	0,  // 44: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
+	11, // 45: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
+	19, // 46: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
+	22, // 47: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
+	24, // 48: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
+	25, // 49: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
+	27, // 50: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
+	29, // 51: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
+	32, // 52: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
+	14, // 53: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
+	15, // 54: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
+	16, // 55: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
+	30, // 56: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
+	28, // 57: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
+	34, // 58: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
+	35, // 59: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
+	36, // 60: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
+	37, // 61: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
+	39, // 62: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
+	11, // 63: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
+	11, // 64: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
+	11, // 65: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
+	66, // [66:66] is the sub-list for method output_type
+	66, // [66:66] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -5439,7 +5714,7 @@ func file_snapshot_proto_init() {
 		return
 	}
 	file_log_proto_init()
-	file_snapshot_proto_msgTypes[31].OneofWrappers = []any{
+	file_snapshot_proto_msgTypes[33].OneofWrappers = []any{
 		(*Record_Meta)(nil),
 		(*Record_Task)(nil),
 		(*Record_Queue)(nil),
@@ -5466,7 +5741,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   39,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

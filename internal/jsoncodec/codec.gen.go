@@ -615,6 +615,10 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 		w.key(`"held_by":`)
 		w.text(m.HeldBy)
 	}
+	if m.FullQueue != "" {
+		w.key(`"full_queue":`)
+		w.text(m.FullQueue)
+	}
 	if m.Summary != "" {
 		w.key(`"summary":`)
 		w.text(m.Summary)

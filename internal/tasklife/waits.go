@@ -1,6 +1,7 @@
 package tasklife
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -46,6 +47,8 @@ func (n *narrator) waitAfter(e *taskraftv1.Event) Part {
 func parked(detail string) Part {
 	kind, name, _ := strings.Cut(detail, " ")
 	switch kind {
+	case "room":
+		return Part{What: "for room for its child tasks"}
 	case "sleep":
 		return Part{What: "in a sleep step:", Name: name}
 	case "signal":
@@ -76,7 +79,9 @@ func (n *narrator) present() {
 	p.What = "waits " + p.What
 	switch t.GetState() {
 	case taskraftv1.TaskState_SCHEDULED:
-		if w := t.GetParkedFor(); w != nil {
+		if why := WhyDeferred(t); why != "" {
+			p.Why, p.Bad = why, true
+		} else if w := t.GetParkedFor(); w != nil {
 			p.Until = timeOf(w.GetUntil())
 		} else if t.GetHeld() && t.GetSchedule() != "" {
 			p.Why = "an earlier run of its schedule has not finished"
@@ -93,6 +98,21 @@ func (n *narrator) present() {
 	if e := t.GetExpireTime(); e != nil && t.GetAttempts() == 0 && p.Until.IsZero() {
 		p.Until = e.AsTime()
 	}
+}
+
+// WhyDeferred says why the child tasks of a suspended workflow have no room; "" if they have.
+func WhyDeferred(t *taskraftv1.Task) string {
+	switch t.GetHeldBy() {
+	case "queue_full":
+		return "the queue " + cmp.Or(t.GetFullQueue(), "of its child tasks") + " is full"
+	case "disk_low":
+		return "the leader is low on disk space"
+	case "memory_low":
+		return "the leader is low on memory"
+	case "token_rate":
+		return "its worker's token is at its rate limit"
+	}
+	return ""
 }
 
 // whyReady says why a task does not start that could.

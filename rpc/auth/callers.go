@@ -39,7 +39,6 @@ type Callers struct {
 	// refused and exposures are apart, so that no stranger keeps the latter out of the log.
 	refused, exposures refusals
 	reads              reads
-	rates              rates
 	confirmed          atomic.Pointer[time.Time] // when a majority last confirmed that this master leads
 
 	mu   sync.Mutex

@@ -1563,8 +1563,11 @@ type Task struct {
 	WaitsBehind uint64 `protobuf:"varint,120,opt,name=waits_behind,json=waitsBehind,proto3" json:"waits_behind,omitempty"`
 	ReplacedBy  uint64 `protobuf:"varint,121,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // Debounce: the newer task that has taken this task's place.
 	// Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of paused,
-	// concurrency, rate, key_concurrency or key_rate.
-	HeldBy string `protobuf:"bytes,150,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
+	// concurrency, rate, key_concurrency or key_rate. For a suspended workflow whose child tasks wait for
+	// room, and for a finished child that waits to be resumed, one of queue_full, disk_low, memory_low or
+	// token_rate.
+	HeldBy    string `protobuf:"bytes,150,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
+	FullQueue string `protobuf:"bytes,152,opt,name=full_queue,json=fullQueue,proto3" json:"full_queue,omitempty"` // With the held_by queue_full: the queue that has no room.
 	// Set only by ListTasks, for display: the task's command line, or its payload if that is text. It is
 	// truncated to 200 bytes.
 	Summary        string `protobuf:"bytes,151,opt,name=summary,proto3" json:"summary,omitempty"`
@@ -1866,6 +1869,13 @@ func (x *Task) GetReplacedBy() uint64 {
 func (x *Task) GetHeldBy() string {
 	if x != nil {
 		return x.HeldBy
+	}
+	return ""
+}
+
+func (x *Task) GetFullQueue() string {
+	if x != nil {
+		return x.FullQueue
 	}
 	return ""
 }
@@ -6137,7 +6147,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\tR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12.\n" +
-	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xf0\f\n" +
+	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x90\r\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
@@ -6187,7 +6197,9 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\fwaits_behind\x18x \x01(\x04R\vwaitsBehind\x12\x1f\n" +
 	"\vreplaced_by\x18y \x01(\x04R\n" +
 	"replacedBy\x12\x18\n" +
-	"\aheld_by\x18\x96\x01 \x01(\tR\x06heldBy\x12\x19\n" +
+	"\aheld_by\x18\x96\x01 \x01(\tR\x06heldBy\x12\x1e\n" +
+	"\n" +
+	"full_queue\x18\x98\x01 \x01(\tR\tfullQueue\x12\x19\n" +
 	"\asummary\x18\x97\x01 \x01(\tR\asummary\x12\x1b\n" +
 	"\barchived\x18\xa0\x01 \x01(\bR\barchived\x12(\n" +
 	"\x0fpayload_removed\x18\xa1\x01 \x01(\bR\x0epayloadRemoved\"\xea\x02\n" +

@@ -928,9 +928,13 @@ func (x *StartWaitsRequest) GetStart() []*Park {
 }
 
 type StartWaitsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Outcome       StepOutcome            `protobuf:"varint,1,opt,name=outcome,proto3,enum=taskraft.v1.StepOutcome" json:"outcome,omitempty"`
-	Position      *Position              `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Outcome  StepOutcome            `protobuf:"varint,1,opt,name=outcome,proto3,enum=taskraft.v1.StepOutcome" json:"outcome,omitempty"`
+	Position *Position              `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	// Some child tasks had no room and were not started, and neither will any other that this attempt
+	// sends. Continue and suspend as usual. The task runs again when there is room, and that attempt
+	// starts the calls that are not among its steps and waits.
+	Deferred      bool `protobuf:"varint,3,opt,name=deferred,proto3" json:"deferred,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -977,6 +981,13 @@ func (x *StartWaitsResponse) GetPosition() *Position {
 		return x.Position
 	}
 	return nil
+}
+
+func (x *StartWaitsResponse) GetDeferred() bool {
+	if x != nil {
+		return x.Deferred
+	}
+	return false
 }
 
 // StepDone is a step that a running attempt has completed.
@@ -4060,10 +4071,11 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x12\n" +
 	"\x04task\x18\x03 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x04 \x01(\x04R\x05fence\x12'\n" +
-	"\x05start\x18\x05 \x03(\v2\x11.taskraft.v1.ParkR\x05start\"{\n" +
+	"\x05start\x18\x05 \x03(\v2\x11.taskraft.v1.ParkR\x05start\"\x97\x01\n" +
 	"\x12StartWaitsResponse\x122\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x18.taskraft.v1.StepOutcomeR\aoutcome\x121\n" +
-	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xe0\x01\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
+	"\bdeferred\x18\x03 \x01(\bR\bdeferred\"\xe0\x01\n" +
 	"\bStepDone\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x12\n" +

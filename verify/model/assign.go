@@ -63,6 +63,9 @@ func (m *Table) startTasks(s *session, n int) []Grant {
 			m.expire(t)
 			continue
 		}
+		if t.child && slices.ContainsFunc(append([]*Task{t}, m.above(t)...), func(o *Task) bool { return o.child && m.review(o.ID) }) {
+			continue
+		}
 		m.chargeStart(s, t, beside)
 		m.takeTurn(s, t, beside)
 		m.checkReserved(s, t)
@@ -213,4 +216,9 @@ func (m *Table) startAttempt(s *session, t *Task) {
 	t.SelfFence = m.queues[t.Queue].set.GetSelfFence()
 	t.Attempts++
 	t.started = true
+	if m.level >= 5 && t.Attempts == 1 { // only a retried task has calls by now
+		for _, w := range t.calls() {
+			m.toReview(w.task, t.ID)
+		}
+	}
 }

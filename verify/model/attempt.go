@@ -126,9 +126,9 @@ func (m *Table) fail(c *fsmpb.Fail) Result {
 			case i.GetRestart() != nil:
 				m.restart(t, i)
 			case i.GetSuspend() != nil:
-				m.park(t, i.GetDigest(), i.GetSuspend().GetStart(), i.GetSuspend().GetCancel())
+				m.park(t, i.GetDigest(), i.GetSuspend())
 			case i.GetPark() != nil:
-				m.park(t, i.GetDigest(), []*fsmpb.Park{i.GetPark()}, nil)
+				m.park(t, i.GetDigest(), &fsmpb.Suspend{Start: []*fsmpb.Park{i.GetPark()}})
 			default:
 				m.failed(t, i)
 			}

@@ -90,6 +90,9 @@ func (m *Table) submitBatch(c *fsmpb.Submit, r Result) Result {
 	m.obstacles(c.GetTasks(), true, func(i int, outcome string, id uint64) {
 		r.Outcome, r.Outcomes[i], r.IDs[i] = outcome, outcome, id
 	})
+	if full := m.takesCallbacks(spec.GetFollowUp(), spec.GetOnSuccess()); full != "" && r.Outcome == "ACCEPTED" {
+		r.Outcome = full
+	}
 	if r.Outcome != "ACCEPTED" || n == 0 && m.level < 2 {
 		return r
 	}
@@ -120,7 +123,7 @@ func (m *Table) obstacles(specs []*fsmpb.TaskSpec, parents bool, found func(i in
 			found(i, "UNIQUE_KEY_TAKEN", t.ID)
 		} else if seen[key] {
 			found(i, "UNIQUE_KEY_TAKEN", 0)
-		} else if full := m.takes(added, s.GetQueue(), loadOf(s)); full != "" {
+		} else if full := m.takesTask(added, s); full != "" {
 			found(i, full, 0)
 		}
 		seen[key] = key != ""
@@ -206,6 +209,9 @@ func (m *Table) preview(t *Task) Task {
 func (m *Table) openBatch(c *fsmpb.OpenBatch) Result {
 	b := m.batchOf(c.GetBatch().GetRequestId())
 	if b == nil {
+		if full := m.takesCallbacks(c.GetBatch().GetFollowUp(), c.GetBatch().GetOnSuccess()); full != "" {
+			return Result{Outcome: full}
+		}
 		return Result{Outcome: "ACCEPTED", Batch: m.addBatch(c.GetBatch()).ID}
 	}
 	b.touched = m.now

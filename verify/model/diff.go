@@ -28,6 +28,8 @@ func DiffTask(have, want Task) string {
 	field(&d, "queue", have.Queue, want.Queue)
 	field(&d, "kind", have.Kind, want.Kind)
 	field(&d, "payload", have.Payload, want.Payload)
+	field(&d, "revision", have.Revision, want.Revision)
+	field(&d, "waits for room (S35)", have.Deferred, want.Deferred)
 	field(&d, "program", have.Program, want.Program)
 	field(&d, "priority", have.Priority, want.Priority)
 	field(&d, "timeout", have.Timeout, want.Timeout)

@@ -12,6 +12,24 @@ type loads map[string]load
 
 func loadOf(s *fsmpb.TaskSpec) load { return load{1, len(s.GetPayload())} }
 
+// size is the payload of a task with its steps and waits. A restart keeps 24 bytes for each request id.
+func (t *Task) size() int {
+	n := len(t.Payload) + 24*len(t.received)
+	for _, s := range t.steps {
+		n += s.size()
+	}
+	for _, w := range t.waits {
+		if w.fence != 0 {
+			n += len(w.name) + len(w.group)
+		}
+	}
+	return n
+}
+
+func (s step) size() int {
+	return len(s.name) + len(s.result) + len(s.error) + len(s.sender) + len(s.request)
+}
+
 // takes adds more to what a call adds, and returns "QUEUE_FULL" if the queue has no room for all of it.
 // A task that takes the place of another needs room only for what it is larger.
 func (m *Table) takes(added loads, queue string, more load) string {
@@ -25,10 +43,7 @@ func (m *Table) takes(added loads, queue string, more load) string {
 		if t.Queue != queue || t.Terminal() || t.Of != 0 {
 			continue
 		}
-		if q.set.MaxBytes != nil && len(t.steps)+len(t.waits) > 0 {
-			panic(unmodelled("the size of steps under max_bytes"))
-		}
-		all = load{all.tasks + 1, all.bytes + len(t.Payload)}
+		all = load{all.tasks + 1, all.bytes + t.size()}
 	}
 	tooMany := q.set.MaxTasks != nil && all.tasks > int(q.set.GetMaxTasks()) && more.tasks > 0
 	tooLarge := q.set.MaxBytes != nil && all.bytes > int(q.set.GetMaxBytes()) && (more.tasks > 0 || more.bytes > 0)

@@ -28,6 +28,9 @@ func (m *Table) finalize(c *fsmpb.Finalize) Result {
 	if m.level < 4 && c.GetLevel() >= 4 { // groups of dead tasks get other ids
 		m.finishDeadRetries()
 	}
+	if m.level < 5 && c.GetLevel() >= 5 {
+		m.handDownLimits()
+	}
 	m.level = c.GetLevel()
 	return Result{Outcome: "ACCEPTED"}
 }

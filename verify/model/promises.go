@@ -63,7 +63,42 @@ func (m *Table) checkStart(s *session, t *Task) {
 		}
 	}
 	m.checkOrder(t)
+	m.checkChild(t)
 	m.checkVersion(t)
+}
+
+// checkChild: no more children of a fan-out run than the largest of their limits (S37). A child that has no place
+// in its key's order starts only while a caller with its queue and key has begun and not finished (S27).
+func (m *Table) checkChild(t *Task) {
+	running, limit := 0, t.atOnce
+	for _, o := range m.live {
+		if t.depth > 0 && o.depth > 0 && o.Follows == t.Follows && o.fanOut == t.fanOut && o.held() {
+			running, limit = running+1, max(limit, o.atOnce)
+		}
+	}
+	if t.atOnce > 0 && running >= limit {
+		breach("S37", "task %d starts beside %d others of a fan-out with the limit %d", t.ID, running, limit)
+	}
+	if !t.nested || !t.turnKnown || t.Key == "" {
+		return
+	}
+	for o := m.tasks[t.Follows]; o != nil; o = m.tasks[o.Follows] {
+		if o.line() == t.line() && o.Attempts > 0 && !o.Terminal() {
+			return
+		}
+	}
+	breach("S27", "task %d starts outside the turns of its callers", t.ID)
+}
+
+// checkCallers: no suspended workflow waits for a child that nothing will ever resume (S35).
+func (m *Table) checkCallers() {
+	for _, t := range m.live {
+		for _, w := range t.waits {
+			if child := m.tasks[w.task]; t.parked && w.kind == aCall && (child == nil || child.Terminal() && child.deferral == nil) {
+				breach("S35", "task %d waits for task %d, which has finished", t.ID, w.task)
+			}
+		}
+	}
 }
 
 // rememberEnd notes the state of a task that has no record any more.
@@ -98,7 +133,7 @@ func (m *Table) checkOrder(t *Task) {
 		return
 	}
 	was := m.past.turns[t.line()]
-	if o := m.tasks[was.task]; o != nil && o.Queue == t.Queue && o.Generation == was.generation && !o.Terminal() {
+	if o := m.tasks[was.task]; o != nil && o.Queue == t.Queue && o.Generation == was.generation && !o.Terminal() && !o.nested {
 		breach("S27", "task %d starts while task %d of key %q has begun and not finished", t.ID, o.ID, t.Key)
 	}
 	if !t.displaced && t.ID < was.highest {

@@ -126,7 +126,7 @@ func (m *Table) retrySteps(t *Task) {
 			kept = append(kept, s)
 		}
 	}
-	if t.steps, t.waits = numbered(kept), waits; len(waits) > 0 {
+	if t.steps, t.waits = numbered(kept), waits; len(waits) > 0 && m.level < 5 {
 		m.later = append(m.later, chore{"resume", t.ID})
 	}
 	for _, w := range waits {
@@ -190,7 +190,7 @@ func (m *Table) restart(t *Task, i *fsmpb.Failure) {
 		}
 	}
 	for _, w := range t.calls() {
-		m.later = append(m.later, chore{"cancel", w.task})
+		m.giveUp(w.task)
 	}
 	t.endAttempt("parked", "fail", i.GetDigest())
 	t.steps, t.waits, t.Result, t.Error = numbered(steps), nil, nil, ""

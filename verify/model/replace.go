@@ -36,14 +36,14 @@ func (m *Table) heldKey(s *fsmpb.TaskSpec, becomes map[string]*fsmpb.TaskSpec, a
 	key := s.GetUniqueKey()
 	t, before := m.holder(key), becomes[key]
 	if key == "" {
-		return m.takes(added, s.GetQueue(), loadOf(s)), 0
+		return m.takesTask(added, s), 0
 	}
 	if t != nil && m.hidden(t.ID, t.Maker) {
 		return "KEY_TAKEN", 0
 	}
 	if t == nil && before == nil {
 		becomes[key] = s
-		return m.takes(added, s.GetQueue(), loadOf(s)), 0
+		return m.takesTask(added, s), 0
 	}
 	if !replaces(s) || before.GetBroadcast() != nil || before == nil && !m.givesWay(t) {
 		return "", 0

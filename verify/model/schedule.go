@@ -333,7 +333,7 @@ func (m *Table) refusesRuns(s *Schedule, n int, byHand bool) string {
 	}
 	added := make(loads)
 	for range n {
-		if full := m.takes(added, task.GetQueue(), loadOf(task)); full != "" {
+		if full := m.takesTask(added, task); full != "" {
 			return full
 		}
 	}

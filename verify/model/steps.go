@@ -116,17 +116,20 @@ func (m *Table) checkpoint(c *fsmpb.Checkpoint) Result {
 		t, current, outcome := m.checkFence(report{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "step", 0})
 		switch {
 		case current && t.State == Stopping:
-			if m.level >= 4 && len(i.GetStart()) == 0 {
+			if m.level >= 4 && len(i.GetStart()) == 0 && i.GetDeferral() == nil {
 				m.record(t, i)
 			}
 			if outcome = "STALE_TIMED_OUT"; t.Stop == "cancelled" {
 				outcome = "TASK_CANCELLED"
 			}
-		case current && len(i.GetStart()) > 0:
+		case current && (len(i.GetStart()) > 0 || i.GetDeferral() != nil):
 			outcome = "DUPLICATE"
-			if begun, _ := m.beginWaits(t, t.Fence, i.GetStart()); len(begun) > 0 {
+			if begun, _ := m.beginWaits(t, t.Fence, i.GetStart(), i.GetDeferral()); len(begun) > 0 {
 				outcome = "ACCEPTED"
 				m.submitCalled(t, begun)
+			}
+			if t.defersUnder(t.Fence) {
+				outcome = "DEFERRED"
 			}
 		case current:
 			if outcome = m.record(t, i); outcome == "ACCEPTED" {
@@ -179,54 +182,11 @@ func (m *Table) admitStep(t *Task, s step) string {
 	return "ACCEPTED"
 }
 
-// signal gives a task what it waits for, or will wait for. From level 4 on the signals of a name are
-// numbered, and the table decides who may send one.
-func (m *Table) signal(c *fsmpb.Signal) Result {
-	id := c.GetTask()
-	if holder := m.holder(c.GetUniqueKey()); holder != nil {
-		id = holder.ID
-	}
-	t := m.find(id)
-	if t == nil {
-		return Result{Outcome: m.absent(id)}
-	}
-	var r Result
-	s := step{label: label{kind: aSignal, name: c.GetName()}, result: string(c.GetPayload()), request: c.GetRequestId()}
-	if m.level >= 4 {
-		byDefault := m.caller.number() == t.Maker || m.caller.may("operate", t.Queue)
-		if !m.caller.may("signal", t.Queue) && (!byDefault || m.queues[t.Queue].set.GetRequireSignalRole()) {
-			return Result{Outcome: "NOT_PERMITTED"}
-		}
-		if r.IDs = []uint64{id}; m.caller != nil {
-			s.sender = m.caller.set.GetName()
-		}
-	}
-	switch {
-	case s.request != "" && slices.ContainsFunc(t.steps, func(o step) bool { return o.name == s.name && o.request == s.request }),
-		slices.Contains(t.received, [2]string{s.name, s.request}):
-		r.Outcome = "DUPLICATE"
-	case t.Terminal(), t.State == Stopping && t.Stop == "cancelled":
-		r.Outcome = "ALREADY_TERMINAL"
-	case t.broadcast != nil:
-		r.Outcome = "NO_HANDLER"
-	default:
-		before := m.catchUp(t)
-		for m.level >= 4 && t.known(s.label) != nil {
-			s.index++
-		}
-		if r.Outcome = m.admitStep(t, s); r.Outcome == "ACCEPTED" {
-			m.deliver(t, s)
-			m.wakeFor(t, before)
-		}
-	}
-	return r
-}
-
 // endSteps is what the end of a task means for its steps, for the tasks that it has called, and for
 // the one that has called it.
 func (m *Table) endSteps(t *Task) {
 	for _, w := range t.calls() {
-		m.later = append(m.later, chore{"cancel", w.task})
+		m.giveUp(w.task)
 	}
 	t.waits, t.parked, t.wakeAt, t.heldBack = t.calls(), false, 0, false
 	if t.State == Succeeded || m.level < 4 { // no retry resumes them

@@ -158,6 +158,9 @@ func (m *Table) submit(c *fsmpb.Submit) Result {
 			entered[s.GetUniqueKey()] = r.IDs[i]
 		}
 		m.create(s, func(item uint32) uint64 { return r.IDs[item] })
+		if t := m.tasks[r.IDs[i]]; t != nil && c.Maker != nil { // the copy of an archived task
+			t.Maker = c.GetMaker()
+		}
 	}
 	return r
 }

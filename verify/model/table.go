@@ -56,6 +56,10 @@ type Table struct {
 	bulkOps    []*bulkOperation
 	retried    map[uint64]uint64 // retried tasks → the last of their dependents that was looked at
 
+	reviews   map[uint64]uint64 // children to review → the caller that resumes them, or 0
+	short     bool              // the leader is low on disk or memory
+	nextOffer int64             // of room
+
 	past past // see promises.go
 
 	level     uint32
@@ -95,6 +99,7 @@ func New() *Table {
 		tokens:     make(map[string]*Token),
 		endedLines: make(map[string]int64),
 		notifying:  make(map[uint64]string),
+		reviews:    make(map[uint64]uint64),
 		retried:    make(map[uint64]uint64),
 	}
 }
@@ -186,6 +191,7 @@ func (m *Table) Apply(index, term uint64, entry []byte) (done *Applied, err erro
 	m.checkAmounts()
 	m.checkUniqueKeys()
 	m.checkHeldRuns()
+	m.checkCallers()
 	done.Left = m.remaining()
 	m.unfinishedBefore = len(done.Left) > 0
 	done.Now, done.Touched = m.now, slices.Sorted(maps.Keys(m.touched))
@@ -194,8 +200,9 @@ func (m *Table) Apply(index, term uint64, entry []byte) (done *Applied, err erro
 
 // passOn passes the ends of tasks on to called tasks, callers and dependents.
 func (m *Table) passOn() {
-	for again := true; again; again = len(m.later) > 0 {
+	for again := true; again; again = len(m.later) > 0 || m.misplaced() != nil {
 		m.doChores()
+		m.sharePlaces()
 		m.notifyChildren()
 		m.tellSchedules()
 	}
@@ -306,7 +313,7 @@ func (m *Table) do(c *fsmpb.Command) Result {
 func (m *Table) Task(id uint64) (t Task, known bool) {
 	if r := m.tasks[id]; r != nil {
 		t = *r
-		t.Steps = r.describeSteps()
+		t.Steps, t.Deferred = r.describeSteps(), r.deferral != nil && (r.parked || r.Terminal())
 		if t.Waiting = len(r.pending) > 0 || r.heldBack; r.spec != nil {
 			t = m.preview(r)
 		}

@@ -95,10 +95,10 @@ func (m *Table) expire(t *Task) {
 
 // retryOutcome returns why an ended task cannot be retried: an unfinished task holds its key, or
 // that of its broadcast, which would open again; or the broadcast is being cancelled or removed.
-func (m *Table) retryOutcome(t *Task) string { return m.retryOutcomeWith(t, nil) }
+func (m *Table) retryOutcome(t *Task) string { return m.retryOutcomeWith(t, nil, 0) }
 
 // retryOutcomeWith is the same for a retry that changes the task, unless c is nil.
-func (m *Table) retryOutcomeWith(t *Task, c *fsmpb.Change) string {
+func (m *Table) retryOutcomeWith(t *Task, c *fsmpb.Change, by uint64) string {
 	lives := t
 	if t.Of != 0 {
 		lives = m.tasks[t.Of]
@@ -116,6 +116,8 @@ func (m *Table) retryOutcomeWith(t *Task, c *fsmpb.Change) string {
 		return "FORGOTTEN"
 	case (lives.State == Dead || lives.State == Cancelled) && m.holder(lives.Unique) != nil:
 		return "UNIQUE_KEY_TAKEN"
+	case m.distrust(t, c, by) != "":
+		return m.distrust(t, c, by)
 	case (lives.State == Dead || lives.State == Cancelled) && !m.fitsAfter(lives, c):
 		return "QUEUE_FULL"
 	}

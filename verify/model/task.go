@@ -105,7 +105,16 @@ type Task struct {
 
 	nested bool // its caller has its queue and key
 
+	// From level 5 on.
+	Revision uint32
+	Deferred bool // it says that it waits for room
+	deferral *deferral
+	depth    int
+	fanOut   string
+	atOnce   int // the limit of its fan-out
+
 	// For the promises.
+	turnKnown bool // it was called, retried or moved at level 5
 	version   int  // the number of the debounced submit that it stands for; 0: none
 	displaced bool // it was retried, or moved to another queue or key, so its id does not tell its turn
 }
@@ -165,6 +174,7 @@ func (m *Table) finish(t *Task, state, reason string) {
 	m.touch(t)
 	t.clearAttempt()
 	t.State, t.Reason, t.Finished, t.pending = state, reason, m.now, nil
+	t.deferral = nil
 	m.forgetRequest(t)
 	m.endParent(t)
 	m.endSteps(t)
@@ -193,6 +203,9 @@ func (m *Table) drop(t *Task) {
 	m.rememberEnd(t.ID, t.State)
 	m.touch(t)
 	m.remove(t.ID)
+	if t.deferral != nil {
+		m.toReview(t.ID, t.Follows)
+	}
 	if b := m.batches[t.Batch]; b != nil {
 		b.gone[t.State]++
 	}

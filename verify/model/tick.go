@@ -91,7 +91,7 @@ func (m *Table) retry(c *fsmpb.Retry) Result {
 			}
 			r.IDs[i] = m.unsuccessfulParent(t)
 		default:
-			if outcome = m.retryOutcomeWith(t, c.GetChange()); outcome == "ACCEPTED" {
+			if outcome = m.retryOutcomeWith(t, c.GetChange(), m.caller.number()); outcome == "ACCEPTED" {
 				if c.GetFromStep() != "" {
 					t.goBack(c.GetFromStep())
 				}
@@ -114,8 +114,10 @@ func (m *Table) retryTask(t *Task, atOnce bool) {
 	if t.Of != 0 {
 		m.retryTarget(t)
 	}
-	t.heldBack = t.Key == "" && m.waitsItsTurn(t.Schedule) // a key has an order of its own
+	t.heldBack = t.Key == "" && m.waitsItsTurn(t.Schedule) || m.joinsHeld(t) // a key has an order of its own
 	m.startGeneration(t)
+	delete(m.reviews, t.ID)
+	m.findTurn(t)
 	if !atOnce || slices.ContainsFunc(t.parents, func(id uint64) bool { // nothing overtakes an older version
 		o := m.tasks[id]
 		return o != nil && !o.Terminal() && o.ReplacedBy != 0 && o.Unique == t.Unique
@@ -133,7 +135,7 @@ func (m *Table) startGeneration(t *Task) {
 	m.touch(t)
 	m.removeFromSweeps(t.ID)
 	t.Generation++
-	t.displaced = true
+	t.displaced, t.deferral = true, nil
 	t.State, t.Eligible, t.Finished, t.Expires = Ready, m.now, 0, 0
 	t.Attempts, t.Failures, t.Crashes, t.Solo, t.started = 0, 0, 0, 0, false
 	t.Result, t.Error, t.Reason = nil, "", ""
@@ -179,13 +181,15 @@ func (m *Table) deleteTasks(c *fsmpb.Delete) Result {
 // tick does what is due, in the order of the times. Attempts that timed out while no master led
 // are spared: their workers could not report.
 func (m *Table) tick(c *fsmpb.Tick) Result {
+	m.short = c.GetShortage() != 0
 	m.expireTokens()
 	for again := true; again && !m.cut; {
 		records := len(m.tasks) + len(m.batches)
 		m.tickOnce(c)
 		freed := m.level >= 4 && len(m.tasks)+len(m.batches) != records // what the removed ones needed may go now
 		released := !m.cut && m.releaseResults()
-		again = freed || released || len(m.notifying) > 0 || m.nextDue(c.GetSpareBefore()) != nil
+		again = freed || released || len(m.notifying) > 0 || m.nextDue(c.GetSpareBefore()) != nil ||
+			len(m.reviews)+len(m.withRoom()) > 0 || m.misplaced() != nil
 	}
 	if c.GetMost() > 0 { // the tick has stopped at its own limit, so the rest of the entry may go on
 		m.cut = false
@@ -211,12 +215,18 @@ func (m *Table) tickOnce(c *fsmpb.Tick) {
 		case t.parked:
 			before := len(t.steps)
 			m.endTimers(t)
+			if t.deferral != nil && t.deferral.from <= m.now {
+				t.deferral.from = 0
+			}
 			m.touch(t)
 			m.wakeFor(t, before)
 		default:
 			m.ready(t)
 		}
 	}
+	m.offerRoom()
+	m.sharePlaces()
+	m.reviewAll()
 	for _, name := range m.Schedules() {
 		m.cancelReplaced(m.schedules[name])
 	}
@@ -245,7 +255,11 @@ func (m *Table) nextDue(spareBefore int64) (first *Task) {
 
 // due is when something happens to the task by itself; 0: never.
 func (t *Task) due() int64 {
-	switch at := t.unstartedBy(); {
+	at := t.unstartedBy()
+	if t.parked && t.deferral != nil {
+		at = sooner(at, t.deferral.from)
+	}
+	switch {
 	case t.spec != nil:
 		return 0
 	case t.State == Running || t.State == Stopping:

@@ -39,6 +39,7 @@ type bulkOperation struct {
 
 	action uint32 // ofSweep: one of cancels, updates and retries
 	change *fsmpb.Change
+	by     uint64 // the token that has asked for it
 }
 
 // addBulkOp starts a new bulk operation, after unfinished ones of its kind.
@@ -123,9 +124,9 @@ func (m *Table) stillApplies(k *bulkOperation, id uint64) bool {
 	case t == nil:
 		return false
 	case k.action == updates:
-		return m.updateOutcome(t, k.change) == "ACCEPTED" && !m.leavesFirstBehind(t, k.change)
+		return m.updateOutcome(t, k.change, k.by) == "ACCEPTED" && !m.leavesFirstBehind(t, k.change)
 	case k.action == retries:
-		return m.retryOutcomeWith(t, k.change) == "ACCEPTED" && m.wanted(t) && m.unsuccessfulParent(t) == 0
+		return m.retryOutcomeWith(t, k.change, k.by) == "ACCEPTED" && m.wanted(t) && m.unsuccessfulParent(t) == 0
 	case k.kind == ofDead:
 		return t.State == Dead && t.Finished <= k.until && m.retryOutcome(t) == "ACCEPTED" && m.wanted(t) && m.unsuccessfulParent(t) == 0
 	}

@@ -18,7 +18,7 @@ func (m *Table) updateTasks(c *fsmpb.Update) Result {
 	for _, id := range c.GetTasks() {
 		t, outcome := m.find(id), m.absent(id)
 		if t != nil {
-			outcome = m.updateOutcome(t, c.GetChange())
+			outcome = m.updateOutcome(t, c.GetChange(), m.caller.number())
 		}
 		if outcome == "ACCEPTED" {
 			m.change(t, c.GetChange())
@@ -34,7 +34,7 @@ func (m *Table) sweepChanging(c *fsmpb.Sweep) Result {
 	m.lastSweep++
 	s := &Sweep{ID: m.lastSweep, Started: m.now, Matched: uint64(len(meant))}
 	m.sweeps = append(m.sweeps, s)
-	m.addBulkOp(&bulkOperation{kind: ofSweep, left: idsOf(meant), sweep: s, action: c.GetAction(), change: c.GetChange(), dependents: c.GetDependents()})
+	m.addBulkOp(&bulkOperation{kind: ofSweep, left: idsOf(meant), sweep: s, action: c.GetAction(), change: c.GetChange(), by: m.caller.number(), dependents: c.GetDependents()})
 	if c.GetAction() == retries {
 		m.continueDependents()
 	}
@@ -42,14 +42,36 @@ func (m *Table) sweepChanging(c *fsmpb.Sweep) Result {
 	return Result{Outcome: "ACCEPTED", IDs: []uint64{s.ID}, Count: s.Matched}
 }
 
-func (m *Table) updateOutcome(t *Task, c *fsmpb.Change) string {
+func (m *Table) updateOutcome(t *Task, c *fsmpb.Change, by uint64) string {
 	switch {
 	case !t.idle(), !t.accepts(c), t.parked && (c.Delay != nil || c.RunAt != 0):
 		return "NOT_CHANGEABLE"
+	case m.distrust(t, c, by) != "":
+		return m.distrust(t, c, by)
 	case pick(c.Queue, nil, t.Queue) != t.Queue && !m.fitsAfter(t, c):
 		return "QUEUE_FULL"
 	}
 	return "ACCEPTED"
+}
+
+// distrust says why a token may not move the history of a task (S38); "": it may.
+func (m *Table) distrust(t *Task, c *fsmpb.Change, by uint64) string {
+	if m.level < 5 || c == nil || pick(c.Queue, nil, t.Queue) == t.Queue {
+		return ""
+	}
+	to := c.GetQueue()
+	guarded := m.queues[to] != nil && m.queues[to].set.GetRequireSignalRole()
+	has := func(token *Token, role string) bool { return token != nil && token.may(role, to) }
+	for _, s := range t.steps {
+		if guarded && s.sender != "" && !has(m.tokens[s.sender], "signal") {
+			return "UNTRUSTED_SIGNAL"
+		}
+	}
+	mover := m.numbered(by)
+	if by == 0 || !t.isWorkflow() || has(mover, "work") || has(mover, "operate") && (!guarded || has(mover, "signal")) {
+		return ""
+	}
+	return "UNTRUSTED_STEPS"
 }
 
 // accepts reports whether a change is possible for a task, whatever its state: broadcasts take none, and
@@ -68,6 +90,9 @@ func (m *Table) fitsAfter(t *Task, c *fsmpb.Change) bool {
 	if c != nil && c.Payload != nil {
 		size = len(c.Payload)
 	}
+	if m.level >= 5 {
+		size += t.size() - len(t.Payload)
+	}
 	return m.takes(make(loads), queue, load{1, size}) == ""
 }
 
@@ -83,10 +108,16 @@ func (m *Table) change(t *Task, c *fsmpb.Change) {
 		m.use(to)
 		t.Queue, t.displaced = to, true
 		t.clearAttempt() // a lost one cannot be taken back
+		if m.level >= 5 && t.Key != "" {
+			m.findTurns(t)
+		}
 	}
 	t.Priority, t.Timeout = pick(c.Priority, nil, t.Priority), pick(c.Timeout, nil, t.Timeout)
 	t.MaxAttempts = max(pick(c.MaxAttempts, nil, t.MaxAttempts), t.Failures+1)
 	if c.Payload != nil {
+		if m.level >= 5 && t.Payload != string(c.Payload) {
+			t.Revision++
+		}
 		t.Payload, t.Program, t.ContentType = string(c.Payload), c.Program, pick(c.ContentType, nil, t.ContentType)
 	}
 	switch at := max(c.RunAt, m.now+c.GetDelay()); {

@@ -24,7 +24,7 @@ type wait struct {
 
 // chore is something that is done to a task after the command.
 type chore struct {
-	verb string // cancel, release or resume
+	verb string // cancel, release or resume; from level 5 on review
 	task uint64
 }
 
@@ -68,7 +68,7 @@ func (t *Task) firstTimer() (first *wait) {
 // closeWait closes a wait, and lets the next call of its group run.
 func (m *Table) closeWait(t *Task, w *wait) {
 	t.waits = slices.DeleteFunc(slices.Clone(t.waits), func(o *wait) bool { return o == w })
-	if rest := t.callsIn(w.group); w.limit > 0 && len(rest) >= w.limit {
+	if rest := t.callsIn(w.group); w.limit > 0 && len(rest) >= w.limit && m.level < 5 {
 		m.later = append(m.later, chore{"release", rest[w.limit-1].task})
 	}
 }
@@ -128,7 +128,7 @@ func (m *Table) matter(t *Task, news []step) (now bool) {
 			now = true
 		}
 	}
-	return now || len(t.waits) == 0 || t.wakeAt != 0 && t.wakeAt <= m.now
+	return now || len(t.waits) == 0 && t.deferral == nil || t.wakeAt != 0 && t.wakeAt <= m.now
 }
 
 // begun is a new wait, with what was asked for.
@@ -138,10 +138,15 @@ type begun struct {
 }
 
 // beginWaits opens the waits that are new. there: the step of one is recorded already.
-func (m *Table) beginWaits(t *Task, fence uint64, asked []*fsmpb.Park) (all []begun, there bool) {
+func (m *Table) beginWaits(t *Task, fence uint64, asked []*fsmpb.Park, leftOut *fsmpb.Deferral) (all []begun, there bool) {
+	added := make(loads)
 	for _, p := range asked {
 		l := label{p.GetKind(), p.GetIndex(), p.GetName()}
 		if there = there || t.known(l) != nil; t.known(l) != nil || t.waitFor(l) != nil {
+			continue
+		}
+		if s := p.GetCall(); s != nil && m.level >= 5 && (t.defersUnder(fence) || !m.mayCall(t, s, added)) {
+			m.deferCalls(t, fence, &fsmpb.Deferral{Queue: s.GetQueue(), Bytes: int64(len(s.GetPayload()))})
 			continue
 		}
 		w := &wait{label: l, since: m.now}
@@ -157,6 +162,21 @@ func (m *Table) beginWaits(t *Task, fence uint64, asked []*fsmpb.Park) (all []be
 		m.touch(t)
 		t.waits, all = append(slices.Clip(t.waits), w), append(all, begun{w, p})
 		t.adoptLimit(w)
+	}
+	m.deferCalls(t, fence, leftOut)
+	for _, b := range all {
+		if m.level >= 5 && b.group != "" {
+			first := t.callsIn(b.group)[0]
+			for _, s := range t.steps {
+				if s.wait != nil && s.wait.group == b.group && s.task < first.task {
+					first = s.wait
+				}
+			}
+			if b.limit = first.limit; t.deferral != nil { // a group begins as a whole
+				b.fence, b.since = first.fence, first.since
+			}
+			t.adoptLimit(b.wait)
+		}
 	}
 	return all, there
 }
@@ -201,6 +221,11 @@ func (m *Table) submitCalled(caller *Task, all []begun) {
 			t.Maker, t.child = m.caller.number(), true
 			t.nested = t.Key == caller.Key && t.Queue == caller.Queue
 		}
+		if m.level >= 5 {
+			t.depth, t.fanOut, t.atOnce = caller.level()+1, b.group, b.limit
+			held[t.ID] = m.joinsHeld(t)
+			m.findTurn(t)
+		}
 		if t.heldBack = held[t.ID]; t.heldBack {
 			t.State = Scheduled
 		}
@@ -209,7 +234,7 @@ func (m *Table) submitCalled(caller *Task, all []begun) {
 }
 
 // park ends an attempt that waits. Its task keeps its place in the queue.
-func (m *Table) park(t *Task, digest uint64, start, cancel []*fsmpb.Park) {
+func (m *Table) park(t *Task, digest uint64, c *fsmpb.Suspend) {
 	m.touch(t)
 	if !m.hasStepRoom(t, 0) {
 		m.failedAs(t, "fail", &fsmpb.Failure{Digest: digest, Error: "it has recorded as many steps, or bytes of them, as a task may", Permanent: true})
@@ -219,17 +244,23 @@ func (m *Table) park(t *Task, digest uint64, start, cancel []*fsmpb.Park) {
 	t.endAttempt("parked", "fail", digest)
 	t.clearAttempt()
 	t.Result, t.Error, t.Reason = nil, "", ""
-	for _, p := range cancel {
+	calls := len(t.calls())
+	for _, p := range c.GetCancel() {
 		w := t.waitFor(label{p.GetKind(), p.GetIndex(), p.GetName()})
 		if w != nil && w.kind == aCall {
 			t.steps = append(slices.Clip(t.steps), step{label: w.label, error: "CANCELLED: caller", fence: fence, task: w.task, at: m.now, wait: w})
-			m.later = append(m.later, chore{"cancel", w.task})
+			m.giveUp(w.task)
 		}
 		if w != nil {
 			m.closeWait(t, w)
 		}
 	}
-	all, there := m.beginWaits(t, fence, start)
+	gaveUp := len(t.calls()) < calls
+	all, there := m.beginWaits(t, fence, c.GetStart(), c.GetDeferral())
+	if !t.defersUnder(fence) {
+		t.deferral = nil
+	}
+	there = there || gaveUp && t.deferral != nil
 	if m.level >= 4 {
 		if len(all) > 0 {
 			m.progress(t)
@@ -250,7 +281,10 @@ func (m *Table) tellCaller(t *Task) {
 		return
 	}
 	for _, w := range caller.calls() {
-		if w.task == t.ID && w.resume {
+		undone := t.State == Cancelled && (caller.Attempts == 0 || m.reviews[t.ID] != 0)
+		if w.task == t.ID && m.level >= 5 && (w.resume || undone) {
+			m.toReview(t.ID, caller.ID)
+		} else if w.task == t.ID && w.resume {
 			m.later = append(m.later, chore{"resume", caller.ID})
 		} else if w.task == t.ID {
 			before := m.catchUp(caller)
@@ -282,6 +316,8 @@ func (m *Table) doChores() {
 		c := m.later[0]
 		m.later = m.later[1:]
 		switch t := m.tasks[c.task]; {
+		case c.verb == "review":
+			m.review(c.task)
 		case t == nil || t.Terminal() || t.Stop == "cancelled":
 		case c.verb == "cancel":
 			m.cancelOne(t.ID, "caller")

@@ -29,7 +29,8 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 	env.traceEntry(h, batch)
 	busy := env.table.HasUnfinished()
 	done := env.table.Apply(env.index, env.leader.term, decoded)
-	env.model.Follow(env.changes(done.Events), busy || env.table.HasUnfinished())
+	checkCost(env.table, decoded)
+	env.model.Follow(env.changes(done.Events), busy || env.table.HasUnfinished() || env.table.Touched() > fsm.MaxTransitions/2)
 	want, err := env.model.Apply(env.index, env.leader.term, data)
 	if err != nil {
 		failf("model: %v", err)

@@ -44,6 +44,7 @@ func taskOf(t *fsm.Task) model.Task {
 		out.Batch, out.Follows, out.FollowsBatch = t.Extras.Batch, t.Extras.Follows, t.Extras.FollowsBatch
 		out.Waiting, out.LimitAt = t.Extras.Waiting, t.Extras.TimeLimitAt
 		out.Schedule, out.FireTime = t.Extras.Schedule, t.Extras.FireTime
+		out.Revision, out.Deferred = t.Extras.Revision, t.WaitsForRoom() != nil
 		out.GPUs = t.Extras.GPUs.Numbers()
 		if b := t.Extras.Broadcast; b != nil {
 			out.Until, out.Targets, out.Acked, out.Failed = b.Until, int(b.Targets), int(b.Acked), int(b.Failed)

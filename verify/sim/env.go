@@ -78,6 +78,9 @@ func Run(seed uint64, trace io.Writer) (r Report) {
 		}
 	}()
 	env.play()
+	if seed%largeEvery == largeEvery/4 {
+		env.playCascades()
+	}
 	return r
 }
 
@@ -94,6 +97,9 @@ func newSimEnv(seed uint64, trace io.Writer) *simEnv {
 	}
 	if seed%largeEvery == largeEvery/2 {
 		env.cfg.enlarge(seed)
+	}
+	if seed%tangleEvery == 1 {
+		env.cfg.tangle(rng)
 	}
 	env.tracef("%+v", env.cfg)
 	for i := range env.cfg.workers {

@@ -136,6 +136,9 @@ func (env *simEnv) flush(answered bool) {
 		if env.has(feature.TickLimits) && env.index%3 == 0 {
 			tick.Most = fsm.MaxTransitions / 2
 		}
+		if env.has(feature.Admission) && !env.faultsOver && env.now/(5*second)%4 == 0 {
+			tick.Shortage = uint32(fsm.HeldByDisk)
+		}
 		batch = append(batch, proposal{&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: tick}}, nil})
 	}
 	batch = append(batch, env.assignments()...)

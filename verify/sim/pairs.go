@@ -36,7 +36,6 @@ var impossible = map[string][]string{
 	"task.replace":    {"cancel batch"},
 	"task.at_latest":  {"cancel batch"},
 	"task.request_id": {"cancel batch"},
-	"queue.max_bytes": {"signal"}, // not drawn together with steps
 }
 
 // features returns the names of all task options and queue settings.

@@ -55,6 +55,7 @@ type swarm struct {
 	lengths        bool    // queues limit their unfinished tasks
 	defaults       bool    // queues have options for their tasks
 	updates        float64 // of clients' acts
+	tangled        bool    // see tangle
 	large          int     // which of the things that one entry cannot do; 0: none
 }
 
@@ -84,6 +85,15 @@ func drawSwarm(r *rand.Rand) swarm {
 		kinds: on(), oldLevel: r.IntN(3) == 0, tokens: on(), steps: on(), amounts: on(), shares: on(),
 		ordered: on(), lengths: r.IntN(3) == 0, defaults: on(), updates: rate(0.25),
 	}
+}
+
+// tangleEvery is how often a seed has workflows meet all that they depend on. Independent draws rarely do.
+const tangleEvery = 5
+
+func (s *swarm) tangle(r *rand.Rand) {
+	s.tangled, s.steps, s.ordered, s.unique, s.oldLevel = true, true, true, true, false
+	s.lengths, s.updates, s.bulk = r.IntN(2) == 0, 0.1, 0.05
+	s.length += 20 * second
 }
 
 // crowdEvery is how often a seed has thousands of workers, for a short time.

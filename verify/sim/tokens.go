@@ -37,7 +37,7 @@ func (env *simEnv) changeToken(name string) {
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: name, PauseSchedules: env.chance(0.5)}}}, nil)
 		return
 	}
-	may := [][]string{{"work", "submit", "watch"}, {"work", "submit"}, {"work:a", "submit", "watch:b"}, {"admin"}, {"submit:a,b", "work:b*"}}
+	may := [][]string{{"work", "submit", "watch"}, {"work", "submit"}, {"work:a", "submit", "watch:b"}, {"admin"}, {"submit:a,b", "work:b*"}, {"operate", "submit"}}
 	set := &fsmpb.SetToken{Name: name, Rights: may[env.rng.IntN(len(may))]}
 	if env.has(feature.NarrowRoles) && env.chance(0.3) {
 		set.Rights = append(set.Rights, "signal:a", "backup")

@@ -83,8 +83,11 @@ func (env *simEnv) changeSettings() {
 		set := new(fsmpb.QueueSettings)
 		if env.cfg.lengths && env.has(feature.Updates) {
 			set.MaxTasks = new(2 + env.rng.Uint64N(30))
-			if !env.cfg.steps && env.chance(0.5) { // the model does not know the size of steps
-				set.MaxBytes = new(env.rng.Uint64N(100))
+			if env.cfg.tangled {
+				set.MaxTasks = new(1 + env.rng.Uint64N(8))
+			}
+			if env.chance(0.5) {
+				set.MaxBytes = new(env.rng.Uint64N(100) << env.rng.IntN(3))
 			}
 		}
 		if env.cfg.defaults {

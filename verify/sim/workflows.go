@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -36,14 +37,14 @@ func (o *worker) runWorkflow(j *job, t *fsm.Task) {
 		o.doEffect(j, t)
 	}
 	if env.chance(0.15) {
-		o.checkpoint(j, &fsmpb.StepDone{Start: o.waits(t)}, func() {})
+		o.checkpoint(j, &fsmpb.StepDone{Start: o.waits(t), Deferral: env.rateLimited()}, func() {})
 	}
 	switch {
 	case j.verb != "complete":
 	case env.chance(0.05) && s.Round < 2:
 		j.verb, j.park = "park", &fsmpb.Failure{Restart: &fsmpb.Restart{Payload: []byte("again"), Received: []*fsmpb.Amount{{Name: "s0", Amount: 1}}}}
 	case env.chance(0.5):
-		suspend := &fsmpb.Suspend{Start: o.waits(t)}
+		suspend := &fsmpb.Suspend{Start: o.waits(t), Deferral: env.rateLimited()}
 		for w := range s.Open() {
 			if env.chance(0.2) {
 				suspend.Cancel = append(suspend.Cancel, &fsmpb.Park{Kind: uint32(w.Kind), Name: w.Name, Index: w.Index})
@@ -53,6 +54,14 @@ func (o *worker) runWorkflow(j *job, t *fsm.Task) {
 	case env.chance(0.5) && slices.ContainsFunc(s.Done, func(d fsm.Step) bool { return d.Error != "" }):
 		j.verb = "permanent"
 	}
+}
+
+// rateLimited plays the leader, which at times leaves out child tasks because of a token's rate limit.
+func (env *simEnv) rateLimited() *fsmpb.Deferral {
+	if !env.has(feature.Admission) || env.chance(0.95) {
+		return nil
+	}
+	return &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: 1 + env.rng.Int64N(second)}
 }
 
 // doEffect does the first step that is not recorded. No effect that was recorded may happen again,
@@ -95,7 +104,7 @@ func (o *worker) waits(t *fsm.Task) (all []*fsmpb.Park) {
 			p.Kind, p.Index = uint32(fsm.StepSignal), env.rng.Uint32N(2)
 		case n == 2:
 			p.Kind, p.Name = uint32(fsm.StepBackoff), "e0"
-		case n > 3 && strings.Count(path, "/") < maxDepth && env.unfinished() < maxBacklog:
+		case (n > 3 || n == 3 && env.cfg.tangled) && strings.Count(path, "/") < maxDepth && env.unfinished() < maxBacklog:
 			p.Kind, p.Name, p.Patience, p.NoInherit = uint32(fsm.StepCall), fmt.Sprint("c", env.rng.IntN(5)), 0, env.chance(0.2)
 			p.Call = &fsmpb.TaskSpec{Queue: o.queues[0], Kind: "k", Payload: []byte(path + "/" + p.Name), MaxAttempts: new(uint32(1))}
 			if env.chance(0.2) {
@@ -121,6 +130,8 @@ func (c *client) steerWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 	}
 	t, _ := env.table.Task(s.Task)
 	switch {
+	case t != nil && env.cfg.tangled && env.chance(0.5):
+		return c.disturb(t, s)
 	case t != nil && (t.State == fsm.Dead || t.State == fsm.Cancelled):
 		r := &fsmpb.Retry{Tasks: []uint64{t.ID}}
 		if done := t.Steps().Done; len(done) > 0 && env.chance(0.3) {
@@ -139,6 +150,26 @@ func (c *client) steerWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 		s.RequestId = "once"
 	}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: s}}
+}
+
+// disturb moves a workflow or its child, retries its children without it, or signals it by its key.
+func (c *client) disturb(t *fsm.Task, s *fsmpb.Signal) *fsmpb.Command {
+	env, ids := c.env, []uint64{t.ID}
+	for _, w := range t.Steps().Calls {
+		ids = append(ids, w.Task)
+	}
+	env.rng.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
+	switch waits := t.Steps().Waits; {
+	case t.State.Terminal():
+		return &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: ids}}}
+	case len(waits) > 0 && t.Extras.ReplacedBy != 0:
+		s.Task, s.UniqueKey, s.Name = 0, t.Extras.UniqueKey, waits[0].Name
+		return &fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: s}}
+	case len(waits) > 0 && t.Extras.UniqueKey != "":
+		newer := &fsmpb.TaskSpec{Queue: t.Queue, Kind: "k", UniqueKey: t.Extras.UniqueKey, Replace: true}
+		return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{newer}}}}
+	}
+	return &fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: ids[:1], Change: &fsmpb.Change{Queue: new(c.queue())}}}}
 }
 
 // checkInputs checks that retention has removed no input of an unfinished task in its first generation
@@ -175,6 +206,9 @@ func (env *simEnv) countWorkflow(e fsm.Event) {
 		"several waits at once":        e.Cause == fsm.CauseParked && len(s.Waits)+len(s.Calls) > 1,
 		"called task held":             e.Kind == fsm.TaskSubmitted && t.Extras.Called && t.Extras.Waiting,
 		"called task resumed":          retried && t.Extras.Called && t.HasSteps,
+		"calls deferred for room":      e.Cause == fsm.CauseParked && t.WaitsForRoom().GetQueue() != "",
+		"retried child held":           e.Kind == fsm.TaskScheduled && t.Extras.FanOut != nil && t.Extras.Waiting,
+		"older version signalled":      e.Kind == fsm.StepRecorded && e.Fence == 0 && t.Extras.ReplacedBy != 0,
 		"signal repeated":              e.Kind == fsm.StepRecorded && e.Fence == 0 && s.Done[len(s.Done)-1].Index > 0,
 		"step recorded while stopping": e.Kind == fsm.StepRecorded && e.Fence != 0 && t.State == fsm.Stopping,
 		"workflow restarted":           e.Cause == fsm.CauseParked && s.Round > 0 && t.Generation == 1,

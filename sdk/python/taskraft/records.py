@@ -292,7 +292,11 @@ class TaskRecord(Record):
     """Debounce: the newer task that has taken this task's place."""
     held_by: Field[str] = Field(str, "")
     """Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of
-    paused, concurrency, rate, key_concurrency or key_rate."""
+    paused, concurrency, rate, key_concurrency or key_rate. For a suspended workflow whose
+    child tasks wait for room, and for a finished child that waits to be resumed, one of
+    queue_full, disk_low, memory_low or token_rate."""
+    full_queue: Field[str] = Field(str, "")
+    """With the held_by queue_full: the queue that has no room."""
     summary: Field[str] = Field(str, "")
     """Set only by ListTasks, for display: the task's command line, or its payload if that is
     text. It is truncated to 200 bytes."""

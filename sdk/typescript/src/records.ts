@@ -86,9 +86,12 @@ export interface TaskRecord {
   replacedBy: number;
   /**
    * Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of paused,
-   * concurrency, rate, key_concurrency or key_rate.
+   * concurrency, rate, key_concurrency or key_rate. For a suspended workflow whose child tasks wait for room, and
+   * for a finished child that waits to be resumed, one of queue_full, disk_low, memory_low or token_rate.
    */
   heldBy: string;
+  /** With the held_by queue_full: the queue that has no room. */
+  fullQueue: string;
   /**
    * Set only by ListTasks, for display: the task's command line, or its payload if that is text. It is truncated
    * to 200 bytes.
@@ -1000,6 +1003,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     waits_behind: "number",
     replaced_by: "number",
     held_by: "string",
+    full_queue: "string",
     summary: "string",
     archived: "boolean",
     payload_removed: "boolean",

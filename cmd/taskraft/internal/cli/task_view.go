@@ -179,7 +179,7 @@ func describeTask(w io.Writer, t *taskraftv1.Task) error {
 	if t.GetGeneration() > 1 {
 		generation = fmt.Sprintf(" (generation %d)", t.GetGeneration())
 	}
-	if t.GetState() == taskraftv1.TaskState_SCHEDULED && t.GetParkedFor() == nil && !t.GetHeld() {
+	if t.GetState() == taskraftv1.TaskState_SCHEDULED && t.GetParkedFor() == nil && !t.GetHeld() && t.GetHeldBy() == "" {
 		eligible = stamp(t.GetEligibleTime())
 	}
 	if err := show.Fields(w, slices.Concat([]string{
@@ -190,6 +190,7 @@ func describeTask(w io.Writer, t *taskraftv1.Task) error {
 		"replaced by", replacedBy(t),
 		"waits for a worker", show.Clean(t.GetWaitsForWorker()),
 		"held by", t.GetHeldBy(),
+		"full queue", t.GetFullQueue(),
 	}, waitFields(t), []string{
 		"reason", show.Clean(t.GetReason()),
 		"error", show.Clean(t.GetError()),

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/tasklife"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -29,6 +30,8 @@ func whyWaiting(t *taskraftv1.Task) (why string, routine bool) {
 		return "no connected worker can run it (" + t.GetWaitsForWorker() + ")" + lastRefusal(t), false
 	case t.GetHeldBy() == "paused":
 		return "the queue " + queue + " is paused", false
+	case tasklife.WhyDeferred(t) != "":
+		return "waits for room for its child tasks: " + tasklife.WhyDeferred(t), true
 	case t.GetWaitsBehind() != 0:
 		return "waits behind task " + nonZero(t.GetWaitsBehind()) + " of the key " + key, true
 	case t.GetHeldBy() == "concurrency":

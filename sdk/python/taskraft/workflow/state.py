@@ -414,6 +414,10 @@ class Steps:
                 with self.lock:  # sending them again does no harm
                     history.starts.update({key_of(p): history.open.pop(key_of(p)) for p in start})
                 raise
+            if said.get("deferred"):  # the masters have no room for more child tasks, so a later attempt starts them
+                with self.lock:
+                    calls = [key for key, park in history.starts.items() if "call" in park]
+                    history.open.update({key: history.starts.pop(key) for key in calls})
 
     async def _conclude(self, blocking: bool) -> NoReturn:
         """Works out the report of a handler that was suspended, or has left a saga unfinished."""

@@ -108,7 +108,12 @@ export class Session {
       const move = (from: Map<string, Json>, to: Map<string, Json>): void => start.forEach((park) => from.delete(keyOf(park)) && to.set(keyOf(park), park));
       move(starts, open);
       try {
-        this.confirm("", (await this.ask({ ask: "waits", start })).outcome);
+        const { outcome, deferred } = await this.ask({ ask: "waits", start });
+        this.confirm("", outcome);
+        if (deferred) {
+          // The masters have no room for more child tasks, so a later attempt starts them.
+          starts.forEach((park, key) => park.call && starts.delete(key) && open.set(key, park));
+        }
       } catch (e) {
         move(open, starts); // sending them again does no harm
         throw e;

@@ -1,4 +1,4 @@
-package auth
+package leader
 
 import (
 	"sync"
@@ -11,7 +11,7 @@ import (
 // second at once.
 const ahead = time.Second
 
-// rates counts the tasks that tokens with a rate submit, where they are submitted: at the leader.
+// rates counts the tasks that tokens with a rate submit.
 // For each there is one time, at which all tasks so far are earned (GCRA).
 type rates struct {
 	mu     sync.Mutex
@@ -23,17 +23,13 @@ type earned struct {
 	rate uint32
 }
 
-// Take counts n tasks that holders of a token submit. If there were too many before, it counts
+// take counts n tasks that holders of a token submit. If there were too many before, it counts
 // nothing, and returns how long to wait. A call that has begun is always counted. So is one with more
 // tasks than may come at once: the next one then waits until they are earned.
-func (a *Callers) Take(t *fsm.Token, n int, begun bool) (wait time.Duration) {
-	if t.Rate == 0 || n == 0 {
+func (r *rates) take(t *fsm.Token, n int, begun bool, now time.Time) time.Duration {
+	if t == nil || t.Rate == 0 {
 		return 0
 	}
-	return a.rates.take(t, n, begun, time.Now())
-}
-
-func (r *rates) take(t *fsm.Token, n int, begun bool, now time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	every := time.Second / time.Duration(t.Rate)

@@ -1,4 +1,4 @@
-package auth
+package leader
 
 import (
 	"testing"

@@ -1,0 +1,83 @@
+package leader
+
+import (
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// workClass is how admission treats a command. Every kind of command has to declare one in demandOf.
+type workClass uint8
+
+const (
+	undeclaredWork workClass = iota // treated as newWork
+	// newWork adds tasks or bytes for a caller who can try again, so it can be rejected.
+	newWork
+	// acceptedWork is a worker's report, which is never rejected. Its child tasks can be deferred.
+	acceptedWork
+	// upkeep frees room or steers the cluster, and adds only records of which there is a fixed maximum.
+	upkeep
+)
+
+// demand is what a command asks of the cluster.
+type demand struct {
+	class workClass
+	tasks int  // that count towards its token's rate limit
+	begun bool // it continues a call that the rate limit has admitted
+	bulk  bool // only its result tells the number of tasks
+}
+
+func demandOf(cmd *fsmpb.Command) demand {
+	switch k := cmd.GetKind().(type) {
+	case *fsmpb.Command_Submit:
+		return demand{class: newWork, tasks: withCallbacks(k.Submit.GetTasks()) + callbacksOf(k.Submit.GetBatch())}
+	case *fsmpb.Command_OpenBatch:
+		return demand{class: newWork, tasks: callbacksOf(k.OpenBatch.GetBatch())}
+	case *fsmpb.Command_StageBatch:
+		return demand{class: newWork, tasks: withCallbacks(k.StageBatch.GetTasks()), begun: true}
+	case *fsmpb.Command_TriggerSchedule:
+		return demand{class: newWork, tasks: max(len(k.TriggerSchedule.GetFireTimes()), 1)}
+	case *fsmpb.Command_Fire: // each schedule has its own token: see withinRate
+		return demand{class: newWork}
+	case *fsmpb.Command_Signal:
+		return demand{class: newWork, tasks: 1}
+	case *fsmpb.Command_Retry:
+		return demand{class: newWork, tasks: len(k.Retry.GetTasks())}
+	case *fsmpb.Command_Update:
+		return demand{class: newWork, tasks: len(k.Update.GetTasks())}
+	case *fsmpb.Command_RetryDead:
+		return demand{class: newWork, bulk: true}
+	case *fsmpb.Command_Sweep:
+		if fsm.SweepAction(k.Sweep.GetAction()) == fsm.SweepCancel {
+			return demand{class: upkeep}
+		}
+		return demand{class: newWork, bulk: true}
+	case *fsmpb.Command_Complete, *fsmpb.Command_Fail, *fsmpb.Command_Checkpoint, *fsmpb.Command_Release:
+		return demand{class: acceptedWork}
+	case *fsmpb.Command_CommitBatch, // its tasks are stored already, and cannot finish without it
+		*fsmpb.Command_Cancel, *fsmpb.Command_CancelBatch, *fsmpb.Command_Kill, *fsmpb.Command_Delete, *fsmpb.Command_ForgetRequests,
+		*fsmpb.Command_Assign, *fsmpb.Command_Tick,
+		*fsmpb.Command_OpenSession, *fsmpb.Command_UpdateSession, *fsmpb.Command_CloseSession, *fsmpb.Command_ExpireSession,
+		*fsmpb.Command_DrainWorker, *fsmpb.Command_RemoveWorker, *fsmpb.Command_SetPush,
+		*fsmpb.Command_SetQueue, *fsmpb.Command_DeleteQueue, *fsmpb.Command_SetRetention, *fsmpb.Command_SetArchive,
+		*fsmpb.Command_SetSchedule, *fsmpb.Command_PauseSchedule, *fsmpb.Command_DeleteSchedule,
+		*fsmpb.Command_SetToken, *fsmpb.Command_RemoveToken, *fsmpb.Command_SetLock,
+		*fsmpb.Command_SetMember, *fsmpb.Command_RemoveMember, *fsmpb.Command_Finalize:
+		return demand{class: upkeep}
+	}
+	return demand{class: undeclaredWork}
+}
+
+// withCallbacks counts tasks and all that may follow them.
+func withCallbacks(tasks []*fsmpb.TaskSpec) int {
+	n := len(tasks)
+	for _, t := range tasks {
+		if len(t.OnSuccess)+len(t.OnDead) > 0 {
+			n += withCallbacks(t.OnSuccess) + withCallbacks(t.OnDead)
+		}
+	}
+	return n
+}
+
+func callbacksOf(b *fsmpb.BatchSpec) int {
+	return withCallbacks(b.GetFollowUp()) + withCallbacks(b.GetOnSuccess())
+}

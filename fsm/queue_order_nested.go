@@ -1,0 +1,31 @@
+package fsm
+
+import "github.com/taskraft/taskraft/fsm/feature"
+
+// A child task is nested while a caller of its queue and key has begun and waits for it, directly or through other
+// children. It then runs in that caller's turn. At any other time it has its own place in its key's line (S27).
+
+// lendsTurn reports whether a task that a caller waits for is nested if it has this queue and key.
+func (m *Machine) lendsTurn(caller *Task, queue, key string) bool {
+	for n := 0; key != "" && caller != nil && n < maxAncestors; n++ {
+		if caller.Queue == queue && caller.concurrencyKey() == key && caller.Attempts > 0 {
+			return true
+		}
+		caller, _ = m.openCall(caller.Extras.Follows, caller.ID)
+	}
+	return false
+}
+
+// renest decides again whether an unfinished task is nested, after it or a caller was retried or moved.
+func (m *Machine) renest(old *Task) {
+	if !old.called() || old.concurrencyKey() == "" || old.broadcast() != nil || !m.atLevel(feature.Cascades) || mutated("S27b") {
+		return
+	}
+	caller, _ := m.openCall(old.Extras.Follows, old.ID)
+	if nested := m.lendsTurn(caller, old.Queue, old.concurrencyKey()); nested != old.Extras.Nested {
+		t := *old
+		t.editExtras().Nested = nested
+		m.exchange(old, &t)
+		m.emit(Event{Kind: QueueOpened, Name: t.Queue})
+	}
+}

@@ -1,0 +1,132 @@
+package fsm
+
+import "cmp"
+
+// Tasks with a deferral wait for room in lines, oldest id first: suspended callers for their next child, and
+// finished children that a retried caller resumes. The lines are an index, a function of the records.
+
+const (
+	// While the leader is low on disk or memory, these are the limits of every queue for child tasks. With
+	// no children at all, a backlog of workflows could never drain.
+	shortageTasks, shortageBytes = 100, 4 << 20
+	// admitEvery gives the callers that were woken the time to use their room, before it is offered again.
+	admitEvery = 20 * Millisecond
+)
+
+// roomLine names a line. Callers that have waited for a rate limit have no queue, and so find room.
+type roomLine struct {
+	queue string
+	depth uint32 // of the children
+}
+
+// roomRequest is a place in a line.
+type roomRequest struct {
+	roomLine
+	task  uint64
+	bytes int64
+}
+
+func (a roomRequest) before(b roomRequest) bool {
+	return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.depth, b.depth), cmp.Compare(a.task, b.task)) < 0
+}
+
+// Shortage returns what the leader was low on at the last tick.
+func (m *Machine) Shortage() HoldReason { return m.shortage }
+
+// lacksRoom returns why a queue does not admit more child tasks, or NotHeld.
+func (m *Machine) lacksRoom(line roomLine, more queueLength, shortage HoldReason) HoldReason {
+	q, all := m.queueStates[line.queue], more
+	if q != nil {
+		all = all.plus(q.lengthFrom(line.depth))
+	}
+	if all.tasks == 1 { // a child that exceeds a limit by itself would wait forever
+		all.bytes = 0
+	}
+	switch {
+	case q != nil && !q.allows(all) && !mutated("S35"):
+		return HeldByLength
+	case all.tasks > shortageTasks || all.bytes > shortageBytes:
+		return shortage
+	}
+	return NotHeld
+}
+
+// roomRequest returns the place of t, which is zero if t is in no line.
+func (t *Task) roomRequest() roomRequest {
+	d := t.WaitsForRoom()
+	if d == nil || t.Extras.Deferral.Until != 0 {
+		return roomRequest{}
+	}
+	return roomRequest{roomLine{d.Queue, t.depth() + uint32(bit(t.unfinished()))}, t.ID, d.Bytes}
+}
+
+// indexDeferral updates the lines from old to t; either may be absent.
+func (m *Machine) indexDeferral(old, t *Task) {
+	if was, is := old.roomRequest(), t.roomRequest(); was != is {
+		m.deferred.Delete(was)
+		if is.task != 0 {
+			m.deferred.Set(is)
+		}
+	}
+}
+
+// dropDeferred tells the caller of a child that was deleted while it waited for room.
+func (m *Machine) dropDeferred(t *Task) {
+	if t.deferral() != nil {
+		m.indexDeferral(t, &absent)
+		m.planVisit(t.ID, t.Extras.Follows)
+	}
+}
+
+// firstFrom returns the first place of a line, or of the next line that has one; zero: there is none.
+func (m *Machine) firstFrom(line roomLine) (first roomRequest) {
+	m.deferred.Ascend(roomRequest{roomLine: line}, func(r roomRequest) bool {
+		first = r
+		return false
+	})
+	return first
+}
+
+func (m *Machine) hasLine(line roomLine) bool { return m.firstFrom(line).roomLine == line }
+
+// lineHeads yields the first place of each line.
+func (m *Machine) lineHeads(yield func(roomRequest) bool) {
+	for r := m.firstFrom(roomLine{}); r.task != 0 && yield(r); {
+		r = m.firstFrom(roomLine{r.queue, r.depth + 1})
+	}
+}
+
+// admissionDue is when admitDeferred has work; 0: not before a queue has more room.
+func (m *Machine) admissionDue() int64 {
+	for r := range m.lineHeads {
+		if m.lacksRoom(r.roomLine, queueLength{1, r.bytes}, m.shortage) == NotHeld {
+			return max(m.admitAt, 1)
+		}
+	}
+	return 0
+}
+
+// admitDeferred lets as many tasks of each line continue as there is room for, within the entry's budget.
+func (m *Machine) admitDeferred() {
+	if m.admitAt > m.now {
+		return
+	}
+	for head := range m.lineHeads {
+		var offered queueLength
+		for r := head; r.roomLine == head.roomLine && r.task != 0 && m.budget > 0; r = m.firstFrom(head.roomLine) {
+			if offered = offered.plus(queueLength{1, r.bytes}); m.lacksRoom(r.roomLine, offered, m.shortage) != NotHeld {
+				break
+			}
+			m.admitAt = addTime(m.now, admitEvery)
+			old, _ := m.tasks.Get(r.task)
+			q, t := m.queueStates[old.Queue], *old
+			if old.unfinished() {
+				m.wake(q, old, &t)
+				continue
+			}
+			t.clearDeferral()
+			m.put(q, old, &t)
+			m.planVisit(t.ID, t.Extras.Follows)
+		}
+	}
+}

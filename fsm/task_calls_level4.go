@@ -1,0 +1,120 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+)
+
+// Below level 5 a cascade takes one entry, however large it is, and a fan-out's limit goes by the positions of
+// the caller's open calls. Old logs need these rules. task_cascade.go and task_fanout.go have the present ones.
+
+// doCallWork does one item of settleCalls.
+func (m *Machine) doCallWork(work callWork) {
+	switch t, ok := m.tasks.Get(work.task); {
+	case !ok || t.State.Terminal() || t.cancelling():
+	case work.what == cancelCalled:
+		m.cancelTask(m.queueStates[t.Queue], t, ReasonCaller)
+	case work.what == resumeCalls:
+		m.resumeCalls(t)
+	case t.waiting():
+		m.parentsEnded(m.queueStates[t.Queue], t)
+	}
+}
+
+// heldCalls returns the called tasks that are beyond the limits of their groups.
+func (s *Steps) heldCalls() map[uint64]bool {
+	held, before := make(map[uint64]bool), make(map[string]uint32)
+	for _, w := range s.Calls {
+		if w.Limit > 0 && before[w.Group] >= w.Limit {
+			held[w.Task] = true
+		}
+		before[w.Group]++
+	}
+	return held
+}
+
+// releaseNext releases the task that takes the place of a call that was just closed.
+func (m *Machine) releaseNext(s *Steps, closed *Wait) {
+	if closed.Limit == 0 || m.atLevel(feature.Cascades) {
+		return
+	}
+	n := uint32(0)
+	for _, w := range s.Calls {
+		if w.Group != closed.Group {
+			continue
+		}
+		if n++; n == closed.Limit {
+			m.callWork = append(m.callWork, callWork{releaseCalled, w.Task})
+			return
+		}
+	}
+}
+
+// resumeCalls brings the open calls of a retried task up to date: it gets the results of tasks that
+// have succeeded meanwhile, and those that are Dead or Cancelled are retried.
+func (m *Machine) resumeCalls(old *Task) {
+	t, s := m.editForArrival(old)
+	var again []uint64
+	s.Calls = slices.Clone(s.Calls)
+	var ended []*Wait
+	for i, w := range s.Calls {
+		called, _ := m.tasks.Get(w.Task)
+		stopping := called != nil && called.cancelling()
+		if stopping != w.Resume {
+			changed := *w
+			changed.Resume = stopping
+			s.openHash += changed.hash() - w.hash()
+			w, s.Calls[i] = &changed, &changed
+		}
+		switch {
+		case called != nil && called.unfinished():
+		case called == nil || called.State == Succeeded || m.retryOutcome(called) == Forgotten:
+			ended = append(ended, w)
+		default:
+			again = append(again, w.Task)
+		}
+	}
+	for _, w := range ended {
+		called, _ := m.tasks.Get(w.Task)
+		m.endCall(s, w, called)
+	}
+	held := s.heldCalls()
+	m.storeArrivals(old, t)
+	for _, id := range again {
+		if called, ok := m.tasks.Get(id); ok && called.State.Terminal() {
+			m.retryTask(m.queueStates[called.Queue], called, retrying{held: held[id]})
+		}
+	}
+}
+
+// beginFanOuts gives the child tasks that can still run the limits of their calls, when the table reaches level 5.
+// Their callers have pinned all of them.
+func (m *Machine) beginFanOuts() {
+	var callers idSet
+	for _, id := range slices.Sorted(maps.Keys(m.pinnedTasks)) {
+		if t := m.tasks.Head(id); t != nil && t.called() && !callers.has(t.Extras.Follows) {
+			callers.add(t.Extras.Follows)
+		}
+	}
+	for id := range callers.from(0) {
+		caller := m.tasks.Head(id)
+		if caller == nil || caller.State == Succeeded {
+			continue
+		}
+		calls := slices.Clone(caller.Steps().Calls)
+		for _, d := range caller.Steps().Done {
+			if d.Ends != nil && d.Error != "" && d.Fence == 0 {
+				calls = append(calls, d.Ends)
+			}
+		}
+		for _, w := range slices.DeleteFunc(calls, func(w *Wait) bool { return w.Limit == 0 }) {
+			if old, ok := m.tasks.Get(w.Task); ok {
+				t := *old
+				t.editExtras().FanOut = fanOutOf(w.Group, w.Limit)
+				m.put(m.queueStates[t.Queue], old, &t)
+			}
+		}
+	}
+}

@@ -1,0 +1,162 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// When a caller finishes, moves, or starts after a retry, each of its children gets a visit, which may plan
+// visits of that child's children. Visits are charged to the entry's budget, and ticks continue them (S36).
+//
+// A visit compares the child with its caller as both are by then, so the order of visits does not matter, nor
+// what has happened since they were planned. Machine.visits has the id of the caller if the visit may resume
+// the child, and otherwise 0.
+
+// maxAncestors bounds a walk from a task to its callers.
+const maxAncestors = 64
+
+// callWork is what a change of one task means for another one. It is done after the command, in
+// order, so that no transition begins inside another.
+type callWork struct {
+	what callAction
+	task uint64
+}
+
+type callAction uint8
+
+const (
+	visitCalled callAction = iota
+
+	// Below level 5.
+	cancelCalled  // its caller no longer waits for it
+	releaseCalled // there is room for it in its group
+	resumeCalls   // it is a caller whose called tasks are to go on
+)
+
+func (m *Machine) planVisit(child, resumer uint64) {
+	m.visits.Set(child, resumer)
+	m.callWork = append(m.callWork, callWork{visitCalled, child})
+}
+
+// abandon has the tasks of these calls cancelled.
+func (m *Machine) abandon(calls []*Wait) {
+	for _, w := range calls {
+		if m.atLevel(feature.Cascades) {
+			m.planVisit(w.Task, 0)
+		} else {
+			m.callWork = append(m.callWork, callWork{cancelCalled, w.Task})
+		}
+	}
+}
+
+// resumeChildren follows the first start of a retried caller. Whatever has kept the caller waiting until then, such
+// as a delay, the order of its key or the limit of its own fan-out, has thus applied to its children too.
+func (m *Machine) resumeChildren(caller *Task) {
+	m.spend(len(caller.Steps().Calls) / partsPerTransition)
+	for _, w := range caller.Steps().Calls {
+		m.planVisit(w.Task, caller.ID)
+	}
+}
+
+// renestTree is renest for a task and all tasks below it.
+func (m *Machine) renestTree(t *Task) {
+	if !m.atLevel(feature.Cascades) {
+		return
+	}
+	m.renest(t)
+	m.spend(len(t.Steps().Calls) / partsPerTransition)
+	for _, w := range t.Steps().Calls {
+		resumer, _ := m.visits.Get(w.Task)
+		m.planVisit(w.Task, resumer)
+	}
+}
+
+// settleCalls does the work that the last command has planned. A small cascade thus never waits behind a large one.
+func (m *Machine) settleCalls() {
+	for i := 0; i < len(m.callWork); i++ { // it grows meanwhile
+		if work := m.callWork[i]; work.what != visitCalled {
+			m.doCallWork(work)
+		} else if m.budget > 0 || mutated("S36") {
+			m.visit(work.task)
+		}
+	}
+	m.callWork = nil
+}
+
+// continueVisits continues cascades within the entry's budget. The newest task comes first, so that a tree is
+// walked depth first and few visits are planned at a time.
+func (m *Machine) continueVisits() {
+	planned := len(m.callWork)
+	for m.budget > 0 && m.visits.Len() > 0 {
+		id, _, _ := m.visits.Max()
+		m.visit(id)
+	}
+	m.callWork = m.callWork[:planned] // else settleCalls would exceed the tick's part of the budget
+}
+
+// visitBeforeStart makes a visit that could keep t from starting, and reports whether there was one (S14).
+func (m *Machine) visitBeforeStart(t *Task) bool {
+	for n := 0; m.visits.Len() > 0 && t != nil && t.called() && n < maxAncestors; n++ {
+		if m.visit(t.ID) {
+			return true
+		}
+		t, _ = m.openCall(t.Extras.Follows, t.ID)
+	}
+	return false
+}
+
+// visit makes the planned visit of a child, and reports whether there was one.
+func (m *Machine) visit(id uint64) bool {
+	resumer, planned := m.visits.Delete(id)
+	if !planned {
+		return false
+	}
+	m.budget--
+	t, ok := m.tasks.Get(id)
+	if !ok || t.State.Terminal() || t.cancelling() {
+		if caller, w := m.openCall(resumer, id); w != nil && caller.Attempts > 0 {
+			m.resumeCall(caller, w, t)
+		}
+	} else if _, w := m.openCall(t.Extras.Follows, id); w == nil {
+		m.cancelTask(m.queueStates[t.Queue], t, ReasonCaller)
+	} else {
+		m.renestTree(t)
+	}
+	return true
+}
+
+// resumeCall takes the result of a child that has succeeded or is gone (nil), and retries any other (S25). A
+// child that is still stopping is visited again when it has stopped.
+func (m *Machine) resumeCall(caller *Task, w *Wait, child *Task) {
+	if child == nil || child.State == Succeeded || m.retryOutcome(child) == Forgotten {
+		m.deliverEnd(caller, w, child)
+		return
+	}
+	m.setResume(caller, w, child.cancelling())
+	q, size := m.queueStates[child.Queue], m.reentrySize(child)
+	switch reason := m.lacksRoom(roomLine{child.Queue, child.depth()}, queueLength{1, size}, m.shortage); {
+	case child.cancelling():
+	case reason == NotHeld, !child.called(), m.blocksKey(child): // what fills the queue may wait behind it
+		m.retryTask(q, child, retrying{})
+	default:
+		t := *child
+		t.editExtras().Deferral = &fsmpb.DeferralRecord{What: &fsmpb.Deferral{Reason: uint32(reason), Queue: t.Queue, Bytes: size}}
+		m.put(q, child, &t)
+	}
+}
+
+// setResume sets Wait.Resume of an open call.
+func (m *Machine) setResume(caller *Task, w *Wait, resume bool) {
+	if w.Resume == resume {
+		return
+	}
+	t, changed := *caller, *w
+	changed.Resume = resume
+	s := t.editSteps()
+	s.Calls = slices.Clone(s.Calls)
+	s.Calls[slices.Index(s.Calls, w)] = &changed
+	s.openHash += changed.hash() - w.hash()
+	m.put(m.queueStates[t.Queue], caller, &t)
+}

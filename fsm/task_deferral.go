@@ -1,0 +1,134 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// A workflow has been accepted, so a child task without room cannot be rejected as a submit is. It is
+// deferred (S35): the call is left out, with all later calls of that attempt, and nothing of it is stored. The
+// caller gets a Deferral, suspends as usual, and wakes when there is room (queue_room.go). Its replay then
+// starts the calls that are not open, as it would after a crash.
+
+const (
+	// deferralDelay is how long a caller with open calls waits before it asks for room. Their end wakes it
+	// anyway, and one replay for each place that becomes free would take quadratic time.
+	deferralDelay = 5 * Second
+	// The backoff that spreads the callers that wait for one rate limit.
+	rateBackoffBase, rateBackoffMax = 100 * Millisecond, 30 * Second
+)
+
+func (t *Task) deferral() *fsmpb.DeferralRecord {
+	if t.Extras == nil {
+		return nil
+	}
+	return t.Extras.Deferral
+}
+
+// WaitsForRoom returns why the calls of a suspended workflow are deferred, or why a finished child is not resumed
+// yet. It is nil for any other task.
+func (t *Task) WaitsForRoom() *fsmpb.Deferral {
+	if d := t.deferral(); d != nil && (t.Steps().Parked || t.State.Terminal()) {
+		return d.What
+	}
+	return nil
+}
+
+// deferredNow returns the deferral of t's present attempt, or nil.
+func (t *Task) deferredNow() *fsmpb.Deferral {
+	if d := t.deferral(); d != nil && d.Fence == t.Fence {
+		return d.What
+	}
+	return nil
+}
+
+// clearDeferral removes the deferral of t, a copy.
+func (t *Task) clearDeferral() {
+	if t.deferral() != nil {
+		t.editExtras().Deferral = nil
+	}
+}
+
+// endDeferralDelay lets t, a copy, ask for room if its time has come.
+func (t *Task) endDeferralDelay(now int64) {
+	if d := t.deferral(); d.GetUntil() != 0 && d.Until <= now {
+		t.editExtras().Deferral = &fsmpb.DeferralRecord{What: d.What, Fence: d.Fence, Tries: d.Tries}
+	}
+}
+
+// admitCalls returns the new waits of t, a copy, without the calls that are deferred, and whether its attempt
+// has any. leaders is what the leader has left out already, or nil.
+func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral) (admitted []*fsmpb.Park, deferred bool) {
+	if !m.atLevel(feature.Admission) {
+		return fresh, false
+	}
+	first, why := m.firstWithoutRoom(t, fresh, m.shortage)
+	admitted = WithoutCallsFrom(fresh, first)
+	if why = cmp.Or(why, leaders); why == nil || t.deferredNow() != nil {
+		return admitted, t.deferredNow() != nil
+	}
+	d := &fsmpb.DeferralRecord{What: why, Fence: t.Fence, Tries: t.deferral().GetTries() + 1}
+	if len(t.Steps().Calls)+len(fsmpb.CallsOf(admitted)) > 0 {
+		d.Until, d.Tries = addTime(m.now, deferralDelay), 1
+	}
+	if why.Wait > 0 {
+		d.Until = addTime(addTime(m.now, why.Wait), backoff(t.ID, d.Tries, rateBackoffBase, rateBackoffMax))
+	}
+	t.editExtras().Deferral = d
+	return admitted, true
+}
+
+// FirstDeferred returns the first call among the waits of an attempt that has no room now, and why, or nil. The
+// leader asks so that it can keep such calls out of the log. It changes nothing.
+func (m *Machine) FirstDeferred(task, fence uint64, start []*fsmpb.Park, shortage HoldReason) (*fsmpb.Park, *fsmpb.Deferral) {
+	t := m.tasks.Head(task)
+	if t == nil || t.Fence != fence {
+		return nil, nil
+	}
+	if first, _ := m.firstWithoutRoom(t, start, shortage); first == nil { // saves reading the steps
+		return nil, nil
+	}
+	fresh, _ := m.newWaits(t.Steps(), start)
+	return m.firstWithoutRoom(t, fresh, shortage)
+}
+
+func (m *Machine) firstWithoutRoom(caller *Task, fresh []*fsmpb.Park, shortage HoldReason) (*fsmpb.Park, *fsmpb.Deferral) {
+	added, open := make(map[string]queueLength), len(caller.Steps().Calls)
+	for _, p := range fresh {
+		if p.GetCall() == nil {
+			continue
+		}
+		if why := caller.deferredNow(); why != nil {
+			return p, why
+		}
+		line, size := roomLine{queueName(p.Call.GetQueue()), caller.depth() + 1}, m.sizeOf(p.Call)
+		added[line.queue] = added[line.queue].plus(queueLength{1, size})
+		reason := m.lacksRoom(line, added[line.queue], shortage)
+		switch {
+		case open == 0 && line.queue == caller.Queue && caller.concurrencyKey() != "" && m.queueStates[line.queue].ordering != Unordered:
+			reason = NotHeld // the tasks that fill the queue may all wait behind this caller
+		case reason != NotHeld:
+		case open >= shortageTasks && shortage != NotHeld: // each call may have a queue of its own
+			reason = shortage
+		case caller.deferral() == nil && m.hasLine(line): // others have waited longer
+			reason = cmp.Or(shortage, HeldByLength)
+		}
+		if reason != NotHeld {
+			return p, &fsmpb.Deferral{Reason: uint32(reason), Queue: line.queue, Bytes: size}
+		}
+		open++
+	}
+	return nil, nil
+}
+
+// WithoutCallsFrom returns waits without the calls from one of them on; nil: with all.
+func WithoutCallsFrom(waits []*fsmpb.Park, first *fsmpb.Park) []*fsmpb.Park {
+	i := slices.Index(waits, first)
+	if i < 0 {
+		return waits
+	}
+	return slices.Concat(waits[:i], slices.DeleteFunc(slices.Clone(waits[i:]), func(p *fsmpb.Park) bool { return p.GetCall() != nil }))
+}

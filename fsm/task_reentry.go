@@ -1,0 +1,72 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/rights"
+)
+
+// reentryOutcome decides whether an existing task may enter a queue, by a retry or by a move. c may be nil.
+// mover is the number of the token that has asked for it, or 0.
+func (m *Machine) reentryOutcome(t *Task, c *fsmpb.Change, mover uint64) Outcome {
+	name, size := t.Queue, m.reentrySize(t)
+	if c != nil && c.Queue != nil {
+		name = queueName(*c.Queue)
+	}
+	if c != nil && c.Payload != nil {
+		size += int64(len(c.Payload) - len(t.Payload))
+	}
+	if o := m.TrustOutcome(t, name, mover); o != Accepted && m.atLevel(feature.TrustedMoves) && !mutated("S38") {
+		return o
+	}
+	switch q := m.queueStates[name]; {
+	case q == nil && !m.hasRoomForQueues(1, nil, nil):
+		return QueuesFull
+	case q != nil && !q.fitsLength(queueLength{1, size}):
+		return QueueFull
+	}
+	return Accepted
+}
+
+// reentrySize is how much of max_bytes a task needs in the queue that it enters.
+func (m *Machine) reentrySize(t *Task) int64 {
+	if !m.atLevel(feature.Admission) {
+		return int64(len(t.Payload))
+	}
+	return int64(len(t.Payload)) + t.extraBytes()
+}
+
+// TrustOutcome decides whether a token (0: none) may bring the history of a task into a queue (S38). The
+// workers there take it for true, although it was recorded under the permissions of another queue.
+func (m *Machine) TrustOutcome(t *Task, queue string, mover uint64) Outcome {
+	switch {
+	case queue == t.Queue:
+	case m.requiresSignalRole(queue) && slices.ContainsFunc(t.Steps().Done, func(d Step) bool {
+		return d.Sender != "" && !m.allTokens.Named(d.Sender).may(rights.Signal, queue)
+	}):
+		return UntrustedSignal
+	case t.isWorkflow() && !m.vouchesForSteps(mover, queue):
+		return UntrustedSteps
+	}
+	return Accepted
+}
+
+// TrustsEveryMove reports whether TrustOutcome accepts any task.
+func (m *Machine) TrustsEveryMove(queue string, mover uint64) bool {
+	return !m.requiresSignalRole(queue) && m.vouchesForSteps(mover, queue)
+}
+
+// vouchesForSteps reports whether a token could record steps in a queue itself, or operates the queue. A
+// forged step can skip an approval, so the operator must also be allowed to signal there.
+func (m *Machine) vouchesForSteps(token uint64, queue string) bool {
+	t := m.allTokens.Numbered(token)
+	return token == 0 || t.may(rights.Work, queue) ||
+		t.may(rights.Operate, queue) && (!m.requiresSignalRole(queue) || t.may(rights.Signal, queue))
+}
+
+// may reports whether a token, which is nil if it was revoked, has a role in a queue.
+func (t *Token) may(role rights.Role, queue string) bool {
+	return t != nil && t.Rights.May(role, queue)
+}

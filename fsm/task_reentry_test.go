@@ -1,0 +1,81 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+func TestEveryRetryKeepsTheLimitOfAFanOut(t *testing.T) {
+	for name, retry := range map[string]*fsmpb.Command{
+		"the caller":     retryCmd(1),
+		"children by id": retryCmd(6, 5, 4, 3, 2),
+		"dead letters":   retryDeadCmd(new(fsmpb.RetryDead)),
+		"a filter":       sweepCmd(&fsmpb.Sweep{Action: uint32(SweepRetry), What: &fsmpb.TaskFilter{States: []uint32{uint32(Dead)}}}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := flows{newTable(t), t} // it fails at level 4, and is retried after the upgrade
+			w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: 4}), finalizeCmd(4), openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Slots: 9}))
+			w.suspend(w.submit(&fsmpb.TaskSpec{}), groupOf(5, 2, &fsmpb.TaskSpec{})...)
+			for _, id := range []uint64{2, 3, 4, 5, 6, 1} {
+				w.die(id)
+			}
+			w.raise()
+			w.apply(retry, assignCmd(1, 9))
+			for child := uint64(2); child <= 6; child++ {
+				if check(t, w.m); child+2 <= 6 {
+					w.attempt(child + 1)
+					w.is(child+2, Scheduled)
+				}
+				w.succeed(child, "")
+			}
+		})
+	}
+}
+
+func TestAChildRunsOnlyInTheTurnOfItsCaller(t *testing.T) {
+	w, keyed := newFlows(t), &fsmpb.TaskSpec{ConcurrencyKey: "k"}
+	w.set(DefaultQueue, &fsmpb.QueueSettings{Ordered: new(uint32(Ordered))})
+	first, second, child := w.submit(keyed), w.submit(keyed), uint64(3)
+	behind := func(id, want uint64) {
+		t.Helper()
+		if check(t, w.m); w.m.WaitsBehind(w.task(id)) != want {
+			t.Fatalf("task %d waits behind task %d, want %d (S27)", id, w.m.WaitsBehind(w.task(id)), want)
+		}
+	}
+	w.suspend(first, groupOf(1, 0, keyed)...)
+	w.die(child)
+	w.die(first)
+	w.attempt(second)
+	w.do(retryCmd(child, first))
+	behind(child, second)
+	w.succeed(second, "")
+	w.suspend(first)
+	behind(child, 0)
+
+	w.set("other", &fsmpb.QueueSettings{Ordered: new(uint32(Ordered))})
+	later := w.submit(&fsmpb.TaskSpec{Queue: "other", ConcurrencyKey: "k"})
+	w.do(changeCmd(&fsmpb.Change{Queue: new("other")}, child))
+	behind(later, child)
+	w.do(changeCmd(&fsmpb.Change{Queue: new("other")}, first))
+	behind(later, first)
+	behind(child, 0)
+}
+
+func TestASignalByKeyReachesTheVersionThatWaits(t *testing.T) {
+	w, version := newFlows(t), &fsmpb.TaskSpec{UniqueKey: "u", Replace: true}
+	older := w.submit(version)
+	w.suspend(older, signalOf("approve", 0))
+	newer := w.submit(version)
+	send := func(name, request string, to uint64, want Outcome) {
+		t.Helper()
+		if r := w.do(signalCmd(&fsmpb.Signal{UniqueKey: "u", Name: name, RequestId: request})); r.IDs[0] != to || r.Outcome != want {
+			t.Errorf("%s %s: %v by task %v, want %v by task %d", name, request, r.Outcome, r.IDs, want, to)
+		}
+	}
+	send("note", "", newer, Accepted)
+	send("approve", "1", older, Accepted)
+	w.succeed(older, "")
+	send("approve", "1", older, Duplicate)
+	send("approve", "2", newer, Accepted)
+}

@@ -1,0 +1,135 @@
+package model
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// From feature level 5 on, child tasks wait for room (docs/guides/rate-limits.md).
+
+// deferral is what a task lacks room for: its next child or, if it has finished, itself.
+type deferral struct {
+	queue string
+	bytes int
+	fence uint64
+	from  int64 // it does not ask for room before; 0: it does
+	tries uint32
+}
+
+// level is how far below a submitted task t is.
+func (t *Task) level() int {
+	if t.child {
+		return max(t.depth, 1)
+	}
+	return 0
+}
+
+// hasRoom reports whether a queue takes more children of a level. Tasks above that level do not count.
+func (m *Table) hasRoom(queue string, level int, all load) bool {
+	for _, t := range m.live {
+		if t.Queue == queue && !t.Terminal() && t.level() >= level {
+			all = load{all.tasks + 1, all.bytes + t.size()}
+		}
+	}
+	within := func(tasks, bytes *uint64) bool {
+		return (tasks == nil || all.tasks <= int(*tasks)) && (bytes == nil || all.bytes <= int(*bytes) || all.tasks == 1)
+	}
+	q := m.queues[queue]
+	return (q == nil || within(q.set.MaxTasks, q.set.MaxBytes)) && (!m.short || within(new(uint64(100)), new(uint64(4<<20))))
+}
+
+// wants returns the queue and the level in which a task asks for room now; level 0: it does not.
+func (t *Task) wants() (queue string, level int) {
+	switch {
+	case t.deferral == nil || t.deferral.from != 0:
+	case t.parked:
+		return t.deferral.queue, t.level() + 1
+	case t.Terminal():
+		return t.deferral.queue, t.level()
+	}
+	return "", 0
+}
+
+func (t *Task) defersUnder(fence uint64) bool { return t.deferral != nil && t.deferral.fence == fence }
+
+// mayCall reports whether a task may start one more child, beside those that the same command adds.
+func (m *Table) mayCall(t *Task, s *fsmpb.TaskSpec, added loads) bool {
+	queue, open := s.GetQueue(), len(t.calls())
+	added[queue] = load{added[queue].tasks + 1, added[queue].bytes + len(s.GetPayload())}
+	if open == 0 && queue == t.Queue && t.Key != "" && m.queues[queue].set.GetOrdered() != unordered {
+		return true
+	}
+	overtakes := t.deferral == nil && slices.ContainsFunc(m.all, func(o *Task) bool {
+		in, level := o.wants()
+		return in == queue && level == t.level()+1
+	})
+	return m.hasRoom(queue, t.level()+1, added[queue]) && !overtakes && (!m.short || open < 100)
+}
+
+// deferCalls notes the first call of an attempt that was left out. why may be nil.
+func (m *Table) deferCalls(t *Task, fence uint64, why *fsmpb.Deferral) {
+	if why == nil || t.defersUnder(fence) {
+		return
+	}
+	m.touch(t)
+	d := &deferral{queue: why.GetQueue(), bytes: int(why.GetBytes()), fence: fence, tries: 1}
+	if len(t.calls()) > 0 {
+		d.from = m.now + 5*second
+	} else if t.deferral != nil {
+		d.tries += t.deferral.tries
+	}
+	if why.GetWait() > 0 {
+		d.from = m.now + why.GetWait() + backoff(t.ID, d.tries, second/10, 30*second)
+	}
+	t.deferral = d
+}
+
+// withRoom returns the tasks that a tick lets continue: in each queue and level the oldest that fit together.
+func (m *Table) withRoom() (admitted []*Task) {
+	if m.nextOffer > m.now {
+		return nil
+	}
+	type where struct {
+		queue string
+		level int
+	}
+	offered := make(map[where]load)
+	for _, t := range m.all {
+		if queue, level := t.wants(); level > 0 {
+			at := where{queue, level}
+			offered[at] = load{offered[at].tasks + 1, offered[at].bytes + t.deferral.bytes}
+			if m.hasRoom(queue, level, offered[at]) {
+				admitted = append(admitted, t)
+			}
+		}
+	}
+	return admitted
+}
+
+func (m *Table) offerRoom() {
+	for _, t := range m.withRoom() {
+		m.touch(t)
+		if m.nextOffer = m.now + second/50; t.parked {
+			t.parked, t.wakeAt, t.State = false, 0, Ready
+		} else {
+			t.deferral = nil
+			m.toReview(t.ID, t.Follows)
+		}
+	}
+}
+
+// takesTask is takes for a new task, whose callbacks need room too.
+func (m *Table) takesTask(added loads, s *fsmpb.TaskSpec) string {
+	return cmp.Or(m.takes(added, s.GetQueue(), loadOf(s)), m.takesCallbacks(s.GetOnSuccess()))
+}
+
+func (m *Table) takesCallbacks(lists ...[]*fsmpb.TaskSpec) string {
+	for _, s := range slices.Concat(lists...) {
+		if m.level >= 5 && m.takes(make(loads), s.GetQueue(), loadOf(s)) != "" {
+			return "CALLBACK_QUEUE_FULL"
+		}
+	}
+	return ""
+}
