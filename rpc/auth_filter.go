@@ -125,6 +125,9 @@ func (t *trimmer) taskOf(x *taskraftv1.Task, made func() bool) {
 	if x != nil && !t.spec(x.Spec, made) {
 		trimTask(x)
 	}
+	if x.GetFullQueue() != "" && !t.caller.May(rights.Watch, x.FullQueue) {
+		x.FullQueue = ""
+	}
 }
 
 func trimTask(x *taskraftv1.Task) {

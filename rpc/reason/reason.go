@@ -99,11 +99,11 @@ const (
 
 // Resource exhaustion. Nothing was changed. Workers can still complete their tasks.
 const (
-	// DiskLow: RESOURCE_EXHAUSTED. A master is low on disk space, so new submits are rejected. Free
-	// some space.
+	// DiskLow: RESOURCE_EXHAUSTED. A master is low on disk space, so submits, retries, updates
+	// and other new work are rejected. Free some space.
 	DiskLow = "DISK_LOW"
-	// MemoryLow: RESOURCE_EXHAUSTED. The leader is low on memory, so new submits are rejected. Purge
-	// queues, or give the masters more memory.
+	// MemoryLow: RESOURCE_EXHAUSTED. The leader is low on memory, so submits, retries, updates
+	// and other new work are rejected. Purge queues, or give the masters more memory.
 	MemoryLow = "MEMORY_LOW"
 	// QueueFull: RESOURCE_EXHAUSTED. The queue has reached its --max-tasks or --max-bytes, and none
 	// of the call's tasks was submitted. Retry later, or raise the limit.

@@ -45,9 +45,14 @@ func (v *taskView) Self() node {
 // Waiting reports whether the task's start time and priority can be changed.
 func (v *taskView) Waiting() bool { return slices.Contains(waiting, v.GetState().String()) }
 
+// Suspended reports whether the task is a workflow that waits for a step, or for room for its children.
+func (v *taskView) Suspended() bool {
+	return v.GetParkedFor() != nil || tasklife.WhyDeferred(v.Task) != ""
+}
+
 // Delayed reports whether only its start time or its backoff keeps the task from being ready.
 func (v *taskView) Delayed() bool {
-	return v.GetState() == taskraftv1.TaskState_SCHEDULED && v.GetParkedFor() == nil && v.GetWaitsFor() == 0 && !v.GetHeld()
+	return v.GetState() == taskraftv1.TaskState_SCHEDULED && !v.Suspended() && v.GetWaitsFor() == 0 && !v.GetHeld()
 }
 
 // Long reports whether there is so much text that people search in it.
