@@ -38,6 +38,7 @@ type Event struct {
 	RequestID  string `json:"request_id,omitempty"`
 	Intent     string `json:"intent,omitempty"`   // identifies the submit: each intent is for one task
 	Schedule   string `json:"schedule,omitempty"` // that submitted it
+	Child      bool   `json:"child,omitempty"`    // a workflow started it
 }
 
 // The outcome of an operation for its client.

@@ -158,6 +158,10 @@ func (env *simEnv) play() {
 		c := newSubmitter(env, archivist)
 		env.asking.Go(func() { c.feedArchive(ctx) })
 	}
+	if env.swarm.workflows {
+		c := newSubmitter(env, workflowSubmitter)
+		env.asking.Go(func() { c.feedWorkflows(ctx) })
+	}
 	for k := range env.swarm.programs {
 		p := newProgram(env, k)
 		env.callers = append(env.callers, p.caller)
@@ -208,6 +212,9 @@ func (env *simEnv) drainWithin() time.Duration {
 	slots := 0
 	for _, o := range env.workers {
 		slots += o.slots
+	}
+	if env.swarm.workflows {
+		return 30 * time.Minute // their attempts share a key, and run one at a time
 	}
 	env.journal.mu.Lock()
 	defer env.journal.mu.Unlock()
@@ -287,6 +294,9 @@ func (env *simEnv) unfinished() (text string) {
 			}
 		}
 		for t := range m.TasksBefore(0) {
+			if t.State <= fsm.Stopping && t.Kind == "workflow" {
+				text = fmt.Sprintf("workflow %d is %v", t.ID, t.State)
+			}
 			if t.Retain == briefly {
 				text = fmt.Sprintf("task %d is %v, and not archived", t.ID, t.State)
 			}

@@ -133,6 +133,7 @@ func (j *journal) compare(m *master, old *record, e cluster.AppliedEntry) {
 func (j *journal) event(e cluster.AppliedEntry, v *fsm.Event) {
 	if v.Task != nil {
 		j.fired(v)
+		j.workflowEvent(v)
 	}
 	switch {
 	case v.Kind == fsm.SessionClosed && v.Cause == fsm.CauseExpired:
@@ -156,7 +157,7 @@ func eventOf(v *fsm.Event) checker.Event {
 			out.Intent = string(meant)
 		}
 		if t.Extras != nil {
-			out.Schedule = t.Extras.Schedule
+			out.Schedule, out.Child = t.Extras.Schedule, t.Extras.Called
 		}
 	}
 	return out

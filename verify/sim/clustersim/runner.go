@@ -36,6 +36,11 @@ func (r *runner) run(ctx, life context.Context) {
 	for _, q := range r.queues {
 		cfg.Queues = append(cfg.Queues, sdk.Queue{Name: q.Queue, Weight: int(q.Weight)})
 	}
+	for _, name := range workflowQueues {
+		if r.swarm.workflows {
+			cfg.Queues = append(cfg.Queues, sdk.Queue{Name: name})
+		}
+	}
 	ended := make(chan struct{})
 	r.wg.Go(func() {
 		defer close(ended)
@@ -79,6 +84,9 @@ func (r *runner) handle(ctx context.Context, t *sdk.Task) (sdk.Result, error) {
 	}
 	r.results[t.Fence] = result
 	r.mu.Unlock()
+	if t.Kind == "workflow" && len(t.Payload) > 0 {
+		return sdk.Result{Data: []byte(result)}, fanOut(ctx, t)
+	}
 	if err := sleep(ctx, r.attemptDuration(rng, t.Attempt)); err != nil && rng.IntN(4) > 0 { // some do not listen
 		r.reached("SDK: execution void")
 		return sdk.Result{}, context.Cause(ctx)

@@ -34,8 +34,9 @@ type swarm struct {
 
 	schedules bool
 	archives  bool // some tasks leave the table within seconds
-	programs  int  // that use the SDK of clients
-	runners   int  // of the workers, that use the SDK of workers
+	workflows bool
+	programs  int // that use the SDK of clients
+	runners   int // of the workers, that use the SDK of workers
 }
 
 func drawSwarm(r *rand.Rand) swarm {
@@ -96,6 +97,7 @@ func drawSwarm(r *rand.Rand) swarm {
 	s.trailing = 1 << (3 + r.IntN(5))
 	s.scrubInterval = between(5*time.Second, 30*time.Second)
 	s.archives = on()
+	s.workflows = s.runners > 0 && on()
 	return s
 }
 
