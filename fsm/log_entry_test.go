@@ -265,7 +265,7 @@ func TestLevel4Golden(t *testing.T) {
 }
 
 func setLevel5Fields(c *fsmpb.Command) {
-	deferral := &fsmpb.Deferral{Reason: uint32(HeldByLength), Queue: "q", Bytes: 2, Wait: 3}
+	deferral := &fsmpb.Deferral{Reason: uint32(HeldByLength), Queue: "q", Bytes: 2, Wait: 3, Calls: 4}
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_Submit:
 		k.Submit.Maker = new(uint64(4))

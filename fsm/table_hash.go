@@ -149,6 +149,7 @@ func (t *Task) hashChanging() hash {
 		}
 		if d := x.Deferral; d != nil {
 			h = h.word(d.Fence).word(uint64(d.Until)).word(uint64(d.Tries)).word(uint64(d.What.GetBytes())).text(d.What.GetQueue())
+			h = h.word(d.FirstFence).word(uint64(d.Since)).word(d.What.GetCalls())
 		}
 		if x.Target != nil {
 			h = h.word(x.Target.Broadcast).word(uint64(x.Target.Until)).text(x.Target.Worker)

@@ -55,13 +55,22 @@ func (t *Task) clearDeferral() {
 // endDeferralDelay lets t, a copy, ask for room if its time has come.
 func (t *Task) endDeferralDelay(now int64) {
 	if d := t.deferral(); d.GetUntil() != 0 && d.Until <= now {
-		t.editExtras().Deferral = &fsmpb.DeferralRecord{What: d.What, Fence: d.Fence, Tries: d.Tries}
+		t.editExtras().Deferral = &fsmpb.DeferralRecord{What: d.What, Fence: d.Fence, Tries: d.Tries, FirstFence: d.FirstFence, Since: d.Since}
 	}
+}
+
+// callsBegan returns when t's handler began the new calls of a message. If they are exactly those that were deferred,
+// that was earlier: they must not pass for its reaction to a child's failure, which a retry would then keep (S25).
+func (m *Machine) callsBegan(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral) act {
+	if d := t.deferral(); d != nil && d.What.GetCalls() == fsmpb.SumOfCalls(fresh)+leaders.GetCalls() {
+		return act{fence: d.FirstFence, at: d.Since}
+	}
+	return act{fence: t.Fence, at: m.now}
 }
 
 // admitCalls returns the new waits of t, a copy, without the calls that are deferred, and whether its attempt
 // has any. leaders is what the leader has left out already, or nil.
-func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral) (admitted []*fsmpb.Park, deferred bool) {
+func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral, began act) (admitted []*fsmpb.Park, deferred bool) {
 	if !m.atLevel(feature.Admission) {
 		return fresh, false
 	}
@@ -70,7 +79,10 @@ func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferr
 	if why = cmp.Or(why, leaders); why == nil || t.deferredNow() != nil {
 		return admitted, t.deferredNow() != nil
 	}
-	d := &fsmpb.DeferralRecord{What: why, Fence: t.Fence, Tries: t.deferral().GetTries() + 1}
+	if first != nil {
+		why.Calls = fsmpb.SumOfCalls(fresh) - fsmpb.SumOfCalls(admitted) + leaders.GetCalls()
+	}
+	d := &fsmpb.DeferralRecord{What: why, Fence: t.Fence, Tries: t.deferral().GetTries() + 1, FirstFence: began.fence, Since: began.at}
 	if len(t.Steps().Calls)+len(fsmpb.CallsOf(admitted)) > 0 {
 		d.Until, d.Tries = addTime(m.now, deferralDelay), 1
 	}

@@ -88,6 +88,24 @@ func TestARetryResumesTheFailuresOfEveryWave(t *testing.T) {
 	w.is(id, Ready)
 }
 
+func TestADeferredCallIsNoReactionToAFailure(t *testing.T) {
+	for second, want := range map[string]string{"b": "b a?", "fallback": "a! fallback"} {
+		w := newFlows(t)
+		w.set(DefaultQueue, &fsmpb.QueueSettings{MaxTasks: new(uint64(1))})
+		call := func(name string) *fsmpb.Park {
+			return &fsmpb.Park{Kind: uint32(StepCall), Name: name, Call: &fsmpb.TaskSpec{}}
+		}
+		id := w.submit(&fsmpb.TaskSpec{})
+		w.suspend(id, call("a"), call("b"))
+		w.die(2)
+		w.suspend(id, call(second))
+		w.succeed(3, "")
+		w.die(id)
+		w.do(retryCmd(id))
+		w.has(id, want)
+	}
+}
+
 func TestAFullQueueRejectsThoseWhoFeedIt(t *testing.T) {
 	w := newFlows(t)
 	w.set("next", &fsmpb.QueueSettings{MaxTasks: new(uint64(1))})

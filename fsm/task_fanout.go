@@ -40,7 +40,7 @@ type fanOutState struct {
 }
 
 // joinGroups gives new calls the limit of their group's first call. If calls were deferred, they also count as begun
-// with that call: they must not pass for the handler's reaction to a child's failure, which a retry would then keep (S25).
+// with that call, as in callsBegan, because a group can take many messages.
 func (s *Steps) joinGroups(added []*Wait, deferred bool) {
 	if !slices.ContainsFunc(added, func(w *Wait) bool { return w.Group != "" }) {
 		return

@@ -291,7 +291,7 @@ func (m *Machine) hasRoomForWaits(s *Steps, fresh []*fsmpb.Park) bool {
 
 // startWaits opens waits of t, a copy with steps of its own, for the attempt with this fence. The
 // called tasks get their ids; submitCalls creates them once t is stored.
-func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park) []*Wait {
+func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBegan act) []*Wait {
 	waits := make([]*Wait, len(fresh))
 	for i, p := range fresh {
 		w := &Wait{StepKey: m.waitKey(p), Since: m.now}
@@ -304,6 +304,9 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park) []*Wait
 		}
 		if m.atLevel(feature.Workflows) {
 			w.Fence, t.Failures = fence, 0
+			if w.Task != 0 {
+				w.Fence, w.Since = callsBegan.fence, callsBegan.at
+			}
 			if w.Task != 0 && p.GetGroup() != "" {
 				w.Group, w.Limit = p.GetGroup(), p.GetLimit()
 			}
@@ -325,12 +328,13 @@ func (m *Machine) startWaitsBeside(old *Task, c *fsmpb.StepDone) Outcome {
 		return StepsFull
 	}
 	q, t := m.queueStates[old.Queue], *old
-	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral())
+	began := m.callsBegan(old, fresh, c.GetDeferral())
+	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), began)
 	if len(fresh) == 0 && !deferred {
 		return Duplicate
 	}
 	t.editSteps()
-	waits := m.startWaits(&t, old.Fence, fresh)
+	waits := m.startWaits(&t, old.Fence, fresh, began)
 	m.put(q, old, &t)
 	m.submitCalls(q, &t, waits, fresh)
 	if deferred {
@@ -350,13 +354,14 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 		m.fail(q, old, failure{verb: VerbFail, digest: digest, err: "it has recorded as many steps, or bytes of them, as a task may", permanent: true})
 		return
 	}
-	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral())
+	began := m.callsBegan(old, fresh, c.GetDeferral())
+	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), began)
 	if deferred && len(s.Calls) < len(old.Steps().Calls) {
 		arrived = true // the calls that it has cancelled were still counted
 	}
 	t.endAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
 	t.ResultFields = &noResultFields
-	waits := m.startWaits(&t, old.Fence, fresh)
+	waits := m.startWaits(&t, old.Fence, fresh, began)
 	if !deferred {
 		t.clearDeferral()
 	}

@@ -142,15 +142,16 @@ func (l *leadership) admitCalls(token, task, fence uint64, start []*fsmpb.Park) 
 	defer l.e.table.Mu.RUnlock()
 	first, why := l.e.table.M.FirstDeferred(task, fence, start, short)
 	kept, deferrable = fsm.WithoutCallsFrom(start, first), l.e.table.M.FeatureLevel() >= feature.Admission
-	i := slices.IndexFunc(kept, isCall)
-	if i < 0 {
-		return kept, why, deferrable
+	if i := slices.IndexFunc(kept, isCall); i >= 0 {
+		if !deferrable {
+			kept, why = start, nil
+		}
+		if limited := l.takeRate(token, withCallbacks(fsmpb.CallsOf(kept)), false); limited != nil {
+			kept, why = fsm.WithoutCallsFrom(kept, kept[i]), &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: int64(limited.Wait)}
+		}
 	}
-	if !deferrable {
-		kept, why = start, nil
-	}
-	if limited := l.takeRate(token, withCallbacks(fsmpb.CallsOf(kept)), false); limited != nil {
-		kept, why = fsm.WithoutCallsFrom(kept, kept[i]), &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: int64(limited.Wait)}
+	if why != nil { // a copy, because it can be the table's
+		why = &fsmpb.Deferral{Reason: why.Reason, Queue: why.Queue, Bytes: why.Bytes, Wait: why.Wait, Calls: fsmpb.SumOfCalls(start) - fsmpb.SumOfCalls(kept)}
 	}
 	return kept, why, deferrable
 }

@@ -1,5 +1,10 @@
 package fsmpb
 
+import (
+	"crypto/sha256"
+	"encoding/binary"
+)
+
 // CallsOf returns the tasks that waits call.
 func CallsOf(waits []*Park) (specs []*TaskSpec) {
 	for _, p := range waits {
@@ -8,6 +13,17 @@ func CallsOf(waits []*Park) (specs []*TaskSpec) {
 		}
 	}
 	return specs
+}
+
+// SumOfCalls identifies the set of calls among waits, as Deferral.Calls does.
+func SumOfCalls(waits []*Park) (sum uint64) {
+	for _, p := range waits {
+		if p.GetCall() != nil {
+			hash := sha256.Sum256([]byte(p.GetName()))
+			sum += binary.BigEndian.Uint64(hash[:])
+		}
+	}
+	return sum
 }
 
 // Calls returns the tasks that a report submits by suspending its attempt.

@@ -2301,6 +2301,7 @@ type Deferral struct {
 	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`    // of the first child; empty for a rate limit
 	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`   // its size
 	Wait          int64                  `protobuf:"varint,4,opt,name=wait,proto3" json:"wait,omitempty"`     // for a rate limit: ns until it admits tasks again
+	Calls         uint64                 `protobuf:"fixed64,5,opt,name=calls,proto3" json:"calls,omitempty"`  // the sum, over the calls, of the first 8 bytes of the name's SHA-256, big-endian
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2359,6 +2360,13 @@ func (x *Deferral) GetBytes() int64 {
 func (x *Deferral) GetWait() int64 {
 	if x != nil {
 		return x.Wait
+	}
+	return 0
+}
+
+func (x *Deferral) GetCalls() uint64 {
+	if x != nil {
+		return x.Calls
 	}
 	return 0
 }
@@ -5952,12 +5960,13 @@ const file_log_proto_rawDesc = "" +
 	"\aSuspend\x12(\n" +
 	"\x05start\x18\x01 \x03(\v2\x12.taskraft.fsm.ParkR\x05start\x12*\n" +
 	"\x06cancel\x18\x02 \x03(\v2\x12.taskraft.fsm.ParkR\x06cancel\x122\n" +
-	"\bdeferral\x18\x03 \x01(\v2\x16.taskraft.fsm.DeferralR\bdeferral\"b\n" +
+	"\bdeferral\x18\x03 \x01(\v2\x16.taskraft.fsm.DeferralR\bdeferral\"x\n" +
 	"\bDeferral\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\rR\x06reason\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04wait\x18\x04 \x01(\x03R\x04wait\"x\n" +
+	"\x04wait\x18\x04 \x01(\x03R\x04wait\x12\x14\n" +
+	"\x05calls\x18\x05 \x01(\x06R\x05calls\"x\n" +
 	"\aRestart\x12\x18\n" +
 	"\apayload\x18\x01 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x02 \x01(\tR\vcontentType\x120\n" +

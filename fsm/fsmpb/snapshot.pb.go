@@ -417,9 +417,11 @@ func (x *Relisting) GetNew() int64 {
 type DeferralRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	What          *Deferral              `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
-	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"` // of the attempt whose calls were deferred
-	Until         int64                  `protobuf:"varint,3,opt,name=until,proto3" json:"until,omitempty"` // when the task begins to wait for room; 0: it has begun
-	Tries         uint32                 `protobuf:"varint,4,opt,name=tries,proto3" json:"tries,omitempty"` // attempts in a row that could start no child
+	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"`                             // of the attempt whose calls were deferred
+	Until         int64                  `protobuf:"varint,3,opt,name=until,proto3" json:"until,omitempty"`                             // when the task begins to wait for room; 0: it has begun
+	Tries         uint32                 `protobuf:"varint,4,opt,name=tries,proto3" json:"tries,omitempty"`                             // attempts in a row that could start no child
+	FirstFence    uint64                 `protobuf:"varint,5,opt,name=first_fence,json=firstFence,proto3" json:"first_fence,omitempty"` // of the attempt that first asked for these calls
+	Since         int64                  `protobuf:"varint,6,opt,name=since,proto3" json:"since,omitempty"`                             // when it did
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -478,6 +480,20 @@ func (x *DeferralRecord) GetUntil() int64 {
 func (x *DeferralRecord) GetTries() uint32 {
 	if x != nil {
 		return x.Tries
+	}
+	return 0
+}
+
+func (x *DeferralRecord) GetFirstFence() uint64 {
+	if x != nil {
+		return x.FirstFence
+	}
+	return 0
+}
+
+func (x *DeferralRecord) GetSince() int64 {
+	if x != nil {
+		return x.Since
 	}
 	return 0
 }
@@ -5078,12 +5094,15 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x04last\x18\x04 \x01(\x04R\x04last\x12\x12\n" +
 	"\x04next\x18\x05 \x01(\x04R\x04next\x12\x10\n" +
 	"\x03old\x18\x06 \x01(\x03R\x03old\x12\x10\n" +
-	"\x03new\x18\a \x01(\x03R\x03new\"~\n" +
+	"\x03new\x18\a \x01(\x03R\x03new\"\xb5\x01\n" +
 	"\x0eDeferralRecord\x12*\n" +
 	"\x04what\x18\x01 \x01(\v2\x16.taskraft.fsm.DeferralR\x04what\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x14\n" +
 	"\x05until\x18\x03 \x01(\x03R\x05until\x12\x14\n" +
-	"\x05tries\x18\x04 \x01(\rR\x05tries\"o\n" +
+	"\x05tries\x18\x04 \x01(\rR\x05tries\x12\x1f\n" +
+	"\vfirst_fence\x18\x05 \x01(\x04R\n" +
+	"firstFence\x12\x14\n" +
+	"\x05since\x18\x06 \x01(\x03R\x05since\"o\n" +
 	"\rRestoreRecord\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x03R\x02at\x12\x1b\n" +
 	"\tlast_task\x18\x02 \x01(\x04R\blastTask\x12\x1d\n" +

@@ -2,6 +2,8 @@ package model
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -16,6 +18,8 @@ type deferral struct {
 	fence uint64
 	from  int64 // it does not ask for room before; 0: it does
 	tries uint32
+	calls uint64 // the checksum of the calls that were left out
+	first wait   // the fence and the time at which they were first asked for
 }
 
 // level is how far below a submitted task t is.
@@ -84,6 +88,18 @@ func (m *Table) deferCalls(t *Task, fence uint64, why *fsmpb.Deferral) {
 		d.from = m.now + why.GetWait() + backoff(t.ID, d.tries, second/10, 30*second)
 	}
 	t.deferral = d
+}
+
+// missingCalls returns the checksum of the calls that a task asks for and does not have.
+func (t *Task) missingCalls(asked []*fsmpb.Park, leftOut *fsmpb.Deferral) uint64 {
+	sum, counted := leftOut.GetCalls(), make(map[label]bool)
+	for _, p := range asked {
+		if l := (label{p.GetKind(), p.GetIndex(), p.GetName()}); l.kind == aCall && t.known(l) == nil && t.waitFor(l) == nil && !counted[l] {
+			digest := sha256.Sum256([]byte(p.GetName()))
+			sum, counted[l] = sum+binary.BigEndian.Uint64(digest[:8]), true
+		}
+	}
+	return sum
 }
 
 // withRoom returns the tasks that a tick lets continue: in each queue and level the oldest that fit together.

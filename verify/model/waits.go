@@ -139,7 +139,10 @@ type begun struct {
 
 // beginWaits opens the waits that are new. there: the step of one is recorded already.
 func (m *Table) beginWaits(t *Task, fence uint64, asked []*fsmpb.Park, leftOut *fsmpb.Deferral) (all []begun, there bool) {
-	added := make(loads)
+	added, before, origin := make(loads), t.deferral, wait{fence: fence, since: m.now}
+	if before != nil && before.calls == t.missingCalls(asked, leftOut) {
+		origin = before.first
+	}
 	for _, p := range asked {
 		l := label{p.GetKind(), p.GetIndex(), p.GetName()}
 		if there = there || t.known(l) != nil; t.known(l) != nil || t.waitFor(l) != nil {
@@ -159,11 +162,16 @@ func (m *Table) beginWaits(t *Task, fence uint64, asked []*fsmpb.Park, leftOut *
 		if m.level >= 4 {
 			w.fence, w.group, w.limit, t.Failures = fence, p.GetGroup(), int(p.GetLimit()), 0
 		}
+		if m.level >= 5 && l.kind == aCall {
+			w.fence, w.since = origin.fence, origin.since
+		}
 		m.touch(t)
 		t.waits, all = append(slices.Clip(t.waits), w), append(all, begun{w, p})
 		t.adoptLimit(w)
 	}
-	m.deferCalls(t, fence, leftOut)
+	if m.deferCalls(t, fence, leftOut); t.deferral != before {
+		t.deferral.calls, t.deferral.first = t.missingCalls(asked, leftOut), origin
+	}
 	for _, b := range all {
 		if m.level >= 5 && b.group != "" {
 			first := t.callsIn(b.group)[0]
