@@ -200,7 +200,7 @@ func (m *Machine) continueDeadRetries() {
 			m.deadRetries = m.deadRetries[1:]
 			continue
 		}
-		next := &fsmpb.DeadRetry{What: r.What, Until: r.Until, Cursor: key, Again: r.Again}
+		next := &fsmpb.DeadRetry{What: r.What, Until: r.Until, Cursor: key, Again: r.Again, Full: r.Full}
 		if key == r.Cursor {
 			next.DoneAt, next.DoneId = r.DoneAt, r.DoneId
 		}
@@ -211,7 +211,7 @@ func (m *Machine) continueDeadRetries() {
 			}
 			next.DoneAt, next.DoneId = it.at, it.id
 			t, _ := m.tasks.Get(it.id)
-			if m.retryOne(t, retrying{dependents: r.What.GetDependents()}) == Accepted {
+			if m.retryInBulk(t, retrying{dependents: r.What.GetDependents()}, &next.Full) {
 				if t, _ := m.tasks.Get(it.id); t != nil && t.State == Dead && t.FinishedAt <= r.Until {
 					i, _ := slices.BinarySearch(next.Again, it.id)
 					next.Again = slices.Insert(slices.Clip(next.Again), i, it.id)

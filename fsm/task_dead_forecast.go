@@ -16,6 +16,7 @@ type DeadForecast struct {
 	tasks idSet                  // that are retried
 	keys  map[string]bool        // unique keys that the retried tasks take
 	added map[string]queueLength // what they add to queues with a length limit
+	full  []string               // see retryInBulk
 }
 
 // ForecastDead continues a forecast with at most limit tasks, in the order of continueDeadRetries. It
@@ -33,7 +34,7 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 			f.group, f.last = key, taskKey{}
 		}
 		for it := range g.tasks.from(taskKey{at: f.last.at, id: f.last.id + 1}) {
-			if t, _ := m.tasks.Get(it.id); m.retryOutcome(t) == Accepted && !m.isAbandoned(t) && !slices.ContainsFunc(m.parentsOfRetry(t), failed) && f.admit(m.queueStates[t.Queue], t) {
+			if t, _ := m.tasks.Get(it.id); !m.isAbandoned(t) && !slices.ContainsFunc(m.parentsOfRetry(t), failed) && f.admit(m.queueStates[t.Queue], t) {
 				f.tasks.add(t.ID)
 				f.Retried++
 			} else {
@@ -49,9 +50,16 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 	return limit > 0
 }
 
-// admit reports whether the tasks that are retried before t leave its key free and room in its queue. If
+// admit reports whether t can be retried, and the tasks before it leave its key free and room in its queue. If
 // so, t takes both. A target needs neither.
 func (f *DeadForecast) admit(q *queueState, t *Task) bool {
+	if slices.Contains(f.full, t.Queue) {
+		return false
+	}
+	if o := q.m.retryOutcome(t); o != Accepted {
+		q.m.noteFull(&f.full, t.Queue, o)
+		return false
+	}
 	if t.target() != nil {
 		return true
 	}
@@ -64,6 +72,7 @@ func (f *DeadForecast) admit(q *queueState, t *Task) bool {
 		added.tasks++
 		added.bytes += q.m.reentrySize(t)
 		if !q.fitsLength(added) {
+			q.m.noteFull(&f.full, t.Queue, QueueFull)
 			return false
 		}
 		f.added[t.Queue] = added

@@ -9,9 +9,10 @@ import (
 )
 
 // A workflow has been accepted, so a child task without room cannot be rejected as a submit is. It is
-// deferred (S35): the call is left out, with all later calls of that attempt, and nothing of it is stored. The
-// caller gets a Deferral, suspends as usual, and wakes when there is room (queue_room.go). Its replay then
-// starts the calls that are not open, as it would after a crash.
+// deferred (S35): the call is left out, and nothing of it is stored. To keep their order, so are the later calls of
+// its message to the same queue, and those of the attempt's later messages. The caller gets a Deferral, suspends as
+// usual, and wakes when there is room (queue_room.go). Its replay then starts the calls that are not open, as it
+// would after a crash.
 
 const (
 	// deferralDelay is how long a caller with open calls waits before it asks for room. Their end wakes it
@@ -74,12 +75,12 @@ func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferr
 	if !m.atLevel(feature.Admission) {
 		return fresh, false
 	}
-	first, why := m.firstWithoutRoom(t, fresh, m.shortage)
-	admitted = WithoutCallsFrom(fresh, first)
+	left, why := m.withoutRoom(t, fresh, m.shortage)
+	admitted = left.removeFrom(fresh)
 	if why = cmp.Or(why, leaders); why == nil || t.deferredNow() != nil {
 		return admitted, t.deferredNow() != nil
 	}
-	if first != nil {
+	if len(left) > 0 {
 		why.Calls = fsmpb.SumOfCalls(fresh) - fsmpb.SumOfCalls(admitted) + leaders.GetCalls()
 	}
 	d := &fsmpb.DeferralRecord{What: why, Fence: t.Fence, Tries: t.deferral().GetTries() + 1, FirstFence: began.fence, Since: began.at}
@@ -93,31 +94,40 @@ func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferr
 	return admitted, true
 }
 
-// FirstDeferred returns the first call among the waits of an attempt that has no room now, and why, or nil. The
-// leader asks so that it can keep such calls out of the log. It changes nothing.
-func (m *Machine) FirstDeferred(task, fence uint64, start []*fsmpb.Park, shortage HoldReason) (*fsmpb.Park, *fsmpb.Deferral) {
+// WaitsWithRoom returns the waits of an attempt without the calls that have no room now, and why the first has
+// none. The leader asks so that it can keep such calls out of the log. It changes nothing.
+func (m *Machine) WaitsWithRoom(task, fence uint64, start []*fsmpb.Park, shortage HoldReason) ([]*fsmpb.Park, *fsmpb.Deferral) {
 	t := m.tasks.Head(task)
 	if t == nil || t.Fence != fence {
-		return nil, nil
+		return start, nil
 	}
-	if first, _ := m.firstWithoutRoom(t, start, shortage); first == nil { // saves reading the steps
-		return nil, nil
+	if _, why := m.withoutRoom(t, start, shortage); why == nil { // saves reading the steps
+		return start, nil
 	}
 	fresh, _ := m.newWaits(t.Steps(), start)
-	return m.firstWithoutRoom(t, fresh, shortage)
+	left, why := m.withoutRoom(t, fresh, shortage)
+	return left.removeFrom(start), why
 }
 
-func (m *Machine) firstWithoutRoom(caller *Task, fresh []*fsmpb.Park, shortage HoldReason) (*fsmpb.Park, *fsmpb.Deferral) {
+// callSet has calls by their names.
+type callSet map[string]bool
+
+func (s callSet) removeFrom(waits []*fsmpb.Park) []*fsmpb.Park {
+	if len(s) == 0 {
+		return waits
+	}
+	return slices.DeleteFunc(slices.Clone(waits), func(p *fsmpb.Park) bool { return p.GetCall() != nil && s[p.Name] })
+}
+
+// withoutRoom returns the new calls that are deferred, and why the first of them is.
+func (m *Machine) withoutRoom(caller *Task, fresh []*fsmpb.Park, shortage HoldReason) (left callSet, why *fsmpb.Deferral) {
 	added, open := make(map[string]queueLength), len(caller.Steps().Calls)
 	for _, p := range fresh {
 		if p.GetCall() == nil {
 			continue
 		}
-		if why := caller.deferredNow(); why != nil {
-			return p, why
-		}
 		line, size := roomLine{queueName(p.Call.GetQueue()), caller.depth() + 1}, m.sizeOf(p.Call)
-		added[line.queue] = added[line.queue].plus(queueLength{1, size})
+		added[line.queue] = added[line.queue].plus(queueLength{1, size}) // even if it is deferred, so that none overtakes it
 		reason := m.lacksRoom(line, added[line.queue], shortage)
 		switch {
 		case open == 0 && line.queue == caller.Queue && caller.concurrencyKey() != "" && m.queueStates[line.queue].ordering != Unordered:
@@ -128,19 +138,22 @@ func (m *Machine) firstWithoutRoom(caller *Task, fresh []*fsmpb.Park, shortage H
 		case caller.deferral() == nil && m.hasLine(line): // others have waited longer
 			reason = cmp.Or(shortage, HeldByLength)
 		}
-		if reason != NotHeld {
-			return p, &fsmpb.Deferral{Reason: uint32(reason), Queue: line.queue, Bytes: size}
+		if reason == NotHeld && caller.deferredNow() == nil {
+			open++
+			continue
 		}
-		open++
+		if left == nil {
+			left, why = make(callSet), cmp.Or(caller.deferredNow(), &fsmpb.Deferral{Reason: uint32(reason), Queue: line.queue, Bytes: size})
+		}
+		left[p.Name] = true
 	}
-	return nil, nil
+	return left, why
 }
 
-// WithoutCallsFrom returns waits without the calls from one of them on; nil: with all.
-func WithoutCallsFrom(waits []*fsmpb.Park, first *fsmpb.Park) []*fsmpb.Park {
-	i := slices.Index(waits, first)
-	if i < 0 {
-		return waits
-	}
-	return slices.Concat(waits[:i], slices.DeleteFunc(slices.Clone(waits[i:]), func(p *fsmpb.Park) bool { return p.GetCall() != nil }))
+// asksAgain reports whether a caller with deferred calls runs again at once. old is the attempt that has suspended,
+// with the steps s. The calls that it has cancelled were still counted. And if it went on after a deferral, its
+// later calls were not even checked. Either records a step, so this does not repeat forever.
+func asksAgain(old *Task, s *Steps) bool {
+	return len(s.Calls) < len(old.Steps().Calls) ||
+		old.deferredNow() != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence })
 }

@@ -106,6 +106,16 @@ func TestADeferredCallIsNoReactionToAFailure(t *testing.T) {
 	}
 }
 
+func TestAFullQueueDefersOnlyItsOwnCalls(t *testing.T) {
+	w := newFlows(t)
+	w.set("full", &fsmpb.QueueSettings{MaxBytes: new(uint64(10))})
+	id, calls := w.submit(&fsmpb.TaskSpec{}), groupOf(4, 0, &fsmpb.TaskSpec{Queue: "full", Payload: make([]byte, 6)})
+	calls[2].Call, calls[3].Call = &fsmpb.TaskSpec{Queue: "full"}, &fsmpb.TaskSpec{Queue: "free"}
+	w.suspend(id, calls...)
+	w.has(id, "c0? c3?")
+	w.waitsForRoom(id, HeldByLength)
+}
+
 func TestAFullQueueRejectsThoseWhoFeedIt(t *testing.T) {
 	w := newFlows(t)
 	w.set("next", &fsmpb.QueueSettings{MaxTasks: new(uint64(1))})

@@ -11,10 +11,7 @@ import (
 // reentryOutcome decides whether an existing task may enter a queue, by a retry or by a move. c may be nil.
 // mover is the number of the token that has asked for it, or 0.
 func (m *Machine) reentryOutcome(t *Task, c *fsmpb.Change, mover uint64) Outcome {
-	name, size := t.Queue, m.reentrySize(t)
-	if c != nil && c.Queue != nil {
-		name = queueName(*c.Queue)
-	}
+	name, size := destination(t, c), m.reentrySize(t)
 	if c != nil && c.Payload != nil {
 		size += int64(len(c.Payload) - len(t.Payload))
 	}
@@ -28,6 +25,14 @@ func (m *Machine) reentryOutcome(t *Task, c *fsmpb.Change, mover uint64) Outcome
 		return QueueFull
 	}
 	return Accepted
+}
+
+// destination returns the queue of a task after a change, which may be nil.
+func destination(t *Task, c *fsmpb.Change) string {
+	if c != nil && c.Queue != nil {
+		return queueName(*c.Queue)
+	}
+	return t.Queue
 }
 
 // reentrySize is how much of max_bytes a task needs in the queue that it enters.

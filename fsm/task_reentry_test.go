@@ -79,3 +79,42 @@ func TestASignalByKeyReachesTheVersionThatWaits(t *testing.T) {
 	send("approve", "1", older, Duplicate)
 	send("approve", "2", newer, Accepted)
 }
+
+func TestASignalByKeyReachesATaskThatHasReleasedIt(t *testing.T) {
+	w := newFlows(t)
+	id := w.submit(&fsmpb.TaskSpec{UniqueKey: "u", UniqueUntilStart: true})
+	w.attempt(id)
+	if r := w.do(signalCmd(&fsmpb.Signal{UniqueKey: "u", Name: "go"})); r.Outcome != Accepted || r.IDs[0] != id {
+		t.Errorf("%v by task %v", r.Outcome, r.IDs)
+	}
+}
+
+func TestTheChildOfAReplacedWorkflowIsNotRetried(t *testing.T) {
+	w, version := newFlows(t), &fsmpb.TaskSpec{UniqueKey: "u", Replace: true}
+	w.suspend(w.submit(version), groupOf(1, 0, &fsmpb.TaskSpec{})...)
+	w.die(2)
+	w.die(1)
+	w.submit(version)
+	w.apply(retryCmd(2), retryDeadCmd(new(fsmpb.RetryDead)))
+	w.is(2, Dead)
+}
+
+func TestABulkRetryKeepsTheOrderInAFullQueue(t *testing.T) {
+	for _, retry := range []*fsmpb.Command{
+		retryDeadCmd(new(fsmpb.RetryDead)),
+		sweepCmd(&fsmpb.Sweep{Action: uint32(SweepRetry), What: &fsmpb.TaskFilter{States: []uint32{uint32(Dead)}}}),
+	} {
+		w := newFlows(t)
+		w.set(DefaultQueue, &fsmpb.QueueSettings{Ordered: new(uint32(Ordered)), MaxBytes: new(uint64(10))})
+		for _, size := range []int{6, 6, 1} {
+			w.die(w.submit(&fsmpb.TaskSpec{ConcurrencyKey: "k", Payload: make([]byte, size)}))
+		}
+		var forecast DeadForecast
+		if w.m.ForecastDead(new(fsmpb.RetryDead), &forecast, 9); forecast.Retried != 1 {
+			t.Errorf("the forecast is %d tasks, want 1", forecast.Retried)
+		}
+		w.do(retry)
+		w.is(1, Ready)
+		w.is(3, Dead)
+	}
+}

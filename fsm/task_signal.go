@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
@@ -38,7 +39,7 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 
 // recipientOf returns the task that a signal by unique key is for. That is the key's holder, unless an older
 // version waits for this signal: the holder cannot start before that version has finished. A repeated signal
-// finds the version that has received it.
+// finds the version that has received it. Without a holder, it is the last task that released the key by starting.
 func (m *Machine) recipientOf(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
 	key := c.GetUniqueKey()
 	holder, _ := m.Task(m.TaskOfUniqueKey(key))
@@ -54,20 +55,22 @@ func (m *Machine) recipientOf(c *fsmpb.Signal, permitted func(*Task) bool) uint6
 		}
 	}
 	slices.Sort(older)
-	waiting := uint64(0)
+	var waiting, last uint64
 	for _, id := range older {
 		switch t := m.tasks.Head(id); {
-		case t == nil || !t.outdated() || t.Extras.UniqueKey != key || !permitted(t):
+		case t == nil || !t.outdated() && !(t.unfinished() && t.isOlderVersion()) || t.Extras.UniqueKey != key || !permitted(t):
 		case t.Steps().hasSignal(c.GetName(), c.GetRequestId()):
 			return id
 		case waiting == 0 && m.waitsForSignal(t, c.GetName()):
 			waiting = id
+		case !t.outdated():
+			last = id
 		}
 	}
 	if holder != nil && (waiting == 0 || holder.Steps().hasSignal(c.GetName(), c.GetRequestId())) {
 		return holder.ID
 	}
-	return waiting
+	return cmp.Or(waiting, last)
 }
 
 // signalled returns the id of the task that a signal is for; 0: its unique key has none.

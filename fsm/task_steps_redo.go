@@ -78,6 +78,8 @@ func (m *Machine) isAbandoned(t *Task) bool {
 			return true
 		case caller.unfinished():
 			return caller.Steps().callOf(t.ID) == nil
+		case caller.outdated() && m.atLevel(feature.Cascades): // it cannot be retried (S28)
+			return true
 		case caller.Steps().callOf(t.ID) == nil && !m.unhandled.of(caller.Steps())[t.ID]:
 			return true
 		}

@@ -51,7 +51,8 @@ type sweepRecord struct {
 	action     SweepAction
 	change     *fsmpb.Change // nil: none
 	dependents bool
-	mover      uint64 // the token that has asked for the change
+	mover      uint64   // the token that has asked for the change
+	full       []string // see retryInBulk
 
 	reason                    string
 	startedAt, finishedAt     int64
@@ -136,7 +137,7 @@ func (m *Machine) changeOne(rec *sweepRecord, t *Task) bool {
 	if rec.action == SweepUpdate {
 		return !m.overtakesByMove(t, rec.change) && m.updateTask(t, rec.change, rec.mover) == Accepted
 	}
-	return m.retryOne(t, retrying{dependents: rec.dependents, change: rec.change, mover: rec.mover}) == Accepted
+	return m.retryInBulk(t, retrying{dependents: rec.dependents, change: rec.change, mover: rec.mover}, &rec.full)
 }
 
 // sweepOne cancels one task of a sweep, unless it has ended or is gone.
@@ -226,7 +227,7 @@ func recordOfSweep(r *sweepRecord) *fsmpb.SweepRecord {
 	return &fsmpb.SweepRecord{
 		Id: r.id, What: r.what, Reason: r.reason, StartedAt: r.startedAt, FinishedAt: r.finishedAt,
 		Matched: r.matched, Cancelled: r.cancelled, Ended: r.ended, Left: r.left.runs(),
-		Action: uint32(r.action), Change: r.change, Dependents: r.dependents, Mover: r.mover,
+		Action: uint32(r.action), Change: r.change, Dependents: r.dependents, Mover: r.mover, Full: r.full,
 	}
 }
 
@@ -237,7 +238,7 @@ func (l *loader) sweep(r *fsmpb.SweepRecord) error {
 	rec := &sweepRecord{
 		epoch: m.epoch, id: r.Id, what: r.What, reason: r.Reason, startedAt: r.StartedAt, finishedAt: r.FinishedAt,
 		matched: r.Matched, cancelled: r.Cancelled, ended: r.Ended, left: left,
-		action: SweepAction(r.Action), change: r.Change, dependents: r.Dependents, mover: r.Mover,
+		action: SweepAction(r.Action), change: r.Change, dependents: r.Dependents, mover: r.Mover, full: r.Full,
 	}
 	if !ok || r.Id <= last || r.Id > m.lastSweep || r.Matched != r.Cancelled+r.Ended+uint64(left.len()) ||
 		r.FinishedAt != 0 && left.len() > 0 {

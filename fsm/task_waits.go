@@ -356,9 +356,7 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 	}
 	began := m.callsBegan(old, fresh, c.GetDeferral())
 	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), began)
-	if deferred && len(s.Calls) < len(old.Steps().Calls) {
-		arrived = true // the calls that it has cancelled were still counted
-	}
+	arrived = arrived || deferred && asksAgain(old, s)
 	t.endAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
 	t.ResultFields = &noResultFields
 	waits := m.startWaits(&t, old.Fence, fresh, began)

@@ -74,7 +74,7 @@ func (s *Server) retryArchived(ctx context.Context, cmd *fsmpb.Command, req *tas
 }
 
 // checkNewestVersion rejects the retry of an archived task unless it is the newest of its unique key (S28). A
-// debounced submit cannot mark a record in the archive as replaced, so this looks for a later task in its queue.
+// debounced submit cannot mark a record in the archive as replaced, so this looks for a later task.
 func (s *Server) checkNewestVersion(ctx context.Context, t *fsm.Task) error {
 	if t.Extras == nil || t.Extras.UniqueKey == "" || t.Extras.Batch != 0 {
 		return nil
@@ -83,7 +83,7 @@ func (s *Server) checkNewestVersion(ctx context.Context, t *fsm.Task) error {
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 		held, complete = m.TaskOfUniqueKey(t.Extras.UniqueKey) != 0, m.ArchivesSuccessOf(t)
 	})
-	later := &taskFilter{TaskFilter: &fsmpb.TaskFilter{Queue: t.Queue, First: t.ID + 1}, unique: t.Extras.UniqueKey}
+	later := &taskFilter{TaskFilter: &fsmpb.TaskFilter{First: t.ID + 1}, unique: t.Extras.UniqueKey}
 	q := &taskSearch{low: math.MaxUint64}
 	for err == nil && !held && len(q.tasks) == 0 && q.low > later.First {
 		q = &taskSearch{filter: later, before: q.low, size: 1}

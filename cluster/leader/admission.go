@@ -140,14 +140,14 @@ func (l *leadership) admitCalls(token, task, fence uint64, start []*fsmpb.Park) 
 	short, _ := l.e.shortage()
 	l.e.table.Mu.RLock()
 	defer l.e.table.Mu.RUnlock()
-	first, why := l.e.table.M.FirstDeferred(task, fence, start, short)
-	kept, deferrable = fsm.WithoutCallsFrom(start, first), l.e.table.M.FeatureLevel() >= feature.Admission
-	if i := slices.IndexFunc(kept, isCall); i >= 0 {
+	kept, why = l.e.table.M.WaitsWithRoom(task, fence, start, short)
+	deferrable = l.e.table.M.FeatureLevel() >= feature.Admission
+	if slices.ContainsFunc(kept, isCall) {
 		if !deferrable {
 			kept, why = start, nil
 		}
 		if limited := l.takeRate(token, withCallbacks(fsmpb.CallsOf(kept)), false); limited != nil {
-			kept, why = fsm.WithoutCallsFrom(kept, kept[i]), &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: int64(limited.Wait)}
+			kept, why = slices.DeleteFunc(slices.Clone(kept), isCall), &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: int64(limited.Wait)}
 		}
 	}
 	if why != nil { // a copy, because it can be the table's

@@ -866,6 +866,7 @@ type DeadRetry struct {
 	DoneAt        int64    `protobuf:"varint,20,opt,name=done_at,json=doneAt,proto3" json:"done_at,omitempty"`
 	DoneId        uint64   `protobuf:"varint,21,opt,name=done_id,json=doneId,proto3" json:"done_id,omitempty"`
 	Again         []uint64 `protobuf:"varint,22,rep,packed,name=again,proto3" json:"again,omitempty"` // broadcasts that died at once when they were revived, ascending
+	Full          []string `protobuf:"bytes,23,rep,name=full,proto3" json:"full,omitempty"`           // level 5: ordered queues that had no room for a task
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -938,6 +939,13 @@ func (x *DeadRetry) GetDoneId() uint64 {
 func (x *DeadRetry) GetAgain() []uint64 {
 	if x != nil {
 		return x.Again
+	}
+	return nil
+}
+
+func (x *DeadRetry) GetFull() []string {
+	if x != nil {
+		return x.Full
 	}
 	return nil
 }
@@ -4109,10 +4117,11 @@ type SweepRecord struct {
 	// that are, and so on.
 	Left []uint64 `protobuf:"varint,9,rep,packed,name=left,proto3" json:"left,omitempty"`
 	// Level 4: as in Sweep.
-	Action        uint32  `protobuf:"varint,10,opt,name=action,proto3" json:"action,omitempty"`
-	Change        *Change `protobuf:"bytes,11,opt,name=change,proto3" json:"change,omitempty"`
-	Dependents    bool    `protobuf:"varint,12,opt,name=dependents,proto3" json:"dependents,omitempty"`
-	Mover         uint64  `protobuf:"varint,13,opt,name=mover,proto3" json:"mover,omitempty"` // level 5: the token that has asked for the change
+	Action        uint32   `protobuf:"varint,10,opt,name=action,proto3" json:"action,omitempty"`
+	Change        *Change  `protobuf:"bytes,11,opt,name=change,proto3" json:"change,omitempty"`
+	Dependents    bool     `protobuf:"varint,12,opt,name=dependents,proto3" json:"dependents,omitempty"`
+	Mover         uint64   `protobuf:"varint,13,opt,name=mover,proto3" json:"mover,omitempty"` // level 5: the token that has asked for the change
+	Full          []string `protobuf:"bytes,14,rep,name=full,proto3" json:"full,omitempty"`    // level 5: as in DeadRetry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4236,6 +4245,13 @@ func (x *SweepRecord) GetMover() uint64 {
 		return x.Mover
 	}
 	return 0
+}
+
+func (x *SweepRecord) GetFull() []string {
+	if x != nil {
+		return x.Full
+	}
+	return nil
 }
 
 type Record struct {
@@ -5130,14 +5146,15 @@ const file_snapshot_proto_rawDesc = "" +
 	"\aexpired\x18\x04 \x01(\bR\aexpired\x12\x18\n" +
 	"\arenewed\x18\x05 \x01(\bR\arenewed\x12\x10\n" +
 	"\x03ids\x18\x06 \x03(\fR\x03ids\x12\x12\n" +
-	"\x04sums\x18\a \x03(\fR\x04sums\"\xae\x01\n" +
+	"\x04sums\x18\a \x03(\fR\x04sums\"\xc2\x01\n" +
 	"\tDeadRetry\x12+\n" +
 	"\x04what\x18\x01 \x01(\v2\x17.taskraft.fsm.RetryDeadR\x04what\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x03R\x05until\x12\x16\n" +
 	"\x06cursor\x18\x03 \x01(\x06R\x06cursor\x12\x17\n" +
 	"\adone_at\x18\x14 \x01(\x03R\x06doneAt\x12\x17\n" +
 	"\adone_id\x18\x15 \x01(\x04R\x06doneId\x12\x14\n" +
-	"\x05again\x18\x16 \x03(\x04R\x05again\"\xd5\x01\n" +
+	"\x05again\x18\x16 \x03(\x04R\x05again\x12\x12\n" +
+	"\x04full\x18\x17 \x03(\tR\x04full\"\xd5\x01\n" +
 	"\n" +
 	"EndedFence\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x16\n" +
@@ -5508,7 +5525,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x02at\x18\x04 \x01(\x03R\x02at\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x18\n" +
 	"\askipped\x18\x06 \x01(\rR\askipped\x12\x14\n" +
-	"\x05count\x18\a \x01(\x04R\x05count\"\x81\x03\n" +
+	"\x05count\x18\a \x01(\x04R\x05count\"\x95\x03\n" +
 	"\vSweepRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12,\n" +
 	"\x04what\x18\x02 \x01(\v2\x18.taskraft.fsm.TaskFilterR\x04what\x12\x16\n" +
@@ -5527,7 +5544,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"dependents\x18\f \x01(\bR\n" +
 	"dependents\x12\x14\n" +
-	"\x05mover\x18\r \x01(\x04R\x05mover\"\xfc\a\n" +
+	"\x05mover\x18\r \x01(\x04R\x05mover\x12\x12\n" +
+	"\x04full\x18\x0e \x03(\tR\x04full\"\xfc\a\n" +
 	"\x06Record\x12(\n" +
 	"\x04meta\x18\x01 \x01(\v2\x12.taskraft.fsm.MetaH\x00R\x04meta\x12.\n" +
 	"\x04task\x18\x02 \x01(\v2\x18.taskraft.fsm.TaskRecordH\x00R\x04task\x121\n" +

@@ -40,10 +40,12 @@ func (m *Table) takes(added loads, queue string, more load) string {
 	all := load{added[queue].tasks + more.tasks, added[queue].bytes + more.bytes}
 	added[queue] = all
 	for _, t := range m.live {
-		if t.Queue != queue || t.Terminal() || t.Of != 0 {
+		if t.Queue != queue || t.Terminal() {
 			continue
 		}
-		all = load{all.tasks + 1, all.bytes + t.size()}
+		if all = (load{all.tasks + 1, all.bytes + t.size()}); t.Of != 0 { // of a target, only the steps count
+			all = load{all.tasks - 1, all.bytes - len(t.Payload)}
+		}
 	}
 	tooMany := q.set.MaxTasks != nil && all.tasks > int(q.set.GetMaxTasks()) && more.tasks > 0
 	tooLarge := q.set.MaxBytes != nil && all.bytes > int(q.set.GetMaxBytes()) && (more.tasks > 0 || more.bytes > 0)

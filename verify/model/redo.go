@@ -70,7 +70,7 @@ func (m *Table) wanted(t *Task) bool {
 	for i, s := range caller.steps {
 		waits = waits || s.task == t.ID && s.error != "" && s.fence == 0 && !caller.handled(i)
 	}
-	return waits && m.wanted(caller)
+	return waits && m.wanted(caller) && (caller.ReplacedBy == 0 || m.level < 5)
 }
 
 // stuckAt reports whether a step has only failed, and its last failure was not handled.

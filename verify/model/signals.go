@@ -78,7 +78,8 @@ func (m *Table) addressee(c *fsmpb.Signal) *Task {
 		return holder
 	}
 	versions := m.all.sorted(func(t *Task) bool {
-		return t.Unique == c.GetUniqueKey() && t.ReplacedBy != 0 && m.maySignal(t) && (!t.Terminal() || holder != nil && slices.Contains(holder.parents, t.ID))
+		started := t != holder && !t.Terminal() && t.broadcast == nil && t.Batch == 0
+		return t.Unique == c.GetUniqueKey() && (t.ReplacedBy != 0 || started) && m.maySignal(t) && (!t.Terminal() || holder != nil && slices.Contains(holder.parents, t.ID))
 	}, byID)
 	for _, t := range append(versions, holder) {
 		if t != nil && t.hasReceived(c) {
@@ -87,6 +88,11 @@ func (m *Table) addressee(c *fsmpb.Signal) *Task {
 	}
 	for _, t := range versions {
 		if !t.stopsForGood() && slices.ContainsFunc(t.waits, func(w *wait) bool { return w.kind == aSignal && w.name == c.GetName() && !w.isOver(m.now) }) {
+			return t
+		}
+	}
+	for _, t := range slices.Backward(versions) {
+		if holder == nil && t.ReplacedBy == 0 {
 			return t
 		}
 	}

@@ -40,6 +40,8 @@ type bulkOperation struct {
 	action uint32 // ofSweep: one of cancels, updates and retries
 	change *fsmpb.Change
 	by     uint64 // the token that has asked for it
+
+	closed []string // of a retry: ordered queues that take none of its tasks any more
 }
 
 // addBulkOp starts a new bulk operation, after unfinished ones of its kind.
@@ -121,7 +123,7 @@ func (k *bulkOperation) changeBy(t *Task) func(Change) bool {
 func (m *Table) stillApplies(k *bulkOperation, id uint64) bool {
 	t := m.tasks[id]
 	switch {
-	case t == nil:
+	case t == nil, slices.Contains(k.closed, cmp.Or(k.change.GetQueue(), t.Queue)):
 		return false
 	case k.action == updates:
 		return m.updateOutcome(t, k.change, k.by) == "ACCEPTED" && !m.leavesFirstBehind(t, k.change)
@@ -140,6 +142,7 @@ func (m *Table) turn(k *bulkOperation, id uint64) {
 	}
 	switch {
 	case !meant:
+		m.keepOrder(k, m.tasks[id])
 	case k.action == updates:
 		m.change(m.tasks[id], k.change)
 	case k.kind == ofDead, k.action == retries:
@@ -150,6 +153,18 @@ func (m *Table) turn(k *bulkOperation, id uint64) {
 		}
 	default:
 		m.cancelOne(id, k.reason)
+	}
+}
+
+// keepOrder ends a bulk retry for an ordered queue if a task was skipped only because that queue is full.
+func (m *Table) keepOrder(k *bulkOperation, t *Task) {
+	if t == nil || m.level < 5 || k.action != retries && (k.kind != ofDead || t.State != Dead || t.Finished > k.until) {
+		return
+	}
+	queue := cmp.Or(k.change.GetQueue(), t.Queue)
+	if m.retryOutcomeWith(t, k.change, k.by) == "QUEUE_FULL" && m.wanted(t) && m.unsuccessfulParent(t) == 0 &&
+		m.queues[queue].set.GetOrdered() != unordered && !slices.Contains(k.closed, queue) {
+		k.closed = append(k.closed, queue)
 	}
 }
 

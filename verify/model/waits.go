@@ -143,13 +143,16 @@ func (m *Table) beginWaits(t *Task, fence uint64, asked []*fsmpb.Park, leftOut *
 	if before != nil && before.calls == t.missingCalls(asked, leftOut) {
 		origin = before.first
 	}
+	full, why := make(map[string]bool), leftOut
 	for _, p := range asked {
 		l := label{p.GetKind(), p.GetIndex(), p.GetName()}
 		if there = there || t.known(l) != nil; t.known(l) != nil || t.waitFor(l) != nil {
 			continue
 		}
-		if s := p.GetCall(); s != nil && m.level >= 5 && (t.defersUnder(fence) || !m.mayCall(t, s, added)) {
-			m.deferCalls(t, fence, &fsmpb.Deferral{Queue: s.GetQueue(), Bytes: int64(len(s.GetPayload()))})
+		if s := p.GetCall(); s != nil && m.level >= 5 && (t.defersUnder(fence) || full[s.GetQueue()] || !m.mayCall(t, s, added)) {
+			if full[s.GetQueue()] = true; why == leftOut {
+				why = &fsmpb.Deferral{Queue: s.GetQueue(), Bytes: int64(len(s.GetPayload()))}
+			}
 			continue
 		}
 		w := &wait{label: l, since: m.now}
@@ -169,7 +172,7 @@ func (m *Table) beginWaits(t *Task, fence uint64, asked []*fsmpb.Park, leftOut *
 		t.waits, all = append(slices.Clip(t.waits), w), append(all, begun{w, p})
 		t.adoptLimit(w)
 	}
-	if m.deferCalls(t, fence, leftOut); t.deferral != before {
+	if m.deferCalls(t, fence, why); t.deferral != before {
 		t.deferral.calls, t.deferral.first = t.missingCalls(asked, leftOut), origin
 	}
 	for _, b := range all {
@@ -264,11 +267,12 @@ func (m *Table) park(t *Task, digest uint64, c *fsmpb.Suspend) {
 		}
 	}
 	gaveUp := len(t.calls()) < calls
+	wentOn := t.defersUnder(fence) && slices.ContainsFunc(t.steps, func(s step) bool { return s.fence == fence })
 	all, there := m.beginWaits(t, fence, c.GetStart(), c.GetDeferral())
 	if !t.defersUnder(fence) {
 		t.deferral = nil
 	}
-	there = there || gaveUp && t.deferral != nil
+	there = there || wentOn || gaveUp && t.deferral != nil
 	if m.level >= 4 {
 		if len(all) > 0 {
 			m.progress(t)
