@@ -37,8 +37,6 @@ func startTenants(t *testing.T) *tenants {
 		w.add("{task}", strconv.Itoa(id))
 	}
 	w.populate("globex", "acme") // its tasks mirror those ids, which both tenants request
-	// The copy of an archived task belongs to the token that retries it, with its callbacks.
-	w.shared = append(w.shared, "POST /v1/tasks/1:retry", "POST /ui/do verb=task.retry&back=/ui/submit&priority=4&signal=go&yes=1&target=1")
 	w.awaitHistory()
 	w.add("{error}", find(`id="g-([^"]+)"`, w.must("admin", "GET /ui/dead"))...)
 	w.add("{group}", find(`"id":"(\w+)"`, w.must("admin", "GET /v1/dead/groups"))...)
