@@ -51,6 +51,26 @@ func (m *Machine) lacksRoom(line roomLine, more queueLength, shortage HoldReason
 	return NotHeld
 }
 
+// mayBlockRoom reports whether the tasks that fill a queue could all be waiting for a caller, through the order of
+// a key. To wait for their room would then be a deadlock.
+func (m *Machine) mayBlockRoom(caller *Task, queue string) bool {
+	for n := 0; caller != nil && n < maxAncestors; n++ {
+		if caller.concurrencyKey() != "" && m.isOrdered(caller.Queue) {
+			return true
+		}
+		if !caller.called() {
+			break
+		}
+		caller, _ = m.openCall(caller.Extras.Follows, caller.ID)
+	}
+	return m.isOrdered(queue)
+}
+
+func (m *Machine) isOrdered(queue string) bool {
+	q := m.queueStates[queue]
+	return q != nil && q.ordering != Unordered
+}
+
 // roomRequest returns the place of t, which is zero if t is in no line.
 func (t *Task) roomRequest() roomRequest {
 	d := t.WaitsForRoom()

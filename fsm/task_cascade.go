@@ -138,7 +138,7 @@ func (m *Machine) resumeCall(caller *Task, w *Wait, child *Task) {
 	q, size := m.queueStates[child.Queue], m.reentrySize(child)
 	switch reason := m.lacksRoom(roomLine{child.Queue, child.depth()}, queueLength{1, size}, m.shortage); {
 	case child.cancelling():
-	case reason == NotHeld, !child.called(), m.blocksKey(child): // what fills the queue may wait behind it
+	case reason == NotHeld, !child.called(), m.mayBlockRoom(caller, child.Queue):
 		m.retryTask(q, child, retrying{})
 	default:
 		t := *child

@@ -211,8 +211,8 @@ func (m *Machine) continueDeadRetries() {
 			}
 			next.DoneAt, next.DoneId = it.at, it.id
 			t, _ := m.tasks.Get(it.id)
-			if m.retryInBulk(t, retrying{dependents: r.What.GetDependents()}, &next.Full) {
-				if t, _ := m.tasks.Get(it.id); t != nil && t.State == Dead && t.FinishedAt <= r.Until {
+			if m.retryInBulk(t, retrying{dependents: r.What.GetDependents()}, r, &next.Full) {
+				if now, _ := m.tasks.Get(it.id); now != nil && now.State == Dead && now.FinishedAt <= r.Until && now.Generation != t.Generation {
 					i, _ := slices.BinarySearch(next.Again, it.id)
 					next.Again = slices.Insert(slices.Clip(next.Again), i, it.id)
 				}

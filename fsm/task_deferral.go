@@ -109,14 +109,14 @@ func (m *Machine) WaitsWithRoom(task, fence uint64, start []*fsmpb.Park, shortag
 	return left.removeFrom(start), why
 }
 
-// callSet has calls by their names.
-type callSet map[string]bool
+// callSet has calls by their names and indexes.
+type callSet map[StepKey]bool
 
 func (s callSet) removeFrom(waits []*fsmpb.Park) []*fsmpb.Park {
 	if len(s) == 0 {
 		return waits
 	}
-	return slices.DeleteFunc(slices.Clone(waits), func(p *fsmpb.Park) bool { return p.GetCall() != nil && s[p.Name] })
+	return slices.DeleteFunc(slices.Clone(waits), func(p *fsmpb.Park) bool { return p.GetCall() != nil && s[StepKey{Name: p.Name, Index: p.Index}] })
 }
 
 // withoutRoom returns the new calls that are deferred, and why the first of them is.
@@ -130,8 +130,8 @@ func (m *Machine) withoutRoom(caller *Task, fresh []*fsmpb.Park, shortage HoldRe
 		added[line.queue] = added[line.queue].plus(queueLength{1, size}) // even if it is deferred, so that none overtakes it
 		reason := m.lacksRoom(line, added[line.queue], shortage)
 		switch {
-		case open == 0 && line.queue == caller.Queue && caller.concurrencyKey() != "" && m.queueStates[line.queue].ordering != Unordered:
-			reason = NotHeld // the tasks that fill the queue may all wait behind this caller
+		case open == 0 && m.mayBlockRoom(caller, line.queue):
+			reason = NotHeld
 		case reason != NotHeld:
 		case open >= shortageTasks && shortage != NotHeld: // each call may have a queue of its own
 			reason = shortage
@@ -145,7 +145,7 @@ func (m *Machine) withoutRoom(caller *Task, fresh []*fsmpb.Park, shortage HoldRe
 		if left == nil {
 			left, why = make(callSet), cmp.Or(caller.deferredNow(), &fsmpb.Deferral{Reason: uint32(reason), Queue: line.queue, Bytes: size})
 		}
-		left[p.Name] = true
+		left[StepKey{Name: p.Name, Index: p.Index}] = true
 	}
 	return left, why
 }

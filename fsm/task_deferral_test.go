@@ -116,6 +116,18 @@ func TestAFullQueueDefersOnlyItsOwnCalls(t *testing.T) {
 	w.waitsForRoom(id, HeldByLength)
 }
 
+func TestTheFirstOfAKeyGetsRoomBeforeThoseBehindIt(t *testing.T) {
+	w, keyed, plain := newFlows(t), &fsmpb.TaskSpec{ConcurrencyKey: "k"}, &fsmpb.TaskSpec{}
+	first, other := w.submit(keyed), w.submit(plain)
+	w.set(DefaultQueue, &fsmpb.QueueSettings{Ordered: new(uint32(Ordered)), MaxTasks: new(uint64(2))})
+	w.suspend(first, groupOf(1, 0, plain)...)
+	w.suspend(other, groupOf(1, 0, plain)...)
+	w.suspend(4, groupOf(2, 0, keyed)...)
+	w.suspend(3, groupOf(2, 0, keyed)...)
+	w.has(3, "c0?")
+	w.succeed(7, "")
+}
+
 func TestAFullQueueRejectsThoseWhoFeedIt(t *testing.T) {
 	w := newFlows(t)
 	w.set("next", &fsmpb.QueueSettings{MaxTasks: new(uint64(1))})

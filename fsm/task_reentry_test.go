@@ -118,3 +118,28 @@ func TestABulkRetryKeepsTheOrderInAFullQueue(t *testing.T) {
 		w.is(3, Dead)
 	}
 }
+
+func TestABulkRetryLeavesChildrenToTheirCaller(t *testing.T) {
+	for _, retry := range []*fsmpb.Command{
+		retryDeadCmd(new(fsmpb.RetryDead)),
+		sweepCmd(&fsmpb.Sweep{Action: uint32(SweepRetry), What: &fsmpb.TaskFilter{States: []uint32{uint32(Dead)}}}),
+	} {
+		w := newFlows(t)
+		w.suspend(w.submit(&fsmpb.TaskSpec{}), groupOf(2, 1, &fsmpb.TaskSpec{})...)
+		for child := uint64(2); child <= 3; child++ {
+			w.suspend(child, groupOf(1, 1, &fsmpb.TaskSpec{})...)
+			w.die(child + 2)
+			w.die(child)
+		}
+		w.die(1)
+		w.do(retry)
+		w.suspend(1)
+		for child := uint64(2); child <= 3; child++ {
+			w.is(5, Dead)
+			w.suspend(child)
+			w.succeed(child+2, "")
+			w.succeed(child, "")
+		}
+		w.succeed(1, "")
+	}
+}

@@ -66,24 +66,6 @@ func (m *Machine) retryOne(t *Task, how retrying) Outcome {
 	return Accepted
 }
 
-// retryInBulk retries one task of a bulk retry, and reports whether it could. full has the ordered queues in which
-// that has skipped a task for lack of room. Their later tasks are skipped too, because they would overtake it (S27).
-func (m *Machine) retryInBulk(t *Task, how retrying, full *[]string) bool {
-	name := destination(t, how.change)
-	if slices.Contains(*full, name) {
-		return false
-	}
-	o := m.retryOne(t, how)
-	m.noteFull(full, name, o)
-	return o == Accepted
-}
-
-func (m *Machine) noteFull(full *[]string, queue string, o Outcome) {
-	if o == QueueFull && m.atLevel(feature.Admission) && m.queueStates[queue].ordering != Unordered {
-		*full = append(slices.Clip(*full), queue)
-	}
-}
-
 // retryOutcome checks whether a Dead or Cancelled task can be retried. For a target, its broadcast
 // is checked if it has ended without success, since it opens again with it. While a broadcast is
 // being cancelled, its targets cannot be retried; once retention has begun to remove them, neither

@@ -137,7 +137,7 @@ func (m *Machine) changeOne(rec *sweepRecord, t *Task) bool {
 	if rec.action == SweepUpdate {
 		return !m.overtakesByMove(t, rec.change) && m.updateTask(t, rec.change, rec.mover) == Accepted
 	}
-	return m.retryInBulk(t, retrying{dependents: rec.dependents, change: rec.change, mover: rec.mover}, &rec.full)
+	return m.retryInBulk(t, retrying{dependents: rec.dependents, change: rec.change, mover: rec.mover}, nil, &rec.full)
 }
 
 // sweepOne cancels one task of a sweep, unless it has ended or is gone.

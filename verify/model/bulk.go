@@ -126,7 +126,7 @@ func (m *Table) retryDead(c *fsmpb.RetryDead) Result {
 	}, func(a, b *Task) int {
 		return cmp.Or(cmp.Compare(m.group(a), m.group(b)), cmp.Compare(a.Finished, b.Finished), byID(a, b))
 	})
-	m.addBulkOp(&bulkOperation{kind: ofDead, until: m.now, left: idsOf(meant), dependents: c.GetDependents()})
+	m.addBulkOp(&bulkOperation{kind: ofDead, until: m.now, left: idsOf(meant), all: idsOf(meant), dependents: c.GetDependents()})
 	m.continueDependents()
 	return Result{Outcome: "ACCEPTED", Count: uint64(len(meant))}
 }

@@ -79,7 +79,7 @@ func (m *Table) review(id uint64) bool {
 		m.wakeFor(m.tasks[by], before)
 	case t.stopsForGood():
 		w.resume = true
-	case !t.child || m.blocks(t) || m.hasRoom(t.Queue, t.level(), load{1, t.size()}):
+	case !t.child || m.meetsOrder(m.tasks[by], t.Queue) || m.hasRoom(t.Queue, t.level(), load{1, t.size()}):
 		w.resume = false
 		m.retryTask(t, false)
 	default:

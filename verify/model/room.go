@@ -62,7 +62,7 @@ func (t *Task) defersUnder(fence uint64) bool { return t.deferral != nil && t.de
 func (m *Table) mayCall(t *Task, s *fsmpb.TaskSpec, added loads) bool {
 	queue, open := s.GetQueue(), len(t.calls())
 	added[queue] = load{added[queue].tasks + 1, added[queue].bytes + len(s.GetPayload())}
-	if open == 0 && queue == t.Queue && t.Key != "" && m.queues[queue].set.GetOrdered() != unordered {
+	if open == 0 && m.meetsOrder(t, queue) {
 		return true
 	}
 	overtakes := t.deferral == nil && slices.ContainsFunc(m.all, func(o *Task) bool {
@@ -70,6 +70,12 @@ func (m *Table) mayCall(t *Task, s *fsmpb.TaskSpec, added loads) bool {
 		return in == queue && level == t.level()+1
 	})
 	return m.hasRoom(queue, t.level()+1, added[queue]) && !overtakes && (!m.short || open < 100)
+}
+
+// meetsOrder reports whether a task calls into an ordered queue, or runs in the turn of a key.
+func (m *Table) meetsOrder(t *Task, queue string) bool {
+	ordered := func(name string) bool { return m.queues[name] != nil && m.queues[name].set.GetOrdered() != unordered }
+	return ordered(queue) || slices.ContainsFunc(append(m.above(t), t), func(o *Task) bool { return o.Key != "" && ordered(o.Queue) })
 }
 
 // deferCalls notes the first call of an attempt that was left out. why may be nil.

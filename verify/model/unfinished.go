@@ -41,6 +41,7 @@ type bulkOperation struct {
 	change *fsmpb.Change
 	by     uint64 // the token that has asked for it
 
+	all    []uint64 // ofDead: the tasks that it began with
 	closed []string // of a retry: ordered queues that take none of its tasks any more
 }
 
@@ -123,7 +124,7 @@ func (k *bulkOperation) changeBy(t *Task) func(Change) bool {
 func (m *Table) stillApplies(k *bulkOperation, id uint64) bool {
 	t := m.tasks[id]
 	switch {
-	case t == nil, slices.Contains(k.closed, cmp.Or(k.change.GetQueue(), t.Queue)):
+	case t == nil, m.leftToCaller(k, t), slices.Contains(k.closed, cmp.Or(k.change.GetQueue(), t.Queue)):
 		return false
 	case k.action == updates:
 		return m.updateOutcome(t, k.change, k.by) == "ACCEPTED" && !m.leavesFirstBehind(t, k.change)
@@ -136,11 +137,12 @@ func (m *Table) stillApplies(k *bulkOperation, id uint64) bool {
 }
 
 func (m *Table) turn(k *bulkOperation, id uint64) {
-	meant := m.stillApplies(k, id)
+	meant, later := m.stillApplies(k, id), m.leftToCaller(k, m.tasks[id])
 	if k.sweep != nil {
-		k.sweep.count(meant)
+		k.sweep.count(meant || later)
 	}
 	switch {
+	case later:
 	case !meant:
 		m.keepOrder(k, m.tasks[id])
 	case k.action == updates:
@@ -154,6 +156,18 @@ func (m *Table) turn(k *bulkOperation, id uint64) {
 	default:
 		m.cancelOne(id, k.reason)
 	}
+}
+
+// leftToCaller reports whether a bulk retry leaves a child as it is, because a workflow above it is retried as well.
+func (m *Table) leftToCaller(k *bulkOperation, t *Task) bool {
+	if m.level < 5 || k.kind != ofDead && k.action != retries || k.change != nil || t == nil || !t.child || !t.Terminal() || t.State == Succeeded || !m.wanted(t) {
+		return false
+	}
+	caller := m.tasks[t.Follows]
+	if !caller.Terminal() {
+		return caller.Attempts == 0
+	}
+	return caller.State == Dead && caller.Finished <= k.until && slices.Contains(k.all, caller.ID) || m.leftToCaller(k, caller)
 }
 
 // keepOrder ends a bulk retry for an ordered queue if a task was skipped only because that queue is full.

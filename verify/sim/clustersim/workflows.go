@@ -30,13 +30,22 @@ func (c *submitter) feedWorkflows(ctx context.Context) {
 			ids = append(ids, c.submitWorkflow(ctx)...)
 		}
 	}
+	if len(ids) > 0 && c.movesWorkflows() { // one that waited for room may now hold a key that others wait for
+		c.limitQueues(ctx, 1000)
+	}
+}
+
+func (c *submitter) movesWorkflows() bool { return c.seed%2 == 0 }
+
+func (c *submitter) limitQueues(ctx context.Context, tasks uint64) {
+	for i, name := range workflowQueues {
+		set := &fsmpb.QueueSettings{MaxTasks: &tasks, MaxAttempts: new(uint32(1)), Ordered: new(uint32(i))}
+		c.manage(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: name, Settings: set}}})
+	}
 }
 
 func (c *submitter) submitWorkflow(ctx context.Context) []uint64 {
-	for i, name := range workflowQueues {
-		set := &fsmpb.QueueSettings{MaxTasks: new(1 + c.rng.Uint64N(3)), MaxAttempts: new(uint32(1)), Ordered: new(uint32(i))}
-		c.manage(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: name, Settings: set}}})
-	}
+	c.limitQueues(ctx, 1+c.rng.Uint64N(3))
 	spec := &fsmpb.TaskSpec{
 		Queue: workflowQueues[c.rng.IntN(2)], Kind: "workflow", ConcurrencyKey: "key", RequestId: fmt.Sprintf("%s-%d", c.name, c.seq+1),
 		Payload: make([]byte, 1+c.rng.IntN(2)),
@@ -57,7 +66,9 @@ func (c *submitter) disturbWorkflow(ctx context.Context, id uint64) {
 		{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}},
 		{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: ids}}},
 		{Kind: &fsmpb.Command_RetryDead{RetryDead: &fsmpb.RetryDead{Queue: queue}}},
-		{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: ids, Change: &fsmpb.Change{Queue: &queue}}}},
+	}
+	if c.movesWorkflows() {
+		commands = append(commands, &fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: ids, Change: &fsmpb.Change{Queue: &queue}}}})
 	}
 	c.manage(ctx, commands[c.rng.IntN(len(commands))])
 }

@@ -1,0 +1,53 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// retryInBulk retries one task of a bulk retry, and reports whether it runs again. dead is nil for a sweep.
+//
+// full has the ordered queues in which the bulk retry has skipped a task for lack of room. Their later tasks are
+// skipped too, because they would overtake it (S27).
+func (m *Machine) retryInBulk(t *Task, how retrying, dead *fsmpb.DeadRetry, full *[]string) bool {
+	if how.change == nil && m.resumesWithCaller(t, dead) {
+		m.budget--
+		return true
+	}
+	name := destination(t, how.change)
+	if slices.Contains(*full, name) {
+		return false
+	}
+	o := m.retryOne(t, how)
+	m.noteFull(full, name, o)
+	return o == Accepted
+}
+
+func (m *Machine) noteFull(full *[]string, queue string, o Outcome) {
+	if o == QueueFull && m.atLevel(feature.Admission) && m.isOrdered(queue) {
+		*full = append(slices.Clip(*full), queue)
+	}
+}
+
+// resumesWithCaller reports whether a caller above t is retried too, and resumes t when it starts. By itself, t
+// would run outside that caller's turn and its fan-out's limit (S27, S37). A sweep comes to callers first, but a
+// retry of dead letters may still have them ahead.
+func (m *Machine) resumesWithCaller(t *Task, dead *fsmpb.DeadRetry) bool {
+	if !m.atLevel(feature.Cascades) || t.State != Dead && t.State != Cancelled || m.isAbandoned(t) {
+		return false
+	}
+	for t.called() {
+		if t, _ = m.tasks.Get(t.Extras.Follows); t.unfinished() {
+			return t.Attempts == 0
+		}
+		if dead != nil && t.State == Dead && t.FinishedAt <= dead.Until {
+			key, _ := m.groupOfDead.Get(t.ID)
+			if g, _ := m.deadGroups.Get(key); g.matches(key, dead.What) {
+				return true
+			}
+		}
+	}
+	return false
+}
