@@ -128,7 +128,7 @@ func (a *asking) task(id uint64, ormaker bool, others ...rights.Role) error {
 			return a.call.Want(role, t.Queue)
 		}
 	}
-	return a.call.Want(a.role, t.Queue)
+	return a.call.WantFound(a.role, t.Queue)
 }
 
 // ofTasksOrMaker is for messages that name many tasks. Those that are not there are no secret.
@@ -143,7 +143,7 @@ func ofTasksOrMaker(a *asking) error {
 	})
 	for _, t := range found {
 		if err == nil && !a.call.Caller().Made(t.Maker) {
-			err = a.call.Want(a.role, t.Queue)
+			err = a.call.WantFound(a.role, t.Queue)
 		}
 	}
 	return err
@@ -179,7 +179,7 @@ func (a *asking) schedule(ormaker bool) error {
 	case c != nil && ormaker && a.call.Caller().Made(c.Maker):
 		return nil
 	case c != nil:
-		return a.call.Want(a.role, scheduledQueue(c))
+		return a.call.WantFound(a.role, scheduledQueue(c))
 	case ormaker && a.call.Caller().May(rights.Submit, auth.Some): // it may have been the caller's
 		a.role = rights.Submit
 	}
@@ -228,7 +228,7 @@ func ofDeadFilter(a *asking) error {
 
 func (a *asking) inOneOrAll(queue string) error {
 	if queue == "" {
-		return everywhere(a)
+		return auth.WithAdvice(everywhere(a), "without a queue in the filter (--queue), this applies to all queues")
 	}
 	return a.call.Want(a.role, queue)
 }

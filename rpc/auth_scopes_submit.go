@@ -94,7 +94,7 @@ func (a *asking) mayWait(err error, specs ...*taskraftv1.TaskSpec) error {
 	for _, t := range found {
 		c := a.call.Caller()
 		if !c.May(rights.Submit, t.Queue) && !c.May(rights.Work, t.Queue) && !c.Made(t.Maker) {
-			if err := a.call.Want(rights.Watch, t.Queue); err != nil {
+			if err := a.call.WantFound(rights.Watch, t.Queue); err != nil {
 				return err
 			}
 		}
@@ -114,7 +114,7 @@ func (a *asking) mayReplace(m *taskraftv1.CreateScheduleRequest) error {
 	}
 	err := a.call.Want(rights.Operate, queueOf(m.GetSpec().GetTask().GetQueue()))
 	if err == nil && old != nil {
-		err = a.call.Want(rights.Operate, scheduledQueue(old))
+		err = a.call.WantFound(rights.Operate, scheduledQueue(old))
 	}
 	if r, ok := errors.AsType[*auth.Refusal](err); ok && old != nil && !a.call.Caller().Made(old.Maker) {
 		taken := *r

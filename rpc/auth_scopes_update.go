@@ -45,7 +45,11 @@ func changedByFilter(a *asking) error {
 		return nil
 	}
 	kind := new(violations).filter(a.message.(interface{ GetFilter() string }).GetFilter()).GetKind()
-	return a.maySubmit(&taskraftv1.TaskSpec{Queue: to, Kind: cmp.Or(kind, fsm.KindCommand)})
+	err := a.maySubmit(&taskraftv1.TaskSpec{Queue: to, Kind: cmp.Or(kind, fsm.KindCommand)})
+	if kind == "" {
+		return auth.WithAdvice(err, "without a kind in the filter (--kind), this could move commands")
+	}
+	return err
 }
 
 // ofSweep lets in whoever could have started a bulk operation with its filter.

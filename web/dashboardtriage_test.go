@@ -134,6 +134,8 @@ func TestErrorOfArchivedTasks(t *testing.T) {
 	if strings.Contains(list, "Retry all") {
 		t.Error("the list offers a bulk retry that would change nothing")
 	}
+	_, page = m.visit("/ui/rerun/1", url.Values{"payload": {"corrected"}})
+	mustSay(t, "a rerun from the archive", page, "retry_of", "corrected")
 }
 
 func TestListsShowMessagesOfSeveralLines(t *testing.T) {

@@ -186,15 +186,12 @@ func (w *tenants) play(who, request string) (int, string) {
 }
 
 var (
-	mark = map[string]*regexp.Regexp{"acme": regexp.MustCompile(`acme[.-]\w+`), "globex": regexp.MustCompile(`globex[.-]\w+`)}
-	// A refusal by id names the queue in which the role is missing.
-	refusedQueue = regexp.MustCompile(`\.\w+: taskraft token allow \S+ --may \w+:[\w.]+`)
-	encoded      = regexp.MustCompile(`":"[\w+/]{8,}=*"`)
+	mark    = map[string]*regexp.Regexp{"acme": regexp.MustCompile(`acme[.-]\w+`), "globex": regexp.MustCompile(`globex[.-]\w+`)}
+	encoded = regexp.MustCompile(`":"[\w+/]{8,}=*"`)
 )
 
 // marksIn returns the texts of a tenant in an answer, also in base64, unless the request had them too.
 func marksIn(tenant, request, answer string) []string {
-	answer = refusedQueue.ReplaceAllString(answer, "")
 	for _, field := range encoded.FindAllString(answer, -1) {
 		data, _ := base64.StdEncoding.DecodeString(strings.Trim(field, `":`)) // most fields are no base64
 		answer += " " + string(data)

@@ -143,6 +143,11 @@ func (r Rights) Somewhere(need Role) bool {
 	return slices.ContainsFunc(r, func(g Grant) bool { return slices.Contains(includes[g.Role], need) })
 }
 
+// Covers reports whether there is any role in a queue.
+func (r Rights) Covers(queue string) bool {
+	return slices.ContainsFunc([]Role{Watch, Submit, Command, Work, Signal}, func(role Role) bool { return r.May(role, queue) })
+}
+
 func matches(pattern, queue string) bool {
 	if start, ok := strings.CutSuffix(pattern, "*"); ok {
 		return strings.HasPrefix(queue, start)

@@ -39,7 +39,7 @@ func (l *List) alarm(m *Master, alarm string) {
 	case "DISK_LOW":
 		l.Add(Problem, "disk_space", who, "free some disk space", "has %s of %s free: it rejects submits", wholeMiB(s.GetDiskFree()), wholeMiB(s.GetDiskTotal()))
 	case "MEMORY_LOW":
-		l.Add(Problem, "memory", who, "taskraft queue list\npurge tasks that you do not need, or give the masters more memory", "is nearly out of memory: it rejects submits")
+		l.Add(Problem, "memory", who, "give the masters more memory, or purge tasks that you do not need: taskraft queue list", "is nearly out of memory: it rejects submits")
 	case "SLOW_DISK":
 		l.Add(Note, "disk_speed", who, "use a faster disk, or a slower --raft-timing on every master", "takes %s for a durable write (p99)", quantity.Rough(s.GetFsyncP99().AsDuration()))
 	case "ARCHIVE_FAILED":

@@ -37,6 +37,8 @@ func (n *narrator) waitAfter(e *taskraftv1.Event) Part {
 		return Part{What: fmt.Sprintf("for %d tasks", parents)}
 	case e.GetType() == "updated":
 		return Part{What: "for its start time"}
+	case e.GetType() == "created" && n.task.GetCaller() != 0:
+		return Part{What: "for its start time", Why: "its caller delays it, or limits how many child tasks run at once"}
 	case e.GetType() == "created", e.GetType() == "replaced":
 		return Part{What: "for its start time", Why: "submitted with a delay"}
 	}

@@ -68,6 +68,16 @@ func (c *Call) Want(role rights.Role, queue string) error {
 	return nil
 }
 
+// WantFound is Want for the queue of a stored task or schedule, which the request did not name. The refusal does
+// not name it either, unless the caller has some role in it.
+func (c *Call) WantFound(role rights.Role, queue string) error {
+	who := c.Caller()
+	if who.Token != nil && who.Verified() == nil && !who.Token.Rights.Covers(queue) {
+		return byTable{noRight(who.Token, role, undisclosed)}
+	}
+	return c.Want(role, queue)
+}
+
 // Renew looks the token up again, and returns a *Refusal if it does not allow the call any more.
 func (c *Call) Renew() error {
 	c.mu.Lock()

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -104,6 +105,9 @@ func unusual(r rune) bool {
 	return (r < 'a' || r > 'z') && (r < '0' || r > '9') && !strings.ContainsRune("_.-", r)
 }
 
+// undisclosed stands for a queue whose name the caller must not learn.
+const undisclosed = "?"
+
 // noRight says what a token may do instead, and how it gets the right.
 func noRight(t *fsm.Token, role rights.Role, queue string) error {
 	r := &Refusal{Reason: reason.NoRight, Token: t.Name}
@@ -119,6 +123,8 @@ func noRight(t *fsm.Token, role rights.Role, queue string) error {
 		object = "all queues"
 	case Some:
 		object = "any queue"
+	case undisclosed:
+		object, allow = "the queue that this belongs to", allow+":QUEUE"
 	default:
 		if allow += ":" + queue; len(queue) > maxQueue || strings.ContainsFunc(queue, unusual) {
 			object, allow = "a queue with an invalid name", ""
@@ -130,6 +136,14 @@ func noRight(t *fsm.Token, role rights.Role, queue string) error {
 		r.Message = t.Name + " may not " + deed.verb + " " + deed.to + object + allow
 	}
 	return r
+}
+
+// WithAdvice adds to a refusal for a missing role how a narrower request avoids it. It returns err.
+func WithAdvice(err error, advice string) error {
+	if r, ok := errors.AsType[*Refusal](err); ok && r.Reason == reason.NoRight {
+		r.Message = advice + ", and " + r.Message
+	}
+	return err
 }
 
 // queuesOf returns in which queues the rights include a role.

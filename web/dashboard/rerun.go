@@ -20,9 +20,9 @@ type rerunForm struct {
 	Task *taskraftv1.Task
 }
 
-// Copies reports whether the result is a new task, because this one cannot be retried.
+// Copies reports whether the form submits a new task, because this one cannot be retried.
 func (f *rerunForm) Copies() bool {
-	return f.Task.GetState() == taskraftv1.TaskState_SUCCEEDED || f.Task.GetArchived()
+	return f.Task.GetState() == taskraftv1.TaskState_SUCCEEDED
 }
 
 // Opaque reports whether the payload is none that a text area can hold. It stays as it is.

@@ -154,7 +154,7 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 				a.warnOfMatches(ctx, c, bulk.terms(), taskStates[:2], chosen)
 				return a.changeAll(ctx, c, bulk, taskStates[:2], sweeping{
 					what: "matching task", verb: "update", done: "updated",
-					unless: "it has started, it cannot take the changes, its new queue is full, or the move would take it past an earlier task in an ordered queue",
+					unless: "it has started, it cannot take the changes, its new queue is full, permissions keep its steps or signals out of that queue, or the move would take it past an earlier task in an ordered queue",
 					count:  func(ctx context.Context) (uint64, error) { return c.CountUpdate(ctx, bulk.terms(), chosen) },
 					begin:  func(ctx context.Context) (uint64, uint64, error) { return c.UpdateAll(ctx, bulk.terms(), chosen) },
 				})

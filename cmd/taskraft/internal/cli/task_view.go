@@ -61,10 +61,10 @@ func attempts(t *taskraftv1.Task) string {
 	return fmt.Sprintf("%d/%d", usedAttempts(t), t.GetSpec().GetMaxAttempts())
 }
 
-// usedAttempts returns a task's assignments, unless some went to workers that could not run it. Those have no limit,
-// and the record keeps only the last ones, so it then counts the failures and the attempt after them.
+// usedAttempts returns a task's assignments, unless some were suspended or went to workers that could not run it. Those
+// have no limit, and the record keeps only the last ones, so it then counts the failures and the attempt after them.
 func usedAttempts(t *taskraftv1.Task) uint32 {
-	if !slices.ContainsFunc(t.GetEnded(), isRefusal) {
+	if !slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return isRefusal(e) || e.GetCause() == "parked" }) {
 		return t.GetAttempts()
 	}
 	used := t.GetFailures()
