@@ -67,22 +67,22 @@ func (m *Machine) ArchiveFor() int64 { return m.archive.Retain }
 // or its queue has named is a promise, which only the queue's own choice overrides.
 func (m *Machine) Archives(t *Task) bool {
 	q := m.queueStates[t.Queue]
-	return q != nil && m.archives(q.rec.settings, t)
+	return q != nil && m.archives(q.rec.settings, t, t.State)
 }
 
 // ArchivesSuccessOf reports whether retention would archive a task with the options of t that has succeeded.
 func (m *Machine) ArchivesSuccessOf(t *Task) bool {
 	q := m.queueStates[t.Queue] // a queue with settings is not removed
-	return q == nil || m.archives(q.rec.settings, &Task{State: Succeeded, Options: t.Options})
+	return q == nil || m.archives(q.rec.settings, t, Succeeded)
 }
 
-func (m *Machine) archives(s *fsmpb.QueueSettings, t *Task) bool {
+func (m *Machine) archives(s *fsmpb.QueueSettings, t *Task, end State) bool {
 	switch {
 	case m.archive.Retain == 0:
 		return false
 	case s.Archive != nil:
-		return Archiving(*s.Archive) == ArchiveAll || Archiving(*s.Archive) == ArchiveFailed && t.State != Succeeded
-	case t.State != Succeeded && s.RetainDead != nil:
+		return Archiving(*s.Archive) == ArchiveAll || Archiving(*s.Archive) == ArchiveFailed && end != Succeeded
+	case end != Succeeded && s.RetainDead != nil:
 		return false
 	}
 	return t.QueueRetain && s.Retain == nil && (s.RetainCount == nil || *s.RetainCount > 0)
@@ -90,7 +90,7 @@ func (m *Machine) archives(s *fsmpb.QueueSettings, t *Task) bool {
 
 // archiveTrimmed marks the event of a record that goes to the archive, and counts the record.
 func (m *Machine) archiveTrimmed(q *queueState, e *Event) {
-	if s := q.rec.settings; e.Trim != TrimDeleted && m.archives(s, e.Task) {
+	if s := q.rec.settings; e.Trim != TrimDeleted && m.archives(s, e.Task, e.Task.State) {
 		e.Archived, e.WithoutPayload = true, s.ArchivePayloads != nil && !*s.ArchivePayloads
 		m.archive.Counts[SeriesOf(e.Task)]++
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/internal/leaderconn"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -82,7 +83,7 @@ func TestRestoreHasAnIdentity(t *testing.T) {
 		call.Seq, call.Repeat = call.Seq+1, true
 		id := m.submitNumbered(t, call)
 		if again := m.submitNumbered(t, call); id <= lost || again != id {
-			t.Errorf("after task %d, a call got id %d and its retry %d (S3)", lost, id, again)
+			t.Error(invariant.Violation("S3", "after task %d, a call got id %d and its retry %d", lost, id, again))
 		}
 		_, err := m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: lost})
 		if leaderconn.Reason(err) != reason.TaskNotFound || !strings.Contains(err.Error(), "restored") {

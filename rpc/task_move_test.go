@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/rpc/reason"
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -46,7 +47,7 @@ func TestHistoryIsNotTrustedInAnotherQueue(t *testing.T) {
 			}
 		}
 		if moved := listIDs(t, k.master, "queue=orders"); moved != nil {
-			t.Errorf("tasks %v were moved (S38)", moved)
+			t.Error(invariant.Violation("S38", "tasks %v were moved", moved))
 		}
 		ok(team.UpdateTask(ctx, &v1.UpdateTaskRequest{Id: submit(t, team, draft), Changes: move}))
 		ok(k.RetryTask(ctx, &v1.RetryTaskRequest{Id: forged, Changes: move}))
@@ -65,7 +66,7 @@ func TestTheCopyOfAnArchivedTaskKeepsItsOwner(t *testing.T) {
 			_, err = operator.GetTask(t.Context(), &v1.GetTaskRequest{Id: listIDs(t, k.master, "queue=payroll")[0]})
 		}
 		if reasonOf(err) != reason.NoRight {
-			t.Errorf("got %v, want the callback closed to the operator (S38)", err)
+			t.Error(invariant.Violation("S38", "got %v, want the callback closed to the operator", err))
 		}
 	})
 }
@@ -85,7 +86,7 @@ func TestAnArchivedVersionDoesNotFollowANewerOne(t *testing.T) {
 			_, err = m.CancelTask(t.Context(), &v1.CancelTaskRequest{Id: got.GetTask().GetId()})
 		}
 		if reasonOf(err) != c.want {
-			t.Errorf("%+v: %v (S28)", c, err)
+			t.Error(invariant.Violation("S28", "%+v: %v", c, err))
 		}
 	}
 }

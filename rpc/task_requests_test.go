@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -48,7 +49,7 @@ func TestFreedRequestID(t *testing.T) {
 		}
 	}
 	if ids[0] != ids[1] || ids[2] != ids[3] || ids[1] == ids[2] {
-		t.Errorf("got tasks %v, want two, each twice (S3)", ids)
+		t.Error(invariant.Violation("S3", "got tasks %v, want two, each twice", ids))
 	}
 	_, err := submit(now.Add(-time.Second))
 	refused(t, err, codes.FailedPrecondition, reason.TooLate, "")

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/internal/invariant"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/web/api"
 )
@@ -85,7 +86,7 @@ func TestInterruptedSubmitIsRepeated(t *testing.T) {
 			edge.want(429, "POST", "/v1/tasks", `{"kind": "k"}`)
 			edge.want(tt.status, "POST", "/v1/tasks", `{"kind": "k", "delay": "5m", "labels": {"a": "1", "b": "2"}}`)
 			if created := m.node.Status().Tasks - before; created != 1 {
-				t.Errorf("S3: %d tasks were created", created)
+				t.Error(invariant.Violation("S3", "%d tasks were created", created))
 			}
 		})
 	}

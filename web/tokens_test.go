@@ -118,9 +118,6 @@ func rightsTable(t *testing.T) (rows [][]string) {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(data)) {
-		if strings.Contains(line, "\tGET /ui/") { // the role watch in any queue opens the dashboard
-			line = strings.ReplaceAll(line, "\tall", "\tany")
-		}
 		rows = append(rows, strings.Split(strings.TrimSuffix(line, "\n"), "\t"))
 	}
 	return rows

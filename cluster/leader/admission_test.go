@@ -11,6 +11,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/invariant"
 )
 
 func TestEveryCommandDeclaresItsClass(t *testing.T) {
@@ -132,12 +133,12 @@ func holdBack(t *testing.T, level uint32, why fsm.HoldReason, beside bool) {
 	}
 	got := r.task(task.ID)
 	if says := got.Error + fsm.HoldReason(got.WaitsForRoom().GetReason()).String(); got.State != fsm.Scheduled || len(got.Steps().Calls) != 100 || !strings.Contains(says, why.String()) {
-		t.Fatalf("the caller is %v with %d children, and says %q (S35)", got.State, len(got.Steps().Calls), says)
+		t.Fatal(invariant.Violation("S35", "the caller is %v with %d children, and says %q", got.State, len(got.Steps().Calls), says))
 	}
 	r.e.RefuseForDisk(false)
 	r.e.RefuseForMemory(false)
 	time.Sleep(15 * time.Second)
 	if got := r.task(task.ID); got.State == fsm.Scheduled || got.Failures > 0 {
-		t.Errorf("with room, the caller is %v after %d failures (S35)", got.State, got.Failures)
+		t.Error(invariant.Violation("S35", "with room, the caller is %v after %d failures", got.State, got.Failures))
 	}
 }

@@ -2,6 +2,7 @@ package tidy
 
 import (
 	"go/ast"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -42,6 +43,20 @@ func TestSkipsSayWhy(t *testing.T) {
 		method, ok := strings.CutPrefix(name, "testing.common.")
 		if ok && (method == "SkipNow" || method == "Skip" && len(call.Args) == 0) {
 			t.Errorf("%s: %s without a reason: say what is missing", tree.position(f, call), method)
+		}
+	})
+}
+
+func TestViolationsAreMarked(t *testing.T) {
+	citation := regexp.MustCompile(`^"[SCL]\d+: |\([SCL]\d+(, [SCL]\d+)*\)`)
+	tree := loaded(t)
+	eachCall(tree, func(f *file, call *ast.CallExpr, _ string) {
+		// Every failure of the state machine and the simulators is final.
+		if !f.test || within(f.name, "fsm") || within(f.name, "verify") || len(call.Args) == 0 {
+			return
+		}
+		if text, ok := call.Args[0].(*ast.BasicLit); ok && citation.MatchString(text.Value) {
+			t.Errorf("%s: an invariant's number in a message does not prevent a rerun: use invariant.Violation", tree.position(f, call))
 		}
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Child tasks from feature level 5 on (docs/guides/workflows.md, ordering.md). The model covers cascades that fit
+// Child tasks from feature level 5 on (docs/guides/workflows.md). The model covers cascades that fit
 // into one entry. The simulator checks larger ones without it.
 
 // waiterOf returns the call with which an unfinished task waits for a child, or nil.
