@@ -36,6 +36,9 @@ func TestScripts(t *testing.T) {
 			// Not of those that the kernel gives to outgoing connections: any process
 			// of the machine may have got one before the master listens.
 			ports, err := localcluster.FreePorts(3)
+			for err == nil && ports[2] != ports[0]+2 { // a hint derives the gRPC port from the HTTP port
+				ports, err = localcluster.FreePorts(3)
+			}
 			if err != nil {
 				return err
 			}
