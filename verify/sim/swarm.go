@@ -93,6 +93,7 @@ const tangleEvery = 5
 func (s *swarm) tangle(r *rand.Rand) {
 	s.tangled, s.steps, s.ordered, s.unique, s.oldLevel = true, true, true, true, false
 	s.lengths, s.updates, s.bulk = r.IntN(2) == 0, 0.1, 0.05
+	s.tokens = s.tokens || r.IntN(2) == 0
 	s.length += 20 * second
 }
 

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -110,7 +111,7 @@ func (o *worker) waits(t *fsm.Task) (all []*fsmpb.Park) {
 			if env.chance(0.2) {
 				p.Call.Retain = new(int64(0))
 			}
-			if env.cfg.ordered && t.Extras != nil && env.chance(0.4) {
+			if env.cfg.ordered && t.Extras != nil && (env.chance(0.4) || env.cfg.tangled && env.chance(0.7)) {
 				p.Call.ConcurrencyKey = t.Extras.ConcurrencyKey
 			}
 			if grouped {
@@ -127,6 +128,9 @@ func (c *client) steerWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 	env := c.env
 	if n := len(env.workflows); n > 0 && env.chance(0.8) {
 		s.Task = env.workflows[max(0, n-1-env.rng.IntN(8))]
+	}
+	if env.cfg.tangled && env.chance(0.6) {
+		s.Task = cmp.Or(env.suspendedWithKey(), s.Task)
 	}
 	t, _ := env.table.Task(s.Task)
 	switch {
@@ -150,6 +154,19 @@ func (c *client) steerWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 		s.RequestId = "once"
 	}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: s}}
+}
+
+// suspendedWithKey draws a suspended workflow that has a unique key, or children and a concurrency key; 0: there is none.
+func (env *simEnv) suspendedWithKey() (id uint64) {
+	n := 0
+	for t := range env.table.TasksBefore(0) {
+		if s := t.Steps(); s.Parked && (t.Extras.UniqueKey != "" || t.Extras.ConcurrencyKey != "" && len(s.Calls) > 0) {
+			if n++; env.rng.IntN(n) == 0 {
+				id = t.ID
+			}
+		}
+	}
+	return id
 }
 
 // disturb moves a workflow or its child, retries its children without it, or signals it by its key.
