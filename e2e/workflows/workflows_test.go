@@ -20,17 +20,17 @@ var (
 
 func TestWorkflows(t *testing.T) {
 	s := newSite(t)
+	t.Run("full queue", func(t *testing.T) { // first, while the queues are empty
+		for _, language := range languages {
+			t.Run(language, func(t *testing.T) { fullQueue(s.run(t, language)) })
+		}
+	})
 	t.Run("calm", s.runCases)
 	t.Run("large", func(t *testing.T) {
 		for _, language := range languages {
 			for form, native := range map[string]bool{"helper": false, "native": true} {
 				t.Run(language+"/"+form, func(t *testing.T) { fanOut(s.run(t, language), *children, 1, native) })
 			}
-		}
-	})
-	t.Run("full queue", func(t *testing.T) {
-		for _, language := range languages {
-			t.Run(language, func(t *testing.T) { fullQueue(s.run(t, language)) })
 		}
 	})
 	t.Run("released", s.runReleased)
