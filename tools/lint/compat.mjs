@@ -32,7 +32,8 @@ const INTERNAL = {
 /** Names the entry points of the released package, such as "index". */
 function entryPoints() {
   const { exports } = JSON.parse(readFileSync(join(released, "package.json"), "utf8"));
-  return Object.values(exports).map(({ types }) => types.replace(/^\.\/dist\/|\.d\.ts$/g, ""));
+  const declarations = Object.values(exports).flatMap((entry) => (entry.import ?? entry).types ?? []);
+  return declarations.map((types) => types.replace(/^\.\/dist\/|\.d\.ts$/g, ""));
 }
 
 /** Writes a copy's declarations without private members, which would make equal classes incompatible. */
@@ -44,6 +45,26 @@ function declare(directory, name) {
     const internal = new RegExp(`^ +([gs]et |readonly )?(${INTERNAL[basename(file)]?.join("|") ?? "(?!)"})[(:].*;$`, "gm");
     ts.sys.writeFile(file, text.replace(/^\s*(#private;|private (?!constructor).*;)$/gm, "").replace(internal, ""));
   });
+}
+
+/**
+ * Lets the released copy import its unchanged conditional types from the current one. While their parameters are
+ * generic, the compiler takes two such types for equal only if they have the same declaration.
+ */
+function shareConditionalTypes() {
+  const isConditional = (node) => ts.isConditionalTypeNode(node) || ts.forEachChild(node, isConditional);
+  for (const file of ts.sys.readDirectory(join(scratch, "released"))) {
+    const twin = file.replace(join(scratch, "released"), join(scratch, "current"));
+    let text = readFileSync(file, "utf8");
+    const source = ts.createSourceFile(file, text, ts.ScriptTarget.Latest, true);
+    for (const alias of source.statements.filter((node) => ts.isTypeAliasDeclaration(node) && isConditional(node))) {
+      const [name, declaration] = [alias.name.text, alias.getText()];
+      if (!declaration.startsWith("export") || !ts.sys.readFile(twin)?.includes(declaration)) continue;
+      const from = JSON.stringify(twin.replace(/\.d\.ts$/, ".js"));
+      text = text.replace(declaration, `import type { ${name} } from ${from};\nexport type { ${name} };`);
+    }
+    writeFileSync(file, text);
+  }
 }
 
 /** Lists the released exports and members that are gone, and the members that became mandatory. */
@@ -89,6 +110,7 @@ try {
   writeFileSync(join(scratch, "package.json"), '{"type": "module"}');
   declare(released, "released");
   declare(current, "current");
+  shareConditionalTypes();
   const problems = entryPoints().flatMap(compare);
   for (const problem of problems) console.log(problem);
   process.exitCode = problems.length > 0 ? 1 : 0;
