@@ -75,7 +75,8 @@ func (m *Table) mayCall(t *Task, s *fsmpb.TaskSpec, added loads) bool {
 // meetsOrder reports whether a task calls into an ordered queue, or runs in the turn of a key.
 func (m *Table) meetsOrder(t *Task, queue string) bool {
 	ordered := func(name string) bool { return m.queues[name] != nil && m.queues[name].set.GetOrdered() != unordered }
-	return ordered(queue) || slices.ContainsFunc(append(m.above(t), t), func(o *Task) bool { return o.Key != "" && ordered(o.Queue) })
+	return ordered(queue) || t.Key != "" && ordered(t.Queue) ||
+		t.child && m.waiterOf(t.Follows, t.ID) != nil && m.meetsOrder(m.tasks[t.Follows], queue)
 }
 
 // deferCalls notes the first call of an attempt that was left out. why may be nil.
