@@ -260,7 +260,8 @@ func (d *Decoder) readSubmit(b []byte, m *fsmpb.Submit) bool {
 func (e *encoder) writeSubmit(m *fsmpb.Submit) bool {
 	if m == nil ||
 		protofast.HasUnknown(m) ||
-		m.Batch != nil {
+		m.Batch != nil ||
+		m.FanOut != nil {
 		return false
 	}
 	for _, item := range m.Tasks {
@@ -281,7 +282,8 @@ func (e *encoder) writeSubmit(m *fsmpb.Submit) bool {
 func isFastSubmit(m *fsmpb.Submit) bool {
 	if m == nil ||
 		protofast.HasUnknown(m) ||
-		m.Batch != nil {
+		m.Batch != nil ||
+		m.FanOut != nil {
 		return false
 	}
 	for _, item := range m.Tasks {

@@ -268,18 +268,20 @@ func setLevel5Fields(c *fsmpb.Command) {
 	deferral := &fsmpb.Deferral{Reason: uint32(HeldByLength), Queue: "q", Bytes: 2, Wait: 3, Calls: 4}
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_Submit:
-		k.Submit.Maker = new(uint64(4))
+		k.Submit.Maker, k.Submit.FanOut = new(uint64(4)), &fsmpb.FanOutPlace{Caller: 1, Group: "g", Limit: 2}
+	case *fsmpb.Command_Delete:
+		k.Delete.KeySlot = 5
 	case *fsmpb.Command_Fail:
 		k.Fail.Items[0].Suspend.Deferral = deferral
 	case *fsmpb.Command_Checkpoint:
 		k.Checkpoint.Items[0].Deferral = deferral
 	case *fsmpb.Command_Tick:
-		k.Tick.Shortage = uint32(HeldByDisk)
+		k.Tick.Shortage, k.Tick.Headroom = uint32(HeldByDisk), 6
 	}
 }
 
 func TestLevel5Golden(t *testing.T) {
-	for _, name := range []string{"submit", "fail", "checkpoint", "tick"} {
+	for _, name := range []string{"submit", "fail", "checkpoint", "tick", "delete"} {
 		c := proto.CloneOf(everyCommand()[name])
 		setLaterFields(c)
 		setLevel5Fields(c)

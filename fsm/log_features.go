@@ -48,7 +48,9 @@ var addedFields = [...]struct {
 	{feature.NarrowRoles, "QueueSettings.require_signal_role"},
 	{feature.TickLimits, "Tick.most"},
 
-	{feature.Admission, "Suspend.deferral StepDone.deferral Tick.shortage"},
+	{feature.Admission, "Suspend.deferral StepDone.deferral Tick.shortage Tick.headroom"},
+	{feature.Cascades, "Submit.fan_out"},
+	{feature.DeletionTraces, "Delete.key_slot"},
 	{feature.CopyOwners, "Submit.maker"},
 }
 

@@ -40,7 +40,8 @@ func refuseUnknownInCommand(i int, c *fsmpb.Command) error {
 func unknownInKind(c *fsmpb.Command) bool {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_Submit:
-		return hasUnknownFields(k.Submit) || unknownInSpecs(k.Submit.Tasks) || k.Submit.Batch != nil && unknownInBatch(k.Submit.Batch)
+		return hasUnknownFields(k.Submit) || unknownInSpecs(k.Submit.Tasks) || k.Submit.Batch != nil && unknownInBatch(k.Submit.Batch) ||
+			k.Submit.FanOut != nil && hasUnknownFields(k.Submit.FanOut)
 	case *fsmpb.Command_Assign:
 		return hasUnknownFields(k.Assign)
 	case *fsmpb.Command_Complete:

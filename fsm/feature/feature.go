@@ -63,4 +63,5 @@ const (
 	VersionSignals = 5 // a signal by unique key reaches an older version that waits for it
 	CopyOwners     = 5 // the copy of an archived task belongs to the token of the original
 	BatchEviction  = 5 // an open batch does not keep finished ones from making room
+	DeletionTraces = 5 // a deleted task leaves its id for older versions, and no error in a schedule's history
 )

@@ -910,9 +910,10 @@ func (x *Call) GetDigest() uint64 {
 type Submit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tasks         []*TaskSpec            `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
-	Batch         *BatchSpec             `protobuf:"bytes,25,opt,name=batch,proto3" json:"batch,omitempty"`        // set: the tasks are one batch
-	Until         int64                  `protobuf:"varint,66,opt,name=until,proto3" json:"until,omitempty"`       // level 2: later it does nothing; 0: it always counts
-	Maker         *uint64                `protobuf:"varint,67,opt,name=maker,proto3,oneof" json:"maker,omitempty"` // level 5: the token that the tasks belong to, instead of the caller's; not for a batch
+	Batch         *BatchSpec             `protobuf:"bytes,25,opt,name=batch,proto3" json:"batch,omitempty"`                 // set: the tasks are one batch
+	Until         int64                  `protobuf:"varint,66,opt,name=until,proto3" json:"until,omitempty"`                // level 2: later it does nothing; 0: it always counts
+	Maker         *uint64                `protobuf:"varint,67,opt,name=maker,proto3,oneof" json:"maker,omitempty"`          // level 5: the token that the tasks belong to, instead of the caller's; not for a batch
+	FanOut        *FanOutPlace           `protobuf:"bytes,68,opt,name=fan_out,json=fanOut,proto3" json:"fan_out,omitempty"` // level 5: the tasks are copies of archived children of this fan-out; not for a batch
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -975,6 +976,74 @@ func (x *Submit) GetMaker() uint64 {
 	return 0
 }
 
+func (x *Submit) GetFanOut() *FanOutPlace {
+	if x != nil {
+		return x.FanOut
+	}
+	return nil
+}
+
+// FanOutPlace names a group of calls, and how many of them may run at once.
+type FanOutPlace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Caller        uint64                 `protobuf:"varint,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FanOutPlace) Reset() {
+	*x = FanOutPlace{}
+	mi := &file_log_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FanOutPlace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FanOutPlace) ProtoMessage() {}
+
+func (x *FanOutPlace) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FanOutPlace.ProtoReflect.Descriptor instead.
+func (*FanOutPlace) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *FanOutPlace) GetCaller() uint64 {
+	if x != nil {
+		return x.Caller
+	}
+	return 0
+}
+
+func (x *FanOutPlace) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *FanOutPlace) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 // TaskSpec is a task as submitted. Unset options take the queue's default at
 // the index where the command applies. Times are Unix nanoseconds, durations
 // nanoseconds.
@@ -1020,7 +1089,7 @@ type TaskSpec struct {
 
 func (x *TaskSpec) Reset() {
 	*x = TaskSpec{}
-	mi := &file_log_proto_msgTypes[4]
+	mi := &file_log_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1101,7 @@ func (x *TaskSpec) String() string {
 func (*TaskSpec) ProtoMessage() {}
 
 func (x *TaskSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[4]
+	mi := &file_log_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1114,7 @@ func (x *TaskSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpec.ProtoReflect.Descriptor instead.
 func (*TaskSpec) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{4}
+	return file_log_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TaskSpec) GetQueue() string {
@@ -1301,7 +1370,7 @@ type BatchSpec struct {
 
 func (x *BatchSpec) Reset() {
 	*x = BatchSpec{}
-	mi := &file_log_proto_msgTypes[5]
+	mi := &file_log_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1382,7 @@ func (x *BatchSpec) String() string {
 func (*BatchSpec) ProtoMessage() {}
 
 func (x *BatchSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[5]
+	mi := &file_log_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1395,7 @@ func (x *BatchSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchSpec.ProtoReflect.Descriptor instead.
 func (*BatchSpec) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{5}
+	return file_log_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BatchSpec) GetName() string {
@@ -1382,7 +1451,7 @@ type OpenBatch struct {
 
 func (x *OpenBatch) Reset() {
 	*x = OpenBatch{}
-	mi := &file_log_proto_msgTypes[6]
+	mi := &file_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1394,7 +1463,7 @@ func (x *OpenBatch) String() string {
 func (*OpenBatch) ProtoMessage() {}
 
 func (x *OpenBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[6]
+	mi := &file_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1407,7 +1476,7 @@ func (x *OpenBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenBatch.ProtoReflect.Descriptor instead.
 func (*OpenBatch) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{6}
+	return file_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *OpenBatch) GetBatch() *BatchSpec {
@@ -1430,7 +1499,7 @@ type StageBatch struct {
 
 func (x *StageBatch) Reset() {
 	*x = StageBatch{}
-	mi := &file_log_proto_msgTypes[7]
+	mi := &file_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1442,7 +1511,7 @@ func (x *StageBatch) String() string {
 func (*StageBatch) ProtoMessage() {}
 
 func (x *StageBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[7]
+	mi := &file_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1455,7 +1524,7 @@ func (x *StageBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageBatch.ProtoReflect.Descriptor instead.
 func (*StageBatch) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{7}
+	return file_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StageBatch) GetBatch() uint64 {
@@ -1498,7 +1567,7 @@ type CommitBatch struct {
 
 func (x *CommitBatch) Reset() {
 	*x = CommitBatch{}
-	mi := &file_log_proto_msgTypes[8]
+	mi := &file_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1579,7 @@ func (x *CommitBatch) String() string {
 func (*CommitBatch) ProtoMessage() {}
 
 func (x *CommitBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[8]
+	mi := &file_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1592,7 @@ func (x *CommitBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitBatch.ProtoReflect.Descriptor instead.
 func (*CommitBatch) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{8}
+	return file_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CommitBatch) GetBatch() uint64 {
@@ -1558,7 +1627,7 @@ type CancelBatch struct {
 
 func (x *CancelBatch) Reset() {
 	*x = CancelBatch{}
-	mi := &file_log_proto_msgTypes[9]
+	mi := &file_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1639,7 @@ func (x *CancelBatch) String() string {
 func (*CancelBatch) ProtoMessage() {}
 
 func (x *CancelBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[9]
+	mi := &file_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1652,7 @@ func (x *CancelBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBatch.ProtoReflect.Descriptor instead.
 func (*CancelBatch) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{9}
+	return file_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CancelBatch) GetBatch() uint64 {
@@ -1613,7 +1682,7 @@ type RetryDead struct {
 
 func (x *RetryDead) Reset() {
 	*x = RetryDead{}
-	mi := &file_log_proto_msgTypes[10]
+	mi := &file_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1694,7 @@ func (x *RetryDead) String() string {
 func (*RetryDead) ProtoMessage() {}
 
 func (x *RetryDead) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[10]
+	mi := &file_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1707,7 @@ func (x *RetryDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryDead.ProtoReflect.Descriptor instead.
 func (*RetryDead) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{10}
+	return file_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RetryDead) GetQueue() string {
@@ -1679,7 +1748,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_log_proto_msgTypes[11]
+	mi := &file_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1760,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[11]
+	mi := &file_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1773,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{11}
+	return file_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Label) GetKey() string {
@@ -1732,7 +1801,7 @@ type Amount struct {
 
 func (x *Amount) Reset() {
 	*x = Amount{}
-	mi := &file_log_proto_msgTypes[12]
+	mi := &file_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1813,7 @@ func (x *Amount) String() string {
 func (*Amount) ProtoMessage() {}
 
 func (x *Amount) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[12]
+	mi := &file_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1826,7 @@ func (x *Amount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Amount.ProtoReflect.Descriptor instead.
 func (*Amount) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{12}
+	return file_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Amount) GetName() string {
@@ -1787,7 +1856,7 @@ type BroadcastSpec struct {
 
 func (x *BroadcastSpec) Reset() {
 	*x = BroadcastSpec{}
-	mi := &file_log_proto_msgTypes[13]
+	mi := &file_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1868,7 @@ func (x *BroadcastSpec) String() string {
 func (*BroadcastSpec) ProtoMessage() {}
 
 func (x *BroadcastSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[13]
+	mi := &file_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1881,7 @@ func (x *BroadcastSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastSpec.ProtoReflect.Descriptor instead.
 func (*BroadcastSpec) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{13}
+	return file_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BroadcastSpec) GetSelector() []*Label {
@@ -1853,7 +1922,7 @@ type Assign struct {
 
 func (x *Assign) Reset() {
 	*x = Assign{}
-	mi := &file_log_proto_msgTypes[14]
+	mi := &file_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +1934,7 @@ func (x *Assign) String() string {
 func (*Assign) ProtoMessage() {}
 
 func (x *Assign) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[14]
+	mi := &file_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +1947,7 @@ func (x *Assign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assign.ProtoReflect.Descriptor instead.
 func (*Assign) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{14}
+	return file_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Assign) GetSession() uint64 {
@@ -1907,7 +1976,7 @@ type Complete struct {
 
 func (x *Complete) Reset() {
 	*x = Complete{}
-	mi := &file_log_proto_msgTypes[15]
+	mi := &file_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +1988,7 @@ func (x *Complete) String() string {
 func (*Complete) ProtoMessage() {}
 
 func (x *Complete) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[15]
+	mi := &file_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2001,7 @@ func (x *Complete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Complete.ProtoReflect.Descriptor instead.
 func (*Complete) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{15}
+	return file_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Complete) GetWorker() string {
@@ -1970,7 +2039,7 @@ type Completion struct {
 
 func (x *Completion) Reset() {
 	*x = Completion{}
-	mi := &file_log_proto_msgTypes[16]
+	mi := &file_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1982,7 +2051,7 @@ func (x *Completion) String() string {
 func (*Completion) ProtoMessage() {}
 
 func (x *Completion) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[16]
+	mi := &file_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1995,7 +2064,7 @@ func (x *Completion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Completion.ProtoReflect.Descriptor instead.
 func (*Completion) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{16}
+	return file_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Completion) GetTask() uint64 {
@@ -2052,7 +2121,7 @@ type Fail struct {
 
 func (x *Fail) Reset() {
 	*x = Fail{}
-	mi := &file_log_proto_msgTypes[17]
+	mi := &file_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2064,7 +2133,7 @@ func (x *Fail) String() string {
 func (*Fail) ProtoMessage() {}
 
 func (x *Fail) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[17]
+	mi := &file_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2077,7 +2146,7 @@ func (x *Fail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fail.ProtoReflect.Descriptor instead.
 func (*Fail) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{17}
+	return file_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Fail) GetWorker() string {
@@ -2121,7 +2190,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_log_proto_msgTypes[18]
+	mi := &file_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2133,7 +2202,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[18]
+	mi := &file_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2146,7 +2215,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{18}
+	return file_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Failure) GetTask() uint64 {
@@ -2245,7 +2314,7 @@ type Suspend struct {
 
 func (x *Suspend) Reset() {
 	*x = Suspend{}
-	mi := &file_log_proto_msgTypes[19]
+	mi := &file_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2257,7 +2326,7 @@ func (x *Suspend) String() string {
 func (*Suspend) ProtoMessage() {}
 
 func (x *Suspend) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[19]
+	mi := &file_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2270,7 +2339,7 @@ func (x *Suspend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspend.ProtoReflect.Descriptor instead.
 func (*Suspend) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{19}
+	return file_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Suspend) GetStart() []*Park {
@@ -2308,7 +2377,7 @@ type Deferral struct {
 
 func (x *Deferral) Reset() {
 	*x = Deferral{}
-	mi := &file_log_proto_msgTypes[20]
+	mi := &file_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2320,7 +2389,7 @@ func (x *Deferral) String() string {
 func (*Deferral) ProtoMessage() {}
 
 func (x *Deferral) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[20]
+	mi := &file_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2333,7 +2402,7 @@ func (x *Deferral) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deferral.ProtoReflect.Descriptor instead.
 func (*Deferral) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{20}
+	return file_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Deferral) GetReason() uint32 {
@@ -2383,7 +2452,7 @@ type Restart struct {
 
 func (x *Restart) Reset() {
 	*x = Restart{}
-	mi := &file_log_proto_msgTypes[21]
+	mi := &file_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2464,7 @@ func (x *Restart) String() string {
 func (*Restart) ProtoMessage() {}
 
 func (x *Restart) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[21]
+	mi := &file_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2477,7 @@ func (x *Restart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restart.ProtoReflect.Descriptor instead.
 func (*Restart) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{21}
+	return file_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Restart) GetPayload() []byte {
@@ -2449,7 +2518,7 @@ type Park struct {
 
 func (x *Park) Reset() {
 	*x = Park{}
-	mi := &file_log_proto_msgTypes[22]
+	mi := &file_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2461,7 +2530,7 @@ func (x *Park) String() string {
 func (*Park) ProtoMessage() {}
 
 func (x *Park) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[22]
+	mi := &file_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2474,7 +2543,7 @@ func (x *Park) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Park.ProtoReflect.Descriptor instead.
 func (*Park) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{22}
+	return file_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Park) GetKind() uint32 {
@@ -2545,7 +2614,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_log_proto_msgTypes[23]
+	mi := &file_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2626,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[23]
+	mi := &file_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2639,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{23}
+	return file_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Checkpoint) GetWorker() string {
@@ -2613,7 +2682,7 @@ type StepDone struct {
 
 func (x *StepDone) Reset() {
 	*x = StepDone{}
-	mi := &file_log_proto_msgTypes[24]
+	mi := &file_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2694,7 @@ func (x *StepDone) String() string {
 func (*StepDone) ProtoMessage() {}
 
 func (x *StepDone) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[24]
+	mi := &file_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2707,7 @@ func (x *StepDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepDone.ProtoReflect.Descriptor instead.
 func (*StepDone) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{24}
+	return file_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StepDone) GetTask() uint64 {
@@ -2726,7 +2795,7 @@ type Signal struct {
 
 func (x *Signal) Reset() {
 	*x = Signal{}
-	mi := &file_log_proto_msgTypes[25]
+	mi := &file_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2738,7 +2807,7 @@ func (x *Signal) String() string {
 func (*Signal) ProtoMessage() {}
 
 func (x *Signal) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[25]
+	mi := &file_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2751,7 +2820,7 @@ func (x *Signal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Signal.ProtoReflect.Descriptor instead.
 func (*Signal) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{25}
+	return file_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Signal) GetTask() uint64 {
@@ -2808,7 +2877,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_log_proto_msgTypes[26]
+	mi := &file_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +2889,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[26]
+	mi := &file_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +2902,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{26}
+	return file_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Release) GetWorker() string {
@@ -2870,7 +2939,7 @@ type Handback struct {
 
 func (x *Handback) Reset() {
 	*x = Handback{}
-	mi := &file_log_proto_msgTypes[27]
+	mi := &file_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2882,7 +2951,7 @@ func (x *Handback) String() string {
 func (*Handback) ProtoMessage() {}
 
 func (x *Handback) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[27]
+	mi := &file_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2895,7 +2964,7 @@ func (x *Handback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handback.ProtoReflect.Descriptor instead.
 func (*Handback) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{27}
+	return file_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Handback) GetTask() uint64 {
@@ -2943,7 +3012,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_log_proto_msgTypes[28]
+	mi := &file_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3024,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[28]
+	mi := &file_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3037,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{28}
+	return file_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Cancel) GetTasks() []uint64 {
@@ -2996,7 +3065,7 @@ type Kill struct {
 
 func (x *Kill) Reset() {
 	*x = Kill{}
-	mi := &file_log_proto_msgTypes[29]
+	mi := &file_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3008,7 +3077,7 @@ func (x *Kill) String() string {
 func (*Kill) ProtoMessage() {}
 
 func (x *Kill) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[29]
+	mi := &file_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3021,7 +3090,7 @@ func (x *Kill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kill.ProtoReflect.Descriptor instead.
 func (*Kill) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{29}
+	return file_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Kill) GetTasks() []uint64 {
@@ -3051,7 +3120,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_log_proto_msgTypes[30]
+	mi := &file_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3063,7 +3132,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[30]
+	mi := &file_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3076,7 +3145,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{30}
+	return file_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Retry) GetTasks() []uint64 {
@@ -3125,7 +3194,7 @@ type Update struct {
 
 func (x *Update) Reset() {
 	*x = Update{}
-	mi := &file_log_proto_msgTypes[31]
+	mi := &file_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3137,7 +3206,7 @@ func (x *Update) String() string {
 func (*Update) ProtoMessage() {}
 
 func (x *Update) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[31]
+	mi := &file_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3150,7 +3219,7 @@ func (x *Update) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Update.ProtoReflect.Descriptor instead.
 func (*Update) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{31}
+	return file_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Update) GetTasks() []uint64 {
@@ -3185,7 +3254,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_log_proto_msgTypes[32]
+	mi := &file_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3197,7 +3266,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[32]
+	mi := &file_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3210,7 +3279,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{32}
+	return file_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Change) GetQueue() string {
@@ -3282,13 +3351,14 @@ type Delete struct {
 	Tasks         []uint64               `protobuf:"varint,1,rep,packed,name=tasks,proto3" json:"tasks,omitempty"`
 	Archived      bool                   `protobuf:"varint,2,opt,name=archived,proto3" json:"archived,omitempty"`                   // level 4: those that retention has removed are erased from the archive
 	RequestId     string                 `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // level 4: of such a task
+	KeySlot       uint32                 `protobuf:"varint,4,opt,name=key_slot,json=keySlot,proto3" json:"key_slot,omitempty"`      // level 5: the fsm.Task.KeySlot of the first task, in case it is archived
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_log_proto_msgTypes[33]
+	mi := &file_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3300,7 +3370,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[33]
+	mi := &file_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3313,7 +3383,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{33}
+	return file_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Delete) GetTasks() []uint64 {
@@ -3337,6 +3407,13 @@ func (x *Delete) GetRequestId() string {
 	return ""
 }
 
+func (x *Delete) GetKeySlot() uint32 {
+	if x != nil {
+		return x.KeySlot
+	}
+	return 0
+}
+
 // ForgetRequests frees request ids with which no submit will count again.
 type ForgetRequests struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3349,7 +3426,7 @@ type ForgetRequests struct {
 
 func (x *ForgetRequests) Reset() {
 	*x = ForgetRequests{}
-	mi := &file_log_proto_msgTypes[34]
+	mi := &file_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3361,7 +3438,7 @@ func (x *ForgetRequests) String() string {
 func (*ForgetRequests) ProtoMessage() {}
 
 func (x *ForgetRequests) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[34]
+	mi := &file_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3374,7 +3451,7 @@ func (x *ForgetRequests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequests.ProtoReflect.Descriptor instead.
 func (*ForgetRequests) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{34}
+	return file_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ForgetRequests) GetRequestIds() []string {
@@ -3413,7 +3490,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_log_proto_msgTypes[35]
+	mi := &file_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3425,7 +3502,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[35]
+	mi := &file_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3438,7 +3515,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{35}
+	return file_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Sweep) GetWhat() *TaskFilter {
@@ -3498,7 +3575,7 @@ type TaskFilter struct {
 
 func (x *TaskFilter) Reset() {
 	*x = TaskFilter{}
-	mi := &file_log_proto_msgTypes[36]
+	mi := &file_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3510,7 +3587,7 @@ func (x *TaskFilter) String() string {
 func (*TaskFilter) ProtoMessage() {}
 
 func (x *TaskFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[36]
+	mi := &file_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3523,7 +3600,7 @@ func (x *TaskFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFilter.ProtoReflect.Descriptor instead.
 func (*TaskFilter) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{36}
+	return file_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TaskFilter) GetStates() []uint32 {
@@ -3627,7 +3704,7 @@ type QueueWeight struct {
 
 func (x *QueueWeight) Reset() {
 	*x = QueueWeight{}
-	mi := &file_log_proto_msgTypes[37]
+	mi := &file_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3639,7 +3716,7 @@ func (x *QueueWeight) String() string {
 func (*QueueWeight) ProtoMessage() {}
 
 func (x *QueueWeight) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[37]
+	mi := &file_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3652,7 +3729,7 @@ func (x *QueueWeight) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueWeight.ProtoReflect.Descriptor instead.
 func (*QueueWeight) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{37}
+	return file_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *QueueWeight) GetQueue() string {
@@ -3697,7 +3774,7 @@ type OpenSession struct {
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_log_proto_msgTypes[38]
+	mi := &file_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3709,7 +3786,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[38]
+	mi := &file_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3722,7 +3799,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{38}
+	return file_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *OpenSession) GetWorker() string {
@@ -3875,7 +3952,7 @@ type UpdateSession struct {
 
 func (x *UpdateSession) Reset() {
 	*x = UpdateSession{}
-	mi := &file_log_proto_msgTypes[39]
+	mi := &file_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3887,7 +3964,7 @@ func (x *UpdateSession) String() string {
 func (*UpdateSession) ProtoMessage() {}
 
 func (x *UpdateSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[39]
+	mi := &file_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3900,7 +3977,7 @@ func (x *UpdateSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSession.ProtoReflect.Descriptor instead.
 func (*UpdateSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{39}
+	return file_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UpdateSession) GetSession() uint64 {
@@ -3983,7 +4060,7 @@ type StuckSlots struct {
 
 func (x *StuckSlots) Reset() {
 	*x = StuckSlots{}
-	mi := &file_log_proto_msgTypes[40]
+	mi := &file_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3995,7 +4072,7 @@ func (x *StuckSlots) String() string {
 func (*StuckSlots) ProtoMessage() {}
 
 func (x *StuckSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[40]
+	mi := &file_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4008,7 +4085,7 @@ func (x *StuckSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckSlots.ProtoReflect.Descriptor instead.
 func (*StuckSlots) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{40}
+	return file_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StuckSlots) GetFences() []uint64 {
@@ -4027,7 +4104,7 @@ type PollHeld struct {
 
 func (x *PollHeld) Reset() {
 	*x = PollHeld{}
-	mi := &file_log_proto_msgTypes[41]
+	mi := &file_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4039,7 +4116,7 @@ func (x *PollHeld) String() string {
 func (*PollHeld) ProtoMessage() {}
 
 func (x *PollHeld) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[41]
+	mi := &file_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4052,7 +4129,7 @@ func (x *PollHeld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollHeld.ProtoReflect.Descriptor instead.
 func (*PollHeld) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{41}
+	return file_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PollHeld) GetFences() []uint64 {
@@ -4072,7 +4149,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4084,7 +4161,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4097,7 +4174,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{42}
+	return file_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CloseSession) GetSession() uint64 {
@@ -4117,7 +4194,7 @@ type ExpireSession struct {
 
 func (x *ExpireSession) Reset() {
 	*x = ExpireSession{}
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4129,7 +4206,7 @@ func (x *ExpireSession) String() string {
 func (*ExpireSession) ProtoMessage() {}
 
 func (x *ExpireSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4142,7 +4219,7 @@ func (x *ExpireSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSession.ProtoReflect.Descriptor instead.
 func (*ExpireSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{43}
+	return file_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ExpireSession) GetSession() uint64 {
@@ -4160,13 +4237,14 @@ type Tick struct {
 	SpareBefore   int64  `protobuf:"varint,1,opt,name=spare_before,json=spareBefore,proto3" json:"spare_before,omitempty"`
 	Most          uint32 `protobuf:"varint,2,opt,name=most,proto3" json:"most,omitempty"`         // level 4: transitions; 0: all that the entry has left
 	Shortage      uint32 `protobuf:"varint,3,opt,name=shortage,proto3" json:"shortage,omitempty"` // level 5: the fsm.HoldReason for what the leader is low on, until the next tick
+	Headroom      int64  `protobuf:"varint,4,opt,name=headroom,proto3" json:"headroom,omitempty"` // level 5: bytes by which follow-ups may grow a queue during that shortage
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4178,7 +4256,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4191,7 +4269,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{44}
+	return file_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Tick) GetSpareBefore() int64 {
@@ -4215,6 +4293,13 @@ func (x *Tick) GetShortage() uint32 {
 	return 0
 }
 
+func (x *Tick) GetHeadroom() int64 {
+	if x != nil {
+		return x.Headroom
+	}
+	return 0
+}
+
 // SetQueue changes what it names and leaves the rest of the queue's settings.
 type SetQueue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4228,7 +4313,7 @@ type SetQueue struct {
 
 func (x *SetQueue) Reset() {
 	*x = SetQueue{}
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4240,7 +4325,7 @@ func (x *SetQueue) String() string {
 func (*SetQueue) ProtoMessage() {}
 
 func (x *SetQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4253,7 +4338,7 @@ func (x *SetQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQueue.ProtoReflect.Descriptor instead.
 func (*SetQueue) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{45}
+	return file_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SetQueue) GetQueue() string {
@@ -4296,7 +4381,7 @@ type DeleteQueue struct {
 
 func (x *DeleteQueue) Reset() {
 	*x = DeleteQueue{}
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4308,7 +4393,7 @@ func (x *DeleteQueue) String() string {
 func (*DeleteQueue) ProtoMessage() {}
 
 func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4321,7 +4406,7 @@ func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueue.ProtoReflect.Descriptor instead.
 func (*DeleteQueue) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{46}
+	return file_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DeleteQueue) GetQueue() string {
@@ -4381,7 +4466,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4393,7 +4478,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4406,7 +4491,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{47}
+	return file_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *QueueSettings) GetPriority() int32 {
@@ -4604,7 +4689,7 @@ type RateLimit struct {
 
 func (x *RateLimit) Reset() {
 	*x = RateLimit{}
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4701,7 @@ func (x *RateLimit) String() string {
 func (*RateLimit) ProtoMessage() {}
 
 func (x *RateLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4714,7 @@ func (x *RateLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateLimit.ProtoReflect.Descriptor instead.
 func (*RateLimit) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{48}
+	return file_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RateLimit) GetTokens() uint32 {
@@ -4665,7 +4750,7 @@ type DrainWorker struct {
 
 func (x *DrainWorker) Reset() {
 	*x = DrainWorker{}
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4677,7 +4762,7 @@ func (x *DrainWorker) String() string {
 func (*DrainWorker) ProtoMessage() {}
 
 func (x *DrainWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4690,7 +4775,7 @@ func (x *DrainWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorker.ProtoReflect.Descriptor instead.
 func (*DrainWorker) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{49}
+	return file_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DrainWorker) GetWorker() string {
@@ -4719,7 +4804,7 @@ type RemoveWorker struct {
 
 func (x *RemoveWorker) Reset() {
 	*x = RemoveWorker{}
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4731,7 +4816,7 @@ func (x *RemoveWorker) String() string {
 func (*RemoveWorker) ProtoMessage() {}
 
 func (x *RemoveWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4744,7 +4829,7 @@ func (x *RemoveWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorker.ProtoReflect.Descriptor instead.
 func (*RemoveWorker) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{50}
+	return file_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RemoveWorker) GetWorker() string {
@@ -4774,7 +4859,7 @@ type SetPush struct {
 
 func (x *SetPush) Reset() {
 	*x = SetPush{}
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4786,7 +4871,7 @@ func (x *SetPush) String() string {
 func (*SetPush) ProtoMessage() {}
 
 func (x *SetPush) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4799,7 +4884,7 @@ func (x *SetPush) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPush.ProtoReflect.Descriptor instead.
 func (*SetPush) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{51}
+	return file_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SetPush) GetAddr() string {
@@ -4838,7 +4923,7 @@ type SetMember struct {
 
 func (x *SetMember) Reset() {
 	*x = SetMember{}
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4850,7 +4935,7 @@ func (x *SetMember) String() string {
 func (*SetMember) ProtoMessage() {}
 
 func (x *SetMember) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4863,7 +4948,7 @@ func (x *SetMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMember.ProtoReflect.Descriptor instead.
 func (*SetMember) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52}
+	return file_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SetMember) GetName() string {
@@ -4919,7 +5004,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4931,7 +5016,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4944,7 +5029,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{53}
+	return file_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RemoveMember) GetName() string {
@@ -4971,7 +5056,7 @@ type Finalize struct {
 
 func (x *Finalize) Reset() {
 	*x = Finalize{}
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4983,7 +5068,7 @@ func (x *Finalize) String() string {
 func (*Finalize) ProtoMessage() {}
 
 func (x *Finalize) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4996,7 +5081,7 @@ func (x *Finalize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finalize.ProtoReflect.Descriptor instead.
 func (*Finalize) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{54}
+	return file_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Finalize) GetLevel() uint32 {
@@ -5016,7 +5101,7 @@ type SetRetention struct {
 
 func (x *SetRetention) Reset() {
 	*x = SetRetention{}
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5028,7 +5113,7 @@ func (x *SetRetention) String() string {
 func (*SetRetention) ProtoMessage() {}
 
 func (x *SetRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5041,7 +5126,7 @@ func (x *SetRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetention.ProtoReflect.Descriptor instead.
 func (*SetRetention) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{55}
+	return file_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SetRetention) GetCount() uint64 {
@@ -5061,7 +5146,7 @@ type SetArchive struct {
 
 func (x *SetArchive) Reset() {
 	*x = SetArchive{}
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5073,7 +5158,7 @@ func (x *SetArchive) String() string {
 func (*SetArchive) ProtoMessage() {}
 
 func (x *SetArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5086,7 +5171,7 @@ func (x *SetArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchive.ProtoReflect.Descriptor instead.
 func (*SetArchive) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{56}
+	return file_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SetArchive) GetRetain() int64 {
@@ -5106,7 +5191,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5118,7 +5203,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5131,7 +5216,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{57}
+	return file_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SetLock) GetLocked() bool {
@@ -5157,7 +5242,7 @@ type SetToken struct {
 
 func (x *SetToken) Reset() {
 	*x = SetToken{}
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5169,7 +5254,7 @@ func (x *SetToken) String() string {
 func (*SetToken) ProtoMessage() {}
 
 func (x *SetToken) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5182,7 +5267,7 @@ func (x *SetToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetToken.ProtoReflect.Descriptor instead.
 func (*SetToken) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{58}
+	return file_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SetToken) GetName() string {
@@ -5248,7 +5333,7 @@ type TokenSecret struct {
 
 func (x *TokenSecret) Reset() {
 	*x = TokenSecret{}
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5260,7 +5345,7 @@ func (x *TokenSecret) String() string {
 func (*TokenSecret) ProtoMessage() {}
 
 func (x *TokenSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5273,7 +5358,7 @@ func (x *TokenSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenSecret.ProtoReflect.Descriptor instead.
 func (*TokenSecret) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{59}
+	return file_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TokenSecret) GetId() []byte {
@@ -5315,7 +5400,7 @@ type RemoveToken struct {
 
 func (x *RemoveToken) Reset() {
 	*x = RemoveToken{}
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5327,7 +5412,7 @@ func (x *RemoveToken) String() string {
 func (*RemoveToken) ProtoMessage() {}
 
 func (x *RemoveToken) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5340,7 +5425,7 @@ func (x *RemoveToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveToken.ProtoReflect.Descriptor instead.
 func (*RemoveToken) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{60}
+	return file_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RemoveToken) GetName() string {
@@ -5376,7 +5461,7 @@ type SetSchedule struct {
 
 func (x *SetSchedule) Reset() {
 	*x = SetSchedule{}
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5388,7 +5473,7 @@ func (x *SetSchedule) String() string {
 func (*SetSchedule) ProtoMessage() {}
 
 func (x *SetSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5401,7 +5486,7 @@ func (x *SetSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSchedule.ProtoReflect.Descriptor instead.
 func (*SetSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{61}
+	return file_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetSchedule) GetSchedule() string {
@@ -5485,7 +5570,7 @@ type PauseSchedule struct {
 
 func (x *PauseSchedule) Reset() {
 	*x = PauseSchedule{}
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5497,7 +5582,7 @@ func (x *PauseSchedule) String() string {
 func (*PauseSchedule) ProtoMessage() {}
 
 func (x *PauseSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5510,7 +5595,7 @@ func (x *PauseSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseSchedule.ProtoReflect.Descriptor instead.
 func (*PauseSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{62}
+	return file_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PauseSchedule) GetSchedule() string {
@@ -5536,7 +5621,7 @@ type DeleteSchedule struct {
 
 func (x *DeleteSchedule) Reset() {
 	*x = DeleteSchedule{}
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5548,7 +5633,7 @@ func (x *DeleteSchedule) String() string {
 func (*DeleteSchedule) ProtoMessage() {}
 
 func (x *DeleteSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5561,7 +5646,7 @@ func (x *DeleteSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSchedule.ProtoReflect.Descriptor instead.
 func (*DeleteSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{63}
+	return file_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DeleteSchedule) GetSchedule() string {
@@ -5583,7 +5668,7 @@ type TriggerSchedule struct {
 
 func (x *TriggerSchedule) Reset() {
 	*x = TriggerSchedule{}
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5595,7 +5680,7 @@ func (x *TriggerSchedule) String() string {
 func (*TriggerSchedule) ProtoMessage() {}
 
 func (x *TriggerSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5608,7 +5693,7 @@ func (x *TriggerSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSchedule.ProtoReflect.Descriptor instead.
 func (*TriggerSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{64}
+	return file_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *TriggerSchedule) GetSchedule() string {
@@ -5643,7 +5728,7 @@ type Fire struct {
 
 func (x *Fire) Reset() {
 	*x = Fire{}
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5655,7 +5740,7 @@ func (x *Fire) String() string {
 func (*Fire) ProtoMessage() {}
 
 func (x *Fire) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5668,7 +5753,7 @@ func (x *Fire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fire.ProtoReflect.Descriptor instead.
 func (*Fire) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{65}
+	return file_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Fire) GetItems() []*FireItem {
@@ -5691,7 +5776,7 @@ type FireItem struct {
 
 func (x *FireItem) Reset() {
 	*x = FireItem{}
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5703,7 +5788,7 @@ func (x *FireItem) String() string {
 func (*FireItem) ProtoMessage() {}
 
 func (x *FireItem) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5716,7 +5801,7 @@ func (x *FireItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireItem.ProtoReflect.Descriptor instead.
 func (*FireItem) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{66}
+	return file_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *FireItem) GetSchedule() string {
@@ -5822,13 +5907,18 @@ const file_log_proto_rawDesc = "" +
 	"\vacked_below\x18\x03 \x01(\x04R\n" +
 	"ackedBelow\x12\x16\n" +
 	"\x06repeat\x18\x04 \x01(\bR\x06repeat\x12\x16\n" +
-	"\x06digest\x18\x05 \x01(\x06R\x06digest\"\xa0\x01\n" +
+	"\x06digest\x18\x05 \x01(\x06R\x06digest\"\xd4\x01\n" +
 	"\x06Submit\x12,\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x16.taskraft.fsm.TaskSpecR\x05tasks\x12-\n" +
 	"\x05batch\x18\x19 \x01(\v2\x17.taskraft.fsm.BatchSpecR\x05batch\x12\x14\n" +
 	"\x05until\x18B \x01(\x03R\x05until\x12\x19\n" +
-	"\x05maker\x18C \x01(\x04H\x00R\x05maker\x88\x01\x01B\b\n" +
-	"\x06_maker\"\xf9\t\n" +
+	"\x05maker\x18C \x01(\x04H\x00R\x05maker\x88\x01\x01\x122\n" +
+	"\afan_out\x18D \x01(\v2\x19.taskraft.fsm.FanOutPlaceR\x06fanOutB\b\n" +
+	"\x06_maker\"Q\n" +
+	"\vFanOutPlace\x12\x16\n" +
+	"\x06caller\x18\x01 \x01(\x04R\x06caller\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xf9\t\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +
@@ -6052,12 +6142,13 @@ const file_log_proto_rawDesc = "" +
 	"\x06_delayB\n" +
 	"\n" +
 	"\b_payloadB\x0f\n" +
-	"\r_content_type\"Y\n" +
+	"\r_content_type\"t\n" +
 	"\x06Delete\x12\x14\n" +
 	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\x12\x1a\n" +
 	"\barchived\x18\x02 \x01(\bR\barchived\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\"}\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\x12\x19\n" +
+	"\bkey_slot\x18\x04 \x01(\rR\akeySlot\"}\n" +
 	"\x0eForgetRequests\x12\x1f\n" +
 	"\vrequest_ids\x18\x01 \x03(\tR\n" +
 	"requestIds\x12%\n" +
@@ -6135,11 +6226,12 @@ const file_log_proto_rawDesc = "" +
 	"\fCloseSession\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\")\n" +
 	"\rExpireSession\x12\x18\n" +
-	"\asession\x18\x01 \x01(\x04R\asession\"Y\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\"u\n" +
 	"\x04Tick\x12!\n" +
 	"\fspare_before\x18\x01 \x01(\x03R\vspareBefore\x12\x12\n" +
 	"\x04most\x18\x02 \x01(\rR\x04most\x12\x1a\n" +
-	"\bshortage\x18\x03 \x01(\rR\bshortage\"\x97\x01\n" +
+	"\bshortage\x18\x03 \x01(\rR\bshortage\x12\x1a\n" +
+	"\bheadroom\x18\x04 \x01(\x03R\bheadroom\"\x97\x01\n" +
 	"\bSetQueue\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1b\n" +
 	"\x06paused\x18\x02 \x01(\bH\x00R\x06paused\x88\x01\x01\x127\n" +
@@ -6309,176 +6401,178 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_log_proto_goTypes = []any{
 	(*Commands)(nil),        // 0: taskraft.fsm.Commands
 	(*Command)(nil),         // 1: taskraft.fsm.Command
 	(*Call)(nil),            // 2: taskraft.fsm.Call
 	(*Submit)(nil),          // 3: taskraft.fsm.Submit
-	(*TaskSpec)(nil),        // 4: taskraft.fsm.TaskSpec
-	(*BatchSpec)(nil),       // 5: taskraft.fsm.BatchSpec
-	(*OpenBatch)(nil),       // 6: taskraft.fsm.OpenBatch
-	(*StageBatch)(nil),      // 7: taskraft.fsm.StageBatch
-	(*CommitBatch)(nil),     // 8: taskraft.fsm.CommitBatch
-	(*CancelBatch)(nil),     // 9: taskraft.fsm.CancelBatch
-	(*RetryDead)(nil),       // 10: taskraft.fsm.RetryDead
-	(*Label)(nil),           // 11: taskraft.fsm.Label
-	(*Amount)(nil),          // 12: taskraft.fsm.Amount
-	(*BroadcastSpec)(nil),   // 13: taskraft.fsm.BroadcastSpec
-	(*Assign)(nil),          // 14: taskraft.fsm.Assign
-	(*Complete)(nil),        // 15: taskraft.fsm.Complete
-	(*Completion)(nil),      // 16: taskraft.fsm.Completion
-	(*Fail)(nil),            // 17: taskraft.fsm.Fail
-	(*Failure)(nil),         // 18: taskraft.fsm.Failure
-	(*Suspend)(nil),         // 19: taskraft.fsm.Suspend
-	(*Deferral)(nil),        // 20: taskraft.fsm.Deferral
-	(*Restart)(nil),         // 21: taskraft.fsm.Restart
-	(*Park)(nil),            // 22: taskraft.fsm.Park
-	(*Checkpoint)(nil),      // 23: taskraft.fsm.Checkpoint
-	(*StepDone)(nil),        // 24: taskraft.fsm.StepDone
-	(*Signal)(nil),          // 25: taskraft.fsm.Signal
-	(*Release)(nil),         // 26: taskraft.fsm.Release
-	(*Handback)(nil),        // 27: taskraft.fsm.Handback
-	(*Cancel)(nil),          // 28: taskraft.fsm.Cancel
-	(*Kill)(nil),            // 29: taskraft.fsm.Kill
-	(*Retry)(nil),           // 30: taskraft.fsm.Retry
-	(*Update)(nil),          // 31: taskraft.fsm.Update
-	(*Change)(nil),          // 32: taskraft.fsm.Change
-	(*Delete)(nil),          // 33: taskraft.fsm.Delete
-	(*ForgetRequests)(nil),  // 34: taskraft.fsm.ForgetRequests
-	(*Sweep)(nil),           // 35: taskraft.fsm.Sweep
-	(*TaskFilter)(nil),      // 36: taskraft.fsm.TaskFilter
-	(*QueueWeight)(nil),     // 37: taskraft.fsm.QueueWeight
-	(*OpenSession)(nil),     // 38: taskraft.fsm.OpenSession
-	(*UpdateSession)(nil),   // 39: taskraft.fsm.UpdateSession
-	(*StuckSlots)(nil),      // 40: taskraft.fsm.StuckSlots
-	(*PollHeld)(nil),        // 41: taskraft.fsm.PollHeld
-	(*CloseSession)(nil),    // 42: taskraft.fsm.CloseSession
-	(*ExpireSession)(nil),   // 43: taskraft.fsm.ExpireSession
-	(*Tick)(nil),            // 44: taskraft.fsm.Tick
-	(*SetQueue)(nil),        // 45: taskraft.fsm.SetQueue
-	(*DeleteQueue)(nil),     // 46: taskraft.fsm.DeleteQueue
-	(*QueueSettings)(nil),   // 47: taskraft.fsm.QueueSettings
-	(*RateLimit)(nil),       // 48: taskraft.fsm.RateLimit
-	(*DrainWorker)(nil),     // 49: taskraft.fsm.DrainWorker
-	(*RemoveWorker)(nil),    // 50: taskraft.fsm.RemoveWorker
-	(*SetPush)(nil),         // 51: taskraft.fsm.SetPush
-	(*SetMember)(nil),       // 52: taskraft.fsm.SetMember
-	(*RemoveMember)(nil),    // 53: taskraft.fsm.RemoveMember
-	(*Finalize)(nil),        // 54: taskraft.fsm.Finalize
-	(*SetRetention)(nil),    // 55: taskraft.fsm.SetRetention
-	(*SetArchive)(nil),      // 56: taskraft.fsm.SetArchive
-	(*SetLock)(nil),         // 57: taskraft.fsm.SetLock
-	(*SetToken)(nil),        // 58: taskraft.fsm.SetToken
-	(*TokenSecret)(nil),     // 59: taskraft.fsm.TokenSecret
-	(*RemoveToken)(nil),     // 60: taskraft.fsm.RemoveToken
-	(*SetSchedule)(nil),     // 61: taskraft.fsm.SetSchedule
-	(*PauseSchedule)(nil),   // 62: taskraft.fsm.PauseSchedule
-	(*DeleteSchedule)(nil),  // 63: taskraft.fsm.DeleteSchedule
-	(*TriggerSchedule)(nil), // 64: taskraft.fsm.TriggerSchedule
-	(*Fire)(nil),            // 65: taskraft.fsm.Fire
-	(*FireItem)(nil),        // 66: taskraft.fsm.FireItem
-	nil,                     // 67: taskraft.fsm.OpenSession.LabelsEntry
-	nil,                     // 68: taskraft.fsm.UpdateSession.LabelsEntry
-	nil,                     // 69: taskraft.fsm.QueueSettings.WeightsEntry
+	(*FanOutPlace)(nil),     // 4: taskraft.fsm.FanOutPlace
+	(*TaskSpec)(nil),        // 5: taskraft.fsm.TaskSpec
+	(*BatchSpec)(nil),       // 6: taskraft.fsm.BatchSpec
+	(*OpenBatch)(nil),       // 7: taskraft.fsm.OpenBatch
+	(*StageBatch)(nil),      // 8: taskraft.fsm.StageBatch
+	(*CommitBatch)(nil),     // 9: taskraft.fsm.CommitBatch
+	(*CancelBatch)(nil),     // 10: taskraft.fsm.CancelBatch
+	(*RetryDead)(nil),       // 11: taskraft.fsm.RetryDead
+	(*Label)(nil),           // 12: taskraft.fsm.Label
+	(*Amount)(nil),          // 13: taskraft.fsm.Amount
+	(*BroadcastSpec)(nil),   // 14: taskraft.fsm.BroadcastSpec
+	(*Assign)(nil),          // 15: taskraft.fsm.Assign
+	(*Complete)(nil),        // 16: taskraft.fsm.Complete
+	(*Completion)(nil),      // 17: taskraft.fsm.Completion
+	(*Fail)(nil),            // 18: taskraft.fsm.Fail
+	(*Failure)(nil),         // 19: taskraft.fsm.Failure
+	(*Suspend)(nil),         // 20: taskraft.fsm.Suspend
+	(*Deferral)(nil),        // 21: taskraft.fsm.Deferral
+	(*Restart)(nil),         // 22: taskraft.fsm.Restart
+	(*Park)(nil),            // 23: taskraft.fsm.Park
+	(*Checkpoint)(nil),      // 24: taskraft.fsm.Checkpoint
+	(*StepDone)(nil),        // 25: taskraft.fsm.StepDone
+	(*Signal)(nil),          // 26: taskraft.fsm.Signal
+	(*Release)(nil),         // 27: taskraft.fsm.Release
+	(*Handback)(nil),        // 28: taskraft.fsm.Handback
+	(*Cancel)(nil),          // 29: taskraft.fsm.Cancel
+	(*Kill)(nil),            // 30: taskraft.fsm.Kill
+	(*Retry)(nil),           // 31: taskraft.fsm.Retry
+	(*Update)(nil),          // 32: taskraft.fsm.Update
+	(*Change)(nil),          // 33: taskraft.fsm.Change
+	(*Delete)(nil),          // 34: taskraft.fsm.Delete
+	(*ForgetRequests)(nil),  // 35: taskraft.fsm.ForgetRequests
+	(*Sweep)(nil),           // 36: taskraft.fsm.Sweep
+	(*TaskFilter)(nil),      // 37: taskraft.fsm.TaskFilter
+	(*QueueWeight)(nil),     // 38: taskraft.fsm.QueueWeight
+	(*OpenSession)(nil),     // 39: taskraft.fsm.OpenSession
+	(*UpdateSession)(nil),   // 40: taskraft.fsm.UpdateSession
+	(*StuckSlots)(nil),      // 41: taskraft.fsm.StuckSlots
+	(*PollHeld)(nil),        // 42: taskraft.fsm.PollHeld
+	(*CloseSession)(nil),    // 43: taskraft.fsm.CloseSession
+	(*ExpireSession)(nil),   // 44: taskraft.fsm.ExpireSession
+	(*Tick)(nil),            // 45: taskraft.fsm.Tick
+	(*SetQueue)(nil),        // 46: taskraft.fsm.SetQueue
+	(*DeleteQueue)(nil),     // 47: taskraft.fsm.DeleteQueue
+	(*QueueSettings)(nil),   // 48: taskraft.fsm.QueueSettings
+	(*RateLimit)(nil),       // 49: taskraft.fsm.RateLimit
+	(*DrainWorker)(nil),     // 50: taskraft.fsm.DrainWorker
+	(*RemoveWorker)(nil),    // 51: taskraft.fsm.RemoveWorker
+	(*SetPush)(nil),         // 52: taskraft.fsm.SetPush
+	(*SetMember)(nil),       // 53: taskraft.fsm.SetMember
+	(*RemoveMember)(nil),    // 54: taskraft.fsm.RemoveMember
+	(*Finalize)(nil),        // 55: taskraft.fsm.Finalize
+	(*SetRetention)(nil),    // 56: taskraft.fsm.SetRetention
+	(*SetArchive)(nil),      // 57: taskraft.fsm.SetArchive
+	(*SetLock)(nil),         // 58: taskraft.fsm.SetLock
+	(*SetToken)(nil),        // 59: taskraft.fsm.SetToken
+	(*TokenSecret)(nil),     // 60: taskraft.fsm.TokenSecret
+	(*RemoveToken)(nil),     // 61: taskraft.fsm.RemoveToken
+	(*SetSchedule)(nil),     // 62: taskraft.fsm.SetSchedule
+	(*PauseSchedule)(nil),   // 63: taskraft.fsm.PauseSchedule
+	(*DeleteSchedule)(nil),  // 64: taskraft.fsm.DeleteSchedule
+	(*TriggerSchedule)(nil), // 65: taskraft.fsm.TriggerSchedule
+	(*Fire)(nil),            // 66: taskraft.fsm.Fire
+	(*FireItem)(nil),        // 67: taskraft.fsm.FireItem
+	nil,                     // 68: taskraft.fsm.OpenSession.LabelsEntry
+	nil,                     // 69: taskraft.fsm.UpdateSession.LabelsEntry
+	nil,                     // 70: taskraft.fsm.QueueSettings.WeightsEntry
 }
 var file_log_proto_depIdxs = []int32{
 	1,  // 0: taskraft.fsm.Commands.commands:type_name -> taskraft.fsm.Command
 	2,  // 1: taskraft.fsm.Command.call:type_name -> taskraft.fsm.Call
 	3,  // 2: taskraft.fsm.Command.submit:type_name -> taskraft.fsm.Submit
-	14, // 3: taskraft.fsm.Command.assign:type_name -> taskraft.fsm.Assign
-	15, // 4: taskraft.fsm.Command.complete:type_name -> taskraft.fsm.Complete
-	17, // 5: taskraft.fsm.Command.fail:type_name -> taskraft.fsm.Fail
-	26, // 6: taskraft.fsm.Command.release:type_name -> taskraft.fsm.Release
-	28, // 7: taskraft.fsm.Command.cancel:type_name -> taskraft.fsm.Cancel
-	30, // 8: taskraft.fsm.Command.retry:type_name -> taskraft.fsm.Retry
-	38, // 9: taskraft.fsm.Command.open_session:type_name -> taskraft.fsm.OpenSession
-	39, // 10: taskraft.fsm.Command.update_session:type_name -> taskraft.fsm.UpdateSession
-	42, // 11: taskraft.fsm.Command.close_session:type_name -> taskraft.fsm.CloseSession
-	43, // 12: taskraft.fsm.Command.expire_session:type_name -> taskraft.fsm.ExpireSession
-	44, // 13: taskraft.fsm.Command.tick:type_name -> taskraft.fsm.Tick
-	45, // 14: taskraft.fsm.Command.set_queue:type_name -> taskraft.fsm.SetQueue
-	52, // 15: taskraft.fsm.Command.set_member:type_name -> taskraft.fsm.SetMember
-	54, // 16: taskraft.fsm.Command.finalize:type_name -> taskraft.fsm.Finalize
-	33, // 17: taskraft.fsm.Command.delete:type_name -> taskraft.fsm.Delete
-	35, // 18: taskraft.fsm.Command.sweep:type_name -> taskraft.fsm.Sweep
-	6,  // 19: taskraft.fsm.Command.open_batch:type_name -> taskraft.fsm.OpenBatch
-	7,  // 20: taskraft.fsm.Command.stage_batch:type_name -> taskraft.fsm.StageBatch
-	8,  // 21: taskraft.fsm.Command.commit_batch:type_name -> taskraft.fsm.CommitBatch
-	9,  // 22: taskraft.fsm.Command.cancel_batch:type_name -> taskraft.fsm.CancelBatch
-	10, // 23: taskraft.fsm.Command.retry_dead:type_name -> taskraft.fsm.RetryDead
-	61, // 24: taskraft.fsm.Command.set_schedule:type_name -> taskraft.fsm.SetSchedule
-	62, // 25: taskraft.fsm.Command.pause_schedule:type_name -> taskraft.fsm.PauseSchedule
-	63, // 26: taskraft.fsm.Command.delete_schedule:type_name -> taskraft.fsm.DeleteSchedule
-	64, // 27: taskraft.fsm.Command.trigger_schedule:type_name -> taskraft.fsm.TriggerSchedule
-	65, // 28: taskraft.fsm.Command.fire:type_name -> taskraft.fsm.Fire
-	49, // 29: taskraft.fsm.Command.drain_worker:type_name -> taskraft.fsm.DrainWorker
-	50, // 30: taskraft.fsm.Command.remove_worker:type_name -> taskraft.fsm.RemoveWorker
-	51, // 31: taskraft.fsm.Command.set_push:type_name -> taskraft.fsm.SetPush
-	53, // 32: taskraft.fsm.Command.remove_member:type_name -> taskraft.fsm.RemoveMember
-	46, // 33: taskraft.fsm.Command.delete_queue:type_name -> taskraft.fsm.DeleteQueue
-	57, // 34: taskraft.fsm.Command.set_lock:type_name -> taskraft.fsm.SetLock
-	58, // 35: taskraft.fsm.Command.set_token:type_name -> taskraft.fsm.SetToken
-	60, // 36: taskraft.fsm.Command.remove_token:type_name -> taskraft.fsm.RemoveToken
-	23, // 37: taskraft.fsm.Command.checkpoint:type_name -> taskraft.fsm.Checkpoint
-	25, // 38: taskraft.fsm.Command.signal:type_name -> taskraft.fsm.Signal
-	29, // 39: taskraft.fsm.Command.kill:type_name -> taskraft.fsm.Kill
-	55, // 40: taskraft.fsm.Command.set_retention:type_name -> taskraft.fsm.SetRetention
-	34, // 41: taskraft.fsm.Command.forget_requests:type_name -> taskraft.fsm.ForgetRequests
-	31, // 42: taskraft.fsm.Command.update:type_name -> taskraft.fsm.Update
-	56, // 43: taskraft.fsm.Command.set_archive:type_name -> taskraft.fsm.SetArchive
-	4,  // 44: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
-	5,  // 45: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
-	11, // 46: taskraft.fsm.TaskSpec.require:type_name -> taskraft.fsm.Label
-	11, // 47: taskraft.fsm.TaskSpec.labels:type_name -> taskraft.fsm.Label
-	13, // 48: taskraft.fsm.TaskSpec.broadcast:type_name -> taskraft.fsm.BroadcastSpec
-	4,  // 49: taskraft.fsm.TaskSpec.on_success:type_name -> taskraft.fsm.TaskSpec
-	4,  // 50: taskraft.fsm.TaskSpec.on_dead:type_name -> taskraft.fsm.TaskSpec
-	12, // 51: taskraft.fsm.TaskSpec.needs:type_name -> taskraft.fsm.Amount
-	4,  // 52: taskraft.fsm.BatchSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
-	4,  // 53: taskraft.fsm.BatchSpec.on_success:type_name -> taskraft.fsm.TaskSpec
-	5,  // 54: taskraft.fsm.OpenBatch.batch:type_name -> taskraft.fsm.BatchSpec
-	4,  // 55: taskraft.fsm.StageBatch.tasks:type_name -> taskraft.fsm.TaskSpec
-	11, // 56: taskraft.fsm.BroadcastSpec.selector:type_name -> taskraft.fsm.Label
-	16, // 57: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
-	4,  // 58: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
-	18, // 59: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
-	22, // 60: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
-	19, // 61: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
-	21, // 62: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
-	22, // 63: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
-	22, // 64: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
-	20, // 65: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
-	12, // 66: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
-	4,  // 67: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
-	24, // 68: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
-	22, // 69: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
-	20, // 70: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
-	27, // 71: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
-	32, // 72: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
-	32, // 73: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
-	36, // 74: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
-	32, // 75: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
-	11, // 76: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
-	37, // 77: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
-	67, // 78: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
-	12, // 79: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
-	37, // 80: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
-	68, // 81: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
-	41, // 82: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
-	40, // 83: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
-	47, // 84: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
-	48, // 85: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
-	69, // 86: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
-	48, // 87: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
-	59, // 88: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
-	4,  // 89: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
-	66, // 90: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
-	91, // [91:91] is the sub-list for method output_type
-	91, // [91:91] is the sub-list for method input_type
-	91, // [91:91] is the sub-list for extension type_name
-	91, // [91:91] is the sub-list for extension extendee
-	0,  // [0:91] is the sub-list for field type_name
+	15, // 3: taskraft.fsm.Command.assign:type_name -> taskraft.fsm.Assign
+	16, // 4: taskraft.fsm.Command.complete:type_name -> taskraft.fsm.Complete
+	18, // 5: taskraft.fsm.Command.fail:type_name -> taskraft.fsm.Fail
+	27, // 6: taskraft.fsm.Command.release:type_name -> taskraft.fsm.Release
+	29, // 7: taskraft.fsm.Command.cancel:type_name -> taskraft.fsm.Cancel
+	31, // 8: taskraft.fsm.Command.retry:type_name -> taskraft.fsm.Retry
+	39, // 9: taskraft.fsm.Command.open_session:type_name -> taskraft.fsm.OpenSession
+	40, // 10: taskraft.fsm.Command.update_session:type_name -> taskraft.fsm.UpdateSession
+	43, // 11: taskraft.fsm.Command.close_session:type_name -> taskraft.fsm.CloseSession
+	44, // 12: taskraft.fsm.Command.expire_session:type_name -> taskraft.fsm.ExpireSession
+	45, // 13: taskraft.fsm.Command.tick:type_name -> taskraft.fsm.Tick
+	46, // 14: taskraft.fsm.Command.set_queue:type_name -> taskraft.fsm.SetQueue
+	53, // 15: taskraft.fsm.Command.set_member:type_name -> taskraft.fsm.SetMember
+	55, // 16: taskraft.fsm.Command.finalize:type_name -> taskraft.fsm.Finalize
+	34, // 17: taskraft.fsm.Command.delete:type_name -> taskraft.fsm.Delete
+	36, // 18: taskraft.fsm.Command.sweep:type_name -> taskraft.fsm.Sweep
+	7,  // 19: taskraft.fsm.Command.open_batch:type_name -> taskraft.fsm.OpenBatch
+	8,  // 20: taskraft.fsm.Command.stage_batch:type_name -> taskraft.fsm.StageBatch
+	9,  // 21: taskraft.fsm.Command.commit_batch:type_name -> taskraft.fsm.CommitBatch
+	10, // 22: taskraft.fsm.Command.cancel_batch:type_name -> taskraft.fsm.CancelBatch
+	11, // 23: taskraft.fsm.Command.retry_dead:type_name -> taskraft.fsm.RetryDead
+	62, // 24: taskraft.fsm.Command.set_schedule:type_name -> taskraft.fsm.SetSchedule
+	63, // 25: taskraft.fsm.Command.pause_schedule:type_name -> taskraft.fsm.PauseSchedule
+	64, // 26: taskraft.fsm.Command.delete_schedule:type_name -> taskraft.fsm.DeleteSchedule
+	65, // 27: taskraft.fsm.Command.trigger_schedule:type_name -> taskraft.fsm.TriggerSchedule
+	66, // 28: taskraft.fsm.Command.fire:type_name -> taskraft.fsm.Fire
+	50, // 29: taskraft.fsm.Command.drain_worker:type_name -> taskraft.fsm.DrainWorker
+	51, // 30: taskraft.fsm.Command.remove_worker:type_name -> taskraft.fsm.RemoveWorker
+	52, // 31: taskraft.fsm.Command.set_push:type_name -> taskraft.fsm.SetPush
+	54, // 32: taskraft.fsm.Command.remove_member:type_name -> taskraft.fsm.RemoveMember
+	47, // 33: taskraft.fsm.Command.delete_queue:type_name -> taskraft.fsm.DeleteQueue
+	58, // 34: taskraft.fsm.Command.set_lock:type_name -> taskraft.fsm.SetLock
+	59, // 35: taskraft.fsm.Command.set_token:type_name -> taskraft.fsm.SetToken
+	61, // 36: taskraft.fsm.Command.remove_token:type_name -> taskraft.fsm.RemoveToken
+	24, // 37: taskraft.fsm.Command.checkpoint:type_name -> taskraft.fsm.Checkpoint
+	26, // 38: taskraft.fsm.Command.signal:type_name -> taskraft.fsm.Signal
+	30, // 39: taskraft.fsm.Command.kill:type_name -> taskraft.fsm.Kill
+	56, // 40: taskraft.fsm.Command.set_retention:type_name -> taskraft.fsm.SetRetention
+	35, // 41: taskraft.fsm.Command.forget_requests:type_name -> taskraft.fsm.ForgetRequests
+	32, // 42: taskraft.fsm.Command.update:type_name -> taskraft.fsm.Update
+	57, // 43: taskraft.fsm.Command.set_archive:type_name -> taskraft.fsm.SetArchive
+	5,  // 44: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
+	6,  // 45: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
+	4,  // 46: taskraft.fsm.Submit.fan_out:type_name -> taskraft.fsm.FanOutPlace
+	12, // 47: taskraft.fsm.TaskSpec.require:type_name -> taskraft.fsm.Label
+	12, // 48: taskraft.fsm.TaskSpec.labels:type_name -> taskraft.fsm.Label
+	14, // 49: taskraft.fsm.TaskSpec.broadcast:type_name -> taskraft.fsm.BroadcastSpec
+	5,  // 50: taskraft.fsm.TaskSpec.on_success:type_name -> taskraft.fsm.TaskSpec
+	5,  // 51: taskraft.fsm.TaskSpec.on_dead:type_name -> taskraft.fsm.TaskSpec
+	13, // 52: taskraft.fsm.TaskSpec.needs:type_name -> taskraft.fsm.Amount
+	5,  // 53: taskraft.fsm.BatchSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
+	5,  // 54: taskraft.fsm.BatchSpec.on_success:type_name -> taskraft.fsm.TaskSpec
+	6,  // 55: taskraft.fsm.OpenBatch.batch:type_name -> taskraft.fsm.BatchSpec
+	5,  // 56: taskraft.fsm.StageBatch.tasks:type_name -> taskraft.fsm.TaskSpec
+	12, // 57: taskraft.fsm.BroadcastSpec.selector:type_name -> taskraft.fsm.Label
+	17, // 58: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
+	5,  // 59: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
+	19, // 60: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
+	23, // 61: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
+	20, // 62: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
+	22, // 63: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
+	23, // 64: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
+	23, // 65: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
+	21, // 66: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
+	13, // 67: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
+	5,  // 68: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
+	25, // 69: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
+	23, // 70: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
+	21, // 71: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
+	28, // 72: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
+	33, // 73: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
+	33, // 74: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
+	37, // 75: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
+	33, // 76: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
+	12, // 77: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
+	38, // 78: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
+	68, // 79: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
+	13, // 80: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
+	38, // 81: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
+	69, // 82: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
+	42, // 83: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
+	41, // 84: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
+	48, // 85: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
+	49, // 86: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
+	70, // 87: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
+	49, // 88: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
+	60, // 89: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
+	5,  // 90: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
+	67, // 91: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
+	92, // [92:92] is the sub-list for method output_type
+	92, // [92:92] is the sub-list for method input_type
+	92, // [92:92] is the sub-list for extension type_name
+	92, // [92:92] is the sub-list for extension extendee
+	0,  // [0:92] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -6531,18 +6625,18 @@ func file_log_proto_init() {
 		(*Command_SetArchive)(nil),
 	}
 	file_log_proto_msgTypes[3].OneofWrappers = []any{}
-	file_log_proto_msgTypes[4].OneofWrappers = []any{}
-	file_log_proto_msgTypes[10].OneofWrappers = []any{}
-	file_log_proto_msgTypes[32].OneofWrappers = []any{}
-	file_log_proto_msgTypes[45].OneofWrappers = []any{}
-	file_log_proto_msgTypes[47].OneofWrappers = []any{}
+	file_log_proto_msgTypes[5].OneofWrappers = []any{}
+	file_log_proto_msgTypes[11].OneofWrappers = []any{}
+	file_log_proto_msgTypes[33].OneofWrappers = []any{}
+	file_log_proto_msgTypes[46].OneofWrappers = []any{}
+	file_log_proto_msgTypes[48].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   70,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -58,10 +58,16 @@ type Meta struct {
 	Archive          *ArchiveRecord        `protobuf:"bytes,140,opt,name=archive,proto3" json:"archive,omitempty"`                                    // level 4; none: there never was an archive
 	LostParents      []uint64              `protobuf:"varint,150,rep,packed,name=lost_parents,json=lostParents,proto3" json:"lost_parents,omitempty"` // level 4: removed tasks that did not succeed, and that others depend on
 	// Level 5.
-	Visits        []uint64     `protobuf:"varint,160,rep,packed,name=visits,proto3" json:"visits,omitempty"` // pairs of a child task and the caller that resumes it, or 0; by child
-	Relistings    []*Relisting `protobuf:"bytes,161,rep,name=relistings,proto3" json:"relistings,omitempty"`
-	Shortage      uint32       `protobuf:"varint,162,opt,name=shortage,proto3" json:"shortage,omitempty"`              // Tick.shortage
-	AdmitAt       int64        `protobuf:"varint,163,opt,name=admit_at,json=admitAt,proto3" json:"admit_at,omitempty"` // no deferred task is admitted earlier
+	Visits        []uint64        `protobuf:"varint,160,rep,packed,name=visits,proto3" json:"visits,omitempty"` // pairs of a child task and the caller that resumes it, or 0; by child
+	Relistings    []*Relisting    `protobuf:"bytes,161,rep,name=relistings,proto3" json:"relistings,omitempty"`
+	Shortage      uint32          `protobuf:"varint,162,opt,name=shortage,proto3" json:"shortage,omitempty"`                                 // Tick.shortage
+	AdmitAt       int64           `protobuf:"varint,163,opt,name=admit_at,json=admitAt,proto3" json:"admit_at,omitempty"`                    // no deferred task is admitted earlier
+	Headroom      int64           `protobuf:"varint,164,opt,name=headroom,proto3" json:"headroom,omitempty"`                                 // Tick.headroom
+	Ceilings      []*QueueCeiling `protobuf:"bytes,165,rep,name=ceilings,proto3" json:"ceilings,omitempty"`                                  // by queue
+	Holds         []*QueueHold    `protobuf:"bytes,166,rep,name=holds,proto3" json:"holds,omitempty"`                                        // by queue
+	RoomReview    *RoomPlace      `protobuf:"bytes,167,opt,name=room_review,json=roomReview,proto3" json:"room_review,omitempty"`            // the next place to review; none: there is no review
+	OldCallers    uint64          `protobuf:"varint,168,opt,name=old_callers,json=oldCallers,proto3" json:"old_callers,omitempty"`           // tasks up to this id may have children that lack their fan-out's limit
+	DeletedKeys   []uint64        `protobuf:"varint,169,rep,packed,name=deleted_keys,json=deletedKeys,proto3" json:"deleted_keys,omitempty"` // pairs of a key slot and its newest deleted task; by slot
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -320,6 +326,215 @@ func (x *Meta) GetAdmitAt() int64 {
 	return 0
 }
 
+func (x *Meta) GetHeadroom() int64 {
+	if x != nil {
+		return x.Headroom
+	}
+	return 0
+}
+
+func (x *Meta) GetCeilings() []*QueueCeiling {
+	if x != nil {
+		return x.Ceilings
+	}
+	return nil
+}
+
+func (x *Meta) GetHolds() []*QueueHold {
+	if x != nil {
+		return x.Holds
+	}
+	return nil
+}
+
+func (x *Meta) GetRoomReview() *RoomPlace {
+	if x != nil {
+		return x.RoomReview
+	}
+	return nil
+}
+
+func (x *Meta) GetOldCallers() uint64 {
+	if x != nil {
+		return x.OldCallers
+	}
+	return 0
+}
+
+func (x *Meta) GetDeletedKeys() []uint64 {
+	if x != nil {
+		return x.DeletedKeys
+	}
+	return nil
+}
+
+// QueueCeiling is the size up to which follow-ups may grow a queue during a shortage.
+type QueueCeiling struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Size          int64                  `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueCeiling) Reset() {
+	*x = QueueCeiling{}
+	mi := &file_snapshot_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueCeiling) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueCeiling) ProtoMessage() {}
+
+func (x *QueueCeiling) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueCeiling.ProtoReflect.Descriptor instead.
+func (*QueueCeiling) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *QueueCeiling) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *QueueCeiling) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+// QueueHold keeps a queue from starting tasks while the queue that they feed is above its ceiling.
+type QueueHold struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Feeds         string                 `protobuf:"bytes,2,opt,name=feeds,proto3" json:"feeds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueHold) Reset() {
+	*x = QueueHold{}
+	mi := &file_snapshot_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueHold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueHold) ProtoMessage() {}
+
+func (x *QueueHold) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueHold.ProtoReflect.Descriptor instead.
+func (*QueueHold) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *QueueHold) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *QueueHold) GetFeeds() string {
+	if x != nil {
+		return x.Feeds
+	}
+	return ""
+}
+
+// RoomPlace is a place among the tasks that wait for room.
+type RoomPlace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Depth         uint32                 `protobuf:"varint,2,opt,name=depth,proto3" json:"depth,omitempty"`
+	Task          uint64                 `protobuf:"varint,3,opt,name=task,proto3" json:"task,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RoomPlace) Reset() {
+	*x = RoomPlace{}
+	mi := &file_snapshot_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RoomPlace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RoomPlace) ProtoMessage() {}
+
+func (x *RoomPlace) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RoomPlace.ProtoReflect.Descriptor instead.
+func (*RoomPlace) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RoomPlace) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *RoomPlace) GetDepth() uint32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
+}
+
+func (x *RoomPlace) GetTask() uint64 {
+	if x != nil {
+		return x.Task
+	}
+	return 0
+}
+
 // Relisting moves the records of a batch or a queue to their new places in retention's lists.
 type Relisting struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -336,7 +551,7 @@ type Relisting struct {
 
 func (x *Relisting) Reset() {
 	*x = Relisting{}
-	mi := &file_snapshot_proto_msgTypes[1]
+	mi := &file_snapshot_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -348,7 +563,7 @@ func (x *Relisting) String() string {
 func (*Relisting) ProtoMessage() {}
 
 func (x *Relisting) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[1]
+	mi := &file_snapshot_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -361,7 +576,7 @@ func (x *Relisting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Relisting.ProtoReflect.Descriptor instead.
 func (*Relisting) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{1}
+	return file_snapshot_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Relisting) GetBatch() uint64 {
@@ -428,7 +643,7 @@ type DeferralRecord struct {
 
 func (x *DeferralRecord) Reset() {
 	*x = DeferralRecord{}
-	mi := &file_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -440,7 +655,7 @@ func (x *DeferralRecord) String() string {
 func (*DeferralRecord) ProtoMessage() {}
 
 func (x *DeferralRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -453,7 +668,7 @@ func (x *DeferralRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeferralRecord.ProtoReflect.Descriptor instead.
 func (*DeferralRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{2}
+	return file_snapshot_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeferralRecord) GetWhat() *Deferral {
@@ -511,7 +726,7 @@ type RestoreRecord struct {
 
 func (x *RestoreRecord) Reset() {
 	*x = RestoreRecord{}
-	mi := &file_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +738,7 @@ func (x *RestoreRecord) String() string {
 func (*RestoreRecord) ProtoMessage() {}
 
 func (x *RestoreRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +751,7 @@ func (x *RestoreRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRecord.ProtoReflect.Descriptor instead.
 func (*RestoreRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{3}
+	return file_snapshot_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RestoreRecord) GetAt() int64 {
@@ -579,7 +794,7 @@ type ArchiveRecord struct {
 
 func (x *ArchiveRecord) Reset() {
 	*x = ArchiveRecord{}
-	mi := &file_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -591,7 +806,7 @@ func (x *ArchiveRecord) String() string {
 func (*ArchiveRecord) ProtoMessage() {}
 
 func (x *ArchiveRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -604,7 +819,7 @@ func (x *ArchiveRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveRecord.ProtoReflect.Descriptor instead.
 func (*ArchiveRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{4}
+	return file_snapshot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ArchiveRecord) GetRetain() int64 {
@@ -647,7 +862,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -659,7 +874,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -672,7 +887,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{5}
+	return file_snapshot_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Erasure) GetTask() uint64 {
@@ -708,7 +923,7 @@ type TokenRecord struct {
 
 func (x *TokenRecord) Reset() {
 	*x = TokenRecord{}
-	mi := &file_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -720,7 +935,7 @@ func (x *TokenRecord) String() string {
 func (*TokenRecord) ProtoMessage() {}
 
 func (x *TokenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -733,7 +948,7 @@ func (x *TokenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRecord.ProtoReflect.Descriptor instead.
 func (*TokenRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{6}
+	return file_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TokenRecord) GetNumber() uint64 {
@@ -779,7 +994,7 @@ type RemovedTokenRecord struct {
 
 func (x *RemovedTokenRecord) Reset() {
 	*x = RemovedTokenRecord{}
-	mi := &file_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -791,7 +1006,7 @@ func (x *RemovedTokenRecord) String() string {
 func (*RemovedTokenRecord) ProtoMessage() {}
 
 func (x *RemovedTokenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -804,7 +1019,7 @@ func (x *RemovedTokenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedTokenRecord.ProtoReflect.Descriptor instead.
 func (*RemovedTokenRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{7}
+	return file_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RemovedTokenRecord) GetName() string {
@@ -873,7 +1088,7 @@ type DeadRetry struct {
 
 func (x *DeadRetry) Reset() {
 	*x = DeadRetry{}
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -885,7 +1100,7 @@ func (x *DeadRetry) String() string {
 func (*DeadRetry) ProtoMessage() {}
 
 func (x *DeadRetry) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -898,7 +1113,7 @@ func (x *DeadRetry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadRetry.ProtoReflect.Descriptor instead.
 func (*DeadRetry) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeadRetry) GetWhat() *RetryDead {
@@ -967,7 +1182,7 @@ type EndedFence struct {
 
 func (x *EndedFence) Reset() {
 	*x = EndedFence{}
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -979,7 +1194,7 @@ func (x *EndedFence) String() string {
 func (*EndedFence) ProtoMessage() {}
 
 func (x *EndedFence) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -992,7 +1207,7 @@ func (x *EndedFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedFence.ProtoReflect.Descriptor instead.
 func (*EndedFence) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EndedFence) GetFence() uint64 {
@@ -1072,7 +1287,7 @@ type SupersededResult struct {
 
 func (x *SupersededResult) Reset() {
 	*x = SupersededResult{}
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1299,7 @@ func (x *SupersededResult) String() string {
 func (*SupersededResult) ProtoMessage() {}
 
 func (x *SupersededResult) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1312,7 @@ func (x *SupersededResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupersededResult.ProtoReflect.Descriptor instead.
 func (*SupersededResult) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SupersededResult) GetFence() uint64 {
@@ -1240,7 +1455,7 @@ type TaskRecord struct {
 
 func (x *TaskRecord) Reset() {
 	*x = TaskRecord{}
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1467,7 @@ func (x *TaskRecord) String() string {
 func (*TaskRecord) ProtoMessage() {}
 
 func (x *TaskRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1480,7 @@ func (x *TaskRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecord.ProtoReflect.Descriptor instead.
 func (*TaskRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TaskRecord) GetId() uint64 {
@@ -1886,7 +2101,7 @@ type StepRecord struct {
 
 func (x *StepRecord) Reset() {
 	*x = StepRecord{}
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +2113,7 @@ func (x *StepRecord) String() string {
 func (*StepRecord) ProtoMessage() {}
 
 func (x *StepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +2126,7 @@ func (x *StepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepRecord.ProtoReflect.Descriptor instead.
 func (*StepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StepRecord) GetKind() uint32 {
@@ -2031,7 +2246,7 @@ type WaitRecord struct {
 
 func (x *WaitRecord) Reset() {
 	*x = WaitRecord{}
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2043,7 +2258,7 @@ func (x *WaitRecord) String() string {
 func (*WaitRecord) ProtoMessage() {}
 
 func (x *WaitRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2056,7 +2271,7 @@ func (x *WaitRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRecord.ProtoReflect.Descriptor instead.
 func (*WaitRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_snapshot_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WaitRecord) GetKind() uint32 {
@@ -2162,7 +2377,7 @@ type BatchRecord struct {
 
 func (x *BatchRecord) Reset() {
 	*x = BatchRecord{}
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2174,7 +2389,7 @@ func (x *BatchRecord) String() string {
 func (*BatchRecord) ProtoMessage() {}
 
 func (x *BatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2187,7 +2402,7 @@ func (x *BatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRecord.ProtoReflect.Descriptor instead.
 func (*BatchRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_snapshot_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BatchRecord) GetId() uint64 {
@@ -2371,7 +2586,7 @@ type ChunkRecord struct {
 
 func (x *ChunkRecord) Reset() {
 	*x = ChunkRecord{}
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2383,7 +2598,7 @@ func (x *ChunkRecord) String() string {
 func (*ChunkRecord) ProtoMessage() {}
 
 func (x *ChunkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2396,7 +2611,7 @@ func (x *ChunkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkRecord.ProtoReflect.Descriptor instead.
 func (*ChunkRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{15}
+	return file_snapshot_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ChunkRecord) GetBatch() uint64 {
@@ -2444,7 +2659,7 @@ type ReleaseRecord struct {
 
 func (x *ReleaseRecord) Reset() {
 	*x = ReleaseRecord{}
-	mi := &file_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2456,7 +2671,7 @@ func (x *ReleaseRecord) String() string {
 func (*ReleaseRecord) ProtoMessage() {}
 
 func (x *ReleaseRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2469,7 +2684,7 @@ func (x *ReleaseRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRecord.ProtoReflect.Descriptor instead.
 func (*ReleaseRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{16}
+	return file_snapshot_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReleaseRecord) GetParent() uint64 {
@@ -2530,7 +2745,7 @@ type BroadcastRecord struct {
 
 func (x *BroadcastRecord) Reset() {
 	*x = BroadcastRecord{}
-	mi := &file_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2542,7 +2757,7 @@ func (x *BroadcastRecord) String() string {
 func (*BroadcastRecord) ProtoMessage() {}
 
 func (x *BroadcastRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2555,7 +2770,7 @@ func (x *BroadcastRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRecord.ProtoReflect.Descriptor instead.
 func (*BroadcastRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{17}
+	return file_snapshot_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BroadcastRecord) GetSpec() *BroadcastSpec {
@@ -2625,7 +2840,7 @@ type TargetRecord struct {
 
 func (x *TargetRecord) Reset() {
 	*x = TargetRecord{}
-	mi := &file_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2637,7 +2852,7 @@ func (x *TargetRecord) String() string {
 func (*TargetRecord) ProtoMessage() {}
 
 func (x *TargetRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2650,7 +2865,7 @@ func (x *TargetRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetRecord.ProtoReflect.Descriptor instead.
 func (*TargetRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{18}
+	return file_snapshot_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TargetRecord) GetBroadcast() uint64 {
@@ -2702,7 +2917,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2714,7 +2929,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2727,7 +2942,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{19}
+	return file_snapshot_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *QueueRecord) GetName() string {
@@ -2875,7 +3090,7 @@ type RoundsRecord struct {
 
 func (x *RoundsRecord) Reset() {
 	*x = RoundsRecord{}
-	mi := &file_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2887,7 +3102,7 @@ func (x *RoundsRecord) String() string {
 func (*RoundsRecord) ProtoMessage() {}
 
 func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2900,7 +3115,7 @@ func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundsRecord.ProtoReflect.Descriptor instead.
 func (*RoundsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{20}
+	return file_snapshot_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RoundsRecord) GetPriority() int32 {
@@ -2934,7 +3149,7 @@ type KeyTimeRecord struct {
 
 func (x *KeyTimeRecord) Reset() {
 	*x = KeyTimeRecord{}
-	mi := &file_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2946,7 +3161,7 @@ func (x *KeyTimeRecord) String() string {
 func (*KeyTimeRecord) ProtoMessage() {}
 
 func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2959,7 +3174,7 @@ func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyTimeRecord.ProtoReflect.Descriptor instead.
 func (*KeyTimeRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{21}
+	return file_snapshot_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *KeyTimeRecord) GetKey() string {
@@ -3020,7 +3235,7 @@ type SessionRecord struct {
 
 func (x *SessionRecord) Reset() {
 	*x = SessionRecord{}
-	mi := &file_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3032,7 +3247,7 @@ func (x *SessionRecord) String() string {
 func (*SessionRecord) ProtoMessage() {}
 
 func (x *SessionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3045,7 +3260,7 @@ func (x *SessionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRecord.ProtoReflect.Descriptor instead.
 func (*SessionRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{22}
+	return file_snapshot_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SessionRecord) GetId() uint64 {
@@ -3298,7 +3513,7 @@ type StuckNeedsRecord struct {
 
 func (x *StuckNeedsRecord) Reset() {
 	*x = StuckNeedsRecord{}
-	mi := &file_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3310,7 +3525,7 @@ func (x *StuckNeedsRecord) String() string {
 func (*StuckNeedsRecord) ProtoMessage() {}
 
 func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3323,7 +3538,7 @@ func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckNeedsRecord.ProtoReflect.Descriptor instead.
 func (*StuckNeedsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{23}
+	return file_snapshot_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StuckNeedsRecord) GetFence() uint64 {
@@ -3361,7 +3576,7 @@ type WorkerRecord struct {
 
 func (x *WorkerRecord) Reset() {
 	*x = WorkerRecord{}
-	mi := &file_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3373,7 +3588,7 @@ func (x *WorkerRecord) String() string {
 func (*WorkerRecord) ProtoMessage() {}
 
 func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3386,7 +3601,7 @@ func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerRecord.ProtoReflect.Descriptor instead.
 func (*WorkerRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{24}
+	return file_snapshot_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WorkerRecord) GetWorker() string {
@@ -3444,7 +3659,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3456,7 +3671,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3469,7 +3684,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{25}
+	return file_snapshot_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -3518,7 +3733,7 @@ type CallRecord struct {
 
 func (x *CallRecord) Reset() {
 	*x = CallRecord{}
-	mi := &file_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3530,7 +3745,7 @@ func (x *CallRecord) String() string {
 func (*CallRecord) ProtoMessage() {}
 
 func (x *CallRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3543,7 +3758,7 @@ func (x *CallRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRecord.ProtoReflect.Descriptor instead.
 func (*CallRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{26}
+	return file_snapshot_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CallRecord) GetSeq() uint64 {
@@ -3579,7 +3794,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3591,7 +3806,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3604,7 +3819,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{27}
+	return file_snapshot_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ClientRecord) GetClient() []byte {
@@ -3648,7 +3863,7 @@ type PushRecord struct {
 
 func (x *PushRecord) Reset() {
 	*x = PushRecord{}
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3660,7 +3875,7 @@ func (x *PushRecord) String() string {
 func (*PushRecord) ProtoMessage() {}
 
 func (x *PushRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3673,7 +3888,7 @@ func (x *PushRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushRecord.ProtoReflect.Descriptor instead.
 func (*PushRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{28}
+	return file_snapshot_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PushRecord) GetAddr() string {
@@ -3720,7 +3935,7 @@ type MemberRecord struct {
 
 func (x *MemberRecord) Reset() {
 	*x = MemberRecord{}
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3732,7 +3947,7 @@ func (x *MemberRecord) String() string {
 func (*MemberRecord) ProtoMessage() {}
 
 func (x *MemberRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3745,7 +3960,7 @@ func (x *MemberRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRecord.ProtoReflect.Descriptor instead.
 func (*MemberRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{29}
+	return file_snapshot_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *MemberRecord) GetMember() *SetMember {
@@ -3791,7 +4006,7 @@ type ScheduleRecord struct {
 
 func (x *ScheduleRecord) Reset() {
 	*x = ScheduleRecord{}
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3803,7 +4018,7 @@ func (x *ScheduleRecord) String() string {
 func (*ScheduleRecord) ProtoMessage() {}
 
 func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +4031,7 @@ func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRecord.ProtoReflect.Descriptor instead.
 func (*ScheduleRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{30}
+	return file_snapshot_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ScheduleRecord) GetName() string {
@@ -4024,7 +4239,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4036,7 +4251,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4049,7 +4264,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{31}
+	return file_snapshot_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RunRecord) GetFireTime() int64 {
@@ -4128,7 +4343,7 @@ type SweepRecord struct {
 
 func (x *SweepRecord) Reset() {
 	*x = SweepRecord{}
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4140,7 +4355,7 @@ func (x *SweepRecord) String() string {
 func (*SweepRecord) ProtoMessage() {}
 
 func (x *SweepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4153,7 +4368,7 @@ func (x *SweepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SweepRecord.ProtoReflect.Descriptor instead.
 func (*SweepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{32}
+	return file_snapshot_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SweepRecord) GetId() uint64 {
@@ -4284,7 +4499,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4296,7 +4511,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4309,7 +4524,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{33}
+	return file_snapshot_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Record) GetKind() isRecord_Kind {
@@ -4626,7 +4841,7 @@ type BlockRecord struct {
 
 func (x *BlockRecord) Reset() {
 	*x = BlockRecord{}
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4638,7 +4853,7 @@ func (x *BlockRecord) String() string {
 func (*BlockRecord) ProtoMessage() {}
 
 func (x *BlockRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4651,7 +4866,7 @@ func (x *BlockRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRecord.ProtoReflect.Descriptor instead.
 func (*BlockRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{34}
+	return file_snapshot_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BlockRecord) GetRequests() bool {
@@ -4715,7 +4930,7 @@ type RowsRecord struct {
 
 func (x *RowsRecord) Reset() {
 	*x = RowsRecord{}
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4727,7 +4942,7 @@ func (x *RowsRecord) String() string {
 func (*RowsRecord) ProtoMessage() {}
 
 func (x *RowsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4740,7 +4955,7 @@ func (x *RowsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowsRecord.ProtoReflect.Descriptor instead.
 func (*RowsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{35}
+	return file_snapshot_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RowsRecord) GetRequests() bool {
@@ -4771,7 +4986,7 @@ type SpilledRecord struct {
 
 func (x *SpilledRecord) Reset() {
 	*x = SpilledRecord{}
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4783,7 +4998,7 @@ func (x *SpilledRecord) String() string {
 func (*SpilledRecord) ProtoMessage() {}
 
 func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4796,7 +5011,7 @@ func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpilledRecord.ProtoReflect.Descriptor instead.
 func (*SpilledRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{36}
+	return file_snapshot_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SpilledRecord) GetLike() *TaskRecord {
@@ -4847,7 +5062,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4859,7 +5074,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4872,7 +5087,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{37}
+	return file_snapshot_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GroupRecord) GetPiece() []byte {
@@ -4919,7 +5134,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_snapshot_proto_msgTypes[38]
+	mi := &file_snapshot_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4931,7 +5146,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[38]
+	mi := &file_snapshot_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4944,7 +5159,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{38}
+	return file_snapshot_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Group) GetCommon() []*TaskRecord {
@@ -5008,7 +5223,7 @@ type GroupedRecord struct {
 
 func (x *GroupedRecord) Reset() {
 	*x = GroupedRecord{}
-	mi := &file_snapshot_proto_msgTypes[39]
+	mi := &file_snapshot_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5020,7 +5235,7 @@ func (x *GroupedRecord) String() string {
 func (*GroupedRecord) ProtoMessage() {}
 
 func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[39]
+	mi := &file_snapshot_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5033,7 +5248,7 @@ func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupedRecord.ProtoReflect.Descriptor instead.
 func (*GroupedRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{39}
+	return file_snapshot_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GroupedRecord) GetFirst() uint64 {
@@ -5061,7 +5276,7 @@ var File_snapshot_proto protoreflect.FileDescriptor
 
 const file_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\x9a\t\n" +
+	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\xa1\v\n" +
 	"\x04Meta\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x10\n" +
@@ -5102,7 +5317,25 @@ const file_snapshot_proto_rawDesc = "" +
 	"relistings\x18\xa1\x01 \x03(\v2\x17.taskraft.fsm.RelistingR\n" +
 	"relistings\x12\x1b\n" +
 	"\bshortage\x18\xa2\x01 \x01(\rR\bshortage\x12\x1a\n" +
-	"\badmit_at\x18\xa3\x01 \x01(\x03R\aadmitAt\"\x99\x01\n" +
+	"\badmit_at\x18\xa3\x01 \x01(\x03R\aadmitAt\x12\x1b\n" +
+	"\bheadroom\x18\xa4\x01 \x01(\x03R\bheadroom\x127\n" +
+	"\bceilings\x18\xa5\x01 \x03(\v2\x1a.taskraft.fsm.QueueCeilingR\bceilings\x12.\n" +
+	"\x05holds\x18\xa6\x01 \x03(\v2\x17.taskraft.fsm.QueueHoldR\x05holds\x129\n" +
+	"\vroom_review\x18\xa7\x01 \x01(\v2\x17.taskraft.fsm.RoomPlaceR\n" +
+	"roomReview\x12 \n" +
+	"\vold_callers\x18\xa8\x01 \x01(\x04R\n" +
+	"oldCallers\x12\"\n" +
+	"\fdeleted_keys\x18\xa9\x01 \x03(\x04R\vdeletedKeys\"8\n" +
+	"\fQueueCeiling\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x03R\x04size\"7\n" +
+	"\tQueueHold\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x14\n" +
+	"\x05feeds\x18\x02 \x01(\tR\x05feeds\"K\n" +
+	"\tRoomPlace\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x14\n" +
+	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x12\n" +
+	"\x04task\x18\x03 \x01(\x04R\x04task\"\x99\x01\n" +
 	"\tRelisting\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
@@ -5615,134 +5848,140 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_snapshot_proto_goTypes = []any{
 	(*Meta)(nil),               // 0: taskraft.fsm.Meta
-	(*Relisting)(nil),          // 1: taskraft.fsm.Relisting
-	(*DeferralRecord)(nil),     // 2: taskraft.fsm.DeferralRecord
-	(*RestoreRecord)(nil),      // 3: taskraft.fsm.RestoreRecord
-	(*ArchiveRecord)(nil),      // 4: taskraft.fsm.ArchiveRecord
-	(*Erasure)(nil),            // 5: taskraft.fsm.Erasure
-	(*TokenRecord)(nil),        // 6: taskraft.fsm.TokenRecord
-	(*RemovedTokenRecord)(nil), // 7: taskraft.fsm.RemovedTokenRecord
-	(*DeadRetry)(nil),          // 8: taskraft.fsm.DeadRetry
-	(*EndedFence)(nil),         // 9: taskraft.fsm.EndedFence
-	(*SupersededResult)(nil),   // 10: taskraft.fsm.SupersededResult
-	(*TaskRecord)(nil),         // 11: taskraft.fsm.TaskRecord
-	(*StepRecord)(nil),         // 12: taskraft.fsm.StepRecord
-	(*WaitRecord)(nil),         // 13: taskraft.fsm.WaitRecord
-	(*BatchRecord)(nil),        // 14: taskraft.fsm.BatchRecord
-	(*ChunkRecord)(nil),        // 15: taskraft.fsm.ChunkRecord
-	(*ReleaseRecord)(nil),      // 16: taskraft.fsm.ReleaseRecord
-	(*BroadcastRecord)(nil),    // 17: taskraft.fsm.BroadcastRecord
-	(*TargetRecord)(nil),       // 18: taskraft.fsm.TargetRecord
-	(*QueueRecord)(nil),        // 19: taskraft.fsm.QueueRecord
-	(*RoundsRecord)(nil),       // 20: taskraft.fsm.RoundsRecord
-	(*KeyTimeRecord)(nil),      // 21: taskraft.fsm.KeyTimeRecord
-	(*SessionRecord)(nil),      // 22: taskraft.fsm.SessionRecord
-	(*StuckNeedsRecord)(nil),   // 23: taskraft.fsm.StuckNeedsRecord
-	(*WorkerRecord)(nil),       // 24: taskraft.fsm.WorkerRecord
-	(*RequestRecord)(nil),      // 25: taskraft.fsm.RequestRecord
-	(*CallRecord)(nil),         // 26: taskraft.fsm.CallRecord
-	(*ClientRecord)(nil),       // 27: taskraft.fsm.ClientRecord
-	(*PushRecord)(nil),         // 28: taskraft.fsm.PushRecord
-	(*MemberRecord)(nil),       // 29: taskraft.fsm.MemberRecord
-	(*ScheduleRecord)(nil),     // 30: taskraft.fsm.ScheduleRecord
-	(*RunRecord)(nil),          // 31: taskraft.fsm.RunRecord
-	(*SweepRecord)(nil),        // 32: taskraft.fsm.SweepRecord
-	(*Record)(nil),             // 33: taskraft.fsm.Record
-	(*BlockRecord)(nil),        // 34: taskraft.fsm.BlockRecord
-	(*RowsRecord)(nil),         // 35: taskraft.fsm.RowsRecord
-	(*SpilledRecord)(nil),      // 36: taskraft.fsm.SpilledRecord
-	(*GroupRecord)(nil),        // 37: taskraft.fsm.GroupRecord
-	(*Group)(nil),              // 38: taskraft.fsm.Group
-	(*GroupedRecord)(nil),      // 39: taskraft.fsm.GroupedRecord
-	nil,                        // 40: taskraft.fsm.SessionRecord.LabelsEntry
-	(*Deferral)(nil),           // 41: taskraft.fsm.Deferral
-	(*SetToken)(nil),           // 42: taskraft.fsm.SetToken
-	(*RetryDead)(nil),          // 43: taskraft.fsm.RetryDead
-	(*Label)(nil),              // 44: taskraft.fsm.Label
-	(*Amount)(nil),             // 45: taskraft.fsm.Amount
-	(*TaskSpec)(nil),           // 46: taskraft.fsm.TaskSpec
-	(*BroadcastSpec)(nil),      // 47: taskraft.fsm.BroadcastSpec
-	(*QueueSettings)(nil),      // 48: taskraft.fsm.QueueSettings
-	(*QueueWeight)(nil),        // 49: taskraft.fsm.QueueWeight
-	(*SetMember)(nil),          // 50: taskraft.fsm.SetMember
-	(*TaskFilter)(nil),         // 51: taskraft.fsm.TaskFilter
-	(*Change)(nil),             // 52: taskraft.fsm.Change
+	(*QueueCeiling)(nil),       // 1: taskraft.fsm.QueueCeiling
+	(*QueueHold)(nil),          // 2: taskraft.fsm.QueueHold
+	(*RoomPlace)(nil),          // 3: taskraft.fsm.RoomPlace
+	(*Relisting)(nil),          // 4: taskraft.fsm.Relisting
+	(*DeferralRecord)(nil),     // 5: taskraft.fsm.DeferralRecord
+	(*RestoreRecord)(nil),      // 6: taskraft.fsm.RestoreRecord
+	(*ArchiveRecord)(nil),      // 7: taskraft.fsm.ArchiveRecord
+	(*Erasure)(nil),            // 8: taskraft.fsm.Erasure
+	(*TokenRecord)(nil),        // 9: taskraft.fsm.TokenRecord
+	(*RemovedTokenRecord)(nil), // 10: taskraft.fsm.RemovedTokenRecord
+	(*DeadRetry)(nil),          // 11: taskraft.fsm.DeadRetry
+	(*EndedFence)(nil),         // 12: taskraft.fsm.EndedFence
+	(*SupersededResult)(nil),   // 13: taskraft.fsm.SupersededResult
+	(*TaskRecord)(nil),         // 14: taskraft.fsm.TaskRecord
+	(*StepRecord)(nil),         // 15: taskraft.fsm.StepRecord
+	(*WaitRecord)(nil),         // 16: taskraft.fsm.WaitRecord
+	(*BatchRecord)(nil),        // 17: taskraft.fsm.BatchRecord
+	(*ChunkRecord)(nil),        // 18: taskraft.fsm.ChunkRecord
+	(*ReleaseRecord)(nil),      // 19: taskraft.fsm.ReleaseRecord
+	(*BroadcastRecord)(nil),    // 20: taskraft.fsm.BroadcastRecord
+	(*TargetRecord)(nil),       // 21: taskraft.fsm.TargetRecord
+	(*QueueRecord)(nil),        // 22: taskraft.fsm.QueueRecord
+	(*RoundsRecord)(nil),       // 23: taskraft.fsm.RoundsRecord
+	(*KeyTimeRecord)(nil),      // 24: taskraft.fsm.KeyTimeRecord
+	(*SessionRecord)(nil),      // 25: taskraft.fsm.SessionRecord
+	(*StuckNeedsRecord)(nil),   // 26: taskraft.fsm.StuckNeedsRecord
+	(*WorkerRecord)(nil),       // 27: taskraft.fsm.WorkerRecord
+	(*RequestRecord)(nil),      // 28: taskraft.fsm.RequestRecord
+	(*CallRecord)(nil),         // 29: taskraft.fsm.CallRecord
+	(*ClientRecord)(nil),       // 30: taskraft.fsm.ClientRecord
+	(*PushRecord)(nil),         // 31: taskraft.fsm.PushRecord
+	(*MemberRecord)(nil),       // 32: taskraft.fsm.MemberRecord
+	(*ScheduleRecord)(nil),     // 33: taskraft.fsm.ScheduleRecord
+	(*RunRecord)(nil),          // 34: taskraft.fsm.RunRecord
+	(*SweepRecord)(nil),        // 35: taskraft.fsm.SweepRecord
+	(*Record)(nil),             // 36: taskraft.fsm.Record
+	(*BlockRecord)(nil),        // 37: taskraft.fsm.BlockRecord
+	(*RowsRecord)(nil),         // 38: taskraft.fsm.RowsRecord
+	(*SpilledRecord)(nil),      // 39: taskraft.fsm.SpilledRecord
+	(*GroupRecord)(nil),        // 40: taskraft.fsm.GroupRecord
+	(*Group)(nil),              // 41: taskraft.fsm.Group
+	(*GroupedRecord)(nil),      // 42: taskraft.fsm.GroupedRecord
+	nil,                        // 43: taskraft.fsm.SessionRecord.LabelsEntry
+	(*Deferral)(nil),           // 44: taskraft.fsm.Deferral
+	(*SetToken)(nil),           // 45: taskraft.fsm.SetToken
+	(*RetryDead)(nil),          // 46: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 47: taskraft.fsm.Label
+	(*Amount)(nil),             // 48: taskraft.fsm.Amount
+	(*TaskSpec)(nil),           // 49: taskraft.fsm.TaskSpec
+	(*BroadcastSpec)(nil),      // 50: taskraft.fsm.BroadcastSpec
+	(*QueueSettings)(nil),      // 51: taskraft.fsm.QueueSettings
+	(*QueueWeight)(nil),        // 52: taskraft.fsm.QueueWeight
+	(*SetMember)(nil),          // 53: taskraft.fsm.SetMember
+	(*TaskFilter)(nil),         // 54: taskraft.fsm.TaskFilter
+	(*Change)(nil),             // 55: taskraft.fsm.Change
 }
 var file_snapshot_proto_depIdxs = []int32{
-	8,  // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
-	6,  // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
-	7,  // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
-	3,  // 3: taskraft.fsm.Meta.restores:type_name -> taskraft.fsm.RestoreRecord
-	4,  // 4: taskraft.fsm.Meta.archive:type_name -> taskraft.fsm.ArchiveRecord
-	1,  // 5: taskraft.fsm.Meta.relistings:type_name -> taskraft.fsm.Relisting
-	41, // 6: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
-	5,  // 7: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
-	42, // 8: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
-	43, // 9: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
-	9,  // 10: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
-	10, // 11: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
-	44, // 12: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
-	44, // 13: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
-	45, // 14: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
-	17, // 15: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
-	18, // 16: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
-	46, // 17: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	46, // 18: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
-	12, // 19: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
-	13, // 20: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
-	13, // 21: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
-	2,  // 22: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
-	13, // 23: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
-	46, // 24: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	46, // 25: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	46, // 26: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
-	47, // 27: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
-	48, // 28: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
-	20, // 29: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
-	21, // 30: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
-	21, // 31: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
-	49, // 32: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
-	40, // 33: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
-	45, // 34: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
-	23, // 35: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
-	45, // 36: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
-	26, // 37: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
-	50, // 38: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
-	46, // 39: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
-	31, // 40: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
-	31, // 41: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
-	51, // 42: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
-	52, // 43: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
-	0,  // 44: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
-	11, // 45: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
-	19, // 46: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
-	22, // 47: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
-	24, // 48: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
-	25, // 49: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
-	27, // 50: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
-	29, // 51: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
-	32, // 52: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
-	14, // 53: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
-	15, // 54: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
-	16, // 55: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
-	30, // 56: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
-	28, // 57: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
-	34, // 58: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
-	35, // 59: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
-	36, // 60: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
-	37, // 61: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
-	39, // 62: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
-	11, // 63: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
-	11, // 64: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
-	11, // 65: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
-	66, // [66:66] is the sub-list for method output_type
-	66, // [66:66] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	11, // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
+	9,  // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
+	10, // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
+	6,  // 3: taskraft.fsm.Meta.restores:type_name -> taskraft.fsm.RestoreRecord
+	7,  // 4: taskraft.fsm.Meta.archive:type_name -> taskraft.fsm.ArchiveRecord
+	4,  // 5: taskraft.fsm.Meta.relistings:type_name -> taskraft.fsm.Relisting
+	1,  // 6: taskraft.fsm.Meta.ceilings:type_name -> taskraft.fsm.QueueCeiling
+	2,  // 7: taskraft.fsm.Meta.holds:type_name -> taskraft.fsm.QueueHold
+	3,  // 8: taskraft.fsm.Meta.room_review:type_name -> taskraft.fsm.RoomPlace
+	44, // 9: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
+	8,  // 10: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
+	45, // 11: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
+	46, // 12: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
+	12, // 13: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
+	13, // 14: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
+	47, // 15: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
+	47, // 16: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
+	48, // 17: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
+	20, // 18: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
+	21, // 19: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
+	49, // 20: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	49, // 21: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
+	15, // 22: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
+	16, // 23: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
+	16, // 24: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
+	5,  // 25: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
+	16, // 26: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
+	49, // 27: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	49, // 28: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	49, // 29: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
+	50, // 30: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
+	51, // 31: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
+	23, // 32: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
+	24, // 33: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
+	24, // 34: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
+	52, // 35: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
+	43, // 36: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
+	48, // 37: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
+	26, // 38: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
+	48, // 39: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
+	29, // 40: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
+	53, // 41: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
+	49, // 42: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
+	34, // 43: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
+	34, // 44: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
+	54, // 45: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
+	55, // 46: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
+	0,  // 47: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
+	14, // 48: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
+	22, // 49: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
+	25, // 50: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
+	27, // 51: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
+	28, // 52: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
+	30, // 53: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
+	32, // 54: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
+	35, // 55: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
+	17, // 56: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
+	18, // 57: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
+	19, // 58: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
+	33, // 59: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
+	31, // 60: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
+	37, // 61: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
+	38, // 62: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
+	39, // 63: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
+	40, // 64: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
+	42, // 65: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
+	14, // 66: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
+	14, // 67: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
+	14, // 68: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
+	69, // [69:69] is the sub-list for method output_type
+	69, // [69:69] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -5751,7 +5990,7 @@ func file_snapshot_proto_init() {
 		return
 	}
 	file_log_proto_init()
-	file_snapshot_proto_msgTypes[33].OneofWrappers = []any{
+	file_snapshot_proto_msgTypes[36].OneofWrappers = []any{
 		(*Record_Meta)(nil),
 		(*Record_Task)(nil),
 		(*Record_Queue)(nil),
@@ -5778,7 +6017,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   41,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
