@@ -37,6 +37,7 @@ type Machine struct {
 	archive     Archive
 	shortage    HoldReason // what the leader is low on
 	admitAt     int64      // see admitDeferred
+	growth      growth
 	chain, sum  hash
 
 	// The primary tables: Snapshot copies them in O(1). Tasks, requests, members, schedules and

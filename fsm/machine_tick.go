@@ -12,7 +12,7 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 		kept = max(m.budget-int(min(c.GetMost(), MaxTransitions)), 0)
 	}
 	m.budget -= kept
-	m.shortage = HoldReason(c.GetShortage())
+	m.shortage, m.growth.headroom = HoldReason(c.GetShortage()), c.GetHeadroom()
 	m.expireTokens() // whatever is left of the budget
 	for left := -1; m.budget > 0 && m.budget != left; {
 		if due := m.NextDueSparing(spareBefore); due == 0 || due > m.now {
@@ -21,6 +21,7 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 		left = m.budget
 		m.tickOnce(spareBefore)
 	}
+	m.releaseHolds()
 	m.budget += kept
 	return Result{Outcome: Accepted}
 }
@@ -152,7 +153,8 @@ func (m *Machine) NextDue() int64 { return m.NextDueSparing(0) }
 
 // NextDueSparing is NextDue for Ticks that spare the timeouts up to that time.
 func (m *Machine) NextDueSparing(before int64) int64 {
-	if m.HasUnfinished() || m.keepsTooMany(ordinaryRecord) || m.keepsTooMany(deadLetter) || m.keepsTooMany(deadDependent) || m.keepsTooMany(retryInput) {
+	if m.HasUnfinished() || len(m.endedHolds()) > 0 ||
+		m.keepsTooMany(ordinaryRecord) || m.keepsTooMany(deadLetter) || m.keepsTooMany(deadDependent) || m.keepsTooMany(retryInput) {
 		return m.now
 	}
 	next := int64(0)

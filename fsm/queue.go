@@ -51,7 +51,7 @@ const (
 	HeldByKeyConcurrency
 	HeldByKeyRate
 
-	// These defer the child tasks of a workflow (task_deferral.go).
+	// These defer the child tasks of a workflow (task_deferral.go). Disk and memory can also hold a queue (queue_growth.go).
 	HeldByLength // their queue is full
 	HeldByDisk
 	HeldByMemory
@@ -156,7 +156,7 @@ func (q *queueState) applySettings() {
 
 // room returns how many tasks may start now by the queue's own limits.
 func (m *Machine) room(q *queueState) int {
-	if q.rec.paused {
+	if q.rec.paused || m.heldForGrowth(q) {
 		return 0
 	}
 	room := q.maxRunning
@@ -179,6 +179,8 @@ func (m *Machine) heldBy(q *queueState) HoldReason {
 	switch {
 	case q.rec.paused:
 		return HeldByPause
+	case m.heldForGrowth(q):
+		return m.shortage
 	case q.running() >= q.maxRunning:
 		return HeldByConcurrency
 	case q.rate.every != 0 && m.tokens(q) == 0:

@@ -33,6 +33,7 @@ func (m *Machine) followTask(q *queueState, t *Task, maker uint64, next []*fsmpb
 		return
 	}
 	m.follow(q, &origin{follows: t.ID, maker: maker}, next)
+	m.limitGrowth(t, next)
 	if m.atLevel(feature.Workflows) {
 		m.repinTask(t.ID, firmPin, noPin)
 	}

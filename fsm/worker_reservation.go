@@ -162,7 +162,8 @@ func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 // opensSoon reports whether a task of the queue may start now, or lacks only a token that comes within
 // ClearAfter. Other tasks could take every token the moment it comes.
 func (m *Machine) opensSoon(q *queueState) bool {
-	return !q.rec.paused && q.running() < q.maxRunning && (q.rate.every == 0 || q.rec.rateAt-q.rate.ahead <= addTime(m.now, ClearAfter))
+	return !q.rec.paused && !m.heldForGrowth(q) && q.running() < q.maxRunning &&
+		(q.rate.every == 0 || q.rec.rateAt-q.rate.ahead <= addTime(m.now, ClearAfter))
 }
 
 func (q *queueState) limitsStarts() bool {

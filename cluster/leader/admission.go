@@ -42,10 +42,14 @@ func (e *Engine) setShort(of *atomic.Bool, on bool) {
 	}
 }
 
-// tickAt returns the table time of the next Tick; 0: none. Every Tick tells the table of a shortage. Only its end
-// needs a Tick of its own, because deferred calls wait for it.
+// shortageHeadroom is how many bytes follow-ups may add to a queue during a shortage, before the queues that
+// produce them are held.
+const shortageHeadroom = 16 << 20
+
+// tickAt returns the table time of the next Tick; 0: none. A Tick is also how the table learns that a shortage has
+// begun or ended.
 func (l *leadership) tickAt() int64 {
-	if short, _ := l.e.shortage(); short == fsm.NotHeld && l.tableShortage != fsm.NotHeld {
+	if short, _ := l.e.shortage(); short != l.tableShortage && l.level >= feature.Admission {
 		return 1
 	}
 	return l.nextDue

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -141,4 +142,34 @@ func holdBack(t *testing.T, level uint32, why fsm.HoldReason, beside bool) {
 	if got := r.task(task.ID); got.State == fsm.Scheduled || got.Failures > 0 {
 		t.Error(invariant.Violation("S35", "with room, the caller is %v after %d failures", got.State, got.Failures))
 	}
+}
+
+func TestFollowUpsStopMultiplyingDuringAShortage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil)
+		defer r.close()
+		r.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", Level: fsm.Level}}})
+		r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}})
+		s, err := r.e.Attach(t.Context(), hello("w", "b", 1, "q"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		id := r.submit("q", 1)[0]
+		r.e.RefuseForDisk(true)
+		next := slices.Repeat([]*fsmpb.TaskSpec{{Queue: "q", Payload: make([]byte, 100<<10)}}, 10)
+		for time.Sleep(time.Second); r.task(id).State == fsm.Running; id++ {
+			if id > 20 {
+				t.Fatal(invariant.Violation("S35", "follow-ups still multiply"))
+			}
+			r.next(s)
+			if err := s.Report(t.Context(), []*fsmpb.Completion{{Task: id, Fence: r.task(id).Fence, FollowUp: next}}, nil, nil); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		r.e.RefuseForDisk(false)
+		if time.Sleep(time.Second); r.task(id).State != fsm.Running {
+			t.Error(invariant.Violation("S35", "with room, task %d is %v", id, r.task(id).State))
+		}
+	})
 }

@@ -202,11 +202,11 @@ func (l *leadership) addReports(d *draft) {
 func (l *leadership) addTick(d *draft) {
 	l.ticking, d.ticks = true, 1
 	cmd := &fsmpb.Command{Principal: l.principal, Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{SpareBefore: l.spareBefore, Most: l.tickLimit(d)}}}
-	if short, _ := l.e.shortage(); l.level >= feature.Admission {
-		cmd.GetTick().Shortage = uint32(short)
+	if short, _ := l.e.shortage(); short != fsm.NotHeld && l.level >= feature.Admission {
+		cmd.GetTick().Shortage, cmd.GetTick().Headroom = uint32(short), shortageHeadroom
 	}
 	l.byClass[classTick] = append(l.byClass[classTick], entryCommand{cmd: cmd, tick: true})
-	d.add(len(l.principal)+28, 1)
+	d.add(len(l.principal)+36, 1)
 	l.e.count.ticks.Add(1)
 }
 

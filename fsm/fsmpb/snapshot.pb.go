@@ -421,11 +421,11 @@ func (x *QueueCeiling) GetSize() int64 {
 	return 0
 }
 
-// QueueHold keeps a queue from starting tasks while the queue that they feed is above its ceiling.
+// QueueHold keeps a queue from starting tasks while a queue that they feed is above its ceiling.
 type QueueHold struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	Feeds         string                 `protobuf:"bytes,2,opt,name=feeds,proto3" json:"feeds,omitempty"`
+	Feeds         []string               `protobuf:"bytes,2,rep,name=feeds,proto3" json:"feeds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,11 +467,11 @@ func (x *QueueHold) GetQueue() string {
 	return ""
 }
 
-func (x *QueueHold) GetFeeds() string {
+func (x *QueueHold) GetFeeds() []string {
 	if x != nil {
 		return x.Feeds
 	}
-	return ""
+	return nil
 }
 
 // RoomPlace is a place among the tasks that wait for room.
@@ -5331,7 +5331,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x04size\x18\x02 \x01(\x03R\x04size\"7\n" +
 	"\tQueueHold\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x14\n" +
-	"\x05feeds\x18\x02 \x01(\tR\x05feeds\"K\n" +
+	"\x05feeds\x18\x02 \x03(\tR\x05feeds\"K\n" +
 	"\tRoomPlace\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x12\n" +

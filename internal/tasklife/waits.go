@@ -102,7 +102,8 @@ func (n *narrator) present() {
 	}
 }
 
-// WhyDeferred says why the child tasks of a suspended workflow have no room; "" if they have.
+// WhyDeferred says why the child tasks of a suspended workflow, or the follow-ups of a ready task's queue, have no
+// room; "" if they have.
 func WhyDeferred(t *taskraftv1.Task) string {
 	switch t.GetHeldBy() {
 	case "queue_full":
@@ -126,6 +127,8 @@ func (n *narrator) whyReady(p *Part) {
 		p.Why = "the queue is paused"
 	case n.task.GetWaitsForWorker() != "":
 		p.Why, p.Text = "no connected worker can run it; it needs", n.task.GetWaitsForWorker()
+	case WhyDeferred(n.task) != "":
+		p.Why = "the queue's follow-ups add to the backlog, and " + WhyDeferred(n.task)
 	case q.GetHeldBy() == "concurrency":
 		p.Why = fmt.Sprintf("the queue is at its concurrency limit of %d", q.GetSettings().GetMaxRunning())
 	case q.GetHeldBy() == "rate":

@@ -102,6 +102,7 @@ func (m *Table) complete(c *fsmpb.Complete) Result {
 			t.handsOn = len(i.GetFollowUp()) > 0
 			m.finish(t, Succeeded, "")
 			m.follow(i.GetFollowUp(), t.ID, 0, m.caller.number())
+			m.noteGrowth(t, i.GetFollowUp())
 			t.handsOn = false
 		}
 		r.Outcomes = append(r.Outcomes, outcome)

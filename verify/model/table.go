@@ -60,6 +60,10 @@ type Table struct {
 	short     bool              // the leader is low on disk or memory
 	nextOffer int64             // of room
 
+	headroom  int // see growth.go
+	mayGrowTo map[string]int
+	overfed   map[string][]string // held queue → the queues that it has fed too much
+
 	past past // see promises.go
 
 	level     uint32
@@ -100,6 +104,8 @@ func New() *Table {
 		endedLines: make(map[string]int64),
 		notifying:  make(map[uint64]string),
 		reviews:    make(map[uint64]uint64),
+		mayGrowTo:  make(map[string]int),
+		overfed:    make(map[string][]string),
 		retried:    make(map[uint64]uint64),
 	}
 }

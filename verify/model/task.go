@@ -194,6 +194,7 @@ func (m *Table) finish(t *Task, state, reason string) {
 	m.trim(m.queues[t.Queue], trimmedPerEnd)
 	m.trimOverAll(trimmedPerEnd)
 	m.follow(next, t.ID, 0, t.Maker)
+	m.noteGrowth(t, next)
 	t.handsOn = before
 	m.endBatch(m.batches[t.Batch])
 }

@@ -181,7 +181,7 @@ func (m *Table) deleteTasks(c *fsmpb.Delete) Result {
 // tick does what is due, in the order of the times. Attempts that timed out while no master led
 // are spared: their workers could not report.
 func (m *Table) tick(c *fsmpb.Tick) Result {
-	m.short = c.GetShortage() != 0
+	m.short, m.headroom = c.GetShortage() != 0, int(c.GetHeadroom())
 	m.expireTokens()
 	for again := true; again && !m.cut; {
 		records := len(m.tasks) + len(m.batches)
@@ -191,6 +191,7 @@ func (m *Table) tick(c *fsmpb.Tick) Result {
 		again = freed || released || len(m.notifying) > 0 || m.nextDue(c.GetSpareBefore()) != nil ||
 			len(m.reviews)+len(m.withRoom()) > 0 || m.misplaced() != nil
 	}
+	m.reopenQueues()
 	if c.GetMost() > 0 { // the tick has stopped at its own limit, so the rest of the entry may go on
 		m.cut = false
 	}

@@ -131,13 +131,14 @@ func (env *simEnv) flush(answered bool) {
 	now := env.tableTime()
 	spare := env.spare(now)
 	lazy := env.cfg.large > 0 && env.chance(0.4) // so that more happens between two ticks
-	if due := env.table.NextDueSparing(spare); due != 0 && due <= now && !lazy || env.chance(0.01) {
+	short := env.has(feature.Admission) && !env.faultsOver && env.now/(5*second)%4 == 0
+	if due := env.table.NextDueSparing(spare); due != 0 && due <= now && !lazy || short != (env.table.Shortage() != fsm.NotHeld) || env.chance(0.01) {
 		tick := &fsmpb.Tick{SpareBefore: spare}
 		if env.has(feature.TickLimits) && env.index%3 == 0 {
 			tick.Most = fsm.MaxTransitions / 2
 		}
-		if env.has(feature.Admission) && !env.faultsOver && env.now/(5*second)%4 == 0 {
-			tick.Shortage = uint32(fsm.HeldByDisk)
+		if short {
+			tick.Shortage, tick.Headroom = uint32(fsm.HeldByDisk), 600
 		}
 		batch = append(batch, proposal{&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: tick}}, nil})
 	}

@@ -342,8 +342,11 @@ func (o *worker) report(batch []*job, boot string) *fsmpb.Command {
 		c := &fsmpb.Complete{Worker: o.name, Boot: boot}
 		for _, j := range batch {
 			i := &fsmpb.Completion{Task: j.task, Fence: j.fence, Digest: j.digest, Result: fmt.Append(nil, j.digest)}
-			if o.env.cfg.batches && j.digest%16 == 0 {
+			if short := o.env.table.Shortage() != fsm.NotHeld; o.env.cfg.batches && (j.digest%16 == 0 || short && j.digest%2 == 0) {
 				i.FollowUp = []*fsmpb.TaskSpec{{Queue: o.queues[0], Kind: "k"}}
+				if short {
+					i.FollowUp = append(i.FollowUp, &fsmpb.TaskSpec{Queue: o.queues[len(o.queues)-1], Kind: "k"})
+				}
 			}
 			c.Items = append(c.Items, i)
 		}

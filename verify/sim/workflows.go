@@ -220,18 +220,19 @@ func (env *simEnv) countWorkflow(e fsm.Event) {
 	}
 	retried := e.Kind == fsm.TaskReady && t.Generation > 1 && t.Attempts == 0
 	for what, is := range map[string]bool{
-		"several waits at once":        e.Cause == fsm.CauseParked && len(s.Waits)+len(s.Calls) > 1,
-		"called task held":             e.Kind == fsm.TaskSubmitted && t.Extras.Called && t.Extras.Waiting,
-		"called task resumed":          retried && t.Extras.Called && t.HasSteps,
-		"calls deferred for room":      e.Cause == fsm.CauseParked && t.WaitsForRoom().GetQueue() != "",
-		"retried child held":           e.Kind == fsm.TaskScheduled && t.Extras.FanOut != nil && t.Extras.Waiting,
-		"older version signalled":      e.Kind == fsm.StepRecorded && e.Fence == 0 && t.Extras.ReplacedBy != 0,
-		"signal repeated":              e.Kind == fsm.StepRecorded && e.Fence == 0 && s.Done[len(s.Done)-1].Index > 0,
-		"step recorded while stopping": e.Kind == fsm.StepRecorded && e.Fence != 0 && t.State == fsm.Stopping,
-		"workflow restarted":           e.Cause == fsm.CauseParked && s.Round > 0 && t.Generation == 1,
-		"retried from a step":          retried && s.Round > 0,
-		"handled failure kept":         retried && slices.ContainsFunc(s.Done, func(d fsm.Step) bool { return d.Error != "" && d.Fence == 0 }),
-		"past its deadline":            e.Kind == fsm.TaskFinished && t.State == fsm.Dead && t.Reason == fsm.ReasonDeadline && t.Extras.TimeLimit != 0,
+		"several waits at once":         e.Cause == fsm.CauseParked && len(s.Waits)+len(s.Calls) > 1,
+		"called task held":              e.Kind == fsm.TaskSubmitted && t.Extras.Called && t.Extras.Waiting,
+		"called task resumed":           retried && t.Extras.Called && t.HasSteps,
+		"calls deferred for room":       e.Cause == fsm.CauseParked && t.WaitsForRoom().GetQueue() != "",
+		"queue held for its follow-ups": e.Kind == fsm.TaskSubmitted && env.table.HeldBy(t) == fsm.HeldByDisk,
+		"retried child held":            e.Kind == fsm.TaskScheduled && t.Extras.FanOut != nil && t.Extras.Waiting,
+		"older version signalled":       e.Kind == fsm.StepRecorded && e.Fence == 0 && t.Extras.ReplacedBy != 0,
+		"signal repeated":               e.Kind == fsm.StepRecorded && e.Fence == 0 && s.Done[len(s.Done)-1].Index > 0,
+		"step recorded while stopping":  e.Kind == fsm.StepRecorded && e.Fence != 0 && t.State == fsm.Stopping,
+		"workflow restarted":            e.Cause == fsm.CauseParked && s.Round > 0 && t.Generation == 1,
+		"retried from a step":           retried && s.Round > 0,
+		"handled failure kept":          retried && slices.ContainsFunc(s.Done, func(d fsm.Step) bool { return d.Error != "" && d.Fence == 0 }),
+		"past its deadline":             e.Kind == fsm.TaskFinished && t.State == fsm.Dead && t.Reason == fsm.ReasonDeadline && t.Extras.TimeLimit != 0,
 	} {
 		if is {
 			env.cover[what]++

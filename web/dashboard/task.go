@@ -47,7 +47,7 @@ func (v *taskView) Waiting() bool { return slices.Contains(waiting, v.GetState()
 
 // Suspended reports whether the task is a workflow that waits for a step, or for room for its children.
 func (v *taskView) Suspended() bool {
-	return v.GetParkedFor() != nil || tasklife.WhyDeferred(v.Task) != ""
+	return v.GetParkedFor() != nil || tasklife.WhyDeferred(v.Task) != "" && v.GetState() != taskraftv1.TaskState_READY
 }
 
 // Delayed reports whether only its start time or its backoff keeps the task from being ready.

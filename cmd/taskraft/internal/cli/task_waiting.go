@@ -30,6 +30,8 @@ func whyWaiting(t *taskraftv1.Task) (why string, routine bool) {
 		return "no connected worker can run it (" + t.GetWaitsForWorker() + ")" + lastRefusal(t), false
 	case t.GetHeldBy() == "paused":
 		return "the queue " + queue + " is paused", false
+	case state == taskraftv1.TaskState_READY && tasklife.WhyDeferred(t) != "":
+		return "the queue " + queue + " is held, because its follow-ups add to the backlog and " + tasklife.WhyDeferred(t), false
 	case tasklife.WhyDeferred(t) != "":
 		return "waits for room for its child tasks: " + tasklife.WhyDeferred(t), true
 	case t.GetWaitsBehind() != 0:

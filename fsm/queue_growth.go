@@ -1,0 +1,121 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/tidwall/btree"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// Follow-ups are part of a completion, so they can be neither rejected nor left out. To hold them once they are
+// stored would be too late, because the whole backlog would still multiply once. During a shortage the queue that
+// produces them is held instead (S35): it starts no task while a queue that it has grown is above its ceiling.
+//
+// A pipeline thus drains from its end, and a chain that multiplies within its own queues stops.
+
+// recordSize stands for what a task takes beside its payload.
+const recordSize = 512
+
+// growth is empty unless there is a shortage.
+type growth struct {
+	headroom int64
+	ceilings btree.Map[string, int64]    // queue → its size when follow-ups first grew it, and the headroom
+	holds    btree.Map[string, []string] // held queue → the queues that it waits for
+}
+
+func (m *Machine) queueSize(name string) int64 {
+	q := m.queueStates[name]
+	if q == nil {
+		return 0
+	}
+	return q.unfinished()*recordSize + q.liveBytes
+}
+
+func (m *Machine) aboveCeiling(queue string) bool {
+	ceiling, _ := m.growth.ceilings.Get(queue)
+	return m.queueSize(queue) > ceiling
+}
+
+// eachWithCallbacks calls do for specs, and for the callbacks that they bring along.
+func eachWithCallbacks(specs []*fsmpb.TaskSpec, do func(*fsmpb.TaskSpec)) {
+	for _, s := range specs {
+		do(s)
+		eachWithCallbacks(s.GetOnSuccess(), do)
+		eachWithCallbacks(s.GetOnDead(), do)
+	}
+}
+
+// limitGrowth holds the queue of a finished task if the follow-ups that it has just submitted pass growth on to a
+// queue above its ceiling. They do if they take more room than the task has freed, or if they leave a queue that
+// has grown: otherwise a chain could multiply in one queue and pile up in the next.
+func (m *Machine) limitGrowth(t *Task, next []*fsmpb.TaskSpec) {
+	if m.shortage == NotHeld {
+		return
+	}
+	g, gain := &m.growth, -recordSize-len(t.Payload)
+	eachWithCallbacks(next, func(s *fsmpb.TaskSpec) { gain += recordSize + len(s.GetPayload()) })
+	_, hasGrown := g.ceilings.Get(t.Queue)
+	eachWithCallbacks(next, func(s *fsmpb.TaskSpec) {
+		name := queueName(s.GetQueue())
+		awaited, _ := g.holds.Get(t.Queue)
+		switch _, known := g.ceilings.Get(name); {
+		case gain <= 0 && (!hasGrown || name == t.Queue):
+		case !known:
+			g.ceilings.Set(name, m.queueSize(name)+g.headroom)
+		case m.aboveCeiling(name) && !slices.Contains(awaited, name):
+			g.holds.Set(t.Queue, append(slices.Clip(awaited), name))
+		}
+	})
+}
+
+func (m *Machine) heldForGrowth(q *queueState) bool {
+	if m.shortage == NotHeld {
+		return false
+	}
+	_, held := m.growth.holds.Get(q.rec.name)
+	return held
+}
+
+// endedHolds returns the held queues that may start tasks again.
+func (m *Machine) endedHolds() (queues []string) {
+	for queue, grown := range m.growth.holds.Scan {
+		if m.shortage == NotHeld || !slices.ContainsFunc(grown, m.aboveCeiling) {
+			queues = append(queues, queue)
+		}
+	}
+	return queues
+}
+
+// releaseHolds is the end of every tick.
+func (m *Machine) releaseHolds() {
+	for _, name := range m.endedHolds() {
+		m.growth.holds.Delete(name)
+		if m.queueStates[name] != nil {
+			m.emit(Event{Kind: QueueOpened, Name: name})
+		}
+	}
+	if m.shortage == NotHeld {
+		m.growth.ceilings.Clear()
+	}
+}
+
+func (g *growth) record() (ceilings []*fsmpb.QueueCeiling, holds []*fsmpb.QueueHold) {
+	for queue, size := range g.ceilings.Scan {
+		ceilings = append(ceilings, &fsmpb.QueueCeiling{Queue: queue, Size: size})
+	}
+	for queue, grown := range g.holds.Scan {
+		holds = append(holds, &fsmpb.QueueHold{Queue: queue, Feeds: grown})
+	}
+	return ceilings, holds
+}
+
+func (g *growth) load(r *fsmpb.Meta) {
+	g.headroom = r.Headroom
+	for _, c := range r.Ceilings {
+		g.ceilings.Set(c.Queue, c.Size)
+	}
+	for _, h := range r.Holds {
+		g.holds.Set(h.Queue, h.Feeds)
+	}
+}
