@@ -36,10 +36,10 @@ func (c *client) due() int64 {
 // machine uses its original's call numbers for other requests: those are rejected, never answered
 // with the original's results (S3).
 func (m *Machine) applyOnce(c *fsmpb.Command) Result {
-	id, seq := m.clientOf(c.Call), c.Call.GetSeq()
+	id, seq := clientOf(c.Call, m.maker()), c.Call.GetSeq()
 	cl, known := m.clients.Get(id)
 	if !known {
-		if c.Call.GetRepeat() && c.Call.GetAckedBelow() > 1 && !m.recentlyRestored() {
+		if m.mayBeForgotten(c.Call) {
 			return Result{Outcome: CallForgotten} // it may have been applied: never guess
 		}
 		cl = &client{epoch: m.epoch, id: id, usedAt: m.now}
@@ -65,6 +65,21 @@ func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	r := m.execute(c)
 	cl.remember(call{seq, c.Call.GetDigest(), encodeOutcome(&r)})
 	return r
+}
+
+// mayBeForgotten reports whether a call of an unknown client may have been applied before the client was dropped.
+func (m *Machine) mayBeForgotten(c *fsmpb.Call) bool {
+	return c.GetRepeat() && c.GetAckedBelow() > 1 && !m.recentlyRestored()
+}
+
+// IsNewCall reports whether applying a numbered command now would execute it. It changes nothing.
+func (m *Machine) IsNewCall(c *fsmpb.Command) bool {
+	cl, known := m.clients.Get(clientOf(c.Call, c.Token))
+	if !known {
+		return !m.mayBeForgotten(c.Call)
+	}
+	seq := c.Call.GetSeq()
+	return seq >= cl.ackedBelow && !slices.ContainsFunc(cl.calls, func(done call) bool { return done.seq == seq })
 }
 
 // touchClient returns the record for changes (a copy if a snapshot shares it) and notes that it is

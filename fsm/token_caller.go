@@ -59,11 +59,11 @@ func (m *Machine) callerSees(id, maker uint64) bool {
 }
 
 // clientOf returns the key of a call's client, which counts within the caller's token.
-func (m *Machine) clientOf(call *fsmpb.Call) string {
-	if m.caller == nil {
+func clientOf(call *fsmpb.Call, token uint64) string {
+	if token == 0 {
 		return string(call.GetClient())
 	}
-	return string(binary.BigEndian.AppendUint64(slices.Clip(call.GetClient()), m.caller.Number))
+	return string(binary.BigEndian.AppendUint64(slices.Clip(call.GetClient()), token))
 }
 
 // BelongsToOther reports whether a worker belongs to the holder of another token than this one (0:

@@ -1,6 +1,8 @@
 package leader
 
 import (
+	"cmp"
+	"context"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -56,7 +58,7 @@ func (l *leadership) tickAt() int64 {
 }
 
 // admit returns the command to propose in place of cmd, which is cmd itself except for a snooze.
-func (l *leadership) admit(cmd *fsmpb.Command, d demand) (*fsmpb.Command, error) {
+func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d demand) (*fsmpb.Command, error) {
 	switch d.class {
 	case upkeep:
 		return cmd, nil
@@ -64,14 +66,30 @@ func (l *leadership) admit(cmd *fsmpb.Command, d demand) (*fsmpb.Command, error)
 		l.admitReports(cmd.Token, cmd.GetComplete().GetItems(), cmd.GetFail().GetItems())
 		return l.admitCheckpoint(cmd), nil
 	}
-	// Only the table knows whether a repeated call was applied before.
-	if _, err := l.e.shortage(); err != nil && !cmd.GetCall().GetRepeat() && !l.isAwaited(cmd.GetSignal()) {
-		return nil, err
+	if _, short := l.e.shortage(); short != nil && !l.isAwaited(cmd.GetSignal()) {
+		if repeats, err := l.repeatsCall(ctx, cmd); !repeats {
+			return nil, cmp.Or(err, short)
+		}
 	}
 	if limited := l.takeRate(cmd.Token, d.tasks, d.begun); limited != nil {
 		return nil, limited
 	}
 	return cmd, nil
+}
+
+// repeatsCall reports whether a command would only get the answer of an earlier try. That try may still be queued or
+// in flight, so an empty command goes through the log behind it first.
+func (l *leadership) repeatsCall(ctx context.Context, cmd *fsmpb.Command) (bool, error) {
+	if !cmd.GetCall().GetRepeat() {
+		return false, nil
+	}
+	barrier := &fsmpb.Command{Principal: l.principal, Kind: &fsmpb.Command_Cancel{Cancel: new(fsmpb.Cancel)}}
+	if _, _, err := l.commit(ctx, barrier, onApply{}); err != nil {
+		return false, err
+	}
+	l.e.table.Mu.RLock()
+	defer l.e.table.Mu.RUnlock()
+	return !l.e.table.M.IsNewCall(cmd), nil
 }
 
 // isAwaited reports whether a signal, which may be nil, lets a task continue and thus helps to free room.

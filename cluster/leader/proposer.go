@@ -164,7 +164,7 @@ func (e *Engine) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, P
 func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, t onApply) (fsm.Result, Position, error) {
 	TokenOf(ctx).sign(cmd)
 	d := demandOf(cmd)
-	admitted, err := l.admit(cmd, d)
+	admitted, err := l.admit(ctx, cmd, d)
 	if err != nil {
 		return fsm.Result{}, Position{}, err
 	}

@@ -446,8 +446,15 @@ func TestDiskLowRefusesSubmitsOnly(t *testing.T) {
 	if again, _, err := r.e.Propose(t.Context(), repeat); err != nil || !slices.Equal(again.IDs, was.IDs) {
 		t.Errorf("a repeat of what was applied: %v, %v, want %v", again.IDs, err, was.IDs)
 	}
+	lost := submitTo("q", 1)
+	lost.Call = &fsmpb.Call{Client: first.Call.Client, Seq: 2, Repeat: true}
+	if _, _, err := r.e.Propose(t.Context(), lost); !errors.Is(err, ErrDiskLow) {
+		t.Errorf("a repeat of what never arrived: got %v", err)
+	}
 	r.e.RefuseForDisk(false)
-	r.submit("q", 1)
+	if res, _, err := r.e.Propose(t.Context(), lost); err != nil || len(res.IDs) != 1 {
+		t.Errorf("the same with room: %v, %v", res, err)
+	}
 }
 
 func TestResultsComeInLogOrderWithTheirPositions(t *testing.T) {
