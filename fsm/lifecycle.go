@@ -548,6 +548,7 @@ func (m *Machine) retryTask(q *queueState, old *Task, how retrying) {
 		m.emit(Event{Kind: TaskReady, Task: &t})
 	}
 	m.renest(&t)
+	m.reviewRoomBelow(&t)
 	m.setTrimDue(q)
 }
 

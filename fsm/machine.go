@@ -38,6 +38,7 @@ type Machine struct {
 	shortage    HoldReason // what the leader is low on
 	admitAt     int64      // see admitDeferred
 	growth      growth
+	roomReview  *fsmpb.RoomPlace // see queue_room_review.go; replaced, not changed
 	chain, sum  hash
 
 	// The primary tables: Snapshot copies them in O(1). Tasks, requests, members, schedules and

@@ -47,6 +47,7 @@ func (m *Machine) tickOnce(spareBefore int64) {
 		t, _ := m.tasks.Get(it.id)
 		m.handleDueTask(m.queueStates[t.Queue], t)
 	}
+	m.continueRoomReview()
 	m.admitDeferred()
 	m.balanceFanOuts()
 	m.continueVisits()
@@ -94,7 +95,7 @@ func (m *Machine) continueUnfinished() {
 // HasUnfinished reports whether earlier entries have left something unfinished.
 func (m *Machine) HasUnfinished() bool {
 	return m.ending.Len() > 0 || m.activeBroadcasts.Len() > 0 || m.activeBatches.Len() > 0 || m.endedParents.Len() > 0 || m.retriedParents.Len() > 0 || len(m.deadRetries)+len(m.activeSweeps) > 0 ||
-		m.visits.Len()+m.unbalanced.Len()+m.relistings.Len() > 0
+		m.visits.Len()+m.unbalanced.Len()+m.relistings.Len() > 0 || m.roomReview != nil
 }
 
 // nextTask returns the task that is due next; timeouts up to spareBefore do not count.

@@ -167,6 +167,9 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 	if to == from {
 		return
 	}
+	if from == Unordered {
+		m.reviewRoom()
+	}
 	q.countFirsts(-1)
 	for _, k := range q.keys { // order-free: each by itself
 		k.line = sortedTasks{}

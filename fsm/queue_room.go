@@ -99,8 +99,12 @@ func (m *Machine) dropDeferred(t *Task) {
 }
 
 // firstFrom returns the first place of a line, or of the next line that has one; zero: there is none.
-func (m *Machine) firstFrom(line roomLine) (first roomRequest) {
-	m.deferred.Ascend(roomRequest{roomLine: line}, func(r roomRequest) bool {
+func (m *Machine) firstFrom(line roomLine) roomRequest {
+	return m.placeFrom(roomRequest{roomLine: line})
+}
+
+func (m *Machine) placeFrom(from roomRequest) (first roomRequest) {
+	m.deferred.Ascend(from, func(r roomRequest) bool {
 		first = r
 		return false
 	})
@@ -138,15 +142,20 @@ func (m *Machine) admitDeferred() {
 				break
 			}
 			m.admitAt = addTime(m.now, admitEvery)
-			old, _ := m.tasks.Get(r.task)
-			q, t := m.queueStates[old.Queue], *old
-			if old.unfinished() {
-				m.wake(q, old, &t)
-				continue
-			}
-			t.clearDeferral()
-			m.put(q, old, &t)
-			m.planVisit(t.ID, t.Extras.Follows)
+			t, _ := m.tasks.Get(r.task)
+			m.endWaitForRoom(t)
 		}
 	}
+}
+
+// endWaitForRoom takes a task out of its line: a caller runs again, and a child is resumed.
+func (m *Machine) endWaitForRoom(old *Task) {
+	q, t := m.queueStates[old.Queue], *old
+	if old.unfinished() {
+		m.wake(q, old, &t)
+		return
+	}
+	t.clearDeferral()
+	m.put(q, old, &t)
+	m.planVisit(t.ID, t.Extras.Follows)
 }

@@ -145,3 +145,36 @@ func TestAFullQueueRejectsThoseWhoFeedIt(t *testing.T) {
 		t.Error("an accepted callback was not submitted")
 	}
 }
+
+func TestACallerThatComesToMeetAnOrderStopsWaiting(t *testing.T) {
+	ordered := &fsmpb.QueueSettings{Ordered: new(uint32(Ordered))}
+	for name, change := range map[string]*fsmpb.Command{
+		"its caller moves":             changeCmd(&fsmpb.Change{Queue: new("ordered")}, 2),
+		"its queue is ordered":         queueCmd(&fsmpb.SetQueue{Settings: ordered}),
+		"its child's queue is ordered": queueCmd(&fsmpb.SetQueue{Queue: "full", Settings: ordered}),
+	} {
+		for _, running := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/running=", running), func(t *testing.T) {
+				w, call := newFlows(t), groupOf(1, 0, &fsmpb.TaskSpec{Queue: "full"})
+				w.set("ordered", ordered)
+				w.set("full", &fsmpb.QueueSettings{MaxTasks: new(uint64(1))})
+				w.do(submitCmd(&fsmpb.TaskSpec{}, &fsmpb.TaskSpec{ConcurrencyKey: "k"}))
+				w.suspend(1, groupOf(1, 0, &fsmpb.TaskSpec{})...)
+				w.suspend(2, groupOf(1, 0, &fsmpb.TaskSpec{})...)
+				w.suspend(3, call...)
+				if running {
+					w.apply(stepCmd("w01", &fsmpb.StepDone{Task: 4, Fence: w.attempt(4), Start: call}), change, tickCmd())
+					w.suspend(4)
+				} else {
+					w.suspend(4, call...)
+					w.waitsForRoom(4, HeldByLength)
+					w.do(change)
+					w.m = restored(t, snapshotBytes(t, w.m))
+					w.advance(0)
+				}
+				w.suspend(4, call...)
+				w.has(4, "c0?")
+			})
+		}
+	}
+}

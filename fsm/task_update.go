@@ -101,6 +101,7 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 		m.updateIdle(q)
 		if t.concurrencyKey() != "" {
 			m.renestTree(t)
+			m.reviewRoomBelow(t)
 		}
 	}
 	set := bit(q != from) | bit(c.Priority != nil)<<1 | bit(c.Timeout != nil)<<2 | bit(c.MaxAttempts != nil)<<3 |

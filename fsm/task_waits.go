@@ -362,6 +362,8 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 	waits := m.startWaits(&t, old.Fence, fresh, began)
 	if !deferred {
 		t.clearDeferral()
+	} else if m.mustNotWait(&t) { // since its calls were deferred
+		arrived = true
 	}
 	if m.atLevel(feature.Workflows) {
 		if len(fresh) > 0 {

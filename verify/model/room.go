@@ -132,15 +132,29 @@ func (m *Table) withRoom() (admitted []*Task) {
 }
 
 func (m *Table) offerRoom() {
-	for _, t := range m.withRoom() {
-		m.touch(t)
-		if m.nextOffer = m.now + second/50; t.parked {
-			t.parked, t.wakeAt, t.State = false, 0, Ready
-		} else {
-			t.deferral = nil
-			m.toReview(t.ID, t.Follows)
+	for _, t := range m.all {
+		if _, level := t.wants(); level > 0 && m.needsNoRoom(t) {
+			m.letContinue(t)
 		}
 	}
+	for _, t := range m.withRoom() {
+		m.nextOffer = m.now + second/50
+		m.letContinue(t)
+	}
+}
+
+func (m *Table) letContinue(t *Task) {
+	if m.touch(t); t.parked {
+		t.parked, t.wakeAt, t.State = false, 0, Ready
+	} else {
+		t.deferral = nil
+		m.toReview(t.ID, t.Follows)
+	}
+}
+
+// needsNoRoom reports whether a task was deferred for a queue, and has met an order since.
+func (m *Table) needsNoRoom(t *Task) bool {
+	return t.deferral != nil && t.deferral.queue != "" && (t.Terminal() || len(t.calls()) == 0) && m.meetsOrder(t, t.deferral.queue)
 }
 
 // takesTask is takes for a new task, whose callbacks need room too.

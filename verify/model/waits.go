@@ -272,7 +272,7 @@ func (m *Table) park(t *Task, digest uint64, c *fsmpb.Suspend) {
 	if !t.defersUnder(fence) {
 		t.deferral = nil
 	}
-	there = there || wentOn || gaveUp && t.deferral != nil
+	there = there || wentOn || gaveUp && t.deferral != nil || m.needsNoRoom(t)
 	if m.level >= 4 {
 		if len(all) > 0 {
 			m.progress(t)

@@ -30,12 +30,7 @@ func (c *submitter) feedWorkflows(ctx context.Context) {
 			ids = append(ids, c.submitWorkflow(ctx)...)
 		}
 	}
-	if len(ids) > 0 && c.movesWorkflows() { // one that waited for room may now hold a key that others wait for
-		c.limitQueues(ctx, 1000)
-	}
 }
-
-func (c *submitter) movesWorkflows() bool { return c.seed%2 == 0 }
 
 func (c *submitter) limitQueues(ctx context.Context, tasks uint64) {
 	for i, name := range workflowQueues {
@@ -66,9 +61,7 @@ func (c *submitter) disturbWorkflow(ctx context.Context, id uint64) {
 		{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}},
 		{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: ids}}},
 		{Kind: &fsmpb.Command_RetryDead{RetryDead: &fsmpb.RetryDead{Queue: queue}}},
-	}
-	if c.movesWorkflows() {
-		commands = append(commands, &fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: ids, Change: &fsmpb.Change{Queue: &queue}}}})
+		{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: ids, Change: &fsmpb.Change{Queue: &queue}}}},
 	}
 	c.manage(ctx, commands[c.rng.IntN(len(commands))])
 }
