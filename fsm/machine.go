@@ -39,6 +39,7 @@ type Machine struct {
 	admitAt     int64      // see admitDeferred
 	growth      growth
 	roomReview  *fsmpb.RoomPlace // see queue_room_review.go; replaced, not changed
+	oldCallers  uint64           // see task_fanout_upgrade.go
 	chain, sum  hash
 
 	// The primary tables: Snapshot copies them in O(1). Tasks, requests, members, schedules and

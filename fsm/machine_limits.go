@@ -17,8 +17,9 @@ const (
 	MaxBatch          = 1000 // tasks in one atomic submit
 	MaxTransitions    = 4096 // per applied entry; larger work goes on in ticks
 	MaxQueues         = 100_000
-	MaxNamedQueues    = 1000 // whose counters monitoring shows by name
-	MaxSlots          = 4096 // per session
+	MaxRearranged     = 100_000 // tasks of a queue whose ordering changes, or keys of one whose sharing does
+	MaxNamedQueues    = 1000    // whose counters monitoring shows by name
+	MaxSlots          = 4096    // per session
 	MaxRequestIDs     = 20_000_000
 	MaxWeights        = 1000 // keys of a queue with a weight of their own
 	MaxWeight         = 1000

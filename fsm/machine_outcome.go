@@ -89,7 +89,8 @@ const (
 	CallbackQueueFull // submit, fire: the queue of a callback has no room for it
 	UntrustedSteps    // move: the caller may not bring recorded steps into that queue
 	UntrustedSignal   // move: the sender of one of the task's signals may not signal in that queue
+	BacklogTooLarge   // set queue: more than MaxRearranged tasks or keys would have to be arranged again
 )
 
 // lastOutcome is the newest number that this binary knows.
-const lastOutcome = UntrustedSignal
+const lastOutcome = BacklogTooLarge

@@ -52,6 +52,7 @@ func (m *Machine) tickOnce(spareBefore int64) {
 	m.balanceFanOuts()
 	m.continueVisits()
 	m.continueRelistings()
+	m.continueFanOutUpgrade()
 	for m.budget > 0 {
 		m.queueDueRequests()
 		it, ok := m.nextDueName()
@@ -95,7 +96,7 @@ func (m *Machine) continueUnfinished() {
 // HasUnfinished reports whether earlier entries have left something unfinished.
 func (m *Machine) HasUnfinished() bool {
 	return m.ending.Len() > 0 || m.activeBroadcasts.Len() > 0 || m.activeBatches.Len() > 0 || m.endedParents.Len() > 0 || m.retriedParents.Len() > 0 || len(m.deadRetries)+len(m.activeSweeps) > 0 ||
-		m.visits.Len()+m.unbalanced.Len()+m.relistings.Len() > 0 || m.roomReview != nil
+		m.visits.Len()+m.unbalanced.Len()+m.relistings.Len() > 0 || m.roomReview != nil || m.oldCallers != 0
 }
 
 // nextTask returns the task that is due next; timeouts up to spareBefore do not count.

@@ -30,6 +30,8 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 		return Result{Outcome: WeightsFull}
 	case m.queueStates[name] == nil && !m.hasRoomForQueues(1, nil, nil):
 		return Result{Outcome: QueuesFull}
+	case m.atLevel(feature.Cascades) && m.queueStates[name].rearrangedBy(settings) > MaxRearranged:
+		return Result{Outcome: BacklogTooLarge}
 	}
 	q := m.ensureQueue(name)
 	resumesRetention := q.rec.retentionPaused && c.Paused != nil && !*c.Paused
@@ -46,6 +48,21 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	m.updateIdle(q)
 	m.emit(Event{Kind: QueueChanged, Name: name})
 	return Result{Outcome: Accepted}
+}
+
+// rearrangedBy returns how many tasks or keys of a queue, which may be nil, other settings would arrange again. That
+// cannot continue in later entries, because dispatch needs all of a queue's indexes in one form (S36).
+func (q *queueState) rearrangedBy(s *fsmpb.QueueSettings) (n int64) {
+	if q == nil {
+		return 0
+	}
+	if Ordering(s.GetOrdered()) != q.ordering {
+		n = q.unfinished() + q.counts[Dead]
+	}
+	if s.GetShare() != q.shares {
+		n = max(n, int64(len(q.keys)))
+	}
+	return n
 }
 
 // applyChanged replaces a queue's settings. Its tasks may be waiting and running.

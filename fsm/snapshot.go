@@ -92,7 +92,7 @@ func (m *Machine) Snapshot() *Snapshot {
 			Locked: m.lock.Locked, LockChanges: m.lock.Changes, LastToken: m.lastToken, RetainCount: m.retainCount,
 			RestoreId: []byte(m.restoreID), Restores: m.restores, Archive: m.archive.record(),
 			Relistings: m.copyRelistings(), Shortage: uint32(m.shortage), AdmitAt: m.admitAt,
-			Headroom: m.growth.headroom, Ceilings: ceilings, Holds: holds, RoomReview: m.roomReview,
+			Headroom: m.growth.headroom, Ceilings: ceilings, Holds: holds, RoomReview: m.roomReview, OldCallers: m.oldCallers,
 		},
 		members: m.members.Copy(), queues: m.queues.Copy(), workers: m.workers.Copy(), sessions: m.sessions.Copy(),
 		batches: m.batches.Copy(), releasing: m.endedParents.Copy(), retried: m.retriedParents.Copy(), lost: m.lostParents.Copy(),

@@ -230,7 +230,7 @@ func (l *loader) meta(r *fsmpb.Meta) error {
 	}
 	m.shortage, m.admitAt = HoldReason(r.Shortage), r.AdmitAt
 	m.growth.load(r)
-	m.roomReview = r.RoomReview
+	m.roomReview, m.oldCallers = r.RoomReview, r.OldCallers
 	m.chain, l.sum = hash(r.HashChain), hash(r.HashSum)
 	return consistentIf(r.Level > 0 && r.Now >= 0 && len(r.DeadRetries) <= MaxDeadRetries && l.restores(r.Restores) && l.tokens(r) && l.archive(r.Archive))
 }

@@ -33,6 +33,7 @@ func (t *Task) depth() uint32 {
 
 // submitCalls creates the tasks of the new waits of a caller.
 func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, from []*fsmpb.Park) {
+	m.handDownLimits(caller)
 	var held map[uint64]bool
 	if !m.atLevel(feature.Cascades) && slices.ContainsFunc(waits, func(w *Wait) bool { return w.Limit > 0 }) {
 		held = caller.Steps().heldCalls()

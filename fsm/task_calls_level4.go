@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
@@ -85,36 +84,6 @@ func (m *Machine) resumeCalls(old *Task) {
 	for _, id := range again {
 		if called, ok := m.tasks.Get(id); ok && called.State.Terminal() {
 			m.retryTask(m.queueStates[called.Queue], called, retrying{held: held[id]})
-		}
-	}
-}
-
-// beginFanOuts gives the child tasks that can still run the limits of their calls, when the table reaches level 5.
-// Their callers have pinned all of them.
-func (m *Machine) beginFanOuts() {
-	var callers idSet
-	for _, id := range slices.Sorted(maps.Keys(m.pinnedTasks)) {
-		if t := m.tasks.Head(id); t != nil && t.called() && !callers.has(t.Extras.Follows) {
-			callers.add(t.Extras.Follows)
-		}
-	}
-	for id := range callers.from(0) {
-		caller := m.tasks.Head(id)
-		if caller == nil || caller.State == Succeeded {
-			continue
-		}
-		calls := slices.Clone(caller.Steps().Calls)
-		for _, d := range caller.Steps().Done {
-			if d.Ends != nil && d.Error != "" && d.Fence == 0 {
-				calls = append(calls, d.Ends)
-			}
-		}
-		for _, w := range slices.DeleteFunc(calls, func(w *Wait) bool { return w.Limit == 0 }) {
-			if old, ok := m.tasks.Get(w.Task); ok {
-				t := *old
-				t.editExtras().FanOut = fanOutOf(w.Group, w.Limit)
-				m.put(m.queueStates[t.Queue], old, &t)
-			}
 		}
 	}
 }

@@ -54,6 +54,7 @@ func (m *Machine) abandon(calls []*Wait) {
 // resumeChildren follows the first start of a retried caller. Whatever has kept the caller waiting until then, such
 // as a delay, the order of its key or the limit of its own fan-out, has thus applied to its children too.
 func (m *Machine) resumeChildren(caller *Task) {
+	m.handDownLimits(caller)
 	m.spend(len(caller.Steps().Calls) / partsPerTransition)
 	for _, w := range caller.Steps().Calls {
 		m.planVisit(w.Task, caller.ID)

@@ -242,6 +242,9 @@ const (
 	// OrderedPerKey: FAILED_PRECONDITION. An ordered queue runs one task of each key at a time. Use
 	// `queue set --unset max-running-per-key` or `queue set --unset ordered`.
 	OrderedPerKey = "ORDERED_PER_KEY"
+	// BacklogTooLarge: FAILED_PRECONDITION. The queue has too many tasks to change `--ordered`, or too many
+	// concurrency keys to change `--share`. Let it drain, or move its tasks to a new queue with that setting.
+	BacklogTooLarge = "BACKLOG_TOO_LARGE"
 	// ScheduleExists: ALREADY_EXISTS. A schedule with this name has a different definition. Use
 	// --replace, or choose another name.
 	ScheduleExists = "SCHEDULE_EXISTS"

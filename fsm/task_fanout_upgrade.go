@@ -1,0 +1,60 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// Below level 5 only a caller knows the limits of its fan-outs. When the table reaches that level, ticks hand them
+// down to the children, newest caller first (S36). Until its turn a fan-out releases no held child. A caller that
+// starts or resumes children meanwhile hands its limits down first.
+
+// beginFanOuts begins the upgrade. Callers have pinned all children that can still run.
+func (m *Machine) beginFanOuts() {
+	if len(m.pinnedTasks) > 0 {
+		m.oldCallers = m.lastTask
+		m.continueFanOutUpgrade()
+	}
+}
+
+// continueFanOutUpgrade continues the upgrade within the entry's budget.
+func (m *Machine) continueFanOutUpgrade() {
+	if m.oldCallers == 0 {
+		return
+	}
+	states := []uint32{uint32(Scheduled), uint32(Ready), uint32(Running), uint32(Stopping), uint32(Dead), uint32(Cancelled)}
+	s := m.searchFor(&fsmpb.TaskFilter{States: states, Last: m.oldCallers})
+	for id := range s.down {
+		if m.budget <= 0 {
+			return
+		}
+		m.budget--
+		if t := m.tasks.Head(id); t != nil {
+			m.handDownLimits(t)
+		}
+		m.oldCallers = id - 1
+	}
+	m.oldCallers = 0
+}
+
+// handDownLimits gives the children that can still run the limits of their calls, unless that has been done.
+func (m *Machine) handDownLimits(caller *Task) {
+	if caller.ID > m.oldCallers {
+		return
+	}
+	m.budget -= caller.Steps().Len() / partsPerTransition
+	calls := slices.Clone(caller.Steps().Calls)
+	for _, d := range caller.Steps().Done {
+		if d.Ends != nil && d.Error != "" && d.Fence == 0 {
+			calls = append(calls, d.Ends)
+		}
+	}
+	for _, w := range slices.DeleteFunc(calls, func(w *Wait) bool { return w.Limit == 0 }) {
+		if old, ok := m.tasks.Get(w.Task); ok && old.Extras.FanOut == nil {
+			t := *old
+			t.editExtras().FanOut = fanOutOf(w.Group, w.Limit)
+			m.put(m.queueStates[t.Queue], old, &t)
+		}
+	}
+}
