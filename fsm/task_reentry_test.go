@@ -143,3 +143,25 @@ func TestABulkRetryLeavesChildrenToTheirCaller(t *testing.T) {
 		w.succeed(1, "")
 	}
 }
+
+func TestABulkRetryChangesChildrenWithoutStartingThem(t *testing.T) {
+	w := flows{newTable(t), t}
+	w.raise()
+	queues := []*fsmpb.QueueWeight{{Queue: DefaultQueue, Weight: 1}, {Queue: "other", Weight: 1}}
+	w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Slots: 9, Queues: queues}))
+	w.set("other", &fsmpb.QueueSettings{Ordered: new(uint32(OrderedStrictly))})
+	keyed := &fsmpb.TaskSpec{ConcurrencyKey: "k", Payload: []byte("p")}
+	w.suspend(w.submit(keyed), groupOf(1, 0, keyed)...)
+	w.die(2)
+	w.die(1)
+	change := &fsmpb.Change{Queue: new("other"), MaxAttempts: new(uint32(1)), Delay: new(int64(Minute))}
+	w.do(sweepCmd(&fsmpb.Sweep{Action: uint32(SweepRetry), Change: change, What: &fsmpb.TaskFilter{States: []uint32{uint32(Dead)}}}))
+	check(t, w.m)
+	w.advance(Minute)
+	w.is(2, Dead)
+	w.suspend(1)
+	if w.succeed(2, ""); w.task(2).Queue != "other" || w.task(2).MaxAttempts != 1 {
+		t.Errorf("the child has the options %+v", w.task(2).Options)
+	}
+	check(t, w.m)
+}

@@ -12,9 +12,9 @@ import (
 // full has the ordered queues in which the bulk retry has skipped a task for lack of room. Their later tasks are
 // skipped too, because they would overtake it (S27).
 func (m *Machine) retryInBulk(t *Task, how retrying, dead *fsmpb.DeadRetry, full *[]string) bool {
-	if how.change == nil && m.resumesWithCaller(t, dead) {
+	if m.resumesWithCaller(t, dead) {
 		m.budget--
-		return true
+		return how.change == nil || m.changeBeforeResume(t, how)
 	}
 	name := destination(t, how.change)
 	if slices.Contains(*full, name) {
@@ -23,6 +23,20 @@ func (m *Machine) retryInBulk(t *Task, how retrying, dead *fsmpb.DeadRetry, full
 	o := m.retryOne(t, how)
 	m.noteFull(full, name, o)
 	return o == Accepted
+}
+
+// changeBeforeResume changes a finished child that its caller will resume, and reports whether it could. A full
+// queue is no obstacle, because the child waits for room then.
+func (m *Machine) changeBeforeResume(t *Task, how retrying) bool {
+	if o := m.retryOutcomeWith(t, how); o != Accepted && o != QueueFull {
+		return false
+	}
+	if t.deferral() != nil { // its line may be that of another queue now
+		m.endWaitForRoom(t)
+		t, _ = m.tasks.Get(t.ID)
+	}
+	m.change(t, how.change)
+	return true
 }
 
 func (m *Machine) noteFull(full *[]string, queue string, o Outcome) {

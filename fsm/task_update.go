@@ -66,7 +66,7 @@ func changesStart(c *fsmpb.Change) bool { return c.Delay != nil || c.RunAt != 0 
 
 func moves(t *Task, c *fsmpb.Change) bool { return c.Queue != nil && queueName(*c.Queue) != t.Queue }
 
-// change applies a change to a waiting task.
+// change applies a change to a waiting task, or to a finished child, whose start is left to its caller.
 func (m *Machine) change(old *Task, c *fsmpb.Change) {
 	from := m.queueStates[old.Queue]
 	q, start := from, cmp.Or(c.RunAt, addTime(m.now, max(c.GetDelay(), 0)))
@@ -81,7 +81,10 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 	o.Queue = q.rec.name
 	o.Priority = firstSet(c.Priority, nil, o.Priority)
 	o.Timeout = max(firstSet(c.Timeout, nil, o.Timeout), 1)
-	o.MaxAttempts = max(firstSet(c.MaxAttempts, nil, o.MaxAttempts), t.Failures+1)
+	if t.State.Terminal() && c.MaxAttempts != nil {
+		t.Failures = min(t.Failures, max(*c.MaxAttempts, 1))
+	}
+	o.MaxAttempts = max(firstSet(c.MaxAttempts, nil, o.MaxAttempts), t.Failures+uint32(bit(t.unfinished())), 1)
 	if c.Payload != nil {
 		if m.atLevel(feature.Revisions) && !bytes.Equal(t.Payload, c.Payload) {
 			t.editExtras().Revision++
@@ -90,8 +93,13 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 		o.ContentType, o.Program = firstSet(c.ContentType, nil, o.ContentType), c.Program
 	}
 	t.Options = q.internOptions(o)
-	m.exchange(old, t)
-	if changesStart(c) {
+	if t.unfinished() {
+		m.exchange(old, t)
+	} else {
+		m.exchangeFinished(old, t)
+	}
+	starts := changesStart(c) && t.unfinished()
+	if starts {
 		t = m.reschedule(q, t, start)
 	}
 	if q != from {
@@ -99,12 +107,25 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 		m.editQueue(q).moved++
 		m.updateIdle(from)
 		m.updateIdle(q)
-		if t.concurrencyKey() != "" {
+		if t.concurrencyKey() != "" && t.unfinished() {
 			m.renestTree(t)
 			m.reviewRoomBelow(t)
 		}
 	}
 	set := bit(q != from) | bit(c.Priority != nil)<<1 | bit(c.Timeout != nil)<<2 | bit(c.MaxAttempts != nil)<<3 |
-		bit(changesStart(c))<<4 | bit(c.Payload != nil)<<5
+		bit(starts)<<4 | bit(c.Payload != nil)<<5
 	m.emit(Event{Kind: TaskUpdated, Task: t, Changed: Changed(set), Name: from.rec.name})
+}
+
+// exchangeFinished is exchange for a finished task, which is also listed for retention and among the dead letters.
+func (m *Machine) exchangeFinished(old, t *Task) {
+	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
+	m.unkeep(from, m.classOf(old), old)
+	m.exchange(old, t)
+	from.liveBytes += int64(len(old.Payload)) // exchange has counted both as unfinished
+	q.liveBytes -= int64(len(t.Payload))
+	m.keep(q, m.classOf(t), t)
+	m.indexDead(old, t)
+	m.setTrimDue(from)
+	m.setTrimDue(q)
 }

@@ -138,8 +138,9 @@ func (m *Table) stillApplies(k *bulkOperation, id uint64) bool {
 
 func (m *Table) turn(k *bulkOperation, id uint64) {
 	meant, later := m.stillApplies(k, id), m.leftToCaller(k, m.tasks[id])
+	done := meant || later && (k.change == nil || m.changeChild(m.tasks[id], k))
 	if k.sweep != nil {
-		k.sweep.count(meant || later)
+		k.sweep.count(done)
 	}
 	switch {
 	case later:
@@ -160,7 +161,7 @@ func (m *Table) turn(k *bulkOperation, id uint64) {
 
 // leftToCaller reports whether a bulk retry leaves a child as it is, because a workflow above it is retried as well.
 func (m *Table) leftToCaller(k *bulkOperation, t *Task) bool {
-	if m.level < 5 || k.kind != ofDead && k.action != retries || k.change != nil || t == nil || !t.child || !t.Terminal() || t.State == Succeeded || !m.wanted(t) {
+	if m.level < 5 || k.kind != ofDead && k.action != retries || t == nil || !t.child || !t.Terminal() || t.State == Succeeded || !m.wanted(t) {
 		return false
 	}
 	caller := m.tasks[t.Follows]

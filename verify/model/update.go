@@ -131,3 +131,23 @@ func (m *Table) change(t *Task, c *fsmpb.Change) {
 		}
 	}
 }
+
+// changeChild applies the changes of a bulk retry to a finished child, except for a start time.
+func (m *Table) changeChild(t *Task, k *bulkOperation) bool {
+	c := k.change
+	if !t.accepts(c) || m.distrust(t, c, k.by) != "" {
+		return false
+	}
+	if m.touch(t); t.deferral != nil {
+		m.letContinue(t)
+	}
+	if to := pick(c.Queue, nil, t.Queue); to != t.Queue {
+		m.queue(to)
+		m.use(to)
+		t.Queue, t.displaced = to, true
+	}
+	t.Priority, t.Timeout = pick(c.Priority, nil, t.Priority), pick(c.Timeout, nil, t.Timeout)
+	t.MaxAttempts = pick(c.MaxAttempts, nil, t.MaxAttempts)
+	t.Failures = min(t.Failures, t.MaxAttempts)
+	return true
+}
