@@ -23,15 +23,18 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if r.Outcome != Accepted {
 		return r
 	}
-	m.createAll(specs, order, &r, firstSet(c.Maker, nil, m.maker()))
+	from := &origin{items: r.IDs, maker: firstSet(c.Maker, nil, m.maker())}
+	if f := c.FanOut; f != nil && m.issued(f.Caller) { // like a child that is retried after its caller has gone on
+		from.follows, from.called, from.depth, from.fanOut = f.Caller, true, 1, fanOutOf(f.Group, f.Limit)
+	}
+	m.createAll(specs, order, &r, from)
 	return r
 }
 
 // createAll adds the tasks, in order or as given, and returns their ids in r. Of several tasks
 // with the same unique key only the first is created, even if it is a broadcast that ends at once:
 // checkSubmit has counted one. Later ones may replace it.
-func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, maker uint64) {
-	from := &origin{items: r.IDs, maker: maker}
+func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, from *origin) {
 	var entered map[string]uint64 // unique key → task
 	for n := range specs {
 		i := n
@@ -60,6 +63,7 @@ func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, mak
 				continue
 			}
 		}
+		from.held = m.fanOutIsFull(from.follows, from.fanOut)
 		r.Outcomes[i], r.IDs[i] = Accepted, m.create(spec, from)
 		if key := spec.GetUniqueKey(); key != "" && len(specs) > 1 {
 			if entered == nil {

@@ -41,6 +41,9 @@ func (s *Server) retryArchived(ctx context.Context, cmd *fsmpb.Command, req *tas
 	}
 	s.namePrograms(specs...)
 	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}
+	if x := r.Extras; x != nil && x.FanOut != nil && s.atLevel(ctx, feature.Cascades) { // S37
+		cmd.GetSubmit().FanOut = &fsmpb.FanOutPlace{Caller: x.Follows, Group: x.FanOut.Group, Limit: x.FanOut.Limit}
+	}
 	if s.atLevel(ctx, feature.CopyOwners) {
 		cmd.GetSubmit().Maker = new(r.Maker)
 	} else if call := callOf(ctx); call != nil { // the caller will own the callbacks, and so can read them

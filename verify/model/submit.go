@@ -161,6 +161,12 @@ func (m *Table) submit(c *fsmpb.Submit) Result {
 		if t := m.tasks[r.IDs[i]]; t != nil && c.Maker != nil { // the copy of an archived task
 			t.Maker = c.GetMaker()
 		}
+		if t, f := m.tasks[r.IDs[i]], c.FanOut; f != nil { // that of a child
+			t.Follows, t.child, t.depth, t.fanOut, t.atOnce = f.GetCaller(), true, 1, f.GetGroup(), int(f.GetLimit())
+			if t.heldBack = m.joinsHeld(t); t.heldBack {
+				t.State = Scheduled
+			}
+		}
 	}
 	return r
 }

@@ -70,6 +70,8 @@ func (c *client) nextCommand() *fsmpb.Command {
 		return c.changeBroadcasts()
 	case env.hasSteps() && env.chance(0.1), env.hasSteps() && env.has(feature.Workflows) && env.chance(0.2):
 		return c.signal()
+	case env.has(feature.Cascades) && len(env.workflows) > 0 && env.chance(0.03):
+		return c.copyOfChild()
 	case env.cfg.schedules && env.chance(0.1):
 		return c.schedule()
 	case env.chance(0.02):

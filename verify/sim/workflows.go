@@ -239,3 +239,9 @@ func (env *simEnv) countWorkflow(e fsm.Event) {
 		}
 	}
 }
+
+// copyOfChild is what the retry of an archived child submits.
+func (c *client) copyOfChild() *fsmpb.Command {
+	place := &fsmpb.FanOutPlace{Caller: c.env.workflows[0], Group: "archived", Limit: 1}
+	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "a", Kind: "k"}}, FanOut: place}}}
+}
