@@ -58,6 +58,7 @@ type Machine struct {
 	retriedParents *btree.Map[uint64, uint64]           // retried task → the last of its dependents that was looked at
 	lostParents    *btree.Map[uint64, struct{}]         // see task_lostparents.go
 	visits         *btree.Map[uint64, uint64]           // see task_cascade.go
+	deletedKeys    *btree.Map[uint64, uint64]           // see task_deleted.go
 	relistings     *btree.Map[string, *fsmpb.Relisting] // see queue_relist.go
 	sweeps         *btree.Map[uint64, *sweepRecord]
 	pushes         *btree.Map[string, *Push]
@@ -185,6 +186,7 @@ func New() *Machine {
 		pendingParents: make(map[uint64]int),
 		dependents:     make(map[uint64]*idSet),
 		visits:         new(btree.Map[uint64, uint64]),
+		deletedKeys:    new(btree.Map[uint64, uint64]),
 		relistings:     new(btree.Map[string, *fsmpb.Relisting]),
 		fanOuts:        make(map[fanOutKey]*fanOutState),
 		deferred:       btree.NewBTreeGOptions(roomRequest.before, btree.Options{NoLocks: true}),
@@ -345,7 +347,9 @@ func (m *Machine) execute(c *fsmpb.Command) Result {
 	case *fsmpb.Command_RetryDead:
 		return m.retryDead(k.RetryDead)
 	case *fsmpb.Command_Delete:
-		return m.deleteTasks(k.Delete)
+		r := m.deleteTasks(k.Delete)
+		m.archivedDeleted(k.Delete, r.Outcomes)
+		return r
 	case *fsmpb.Command_ForgetRequests:
 		return m.forgetRequests(k.ForgetRequests)
 	case *fsmpb.Command_Sweep:

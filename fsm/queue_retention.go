@@ -125,6 +125,9 @@ func (m *Machine) discard(q *queueState, t *Task, why TrimReason) {
 		rec.trimmedBy[why]++
 	}
 	m.drop(q, t)
+	if why == TrimDeleted {
+		m.recordDeleted(t)
+	}
 	e := Event{Kind: TaskTrimmed, Task: t, Trim: why}
 	m.archiveTrimmed(q, &e)
 	m.emit(e)

@@ -92,6 +92,9 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	case !exists && m.schedules.Len() >= MaxSchedules:
 		return Result{Outcome: SchedulesFull}
 	case exists:
+		if queueName(s.Task.GetQueue()) != queueName(old.Task.GetQueue()) && m.atLevel(feature.DeletionTraces) {
+			old = m.eraseRunErrors(old, func(uint64) bool { return true })
+		}
 		next := *old
 		next.Cron, next.TimeZone, next.Task, next.Maker, next.Jitter = s.Cron, s.TimeZone, s.Task, s.Maker, s.Jitter
 		next.Misfire, next.MaxMisfires, next.Overlap, next.Paused = s.Misfire, s.MaxMisfires, s.Overlap, s.Paused

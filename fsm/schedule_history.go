@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From level 4 on a schedule keeps a history of its own, which outlives the records of its tasks.
+// From level 4 on a schedule keeps a history of its own, which outlives the records of its tasks. Whoever may
+// read the schedule's queue reads the errors, so from level 5 on it has only those of that queue.
 
 const (
 	// KeepRuns is the length of a schedule's history.
@@ -47,6 +48,9 @@ func (m *Machine) endRun(t *Task) {
 	if t.State == Cancelled {
 		why = t.Reason // its error is that of an earlier attempt
 	}
+	if s := m.Schedule(t.schedule()); s != nil && queueName(s.Task.GetQueue()) != t.Queue && m.atLevel(feature.DeletionTraces) {
+		why = ""
+	}
 	run := Run{FireTime: t.Extras.FireTime, Task: t.ID, State: t.State, At: m.now, Error: strings.Clone(Clip(why, maxRunError))}
 	m.endedRuns = append(m.endedRuns, endedRun{t.schedule(), run})
 }
@@ -64,6 +68,26 @@ func (m *Machine) settleRuns() {
 		m.releaseRun(e.schedule)
 	}
 	m.endedRuns = nil
+}
+
+// eraseRunErrors removes the errors of some tasks from a schedule's history, and returns the schedule.
+func (m *Machine) eraseRunErrors(old *Schedule, of func(task uint64) bool) *Schedule {
+	meant := func(r Run) bool { return r.Error != "" && of(r.Task) }
+	if !meant(old.LastRun) && !slices.ContainsFunc(old.History, meant) {
+		return old
+	}
+	s := *old
+	s.History = slices.Clone(s.History)
+	for i, r := range s.History {
+		if meant(r) {
+			s.History[i].Error = ""
+		}
+	}
+	if meant(s.LastRun) {
+		s.LastRun.Error = ""
+	}
+	m.schedules.Set(s.Name, &s) // no index changes
+	return &s
 }
 
 // recordSkip adds a fire time without a task to the history of s, which is not stored yet.

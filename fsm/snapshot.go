@@ -66,6 +66,7 @@ type Snapshot struct {
 	retried   *btree.Map[uint64, uint64]
 	lost      *btree.Map[uint64, struct{}]
 	visits    *btree.Map[uint64, uint64]
+	deleted   *btree.Map[uint64, uint64]
 	tasks     taskTable
 	requests  store[request, requestFormat]
 	clients   *btree.Map[string, *client]
@@ -98,6 +99,7 @@ func (m *Machine) Snapshot() *Snapshot {
 		batches: m.batches.Copy(), releasing: m.endedParents.Copy(), retried: m.retriedParents.Copy(), lost: m.lostParents.Copy(),
 		tasks: m.tasks.Copy(), requests: m.requests.Copy(), clients: m.clients.Copy(),
 		schedules: m.schedules.Copy(), sweeps: m.sweeps.Copy(), pushes: m.pushes.Copy(), visits: m.visits.Copy(),
+		deleted: m.deletedKeys.Copy(),
 	}
 }
 
@@ -131,6 +133,9 @@ func (s *Snapshot) write(b *snapshotWriter, version uint16, stores func()) {
 	meta.LostParents = s.lost.Keys()
 	for id, resumer := range s.visits.Scan {
 		meta.Visits = append(meta.Visits, id, resumer)
+	}
+	for slot, id := range s.deleted.Scan {
+		meta.DeletedKeys = append(meta.DeletedKeys, slot, id)
 	}
 	b.record(metaKind, &fsmpb.Record{Kind: &fsmpb.Record_Meta{Meta: meta}})
 	s.members.Scan(func(_ string, c *fsmpb.SetMember) bool {

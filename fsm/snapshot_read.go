@@ -225,6 +225,9 @@ func (l *loader) meta(r *fsmpb.Meta) error {
 	for i := 1; i < len(r.Visits); i += 2 {
 		m.visits.Set(r.Visits[i-1], r.Visits[i])
 	}
+	for i := 1; i < len(r.DeletedKeys); i += 2 {
+		m.deletedKeys.Set(r.DeletedKeys[i-1], r.DeletedKeys[i])
+	}
 	for _, one := range r.Relistings {
 		m.relistings.Set(relistingKey(one.Batch, one.Queue), one)
 	}

@@ -82,9 +82,10 @@ func (s *Server) checkNewestVersion(ctx context.Context, t *fsm.Task) error {
 	if t.Extras == nil || t.Extras.UniqueKey == "" || t.Extras.Batch != 0 {
 		return nil
 	}
-	var held, complete bool
+	var held, complete, deleted bool
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 		held, complete = m.TaskOfUniqueKey(t.Extras.UniqueKey) != 0, m.ArchivesSuccessOf(t)
+		deleted = m.MayHaveDeletedSuccessor(t)
 	})
 	later := &taskFilter{TaskFilter: &fsmpb.TaskFilter{First: t.ID + 1}, unique: t.Extras.UniqueKey}
 	q := &taskSearch{low: math.MaxUint64}
@@ -97,6 +98,8 @@ func (s *Server) checkNewestVersion(ctx context.Context, t *fsm.Task) error {
 	switch {
 	case err != nil:
 		return s.statusOf(err)
+	case deleted && !held:
+		why = "a later task that was deleted may have had its unique key"
 	case held, len(q.tasks) == 0 && complete: // the submit finds the holder
 		return nil
 	case len(q.tasks) == 0:

@@ -1,0 +1,61 @@
+package fsm
+
+import (
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// What follows the deletion of a task, from the table or from the archive. Its schedule's history loses its error.
+// Its id stays, because an archived older version of its unique key must not pass for the newest (S28). The key
+// itself may be personal data, and deletions are unbounded, so keys share a fixed number of slots.
+
+const keySlots = 1 << 14
+
+// KeySlot returns the slot of t's unique key, from 1; 0: it has no key.
+func (t *Task) KeySlot() uint32 {
+	if t.Extras == nil || t.Extras.UniqueKey == "" {
+		return 0
+	}
+	return 1 + uint32(GroupID("", "", t.Extras.UniqueKey)%keySlots)
+}
+
+// MayHaveDeletedSuccessor reports whether a later task with the unique key of t may have been deleted.
+func (m *Machine) MayHaveDeletedSuccessor(t *Task) bool {
+	id, _ := m.deletedKeys.Get(uint64(t.KeySlot()))
+	return id > t.ID
+}
+
+func (m *Machine) noteDeletedKey(slot uint32, id uint64) {
+	if newest, _ := m.deletedKeys.Get(uint64(slot)); slot != 0 && id > newest {
+		m.deletedKeys.Set(uint64(slot), id)
+	}
+}
+
+// recordDeleted follows the deletion of a record.
+func (m *Machine) recordDeleted(t *Task) {
+	if !m.atLevel(feature.DeletionTraces) || t.Extras.KeyAtMost() {
+		return
+	}
+	m.noteDeletedKey(t.KeySlot(), t.ID)
+	if s := m.Schedule(t.schedule()); s != nil {
+		m.eraseRunErrors(s, func(id uint64) bool { return id == t.ID })
+	}
+}
+
+// archivedDeleted follows a command that may have deleted archived tasks, whose schedules are not known.
+func (m *Machine) archivedDeleted(c *fsmpb.Delete, outcomes []Outcome) {
+	if !m.atLevel(feature.DeletionTraces) || !c.GetArchived() {
+		return
+	}
+	deleted := make(map[uint64]bool)
+	for i, o := range outcomes {
+		deleted[c.Tasks[i]] = o == Accepted
+	}
+	if len(c.Tasks) > 0 && deleted[c.Tasks[0]] {
+		m.noteDeletedKey(c.KeySlot, c.Tasks[0])
+	}
+	m.budget -= m.schedules.Len() / partsPerTransition
+	for _, s := range m.schedules.Values() {
+		m.eraseRunErrors(s, func(id uint64) bool { return deleted[id] })
+	}
+}

@@ -1,0 +1,56 @@
+package fsm
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+func eraseCmd(t *Task) *fsmpb.Command {
+	c := deleteCmd(t.ID)
+	c.GetDelete().Archived, c.GetDelete().KeySlot = true, t.KeySlot()
+	return c
+}
+
+func TestAHistoryLosesTheErrorsOfDeletedAndMovedRuns(t *testing.T) {
+	const text = "ada@example.org"
+	in := func(queue string) *fsmpb.Command {
+		return scheduleCmd(&fsmpb.SetSchedule{Schedule: "s", Cron: "@daily", Replace: true, Task: &fsmpb.TaskSpec{Queue: queue}})
+	}
+	kill := killCmd(text, 1)
+	for name, c := range map[string]struct{ early, late []*fsmpb.Command }{
+		"kept":                     {early: []*fsmpb.Command{kill, in("a")}},
+		"deleted":                  {early: []*fsmpb.Command{kill, deleteCmd(1)}},
+		"deleted from the archive": {[]*fsmpb.Command{kill}, []*fsmpb.Command{eraseCmd(&Task{ID: 1})}},
+		"moved":                    {early: []*fsmpb.Command{changeCmd(&fsmpb.Change{Queue: new("b")}, 1), kill}},
+		"its schedule moved":       {early: []*fsmpb.Command{kill, in("b")}},
+	} {
+		w := newFlows(t)
+		w.apply(in("a"), triggerCmd("s"))
+		w.apply(c.early...)
+		w.advance(2 * DefaultRetainDead)
+		w.apply(append(c.late, tickCmd())...)
+		if s := w.m.Schedule("s"); s.LastRun.State != Dead || bytes.Contains(snapshotBytes(t, w.m), []byte(text)) != (name == "kept") {
+			t.Errorf("%s: the history is %+v", name, s.History)
+		}
+	}
+}
+
+func TestADeletedVersionIsRemembered(t *testing.T) {
+	w := newFlows(t)
+	var tasks []*Task
+	for _, key := range []string{"other", "u", "u", "u"} {
+		id := w.submit(&fsmpb.TaskSpec{UniqueKey: key})
+		w.die(id)
+		tasks = append(tasks, w.task(id))
+	}
+	w.advance(2 * DefaultRetainDead)
+	w.do(eraseCmd(tasks[2]))
+	m := restored(t, snapshotBytes(t, w.m))
+	for i, task := range tasks {
+		if got := m.MayHaveDeletedSuccessor(task); got != (i == 1) {
+			t.Errorf("task %d: %t", task.ID, got)
+		}
+	}
+}

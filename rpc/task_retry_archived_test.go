@@ -1,0 +1,73 @@
+package rpc_test
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"testing"
+
+	"github.com/taskraft/taskraft/internal/invariant"
+	"github.com/taskraft/taskraft/rpc/reason"
+	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+func TestAnArchivedVersionIsOutdatedWhereverItsSuccessorIs(t *testing.T) {
+	m := startMaster(t)
+	archiveDead(t, m, "shop", true)
+	archiveDead(t, m, "archived", true)
+	for _, c := range []struct {
+		queue   string
+		deleted bool
+	}{{"kept", false}, {"archived", false}, {"kept", true}} {
+		key := fmt.Sprint(c)
+		older := submitKilled(t, m, &v1.TaskSpec{Queue: "shop", UniqueKey: key})
+		other := submitKilled(t, m, &v1.TaskSpec{Queue: "shop", UniqueKey: "other " + key})
+		newer := submitKilled(t, m, &v1.TaskSpec{Queue: c.queue, UniqueKey: key})
+		if c.deleted {
+			if _, err := m.DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: newer}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for id, want := range map[uint64]string{older: reason.Outdated, other: ""} {
+			if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); reasonOf(err) != want {
+				t.Error(invariant.Violation("S28", "%+v: task %d: %v, want %q", c, id, err, want))
+			}
+		}
+	}
+}
+
+func TestCopiesOfArchivedChildrenKeepTheirLimit(t *testing.T) {
+	m := startMaster(t)
+	archiveDead(t, m, "parts", true)
+	caller := submit(t, m, &v1.TaskSpec{Queue: "flows"})
+	a := pull(t, m, "w", 1, "flows")
+	req := &v1.StartWaitsRequest{WorkerId: "w", BootId: "w-boot", Task: caller, Fence: a.GetFence()}
+	for i := range 3 {
+		req.Start = append(req.Start, &v1.Park{Name: fmt.Sprint(i), Group: "g", Limit: 2, Kind: v1.StepKind_STEP_CALL, Call: &v1.TaskSpec{Queue: "parts"}})
+	}
+	if _, err := m.StartWaits(t.Context(), req); err != nil {
+		t.Fatal(err)
+	}
+	for id := caller + 1; id <= caller+3; id++ {
+		if _, err := m.KillTask(t.Context(), &v1.KillTaskRequest{Id: id}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	complete(t, m, "w", caller, a.GetFence(), "")
+	for len(listIDs(t, m, "archived=true")) < 3 {
+		runtime.Gosched() // until a tick has archived them
+	}
+	for id := caller + 1; id <= caller+3; id++ {
+		if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id, AtOnce: true}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for first := caller + 4; first <= caller+5; first++ {
+		if got := listIDs(t, m, "state=READY"); !slices.Equal(got, []uint64{first + 1, first}) {
+			t.Fatal(invariant.Violation("S37", "tasks %v are ready, want two from %d", got, first))
+		}
+		if _, err := m.CancelTask(t.Context(), &v1.CancelTaskRequest{Id: first}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
