@@ -17,13 +17,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// maxIncoming is what the requests of all calls under way may take, in bytes: 256 of the
+// maxIncoming is what the requests of all calls under way may take once they are decoded, in bytes: 256 of the
 // largest submits.
 const maxIncoming = 256 << 20
 
 // maxParts is how many messages one message may have in it: more than 1,000 tasks with all the
 // follow-ups that they may have.
 const maxParts = 250_000
+
+// smallMessage is the size up to which a message counts only with its bytes, so that most calls are read once.
+const smallMessage = 1 << 10
 
 // incoming judges requests before they are decoded.
 type incoming struct {
@@ -74,15 +77,15 @@ func (s incomingStream) RecvMsg(m any) error {
 	return s.call.receive(s.Context(), s.ServerStream.RecvMsg, m)
 }
 
-// incomingCall counts for maxIncoming with its largest message, until it ends.
+// incomingCall counts for maxIncoming with its latest message, until it ends.
 type incomingCall struct {
 	in *incoming
-	// stream exempts uncompressed messages. A stream has one or two at a time, and rejecting one
-	// would disconnect a worker.
+	// stream exempts uncompressed messages, unless decoding adds more than maxMessage to them. A stream has one or two
+	// at a time, and rejecting one would disconnect a worker.
 	stream bool
 
 	mu      sync.Mutex // a stream may still be receiving when its handler returns
-	largest int
+	counted int
 	ended   bool
 }
 
@@ -94,9 +97,7 @@ func (c *incomingCall) receive(ctx context.Context, decode func(any) error, to a
 			refusal = c.decodeCompressed(ctx, encoded, to)
 			return false
 		}
-		if refusal = checkParts(encoded, to); refusal == nil && !c.stream {
-			refusal = c.count(len(encoded))
-		}
+		refusal = c.admit(encoded, to, c.stream)
 		return refusal == nil
 	}})
 	return cmp.Or(refusal, err)
@@ -110,33 +111,41 @@ func (c *incomingCall) decodeCompressed(ctx context.Context, compressed []byte, 
 	}
 	err := c.in.inflater.inflate(ctx, compressed, func(plain mem.BufferSlice) error {
 		return grpccodec.Proto{}.Unmarshal(plain, &grpccodec.Incoming{Message: to, Accept: func(encoded []byte) bool {
-			refusal = cmp.Or(checkParts(encoded, to), c.count(len(encoded)))
+			refusal = c.admit(encoded, to, false)
 			return refusal == nil
 		}})
 	})
 	return cmp.Or(refusal, err)
 }
 
-func checkParts(encoded []byte, to any) error {
-	if m, ok := to.(proto.Message); ok && grpccodec.TooManyParts(encoded, m, maxParts) {
-		return violated("message", fmt.Sprintf("has more than %d parts", maxParts))
+// admit takes the room that a message needs when it is decoded.
+func (c *incomingCall) admit(encoded []byte, to any, exempt bool) error {
+	var f grpccodec.Footprint
+	if m, ok := to.(proto.Message); ok && len(encoded) > smallMessage {
+		f = grpccodec.FootprintOf(encoded, m, maxParts)
 	}
-	return nil
+	switch {
+	case f.Parts > maxParts:
+		return violated("message", fmt.Sprintf("has more than %d parts", maxParts))
+	case exempt && f.Bytes <= maxMessage:
+		return c.count(0)
+	}
+	return c.count(min(len(encoded)+f.Bytes, maxIncoming))
 }
 
 // count takes room for a message of that size, or returns an error if there is none.
 func (c *incomingCall) count(size int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	more := int64(size - c.largest)
-	if more <= 0 || c.ended {
+	more := int64(size - c.counted)
+	if more == 0 || c.ended {
 		return nil
 	}
-	if c.in.bytes.Add(more) > maxIncoming {
+	if c.in.bytes.Add(more) > maxIncoming && more > 0 {
 		c.in.bytes.Add(-more)
 		return statusError(codes.ResourceExhausted, reason.Overloaded, "too many large calls are in progress", nil)
 	}
-	c.largest = size
+	c.counted = size
 	return nil
 }
 
@@ -144,5 +153,5 @@ func (c *incomingCall) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ended = true
-	c.in.bytes.Add(int64(-c.largest))
+	c.in.bytes.Add(int64(-c.counted))
 }

@@ -64,7 +64,8 @@ func (f *inflater) inflate(ctx context.Context, compressed []byte, decode func(m
 		defer plain.Free()
 	}
 	if plain.Len() > maxMessage {
-		return status.Errorf(codes.ResourceExhausted, "the message is larger than %d bytes after decompression", maxMessage)
+		// Clients such as the outbox recognize a message that is too large by gRPC's words, "larger than max".
+		return status.Errorf(codes.ResourceExhausted, "received message larger than max (%d bytes after decompression)", maxMessage)
 	}
 	if err == nil {
 		err = decode(plain)

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"reflect"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -136,5 +138,26 @@ func TestRejectedCompressedMessages(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, tt.want)
 		}
 		c.end()
+	}
+}
+
+func TestMessagesCountWithTheirDecodedSize(t *testing.T) {
+	plain, _ := proto.Marshal(&taskraftv1.TaskSpec{OnSuccess: slices.Repeat([]*taskraftv1.TaskSpec{{}}, 20_000)})
+	decoded := 20_000 * int64(reflect.TypeFor[taskraftv1.TaskSpec]().Size())
+	for _, encoded := range [][]byte{plain, gzipOf(plain)} {
+		for _, stream := range []bool{false, true} {
+			var in incoming
+			in.bytes.Store(maxIncoming - 2*decoded)
+			first, second := &incomingCall{in: &in, stream: stream}, &incomingCall{in: &in, stream: stream}
+			for i, step := range []struct {
+				call    *incomingCall
+				message []byte
+				want    codes.Code
+			}{{first, encoded, codes.OK}, {second, encoded, codes.ResourceExhausted}, {first, nil, codes.OK}, {second, encoded, codes.OK}} {
+				if err := receiveEncoded(t.Context(), step.call, step.message); status.Code(err) != step.want {
+					t.Errorf("%d bytes, stream %t, message %d: %v, want %v", len(encoded), stream, i, err, step.want)
+				}
+			}
+		}
 	}
 }

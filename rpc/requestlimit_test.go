@@ -43,7 +43,7 @@ func TestCompressedRequests(t *testing.T) {
 		t.Errorf("a task: %v", err)
 	}
 	// The message shows that gRPC has left the decompression to the server.
-	if err := submit(5<<20, zip); status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "bytes after decompression") {
+	if err := submit(5<<20, zip); status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "larger than max (4194304 bytes after decompression)") {
 		t.Errorf("5 MiB in a few kilobytes: %v", err)
 	}
 	// Neither streams with small messages nor clients that have yet to send one keep other calls out.

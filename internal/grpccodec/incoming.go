@@ -13,28 +13,47 @@ type Incoming struct {
 	Accept  func(encoded []byte) bool
 }
 
-// TooManyParts reports whether an encoded message of m's type has more than most messages in
-// it, at any depth. An empty one takes two bytes, and hundreds when it is decoded.
-func TooManyParts(encoded []byte, m proto.Message, most int) bool {
-	return len(encoded) > 2*most && parts(encoded, m.ProtoReflect().Descriptor(), most) > most
+// Footprint is what decoding adds to the bytes of a message. An empty message within it takes two bytes, and
+// hundreds when it is decoded.
+type Footprint struct {
+	Parts int // messages, at any depth
+	Bytes int // an estimate for their structs, and for the elements of lists
 }
 
-// parts counts until there are more than most. What cannot be read is not decoded either.
-func parts(b []byte, of protoreflect.MessageDescriptor, most int) (n int) {
-	for len(b) > 0 && n <= most {
+// Sizes in memory.
+const structBytes, fieldBytes, numberBytes = 48, 16, 8
+
+// FootprintOf measures an encoded message of m's type, until it has found more than maxParts.
+func FootprintOf(encoded []byte, m proto.Message, maxParts int) (f Footprint) {
+	f.add(encoded, m.ProtoReflect().Descriptor().Fields(), maxParts, protowire.DefaultRecursionLimit)
+	return f
+}
+
+// add stops at what cannot be read or is nested too deeply, which is not decoded either.
+func (f *Footprint) add(b []byte, fields protoreflect.FieldDescriptors, maxParts, depth int) {
+	for len(b) > 0 && f.Parts <= maxParts && depth > 0 {
 		num, typ, tag := protowire.ConsumeTag(b)
 		if tag < 0 {
-			return n
+			return
 		}
 		size := protowire.ConsumeFieldValue(num, typ, b[tag:])
 		if size < 0 {
-			return n
+			return
 		}
-		if f := of.Fields().ByNumber(num); typ == protowire.BytesType && f != nil && f.Message() != nil {
+		switch field := fields.ByNumber(num); {
+		case field == nil:
+		case typ == protowire.BytesType && field.Message() != nil:
 			body, _ := protowire.ConsumeBytes(b[tag:])
-			n += 1 + parts(body, f.Message(), most-n-1)
+			inner := field.Message().Fields()
+			f.Parts++
+			f.Bytes += structBytes + fieldBytes*inner.Len()
+			f.add(body, inner, maxParts, depth-1)
+		case !field.IsList():
+		case field.IsPacked():
+			f.Bytes += numberBytes * size
+		default:
+			f.Bytes += fieldBytes
 		}
 		b = b[tag+size:]
 	}
-	return n
 }
