@@ -38,8 +38,7 @@ func (v seen) scope() stateview.Scope {
 // sees reports whether the caller may know of a task.
 func sees(ctx context.Context, t *fsm.Task) bool { return seenBy(ctx, rights.Watch).scope().Task(t) }
 
-func (v seen) queue(name string) bool  { return v.scope().Queue(name) }
-func (v seen) event(queue string) bool { return v.scope().Queue(queue) }
+func (v seen) queue(name string) bool { return v.scope().Queue(name) }
 
 func (v seen) find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq[*fsm.Task] {
 	return v.scope().Find(m, f, before)

@@ -150,7 +150,7 @@ func (p *eventPage) collect(feed *cluster.Feed) error {
 		if e == nil || err != nil {
 			return err
 		}
-		if !p.mine.event(e.Queue) {
+		if !p.mine.queue(e.Queue) {
 			continue
 		}
 		row := event(e, feed.Format(e.Cursor()))
