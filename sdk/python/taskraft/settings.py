@@ -103,6 +103,9 @@ class Settings:
 
 
 def _address(text: str, secure: bool) -> Address:
+    if "," in text:  # the text is not shown, because it may have a password
+        example = 'connect("a:7402", "b:7402") or Settings(masters=["a:7402", "b:7402"])'
+        raise ValueError(f"a master's address has a comma: want one string for each master, as in {example}")
     url = urlsplit(text if "://" in text else f"{'https' if secure else 'http'}://{text}")
     if url.scheme not in ("http", "https") or not url.hostname or url.path not in ("", "/"):
         raise ValueError(f"master {text!r}: want host:port or a URL without a path")

@@ -38,6 +38,8 @@ def test_addresses() -> None:
         with pytest.raises(ValueError) as refused:
             read(bad)
         assert "secret" not in str(refused.value)
+    with pytest.raises(ValueError, match="one string for each master"):
+        read("a:1,b:2")
     with pytest.raises(ValueError, match="for https"):
         read("http://a:1", token="t")
 
