@@ -123,21 +123,22 @@ type Machine struct {
 	loading bool // a snapshot is being read, so the indexes are incomplete
 
 	// The entry being applied.
-	budget       int     // transitions left
-	touched      int     // see Touched
-	commandIndex int32   // of the command being applied
-	principal    string  // of its caller
-	caller       *Token  // its caller's; nil: he has none
-	events       []Event // the next entry reuses the memory
-	trimBuffers  trimBuffers
-	queueHeads   queueHeads // memory for startTasks
-	spareKeys    spareKeys  // memory for keyOf
-	keyExtras    keyExtras
-	recentKeys   []*concurrencyKey // see keyOfTask
-	recentQueue  *queueState       // see queueNamed
-	callWork     []callWork        // see settleCalls
-	endedRuns    []endedRun        // see settleRuns
-	unhandled    unhandledCalls    // see isAbandoned
+	budget            int     // transitions left
+	touched           int     // see Touched
+	visited, balanced int     // see Cascaded
+	commandIndex      int32   // of the command being applied
+	principal         string  // of its caller
+	caller            *Token  // its caller's; nil: he has none
+	events            []Event // the next entry reuses the memory
+	trimBuffers       trimBuffers
+	queueHeads        queueHeads // memory for startTasks
+	spareKeys         spareKeys  // memory for keyOf
+	keyExtras         keyExtras
+	recentKeys        []*concurrencyKey // see keyOfTask
+	recentQueue       *queueState       // see queueNamed
+	callWork          []callWork        // see settleCalls
+	endedRuns         []endedRun        // see settleRuns
+	unhandled         unhandledCalls    // see isAbandoned
 }
 
 // New returns an empty table.
@@ -226,6 +227,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	defer m.holdStores(false)
 	m.trimBuffers.reset()
 	m.budget, m.tasks.packer.accesses = MaxTransitions, 0
+	m.visited, m.balanced = 0, 0
 	stale := len(m.events)
 	m.events = slices.Grow(m.events[:0], expectedEvents(e))
 	if m.fullKeys.Len() > 0 {
@@ -252,6 +254,10 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 
 // Touched returns how often the last entry has read or written the record of a task (S36).
 func (m *Machine) Touched() int { return m.touched }
+
+// Cascaded returns how far the last entry has taken cascades: the children that it has visited, and those that it has
+// given a place in their fan-out or taken one from.
+func (m *Machine) Cascaded() (visits, places int) { return m.visited, m.balanced }
 
 // spend charges the entry's budget for work that is free below level 5.
 func (m *Machine) spend(transitions int) {

@@ -115,6 +115,7 @@ func (m *Machine) visit(id uint64) bool {
 		return false
 	}
 	m.budget--
+	m.visited++
 	t, ok := m.tasks.Get(id)
 	if !ok || t.State.Terminal() || t.cancelling() {
 		if caller, w := m.openCall(resumer, id); w != nil && caller.Attempts > 0 {

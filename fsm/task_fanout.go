@@ -116,6 +116,7 @@ func (m *Machine) indexFanOut(old, t *Task) {
 // balanceFanOuts gives places to the held children that should have them, within the entry's budget.
 func (m *Machine) balanceFanOuts() {
 	for m.budget > 0 && m.unbalanced.Len() > 0 {
+		m.balanced++
 		first, s, _ := m.unbalanced.Min()
 		if t, _ := m.tasks.Get(first); s.placed < int(t.Extras.FanOut.Limit) {
 			m.parentsEnded(m.queueStates[t.Queue], t)

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Child tasks from feature level 5 on (docs/guides/workflows.md). The model covers cascades that fit
-// into one entry. The simulator checks larger ones without it.
+// Child tasks from feature level 5 on (docs/guides/workflows.md). A cascade takes one entry, unless the
+// model is told otherwise (FollowCascades).
 
 // waiterOf returns the call with which an unfinished task waits for a child, or nil.
 func (m *Table) waiterOf(caller, child uint64) *wait {
@@ -64,6 +64,9 @@ func (m *Table) toReview(child, resumedBy uint64) {
 // review brings a child in line with its caller, if that is still to be done.
 func (m *Table) review(id uint64) bool {
 	by, due := m.reviews[id]
+	if due {
+		m.reviewsLeft--
+	}
 	delete(m.reviews, id)
 	t, w := m.tasks[id], m.waiterOf(by, id)
 	switch alive := t != nil && !t.Terminal() && !t.stopsForGood(); {
@@ -91,7 +94,7 @@ func (m *Table) review(id uint64) bool {
 
 // reviewAll is what a tick does, newest task first.
 func (m *Table) reviewAll() {
-	for len(m.reviews) > 0 {
+	for len(m.reviews) > 0 && m.reviewsLeft > 0 {
 		m.review(slices.Max(slices.Collect(maps.Keys(m.reviews))))
 	}
 }
@@ -143,7 +146,8 @@ func (m *Table) misplaced() *Task {
 
 // sharePlaces gives the places of each fan-out to its oldest children.
 func (m *Table) sharePlaces() {
-	for t := m.misplaced(); t != nil; t = m.misplaced() {
+	for t := m.misplaced(); t != nil && m.placesLeft > 0; t = m.misplaced() {
+		m.placesLeft--
 		m.touch(t)
 		if t.heldBack = !t.heldBack; t.heldBack {
 			t.State = Scheduled

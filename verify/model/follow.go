@@ -27,6 +27,10 @@ func (m *Table) Follow(changes func(command int, task uint64) (Change, bool), bu
 	m.changes, m.unfinishedBefore = changes, m.unfinishedBefore || busy
 }
 
+// FollowCascades sets how many children the next entry reviews, and how many places of fan-outs it gives or takes. The
+// model decides which they are, and what becomes of them.
+func (m *Table) FollowCascades(reviews, places int) { m.reviewsLeft, m.placesLeft = reviews, places }
+
 // changeOf returns how the present command has changed a task, if that is known.
 func (m *Table) changeOf(id uint64) (Change, bool) {
 	if m.changes == nil {

@@ -94,7 +94,7 @@ func (m *Table) checkChild(t *Task) {
 func (m *Table) checkCallers() {
 	for _, t := range m.live {
 		for _, w := range t.waits {
-			if child := m.tasks[w.task]; t.parked && w.kind == aCall && (child == nil || child.Terminal() && child.deferral == nil) {
+			if child := m.tasks[w.task]; t.parked && w.kind == aCall && m.reviews[w.task] == 0 && (child == nil || child.Terminal() && child.deferral == nil) {
 				breach("S35", "task %d waits for task %d, which has finished", t.ID, w.task)
 			}
 		}

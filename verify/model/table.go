@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -72,21 +73,23 @@ type Table struct {
 	members   map[string]member // by name
 
 	// The entry being applied.
-	touched               map[uint64]bool
-	caller                *Token // of the command being applied; nil: he has none
-	later                 []chore
-	finishedRuns          []finishedRun
-	needed, neededBatches map[uint64]demand // see findNeeds
-	command               int               // index of the command being applied
-	turns                 int               // changes of tasks that it could have left to the next entry
-	cut                   bool              // it has left the rest to the next entry
-	unfinishedBefore      bool              // earlier entries have left something
-	changes               func(command int, task uint64) (Change, bool)
+	touched                 map[uint64]bool
+	caller                  *Token // of the command being applied; nil: he has none
+	later                   []chore
+	finishedRuns            []finishedRun
+	needed, neededBatches   map[uint64]demand // see findNeeds
+	command                 int               // index of the command being applied
+	turns                   int               // changes of tasks that it could have left to the next entry
+	cut                     bool              // it has left the rest to the next entry
+	reviewsLeft, placesLeft int               // see FollowCascades
+	unfinishedBefore        bool              // earlier entries have left something
+	changes                 func(command int, task uint64) (Change, bool)
 }
 
 // New returns the empty table.
 func New() *Table {
 	return &Table{
+		reviewsLeft: math.MaxInt, placesLeft: math.MaxInt,
 		level: 1, members: make(map[string]member),
 		tasks:    make(map[uint64]*Task),
 		queues:   make(map[string]*queue),
@@ -198,6 +201,7 @@ func (m *Table) Apply(index, term uint64, entry []byte) (done *Applied, err erro
 	m.checkUniqueKeys()
 	m.checkHeldRuns()
 	m.checkCallers()
+	m.FollowCascades(math.MaxInt, math.MaxInt)
 	done.Left = m.remaining()
 	m.unfinishedBefore = len(done.Left) > 0
 	done.Now, done.Touched = m.now, slices.Sorted(maps.Keys(m.touched))
@@ -206,7 +210,7 @@ func (m *Table) Apply(index, term uint64, entry []byte) (done *Applied, err erro
 
 // passOn passes the ends of tasks on to called tasks, callers and dependents.
 func (m *Table) passOn() {
-	for again := true; again; again = len(m.later) > 0 || m.misplaced() != nil {
+	for again := true; again; again = len(m.later) > 0 || m.placesLeft > 0 && m.misplaced() != nil {
 		m.doChores()
 		m.sharePlaces()
 		m.notifyChildren()

@@ -189,7 +189,7 @@ func (m *Table) tick(c *fsmpb.Tick) Result {
 		freed := m.level >= 4 && len(m.tasks)+len(m.batches) != records // what the removed ones needed may go now
 		released := !m.cut && m.releaseResults()
 		again = freed || released || len(m.notifying) > 0 || m.nextDue(c.GetSpareBefore()) != nil ||
-			len(m.reviews)+len(m.withRoom()) > 0 || m.misplaced() != nil
+			len(m.withRoom()) > 0 || m.reviewsLeft > 0 && len(m.reviews) > 0 || m.placesLeft > 0 && m.misplaced() != nil
 	}
 	m.reopenQueues()
 	if c.GetMost() > 0 { // the tick has stopped at its own limit, so the rest of the entry may go on

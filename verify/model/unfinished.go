@@ -274,6 +274,9 @@ func (m *Table) remaining() (names []string) {
 	if len(m.notifying) > 0 {
 		names = append(names, "children")
 	}
+	if len(m.reviews) > 0 || m.misplaced() != nil {
+		names = append(names, "a cascade")
+	}
 	if len(m.retried) > 0 {
 		names = append(names, "retried dependents")
 	}

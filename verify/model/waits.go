@@ -329,7 +329,9 @@ func (m *Table) doChores() {
 		m.later = m.later[1:]
 		switch t := m.tasks[c.task]; {
 		case c.verb == "review":
-			m.review(c.task)
+			if m.reviewsLeft > 0 {
+				m.review(c.task)
+			}
 		case t == nil || t.Terminal() || t.Stop == "cancelled":
 		case c.verb == "cancel":
 			m.cancelOne(t.ID, "caller")

@@ -79,7 +79,10 @@ func Run(seed uint64, trace io.Writer) (r Report) {
 	}()
 	env.play()
 	if seed%largeEvery == largeEvery/4 {
-		env.playCascades()
+		env.playCascades(largeTree)
+	}
+	if seed%smallTreeEvery == 1 {
+		env.playCascades(smallTree)
 	}
 	return r
 }

@@ -21,7 +21,7 @@ func (s *swarm) enlarge(seed uint64) {
 	s.length, s.snapshots = 12*second, min(s.snapshots, 0.01)
 	s.bulk = 0 // one bulk retry at a time
 	s.tokens, s.lengths = false, false
-	s.steps = false // the model does not know where a full entry stops a cascade: see cascades.go
+	s.steps = false // cascades.go has the cascades that span entries
 	s.large = 1 + int(seed/largeEvery)%(2*len(largeTasks)+2)
 }
 

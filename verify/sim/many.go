@@ -187,7 +187,7 @@ var mustReach = []string{
 	"parked", "parked for what was there", "woken by a sleep", "woken by a signal", "woken by a signal that failed",
 	"woken by a call", "woken by a call that failed", "cancelled with its caller",
 	"several waits at once", "called task held", "calls deferred for room", "retried child held", "older version signalled",
-	"queue held for its follow-ups",
+	"queue held for its follow-ups", "left to ticks: a cascade",
 	"large workflow resumed", "checkpoint DEFERRED", "submit CALLBACK_QUEUE_FULL", "update UNTRUSTED_STEPS",
 	"called task resumed", "signal repeated", "step failed", "step recorded while stopping",
 	"workflow restarted", "retried from a step", "handled failure kept", "past its deadline", "input checked",
