@@ -162,6 +162,12 @@ func (env *simEnv) play() {
 		c := newSubmitter(env, workflowSubmitter)
 		env.asking.Go(func() { c.feedWorkflows(ctx) })
 	}
+	if env.swarm.tenants {
+		for i, queue := range []string{"a", "b"} {
+			c := &tenant{submitter: newSubmitter(env, firstTenant+i), queue: queue}
+			env.asking.Go(func() { c.run(ctx) })
+		}
+	}
 	for k := range env.swarm.programs {
 		p := newProgram(env, k)
 		env.callers = append(env.callers, p.caller)
@@ -294,8 +300,8 @@ func (env *simEnv) unfinished() (text string) {
 			}
 		}
 		for t := range m.TasksBefore(0) {
-			if t.State <= fsm.Stopping && t.Kind == "workflow" {
-				text = fmt.Sprintf("workflow %d is %v", t.ID, t.State)
+			if t.State <= fsm.Stopping && (t.Kind == "workflow" || t.Kind == tenantKind) {
+				text = fmt.Sprintf("task %d of the kind %s is %v", t.ID, t.Kind, t.State)
 			}
 			if t.Retain == briefly {
 				text = fmt.Sprintf("task %d is %v, and not archived", t.ID, t.State)

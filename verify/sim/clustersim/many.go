@@ -144,6 +144,7 @@ var mustReach = []string{
 	"table read from a snapshot", "node counted snapshots", "node counted snapshots_installed", "node counted snapshots_spared", "node counted observed_death_failovers",
 	"fault: pause", "node counted silent_leader_failovers",
 	"entry compared", "session expired", "children deferred", "retried workflow succeeded",
+	"task debounced", "batch committed", "tenant answered KEY_TAKEN", "tenant answered TOKEN_CHANGED",
 	"SDK: answer lost", "SDK: submit ok", "SDK: submit maybe", "SDK: redirected to a follower", "SDK: complete answered ACCEPTED", "SDK: execution void", "SDK: worker killed",
 	"leader asked that was deposed unawares", "leader written to that was deposed unawares", "unsynced name lost",
 	"alarm CLOCK_SKEW", "submit refused, disk low", "outcome unknown", "call lost", "call doubled", "stream broken",

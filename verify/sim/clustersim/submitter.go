@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
@@ -18,9 +20,10 @@ import (
 // cancels some. It repeats a call until it is answered.
 type submitter struct {
 	*caller
-	id   []byte
-	seq  uint64
-	seen uint64 // newest index that an answer showed
+	id    []byte
+	token leader.Token // zero: none
+	seq   uint64
+	seen  uint64 // newest index that an answer showed
 
 	schedules bool          // it manages the schedules
 	patience  time.Duration // the longest pause before a repeat
@@ -70,9 +73,9 @@ func (c *submitter) order(ctx context.Context, cmd *fsmpb.Command) (answer, erro
 			Principal: "client:" + c.name, Kind: cmd.Kind,
 			Call: &fsmpb.Call{Client: c.id, Seq: c.seq, AckedBelow: c.seq, Repeat: n > 0},
 		}
-		i := c.leader
+		i, token := c.leader, c.token
 		a, err := call(ctx, c.caller, i, func(ctx context.Context, node *cluster.Node) (answer, error) {
-			res, pos, err := node.Propose(ctx, said)
+			res, pos, err := node.Propose(leader.WithToken(ctx, token), proto.CloneOf(said))
 			return answer{res, pos}, err
 		})
 		if err == nil {

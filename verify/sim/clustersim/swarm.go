@@ -35,6 +35,7 @@ type swarm struct {
 	schedules bool
 	archives  bool // some tasks leave the table within seconds
 	workflows bool
+	tenants   bool
 	programs  int // that use the SDK of clients
 	runners   int // of the workers, that use the SDK of workers
 }
@@ -98,6 +99,7 @@ func drawSwarm(r *rand.Rand) swarm {
 	s.scrubInterval = between(5*time.Second, 30*time.Second)
 	s.archives = on()
 	s.workflows = s.runners > 0 && on()
+	s.tenants = r.IntN(3) == 0
 	return s
 }
 

@@ -1,0 +1,112 @@
+package clustersim
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/verify/checker"
+)
+
+// firstTenant is the number of the first tenant's submitter.
+const firstTenant = 42
+
+// tenantKind marks the tasks of tenants, all of which must finish (L1).
+const tenantKind = "tenant"
+
+// tenant debounces tasks and uploads batches, with a token that has one queue and a rate limit. Tenants use the same
+// unique keys and request ids of batches. The model replays the log, and so checks every answer.
+type tenant struct {
+	*submitter
+	queue   string
+	uploads int
+}
+
+func (c *tenant) run(ctx context.Context) {
+	for !c.faultsOver.Load() && sleep(ctx, c.chance(c.rng, 6*time.Second)) == nil {
+		switch p := c.rng.IntN(10); {
+		case !c.hasArchive(): // and so the feature level of all this
+		case c.token.Number == 0:
+			c.getToken(ctx)
+		case p == 0: // the tenant learns of it with its next call
+			c.asOperator(ctx, &fsmpb.Command{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: c.name}}})
+		case p < 3:
+			c.upload(ctx)
+		default:
+			c.debounce(ctx)
+		}
+	}
+}
+
+func (c *tenant) asOperator(ctx context.Context, cmd *fsmpb.Command) {
+	own := c.token
+	c.token = leader.Token{}
+	c.manage(ctx, cmd)
+	c.token = own
+}
+
+func (c *tenant) getToken(ctx context.Context) {
+	sum := sha256.Sum256(fmt.Append(nil, c.name, c.seq))
+	c.asOperator(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: &fsmpb.SetToken{
+		Name: c.name, Rights: []string{"submit:" + c.queue}, Rate: 2,
+		Secrets: []*fsmpb.TokenSecret{{Id: sum[:16], Sum: sum[:], ClusterKey: sum[16:]}},
+	}}})
+	if n := c.leading(); n != nil {
+		_, _ = n.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { // or it tries again later
+			if t := m.Tokens().Named(c.name); t != nil {
+				c.token = leader.Token{Number: t.Number, Revision: t.Revision, Name: t.Name}
+			}
+		})
+	}
+}
+
+// ask sends a command with the tenant's token, and reports whether it was accepted.
+func (c *tenant) ask(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, bool) {
+	a, _ := c.order(ctx, cmd)
+	if c.reached("tenant answered " + a.res.Outcome.String()); a.res.Outcome == fsm.TokenChanged {
+		c.token = leader.Token{}
+	}
+	return a.res, a.res.Outcome == fsm.Accepted
+}
+
+// task returns a task that may enter the log at most once (S3).
+func (c *tenant) task(item int) *fsmpb.TaskSpec {
+	meant := fmt.Sprintf("%s-%d-%d", c.name, c.seq+1, item)
+	c.journal.called(checker.Op{Client: c.name, Kind: "submit", Intent: meant, Call: now(), Return: now(), Outcome: checker.Maybe})
+	return &fsmpb.TaskSpec{Queue: c.queue, Kind: tenantKind, Payload: []byte(intent + meant), MaxAttempts: new(uint32(2))}
+}
+
+func (c *tenant) debounce(ctx context.Context) {
+	s := c.task(0)
+	s.UniqueKey, s.Replace, s.Delay = []string{c.name, "shared"}[c.rng.IntN(2)], true, int64(c.chance(c.rng, 5*time.Second))
+	r, ok := c.ask(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{s}}}})
+	if ok && r.Outcomes[0] == fsm.Replaced {
+		c.reached("task debounced")
+	}
+}
+
+// upload stages a batch with a callback in two chunks, commits it, and may cancel it.
+func (c *tenant) upload(ctx context.Context) {
+	const chunks = 2
+	c.uploads++
+	spec := &fsmpb.BatchSpec{RequestId: fmt.Sprint(c.uploads), FollowUp: []*fsmpb.TaskSpec{c.task(0)}}
+	b, ok := c.ask(ctx, &fsmpb.Command{Kind: &fsmpb.Command_OpenBatch{OpenBatch: &fsmpb.OpenBatch{Batch: spec}}})
+	for i := uint64(0); ok && i < chunks; i++ {
+		stage := &fsmpb.StageBatch{Batch: b.Batch, Offset: 2 * i, Digest: i, Tasks: []*fsmpb.TaskSpec{c.task(0), c.task(1)}}
+		stage.Tasks[1].AfterItems = []uint32{0}
+		_, ok = c.ask(ctx, &fsmpb.Command{Kind: &fsmpb.Command_StageBatch{StageBatch: stage}})
+	}
+	if !ok {
+		return
+	}
+	if _, ok = c.ask(ctx, &fsmpb.Command{Kind: &fsmpb.Command_CommitBatch{CommitBatch: &fsmpb.CommitBatch{Batch: b.Batch, Total: 2 * chunks}}}); ok {
+		c.reached("batch committed")
+	}
+	if ok && c.rng.IntN(4) == 0 {
+		c.ask(ctx, &fsmpb.Command{Kind: &fsmpb.Command_CancelBatch{CancelBatch: &fsmpb.CancelBatch{Batch: b.Batch}}})
+	}
+}
