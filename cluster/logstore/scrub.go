@@ -13,8 +13,11 @@ import (
 // the store: the entries have usually been applied, and compaction can remove them.
 type Damage struct {
 	Err   error
-	place uint64 // the number of a segment, or the index of an entry in bbolt
+	place Place
 }
+
+// Place is a part of the log: the number of a segment, or the index of an entry in bbolt.
+type Place uint64
 
 // Scrub reads the entries back, and returns the newest damage or nil. It calls read with the size of each
 // piece, and stops when that returns false.
@@ -22,7 +25,7 @@ func (s *Store) Scrub(read func(bytes int) bool) (newest *Damage) {
 	if s.wal != nil {
 		for _, number := range s.wal.Numbers() {
 			if err := s.wal.Check(number, read); err != nil {
-				newest = &Damage{err, number}
+				newest = &Damage{err, Place(number)}
 			}
 		}
 		return newest
@@ -37,7 +40,7 @@ func (s *Store) Scrub(read func(bytes int) bool) (newest *Damage) {
 			return verifyChecksum(&l)
 		})
 		if err != nil && !errors.Is(err, raft.ErrLogNotFound) && s.has(i) {
-			newest = &Damage{fmt.Errorf("%s: read entry %d: %w", s.cfg.Path, i, err), i}
+			newest = &Damage{fmt.Errorf("%s: read entry %d: %w", s.cfg.Path, i, err), Place(i)}
 		}
 		if !read(int(entrySize(&l))) {
 			break
@@ -48,11 +51,20 @@ func (s *Store) Scrub(read func(bytes int) bool) (newest *Damage) {
 
 // Retire returns the entry through which the log must be compacted to be rid of some damage, or gone if it is.
 func (s *Store) Retire(d *Damage) (through uint64, gone bool, err error) {
-	if s.wal == nil {
-		return d.place, !s.has(d.place), nil
+	return s.Through(d.place)
+}
+
+// Through returns the entry through which the log must be compacted to be rid of a place, or 0 and gone if it is.
+func (s *Store) Through(p Place) (through uint64, gone bool, err error) {
+	switch {
+	case s.wal != nil:
+	case s.has(uint64(p)):
+		return uint64(p), false, nil
+	default:
+		return 0, true, nil
 	}
 	err = s.guard.write("begin a segment", func() (err error) {
-		through, gone, err = s.wal.Retire(d.place)
+		through, gone, err = s.wal.Retire(uint64(p))
 		return err
 	})
 	return through, gone, err
@@ -63,7 +75,7 @@ func (s *Store) CheckStable() error {
 	if _, err := os.Stat(s.cfg.Path); errors.Is(err, os.ErrNotExist) { // the open file would still be readable
 		return err
 	}
-	for _, key := range [][]byte{keyCurrentTerm, keyVote, keyOwner, keyLog, keyFloor, keyCommitted} {
+	for _, key := range [][]byte{keyCurrentTerm, keyVote, keyOwner, keyLog, keyFloor, keyCommitted, keyErased} {
 		err := s.guard.read(func() error {
 			sealed, err := s.db.Get(key)
 			if err == nil {

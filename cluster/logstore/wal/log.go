@@ -291,6 +291,17 @@ func (l *Log) free() error {
 	return nil
 }
 
+// Cut begins a segment in a file that never was one, and returns the number of the segment before it. The files up
+// to that one are removed when they are freed, instead of being reused with their old contents.
+func (l *Log) Cut() (number uint64, err error) {
+	l.wmu.Lock()
+	defer l.wmu.Unlock()
+	tail := l.segments[len(l.segments)-1]
+	l.spares.reuseAfter(tail.number)
+	_, err = l.rotate(tail, 0)
+	return tail.number, err
+}
+
 // Shed gives back the space of files that are kept for later segments: all but one, or else one that was
 // not needed for some minutes. It does not wait for that.
 func (l *Log) Shed(all bool) { l.spares.shed(all) }

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -32,12 +33,14 @@ type spares struct {
 
 	mu    sync.Mutex
 	files []spareFile // oldest first
+	cut   uint64      // the files of segments up to this number are not reused
 }
 
 type spareFile struct {
 	path    string
 	since   time.Time
 	written bool   // it was a segment
+	number  uint64 // of that segment
 	head    []byte // its first bytes when it was put aside
 }
 
@@ -85,7 +88,7 @@ func (s *spares) prepare() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if path := filepath.Join(s.dir, spareName); len(s.files) == 0 && makeSpare(path, s.size) == nil {
-			s.files = append(s.files, spareFile{path, time.Now(), false, make([]byte, segmentHead)})
+			s.files = append(s.files, spareFile{path, time.Now(), false, 0, make([]byte, segmentHead)})
 		}
 	})
 }
@@ -99,7 +102,7 @@ func (s *spares) put(old []*segment, syncNames func() error) error {
 	for _, o := range old {
 		from, to := filepath.Join(s.dir, segmentName(o.number)), filepath.Join(beside, fmt.Sprint(keptName, o.number))
 		if o.size == s.size && os.Rename(from, to) == nil {
-			kept = append(kept, spareFile{to, time.Now(), true, o.encode()})
+			kept = append(kept, spareFile{to, time.Now(), true, o.number, o.encode()})
 		} else if err := os.Remove(from); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -113,7 +116,29 @@ func (s *spares) put(old []*segment, syncNames func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.files = append(s.files, kept...)
+	s.removeCut()
 	return nil
+}
+
+// reuseAfter has only the files of later segments reused.
+func (s *spares) reuseAfter(number uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cut = number
+	s.removeCut()
+}
+
+// removeCut removes the files that must not be reused; with mu held.
+func (s *spares) removeCut() {
+	var gone []spareFile
+	s.files = slices.DeleteFunc(s.files, func(f spareFile) bool {
+		cut := f.written && f.number <= s.cut
+		if cut {
+			gone = append(gone, f)
+		}
+		return cut
+	})
+	s.discard(gone)
 }
 
 // shed removes, in the background, all spares or the oldest one if it was not needed for long. One stays in
@@ -128,8 +153,12 @@ func (s *spares) shed(all bool) {
 	if all {
 		n = len(s.files) - 1
 	}
-	gone := s.files[:n]
+	s.discard(s.files[:n])
 	s.files = s.files[n:]
+}
+
+// discard removes files in the background.
+func (s *spares) discard(gone []spareFile) {
 	s.wg.Go(func() {
 		for _, f := range gone {
 			_ = os.Remove(f.path)

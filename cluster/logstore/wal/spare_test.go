@@ -186,3 +186,25 @@ func TestOverwrittenSpareIsNotUsable(t *testing.T) {
 		}
 	}
 }
+
+// Nothing that was written before a cut outlasts its segment, not even in the unused part of a later one.
+func TestFilesBeforeACutAreNotUsedAgain(t *testing.T) {
+	l := open(t, create(t, small), small)
+	secret := bytes.Repeat([]byte("secret"), small/24)
+	for range 30 {
+		entries := batch(l.Last()+1, l.Last()+1, 1)
+		entries[0].Data = secret
+		must(t, l.Append(entries))
+	}
+	must(t, l.DropFront(15))
+	_, err := l.Cut()
+	must(t, err)
+	must(t, l.Append(batch(31, 31, 1)))
+	must(t, l.DropFront(30))
+	files, _ := filesOf(t, l)
+	for _, f := range files {
+		if b, err := os.ReadFile(filepath.Join(l.dir, f.Name())); err != nil || bytes.Contains(b, secret) {
+			t.Errorf("%s is left with old entries: %v", f.Name(), err)
+		}
+	}
+}
