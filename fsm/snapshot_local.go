@@ -63,10 +63,11 @@ func (s *Snapshot) LocalBytes() (n int64) {
 	return n
 }
 
-// Spilled yields what Spill.Keep and Spill.Open have returned for the blocks that the table has.
+// Spilled yields the pieces of the table's blocks, and what Local.Keep has returned for those in memory. It must
+// not be called while a local snapshot is written.
 func (s *Snapshot) Spilled(yield func(io.ReaderAt) bool) {
 	for b := range s.blocks {
-		if b.piece != nil && !yield(b.piece) {
+		if b.piece != nil && !yield(b.piece) || b.kept != nil && !yield(b.kept.piece) {
 			return
 		}
 	}

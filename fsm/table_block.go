@@ -27,7 +27,7 @@ type block struct {
 	class           blockClass
 
 	live uint16     // rows of the store that point to it; copies must not look at it
-	kept *keptBlock // only Snapshot.WriteLocal and ForgetKept may look at it, one at a time
+	kept *keptBlock // only Snapshot.WriteLocal, Spilled and ForgetKept may look at it, one at a time
 }
 
 const (

@@ -10,9 +10,22 @@ import "github.com/tidwall/btree"
 // the queue.
 func (m *Machine) put(q *queueState, old, t *Task) {
 	m.budget--
+	if old != nil && old.Fence == 0 && t.Fence == 0 { // a task with an attempt is in memory anyway
+		m.spendOnSize(old)
+	}
 	m.tasks.Set(t.ID, t)
 	m.rehash(old, t)
 	m.reindex(q, old, t)
+}
+
+// bytesPerTransition makes the budget of an entry worth 16 MiB of payloads and results.
+const bytesPerTransition = 4 << 10
+
+// spendOnSize charges for a task that may have been read from disk, and stays in memory until the entry is applied.
+func (m *Machine) spendOnSize(t *Task) {
+	if n := (len(t.Payload) + len(t.Result)) / bytesPerTransition; n > 0 && t.target() == nil { // targets share a payload
+		m.spend(n)
+	}
 }
 
 // exchange stores t in place of old, which has another queue, other options, other extras or another
@@ -20,6 +33,7 @@ func (m *Machine) put(q *queueState, old, t *Task) {
 func (m *Machine) exchange(old, t *Task) {
 	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
 	m.budget--
+	m.spendOnSize(old)
 	m.tasks.Set(t.ID, t)
 	m.sum -= old.submittedHash + old.hashChanging()
 	m.rehash(nil, t)
@@ -40,6 +54,7 @@ func (m *Machine) exchange(old, t *Task) {
 
 // drop removes the record of an ended task.
 func (m *Machine) drop(q *queueState, t *Task) {
+	m.spendOnSize(t)
 	m.tasks.Delete(t.ID)
 	m.sum -= t.submittedHash + t.hashChanging()
 	q.counts[t.State]--

@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"io"
+
+	"github.com/taskraft/taskraft/fsm/feature"
 )
 
 // Spill keeps blocks of packed tasks and idempotency keys outside of memory. Only this master sees it:
@@ -16,6 +18,9 @@ type Spill struct {
 	// Keep returns where b can be read for as long as the reader is referenced, or nil if b has to
 	// stay in memory. Without it all stays there.
 	Keep func(b []byte) io.ReaderAt
+	// Join returns a piece that consists of sections of other pieces, without copying them. Pieces must be
+	// comparable. nil: a task that changes gets a new copy of its payload.
+	Join func(sections []*io.SectionReader) io.ReaderAt
 	// Open returns the piece that Local.Name has named; nil: local snapshots cannot be read.
 	Open func(name []byte) (io.ReaderAt, error)
 	// Lost is called when the table cannot read back what it needs, maybe in the middle of an entry. It
@@ -28,7 +33,9 @@ func (m *Machine) Spill(s *Spill) { m.tasks.packer.spill, m.requests.packer.spil
 
 // holdStores says whether the caller has the table to itself, so that reads may share buffers.
 func (m *Machine) holdStores(exclusive bool) {
-	m.tasks.packer.exclusive, m.requests.packer.exclusive = exclusive, exclusive
+	k := m.tasks.packer
+	k.exclusive, m.requests.packer.exclusive = exclusive, exclusive
+	k.shares = k.spill != nil && k.spill.Join != nil && m.atLevel(feature.Cascades) // older versions cannot open joined pieces
 }
 
 // tidyStores packs and compacts what is due. It changes nothing that can be observed.

@@ -64,6 +64,7 @@ type row struct{ block, at uint32 }
 // Copy returns the items as they are now, for reading.
 func (s *store[T, F]) Copy() store[T, F] {
 	s.owner = new(owner)
+	s.packer.origins = nil // so later blocks share only what the copy has, and a long attempt keeps no old file
 	return store[T, F]{pages: slices.Clone(s.pages), blocks: slices.Clone(s.blocks), n: s.n}
 }
 
@@ -161,6 +162,7 @@ func (s *store[T, F]) pageFor(id uint64) *page[T] {
 func (s *store[T, F]) Set(id uint64, item *T) {
 	s.countAccess()
 	p := s.pageFor(id)
+	s.noteOrigin(p, id, item)
 	if !p.records.set(uint8(id), item) && !s.dropRow(p, id) {
 		s.n++
 	}
@@ -173,6 +175,8 @@ func (s *store[T, F]) Delete(id uint64) {
 	p := s.own(i)
 	if _, ok := p.records.take(uint8(id)); !ok {
 		s.dropRow(p, id)
+	} else if len(s.packer.origins) > 0 {
+		delete(s.packer.origins, id)
 	}
 	s.n--
 	switch {

@@ -48,6 +48,10 @@ type packer struct {
 	unused   []uint32            // numbers of blocks
 	sparse   []uint32            // blocks that have become half empty, oldest first
 
+	shares  bool                  // see table_store_share.go
+	origins map[uint64]pieceRange // by id: where the payloads of records were on disk
+	scratch []byte
+
 	writer    blockWriter
 	reader    blockReader
 	exclusive bool // an entry is being applied, so nobody else reads
@@ -83,7 +87,7 @@ func (s *store[T, F]) tidy() {
 	k := s.packer
 	for n := 0; n < compactedAtOnce && len(k.sparse) > sparseBlocks; k.sparse = k.sparse[1:] {
 		if b := s.blocks[k.sparse[0]]; b != nil && 2*b.live <= b.items {
-			s.compact(k.sparse[0])
+			k.mustRead(s.compact(k.sparse[0]))
 			n++
 		}
 	}
@@ -160,8 +164,8 @@ func (s *store[T, F]) seal(class blockClass) {
 	if len(w.items) == 0 {
 		return
 	}
-	var b *block
-	if k.spill != nil && k.spill.Keep != nil && k.inMemory[class] >= k.spill.Above/k.part*inMemoryShares[class] {
+	b := k.toDiskSharing()
+	if b == nil && k.spills(class, k.inMemory[class]) {
 		b = w.toDisk(k.spill.Keep)
 	}
 	if b == nil {
@@ -175,6 +179,11 @@ func (s *store[T, F]) seal(class blockClass) {
 		s.addRow(p, it.id, row{number, it.at})
 	}
 	w.reset()
+}
+
+// spills reports whether blocks of a class go to disk once they take so many bytes in memory.
+func (k *packer) spills(class blockClass, bytes int64) bool {
+	return k.spill != nil && k.spill.Keep != nil && bytes >= k.spill.Above/k.part*inMemoryShares[class]
 }
 
 // addBlock returns the number of a new block, which must get rows.
@@ -216,19 +225,26 @@ func (s *store[T, F]) dropRow(p *page[T], id uint64) bool {
 
 // compact makes records again of the items that are left in a block, which goes with that. They are
 // packed anew in their turn.
-func (s *store[T, F]) compact(number uint32) {
+func (s *store[T, F]) compact(number uint32) error {
 	k := s.packer
 	items, err := k.reader.items(s.blocks[number])
-	k.mustRead(err)
+	if err != nil {
+		return err
+	}
 	for _, it := range items {
 		i, ok := s.find(it.id >> idBits)
 		if !ok {
 			continue
 		}
 		if at, ok := s.pages[i].rows.get(uint8(it.id)); ok && at == (row{number, it.at}) {
-			s.Set(it.id, s.mustUnpack(&k.reader, it.id, at, withPayload))
+			item, err := s.unpack(&k.reader, it.id, at, withPayload)
+			if err != nil {
+				return err
+			}
+			s.Set(it.id, item)
 		}
 	}
+	return nil
 }
 
 // mustRead ends the table if there is an error. A copy, whose k is nil, only panics.

@@ -1,0 +1,92 @@
+package fsm
+
+import (
+	"bytes"
+	"io"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// join is Spill.Join. What it copies does not count as kept.
+func (d *fakeDisk) join(sections []*io.SectionReader) io.ReaderAt {
+	var b bytes.Buffer
+	for _, s := range sections {
+		_, _ = b.ReadFrom(s)
+	}
+	d.pieces = append(d.pieces, b.Bytes())
+	return d.piece(len(d.pieces) - 1)
+}
+
+// TestChangesSharePayloads: from level 5 on, only a payload that has changed is written again.
+func TestChangesSharePayloads(t *testing.T) {
+	for _, size := range []int{leastSharedPayload, largePayload} {
+		for _, raised := range []bool{false, true} {
+			disk := new(fakeDisk)
+			w := spilledTable(t, disk, size)
+			if w.m.tasks.packer.spill.Join = disk.join; raised {
+				w.raise()
+			}
+			w.m.holdStores(true)
+			before, want := disk.kept, map[uint64][]byte{}
+			for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(pageIDs / 4) {
+				for id := uint64(4*i + 1); id <= uint64(4*i+3); id++ {
+					task := *w.task(id)
+					if id == 6 {
+						task.Payload = bytes.Repeat([]byte("x"), size)
+					}
+					w.m.tasks.Set(id, &task)
+					want[id] = task.Payload
+				}
+			}
+			if err := w.m.Repack(w.m.StaleBlocks()); err != nil || len(w.m.StaleBlocks())+len(w.m.tasks.packer.origins) > 0 {
+				t.Errorf("stale blocks or origins are left: %v", err)
+			}
+			if written := disk.kept - before; raised != (written < pageIDs*size/2) {
+				t.Errorf("%d bytes were written for payloads of %d, at the newest level: %t", written, size, raised)
+			}
+			for id, payload := range want {
+				if !bytes.Equal(w.task(id).Payload, payload) {
+					t.Fatalf("task %d has another payload", id)
+				}
+			}
+		}
+	}
+}
+
+// TestRepackEmptiesMemory: blocks that found no room on disk go there later.
+func TestRepackEmptiesMemory(t *testing.T) {
+	disk := &fakeDisk{full: true}
+	w := spilledTable(t, disk, largePayload)
+	disk.full = false
+	if err := w.m.Repack(w.m.StaleBlocks()); err != nil || w.m.tasks.packer.inMemory[waitingBlock] > 2*MaxPayload {
+		t.Errorf("%d bytes are still in memory: %v", w.m.tasks.packer.inMemory[waitingBlock], err)
+	}
+}
+
+// TestEntriesReadBoundedBytes: bulk work on large tasks is spread over entries.
+func TestEntriesReadBoundedBytes(t *testing.T) {
+	const most = MaxTransitions * bytesPerTransition / MaxPayload
+	w, payload := newTable(t), make([]byte, MaxPayload)
+	w.raise()
+	for range most + 2 {
+		w.apply(submitCmd(&fsmpb.TaskSpec{Queue: "q", Kind: "k", Payload: payload, Delay: Hour}))
+	}
+	w.now += Hour
+	all := &fsmpb.TaskFilter{Queue: "q"}
+	for _, c := range []*fsmpb.Command{
+		tickCmd(),
+		sweepCmd(&fsmpb.Sweep{What: all, Action: uint32(SweepUpdate), Change: &fsmpb.Change{Priority: new(int32(1))}}),
+		sweepCmd(&fsmpb.Sweep{What: all}),
+		{Kind: &fsmpb.Command_DeleteQueue{DeleteQueue: &fsmpb.DeleteQueue{Queue: "q", Records: true}}},
+	} {
+		if w.apply(c); w.m.NextDue() != w.now {
+			t.Errorf("%v has done all in one entry", c)
+		}
+		w.apply(tickCmd())
+	}
+	if n := w.m.tasks.Len(); n > 0 {
+		t.Errorf("%d tasks are left", n)
+	}
+}
