@@ -63,12 +63,12 @@ func TestRemovedSpools(t *testing.T) {
 	remove()
 	wantLocal(true)
 	remove()
-	n.applier.local.store.Full = func() bool { return true }
+	n.applier.local.store.Space = func() datadir.Space { return datadir.Space{} }
 	if err := n.raftNode.Load().snapshots.take(t.Context()); err == nil {
 		t.Fatal("a file without a name was linked")
 	}
 	wantLocal(false)
-	n.applier.local.store.Full = func() bool { return false }
+	n.applier.local.store.Space = nil
 	wantLocal(true)
 	c.crash(0)
 	c.startAll()

@@ -44,7 +44,8 @@ type localWriter struct {
 	least int64
 	log   *slog.Logger
 
-	checkAll atomic.Bool // all such blocks are read back, not a share
+	checkAll atomic.Bool                // all such blocks are read back, not a share
+	order    atomic.Pointer[sweepOrder] // for the next snapshot
 
 	turn    uint32 // counts the snapshots
 	noLinks bool   // the file system has no hard links

@@ -111,7 +111,7 @@ func onPowerlessDisk(t *testing.T, path, whole string, index uint64, end string)
 	defer dir.Close()
 	snaps := openedSnapshots(t, path)
 	snaps.own = localFiles{dir, t.Context(), discard}
-	spills := (&Node{dir: dir, disk: new(diskWatch), log: discard}).newSpills()
+	spills := (&Node{dir: dir, disk: &diskWatch{measure: dir.Space}, log: discard}).newSpills()
 	f, err := os.Open(whole)
 	if err != nil {
 		t.Fatal(err)
@@ -142,7 +142,7 @@ func onPowerlessDisk(t *testing.T, path, whole string, index uint64, end string)
 	}
 	sink := createSnapshot(t, snaps, index)
 	if end != "begun" && end != "checked" {
-		l := &localWriter{store: &spill.Store{Spool: dir.Spool, Full: func() bool { return false }, Log: discard}, log: discard}
+		l := &localWriter{store: &spill.Store{Spool: dir.Spool, Log: discard}, log: discard}
 		if err := l.write(m.Snapshot(), sink.(*snapshotSink)); err != nil {
 			t.Fatal(err)
 		}

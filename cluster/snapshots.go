@@ -32,13 +32,32 @@ type tableSnapshot struct {
 	fatal   func(*Fault)
 }
 
-// Persist implements raft.FSMSnapshot. One encoder goroutine: a snapshot must
+// Persist implements raft.FSMSnapshot.
+func (f tableSnapshot) Persist(sink raft.SnapshotSink) error {
+	own, ok := sink.(*snapshotSink)
+	if !ok || f.local == nil {
+		return f.persist(sink, false)
+	}
+	local, order := f.local.suits(f.s), f.local.order.Swap(nil)
+	if order == nil {
+		return f.persist(sink, local)
+	}
+	sweep := spill.NewSweep(f.s.Spilled)
+	defer sweep.Close()
+	err := f.persist(sink, local)
+	if err == nil {
+		order.left = own.store.sweepFiles(sweep, local, order.evacuate)
+	}
+	return err
+}
+
+// persist uses one encoder goroutine: a snapshot must
 // not take the cores from the work. After a restart the log brings events from the
 // snapshot on: those before it are handed to the kernel first.
-func (f tableSnapshot) Persist(sink raft.SnapshotSink) error {
+func (f tableSnapshot) persist(sink raft.SnapshotSink, local bool) error {
 	write := func() error { return f.write(sink, forOneself) }
-	if own, ok := sink.(*snapshotSink); ok && f.local.suits(f.s) {
-		write = func() error { return f.local.write(f.s, own) }
+	if local {
+		write = func() error { return f.local.write(f.s, sink.(*snapshotSink)) }
 	} else if f.local != nil {
 		f.local.skip(f.s)
 	}
@@ -99,6 +118,8 @@ type snapshotter struct {
 
 	taking chanmutex.Mutex // one at a time, because each sets the length of the tail
 	taken  atomic.Uint64
+
+	compacting atomic.Bool // see Node.compact
 }
 
 // snapshotRetry is the pause after a snapshot that failed: the log is kept, so
@@ -160,6 +181,11 @@ func (s *snapshotter) trailing(bytes int64) uint64 { return max(s.store.TailEntr
 
 // takeKeeping is take with a tail of so many entries.
 func (s *snapshotter) takeKeeping(ctx context.Context, entries uint64) error {
+	return s.takeAfter(ctx, entries, func() {})
+}
+
+// takeAfter is takeKeeping, and calls prepare when it is this snapshot's turn.
+func (s *snapshotter) takeAfter(ctx context.Context, entries uint64, prepare func()) error {
 	select {
 	case s.taking <- struct{}{}:
 		defer s.taking.Unlock()
@@ -171,6 +197,7 @@ func (s *snapshotter) takeKeeping(ctx context.Context, entries uint64) error {
 	if err := s.raft.ReloadConfig(rc); err != nil {
 		return err
 	}
+	prepare()
 	start := time.Now()
 	// Raft takes the wish for a snapshot only when the one before is done, which a hung
 	// disk holds up for ever.

@@ -1,18 +1,40 @@
 package cluster
 
 import (
+	"errors"
+	"io"
+	"sync/atomic"
+
 	"github.com/taskraft/taskraft/cluster/spill"
 	"github.com/taskraft/taskraft/fsm"
 )
 
 // newSpills returns what gives each new table a Spill: packed tasks go to this master's data
-// directory, while the disk is not low. The tables share a store, since a store keeps its last file. The
+// directory, also while the disk is low. The tables share a store, since a store keeps its last file. The
 // node does not survive what a table cannot read back, whoever asked for it.
 func (n *Node) newSpills() func() *fsm.Spill {
 	n.spills = n.newSpillStore()
 	lost := func(err *fsm.SpillError) { n.crash(&Fault{Kind: FaultDisk, Err: err}) }
-	return func() *fsm.Spill { return &fsm.Spill{Above: n.cfg.PayloadMemory, Keep: n.spills.Keep, Lost: lost} }
+	var refused atomic.Int64 // bytes since the last piece that was kept
+	keep := func(b []byte) io.ReaderAt {
+		piece := n.spills.Keep(b)
+		if piece != nil {
+			refused.Store(0)
+		} else if refused.Add(int64(len(b))) > mostRefused && n.memory.measure().fills(memoryWatermark) {
+			n.crash(&Fault{Kind: FaultDisk, Err: errNoRoom})
+		}
+		return piece
+	}
+	return func() *fsm.Spill {
+		return &fsm.Spill{Above: n.cfg.PayloadMemory, Keep: keep, Join: spill.Join, Lost: lost}
+	}
 }
+
+// mostRefused is how many bytes of tasks may find no room on disk while memory is low. Then the master exits with
+// the cause, before the kernel kills it without one.
+const mostRefused = 8 << 20
+
+var errNoRoom = errors.New("tasks cannot be written to the data directory and do not fit into memory: make room on its file system")
 
 // crash ends the process at once.
 func (n *Node) crash(f *Fault) {
@@ -24,5 +46,5 @@ func (n *Node) crash(f *Fault) {
 }
 
 func (n *Node) newSpillStore() *spill.Store {
-	return &spill.Store{Spool: n.dir.Spool, Full: n.disk.low.Load, Log: n.log}
+	return &spill.Store{Spool: n.dir.Spool, Space: n.disk.now, Log: n.log}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/taskraft/taskraft/cluster/datadir"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
 // TestSpillsOfOneNode: tables that follow one another leave no file behind for each.
@@ -15,7 +16,7 @@ func TestSpillsOfOneNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer dir.Close()
-	n := &Node{dir: dir, disk: new(diskWatch), log: slog.New(slog.DiscardHandler)}
+	n := &Node{dir: dir, disk: &diskWatch{measure: dir.Space}, log: slog.New(slog.DiscardHandler)}
 	spills := n.newSpills()
 	for range 3 {
 		if spills().Keep([]byte("payloads")) == nil {
@@ -26,4 +27,31 @@ func TestSpillsOfOneNode(t *testing.T) {
 	if err != nil || len(files) != 1 {
 		t.Errorf("three tables have the files %v, %v, want one", files, err)
 	}
+}
+
+// TestChangesOnALowDisk: changed tasks leave memory, and their payloads are not written again.
+func TestChangesOnALowDisk(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1, onDisk)
+	c.startAll()
+	c.spilled()
+	c.snapshot(0)
+	c.crash(0)
+	c.cfgs[0].hooks.space = func() (datadir.Space, error) { return datadir.Space{Free: 256 << 20}, nil }
+	n := c.start(0)
+	c.leader()
+	eventually(t, "the disk is low", n.disk.low.Load)
+	before := n.spills.Offered()
+	var ids []uint64
+	for id := range uint64(1500) {
+		ids = append(ids, 1+id*7%1500)
+	}
+	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}})
+	c.snapshot(0)
+	if written, inMemory := n.spills.Offered()-before, n.applier.local.store.Offered(); written == 0 || written+inMemory > 2<<20 {
+		t.Errorf("%d bytes were spilled and %d stayed in memory, for changes of 6 MiB of tasks", written, inMemory)
+	}
+	c.crash(0)
+	c.start(0)
+	c.sameDigest()
 }

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -73,25 +74,19 @@ func Open(path string, o Options) (*Dir, error) {
 	if err := ensure(path, o.Create); err != nil {
 		return nil, err
 	}
-	free, err := o.space(path)
-	if err != nil {
-		return nil, diskError(path, "measure free space: %w", err)
-	}
-	if free.Free < StartMinimum {
-		return nil, diskError(path, "%d MiB free, a start needs ≥ %d MiB free: make room on this file system",
-			free.Free>>20, StartMinimum>>20)
-	}
 	fsName, err := fsType(path)
 	if err != nil {
 		return nil, diskError(path, "find file system type: %w", err)
 	}
-	lock, err := acquire(path)
-	if err != nil {
-		return nil, err
+	d := &Dir{path: path, fs: fsName, space: o.space}
+	if d.lock, err = acquire(path); err != nil {
+		return nil, cmp.Or(d.checkSpace(), err) // a full disk has no room for the lock
 	}
-	d := &Dir{path: path, fs: fsName, lock: lock, space: o.space}
 	if err := d.sweep(); err != nil {
 		return nil, errors.Join(diskError(path, "remove what an ended process left: %w", err), d.Close())
+	}
+	if err := d.checkSpace(); err != nil { // only now: the spools of a killed process may have filled the disk
+		return nil, errors.Join(err, d.Close())
 	}
 	d.reconcileMirrors()
 	if err := d.finishSettingAside(); err != nil {

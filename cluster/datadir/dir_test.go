@@ -189,9 +189,9 @@ func TestBadInput(t *testing.T) {
 		{"B11/another node", formed, nil, forming("n2"), Identity, []string{`"n1"`, `"n2"`, "c1"}},
 		{
 			"B14/disk full at start", formed, nil,
-			Options{Name: "n1", space: func(string) (Space, error) { return Space{Free: 255 * mib, Total: gib}, nil }},
+			Options{Name: "n1", space: func(string) (Space, error) { return Space{Free: 63 * mib, Total: gib}, nil }},
 			Disk,
-			[]string{"255 MiB free", "≥ 256 MiB free"},
+			[]string{"63 MiB free", "≥ 64 MiB free"},
 		},
 	}
 	for _, row := range rows {

@@ -9,8 +9,11 @@ import (
 
 // The limits of free space, in bytes.
 const (
-	// StartMinimum: under it a master does not start.
-	StartMinimum = 256 << 20
+	// Reserve is left for the log and for the snapshot that frees space: under it no tasks are spilled.
+	Reserve = 32 << 20
+	// StartMinimum: under it a master does not start. It is the reserve and the log's spare segment, which a
+	// master gives back when it stops. So a master that has kept its reserve can start again.
+	StartMinimum = 64 << 20
 	// Watermark: under it, or under 5 % of the file system up to maxWatermark, new submits are refused.
 	Watermark = 512 << 20
 
@@ -39,6 +42,9 @@ func (s Space) AboveWatermark() int64 {
 	return int64(min(s.Free, math.MaxInt64)) - int64(max(Watermark, min(s.Total/100*watermarkPercent, maxWatermark)))
 }
 
+// Room returns how many bytes can be written until only the Reserve is left.
+func (s Space) Room() int64 { return max(int64(min(s.Free, math.MaxInt64))-Reserve, 0) }
+
 // Tight reports whether half of the free space would be low: nothing is to be kept in reserve then.
 func (s Space) Tight() bool {
 	s.Free /= 2
@@ -52,6 +58,15 @@ func (d *Dir) Space() (Space, error) {
 		return Space{}, diskError(d.path, "measure free space: %w", err)
 	}
 	return s, nil
+}
+
+// checkSpace returns an error if the file system is too full for a start.
+func (d *Dir) checkSpace() error {
+	s, err := d.Space()
+	if err == nil && s.Free < StartMinimum {
+		return diskError(d.path, "%d MiB free, a start needs ≥ %d MiB free: make room on this file system", s.Free>>20, StartMinimum>>20)
+	}
+	return err
 }
 
 // Usage returns the disk space in bytes of the files in the directory, as du does. A file with several names counts once.

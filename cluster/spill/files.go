@@ -61,7 +61,7 @@ func (f *Files) segment(path string) (*segment, error) {
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &segment{file: file, log: f.Log, size: info.Size(), holders: 1, full: true, synced: math.MaxInt64}, nil
+	return &segment{file: file, log: f.Log, length: info.Size(), holders: 1, full: true, synced: math.MaxInt64}, nil
 }
 
 func (f *Files) file(path string) (file, error) {
@@ -78,23 +78,36 @@ func (f *Files) file(path string) (file, error) {
 // Open returns the piece of this name. It can be read for as long as somebody refers to it, also when
 // the snapshot is gone.
 func (f *Files) Open(name []byte) (io.ReaderAt, error) {
+	var extents []extent
+	for len(name) > 0 || extents == nil {
+		e, rest, err := f.extent(name)
+		if err != nil {
+			return nil, err
+		}
+		extents, name = append(extents, e), rest
+	}
+	return newPiece(extents...), nil
+}
+
+// extent reads the first extent of a name.
+func (f *Files) extent(name []byte) (e extent, rest []byte, err error) {
 	var numbers [3]uint64
 	for i := range numbers {
 		v, n := binary.Uvarint(name)
 		if n <= 0 {
-			return nil, errNoPiece
+			return e, nil, errNoPiece
 		}
 		numbers[i], name = v, name[n:]
 	}
 	s := f.open[numbers[0]]
 	if s == nil {
-		return nil, fmt.Errorf("%s is missing", linkPath(f.dir, numbers[0]))
+		return e, nil, fmt.Errorf("%s is missing", linkPath(f.dir, numbers[0]))
 	}
-	if at, size := numbers[1], numbers[2]; at > uint64(s.size) || size > uint64(s.size)-at {
-		return nil, fmt.Errorf("%s has %d bytes, a piece in it ends at %d", linkPath(f.dir, numbers[0]), s.size, at+size)
+	if at, size := numbers[1], numbers[2]; at > uint64(s.length) || size > uint64(s.length)-at {
+		return e, nil, fmt.Errorf("%s has %d bytes, a piece in it ends at %d", linkPath(f.dir, numbers[0]), s.length, at+size)
 	}
 	f.size += int64(numbers[2])
-	return s.piece(int64(numbers[1]), int64(numbers[2])), nil
+	return extent{s, span{int64(numbers[1]), int64(numbers[2])}}, name, nil
 }
 
 // Size returns how many bytes the pieces have that were opened.

@@ -36,7 +36,7 @@ type link struct {
 	end int64
 }
 
-// Name returns by what Files.Open finds a piece.
+// Name returns by what Files.Open finds a piece: the file number, offset and size of each extent.
 func (l *Links) Name(r io.ReaderAt) ([]byte, error) {
 	p, ok := r.(*piece)
 	if !ok {
@@ -44,23 +44,34 @@ func (l *Links) Name(r io.ReaderAt) ([]byte, error) {
 	}
 	defer runtime.KeepAlive(p)
 	l.Store.Gather(p)
-	number, err := l.link(p.segment)
 	// A file that has lost its name can be read, but not linked. Twice: the store's may be one, too.
-	for moves := 0; moves < 2 && errors.Is(err, os.ErrNotExist); moves++ {
-		if p.segment == l.Store.open {
-			l.Store.Seal()
+	for range 2 {
+		p.move(l.Store, l.nameless)
+	}
+	var name []byte
+	for _, e := range p.extents {
+		number, err := l.link(e.segment)
+		if err != nil {
+			return nil, fmt.Errorf("name a piece: %w", err)
 		}
-		p.move(l.Store)
-		number, err = l.link(p.segment)
+		f := &l.files[number-1]
+		f.end = max(f.end, e.end())
+		l.size += e.size
+		for _, n := range [...]uint64{number, uint64(e.at), uint64(e.size)} {
+			name = binary.AppendUvarint(name, n)
+		}
 	}
-	if err != nil {
-		return nil, fmt.Errorf("name a piece: %w", err)
+	return name, nil
+}
+
+// nameless links a file, and reports whether that fails because it has no name. The store then stops filling it.
+func (l *Links) nameless(s *segment) bool {
+	_, err := l.link(s)
+	lost := errors.Is(err, os.ErrNotExist)
+	if lost && s == l.Store.open {
+		l.Store.Seal()
 	}
-	f := &l.files[number-1]
-	f.end = max(f.end, p.at+p.size)
-	l.size += p.size
-	name := binary.AppendUvarint(nil, number)
-	return binary.AppendUvarint(binary.AppendUvarint(name, uint64(p.at)), uint64(p.size)), nil
+	return lost
 }
 
 // link returns the number of a file, which gets its name in the directory if it has none yet.
@@ -75,7 +86,7 @@ func (l *Links) link(s *segment) (uint64, error) {
 	if l.numbers == nil {
 		l.numbers = make(map[*segment]uint64)
 	}
-	s.hold(0)
+	s.hold()
 	l.numbers[s], l.files = number, append(l.files, link{segment: s})
 	return number, nil
 }

@@ -107,7 +107,7 @@ func TestSparseFiles(t *testing.T) {
 	if n := files(t, dir); n != 2 {
 		t.Fatalf("there are %d files, want 2", n)
 	}
-	old := left.(*piece).segment
+	old := left.(*piece).extents[0].segment
 	for range 100 {
 		if old.sparse() {
 			break

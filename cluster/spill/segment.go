@@ -5,20 +5,27 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
+	"weak"
 )
 
 // ErrLost is that a file could not be synced. What was written to it may be lost, though it can be read
 // for now, and another sync would not say so.
 var ErrLost = errors.New("what was written may be lost")
 
-// segment is one file. Each piece in it holds it, and so do a Store, Links or Files that use it.
+// segment is one file. Each extent in it holds it, and so do a Store, Links, Files or Sweep that use it.
 type segment struct {
-	file file
-	log  *slog.Logger
-	size int64 // only its Store looks at it, until the segment is full
+	file   file
+	log    *slog.Logger
+	length int64 // only its Store looks at it, until the segment is full
+
+	// Only the goroutine that writes snapshots looks at these.
+	holes    []span // that a Sweep has made
+	evacuate bool   // it has bytes that must be erased, and a Sweep could not
 
 	mu      sync.Mutex
+	pieces  []weak.Pointer[piece] // that have or had extents in it
 	holders int
 	used    int64 // bytes of the pieces that somebody refers to
 	full    bool  // it does not grow any more
@@ -35,12 +42,26 @@ type file interface {
 	Sync() error
 }
 
-// hold keeps the file open until release, for a piece of so many bytes or for another user.
-func (s *segment) hold(bytes int64) {
+// hold keeps the file open until release(0).
+func (s *segment) hold() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.holders++
+}
+
+// holdFor keeps the file open for so many bytes of a piece, until they are released.
+func (s *segment) holdFor(p *piece, bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.holders++
 	s.used += bytes
+	if len(s.pieces) == cap(s.pieces) {
+		s.pieces = slices.DeleteFunc(s.pieces, func(p weak.Pointer[piece]) bool { return p.Value() == nil })
+		s.pieces = slices.Grow(s.pieces, len(s.pieces)/2)
+	}
+	if w := weak.Make(p); len(s.pieces) == 0 || s.pieces[len(s.pieces)-1] != w {
+		s.pieces = append(s.pieces, w)
+	}
 }
 
 // release closes the file with its last holder.
@@ -67,7 +88,7 @@ func (s *segment) fill() {
 func (s *segment) sparse() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.full && s.used < s.size/sparseShare
+	return s.full && s.used < max(s.length/sparseShare, leastUsed)
 }
 
 // sync makes what is before end durable. Its callers come one after the other; Store.Keep does not

@@ -20,8 +20,7 @@ func newStore(dir string) *Store {
 			f, err := os.CreateTemp(dir, datadir.SpoolName+"*.tmp")
 			return &datadir.Spool{File: f}, err
 		},
-		Full: func() bool { return false },
-		Log:  slog.New(slog.DiscardHandler),
+		Log: slog.New(slog.DiscardHandler),
 	}
 }
 
@@ -83,12 +82,12 @@ func await(t *testing.T, dir string, want int) {
 // TestNoRoom: what cannot be written stays in memory, and the disk gets some time.
 func TestNoRoom(t *testing.T) {
 	dir := t.TempDir()
-	s, full := newStore(dir), true
-	s.Full = func() bool { return full }
+	s, space := newStore(dir), datadir.Space{Free: datadir.Reserve}
+	s.Space = func() datadir.Space { return space }
 	if s.Keep([]byte("a")) != nil {
 		t.Error("a piece was written to a full disk")
 	}
-	full = false
+	space.Free++ // low, but with room
 	spool := s.Spool
 	s.Spool = func() (*datadir.Spool, error) { return nil, errors.New("no file") }
 	if s.Keep([]byte("a")) != nil {
@@ -101,5 +100,17 @@ func TestNoRoom(t *testing.T) {
 	s.failedAt = time.Time{}
 	if s.Keep([]byte("a")) == nil {
 		t.Error("the disk was not asked again")
+	}
+}
+
+// TestDelay: only a low disk slows its writer down, and the more the less room it has.
+func TestDelay(t *testing.T) {
+	s := newStore(t.TempDir())
+	for room, want := range map[uint64]time.Duration{1 << 30: 0, 256 << 20: roomLasts / 256, 32 << 20: roomLasts / 32, 0: mostDelay} {
+		s.Space = func() datadir.Space { return datadir.Space{Free: datadir.Reserve + room} }
+		s.Keep(make([]byte, 1<<20))
+		if got, again := s.Delay(), s.Delay(); got != want || again != 0 {
+			t.Errorf("with room for %d bytes: %s and then %s, want %s once", room, got, again, want)
+		}
 	}
 }

@@ -1,0 +1,11 @@
+//go:build !linux
+
+package datadir
+
+import (
+	"errors"
+	"iter"
+)
+
+// Punch fails: other systems cannot punch holes at any offset.
+func (*Spool) Punch(int, iter.Seq2[int64, int64]) error { return errors.ErrUnsupported }

@@ -1,0 +1,81 @@
+package cluster
+
+import (
+	"bytes"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// filesWith returns the files below a directory that contain some bytes.
+func filesWith(dir string, text []byte) (names []string) {
+	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, _ error) error {
+		if b, _ := os.ReadFile(filepath.Join(dir, name)); bytes.Contains(b, text) {
+			names = append(names, name)
+		}
+		return nil
+	})
+	return names
+}
+
+// TestDeletedTasksAreErased: a compaction leaves a deleted task only in the log, and a round of erasure nowhere,
+// also after a restart. A file that cannot get holes is rewritten.
+func TestDeletedTasksAreErased(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	t.Parallel()
+	c := newTestCluster(t, 1, onDisk)
+	c.startAll()
+	c.spilled()
+	c.snapshot(0)
+	remove := func(id uint64) (mark []byte) {
+		c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{id}}}})
+		c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: []uint64{id, id}, Archived: true}}})
+		return spilledMark(int(id) - 1)
+	}
+	dir, first := c.cfgs[0].DataDir, remove(700)
+	if _, _, err := c.nodes[0].Compact(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "only the log has the task", func() bool {
+		return !slices.ContainsFunc(filesWith(dir, first), func(name string) bool {
+			return !strings.HasPrefix(name, "wal/") && !strings.HasPrefix(name, "spool-log-")
+		})
+	})
+
+	marks, copies := [][]byte{first, remove(900), remove(2048)}, t.TempDir()
+	for _, path := range pieces(t, c.snapshot(0)) {
+		if err := os.Link(path, filepath.Join(copies, filepath.Base(path))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.crash(0)
+	n := c.start(0)
+	c.submit("")
+	e, err := n.beginErasure(t.Context())
+	if e == nil || err != nil {
+		t.Fatalf("no round begins: %v", err)
+	}
+	if err := n.finishErasure(t.Context(), e); err != nil {
+		t.Fatal(err)
+	}
+	for _, mark := range marks {
+		eventually(t, "no file has "+string(mark), func() bool { return filesWith(dir, mark) == nil })
+	}
+	if filesWith(copies, marks[1]) == nil {
+		t.Error("a hard-linked copy was changed")
+	}
+	c.crash(0)
+	n = c.start(0)
+	c.submit("")
+	c.sameDigest() // it reads every payload
+	if e, err := n.beginErasure(t.Context()); e != nil || err != nil {
+		t.Errorf("another round begins: %v", err)
+	}
+}

@@ -1,0 +1,37 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+
+	"github.com/taskraft/taskraft/cluster/datadir"
+	"github.com/taskraft/taskraft/cluster/spill"
+)
+
+// sweepOrder asks that the next snapshot replace all others, and that its files be swept. That happens while the
+// snapshot is persisted, because only then is everything that it names known to be in use.
+type sweepOrder struct {
+	evacuate bool  // see spill.Sweep.Run
+	left     error // why files still have data that the snapshot does not need
+}
+
+// takeSweeping takes such a snapshot, with a tail of so many entries.
+func (n *Node) takeSweeping(ctx context.Context, entries uint64, order *sweepOrder) error {
+	defer n.applier.local.order.CompareAndSwap(order, nil)
+	return n.raftNode.Load().snapshots.takeAfter(ctx, entries, func() {
+		n.applier.sealing.Store(true)
+		n.applier.local.order.Store(order)
+	})
+}
+
+// sweepFiles follows the snapshot that was written last.
+func (s *snapshotStore) sweepFiles(sweep *spill.Sweep, linked, evacuate bool) error {
+	if err := errors.Join(s.removeReplaced(), datadir.SyncDir(s.path)); err != nil {
+		return err
+	}
+	if !s.sending.TryLock() { // a transfer reads a removed snapshot through its open files
+		return spill.ErrInUse
+	}
+	s.sending.Unlock() // later ones send the newest
+	return sweep.Run(linked, evacuate)
+}
