@@ -7,6 +7,7 @@ type Change struct {
 	Order            int  // of its first change among those of the entry
 	Stopped          bool // it has finished or begun to stop, and not because a parent has failed
 	Started, Removed bool
+	Reason           string // for which it has first finished, if it has
 
 	Generation uint32 // the last that it had
 }
@@ -17,6 +18,12 @@ func (c Change) removed() bool { return c.Removed }
 
 // startedOrExpired is what a search for tasks to start does to one that it finds.
 func (c Change) startedOrExpired() bool { return c.Started || c.Stopped }
+
+// wasDue reports whether a change can be that of the task's own time. The end of an entry also cancels the targets
+// of a broadcast, after a tick that has stopped at its own limit.
+func (t *Task) wasDue(c Change) bool {
+	return t.Of == 0 || !t.idle() || t.Until != t.due() || c.Reason == "" || c.Reason == "deadline" || c.Reason == "gone"
+}
 
 // wasRetried reports whether a change has begun the task's next generation.
 func (t *Task) wasRetried(c Change) bool { return c.Generation > t.Generation }

@@ -200,7 +200,7 @@ func (m *Table) tick(c *fsmpb.Tick) Result {
 
 func (m *Table) tickOnce(c *fsmpb.Tick) {
 	m.continueUnfinished()
-	for t := m.nextDue(c.GetSpareBefore()); t != nil && m.mayContinue(t.ID); t = m.nextDue(c.GetSpareBefore()) {
+	for t := m.nextDue(c.GetSpareBefore()); t != nil && m.mayContinueIf(t.ID, t.wasDue); t = m.nextDue(c.GetSpareBefore()) {
 		switch {
 		case t.State == Running && t.broadcast != nil:
 			m.overdue(t)

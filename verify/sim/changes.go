@@ -26,6 +26,9 @@ func (env *simEnv) changes(events []fsm.Event) func(command int, task uint64) (m
 					c.Stopped = c.Stopped || e.Kind == fsm.TaskStopping || e.Kind == fsm.TaskFinished && e.Task.Reason != fsm.ReasonParent
 					c.Started = c.Started || e.Kind == fsm.TaskAssigned
 					c.Removed = c.Removed || e.Kind == fsm.TaskTrimmed
+					if e.Kind == fsm.TaskFinished {
+						c.Reason = e.Task.Reason
+					}
 					turns[at] = c
 				}
 			}
