@@ -58,6 +58,9 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 // publish sends the workers the events that concern them.
 func (env *simEnv) publish(events []fsm.Event) {
 	for _, e := range events {
+		if e.Kind == fsm.TaskScheduled && e.Cause == fsm.CauseParked {
+			env.replaceAndSignal(e.Task)
+		}
 		if e.Kind != fsm.TaskStopping && e.Kind != fsm.AttemptVoid {
 			continue
 		}

@@ -169,6 +169,18 @@ func (env *simEnv) suspendedWithKey() (id uint64) {
 	return id
 }
 
+// replaceAndSignal may debounce a workflow that has just begun to wait for a signal, and then signal its key. Such
+// waits are too short for clients to do both by chance.
+func (env *simEnv) replaceAndSignal(t *fsm.Task) {
+	w, key := t.Steps().ParkedFor(), t.Extras.UniqueKey
+	if w == nil || w.Kind != fsm.StepSignal || key == "" || env.faultsOver || !env.has(feature.VersionSignals) || env.chance(0.5) {
+		return
+	}
+	newer := &fsmpb.TaskSpec{Queue: t.Queue, Kind: "k", UniqueKey: key, Replace: true}
+	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{newer}}}}, nil)
+	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: &fsmpb.Signal{UniqueKey: key, Name: w.Name}}}, nil)
+}
+
 // disturb moves a workflow or its child, retries its children without it, or signals it by its key.
 func (c *client) disturb(t *fsm.Task, s *fsmpb.Signal) *fsmpb.Command {
 	env, ids := c.env, []uint64{t.ID}
