@@ -1,6 +1,8 @@
 package segment
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"io"
@@ -78,4 +80,13 @@ func Scan(r io.ReaderAt, begin, size int64, visit func(offset int64, k *Block) b
 		}
 	}
 	return end, nil
+}
+
+// Each visits the blocks that b consists of, until one is damaged or visit fails.
+func Each(b []byte, visit func(k *Block) error) (failed error) {
+	_, err := Scan(bytes.NewReader(b), 0, int64(len(b)), func(_ int64, k *Block) bool {
+		failed = visit(k)
+		return failed == nil
+	})
+	return cmp.Or(failed, err)
 }

@@ -1,0 +1,84 @@
+package segment
+
+import (
+	"encoding/binary"
+	"errors"
+	"io"
+)
+
+const (
+	salvageWindow = 64 << 10
+	// No real block has a count or a first position beyond these. That rules out most offsets without a checksum.
+	maxCount    = 1 << 24
+	maxPosition = 1 << 48
+)
+
+// Salvage visits every intact block between begin and size, and reports whether it has skipped any bytes. The
+// block is valid during the visit only. An error is the reader's, and says nothing about the contents.
+func Salvage(r io.ReaderAt, begin, size int64, visit func(offset int64, k *Block)) (damaged bool, err error) {
+	for begin < size && err == nil {
+		begin, err = Scan(r, begin, size, func(offset int64, k *Block) bool { visit(offset, k); return true })
+		if errors.Is(err, ErrDamaged) {
+			damaged = true
+			begin, err = blockAfter(r, begin, size)
+		}
+	}
+	return damaged, err
+}
+
+// claimedSize returns the size of the block that begins with b, and whether b looks like a head.
+func claimedSize(b []byte) (size int64, plausible bool) {
+	length, count := binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint32(b[8:])
+	return HeadSize + int64(length), length > 0 && length <= MaxBody && count <= maxCount && binary.BigEndian.Uint64(b[12:]) <= maxPosition
+}
+
+// blockAfter returns the offset of the first intact block after a damaged one, or size. A payload can look like a
+// block, so the offset needs more evidence: the damaged block ends there by its length or by its checksum, or it is
+// outside that block and what follows is intact too.
+func blockAfter(r io.ReaderAt, damaged, size int64) (int64, error) {
+	var k, other Block
+	var end int64
+	var trusted bool
+	window := make([]byte, salvageWindow+HeadSize)
+	for base := damaged; base < size; base += salvageWindow {
+		n, err := r.ReadAt(window, base)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return 0, err
+		}
+		for i := range n - HeadSize {
+			at := base + int64(i)
+			claimed, plausible := claimedSize(window[i:])
+			if at == damaged {
+				end, trusted = at+claimed, plausible
+			}
+			if at < damaged+HeadSize || !plausible {
+				continue
+			}
+			if err = k.Read(r, at, size); err == nil && at != end {
+				err = other.Read(resized{r, damaged, uint32(at - damaged - HeadSize)}, damaged, size)
+				if next := at + claimed; (at > end || !trusted) && (next == size || other.Read(r, next, size) == nil) {
+					err = nil
+				}
+			}
+			if !errors.Is(err, ErrDamaged) {
+				return at, err
+			}
+		}
+	}
+	return size, nil
+}
+
+// resized gives the block at an offset another length.
+type resized struct {
+	r      io.ReaderAt
+	offset int64
+	length uint32
+}
+
+func (x resized) ReadAt(b []byte, offset int64) (int, error) {
+	n, err := x.r.ReadAt(b, offset)
+	if offset == x.offset {
+		binary.BigEndian.PutUint32(b[4:], x.length)
+	}
+	return n, err
+}
