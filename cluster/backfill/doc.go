@@ -1,0 +1,4 @@
+// Package backfill drives the copying of history from other masters. The archive, stored output and the event
+// log are outside the Raft log, so a master that is new or was far behind has to fetch them. Each of them says
+// how, and a [Loop] decides when, and tracks whether the copy is complete.
+package backfill

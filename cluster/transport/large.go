@@ -1,0 +1,70 @@
+package transport
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+)
+
+// A large call carries an offset and then its arguments. Its reply is the size and the checksum of the whole
+// answer, and the part from that offset on.
+const (
+	largeHead = 8
+	largePart = MaxCall - largeHead
+	maxLarge  = 128 << 20
+)
+
+var errAnswerChanged = errors.New("the answer changed between its parts")
+
+// HandleLarge is Handle for a method that only reads, and whose answer is bytes that can exceed MaxCall. Nothing
+// is kept between the parts of such an answer: f runs again for each, so they should be rare.
+func HandleLarge[A any](p *Port, method string, f func(ctx context.Context, args A) ([]byte, error)) {
+	HandleBytes(p, Members, method, func(ctx context.Context, _ Caller, body []byte) ([]byte, error) {
+		var args A
+		offset, n := binary.Uvarint(body)
+		if err := json.Unmarshal(body[max(n, 0):], &args); err != nil {
+			return nil, fmt.Errorf("decode arguments: %w", err)
+		}
+		answer, err := f(ctx, args)
+		if err != nil {
+			return nil, err
+		}
+		reply := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(len(answer))), crc32.ChecksumIEEE(answer))
+		rest := answer[min(offset, uint64(len(answer))):]
+		return append(reply, rest[:min(len(rest), largePart)]...), nil
+	})
+}
+
+// CallLarge is CallBulk for a method of HandleLarge.
+func (p *Port) CallLarge(ctx context.Context, to Peer, method string, args any) (answer []byte, err error) {
+	body, err := json.Marshal(args)
+	if err != nil {
+		return nil, fmt.Errorf("encode arguments of %s: %w", method, err)
+	}
+	for len(answer) <= maxLarge {
+		reply, err := p.CallBulk(ctx, to, method, append(binary.AppendUvarint(nil, uint64(len(answer))), body...))
+		if err != nil {
+			return nil, err
+		}
+		if len(reply) < largeHead {
+			break
+		}
+		answer = append(answer, reply[largeHead:]...)
+		if uint32(len(answer)) == binary.BigEndian.Uint32(reply) && crc32.ChecksumIEEE(answer) == binary.BigEndian.Uint32(reply[4:]) {
+			return answer, nil
+		}
+		if len(reply) < MaxCall {
+			break
+		}
+	}
+	return nil, fmt.Errorf("call %s of %s: %w", method, to, errAnswerChanged)
+}
+
+// IsUnknown reports whether a call has failed because the peer's version lacks the method.
+func IsUnknown(err error) bool {
+	remote, ok := errors.AsType[*RemoteError](err)
+	return ok && remote.Unknown
+}
