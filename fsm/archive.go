@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/fsmpb"
+import (
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
 
 // The archive itself is outside the table: every master writes its own from the TaskTrimmed events. The
 // table decides which records go there, and numbers them, so that a master knows exactly which ones it
@@ -9,7 +12,7 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 const (
 	// DefaultArchiveFor is how long a new cluster archives its tasks.
 	DefaultArchiveFor = 30 * 24 * Hour
-	// KeepErasures is how many deletions from the archive the table remembers.
+	// KeepErasures is how many deletions the table remembers.
 	KeepErasures = 1 << 16
 	// EveryQueue is the queue of an erasure that deletes the whole archive. No queue can have this name.
 	EveryQueue = "*"
@@ -49,6 +52,11 @@ type Archive struct {
 	Counts   [SeriesCount]uint64 // the number of each series' newest record
 	Erased   uint64              // how many erasures there have been
 	Erasures []*fsmpb.Erasure    // the newest of them, oldest first; do not change
+
+	// After a restore: the id of the cluster that was backed up, its last entry, and its Counts.
+	Origin      string
+	OriginIndex uint64
+	Inherited   [SeriesCount]uint64
 }
 
 // ErasuresSince returns the erasures after the first n, and whether the table still has them all.
@@ -117,7 +125,27 @@ func (m *Machine) eraseTask(id uint64, requestID string) {
 // eraseQueue deletes the tasks that a queue has in the archive by now.
 func (m *Machine) eraseQueue(name string) {
 	counts := m.archive.Counts
-	m.erase(&fsmpb.Erasure{Queue: name, Counts: counts[:]})
+	e := &fsmpb.Erasure{Queue: name, Counts: counts[:]}
+	if m.atLevel(feature.Erasures) {
+		e.LastTask = m.lastTask
+	}
+	m.erase(e)
+}
+
+// eraseCopies has the masters erase what they keep of a deleted task outside the table.
+func (m *Machine) eraseCopies(id uint64) {
+	if m.atLevel(feature.Erasures) {
+		m.erase(&fsmpb.Erasure{Task: id})
+	}
+}
+
+// rebaseArchive continues the archive of the cluster that was backed up at an entry.
+func (m *Machine) rebaseArchive(origin string, index uint64) {
+	if a := &m.archive; m.atLevel(feature.KeptHistory) && origin != "" {
+		a.Origin, a.OriginIndex, a.Inherited = origin, index, a.Counts
+	} else {
+		*a = Archive{Retain: a.Retain}
+	}
 }
 
 // erase only appends to the array, of which snapshots share the beginning.
@@ -128,7 +156,7 @@ func (m *Machine) erase(e *fsmpb.Erasure) {
 }
 
 func (a *Archive) unused() bool {
-	return a.Retain == 0 && a.Erased == 0 && a.Counts == [SeriesCount]uint64{}
+	return a.Retain == 0 && a.Erased == 0 && a.Origin == "" && a.Counts == [SeriesCount]uint64{}
 }
 
 // record takes a copy, which the record then points into.
@@ -136,7 +164,11 @@ func (a Archive) record() *fsmpb.ArchiveRecord {
 	if a.unused() {
 		return nil
 	}
-	return &fsmpb.ArchiveRecord{Retain: a.Retain, Counts: a.Counts[:], Erased: a.Erased, Erasures: a.Erasures}
+	r := &fsmpb.ArchiveRecord{Retain: a.Retain, Counts: a.Counts[:], Erased: a.Erased, Erasures: a.Erasures}
+	if a.Origin != "" {
+		r.Origin, r.OriginIndex, r.Inherited = a.Origin, a.OriginIndex, a.Inherited[:]
+	}
+	return r
 }
 
 func (l *loader) archive(r *fsmpb.ArchiveRecord) bool {
@@ -144,7 +176,11 @@ func (l *loader) archive(r *fsmpb.ArchiveRecord) bool {
 		return true
 	}
 	a := &l.m.archive
-	*a = Archive{Retain: r.Retain, Erased: r.Erased, Erasures: r.Erasures}
+	*a = Archive{Retain: r.Retain, Erased: r.Erased, Erasures: r.Erasures, Origin: r.Origin, OriginIndex: r.OriginIndex}
+	if a.Origin == "" && (r.OriginIndex != 0 || len(r.Inherited) > 0) || a.Origin != "" && len(r.Inherited) != len(a.Inherited) {
+		return false
+	}
+	copy(a.Inherited[:], r.Inherited)
 	copy(a.Counts[:], r.Counts)
 	return !a.unused() && a.Retain >= 0 && len(r.Counts) == len(a.Counts) && uint64(len(a.Erasures)) == min(a.Erased, KeepErasures)
 }

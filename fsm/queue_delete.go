@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/fsmpb"
+import (
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
 
 // deleteQueue removes a queue with its settings. It is refused while the queue has unfinished
 // tasks, a schedule submits to it or an open batch has tasks for it, and while it keeps records
@@ -9,9 +12,12 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	name := queueName(c.GetQueue())
 	q := m.queueStates[name]
+	erase := c.GetArchived() || c.GetRecords() && m.atLevel(feature.Erasures)
+	if q == nil && erase {
+		m.eraseQueue(name)
+	}
 	switch {
 	case q == nil && c.GetArchived():
-		m.eraseQueue(name)
 		return Result{Outcome: Accepted}
 	case q == nil:
 		return Result{Outcome: NoQueue}
@@ -27,7 +33,7 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	if unfinished+schedules > 0 || records > 0 && !c.GetRecords() {
 		return Result{Outcome: QueueInUse, IDs: []uint64{unfinished, schedules, records}}
 	}
-	if c.GetArchived() {
+	if erase {
 		m.eraseQueue(name)
 	}
 	rec := m.editQueue(q)

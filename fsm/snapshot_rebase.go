@@ -23,6 +23,7 @@ type RebasePoint struct {
 	KeepTokens  bool               // the copy's tokens are taken as well
 	Paused      bool               // every queue and schedule of the copy is paused
 	RestoreID   string             // see Machine.RestoreID
+	Origin      string             // the id of the cluster that the copy is from
 }
 
 // RebasePoint returns what this table's cluster keeps when a copy replaces the table.
@@ -55,6 +56,7 @@ const (
 // place in the queue, and its sessions, members and tokens are removed. Every master does
 // this at the same log entry, so the result depends on nothing but the copy and f (C1).
 func (m *Machine) Rebase(f RebasePoint) {
+	copiedAt := m.index
 	m.index, m.term, m.lock, m.restoreID = f.Index, f.Term, f.Lock, f.RestoreID
 	m.raiseLevel(max(m.level, f.Level))
 	if m.atLevel(feature.RestoreIdentity) {
@@ -65,7 +67,7 @@ func (m *Machine) Rebase(f RebasePoint) {
 			*last = (*last/rebaseIDStep + 1) * rebaseIDStep
 		}
 	}
-	m.archive = Archive{Retain: m.archive.Retain} // a backup does not contain the archive
+	m.rebaseArchive(f.Origin, copiedAt)
 	m.rebaseTokens(f.Tokens, f.KeepTokens)
 	m.budget = MaxTransitions
 	m.members = new(btree.Map[string, *fsmpb.SetMember])

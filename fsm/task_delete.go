@@ -12,6 +12,9 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 		case o == Forgotten && c.GetArchived():
 			m.eraseTask(id, c.GetRequestId())
 			outcomes[i] = Accepted
+		case o == Forgotten:
+			m.eraseCopies(id)
+			outcomes[i] = o
 		case t == nil:
 			outcomes[i] = o
 		case !t.State.Terminal():
@@ -36,8 +39,10 @@ func (m *Machine) remove(q *queueState, t *Task) {
 	}
 	for last := m.lastTarget(t); last != nil; last = m.lastTarget(t) {
 		m.budget--
+		m.eraseCopies(last.ID)
 		m.discard(q, last, TrimDeleted)
 	}
+	m.eraseCopies(t.ID)
 	m.discard(q, t, TrimDeleted)
 	m.setTrimDue(q)
 }

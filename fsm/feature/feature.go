@@ -64,4 +64,6 @@ const (
 	CopyOwners     = 5 // the copy of an archived task belongs to the token of the original
 	BatchEviction  = 5 // an open batch does not keep finished ones from making room
 	DeletionTraces = 5 // a deleted task leaves its id for older versions, and no error in a schedule's history
+	Erasures       = 5 // every deletion is remembered, so that masters can erase all copies of the task
+	KeptHistory    = 5 // a restore keeps the numbers of the archive, and names the cluster that has its history
 )

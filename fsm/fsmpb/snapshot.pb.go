@@ -788,6 +788,9 @@ type ArchiveRecord struct {
 	Counts        []uint64               `protobuf:"varint,2,rep,packed,name=counts,proto3" json:"counts,omitempty"` // by fsm.Series
 	Erased        uint64                 `protobuf:"varint,3,opt,name=erased,proto3" json:"erased,omitempty"`
 	Erasures      []*Erasure             `protobuf:"bytes,4,rep,name=erasures,proto3" json:"erasures,omitempty"` // the newest of them, oldest first
+	Origin        string                 `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`     // level 5: see fsm.Archive
+	OriginIndex   uint64                 `protobuf:"varint,6,opt,name=origin_index,json=originIndex,proto3" json:"origin_index,omitempty"`
+	Inherited     []uint64               `protobuf:"varint,7,rep,packed,name=inherited,proto3" json:"inherited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -850,12 +853,34 @@ func (x *ArchiveRecord) GetErasures() []*Erasure {
 	return nil
 }
 
-// Erasure is the deletion of an archived task, or of all that a queue had in the archive.
+func (x *ArchiveRecord) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
+}
+
+func (x *ArchiveRecord) GetOriginIndex() uint64 {
+	if x != nil {
+		return x.OriginIndex
+	}
+	return 0
+}
+
+func (x *ArchiveRecord) GetInherited() []uint64 {
+	if x != nil {
+		return x.Inherited
+	}
+	return nil
+}
+
+// Erasure is the deletion of a task, or of all that a queue had. Below level 5 it is about the archive alone.
 type Erasure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Task          uint64                 `protobuf:"varint,1,opt,name=task,proto3" json:"task,omitempty"`
 	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	Counts        []uint64               `protobuf:"varint,3,rep,packed,name=counts,proto3" json:"counts,omitempty"` // with queue: ArchiveRecord.counts at that time
+	Counts        []uint64               `protobuf:"varint,3,rep,packed,name=counts,proto3" json:"counts,omitempty"`              // with queue: ArchiveRecord.counts at that time
+	LastTask      uint64                 `protobuf:"varint,4,opt,name=last_task,json=lastTask,proto3" json:"last_task,omitempty"` // level 5, with queue: the newest id at that time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -909,6 +934,13 @@ func (x *Erasure) GetCounts() []uint64 {
 		return x.Counts
 	}
 	return nil
+}
+
+func (x *Erasure) GetLastTask() uint64 {
+	if x != nil {
+		return x.LastTask
+	}
+	return 0
 }
 
 type TokenRecord struct {
@@ -5357,16 +5389,20 @@ const file_snapshot_proto_rawDesc = "" +
 	"\tlast_task\x18\x02 \x01(\x04R\blastTask\x12\x1d\n" +
 	"\n" +
 	"skipped_to\x18\x03 \x01(\x04R\tskippedTo\x12\x12\n" +
-	"\x04mark\x18\x04 \x01(\rR\x04mark\"\x8a\x01\n" +
+	"\x04mark\x18\x04 \x01(\rR\x04mark\"\xe3\x01\n" +
 	"\rArchiveRecord\x12\x16\n" +
 	"\x06retain\x18\x01 \x01(\x03R\x06retain\x12\x16\n" +
 	"\x06counts\x18\x02 \x03(\x04R\x06counts\x12\x16\n" +
 	"\x06erased\x18\x03 \x01(\x04R\x06erased\x121\n" +
-	"\berasures\x18\x04 \x03(\v2\x15.taskraft.fsm.ErasureR\berasures\"K\n" +
+	"\berasures\x18\x04 \x03(\v2\x15.taskraft.fsm.ErasureR\berasures\x12\x16\n" +
+	"\x06origin\x18\x05 \x01(\tR\x06origin\x12!\n" +
+	"\forigin_index\x18\x06 \x01(\x04R\voriginIndex\x12\x1c\n" +
+	"\tinherited\x18\a \x03(\x04R\tinherited\"h\n" +
 	"\aErasure\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06counts\x18\x03 \x03(\x04R\x06counts\"\x85\x01\n" +
+	"\x06counts\x18\x03 \x03(\x04R\x06counts\x12\x1b\n" +
+	"\tlast_task\x18\x04 \x01(\x04R\blastTask\"\x85\x01\n" +
 	"\vTokenRecord\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12,\n" +
 	"\x05token\x18\x02 \x01(\v2\x16.taskraft.fsm.SetTokenR\x05token\x12\x17\n" +
