@@ -118,3 +118,12 @@ func (n *Node) CommitLatencies() leader.Histogram { return n.engine.CommitLatenc
 // Tokens returns the tokens as this node has applied them, and a channel that is closed when they
 // change.
 func (n *Node) Tokens() (*fsm.Tokens, <-chan struct{}) { return n.tokens.Get() }
+
+// TableTime converts a start time: see leader.Engine.TableTime.
+func (n *Node) TableTime(at int64) int64 { return n.engine.TableTime(at) }
+
+// ConvertStarts is TableTime for tasks.
+func (n *Node) ConvertStarts(specs []*fsmpb.TaskSpec) { n.engine.ConvertStarts(specs) }
+
+// Trimmed returns a record that only waits can still get: see leader.Engine.Trimmed.
+func (n *Node) Trimmed(id uint64) *fsm.Task { return n.engine.Trimmed(id) }

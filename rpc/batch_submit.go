@@ -142,13 +142,13 @@ func (in *batchInput) next() (*batchChunk, error) {
 	in.n += len(tasks)
 	c.digest = in.digest()
 	in.traced.stamp(tasks, c.tasks)
-	in.s.namePrograms(c.tasks...)
+	in.s.finishSpecs(c.tasks...)
 	if b := req.GetBatch(); b != nil {
 		at := in.traced.common(0)
 		follow(b.GetFollowUp(), in.spec.GetFollowUp(), at)
 		follow(b.GetOnSuccess(), in.spec.GetOnSuccess(), at)
-		in.s.namePrograms(in.spec.GetFollowUp()...)
-		in.s.namePrograms(in.spec.GetOnSuccess()...)
+		in.s.finishSpecs(in.spec.GetFollowUp()...)
+		in.s.finishSpecs(in.spec.GetOnSuccess()...)
 	}
 	return c, nil
 }

@@ -26,7 +26,7 @@ func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateSched
 	set.Schedule, set.Replace, set.Paused = req.GetName(), req.GetReplace(), req.GetPaused()
 	cmd := command(ctx, &v, req.GetCall())
 	cmd.Kind = &fsmpb.Command_SetSchedule{SetSchedule: set}
-	s.namePrograms(set.GetTask())
+	s.finishSpecs(set.GetTask())
 	res, sched, pos, err := s.changeSchedule(ctx, v, cmd, req.GetName())
 	if err != nil {
 		return nil, err

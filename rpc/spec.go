@@ -106,6 +106,13 @@ func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpe
 	return out
 }
 
+// finishSpecs adds to specs what depends on the cluster: the programs by which workers are chosen, and start times
+// by its clock. That happens after the digests of their contents were taken, which a repeated call must reproduce.
+func (s *Server) finishSpecs(specs ...*fsmpb.TaskSpec) {
+	s.namePrograms(specs)
+	s.node.ConvertStarts(specs)
+}
+
 // deadline checks the time limit of the whole task.
 func (s *Server) deadline(v *violations, in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	switch out.Deadline = v.duration("deadline", in.GetDeadline(), time.Millisecond, longestWait); {

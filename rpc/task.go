@@ -48,7 +48,7 @@ func (s *Server) SubmitTask(ctx context.Context, req *taskraftv1.SubmitTaskReque
 	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}
 	traced := s.accept(ctx)
 	traced.stamp([]*taskraftv1.TaskSpec{req.GetTask()}, specs)
-	s.namePrograms(specs...)
+	s.finishSpecs(specs...)
 	res, pos, err := s.submit(ctx, cmd)
 	traced.end(res, err)
 	if err != nil {
@@ -82,7 +82,7 @@ func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksReq
 	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs, Until: until}}
 	traced := s.accept(ctx)
 	traced.stamp(req.GetTasks(), specs)
-	s.namePrograms(specs...)
+	s.finishSpecs(specs...)
 	res, pos, err := s.submit(ctx, cmd)
 	traced.end(res, err)
 	if err != nil {

@@ -39,7 +39,7 @@ func (s *Server) retryArchived(ctx context.Context, cmd *fsmpb.Command, req *tas
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	s.namePrograms(specs...)
+	s.finishSpecs(specs...)
 	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}
 	if x := r.Extras; x != nil && x.FanOut != nil && s.atLevel(ctx, feature.Cascades) { // S37
 		cmd.GetSubmit().FanOut = &fsmpb.FanOutPlace{Caller: x.Follows, Group: x.FanOut.Group, Limit: x.FanOut.Limit}

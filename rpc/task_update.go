@@ -22,7 +22,7 @@ import (
 func (s *Server) UpdateTask(ctx context.Context, req *taskraftv1.UpdateTaskRequest) (*taskraftv1.UpdateTaskResponse, error) {
 	var v violations
 	v.id(req.GetId())
-	change := v.someChanges(req.GetChanges())
+	change := s.someChanges(&v, req.GetChanges())
 	cmd := command(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksReq
 	if what.Group != 0 {
 		v.add("filter", "error= selects DEAD tasks, which cannot be updated: retry them with changes instead")
 	}
-	change := v.someChanges(req.GetChanges())
+	change := s.someChanges(&v, req.GetChanges())
 	cmd := command(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	var v violations
 	failed := []uint32{uint32(fsm.Dead), uint32(fsm.Cancelled)}
 	what := v.filterWithin(req.GetFilter(), failed, failed[:1], "want DEAD or CANCELLED: no other task can be retried")
-	retry := &fsmpb.Sweep{Action: uint32(fsm.SweepRetry), Change: v.changes(req.GetChanges()), Dependents: req.GetDependents()}
+	retry := &fsmpb.Sweep{Action: uint32(fsm.SweepRetry), Change: s.changes(&v, req.GetChanges()), Dependents: req.GetDependents()}
 	cmd := command(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (v *violations) filterWithin(s string, allowed, usual []uint32, rule string
 }
 
 // changes checks new options of a task; nil: there are none.
-func (v *violations) changes(in *taskraftv1.TaskChanges) *fsmpb.Change {
+func (s *Server) changes(v *violations, in *taskraftv1.TaskChanges) *fsmpb.Change {
 	if proto.Size(in) == 0 {
 		return nil
 	}
@@ -118,14 +118,14 @@ func (v *violations) changes(in *taskraftv1.TaskChanges) *fsmpb.Change {
 	case *taskraftv1.TaskChanges_Delay:
 		out.Delay = new(v.duration("changes.delay", start.Delay, 0, year))
 	case *taskraftv1.TaskChanges_RunAt:
-		out.RunAt = v.runAt("changes.run_at", start.RunAt)
+		out.RunAt = s.node.TableTime(v.runAt("changes.run_at", start.RunAt))
 	}
 	return out
 }
 
 // someChanges is changes where there must be at least one.
-func (v *violations) someChanges(in *taskraftv1.TaskChanges) *fsmpb.Change {
-	out := v.changes(in)
+func (s *Server) someChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.Change {
+	out := s.changes(v, in)
 	if out == nil {
 		v.add("changes", "nothing is set: want queue, priority, delay, run_at, timeout or max_attempts")
 	}
@@ -134,7 +134,7 @@ func (v *violations) someChanges(in *taskraftv1.TaskChanges) *fsmpb.Change {
 
 // retryChanges is changes with the new payload of a retry.
 func (s *Server) retryChanges(v *violations, req *taskraftv1.RetryTaskRequest) *fsmpb.Change {
-	out := v.changes(req.GetChanges())
+	out := s.changes(v, req.GetChanges())
 	if req.Payload == nil {
 		if req.ContentType != nil {
 			v.add("content_type", "given without a payload")
@@ -172,7 +172,7 @@ func (s *Server) checkPayload(ctx context.Context, id uint64, c *fsmpb.Change) e
 				return violated("payload", fmt.Sprintf(`task %d runs a command, so want JSON such as {"argv": ["echo", "hi"]}, or the command after -- on the command line (%v)`, id, err))
 			}
 		}
-		s.namePrograms(spec)
+		s.finishSpecs(spec)
 		c.Program = spec.Program
 	}
 	return nil

@@ -34,7 +34,7 @@ func (s *Server) StartWaits(ctx context.Context, req *taskraftv1.StartWaitsReque
 	if !s.atLevel(ctx, feature.Workflows) {
 		return nil, tooEarly(feature.Workflows, "starting waits")
 	}
-	setPrograms(fsmpb.CallsOf(start))
+	s.finishSpecs(fsmpb.CallsOf(start)...)
 	outcomes, pos, err := s.checkpoint(ctx, &fsmpb.Checkpoint{
 		Worker: req.GetWorkerId(), Boot: req.GetBootId(),
 		Items: []*fsmpb.StepDone{{Task: req.GetTask(), Fence: req.GetFence(), Start: start}},
@@ -91,7 +91,9 @@ func (s *Server) suspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Failure
 	}
 	item.Digest = suspensionDigest(item, p)
 	item.Task, item.Fence = f.GetTask(), f.GetFence()
-	setPrograms(item.Calls())
+	if setPrograms(item.Calls()); s.node != nil { // for a push worker, the leader does it
+		s.node.ConvertStarts(item.Calls())
+	}
 	return item, nil
 }
 

@@ -81,7 +81,7 @@ func (s *Server) CompleteTask(ctx context.Context, req *taskraftv1.CompleteTaskR
 	if err := s.completion(item, req.GetCompletion()); err != nil {
 		return nil, err
 	}
-	s.namePrograms(item.FollowUp...)
+	s.finishSpecs(item.FollowUp...)
 	o, pos, err := s.settle(ctx, req.GetWorkerId(), req.GetBootId(), &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{
 		Worker: req.GetWorkerId(), Boot: req.GetBootId(), Items: []*fsmpb.Completion{item},
 	}}})

@@ -12,9 +12,8 @@ import (
 const maxProgram = 4096
 
 // namePrograms writes into specs which programs they run, so that only workers that run them get
-// the tasks. That happens after the digests of their contents were taken: a repeated call must have
-// the same digest, whatever the feature level was.
-func (s *Server) namePrograms(specs ...*fsmpb.TaskSpec) {
+// the tasks.
+func (s *Server) namePrograms(specs []*fsmpb.TaskSpec) {
 	for i, spec := range specs {
 		if spec.GetKind() != fsm.KindCommand && len(spec.GetOnSuccess())+len(spec.GetOnDead()) == 0 {
 			continue

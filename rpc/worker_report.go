@@ -74,7 +74,7 @@ func (s *Server) reports(ctx context.Context, req *taskraftv1.ReportTasksRequest
 		if err != nil {
 			return nil, err
 		}
-		s.namePrograms(item.FollowUp...)
+		s.finishSpecs(item.FollowUp...)
 		r.place(0, c.GetTask(), c.GetFence())
 		r.done = append(r.done, item)
 	}

@@ -160,7 +160,7 @@ func (s *Server) report(ctx context.Context, m *taskraftv1.WorkerMessage, ws *le
 		if err != nil {
 			return err
 		}
-		s.namePrograms(all[i].FollowUp...)
+		s.finishSpecs(all[i].FollowUp...)
 		done = append(done, &all[i])
 	}
 	back := make([]*fsmpb.Handback, 0, len(m.GetReleases()))

@@ -166,6 +166,8 @@ func (k *pushLink) do(ctx context.Context, t *fsm.Task, join bool) {
 		k.fail(err)
 		return
 	}
+	k.l.e.ConvertStarts(r.Done.GetFollowUp())
+	k.l.e.ConvertStarts(r.Failed.Calls())
 	var done []*fsmpb.Completion
 	var failed []*fsmpb.Failure
 	var back []*fsmpb.Handback

@@ -18,7 +18,7 @@ type trimmed struct {
 	bytes int
 	hand  int // the next slot to clear when the records take too much memory
 
-	erased uint64 // the erasures from the archive that it has followed
+	erased uint64 // the erasures that it has followed
 
 	count int                     // records that were trimmed
 	marks [trimmedMarks + 1]int64 // when, at equal steps of that count; the first is trimmedSlots records ago or more
@@ -50,9 +50,12 @@ func (x *trimmed) applied(a *fsm.Applied) {
 	}
 }
 
-// erase drops the records that were deleted from the archive since the last call.
+// erase drops the records that were deleted since the last call.
 func (x *trimmed) erase(archive fsm.Archive) {
-	list, _ := archive.ErasuresSince(x.erased)
+	list, all := archive.ErasuresSince(x.erased)
+	if !all {
+		list, x.slots, x.bytes = nil, nil, 0
+	}
 	x.erased = archive.Erased
 	for _, e := range list {
 		if x.get(e.GetTask()) != nil {
@@ -109,4 +112,11 @@ func (e *Engine) record(id uint64) (t *fsm.Task, known bool) {
 		t = e.trimmed.get(id)
 	}
 	return t, known
+}
+
+// Trimmed returns the record of a task that retention has removed a moment ago, or nil.
+func (e *Engine) Trimmed(id uint64) *fsm.Task {
+	e.table.Mu.RLock()
+	defer e.table.Mu.RUnlock()
+	return e.trimmed.get(id)
 }

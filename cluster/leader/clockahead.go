@@ -1,0 +1,35 @@
+package leader
+
+import (
+	"time"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// ConvertStarts applies TableTime to the start times of tasks and their callbacks.
+func (e *Engine) ConvertStarts(specs []*fsmpb.TaskSpec) {
+	for _, spec := range specs {
+		if spec.GetRunAt() != 0 {
+			spec.RunAt = e.TableTime(spec.RunAt)
+		}
+		e.ConvertStarts(spec.GetOnSuccess())
+		e.ConvertStarts(spec.GetOnDead())
+	}
+}
+
+// TableTime converts a future time of the masters' clocks to what the table's clock will show then. The two differ
+// while the table's clock, which cannot go back, is losing a large lead. Both are Unix nanoseconds.
+func (e *Engine) TableTime(at int64) int64 {
+	lead, _ := e.TimeOffset()
+	wait := time.Duration(at-e.clock.Now()) + lead
+	if lead <= clockTolerance || wait <= 0 {
+		return at
+	}
+	return at + int64(leadAfter(lead, wait))
+}
+
+// leadAfter returns what adjust leaves of a lead after some time.
+func leadAfter(lead, elapsed time.Duration) time.Duration {
+	lost := min(max(lead-farAhead, 0), elapsed/farAheadShare)
+	return max(lead-lost-(elapsed-lost*farAheadShare)/aheadShare, 0)
+}
