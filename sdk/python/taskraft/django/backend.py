@@ -132,6 +132,11 @@ class TaskraftBackend(BaseTaskBackend):
     def get_result(self, result_id: str) -> TaskResult:
         """Returns the current state of a task, as long as the cluster retains its record."""
         record = self._django_record(result_id)
+        if record.get("payload_removed"):
+            raise TaskResultDoesNotExist(
+                f"task {result_id} is {record['state']}, but its queue archives "
+                "neither arguments nor return values"
+            )
         return results.from_record(handlers.declared[record["spec"]["kind"]], record)
 
     def get_task(self, result_id: str) -> Submitted[Any]:

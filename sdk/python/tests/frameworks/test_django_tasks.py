@@ -145,6 +145,15 @@ def test_ids_that_name_no_django_task(taskraft_master):
             default_task_backend.get_result(id)
 
 
+def test_result_that_was_archived_without_its_payload(taskraft_master):
+    client = taskraft.client()
+    client.set_queue_sync("default", retain_count=0, archive="all", archive_payloads=False)
+    result = tasks.echo.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("Ada")
+    client.task(result.id).cancel_sync()
+    with pytest.raises(TaskResultDoesNotExist, match="neither arguments nor return values"):
+        result.refresh()
+
+
 def test_payload_from_another_language(taskraft_master):
     submit = taskraft.client().submit_sync
     assert submit(taskraft.call("store.tasks.echo", {"args": [1]})).result_sync(60) == [[1], {}]
