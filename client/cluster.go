@@ -130,13 +130,23 @@ func (c *Client) AddMember(ctx context.Context, req *taskraftv1.AddMemberRequest
 // RemoveMember removes a master from the cluster. The call is not retried once it may have taken
 // effect.
 func (c *Client) RemoveMember(ctx context.Context, name string) error {
+	return c.removeMember(ctx, name, false)
+}
+
+// ForceRemoveMember is [Client.RemoveMember] even while another master is still copying the archive,
+// stored output or events. What only the removed master has of them is lost.
+func (c *Client) ForceRemoveMember(ctx context.Context, name string) error {
+	return c.removeMember(ctx, name, true)
+}
+
+func (c *Client) removeMember(ctx context.Context, name string, force bool) error {
 	const op = "remove member"
 	if bad := checkText(nil, "name", name); bad != nil {
 		return invalid(op, bad...)
 	}
 	err := c.follow.DoOnce(ctx, func(_ context.Context, conn grpc.ClientConnInterface) error {
 		// The try's own context would end with the leadership that this call may end.
-		_, err := taskraftv1.NewClusterServiceClient(conn).RemoveMember(ctx, &taskraftv1.RemoveMemberRequest{Name: name})
+		_, err := taskraftv1.NewClusterServiceClient(conn).RemoveMember(ctx, &taskraftv1.RemoveMemberRequest{Name: name, Force: force})
 		return err
 	})
 	return wrap(op, err, true)

@@ -22,6 +22,8 @@ import (
 const (
 	Oldest = "oldest" // the oldest event that the master retains
 	Now    = "now"    // only new events
+	// BeforeRestore selects the events of the cluster from whose backup this one was restored.
+	BeforeRestore = "before-restore"
 )
 
 const (

@@ -129,6 +129,9 @@ func (n *Node) removeReplaced(ctx context.Context) {
 			if err := n.checkQuorumWithout(ctx, m, s); err != nil {
 				return err
 			}
+			if err := n.checkHistoryWithout(ctx, s); err != nil {
+				return err
+			}
 			return n.awaitChange(m.raft.RemoveServer(s.ID, conf.Index(), changeWithin))
 		})
 		if err != nil {

@@ -69,6 +69,8 @@ type Config struct {
 	ScrubInterval time.Duration
 	// Backups configures continuous backups. They are off unless it has a Store.
 	Backups chain.Config
+	// Shared has the settings that must be the same on every master, by name. Masters compare them, so none may be secret.
+	Shared map[string]string
 	// Rejoin lets it take the place of a member of its name whose data is lost.
 	Rejoin bool
 	// AwaitRestore has the master take no work while its table is unused, so that nothing gets
@@ -176,7 +178,7 @@ func DefaultConfig() Config {
 		ScrubRate:           8 << 20,
 		ScrubInterval:       10 * time.Minute,
 
-		Backups: chain.Config{FullInterval: 6 * time.Hour, LogInterval: 15 * time.Second, Retention: 3 * 24 * time.Hour},
+		Backups: chain.Config{History: true, FullInterval: 6 * time.Hour, LogInterval: 15 * time.Second, Retention: 3 * 24 * time.Hour},
 	}
 }
 

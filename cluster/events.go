@@ -5,6 +5,8 @@ import (
 	"errors"
 	"log/slog"
 
+	"github.com/taskraft/taskraft/cluster/backfill"
+	"github.com/taskraft/taskraft/cluster/erasure"
 	"github.com/taskraft/taskraft/cluster/events"
 	"github.com/taskraft/taskraft/cluster/leader"
 )
@@ -12,16 +14,43 @@ import (
 // EventStats are the figures of this node's ring of events.
 type EventStats = events.Stats
 
-// openRing opens the ring before Raft brings the first entries.
-func (n *Node) openRing(owner string) {
+func (n *Node) ringConfig(owner string, inherited bool) events.Config {
 	cfg := events.DefaultConfig()
 	cfg.Dir, cfg.Owner, cfg.Logger = n.dir.EventsPath(), owner, n.log
-	cfg.DiskBytes = n.cfg.EventBytes
+	cfg.DiskBytes, cfg.Erased = n.cfg.EventBytes, &n.applier.erased
 	cfg.SegmentBytes = max(min(cfg.SegmentBytes, cfg.DiskBytes/4), 1)
+	cfg.Peers = func() (peers []events.Peer, _ error) {
+		switch {
+		case !n.CaughtUp():
+			return nil, backfill.ErrBehind
+		case n.disk.low.Load():
+			return nil, leader.ErrDiskLow
+		}
+		for _, s := range n.peers.others() {
+			peers = append(peers, ringPeer{historyPeer{n, s}, inherited})
+		}
+		return peers, nil
+	}
 	if n.cfg.hooks.events != nil {
 		n.cfg.hooks.events(&cfg)
 	}
-	r := events.Open(cfg)
+	return cfg
+}
+
+// ringOf returns this cluster's ring, or the one from before its restore. It is nil if there is none.
+func (n *Node) ringOf(inherited bool) *events.Ring {
+	if inherited {
+		return n.inherited.ring.Load()
+	}
+	return n.ring.Load()
+}
+
+// Erased returns the tasks that were deleted.
+func (n *Node) Erased() *erasure.Set { return &n.applier.erased }
+
+// openRing opens the ring before Raft brings the first entries.
+func (n *Node) openRing(owner string) {
+	r := events.Open(n.ringConfig(owner, false))
 	n.applier.events.ring = r
 	n.ring.Store(r)
 	oldest, last := r.Range()
@@ -34,17 +63,20 @@ type EventsFrom struct {
 	Issued bool // a master wrote the cursor, so it has a mark; otherwise it is a plain log index
 	Oldest bool // or the oldest that is kept
 	Now    bool // or what happens from now on
+	// Inherited selects the events from before the restore of this cluster.
+	Inherited bool
 }
 
 // Events returns this node's events from a place on: gap-free, or *events.CompactedError.
-// A place that this node has not reached yet is waited for. Error: *NotLeaderError
+// A place that this node has not reached yet is waited for. Errors: ErrNotRestored, and *NotLeaderError
 // before there is a cluster.
 func (n *Node) Events(from EventsFrom, f events.Filter) (*events.Stream, error) {
-	r := n.ring.Load()
-	if r == nil {
-		return nil, &leader.NotLeaderError{}
-	}
+	r := n.ringOf(from.Inherited)
 	switch {
+	case r == nil && from.Inherited:
+		return nil, ErrNotRestored
+	case r == nil:
+		return nil, &leader.NotLeaderError{}
 	case from.Oldest:
 		return r.StreamAll(f), nil
 	case from.Now:

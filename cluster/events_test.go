@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// history reads a node's events from a place up to the end of an entry.
-func history(t *testing.T, n *Node, from EventsFrom, to uint64) ([]events.Event, error) {
+// eventHistory reads a node's events from a place up to the end of an entry.
+func eventHistory(t *testing.T, n *Node, from EventsFrom, to uint64) ([]events.Event, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -48,7 +48,7 @@ func history(t *testing.T, n *Node, from EventsFrom, to uint64) ([]events.Event,
 
 func wholeHistory(t *testing.T, n *Node, to uint64) []events.Event {
 	t.Helper()
-	all, err := history(t, n, EventsFrom{Cursor: events.Cursor{Index: 1}}, to)
+	all, err := eventHistory(t, n, EventsFrom{Cursor: events.Cursor{Index: 1}}, to)
 	if err != nil || len(all) == 0 {
 		t.Fatalf("%d events, %v", len(all), err)
 	}
@@ -116,7 +116,7 @@ func TestEventsAreTheSameEverywhere(t *testing.T) {
 		last = c.happen(5 + i)
 	}
 	other := c.leader()
-	rest, err := history(t, c.nodes[other], EventsFrom{Cursor: from}, last)
+	rest, err := eventHistory(t, c.nodes[other], EventsFrom{Cursor: from}, last)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +217,7 @@ func TestSlowWatcherHoldsNothingUp(t *testing.T) {
 	}
 	_, last := n.EventRange()
 	eventually(t, "what is kept can be read from its oldest entry on", func() bool { // the writer still removes segments
-		_, err := history(t, n, EventsFrom{Oldest: true}, last)
+		_, err := eventHistory(t, n, EventsFrom{Oldest: true}, last)
 		return err == nil
 	})
 	if st := n.EventStats(); st.SegmentsFailed > 0 || st.Compacted == 0 {
@@ -248,17 +248,17 @@ func TestEventsBehindAnInstalledSnapshot(t *testing.T) {
 	}
 	c.start(away)
 	eventually(t, "the snapshot is installed", func() bool { _, at := c.nodes[away].EventRange(); return at >= last })
-	_, err := history(t, c.nodes[away], EventsFrom{Cursor: events.Cursor{Index: 1}}, last)
+	_, err := eventHistory(t, c.nodes[away], EventsFrom{Cursor: events.Cursor{Index: 1}}, last)
 	gone, ok := errors.AsType[*events.CompactedError](err)
 	if !ok || gone.Oldest < 2 {
 		t.Fatalf("it tells %v", err)
 	}
 	last = c.happen(1)
-	want, err := history(t, c.nodes[lead], EventsFrom{Cursor: events.Cursor{Index: gone.Oldest}}, last)
+	want, err := eventHistory(t, c.nodes[lead], EventsFrom{Cursor: events.Cursor{Index: gone.Oldest}}, last)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := history(t, c.nodes[away], EventsFrom{Cursor: events.Cursor{Index: gone.Oldest}}, last)
+	got, err := eventHistory(t, c.nodes[away], EventsFrom{Cursor: events.Cursor{Index: gone.Oldest}}, last)
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
 		t.Errorf("from entry %d on: %v (-want +got):\n%s", gone.Oldest, err, diff)
 	}

@@ -79,7 +79,9 @@ type Feed struct {
 // another log, and *NotLeaderError if this master cannot tell.
 func (n *Node) Feed(ctx context.Context, from EventsFrom, f events.Filter) (*Feed, error) {
 	id := n.logIdentity()
-	if id.foreign(from) || n.applier.staging.Load() { // this master may have yet to apply the restore
+	if _, mark := from.Cursor.Unmarked(); from.Inherited || mark == events.InheritedMark {
+		from.Inherited, id = true, logIdentity{mark: events.InheritedMark}
+	} else if id.foreign(from) || n.applier.staging.Load() { // this master may have yet to apply the restore
 		if err := n.catchUpBriefly(ctx); err != nil {
 			return nil, err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/archive"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/output"
+	"github.com/taskraft/taskraft/cluster/quota"
 	"github.com/taskraft/taskraft/cluster/transport"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
@@ -19,8 +20,6 @@ import (
 
 const (
 	methodOutput = "output"
-	// outputMargin is above the archive's, so that output is the first to go when the disk fills.
-	outputMargin = archiveMargin + 128<<20
 	// goneStep is how many tasks are looked up under one lock, and the widest gap within one search of the archive.
 	goneStep = 256
 )
@@ -33,10 +32,13 @@ type OutputStats = output.Stats
 func (n *Node) openOutput(clusterID string) {
 	cfg := output.DefaultConfig()
 	cfg.Dir, cfg.Owner, cfg.Bytes, cfg.Logger = filepath.Join(n.dir.OutputPath(), clusterID), clusterID, n.cfg.OutputBytes, n.log
-	cfg.Peers, cfg.Gone = n.outputPeers, n.goneTasks
-	cfg.Spare = func() (int64, error) {
+	cfg.Peers, cfg.Gone, cfg.Current = n.outputPeers, n.goneTasks, n.CaughtUp
+	cfg.Limit = func(used int64) (int64, error) {
 		s, err := n.disk.measure()
-		return s.AboveWatermark() - outputMargin, err
+		if err != nil {
+			return 0, err
+		}
+		return n.quota.Limit(quota.Output, used, s), nil
 	}
 	cfg.Now = func() int64 { return cmp.Or(n.applier.output.now.Load(), n.cfg.wallClock().UnixNano()) }
 	cfg.Running = func(id, fence uint64) bool {
@@ -60,7 +62,8 @@ func (n *Node) outputPeers() (peers []output.Peer) {
 		peers = append(peers, output.Peer{
 			ID: string(s.ID), Voter: s.Suffrage == raft.Voter,
 			Call: func(ctx context.Context, request []byte) ([]byte, error) {
-				return n.port.CallBulk(ctx, peerOf(s), methodOutput, request)
+				reply, err := n.port.CallBulk(ctx, peerOf(s), methodOutput, request)
+				return reply, historyPeer{n, s}.explain(err)
 			},
 		})
 	}
@@ -84,7 +87,7 @@ func (n *Node) goneTasks(ctx context.Context, ids []uint64) (map[uint64]bool, er
 	for some := range slices.Chunk(ids, goneStep) {
 		n.table.Mu.RLock()
 		for _, id := range some {
-			if t, known := n.table.M.Task(id); t == nil && known {
+			if t, known := n.table.M.Task(id); t == nil && (known || n.table.M.SkippedByRestore(id)) {
 				removed = append(removed, id)
 			}
 		}

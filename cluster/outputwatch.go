@@ -45,7 +45,7 @@ func (w *outputWatch) jump(state fsm.Archive, now int64) {
 	}
 }
 
-// restored notes that the table has come from a backup, which contains no output.
+// restored notes that the table has come from a backup, which can lack output.
 func (w *outputWatch) restored() {
 	if w.store != nil {
 		w.store.LostBefore(w.now.Load())

@@ -67,16 +67,19 @@ type identity struct {
 // pong answers ping.
 type pong struct {
 	masterInfo
-	Wall     int64 // Unix nanoseconds
-	Running  bool  // its Raft runs, and it has not just joined with nothing
-	Term     uint64
-	Serves   uint64 // the term in which it serves as the leader, 0: it does not
-	Applied  uint64
-	Log      logEnd    // the end of its log; older versions do not say
-	State    stateHash // the state hash after its last entry
-	FsyncP99 time.Duration
-	FsyncNow time.Duration // the median of its last few writes; older versions do not say
-	DiskLow  bool
+	Wall          int64 // Unix nanoseconds
+	Running       bool  // its Raft runs, and it has not just joined with nothing
+	Term          uint64
+	Serves        uint64 // the term in which it serves as the leader, 0: it does not
+	Applied       uint64
+	Log           logEnd    // the end of its log; older versions do not say
+	State         stateHash // the state hash after its last entry
+	FsyncP99      time.Duration
+	FsyncNow      time.Duration // the median of its last few writes; older versions do not say
+	DiskLow       bool
+	CopiesHistory bool              `json:",omitempty"`
+	BacksUp       bool              `json:",omitempty"` // it has a backup store
+	Shared        map[string]string `json:",omitempty"` // see Config.Shared
 	// Undecided: this master leads and sees tables that differ, and no majority.
 	Undecided   bool
 	Replacement *replacement `json:",omitempty"`

@@ -65,6 +65,7 @@ func (n *Node) startRaft() (*raftNode, error) {
 	if err := n.port.Adopt(own.ClusterID, own.ServerID()); err != nil {
 		return nil, fault(err)
 	}
+	n.joined.Store(own.Joined)
 	n.openRing(own.Owner())
 	n.openArchive(own.ClusterID)
 	n.openOutput(own.ClusterID)

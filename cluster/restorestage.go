@@ -68,23 +68,24 @@ func (s *restoreStage) apply(ctx context.Context, l *raft.Log, present *fsm.Mach
 		return nil, nil
 	}
 	defer s.reset()
-	table, err := s.table(ctx, spill())
+	table, origin, err := s.table(ctx, spill())
 	if err != nil {
 		return nil, fmt.Errorf("read the backup in the log: %w", err)
 	}
 	at := present.RebasePoint()
-	at.Index, at.Term, at.Now = l.Index, l.Term, e.now
+	at.Index, at.Term, at.Now, at.Origin = l.Index, l.Term, e.now, origin
 	at.KeepTokens, at.Paused, at.RestoreID = e.keepTokens, e.paused, string(e.id[:])
 	table.Rebase(at)
 	return table, nil
 }
 
-func (s *restoreStage) table(ctx context.Context, spill *fsm.Spill) (*fsm.Machine, error) {
+func (s *restoreStage) table(ctx context.Context, spill *fsm.Spill) (m *fsm.Machine, origin string, err error) {
 	a, err := backup.Open(io.NewSectionReader(&stagedFile{stage: s}, 0, s.size))
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	return a.Table(ctx, spill)
+	m, err = a.Table(ctx, spill)
+	return m, a.Info.ClusterID, err
 }
 
 // stagedFile reads the backup from the log, and holds one part at a time.

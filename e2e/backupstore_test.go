@@ -114,8 +114,8 @@ func TestDisasterDrill(t *testing.T) {
 				s, _ := leader.Status(ctx)
 				index = s.GetLastIndex()
 			}
-			must(t, json.Unmarshal(snapshot("list", "-o", "json"), &list))
-			return index > 0 && len(list.Backups) > 0 && list.Backups[0].LastIndex >= index
+			out, err := command("list", "-o", "json").Output() // it fails until there is a backup
+			return index > 0 && err == nil && json.Unmarshal(out, &list) == nil && list.Backups[0].LastIndex >= index
 		}))
 		verify()
 		return r.ID, leader

@@ -28,7 +28,7 @@ var needs = map[string]need{
 	"/taskraft.v1.TaskService/GetSweep":    {role: rights.Operate, in: ofSweep},
 	"/taskraft.v1.TaskService/KillTask":    {role: rights.Operate, in: ofTask},
 	"/taskraft.v1.TaskService/RetryTask":   {role: rights.Operate, in: changed},
-	"/taskraft.v1.TaskService/DeleteTask":  {role: rights.Operate, in: ofTask},
+	"/taskraft.v1.TaskService/DeleteTask":  {role: rights.Operate, in: ofDeletedTask},
 	"/taskraft.v1.TaskService/RetryTasks":  {role: rights.Operate, in: changedByFilter},
 	"/taskraft.v1.TaskService/UpdateTask":  {role: rights.Operate, in: changed},
 	"/taskraft.v1.TaskService/UpdateTasks": {role: rights.Operate, in: changedByFilter},

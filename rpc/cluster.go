@@ -30,7 +30,7 @@ func (s *Server) GetStatus(context.Context, *taskraftv1.GetStatusRequest) (*task
 		StartTime: timestamppb.New(st.Started), Version: st.Version, Alarms: st.Alarms, Counters: st.Counters,
 		Position: s.position(s.node.Position()), FeatureLevel: st.Level, NewestFeatureLevel: fsm.Level,
 		DiskFree: st.DiskFree, DiskTotal: st.DiskTotal, EndedTasks: uint64(st.EndedTasks), RetainCount: st.RetainCount,
-		Archive: archiveStatus(&st.Archive),
+		Archive: archiveStatus(&st.Archive), HistoryCopy: historyCopy(st.HistoryCopy), DifferingSettings: st.DifferingSettings,
 	}
 	if st.Serving {
 		out.ClusterTimeOffset = durationpb.New(st.TimeOffset)
@@ -95,7 +95,11 @@ func (s *Server) RemoveMember(ctx context.Context, req *taskraftv1.RemoveMemberR
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if err := s.node.RemoveMember(ctx, req.GetName()); err != nil {
+	remove := s.node.RemoveMember
+	if req.GetForce() {
+		remove = s.node.ForceRemoveMember
+	}
+	if err := remove(ctx, req.GetName()); err != nil {
 		return nil, s.statusOf(err)
 	}
 	lead, _ := s.node.Leader()

@@ -54,6 +54,17 @@ func archiveStatus(a *cluster.ArchiveStats) *taskraftv1.ArchiveStatus {
 	return out
 }
 
+func historyCopy(c *cluster.HistoryCopy) *taskraftv1.HistoryCopy {
+	if c == nil {
+		return nil
+	}
+	out := &taskraftv1.HistoryCopy{ArchivedTasks: c.ArchivedTasks, OutputBytes: c.OutputBytes, EventEntries: c.EventEntries, BackupBytes: c.BackupBytes}
+	if c.Err != nil {
+		out.Error = strings.ToValidUTF8(c.Err.Error(), "?")
+	}
+	return out
+}
+
 // archiving checks a queue's setting archive. The API's numbers are one above the log's.
 func (v *violations) archiving(field string, a *taskraftv1.Archiving) *uint32 {
 	if a == nil {

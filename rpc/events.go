@@ -25,7 +25,7 @@ const (
 	// eventScan is how long a page may look for events that match.
 	eventScan = time.Second
 
-	sinceOldest, sinceNow = "oldest", "now"
+	sinceOldest, sinceNow, sinceInherited = "oldest", "now", "before-restore"
 )
 
 // eventQuery is what both requests have in common.
@@ -45,6 +45,8 @@ func (v *violations) events(q eventQuery) (cluster.EventsFrom, events.Filter) {
 	switch q.GetSince() {
 	case "", sinceOldest:
 		from.Oldest = true
+	case sinceInherited:
+		from.Oldest, from.Inherited = true, true
 	case sinceNow:
 		from.Now = true
 	default:
@@ -107,7 +109,7 @@ func (s *Server) ListEvents(ctx context.Context, req *taskraftv1.ListEventsReque
 	waiting, cancel := context.WithTimeout(ctx, time.Duration(wait))
 	defer cancel()
 	for began := time.Now(); !page.full(); {
-		if _, last := s.node.EventRange(); feed.Cursor().Index > last && (len(out.Events) > 0 || wait == 0) {
+		if _, last := feed.Range(); feed.Cursor().Index > last && (len(out.Events) > 0 || wait == 0) {
 			break
 		}
 		switch err := feed.More(waiting); {
@@ -129,7 +131,7 @@ func (s *Server) ListEvents(ctx context.Context, req *taskraftv1.ListEventsReque
 
 func (s *Server) endEvents(out *taskraftv1.ListEventsResponse, feed *cluster.Feed) *taskraftv1.ListEventsResponse {
 	out.Next, out.Position = feed.Format(feed.Cursor()), s.position(s.node.Position())
-	out.OldestIndex, _ = s.node.EventRange()
+	out.OldestIndex, _ = feed.Range()
 	return out
 }
 
@@ -179,7 +181,7 @@ func (s *Server) WatchEvents(req *taskraftv1.WatchEventsRequest, stream grpc.Ser
 		return err
 	}
 	if req.GetOnce() {
-		_, last := s.node.EventRange()
+		_, last := feed.Range()
 		t.until = max(feed.Cursor().Index, last+1)
 		if feed.Cursor().Index > last+1 { // it is in the future: wait for it
 			t.until++
@@ -254,7 +256,7 @@ func (t *eventStream) page() (done bool, err error) {
 
 func (t *eventStream) send(list []*taskraftv1.Event) error {
 	t.sent = time.Now()
-	oldest, _ := t.s.node.EventRange()
+	oldest, _ := t.feed.Range()
 	return t.stream.Send(&taskraftv1.WatchEventsResponse{
 		Events: list, Cursor: t.feed.Format(t.feed.Cursor()), OldestIndex: oldest, Position: t.s.position(t.s.node.Position()),
 	})

@@ -107,6 +107,8 @@ func (s *Server) statusOf(err error) error {
 		return statusError(codes.AlreadyExists, reason.MemberExists, err.Error(), nil)
 	case errors.Is(err, cluster.ErrChangeUnderWay):
 		return statusError(codes.FailedPrecondition, reason.ChangeUnderWay, err.Error(), nil)
+	case errors.Is(err, cluster.ErrNotRestored):
+		return violated("since", err.Error())
 	case errors.Is(err, cluster.ErrQuorum):
 		return statusError(codes.FailedPrecondition, reason.QuorumAtRisk, err.Error(), nil)
 	case errors.Is(err, cluster.ErrUnreachable):

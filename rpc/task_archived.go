@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"strconv"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/archive"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -46,6 +46,14 @@ func (s *Server) fromArchive(ctx context.Context, id uint64, known bool) (archiv
 	return archive.Record{}, missing(id, true)
 }
 
+// ofDeletedTask is ofTask, but also finds a task whose result is only cached for waits.
+func ofDeletedTask(a *asking) error {
+	if t := a.s.node.Trimmed(a.message.(*taskraftv1.DeleteTaskRequest).GetId()); t != nil {
+		return a.call.WantFound(a.role, t.Queue)
+	}
+	return ofTask(a)
+}
+
 // hasOutcome reports whether a record can answer a wait. A success whose result was removed would pass for a
 // success with an empty result.
 func hasOutcome(r archive.Record) bool { return !r.WithoutPayload || r.State != fsm.Succeeded }
@@ -64,7 +72,7 @@ func (s *Server) lookUp(ctx context.Context, o leader.ReadOptions, id uint64) (r
 }
 
 // deletion returns the command that deletes a task wherever it is, or will be when the command is applied.
-// If this master lacks a part of the archive, the task may be in that of the others.
+// If a part of the archive is out of reach, the task may be there.
 func (s *Server) deletion(ctx context.Context, id uint64) (*fsmpb.Delete, error) {
 	d := &fsmpb.Delete{Tasks: []uint64{id}}
 	var t *fsm.Task
@@ -73,12 +81,18 @@ func (s *Server) deletion(ctx context.Context, id uint64) (*fsmpb.Delete, error)
 		t, _ = m.Task(id)
 		on = m.ArchiveFor() > 0
 	}
-	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, look); err != nil || !on {
+	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, look); err != nil {
 		return d, err
+	}
+	if level := s.node.FeatureLevel(); level >= feature.Archive && level < feature.Erasures {
+		d.Archived = s.node.Trimmed(id) != nil // nothing else would clear that cache
+	}
+	if !on {
+		return d, nil
 	}
 	if t == nil {
 		found, err := s.node.SearchArchive(ctx, archive.Query{Low: id, High: id, Limit: 1})
-		if d.Archived = found.Incomplete; err != nil || len(found.Records) == 0 {
+		if d.Archived = d.Archived || found.Incomplete; err != nil || len(found.Records) == 0 {
 			return d, err
 		}
 		t = found.Records[0].Task
@@ -137,7 +151,6 @@ func ReadArchive(ctx context.Context, dir, filter string) iter.Seq2[*taskraftv1.
 			err = v.err()
 		}
 		q := archive.Query{High: 1<<64 - 1, Filter: f.TaskFilter, UniqueKey: f.unique, Match: f.matcher(), Limit: 10 * maxPage, For: searchFor}
-		incomplete := false
 		for err == nil && q.High > 0 {
 			var found archive.Found
 			found, err = a.Search(ctx, q)
@@ -146,10 +159,10 @@ func ReadArchive(ctx context.Context, dir, filter string) iter.Seq2[*taskraftv1.
 					return
 				}
 			}
-			q.High, incomplete = max(found.Low, 1)-1, incomplete || found.Incomplete
+			q.High = max(found.Low, 1) - 1
 		}
-		if err == nil && incomplete {
-			err = fmt.Errorf("%s has damaged files: the tasks of their damaged blocks are missing", dir)
+		if err == nil {
+			err = a.Damage()
 		}
 		if err != nil {
 			yield(nil, err)

@@ -22,7 +22,7 @@ func forgotten(id uint64, record, format string, args ...any) error {
 }
 
 // deletedError returns the status for a task that is known to have been deleted, or nil. The table lists
-// the latest deletions, while the archive is on.
+// the latest deletions.
 func (s *Server) deletedError(ctx context.Context, id uint64) error {
 	var state fsm.Archive
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { state = m.Archive() })

@@ -135,7 +135,10 @@ func TestRemovedTask(t *testing.T) {
 	m.want(200, "POST", "/v1/workers/w:fail", `{"boot_id": "b", "failure": {`+m.attempt("q", "1")+`, "error": "no route", "permanent": true}}`)
 	m.want(200, "DELETE", "/v1/tasks/"+id, "")
 	page := m.page("/ui/tasks/" + id)
-	wants(t, "the page", words(page), "The record of this task has been removed", "attempt 1 failed on w no route", "dead")
+	wants(t, "the page", words(page), "The record of this task has been removed", "attempt 1 failed on w", "dead")
+	if strings.Contains(page+m.page("/ui/dead")+m.page("/ui/events"), "no route") {
+		t.Error("the error of a deleted task is shown")
+	}
 	if strings.Contains(page, `value="task.retry"`) {
 		t.Error("a task without a record can be retried")
 	}

@@ -10,6 +10,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/taskraft/taskraft/cluster/backfill"
+	"github.com/taskraft/taskraft/cluster/chanmutex"
+	"github.com/taskraft/taskraft/cluster/segment"
 	"github.com/taskraft/taskraft/fsm"
 )
 
@@ -24,20 +27,27 @@ const (
 	hangsAfter = 30 * time.Second
 )
 
+// Span is a range of record numbers.
+type Span = segment.Span
+
+type spans = segment.Spans
+
 // Config configures an Archive.
 type Config struct {
 	Dir   string // created with the first file
 	Owner string // the cluster's id
 	Bytes int64  // above this size the oldest files are removed, successes first
 
-	// Space measures the disk: its size, and how much more the archive may take. A negative amount makes
-	// the archive shrink. nil: only Bytes applies.
-	Space func() (total, spare int64, err error)
+	// Space measures the disk: its size, and how much of it an archive that has used bytes may take now.
+	// nil: only Bytes applies.
+	Space func(used int64) (total, limit int64, err error)
 	// Current reports whether the table is up to date. Until then its settings may be obsolete, so nothing
 	// expires. nil: it always is.
 	Current func() bool
-	Peers   func() []Peer // the other masters; nil: there are none
-	Logger  *slog.Logger
+	// Restoring reports whether Import may yet bring records to a restored cluster. Until then none is given up for lost.
+	Restoring func() bool
+	Peers     func() []Peer // the other masters
+	Logger    *slog.Logger
 
 	Every        time.Duration // how often the background work is looked at
 	BatchAge     time.Duration // a batch is written after this time, even if it is not full
@@ -51,7 +61,7 @@ type Config struct {
 // DefaultConfig returns the settings of a master.
 func DefaultConfig() Config {
 	return Config{
-		Bytes: DefaultBytes, Logger: slog.Default(),
+		Bytes: DefaultBytes, Logger: slog.Default(), Peers: func() []Peer { return nil }, Restoring: func() bool { return false },
 		Every: 5 * time.Second, BatchAge: time.Minute, FileAge: time.Hour, RewriteEvery: 10 * time.Minute, VerifyEvery: 24 * time.Hour,
 		StallsAfter: 2 * time.Second,
 	}
@@ -67,47 +77,49 @@ type Archive struct {
 	flushes  chan chan struct{} // asks the writer to sync
 	// Slots for searches. Lookups by id have their own, so that they do not wait for long searches.
 	searches, lookups chan *reader
+	serving           chan *reader // slots for other masters, whose own searches hold a slot while they wait
+	backfill          *backfill.Loop
+	adding            chanmutex.Mutex // held while a file is fetched or imported, so that no record arrives twice
 
-	mu      sync.Mutex // never held during I/O
-	loaded  bool
-	state   fsm.Archive
-	now     int64     // the table's time
-	nowAt   time.Time // when it was that
-	series  [fsm.SeriesCount]series
-	erased  erased
-	packer  packer
-	spare   []*batch // written, for their memory
-	backlog int      // bytes in batches
-	bytes   int64    // in files
-	limit   int64
-	crowded int64 // one more than the limit for which a file was last removed; 0: none was
-	dropped uint64
-	settled bool // all peers have been asked for what came before this master's first record
-	err     error
-	busyAt  time.Time // since when the writer has been in its present step; zero: it is idle
-	rawAt   time.Time // when the writer last had no time to compress
+	mu       sync.Mutex // never held during I/O
+	loaded   bool
+	state    fsm.Archive
+	now      int64     // the table's time
+	nowAt    time.Time // when it was that
+	series   [fsm.SeriesCount]series
+	erased   erased
+	packer   packer
+	spare    []*batch // written, for their memory
+	backlog  int      // bytes in batches
+	bytes    int64    // in files
+	limit    int64
+	squeezed bool // the limit comes from a lack of free space
+	dropped  uint64
+	ledger   ledger
+	err      error
+	busyAt   time.Time // since when the writer has been in its present step; zero: it is idle
+	rawAt    time.Time // when the writer last had no time to compress
 }
 
 // series is the state of one fsm.Series.
 type series struct {
-	files   []*file  // by their last numbers
-	batches []*batch // not in a file yet, oldest first
-	found   spans    // what the files had at the start: the log brings some of it again
-	floor   uint64   // records below it are not missed
-	jumped  uint64   // records up to it came before a snapshot from which this master started
+	files    []*file  // by their last numbers
+	batches  []*batch // not in a file yet, oldest first
+	found    spans    // what the files had at the start: the log brings some of it again
+	unopened []*file  // that a read error has kept from being loaded
+	evicted  summary  // of the files that were removed for room since the start
 }
 
 func newArchive(cfg Config) *Archive {
 	a := &Archive{
 		cfg: cfg, limit: cfg.Bytes, done: make(chan struct{}), bell: make(chan struct{}, 1), flushes: make(chan chan struct{}),
-		searches: make(chan *reader, readers), lookups: make(chan *reader, readers),
+		searches: make(chan *reader, readers), lookups: make(chan *reader, readers), serving: make(chan *reader, readers),
+		backfill: backfill.NewLoop(), adding: chanmutex.New(),
 	}
 	for range readers {
 		a.searches <- new(reader)
 		a.lookups <- new(reader)
-	}
-	for i := range a.series {
-		a.series[i].floor = 1
+		a.serving <- new(reader)
 	}
 	return a
 }
@@ -126,6 +138,7 @@ func Open(cfg Config) *Archive {
 		}
 		var wg sync.WaitGroup
 		wg.Go(func() { a.keep(ctx) })
+		wg.Go(func() { a.backfill.Run(ctx, cfg.Every, (&fetcher{Archive: a}).fetchMissing) })
 		w.run(ctx)
 		wg.Wait()
 	}()
@@ -177,7 +190,7 @@ func (a *Archive) Record(events []fsm.Event, state fsm.Archive, now int64) {
 		if e := &events[i]; e.Archived {
 			series := fsm.SeriesOf(e.Task)
 			numbers[series]++
-			a.add(series, numbers[series], Record{e.Task, e.WithoutPayload})
+			a.add(series, Record{e.Task, e.WithoutPayload, numbers[series]})
 		}
 	}
 	a.moveTo(state, now)
@@ -187,11 +200,11 @@ func (a *Archive) Record(events []fsm.Event, state fsm.Archive, now int64) {
 func (a *Archive) Jump(state fsm.Archive, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for i := range a.series {
-		a.series[i].jumped = state.Counts[i]
+	if state.Origin != a.state.Origin { // a restore brings its own deletions
+		a.erased = erased{}
 	}
-	a.settled = false
 	a.moveTo(state, now)
+	a.backfill.Restart()
 }
 
 func (a *Archive) moveTo(state fsm.Archive, now int64) {
@@ -201,10 +214,10 @@ func (a *Archive) moveTo(state fsm.Archive, now int64) {
 	}
 }
 
-func (a *Archive) add(which fsm.Series, number uint64, r Record) {
-	s := &a.series[which]
+func (a *Archive) add(which fsm.Series, r Record) {
+	s, number := &a.series[which], r.number
 	switch {
-	case s.found.has(number):
+	case s.found.Has(number):
 		return
 	case !a.loaded, !a.hasRoom(which):
 		a.dropped++
@@ -214,7 +227,7 @@ func (a *Archive) add(which fsm.Series, number uint64, r Record) {
 	}
 	b := a.batchFor(s, number)
 	before := len(b.raw)
-	b.add(&a.packer, number, r)
+	b.add(&a.packer, r)
 	if a.backlog += len(b.raw) - before; len(b.raw) >= batchBytes {
 		a.closeBatch(b)
 	}
@@ -227,7 +240,7 @@ func (a *Archive) batchFor(s *series, number uint64) *batch {
 		}
 		a.closeBatch(s.batches[n-1])
 	}
-	b := newBatch(Span{number, number})
+	b := newBatch(Span{From: number, To: number})
 	b.began, b.erased = time.Now(), a.erased.total
 	if n := len(a.spare); n > 0 {
 		b.raw, b.keys.keys, a.spare = a.spare[n-1].raw[:0], a.spare[n-1].keys.keys[:0], a.spare[:n-1]
@@ -238,6 +251,10 @@ func (a *Archive) batchFor(s *series, number uint64) *batch {
 
 func (a *Archive) closeBatch(b *batch) {
 	b.closed = true
+	a.wakeWriter()
+}
+
+func (a *Archive) wakeWriter() {
 	select {
 	case a.bell <- struct{}{}:
 	default:
@@ -266,28 +283,22 @@ func (a *Archive) insert(f *file) {
 	} else {
 		a.bytes += f.size
 	}
-	i, _ := slices.BinarySearchFunc(s.files, f, func(x, y *file) int { return cmp.Compare(x.covers.last(), y.covers.last()) })
+	i, _ := slices.BinarySearchFunc(s.files, f, func(x, y *file) int { return cmp.Compare(x.covers.Last(), y.covers.Last()) })
 	s.files = slices.Insert(s.files, i, f)
 }
 
-// have returns the numbers that files and batches cover.
+// have returns the numbers that readable files and batches cover.
 func (s *series) have() spans {
 	var all []Span
 	for _, f := range s.files {
-		all = append(all, f.covers...)
+		if !f.unreadable {
+			all = append(all, f.covers...)
+		}
 	}
 	for _, b := range s.batches {
 		all = append(all, b.Span)
 	}
-	return spans(nil).plus(all...)
-}
-
-// lacks returns the numbers from a first one on that this master does not have. With mu held.
-func (a *Archive) lacks(which fsm.Series, first uint64) spans {
-	if a.state.Retain == 0 {
-		return nil
-	}
-	return spans{{max(first, a.erased.all[which]+1), a.state.Counts[which]}}.minus(a.series[which].have())
+	return spans(nil).Plus(all...)
 }
 
 // Stats describes an archive.
@@ -296,9 +307,10 @@ type Stats struct {
 	Tasks        [fsm.SeriesCount]uint64    // including those that have expired or were deleted, until their files are rewritten
 	Oldest       [fsm.SeriesCount]time.Time // when the oldest task finished; zero: there is none
 	Bytes, Limit int64
-	Missing      uint64 // records that this master should have, and does not
-	Dropped      uint64 // records that the writer had no room for, since the start
-	Err          error  // why nothing is being written
+	Missing      uint64    // records that this master should have, and does not
+	Dropped      uint64    // records that the writer had no room for, since the start
+	LostAt       time.Time // when tasks were last lost before their time; zero: never
+	Err          error     // why nothing is being written
 }
 
 var errHangs = errors.New("the disk does not answer")
@@ -307,7 +319,7 @@ var errHangs = errors.New("the disk does not answer")
 func (a *Archive) Stats() Stats {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	st := Stats{Retain: time.Duration(a.state.Retain), Bytes: a.bytes, Limit: a.limit, Dropped: a.dropped, Err: a.err}
+	st := Stats{Retain: time.Duration(a.state.Retain), Bytes: a.bytes, Limit: a.limit, Dropped: a.dropped, LostAt: a.ledger.LostAt, Err: a.err}
 	if !a.busyAt.IsZero() && time.Since(a.busyAt) > hangsAfter {
 		st.Err = errHangs
 	}
@@ -323,7 +335,7 @@ func (a *Archive) Stats() Stats {
 		if expired := a.expired(); all.finished.max > expired {
 			st.Tasks[which], st.Oldest[which] = all.count, time.Unix(0, int64(max(all.finished.min, expired)))
 		}
-		st.Missing += a.lacks(which, s.floor).count()
+		st.Missing += a.missing(which).Count()
 	}
 	return st
 }

@@ -136,14 +136,20 @@ func TestMissingRecordsAreFetched(t *testing.T) {
 		w.run("q", 2000, 300)
 		w.run("q", 2, 700<<10) // more than one call carries
 		cfg := w.config(t.TempDir())
-		cfg.Peers = peers(first)
+		link := &link{Archive: first}
+		link.down.Store(true)
+		cfg.Peers = link.peers
 		second := w.open(cfg)
-		if _, incomplete := find(t, second, Query{}); !incomplete || second.Stats().Missing != 2002 {
+		time.Sleep(time.Minute)
+		if _, incomplete := find(t, second, Query{}); !incomplete || second.Stats().Missing != 2002 || second.Backfill().Done {
 			t.Fatalf("a new master does not say what it lacks: %+v", second.Stats())
 		}
+		link.down.Store(false)
 		w.run("q", 500, 300)
-		time.Sleep(5 * time.Minute)
-		wantAll(t, second, 2502)
+		time.Sleep(2 * time.Second)
+		if wantAll(t, second, 2502); !second.Backfill().Done {
+			t.Errorf("the copy is %+v", second.Backfill())
+		}
 	})
 }
 
@@ -228,9 +234,9 @@ func TestSuccessesMakeRoomFirst(t *testing.T) {
 		roomy, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
 		var full atomic.Bool
 		cfg.Bytes, cfg.Peers = 2<<20, peers(roomy)
-		cfg.Space = func() (int64, int64, error) {
+		cfg.Space = func(int64) (int64, int64, error) {
 			if full.Load() {
-				return 1 << 40, -1 << 30, nil
+				return 1 << 40, 1 << 20, nil
 			}
 			return 1 << 40, 1 << 30, nil
 		}
@@ -239,18 +245,18 @@ func TestSuccessesMakeRoomFirst(t *testing.T) {
 		w.run("q", 6000, 1000)
 		time.Sleep(5 * time.Minute)
 		ids, incomplete := find(t, a, Query{})
-		if s := a.Stats(); s.Bytes > cfg.Bytes || s.Tasks[fsm.SeriesFailed] != 1200 || len(ids) > 4000 || ids[1] != 5999 || incomplete {
+		if s := a.Stats(); s.Bytes > cfg.Bytes || s.Tasks[fsm.SeriesFailed] != 1200 || s.Tasks[fsm.SeriesSucceeded] > 2800 || len(ids) != 6000 || incomplete || !s.LostAt.IsZero() {
 			t.Errorf("%+v; incomplete: %v", s, incomplete)
 		}
 		full.Store(true)
 		w.run("q", 10, 10)
 		time.Sleep(5 * time.Minute)
-		if s := a.Stats(); s.Bytes != 0 || !errors.Is(s.Err, errNoSpace) || len(files(t, cfg.Dir)) > 0 {
+		if s := a.Stats(); s.Bytes > 1<<20 || s.Bytes < 1<<19 || s.LostAt.IsZero() {
 			t.Errorf("on a full disk: %+v", s)
 		}
 		full.Store(false)
 		time.Sleep(5 * time.Minute)
-		if s := a.Stats(); s.Err != nil || s.Tasks[fsm.SeriesFailed] != 1202 || s.Bytes > cfg.Bytes || s.Missing != 0 {
+		if s := a.Stats(); s.Err != nil || s.Tasks[fsm.SeriesFailed] != 1202 || s.Bytes > cfg.Bytes || s.Bytes <= 1<<20 || s.Missing != 0 {
 			t.Errorf("with room again: %+v", s)
 		}
 	})
@@ -316,29 +322,17 @@ func TestDiskThatHangsOrFails(t *testing.T) {
 	}
 }
 
-func TestLostArchiveOfTheOnlyMasterIsNotMissed(t *testing.T) {
+func TestLostArchiveOfTheOnlyMasterIsReported(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.keep("q", 0)
 		w.run("q", 10, 10)
 		a := w.open(w.config(t.TempDir()))
 		w.run("q", 5, 10)
 		time.Sleep(time.Minute)
-		wantAll(t, a, 5)
-	})
-}
-
-func TestSpans(t *testing.T) {
-	s := spans(nil).plus(Span{8, 9}, Span{1, 3}, Span{4, 5}, Span{7, 6})
-	for i, c := range [][2]spans{
-		{s, {{1, 5}, {8, 9}}},
-		{s.minus(spans{{2, 2}, {5, 8}}), {{1, 1}, {3, 4}, {9, 9}}},
-		{s.within(spans{{5, 8}}), {{5, 5}, {8, 8}}},
-		{spans{{1, 0}}.minus(s), nil},
-	} {
-		if !slices.Equal(c[0], c[1]) {
-			t.Errorf("%d: got %v, want %v", i, c[0], c[1])
+		if wantAll(t, a, 5); a.Stats().LostAt.IsZero() {
+			t.Error("the loss passes for expiry")
 		}
-	}
+	})
 }
 
 func TestTurningTheArchiveOffAndOnBringsNothingBack(t *testing.T) {

@@ -14,7 +14,8 @@ const batchBytes = 256 << 10
 // Record is an archived task.
 type Record struct {
 	*fsm.Task
-	WithoutPayload bool // see fsm.Task.WithoutPayload
+	WithoutPayload bool   // see fsm.Task.WithoutPayload
+	number         uint64 // in its series
 }
 
 // batch is the uncompressed form of a block. Each record is
@@ -48,7 +49,8 @@ type packer struct {
 	head []byte
 }
 
-func (b *batch) add(p *packer, number uint64, r Record) {
+func (b *batch) add(p *packer, r Record) {
+	number := r.number
 	step := (number - b.lastNumber) << 1
 	if r.WithoutPayload {
 		step |= 1
@@ -68,7 +70,7 @@ func (b *batch) add(p *packer, number uint64, r Record) {
 
 // eachRecord visits the records with ids from low to high of a batch whose span begins at from. A record is
 // valid during its visit only.
-func eachRecord(u *fsm.Unpacker, raw []byte, from, low, high uint64, visit func(number uint64, r Record)) error {
+func eachRecord(u *fsm.Unpacker, raw []byte, from, low, high uint64, visit func(Record)) error {
 	number, id := from, uint64(0)
 	for c := (cursor{rest: raw}); len(c.rest) > 0; {
 		step, distance := c.number(), c.number()
@@ -84,7 +86,7 @@ func eachRecord(u *fsm.Unpacker, raw []byte, from, low, high uint64, visit func(
 		if t == nil {
 			return segment.ErrDamaged
 		}
-		visit(number, Record{t, step&1 != 0})
+		visit(Record{t, step&1 != 0, number})
 	}
 	return nil
 }

@@ -4,11 +4,11 @@
 //	Record ─► batch ─► batch ─► writer ─► file  file  file     one row of files for each fsm.Series
 //	                                        ▲
 //	Search ─────────────────────────────────┤
-//	keeper: verify, erase, fetch from peers ┘
+//	keeper: verify, erase; fetcher ─────────┘
 //
 // Every master writes its own copy while it applies the log. The state machine numbers the records of each
-// series, and a file says which numbers it covers. A record is therefore either there, or known to be
-// missing, and then it is fetched from another master.
+// series, and a file says which numbers it covers. A record is therefore either there, gone for the whole
+// cluster, or known to be lacking. Then it is fetched from another master, and until then searched there.
 //
 // Record never waits for the disk. If the writer is too far behind, records are dropped, successes first.
 // A snapshot of the table calls Flush. What a crash loses after that, the log brings again.
@@ -23,10 +23,12 @@
 //	file.go     the file format; reading
 //	output.go   writing a file
 //	load.go     finding the files at the start
-//	writer.go   the goroutine that writes batches, and removes old files
-//	search.go   queries
+//	writer.go   the goroutine that writes batches
+//	shrink.go   removing old files
+//	ledger.go   which records are gone
+//	search.go   queries; search_peers.go: on other masters
 //	erased.go   deleted tasks
 //	tidy.go     verifying and rewriting files
-//	fetch.go    exchanging records with other masters
-//	spans.go    sets of record numbers
+//	fetch.go    copying records from other masters; serve.go: for them
+//	backup.go   copying records to and from a backup store
 package archive

@@ -50,10 +50,10 @@ func (x *erased) mayTouch(series fsm.Series, e *entry, filter bloom) bool {
 }
 
 // isErased reports whether a record was deleted.
-func (a *Archive) isErased(number uint64, t *fsm.Task) bool {
+func (a *Archive) isErased(r Record) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.erased.has(number, t)
+	return a.erased.has(r.number, r.Task)
 }
 
 // touched reports whether a file can have a record that was deleted since it was last looked at. It reads

@@ -39,7 +39,7 @@ type summary struct {
 
 func (s *summary) add(e *entry, kind byte) {
 	s.join(&e.bounds)
-	s.covers = s.covers.plus(e.Span)
+	s.covers = s.covers.Plus(e.Span)
 	if kind == kindRaw {
 		s.raw++
 	}
@@ -56,7 +56,7 @@ func (s *summary) append(to []byte) []byte {
 func (s *summary) read(c *cursor) {
 	s.bounds.read(c)
 	for s.raw = c.number(); len(c.rest) > 0; {
-		s.covers = append(s.covers, Span{c.number(), c.number()})
+		s.covers = append(s.covers, Span{From: c.number(), To: c.number()})
 	}
 }
 
@@ -69,11 +69,12 @@ type file struct {
 	entries []entry // of a file that was not closed, and so has no directory
 	growing bool    // the writer has it
 
-	erased    uint64 // it has no record that this many erasures have deleted
-	damaged   bool
-	verified  time.Time
-	rewritten time.Time
-	retryAt   time.Time // after the keeper has failed on it
+	erased     uint64 // it has no record that this many erasures have deleted
+	damaged    bool
+	unreadable bool // the disk reports errors, so its records are fetched again before it goes
+	verified   time.Time
+	rewritten  time.Time
+	retryAt    time.Time // after the keeper has failed on it
 }
 
 // source is an open file. It stays the same, even if the file is rewritten or removed.
@@ -96,10 +97,11 @@ func openSource(path string) (source, error) {
 
 // reader has the memory for reading. What a method returns is valid until the next call.
 type reader struct {
-	block segment.Block
-	codec segment.Codec
-	raw   []byte
-	tasks fsm.Unpacker
+	block  segment.Block
+	codec  segment.Codec
+	raw    []byte
+	tasks  fsm.Unpacker
+	packer packer
 }
 
 // body reads a block of one kind.
@@ -128,22 +130,29 @@ func (x *reader) trailer(s source, kind byte) (*cursor, error) {
 }
 
 // directory returns the entries of a file. unclosed are those that it had if it was not closed. It may have
-// been closed, and even rewritten, since then.
-func (x *reader) directory(s source, unclosed []entry) (entries []entry, err error) {
+// been closed, and even rewritten, since then. salvaged means that the directory is damaged, so entries may be missing.
+func (x *reader) directory(s source, unclosed []entry) (entries []entry, salvaged bool, err error) {
 	c, err := x.trailer(s, kindDirectory)
-	if errors.Is(err, segment.ErrDamaged) && len(unclosed) > 0 {
-		return unclosed, nil
-	}
-	if err != nil {
-		return nil, err
+	switch {
+	case isDamage(err) && len(unclosed) > 0:
+		return unclosed, false, nil
+	case isDamage(err):
+		var f file
+		err = x.scan(s, &f)
+		return f.entries, true, err
+	case err != nil:
+		return nil, false, err
 	}
 	for len(c.rest) > 0 {
 		e := entry{filterAt: int64(c.number()), recordsAt: int64(c.number())}
 		e.read(c)
 		entries = append(entries, e)
 	}
-	return entries, c.err()
+	return entries, false, c.err()
 }
+
+// isDamage tells wrong bytes from a failure to read them, which may pass.
+func isDamage(err error) bool { return errors.Is(err, segment.ErrDamaged) }
 
 func (c *cursor) err() error {
 	if c.bad {
@@ -168,7 +177,12 @@ func (x *reader) records(r io.ReaderAt, offset, size int64) (raw []byte, err err
 	if err := x.block.Read(r, offset, size); err != nil {
 		return nil, err
 	}
-	switch body := x.block.Body; {
+	return x.unpack(&x.block)
+}
+
+// unpack is records for a block that has been read.
+func (x *reader) unpack(k *segment.Block) (raw []byte, err error) {
+	switch body := k.Body; {
 	case len(body) > 0 && body[0] == kindRaw:
 		return body[1:], nil
 	case len(body) > 0 && body[0] == kindZstd:
@@ -179,32 +193,35 @@ func (x *reader) records(r io.ReaderAt, offset, size int64) (raw []byte, err err
 }
 
 // each visits all records of the block that records has just returned.
-func (x *reader) each(raw []byte, visit func(number uint64, r Record)) error {
+func (x *reader) each(raw []byte, visit func(Record)) error {
 	return eachRecord(&x.tasks, raw, x.block.From, 0, math.MaxUint64, visit)
 }
 
-// scan finds the entries of a file without its directory, up to the first damage. It returns where they end.
-func scan(s source, begin int64) (sum summary, entries []entry, end int64, err error) {
-	var e *entry
-	end = begin
-	_, err = segment.Scan(s, begin, s.size, func(offset int64, k *segment.Block) bool {
-		switch {
-		case len(k.Body) == 0:
-			return false
-		case e == nil && k.Body[0] == kindFilter:
-			c := cursor{rest: k.Body[1:]}
-			e = &entry{filterAt: offset, recordsAt: offset + k.Size()}
-			e.read(&c)
-			return !c.bad
-		case e != nil && (k.Body[0] == kindRaw || k.Body[0] == kindZstd):
-			sum.add(e, k.Body[0])
-			entries, e, end = append(entries, *e), nil, offset+k.Size()
-			return true
-		}
-		return false
-	})
-	if errors.Is(err, segment.ErrDamaged) {
-		err = nil
+// scan describes a file without its directory, by all its intact blocks of records. Its size is then where the
+// last of them ends.
+func (x *reader) scan(s source, f *file) error {
+	_, begin, err := format.ReadHeader(s)
+	if err != nil && !isDamage(err) {
+		return err
 	}
-	return sum, entries, end, err
+	var e entry
+	f.damaged, err = segment.Salvage(s, begin, s.size, func(offset int64, k *segment.Block) {
+		if len(k.Body) > 0 && k.Body[0] == kindFilter {
+			c := cursor{rest: k.Body[1:]}
+			if e.read(&c); !c.bad {
+				e.filterAt, e.recordsAt = offset, offset+k.Size()
+			}
+			return
+		}
+		if e.recordsAt != offset || len(k.Body) == 0 { // it has lost its filter, or belongs to the trailer
+			e = entry{Span: Span{From: k.From, To: k.To}, recordsAt: offset}
+			raw, err := x.unpack(k)
+			if err != nil || eachRecord(&x.tasks, raw, k.From, 0, math.MaxUint64, func(r Record) { e.add(r.Task) }) != nil {
+				return
+			}
+		}
+		f.summary.add(&e, k.Body[0])
+		f.entries, f.size = append(f.entries, e), offset+k.Size()
+	})
+	return err
 }

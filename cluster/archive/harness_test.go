@@ -171,7 +171,7 @@ func wantOnDisk(t *testing.T, dir string, n int) {
 
 func files(t *testing.T, dir string) []string {
 	t.Helper()
-	paths, err := filepath.Glob(filepath.Join(dir, "*"))
+	paths, err := filepath.Glob(filepath.Join(dir, "*"+suffix+"*"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,8 +12,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// unfinished is the suffix of a file that takes its name when it is complete.
-const unfinished = ".tmp"
+const unfinished = segment.Unfinished
 
 // output is a file that is being written.
 type output struct {

@@ -5,11 +5,11 @@ import (
 	"container/heap"
 	"context"
 	"errors"
-	"io/fs"
 	"log/slog"
 	"slices"
 	"time"
 
+	"github.com/taskraft/taskraft/cluster/segment"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -34,6 +34,8 @@ type Query struct {
 
 	Limit int           // of the records that are returned
 	For   time.Duration // after this time the search returns what it has; 0: no limit
+
+	among *[fsm.SeriesCount]spans // in a search for a peer: the records that it lacks
 }
 
 // Found is the result of a search.
@@ -42,18 +44,20 @@ type Found struct {
 	// Low is the id from which up Records has all matches. If it is above Query.Low, there may be more below.
 	Low      uint64
 	TimedOut bool
-	// Incomplete is set if this master lacks records that might have matched, or could not read them.
+	// Incomplete is set if records that might have matched were on no master that answered.
 	Incomplete bool
 }
 
 // Search returns the matching records with the greatest ids. Errors: ErrBusy, and ctx's.
 func (a *Archive) Search(ctx context.Context, q Query) (Found, error) {
 	s := a.newSearch(q)
-	if len(s.todo) == 0 {
+	if len(s.todo) == 0 && !s.lacking() {
 		return s.result(), nil
 	}
 	slots := a.searches
-	if q.Low == q.High {
+	if q.among != nil {
+		slots = a.serving
+	} else if q.Low == q.High {
 		slots = a.lookups
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, answerWithin+q.For, ErrBusy)
@@ -65,7 +69,9 @@ func (a *Archive) Search(ctx context.Context, q Query) (Found, error) {
 	}
 	done := make(chan struct{})
 	go func() { // it ends with ctx, unless the disk hangs
-		s.run(ctx)
+		if s.run(ctx); q.among == nil && s.lacking() {
+			s.askPeers(ctx)
+		}
 		slots <- s.reader
 		close(done)
 	}()
@@ -90,17 +96,20 @@ type search struct {
 	keys    []uint64
 	expired uint64
 	todo    parts
+	unread  [fsm.SeriesCount]spans // what this master lacks, or has failed to read
 }
 
 // part is something to read: a batch, a file whose directory is unread, or one block of a file.
 type part struct {
 	top uint64 // none of its matches has a greater id
 
-	raw  []byte // of a batch
-	from uint64
+	raw    []byte // of a batch
+	covers Span
 
 	file     *file
 	unclosed []entry
+	clean    bool  // the file has no deleted records
+	all      spans // the records of the file or block
 
 	source *sharedSource
 	block  *entry
@@ -147,20 +156,30 @@ func (a *Archive) newSearch(q Query) *search {
 			continue
 		}
 		series := &a.series[which]
-		s.found.Incomplete = s.found.Incomplete || len(a.lacks(which, series.floor)) > 0
+		if s.unread[which] = a.lacks(which); q.among != nil {
+			s.unread[which] = q.among[which].Minus(series.have())
+		}
 		for _, f := range series.files {
-			if s.overlaps(&f.bounds) {
-				s.todo = append(s.todo, part{top: min(s.High, f.ids.max), file: f, unclosed: f.entries})
+			if s.overlaps(&f.bounds) && len(s.concerning(which, f.covers)) > 0 {
+				s.todo = append(s.todo, part{top: min(s.High, f.ids.max), file: f, unclosed: f.entries, all: f.covers})
 			}
 		}
 		for _, b := range series.batches {
-			if top := b.top(s.High); top >= s.low && s.overlaps(&b.bounds) {
-				s.todo, b.shared = append(s.todo, part{top: top, raw: b.raw, from: b.From}), true
+			if top := b.top(s.High); top >= s.low && s.overlaps(&b.bounds) && len(s.concerning(which, spans{b.Span})) > 0 {
+				s.todo, b.shared = append(s.todo, part{top: top, raw: b.raw, covers: b.Span}), true
 			}
 		}
 	}
 	heap.Init(&s.todo)
 	return s
+}
+
+// concerning returns those of some records that the search is about.
+func (s *search) concerning(which fsm.Series, x spans) spans {
+	if s.among == nil {
+		return x
+	}
+	return x.Within(s.among[which])
 }
 
 // wants reports whether a series can have matches.
@@ -184,14 +203,15 @@ func (s *search) overlaps(b *bounds) bool {
 
 func (s *search) run(ctx context.Context) {
 	began := time.Now()
-	for len(s.todo) > 0 && s.todo[0].top >= s.low && ctx.Err() == nil {
-		if top := s.todo[0].top; top < s.High && s.For > 0 && time.Since(began) >= s.For { // the next page begins lower
-			s.low, s.found.Low, s.found.TimedOut = top+1, top+1, true
-			break
-		}
+	for len(s.todo) > 0 && s.todo[0].top >= s.low && ctx.Err() == nil && !s.timeIsUp(began, s.todo[0].top) {
 		p := heap.Pop(&s.todo).(part)
-		if err := s.read(&p); err != nil && !errors.Is(err, fs.ErrNotExist) { // else it has just been removed
+		switch err := s.read(&p); {
+		case err == nil:
+		case p.file == nil:
 			s.found.Incomplete = true
+		default:
+			which := p.file.series
+			s.unread[which] = s.unread[which].Plus(s.concerning(which, p.all)...)
 			s.archive.suspect(p.file, err)
 		}
 	}
@@ -202,17 +222,28 @@ func (s *search) run(ctx context.Context) {
 	}
 }
 
+// timeIsUp ends the page above top if the search has taken its time, and the next page would begin lower.
+func (s *search) timeIsUp(began time.Time, top uint64) bool {
+	if top >= s.High || s.For == 0 || time.Since(began) < s.For {
+		return false
+	}
+	s.low, s.found.Low, s.found.TimedOut = top+1, top+1, true
+	return true
+}
+
 func (s *search) read(p *part) error {
 	switch {
 	case p.file == nil:
-		return s.collect(p.raw, p.from)
+		return s.collect(p.raw, p.covers.From)
 	case p.block == nil:
 		return s.open(p)
 	}
 	defer p.source.release()
 	if len(s.keys) > 0 {
-		if filter, err := s.filter(p.source.source, p.block); err != nil || !filter.mayHave(s.keys) {
-			return err
+		if filter, err := s.filter(p.source.source, p.block); err != nil {
+			s.archive.suspect(p.file, err) // the records may be intact
+		} else if !filter.mayHave(s.keys) {
+			return nil
 		}
 	}
 	raw, err := s.records(p.source, p.block.recordsAt, p.source.size)
@@ -230,15 +261,20 @@ func (s *search) open(p *part) error {
 	}
 	shared := &sharedSource{src, 1}
 	defer shared.release()
-	entries, err := s.directory(src, p.unclosed)
+	entries, salvaged, err := s.directory(src, p.unclosed)
 	if err != nil {
 		return err
 	}
-	for _, e := range entries {
-		if top := e.top(s.High); top >= s.low && s.overlaps(&e.bounds) {
+	listed := make([]Span, len(entries))
+	for i, e := range entries {
+		listed[i] = e.Span
+		if top := e.top(s.High); top >= s.low && s.overlaps(&e.bounds) && len(s.concerning(p.file.series, listed[i:i+1])) > 0 {
 			shared.blocks++
-			heap.Push(&s.todo, part{top: top, file: p.file, source: shared, block: new(e)})
+			heap.Push(&s.todo, part{top: top, file: p.file, source: shared, block: new(e), all: listed[i : i+1]})
 		}
+	}
+	if p.all = p.all.Minus(spans(nil).Plus(listed...)); salvaged || len(p.all) > 0 {
+		return segment.ErrDamaged
 	}
 	return nil
 }
@@ -246,9 +282,9 @@ func (s *search) open(p *part) error {
 // collect adds the matches of a block, and keeps the best of all.
 func (s *search) collect(raw []byte, from uint64) error {
 	found := s.found.Records
-	err := eachRecord(&s.tasks, raw, from, s.low, s.High, func(number uint64, r Record) {
-		if s.matches(r.Task) && !s.archive.isErased(number, r.Task) {
-			found = append(found, Record{r.Detach(), r.WithoutPayload})
+	err := eachRecord(&s.tasks, raw, from, s.low, s.High, func(r Record) {
+		if s.matches(r.Task) && !s.archive.isErased(r) {
+			found = append(found, Record{r.Detach(), r.WithoutPayload, r.number})
 		}
 	})
 	if len(found) == len(s.found.Records) {
@@ -258,7 +294,7 @@ func (s *search) collect(raw []byte, from uint64) error {
 	found = slices.CompactFunc(found, func(a, b Record) bool { return a.ID == b.ID })
 	bytes := 0
 	for i, r := range found {
-		if bytes += len(r.Payload) + len(r.Result); i+1 == s.Limit || bytes >= foundBytes {
+		if bytes += len(r.Payload) + len(r.Result); i+1 == s.Limit || bytes >= foundBytes || s.among != nil && bytes >= findBytes {
 			found, s.low, s.found.Low = slices.Delete(found, i+1, len(found)), r.ID, r.ID
 			break
 		}
@@ -273,17 +309,15 @@ func (s *search) matches(t *fsm.Task) bool {
 }
 
 func (s *search) result() Found {
+	s.found.Incomplete = s.found.Incomplete || s.lacking()
 	s.found.Records = slices.DeleteFunc(s.found.Records, func(r Record) bool { return r.ID < s.low })
 	return s.found
 }
 
 // suspect has the keeper look at a file that could not be read.
 func (a *Archive) suspect(f *file, err error) {
-	if f == nil {
-		return
-	}
 	a.mu.Lock()
-	known := f.damaged
+	known := f.damaged || !slices.Contains(a.series[f.series].files, f) // it may just have been removed
 	f.damaged = true
 	a.mu.Unlock()
 	if !known {

@@ -5,29 +5,29 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/taskraft/taskraft/cluster/datadir"
-	"github.com/taskraft/taskraft/cluster/segment"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/internal/aligned"
 	"github.com/taskraft/taskraft/internal/sleep"
 )
 
-// restFactor is how much longer the keeper rests than it works.
-const restFactor = 4
+const (
+	// restFactor is how much longer the keeper rests than it works.
+	restFactor = 4
+	// retryAfter is the pause, in units of Config.Every, after the keeper has failed on a file.
+	retryAfter = 12
+)
 
 // keeper is the goroutine that looks after the closed files.
 type keeper struct {
 	*Archive
 	reader
-	packer  packer
-	restAt  time.Time // since when it has worked
-	askAt   time.Time // when peers are asked again, unless more goes missing
-	lacking uint64    // what was missing after they were asked
+	restAt time.Time // since when it has worked
 }
 
 func (a *Archive) keep(ctx context.Context) {
@@ -37,24 +37,29 @@ func (a *Archive) keep(ctx context.Context) {
 			continue
 		}
 		k.restAt = time.Now()
+		for which := range fsm.SeriesCount {
+			k.loadAgain(which)
+		}
 		k.skipErasures()
 		for _, f := range k.untidy() {
 			if err := k.tidy(ctx, f); ctx.Err() != nil {
 				return
 			} else if err != nil {
 				a.cfg.Logger.Warn("archive file not rewritten", slog.String("file", f.path), slog.Any("err", err))
-				k.postpone(f)
+				k.postpone(f, err)
 			}
 		}
-		k.fetchMissing(ctx)
 	}
 }
 
 // postpone leaves a file alone for a while, so that it does not hold up the others.
-func (k *keeper) postpone(f *file) {
+func (k *keeper) postpone(f *file, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	f.retryAt = time.Now().Add(askAgainAfter * k.cfg.Every)
+	f.retryAt = time.Now().Add(retryAfter * k.cfg.Every)
+	failed, ok := errors.AsType[*fs.PathError](err)
+	f.unreadable = ok && failed.Path == f.path
+	f.damaged = f.damaged || f.unreadable
 }
 
 // skipErasures marks the closed files that the latest erasures do not concern.
@@ -117,7 +122,12 @@ func (k *keeper) untidy() (urgent []*file) {
 func (k *keeper) tidy(ctx context.Context, f *file) error {
 	k.mu.Lock()
 	was, erased, rewrite := *f, k.erased.total, k.mustRewrite(f)
+	replaced := f.unreadable && len(f.covers.Within(k.lacks(f.series))) == 0
 	k.mu.Unlock()
+	if replaced {
+		k.replace(f, nil)
+		return remove(f.path)
+	}
 	src, err := openSource(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		k.replace(f, nil)
@@ -126,14 +136,11 @@ func (k *keeper) tidy(ctx context.Context, f *file) error {
 		return err
 	}
 	defer src.Close()
-	entries, err := k.directory(src, was.entries)
-	if isDamage(err) {
-		rewrite = true
-		_, entries, _, err = scan(src, int64(len(format.AppendHeader(nil, segment.Header{Owner: k.cfg.Owner}))))
-	}
+	entries, salvaged, err := k.directory(src, was.entries)
 	if err != nil {
 		return err
 	}
+	rewrite = rewrite || salvaged
 	verify := time.Since(was.verified) >= k.cfg.VerifyEvery
 	for i := 0; i < len(entries) && !rewrite; i++ {
 		if rewrite, err = k.inspect(src, f.series, &entries[i], verify); isDamage(err) {
@@ -154,10 +161,6 @@ func (k *keeper) tidy(ctx context.Context, f *file) error {
 	return nil
 }
 
-func isDamage(err error) bool {
-	return errors.Is(err, segment.ErrDamaged) || errors.Is(err, syscall.EIO)
-}
-
 // inspect reports whether a block has a deleted record. With verify it checks the block in any case.
 func (k *keeper) inspect(src source, series fsm.Series, e *entry, verify bool) (erased bool, err error) {
 	filter, err := k.filter(src, e)
@@ -174,21 +177,21 @@ func (k *keeper) inspect(src source, series fsm.Series, e *entry, verify bool) (
 	}
 	raw, err := k.records(src, e.recordsAt, src.size)
 	if err == nil {
-		err = k.each(raw, func(number uint64, r Record) { erased = erased || k.isErased(number, r.Task) })
+		err = k.each(raw, func(r Record) { erased = erased || k.isErased(r) })
 	}
 	return erased, err
 }
 
-// sift returns a batch with the records of the block that x has just read, as far as they are within a span
+// sift returns a batch with the records of a block that covers a span, as far as they are within another one
 // and are still kept.
-func (a *Archive) sift(x *reader, p *packer, raw []byte, within Span) (*batch, error) {
+func (a *Archive) sift(x *reader, raw []byte, covers, within Span) (*batch, error) {
 	a.mu.Lock()
 	expired := a.expired()
 	a.mu.Unlock()
-	b := newBatch(Span{max(within.From, x.block.From), min(within.To, x.block.To)})
-	err := x.each(raw, func(number uint64, r Record) {
-		if b.From <= number && number <= b.To && uint64(r.FinishedAt) > expired && !a.isErased(number, r.Task) {
-			b.add(p, number, r)
+	b := newBatch(Span{From: max(within.From, covers.From), To: min(within.To, covers.To)})
+	err := eachRecord(&x.tasks, raw, covers.From, 0, math.MaxUint64, func(r Record) {
+		if b.From <= r.number && r.number <= b.To && uint64(r.FinishedAt) > expired && !a.isErased(r) {
+			b.add(&x.packer, r)
 		}
 	})
 	return b, err
@@ -205,7 +208,7 @@ func (k *keeper) rewrite(ctx context.Context, f *file, src source, entries []ent
 		var b *batch
 		raw, err := k.records(src, entries[i].recordsAt, src.size)
 		if err == nil {
-			b, err = k.sift(&k.reader, &k.packer, raw, entries[i].Span)
+			b, err = k.sift(&k.reader, raw, entries[i].Span, entries[i].Span)
 		}
 		if isDamage(err) {
 			k.cfg.Logger.Warn("damaged block of the archive dropped", slog.String("file", f.path), slog.Uint64("tasks", entries[i].count))
@@ -233,15 +236,15 @@ func (k *keeper) rewrite(ctx context.Context, f *file, src source, entries []ent
 }
 
 // finish closes an output, and gives it its name.
-func (k *keeper) finish(out *output, path string, series fsm.Series, erased uint64) (*file, error) {
+func (a *Archive) finish(out *output, path string, series fsm.Series, erased uint64) (*file, error) {
 	if err := out.close(); err != nil {
 		return nil, err
 	}
 	if err := os.Rename(out.f.Name(), path); err != nil {
 		return nil, err
 	}
-	if err := datadir.SyncDir(k.cfg.Dir); err != nil { // it has its name all the same
-		k.cfg.Logger.Warn("archive directory not synced", slog.Any("err", err))
+	if err := datadir.SyncDir(a.cfg.Dir); err != nil { // it has its name all the same
+		a.cfg.Logger.Warn("archive directory not synced", slog.Any("err", err))
 	}
 	return &file{path: path, series: series, summary: out.summary, size: out.size, erased: erased, verified: time.Now()}, nil
 }

@@ -2,7 +2,6 @@ package archive
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"time"
@@ -15,8 +14,6 @@ import (
 
 const (
 	maxFileBytes = 64 << 20
-	// diskShare is the part of the disk that the archive takes at most.
-	diskShare = 4
 	// The writer spends at most a twentieth of its time on compression, after a burst. Beyond that it writes
 	// blocks as they are, and they are compressed when the load has passed.
 	compressShare = 20
@@ -24,17 +21,16 @@ const (
 	maxSpare      = 4
 )
 
-var errNoSpace = errors.New("the disk has no space to spare")
-
 // writer is the goroutine that turns batches into files, and keeps the files within their limits.
 type writer struct {
 	*Archive
-	open       [fsm.SeriesCount]*growing
-	codec      segment.Codec
-	compressAt time.Time // from when the writer is within its share again
-	measuredAt time.Time
-	retryAt    time.Time
-	reported   uint64 // dropped records that have been logged
+	open        [fsm.SeriesCount]*growing
+	codec       segment.Codec
+	compressAt  time.Time // from when the writer is within its share again
+	measuredAt  time.Time
+	retryAt     time.Time
+	reported    uint64 // dropped records that have been logged
+	savedLedger []byte
 }
 
 // growing is a file with its output.
@@ -65,14 +61,15 @@ func (w *writer) run(ctx context.Context) {
 		select {
 		case <-w.bell:
 			w.writeBatches(ctx)
+			w.shrink()
 		case <-tick.C:
 			w.closeBatches(w.cfg.BatchAge)
 			w.writeBatches(ctx)
 			w.closeFiles(w.cfg.FileAge)
 			w.reportDropped()
-			if w.shrink() {
-				w.probe()
-			}
+			w.shrink()
+			w.probe()
+			w.saveLedger()
 			tick.Reset(aligned.Next(w.cfg.Every))
 		case did := <-w.flushes:
 			w.closeBatches(0)
@@ -83,6 +80,7 @@ func (w *writer) run(ctx context.Context) {
 			w.closeBatches(0)
 			w.writeBatches(context.WithoutCancel(ctx))
 			w.closeFiles(0)
+			w.saveLedger()
 			return
 		}
 	}
@@ -141,13 +139,8 @@ func (w *writer) writeBatches(ctx context.Context) {
 			if ctx.Err() != nil || time.Now().Before(w.retryAt) {
 				return
 			}
-			room := w.shrink()
-			w.step(func() error {
-				if !room {
-					return errNoSpace
-				}
-				return w.write(which, b)
-			})
+			w.shrink()
+			w.step(func() error { return w.write(which, b) })
 		}
 	}
 }
@@ -274,64 +267,4 @@ func (w *writer) sync() {
 			w.abandon(which)
 		}
 	}
-}
-
-// shrink removes the files that have expired or exceed the limit, and reports whether there is room for more.
-func (w *writer) shrink() bool {
-	w.measure()
-	for current := w.current(); ; {
-		f, room := w.takeOldest(current)
-		if f == nil {
-			return room
-		}
-		if g := w.open[f.series]; g != nil && g.file == f {
-			g.out.discard()
-			w.open[f.series] = nil
-		}
-		if err := remove(f.path); err != nil {
-			w.cfg.Logger.Warn("archive file not removed", slog.Any("err", err))
-		}
-	}
-}
-
-// measure sets the limit by the free space, at most once a second.
-func (w *writer) measure() {
-	if w.cfg.Space == nil || time.Since(w.measuredAt) < min(time.Second, w.cfg.Every) {
-		return
-	}
-	w.measuredAt = time.Now()
-	if total, spare, err := w.cfg.Space(); err == nil {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.limit = max(min(w.cfg.Bytes, total/diskShare, w.bytes+spare), 0)
-	}
-}
-
-// oldestHasExpired reports whether the first file of a series is no longer needed. A file that deletions have
-// emptied goes only with the next one that has tasks: it tells other masters that they miss nothing. With mu held.
-func (w *writer) oldestHasExpired(s *series) bool {
-	i := slices.IndexFunc(s.files, func(f *file) bool { return f.count > 0 })
-	return w.state.Retain == 0 || i >= 0 && s.files[i].finished.max <= w.expired()
-}
-
-// takeOldest takes the next file that is to go out of its series. Only a series' oldest can, or a hole would
-// open. Without one, it reports whether the archive may grow.
-func (w *writer) takeOldest(current bool) (_ *file, room bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for i := range w.series { // successes first
-		s := &w.series[i]
-		if len(s.files) == 0 {
-			continue
-		}
-		if f := s.files[0]; w.bytes > w.limit || current && w.oldestHasExpired(s) {
-			s.files, s.floor = slices.Delete(s.files, 0, 1), max(s.floor, f.covers.last()+1)
-			if w.bytes > w.limit {
-				w.crowded = w.limit + 1
-			}
-			w.bytes -= f.size
-			return f, false
-		}
-	}
-	return nil, w.limit > 0
 }

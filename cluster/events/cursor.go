@@ -58,6 +58,9 @@ func parseNumber(s string, bits int) (uint64, error) {
 // in a cluster that was not restored.
 type Mark uint32
 
+// InheritedMark is that of the events from before a restore. No cluster has it.
+const InheritedMark Mark = 4001
+
 // markUnit is far more than the events of one entry.
 const markUnit = 1_000_000
 

@@ -1,6 +1,8 @@
 package events
 
 import (
+	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"os"
@@ -14,7 +16,7 @@ const (
 	// writeAfter is how long a few events wait for more before they are written.
 	writeAfter = 200 * time.Millisecond
 	// failPause is how long the disk is left alone after it failed.
-	failPause = time.Minute
+	failPause = 10 * time.Second
 	// stopWithin bounds the wait for a disk that may hang.
 	stopWithin = 2 * time.Second
 )
@@ -27,6 +29,7 @@ type files interface {
 
 type file interface {
 	io.WriteCloser
+	Sync() error
 	Truncate(size int64) error
 	Seek(offset int64, whence int) (int64, error)
 }
@@ -41,7 +44,7 @@ func (osFiles) remove(path string) error       { return os.Remove(path) }
 type disk struct {
 	r    *Ring
 	bell chan struct{} // enough is there, or the first of it
-	asks chan chan struct{}
+	asks chan func()
 	ends chan struct{}
 	done chan struct{}
 
@@ -64,7 +67,7 @@ type disk struct {
 
 func (d *disk) init(r *Ring) {
 	d.r = r
-	d.bell, d.asks = make(chan struct{}, 1), make(chan chan struct{})
+	d.bell, d.asks = make(chan struct{}, 1), make(chan func())
 	d.ends, d.done = make(chan struct{}), make(chan struct{})
 }
 
@@ -107,10 +110,8 @@ func (d *disk) forget() {
 	if len(d.segments) > 0 {
 		d.failed++
 	}
-	for _, g := range d.segments {
-		d.trash = append(d.trash, g.path)
-	}
-	d.segments, d.partly, d.bytes, d.events = nil, nil, 0, 0
+	d.drop(len(d.segments))
+	d.partly, d.bytes, d.events = nil, 0, 0
 	d.written, d.waiting = d.r.chunks[0].from-1, d.r.bytes
 	d.epoch++
 	select {
@@ -119,26 +120,33 @@ func (d *disk) forget() {
 	}
 }
 
-// Flush writes what was appended so far, with the entries that had no events: then a
-// crash of the process takes nothing of it. It returns when that is done, or has failed,
-// or the disk does not answer within a moment.
+// Flush makes durable what was appended so far, with the entries that had no events. It
+// returns when that is done, or has failed, or the disk does not answer within a moment.
 func (r *Ring) Flush() {
-	if !r.disk.on() {
-		return
-	}
-	late := time.NewTimer(stopWithin)
-	defer late.Stop()
-	did := make(chan struct{})
+	ctx, cancel := context.WithTimeout(context.Background(), stopWithin)
+	defer cancel()
+	_ = r.disk.do(ctx, func() error { // write reports its errors
+		r.disk.write(true)
+		r.disk.closeOut()
+		return nil
+	})
+}
+
+// do runs a function in the goroutine, and waits for it until ctx ends.
+func (d *disk) do(ctx context.Context, f func() error) error {
+	result := make(chan error, 1)
 	select {
-	case r.disk.asks <- did:
-	case <-r.disk.done:
-		return
-	case <-late.C:
-		return
+	case d.asks <- func() { result <- f() }:
+	case <-d.done:
+		return ErrClosed
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 	select {
-	case <-did:
-	case <-late.C:
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }
 
@@ -160,9 +168,8 @@ func (d *disk) run() {
 			d.write(false)
 		case <-timer.C:
 			d.write(false)
-		case did := <-d.asks:
-			d.write(true)
-			close(did)
+		case f := <-d.asks:
+			f()
 		case <-d.ends:
 			d.write(true)
 			d.closeOut()
@@ -211,7 +218,7 @@ func (d *disk) clear() {
 
 func (d *disk) closeOut() {
 	if d.out != nil {
-		_ = d.out.Close() // it is a cache: what is lost shows when it is read
+		_, _ = d.out.Sync(), d.out.Close() // what is lost shows when it is read, and is then fetched
 		d.out = nil
 	}
 }
@@ -301,7 +308,7 @@ func (d *disk) segmentFor(from uint64) (*segment, error) {
 		}
 		d.out = out
 		_, err = out.Seek(newest.size, io.SeekStart)
-		return newest, err
+		return newest, errors.Join(err, out.Truncate(newest.size)) // a write may have failed halfway
 	}
 	d.closeOut()
 	path := segmentPath(cfg.Dir, from)
@@ -318,29 +325,34 @@ func (d *disk) segmentFor(from uint64) (*segment, error) {
 	return &segment{path: path, from: from, to: from - 1, begin: int64(len(head)), size: int64(len(head))}, err
 }
 
-// bound forgets the oldest segments beyond the bound; with mu held.
-func (d *disk) bound() {
-	sum := int64(0)
+// size returns that of all segments; with mu held.
+func (d *disk) size() (sum int64) {
 	for _, g := range d.segments {
 		sum += g.size
 	}
-	n := 0
+	return sum
+}
+
+// bound forgets the oldest segments beyond the bound; with mu held.
+func (d *disk) bound() {
+	sum, n := d.size(), 0
 	for ; sum > d.r.cfg.DiskBytes && n < len(d.segments)-1; n++ {
 		sum -= d.segments[n].size
-		d.trash = append(d.trash, d.segments[n].path)
+	}
+	d.drop(n)
+}
+
+// drop gives up the oldest n segments; with mu held.
+func (d *disk) drop(n int) {
+	for _, g := range d.segments[:n] {
+		d.trash = append(d.trash, g.path)
 	}
 	d.segments = slices.Delete(d.segments, 0, n)
 }
 
-// fail gives the segments up and leaves the disk alone for a while.
+// fail leaves the disk alone for a while. The segments stay for as long as memory holds what follows them.
 func (d *disk) fail(err error) {
 	d.r.cfg.Logger.Warn("events not written: they are kept in memory only", slog.String("dir", d.r.cfg.Dir), slog.Any("err", err))
 	d.rest = time.Now().Add(failPause)
-	d.r.mu.Lock()
-	if len(d.segments) == 0 {
-		d.failed++
-	}
-	d.forget()
-	d.r.mu.Unlock()
-	d.clear()
+	d.closeOut()
 }

@@ -8,12 +8,11 @@
 //	                              ▲
 //	Reader ───────────────────────┘ or from memory, at its own pace
 //
-// The ring is a cache of what the log decided, not a store. It is written without
-// fsync, by a goroutine that Append never waits for. What a crash takes from the
-// segments, the log brings again, from the snapshot on: Append passes over what the
-// ring has. Where that cannot close a gap (the table came from another master, the
-// disk failed, a file is damaged), the ring forgets everything before it. A reader
-// hears that as a CompactedError with the oldest entry there is: never a gap.
+// A goroutine that Append never waits for writes the segments, and syncs them for each
+// snapshot. What a crash takes from them, the log brings again: Append passes over what
+// the ring has. Where that cannot close a gap (the table came from another master, the
+// disk failed, a file is damaged), the ring forgets everything before it, and fetches
+// that from other masters. Meanwhile a reader gets a CompactedError: never a gap.
 //
 // A reader has no buffer: it fetches when it is ready for more, first from segments,
 // then from memory. One that is too slow finds its place compacted; nothing waits for it.
@@ -25,4 +24,6 @@
 //	disk.go segment.go   the goroutine that writes, the files
 //	load.go              what is there at the start
 //	reader.go stream.go  reading on, from wherever that is
+//	transfer.go fetch.go copies for other masters and for backups
+//	erase.go             removing the texts of deleted tasks
 package events

@@ -42,11 +42,11 @@ func (f *badFile) Write(b []byte) (int, error) {
 	return f.file.Write(b)
 }
 
-// TestFullDisk: the ring goes on in memory, without its segments, and comes back.
+// TestFullDisk: the ring continues in memory, and writes that when there is room again.
 func TestFullDisk(t *testing.T) {
 	disk := new(badDisk)
 	cfg := small(t)
-	cfg.files = disk
+	cfg.files, cfg.DiskBytes = disk, 4<<20
 	synctest.Test(t, func(t *testing.T) {
 		r := Open(cfg)
 		defer r.Close()
@@ -56,11 +56,10 @@ func TestFullDisk(t *testing.T) {
 		disk.fails.Store(true)
 		fill(r, 2001, 4000)
 		r.Flush()
-		if st := r.Stats(); st.SegmentsFailed == 0 || st.Segments != 0 || st.Last != 4000 {
+		if st := r.Stats(); st.SegmentsFailed != 0 || st.Last != 4000 {
 			t.Fatalf("on a full disk: %+v", st)
 		}
-		oldest := compacted(t, r, 1)
-		mustFollow(t, r, Cursor{Index: oldest}, 4000)
+		mustFollow(t, r, Cursor{}, 4000)
 		disk.fails.Store(false)
 		time.Sleep(failPause)
 		fill(r, 4001, 4010)
@@ -69,8 +68,8 @@ func TestFullDisk(t *testing.T) {
 			t.Fatalf("when there is room again: %+v", st)
 		}
 		fill(r, 4011, 8000)
-		r.Flush()
-		mustFollow(t, r, Cursor{Index: oldest}, 8000)
+		r.Close()
+		mustFollow(t, open(t, cfg), Cursor{}, 8000)
 	})
 }
 

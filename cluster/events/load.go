@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	format "github.com/taskraft/taskraft/cluster/segment"
 )
@@ -26,10 +27,13 @@ func (d *disk) load() uint64 {
 	var good []*segment
 	for _, e := range slices.Backward(entries) {
 		from, ours := segmentFrom(e.Name())
+		path := filepath.Join(cfg.Dir, e.Name())
+		if strings.HasSuffix(path, segmentSuffix+format.Unfinished) {
+			d.trash = append(d.trash, path)
+		}
 		if !ours {
 			continue
 		}
-		path := filepath.Join(cfg.Dir, e.Name())
 		g, err := openSegment(path, cfg.Owner, from)
 		switch {
 		case err != nil:
@@ -79,8 +83,8 @@ func (g *segment) cutTail() error {
 		return err
 	}
 	defer f.Close()
-	to, end, marks := g.scan(f, g.size)
-	if end < g.size {
+	to, end, marks, err := g.scan(f, g.size)
+	if err == nil && end < g.size {
 		err = f.Truncate(end)
 	}
 	g.to, g.size, g.marks = to, end, marks

@@ -83,13 +83,11 @@ func (x *reader) try() (page, <-chan struct{}, error) {
 	size = g.size
 	r.mu.Unlock()
 	p, err := x.fromDisk(g, marks, size)
-	switch {
-	case err == nil:
+	if err == nil {
 		return p, nil, nil
-	case !errors.Is(err, fs.ErrNotExist): // it was not just forgotten
-		r.damaged(g, err)
 	}
-	return page{}, always, nil
+	x.closeFile()
+	return page{}, always, r.unreadable(g, err)
 }
 
 // fromMemory cuts off what was read before.
@@ -117,8 +115,9 @@ func (x *reader) fromDisk(g *segment, marks []mark, size int64) (page, error) {
 	}
 	if x.offset == 0 {
 		if marks == nil {
-			if marks = x.index(g, size); marks == nil {
-				return page{}, format.ErrDamaged
+			var err error
+			if marks, err = x.index(g, size); err != nil {
+				return page{}, err
 			}
 		}
 		x.offset = near(marks, x.next)
@@ -141,17 +140,20 @@ func (x *reader) fromDisk(g *segment, marks []mark, size int64) (page, error) {
 	}
 }
 
-// index looks for the places of a segment's blocks, nil when they are not what the
+// index looks for the places of a segment's blocks. It is damaged if they are not what the
 // ring believes.
-func (x *reader) index(g *segment, size int64) []mark {
-	to, end, marks := g.scan(x.file, size)
+func (x *reader) index(g *segment, size int64) ([]mark, error) {
+	to, end, marks, err := g.scan(x.file, size)
+	if err != nil {
+		return nil, err
+	}
 	x.ring.mu.Lock()
 	defer x.ring.mu.Unlock()
 	if to != g.to || end != size {
-		return nil
+		return nil, format.ErrDamaged
 	}
 	g.marks = marks
-	return marks
+	return marks, nil
 }
 
 func (x *reader) closeFile() {
@@ -172,12 +174,23 @@ func (d *disk) segmentOf(index uint64) *segment {
 	panic("the segments end before memory begins")
 }
 
-// damaged gives all segments up when one cannot be read.
-func (r *Ring) damaged(g *segment, err error) {
+// unreadable handles the failure to read a segment, and returns nil if the reader is to look again. A damaged
+// segment is given up with those before it, to be fetched again. Other errors may pass.
+func (r *Ring) unreadable(g *segment, err error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if slices.Contains(r.disk.segments, g) {
-		r.cfg.Logger.Warn("segments of events dropped", slog.String("segment", g.path), slog.Any("err", err))
-		r.disk.forget()
+	d := &r.disk
+	switch i := slices.Index(d.segments, g); {
+	case i < 0, g.replacing:
+		return nil
+	case !errors.Is(err, format.ErrDamaged) && !errors.Is(err, fs.ErrNotExist):
+		return err
+	case i == len(d.segments)-1:
+		d.forget()
+	default:
+		d.drop(i + 1)
+		d.failed++
 	}
+	r.cfg.Logger.Warn("segments of events dropped", slog.String("segment", g.path), slog.Any("err", err))
+	return nil
 }

@@ -1,6 +1,8 @@
 package events
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -8,6 +10,9 @@ import (
 	"sort"
 	"sync"
 	"sync/atomic"
+
+	"github.com/taskraft/taskraft/cluster/backfill"
+	"github.com/taskraft/taskraft/cluster/erasure"
 )
 
 // Config says how much a ring keeps, and where.
@@ -22,6 +27,12 @@ type Config struct {
 	// DiskBytes bounds all segments together, SegmentBytes each.
 	DiskBytes, SegmentBytes int64
 	Logger                  *slog.Logger
+	// Erased has the tasks whose errors and other texts are to be removed; nil: none.
+	Erased *erasure.Set
+	// Peers returns the other masters, or why nothing can be fetched now; nil: there are none.
+	Peers func() ([]Peer, error)
+	// Until makes this the ring of a log that has ended at that entry. Its events are only fetched and imported.
+	Until uint64
 
 	files files // nil: the operating system's
 }
@@ -58,6 +69,10 @@ type Ring struct {
 	streams atomic.Int64
 	refused atomic.Uint64 // with a CompactedError
 
+	backfill   *backfill.Loop
+	cancel     context.CancelFunc
+	background sync.WaitGroup
+
 	mu       sync.Mutex
 	chunks   []*chunk // oldest first, never empty; the last one is being filled
 	events   int      // in chunks
@@ -74,13 +89,17 @@ func Open(cfg Config) *Ring {
 	if cfg.files == nil {
 		cfg.files = osFiles{}
 	}
-	r := &Ring{cfg: cfg}
+	cfg.Erased = cmp.Or(cfg.Erased, new(erasure.Set))
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &Ring{cfg: cfg, backfill: backfill.NewLoop(), cancel: cancel}
 	r.disk.init(r)
 	if cfg.Dir != "" && cfg.DiskBytes > 0 {
 		r.last = r.disk.load()
 	}
 	r.chunks = []*chunk{newChunk(r.last)}
 	r.disk.start()
+	r.background.Go(func() { r.backfill.Run(ctx, fetchEvery, r.fetchOlder) })
+	r.background.Go(func() { r.keepErasing(ctx) })
 	return r
 }
 
@@ -93,6 +112,8 @@ func (r *Ring) Close() {
 	r.wake()
 	r.mu.Unlock()
 	if !again {
+		r.cancel()
+		r.background.Wait()
 		r.disk.stop()
 	}
 }
@@ -152,7 +173,7 @@ func (r *Ring) wake() {
 }
 
 // Jump says that the table was replaced by one as it is behind an entry. Unless the
-// ring knows that entry, it forgets everything: what led there it was not told.
+// ring knows that entry, it forgets everything, and fetches what led there from other masters.
 func (r *Ring) Jump(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -162,6 +183,7 @@ func (r *Ring) Jump(index uint64) {
 	r.last = index
 	r.chunks, r.events, r.bytes = []*chunk{newChunk(index)}, 0, 0
 	r.disk.forget()
+	r.backfill.Restart()
 	r.wake()
 }
 
@@ -238,8 +260,6 @@ func (r *Ring) Stats() Stats {
 		Segments: len(r.disk.segments), SegmentsFailed: r.disk.failed,
 		Streams: r.streams.Load(), Compacted: r.refused.Load(),
 	}
-	for _, g := range r.disk.segments {
-		s.SegmentBytes += g.size
-	}
+	s.SegmentBytes = r.disk.size()
 	return s
 }

@@ -293,7 +293,7 @@ func TestTornTail(t *testing.T) {
 }
 
 // TestDamage flips a bit in the middle of an old segment: what is before it, and in
-// it, is compacted; the rest is in memory, and is written again.
+// it, is compacted; the rest stays.
 func TestDamage(t *testing.T) {
 	cfg := small(t)
 	r := open(t, cfg)

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -32,6 +33,8 @@ type segment struct {
 	begin int64  // where the first block is
 	size  int64  // of what readers may see
 	marks []mark // places of some blocks, from the first on; nil: not looked for yet
+
+	replacing bool // its file may have other contents by now
 }
 
 // mark is where the block that begins with an entry is.
@@ -74,16 +77,19 @@ func openSegment(path, owner string, from uint64) (*segment, error) {
 
 // scan reads all blocks up to the end of the file, or the first that is not whole or
 // does not follow the one before. It returns the last entry and where its block ends.
-func (g *segment) scan(f io.ReaderAt, size int64) (to uint64, end int64, marks []mark) {
+func (g *segment) scan(f io.ReaderAt, size int64) (to uint64, end int64, marks []mark, err error) {
 	to = g.from - 1
-	end, _ = format.Scan(f, g.begin, size, func(offset int64, k *format.Block) bool {
+	end, err = format.Scan(f, g.begin, size, func(offset int64, k *format.Block) bool {
 		if k.From != to+1 || k.To < to {
 			return false
 		}
 		marks, to = addMark(marks, k.From, offset), k.To
 		return true
 	})
-	return to, end, marks
+	if errors.Is(err, format.ErrDamaged) {
+		err = nil
+	}
+	return to, end, marks, err
 }
 
 // addMark notes where a block is, unless one shortly before is noted.

@@ -72,7 +72,7 @@ func (s *Stream) Event() (*Event, error) {
 		if at := e.Cursor(); s.skip.Before(at) {
 			s.at = at
 			if s.filter.Matches(e) {
-				return e, nil
+				return s.reader.ring.redacted(e), nil
 			}
 		}
 	}
@@ -81,6 +81,9 @@ func (s *Stream) Event() (*Event, error) {
 
 // Cursor is where another Stream goes on behind everything that this one has looked at.
 func (s *Stream) Cursor() Cursor { return s.at }
+
+// Range is that of its ring.
+func (s *Stream) Range() (oldest, last uint64) { return s.reader.ring.Range() }
 
 // Close ends the stream.
 func (s *Stream) Close() {

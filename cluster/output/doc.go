@@ -26,6 +26,7 @@
 //	grep.go     searching it
 //	peer.go     the calls between masters
 //	fetch.go    catching up with other masters
+//	backup.go   copying blocks to and from a backup store
 //	keeper.go   background work; making room
 //	sweep.go    removing damaged blocks, and the output of tasks that are gone
 package output

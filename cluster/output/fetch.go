@@ -2,30 +2,25 @@ package output
 
 import (
 	"context"
-	"log/slog"
 	"math/big"
 	"slices"
 	"time"
+
+	"github.com/taskraft/taskraft/cluster/backfill"
 )
 
 // catchUpWithin is how long a page of a search waits for missed blocks.
 const catchUpWithin = 2 * time.Second
 
-// keepFetching fetches the blocks that this master has missed. That also fills a new master.
-func (s *Store) keepFetching(ctx context.Context) {
-	compared := map[string]time.Time{}
-	for s.tick(ctx) {
-		for _, p := range s.cfg.Peers() {
-			if time.Since(compared[p.ID]) < s.cfg.FetchEvery {
-				continue
-			}
-			if err := s.fetchOffers(ctx, p.files(ctx)); err != nil {
-				s.cfg.Logger.Debug("output not fetched", slog.String("peer", p.ID), slog.Any("err", err))
-				continue
-			}
-			compared[p.ID] = time.Now()
-		}
+// fetchMissing is a pass of the backfill. It fetches the blocks that this master has missed.
+func (s *Store) fetchMissing(ctx context.Context) (failed error) {
+	if !s.cfg.Current() {
+		return backfill.ErrBehind
 	}
+	for _, p := range s.cfg.Peers() {
+		failed = backfill.Worse(failed, s.fetchOffers(ctx, p.files(ctx)))
+	}
+	return failed
 }
 
 // offer is a peer's copy of a file.
@@ -73,10 +68,16 @@ func (s *Store) fetchOffers(ctx context.Context, a answer) error {
 		return a.err
 	}
 	s.LostBefore(a.horizon)
-	for _, o := range slices.Backward(a.offers) {
+	offers, left := slices.DeleteFunc(a.offers, s.covers), uint64(0)
+	for _, o := range offers {
+		left += uint64(o.size)
+	}
+	for _, o := range slices.Backward(offers) {
 		if err := s.fetchFile(ctx, a.from, o); err != nil {
 			return err
 		}
+		left -= uint64(o.size)
+		s.backfill.SetLeft(left)
 	}
 	return nil
 }
@@ -91,15 +92,23 @@ func (s *Store) fetchFile(ctx context.Context, p Peer, o offer) error {
 		if err != nil || len(blocks) == 0 {
 			return err
 		}
-		f, err := s.put(o.id, blocks)
-		if err != nil {
+		if err := s.putCopy(o.id, blocks); err != nil {
 			return err
 		}
-		s.mu.Lock()
-		f.suspect = true // the peer may not have swept it yet
-		s.mu.Unlock()
 	}
 	return nil
+}
+
+// putCopy durably stores blocks from a peer or a backup, which may have the output of deleted tasks.
+func (s *Store) putCopy(id fileID, blocks []byte) error {
+	f, err := s.put(id, blocks)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	f.suspect = true
+	s.mu.Unlock()
+	return s.sync(f)
 }
 
 // wanted returns the numbers of the blocks that this master lacks of a file, and would keep.
@@ -131,3 +140,6 @@ func (s *Store) wanted(o offer) *big.Int {
 	}
 	return wanted
 }
+
+// Backfill returns the progress of the copy from other masters, in bytes.
+func (s *Store) Backfill() backfill.Progress { return s.backfill.Progress() }

@@ -21,7 +21,6 @@ import (
 const (
 	dataSuffix  = ".out"
 	indexSuffix = ".idx"
-	unfinished  = ".tmp" // of a file that takes its name when it is complete
 	nameFormat  = "%016x-%016x"
 )
 
@@ -40,8 +39,9 @@ type file struct {
 	path   string      // without a suffix
 	linked atomic.Bool // its directory entry is durable
 
-	io     sync.Mutex // held while it is read or changed; locked before Store.mu
-	behind datadir.WriteBehind
+	io      sync.Mutex // held while it is read or changed; locked before Store.mu
+	behind  datadir.WriteBehind
+	misread bool // the last sweep met a read error: at the next one, that counts as damage
 
 	// These change with both io and Store.mu held.
 	summary
@@ -187,13 +187,17 @@ func (s *Store) readBlocks(f *file, wanted func(number uint64) bool, visit func(
 		if at == 0 || !wanted(uint64(number)) {
 			continue
 		}
-		if k := new(segment.Block); k.Read(r, at, f.size) != nil || k.From != uint64(number) {
+		k := new(segment.Block)
+		switch failed := k.Read(r, at, f.size); {
+		case failed != nil && !errors.Is(failed, segment.ErrDamaged) && !f.misread:
+			err = failed
+		case failed != nil || k.From != uint64(number):
 			damaged = true
-		} else if !visit(k) {
-			break
+		case !visit(k):
+			return damaged, err
 		}
 	}
-	return damaged, nil
+	return damaged, err
 }
 
 // get is readBlocks for a file that this master may not have.
@@ -245,16 +249,8 @@ func unlink(path string) error {
 
 // replace gives a file new contents: after a crash it has either these or the old ones.
 func (s *Store) replace(path string, contents []byte) error {
-	if err := errors.Join(s.cfg.BeforeWrite(), os.MkdirAll(s.cfg.Dir, 0o700), unlink(path+unfinished)); err != nil {
+	if err := errors.Join(s.cfg.BeforeWrite(), os.MkdirAll(s.cfg.Dir, 0o700)); err != nil {
 		return err
 	}
-	w, err := segment.OpenForWriting(path + unfinished)
-	if err != nil {
-		return err
-	}
-	_, err = w.Write(contents)
-	if err = errors.Join(err, w.Sync(), w.Close()); err != nil {
-		return errors.Join(err, unlink(path+unfinished))
-	}
-	return os.Rename(path+unfinished, path)
+	return segment.Replace(path, contents)
 }

@@ -85,17 +85,15 @@ func (x *index) add(m *summary, at int64, k *segment.Block, extents []extent) {
 	}
 }
 
-// scan indexes a file up to its first damage.
+// scan indexes the intact blocks of a file.
 func (s *Store) scan(r io.ReaderAt, size int64) (x *index, m summary, err error) {
 	x = newIndex()
 	h, begin, err := format.ReadHeader(r)
 	if err == nil && h.Owner == s.cfg.Owner {
-		_, err = segment.Scan(r, begin, size, func(at int64, k *segment.Block) bool {
-			extents, _, err := extentsOf(k)
-			if err == nil {
+		_, err = segment.Salvage(r, begin, size, func(at int64, k *segment.Block) {
+			if extents, _, err := extentsOf(k); err == nil && x.offsetOf(k.From) == 0 {
 				x.add(&m, at, k, extents)
 			}
-			return err == nil
 		})
 	}
 	if errors.Is(err, segment.ErrDamaged) {

@@ -2,6 +2,7 @@ package output
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"time"
 
@@ -32,10 +33,27 @@ func (s *Store) keep(ctx context.Context) {
 
 // measure adapts the limit to the free space.
 func (s *Store) measure() {
-	if spare, err := s.cfg.Spare(); err == nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.limit = max(min(s.cfg.Bytes, s.bytes+spare), 0)
+	limit, err := s.cfg.Limit(s.Stats().Bytes)
+	if err != nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.limit = max(min(s.cfg.Bytes, limit), 0); limit >= min(s.cfg.Bytes, s.bytes+4*fileBytes) {
+		for _, id := range s.evicted {
+			delete(s.buried, id)
+		}
+		s.evicted = nil
+	}
+}
+
+// noteEvicted reports a file that goes because of the disk, and not because of the configured size.
+func (s *Store) noteEvicted(f *file) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.limit < s.cfg.Bytes {
+		s.lostAt, s.evicted = time.Now(), append(s.evicted, f.id)
+		s.cfg.Logger.Warn("oldest stored output removed: the disk is nearly full", slog.Int64("bytes", f.size))
 	}
 }
 
@@ -55,6 +73,7 @@ func (s *Store) makeRoom() {
 		s.LostBefore(f.newest)
 		s.saveHorizon()
 		err := s.bury(f)
+		s.noteEvicted(f)
 		f.io.Unlock()
 		if err != nil {
 			s.note(err)

@@ -26,7 +26,7 @@ func (s *Store) load() {
 		case !e.Type().IsRegular():
 		case e.Name() == horizonName:
 			err = errors.Join(err, s.loadHorizon(path))
-		case strings.HasSuffix(path, unfinished):
+		case strings.HasSuffix(path, segment.Unfinished):
 			err = errors.Join(err, unlink(path))
 		case strings.HasSuffix(path, dataSuffix):
 			err = errors.Join(err, s.loadFile(e))

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/taskraft/taskraft/cluster/backfill"
 )
 
 const (
@@ -37,8 +39,10 @@ type Config struct {
 	Owner string // the cluster's id
 	Bytes int64  // above this size the oldest files are removed
 
-	// Spare returns how much more of the disk the store may take. A negative amount makes it shrink.
-	Spare func() (int64, error)
+	// Limit returns how much of the disk a store that has used bytes may take now.
+	Limit func(used int64) (int64, error)
+	// Current reports whether the table is up to date, and with it Peers.
+	Current func() bool
 	// Peers returns the other masters.
 	Peers func() []Peer
 	// Running reports whether an attempt can still write.
@@ -60,7 +64,8 @@ type Config struct {
 func DefaultConfig() Config {
 	return Config{
 		Bytes: DefaultBytes, Logger: slog.Default(),
-		Spare:   func() (int64, error) { return 1 << 60, nil },
+		Limit:   func(int64) (int64, error) { return 1 << 60, nil },
+		Current: func() bool { return true },
 		Peers:   func() []Peer { return nil },
 		Running: func(_, _ uint64) bool { return true },
 		Gone:    func(context.Context, []uint64) (map[uint64]bool, error) { return nil, nil },
@@ -79,6 +84,7 @@ type Store struct {
 	bell   chan struct{} // the writer has something to look at
 	slots  chan struct{} // see onDisk
 
+	backfill  *backfill.Loop
 	scratches sync.Pool // of *scratch
 
 	room        sync.Mutex // held while files are removed for room, and while the horizon is saved
@@ -98,6 +104,8 @@ type Store struct {
 	pushing map[string]int       // blocks on their way, by peer
 	bytes   int64
 	limit   int64
+	lostAt  time.Time // when a file was last removed for a lack of free space
+	evicted []fileID  // those files, until there is room for them again
 	// horizon is a time of Config.Now. An attempt that started before it may have lost its output without a trace.
 	horizon           int64
 	received, dropped uint64
@@ -109,7 +117,7 @@ type Store struct {
 func Open(cfg Config) *Store {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Store{
-		cfg: cfg, cancel: cancel, limit: cfg.Bytes,
+		cfg: cfg, cancel: cancel, limit: cfg.Bytes, backfill: backfill.NewLoop(),
 		loaded: make(chan struct{}), done: make(chan struct{}), bell: make(chan struct{}, 1), slots: make(chan struct{}, diskSlots),
 		tails: map[uint64]*tail{}, files: map[fileID]*file{}, buried: map[fileID]time.Time{}, pushing: map[string]int{},
 	}
@@ -126,7 +134,7 @@ func (s *Store) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.keep(ctx) })
 	wg.Go(func() { s.keepSweeping(ctx) })
-	wg.Go(func() { s.keepFetching(ctx) })
+	wg.Go(func() { s.backfill.Run(ctx, s.cfg.FetchEvery, s.fetchMissing) })
 	newWriter(s).run(ctx)
 	wg.Wait()
 	for range diskSlots {
@@ -206,17 +214,18 @@ func (s *Store) LostBefore(at int64) {
 
 // Stats describes a store.
 type Stats struct {
-	Bytes, Limit int64  // of its files
-	Received     uint64 // bytes that were to be stored while this master led, since its start
-	Dropped      uint64 // the part of them that its disk was too slow or too full for
-	Err          error  // why nothing is being written
+	Bytes, Limit int64     // of its files
+	Received     uint64    // bytes that were to be stored while this master led, since its start
+	Dropped      uint64    // the part of them that its disk was too slow or too full for
+	LostAt       time.Time // when a nearly full disk last cost output; zero: not since the start
+	Err          error     // why nothing is being written
 }
 
 // Stats returns the present figures.
 func (s *Store) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st := Stats{Bytes: s.bytes, Limit: s.limit, Received: s.received, Dropped: s.dropped, Err: s.refusal()}
+	st := Stats{Bytes: s.bytes, Limit: s.limit, Received: s.received, Dropped: s.dropped, LostAt: s.lostAt, Err: s.refusal()}
 	if st.Err == nil {
 		st.Err = s.err
 	}

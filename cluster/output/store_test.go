@@ -142,7 +142,7 @@ func TestFullAndFailingDisks(t *testing.T) {
 		var full, failing atomic.Bool
 		g := newGroup(t, 3, func(i int, cfg *Config) {
 			cfg.Bytes = 1 << 20
-			cfg.Spare = func() (int64, error) { return 1<<30 - int64(bit(i == 0 && full.Load()))<<31, nil }
+			cfg.Limit = func(int64) (int64, error) { return 1<<30 - int64(bit(i == 0 && full.Load()))<<31, nil }
 			cfg.BeforeWrite = func() error {
 				if i > 0 && failing.Load() {
 					return errors.New("input/output error")

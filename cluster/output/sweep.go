@@ -82,13 +82,14 @@ func (s *Store) sweep(ctx context.Context, f *file) error {
 func (s *Store) rewrite(f *file, gone map[uint64]bool) error {
 	f.io.Lock()
 	defer f.io.Unlock()
-	contents := s.header()
+	contents, intact := s.header(), int64(len(s.header()))
 	damaged, err := s.readBlocks(f, func(uint64) bool { return true }, func(k *segment.Block) bool {
-		contents = s.appendWithout(contents, k, gone)
+		contents, intact = s.appendWithout(contents, k, gone), intact+k.Size()
 		return true
 	})
+	f.misread = err != nil
 	s.mu.Lock()
-	broken := f.broken != nil
+	broken := f.broken != nil || intact < f.size // the rest of a damaged block can belong to a deleted task
 	s.mu.Unlock()
 	if err != nil || !damaged && !broken && len(gone) == 0 {
 		return err

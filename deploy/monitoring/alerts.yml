@@ -56,12 +56,19 @@ groups:
           summary: "Taskraft masters cannot reach {{ $labels.member }}"
           description: "{{ $value }} of the masters cannot reach its Raft address. If it is running, check the firewall and the network before you stop another master."
       - alert: TaskraftAlarm
-        expr: taskraft_alarm == 1
+        expr: taskraft_alarm{alarm!~"history_copying|settings_differ"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Taskraft raised the alarm {{ $labels.alarm }}"
           description: "{{ $labels.instance }} needs attention. Run taskraft cluster health for the cause and the fix. With disk_low or memory_low, submits are rejected."
+      - alert: TaskraftMaintenanceUnfinished
+        expr: taskraft_alarm{alarm=~"history_copying|settings_differ"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Taskraft has had the alarm {{ $labels.alarm }} for an hour"
+          description: "{{ $labels.instance }} is still copying history, or has other settings than another master. Run taskraft cluster health for the details."
       - alert: TaskraftBackupStale
         expr: max by (cluster, namespace) (taskraft_backup_age_seconds) > 120
         for: 3m

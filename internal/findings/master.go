@@ -1,7 +1,12 @@
 package findings
 
 import (
+	"cmp"
+	"slices"
+	"strings"
+
 	"github.com/taskraft/taskraft/internal/input/quantity"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // mostLag is how many entries behind the leader a healthy master may be.
@@ -23,7 +28,7 @@ func (l *List) master(m *Master) {
 	case "forming", "joining":
 		l.Add(Problem, "formed", who, "check its log", "is not in the cluster yet: it is %s", s.GetRole())
 	}
-	if n := s.GetArchive().GetMissing(); n > 0 {
+	if n := s.GetArchive().GetMissing(); n > 0 && s.GetHistoryCopy() == nil {
 		l.Add(Note, "archive", who, "wait while it fetches them; taskraft archive status shows every master", "lacks %s", plural(int(n), "archived task"))
 	}
 	for _, alarm := range s.GetAlarms() {
@@ -45,14 +50,26 @@ func (l *List) alarm(m *Master, alarm string) {
 	case "ARCHIVE_FAILED":
 		l.Add(Problem, "archive", who, "check its disk; it fetches what it has missed from the other masters", "cannot write its archive: %s", s.GetArchive().GetError())
 	case "BACKUP_STALE":
-		l.Add(Problem, "backup", who, "check the backup store; the master's log has the error", "has not been able to keep the backups up to date")
+		do := "check the backup store; the master's log has the error"
+		if slices.Contains(s.GetDifferingSettings(), "backup-store") {
+			do = "give it the --backup-store of the other masters, and until then run taskraft cluster transfer"
+		}
+		l.Add(Problem, "backup", who, do, "has not been able to keep the backups up to date")
+	case "HISTORY_COPYING":
+		l.Add(Problem, "history_copy", who, "wait before you stop or replace another master", "is still copying history: %s", copyProgress(s.GetHistoryCopy()))
+	case "HISTORY_AT_RISK":
+		l.Add(Problem, "history_space", who, "free some disk space", "has %s free: its oldest stored output and archived tasks may be removed", wholeMiB(s.GetDiskFree()))
+	case "HISTORY_LOST":
+		l.Add(Note, "history_lost", who, "check its log, and compare the masters with taskraft archive status", "has lost archived tasks or stored output in the last 24 hours")
+	case "SETTINGS_DIFFER": // no problem, or they could not be changed one master at a time
+		l.Add(Note, "settings", who, "use the same values on every master", "differs from another master in --%s", strings.Join(s.GetDifferingSettings(), ", --"))
 	case "CLOCK_SKEW":
 		l.Add(Problem, "clock", who, "check its time synchronization", "has a clock that differs from the masters' median")
 	case "CLUSTER_TIME":
 		off := s.GetClusterTimeOffset().AsDuration()
 		if off > 0 {
 			l.Add(Problem, "time", "", "check the masters' time synchronization; the cluster's time runs slower until the clocks have caught up",
-				"the cluster's time is %s ahead of the masters' clocks, which were set back: scheduled tasks start early", quantity.Rough(off))
+				"the cluster's time is %s ahead of the masters' clocks, which were set back: schedules and tasks that were already waiting start early", quantity.Rough(off))
 		} else {
 			l.Add(Problem, "time", "", "check the masters' time synchronization; the cluster's time catches up when a majority of the clocks agree",
 				"the cluster's time is %s behind the masters' clocks, which were set forward or suspended: scheduled tasks start late", quantity.Rough(-off))
@@ -72,6 +89,23 @@ func (l *List) alarm(m *Master, alarm string) {
 	default: // of a newer version
 		l.Add(Problem, "alarm", who, "see the documentation of the version that it runs", "raises the alarm %s, which this version does not recognize", alarm)
 	}
+}
+
+func copyProgress(c *taskraftv1.HistoryCopy) string {
+	var parts []string
+	add := func(n uint64, text string) {
+		if n > 0 {
+			parts = append(parts, text+" left")
+		}
+	}
+	add(c.GetArchivedTasks(), plural(int(c.GetArchivedTasks()), "archived task"))
+	add(c.GetOutputBytes(), wholeMiB(c.GetOutputBytes()+1<<20-1)+" of output")
+	add(c.GetEventEntries(), "the events of "+plural(int(c.GetEventEntries()), "commit"))
+	add(c.GetBackupBytes(), wholeMiB(c.GetBackupBytes()+1<<20-1)+" of the backup")
+	if c.GetError() != "" {
+		parts = append(parts, c.GetError())
+	}
+	return cmp.Or(strings.Join(parts, ", "), "it is finding out what it lacks")
 }
 
 func wholeMiB(n uint64) string { return quantity.FormatSize(int64(n >> 20 << 20)) }

@@ -44,10 +44,10 @@ var layers = []layer{
 	{dir: "fsm/traceback", mine: []string{}, foreign: []string{}, std: []string{"cmp", "slices", "strings"}, why: "the state machine groups errors with it"},
 	{dir: "fsm/fsmpb", foreign: []string{"google.golang.org/protobuf"}, why: "log and snapshot messages stand alone"},
 	{dir: "cluster", mine: []string{"fsm", "fsm/fsmpb", "cluster/…", "internal/aligned", "internal/localuser", "internal/sleep", "internal/trust"}, why: "the cluster orders commands; it knows nothing of its users"},
-	{dir: "cluster/archive", mine: []string{"cluster/datadir", "cluster/segment", "fsm", "fsm/fsmpb", "internal/aligned", "internal/sleep"}, why: "it knows nothing of Raft: the node gives it events and peers"},
+	{dir: "cluster/archive", mine: []string{"cluster/backfill", "cluster/chanmutex", "cluster/datadir", "cluster/segment", "fsm", "fsm/fsmpb", "internal/aligned", "internal/sleep"}, why: "it knows nothing of Raft: the node gives it events and peers"},
 	{dir: "internal/textsearch", mine: []string{}, foreign: []string{}, why: "it compares bytes"},
 	{dir: "internal/commandresult", mine: []string{"rpc/taskraftv1"}, foreign: []string{}, why: "clients, workers and masters share it"},
-	{dir: "cluster/output", mine: []string{"cluster/datadir", "cluster/segment", "internal/aligned", "internal/sleep"}, why: "it knows nothing of Raft or of the table: the node gives it chunks and peers"},
+	{dir: "cluster/output", mine: []string{"cluster/backfill", "cluster/datadir", "cluster/segment", "internal/aligned", "internal/sleep"}, why: "it knows nothing of Raft or of the table: the node gives it chunks and peers"},
 	{dir: "cluster/cron", mine: []string{"internal/input/quantity"}, why: "a rule is about clocks and calendars alone"},
 	{
 		dir: "cluster/leader", mine: []string{"cluster/cron", "cluster/mutant", "cluster/output", "fsm", "fsm/fsmpb", "fsm/rights", "internal/aligned", "internal/sleep"}, foreign: []string{"google.golang.org/protobuf"},
@@ -71,7 +71,7 @@ var layers = []layer{
 	{dir: "web/debug", mine: []string{"rpc/reason", "web/problem"}, foreign: []string{}, why: "it describes the process, and never a task"},
 	{dir: "web/metrics", mine: []string{"cluster", "cluster/leader", "fsm"}, why: "it reads counters of the node and of the table"},
 	{
-		dir: "web/dashboard", mine: []string{"cluster", "cluster/cron", "cluster/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/aligned", "internal/input/cmdline", "internal/findings", "internal/httprecord", "internal/input/quantity", "internal/tasklife", "internal/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "web/history", "web/problem"},
+		dir: "web/dashboard", mine: []string{"cluster", "cluster/cron", "cluster/erasure", "cluster/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/aligned", "internal/input/cmdline", "internal/findings", "internal/httprecord", "internal/input/quantity", "internal/tasklife", "internal/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "web/history", "web/problem"},
 		why: "pages read this master's table, and act through the API",
 	},
 	{dir: "web/dashboard/chart", mine: []string{}, foreign: []string{}, why: "a picture knows only its values"},

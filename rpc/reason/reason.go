@@ -268,7 +268,7 @@ const (
 	// cluster, or is too old for the cluster's feature level.
 	MemberRefused = "MEMBER_REFUSED"
 	// ChangeUnderWay: FAILED_PRECONDITION. Another membership change is in progress, or a new member
-	// is not yet a voter. Make one change at a time.
+	// is not yet a voter or is still copying history. Make one change at a time.
 	ChangeUnderWay = "CHANGE_UNDER_WAY"
 	// QuorumAtRisk: FAILED_PRECONDITION. Without this member, too few voters would be reachable for
 	// a quorum. Restart or add a master first.

@@ -213,7 +213,7 @@ type GetStatusResponse struct {
 	Queues             uint64                 `protobuf:"varint,15,opt,name=queues,proto3" json:"queues,omitempty"`
 	StartTime          *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
 	Version            string                 `protobuf:"bytes,17,opt,name=version,proto3" json:"version,omitempty"`
-	Alarms             []string               `protobuf:"bytes,18,rep,name=alarms,proto3" json:"alarms,omitempty"`                                                                                // CLOCK_SKEW, CLUSTER_TIME, DATA_DAMAGED, DISK_LOW, MEMORY_LOW, SLOW_DISK, DIVERGED, TASKS_AT_RISK, AWAITING_RESTORE, CERT_BROKEN, CERT_EXPIRING.
+	Alarms             []string               `protobuf:"bytes,18,rep,name=alarms,proto3" json:"alarms,omitempty"`                                                                                // The alarms that it raises, such as DISK_LOW or HISTORY_COPYING.
 	Counters           map[string]uint64      `protobuf:"bytes,19,rep,name=counters,proto3" json:"counters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // entries, commands, elections, observed_death_failovers, …
 	Position           *Position              `protobuf:"bytes,20,opt,name=position,proto3" json:"position,omitempty"`
 	FeatureLevel       uint32                 `protobuf:"varint,21,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`                     // The cluster's feature level.
@@ -223,14 +223,16 @@ type GetStatusResponse struct {
 	// The cluster's time minus the time of a majority of the masters' clocks. Only the leader sets it.
 	ClusterTimeOffset *durationpb.Duration `protobuf:"bytes,120,opt,name=cluster_time_offset,json=clusterTimeOffset,proto3" json:"cluster_time_offset,omitempty"`
 	// "tls" if TLS is required, "mixed" if it is optional, "plain" if it is unavailable.
-	Security      string         `protobuf:"bytes,100,opt,name=security,proto3" json:"security,omitempty"`
-	PlainCallers  []*PlainCaller `protobuf:"bytes,101,rep,name=plain_callers,json=plainCallers,proto3" json:"plain_callers,omitempty"`
-	ClusterKey    string         `protobuf:"bytes,102,opt,name=cluster_key,json=clusterKey,proto3" json:"cluster_key,omitempty"`     // The fingerprint of the signing cluster key. It is not secret.
-	EndedTasks    uint64         `protobuf:"varint,110,opt,name=ended_tasks,json=endedTasks,proto3" json:"ended_tasks,omitempty"`    // Number of finished task records.
-	RetainCount   uint64         `protobuf:"varint,111,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"` // The cluster-wide limit on finished records; see SetRetention.
-	Archive       *ArchiveStatus `protobuf:"bytes,150,opt,name=archive,proto3" json:"archive,omitempty"`                             // This master's copy of the archive.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Security          string         `protobuf:"bytes,100,opt,name=security,proto3" json:"security,omitempty"`
+	PlainCallers      []*PlainCaller `protobuf:"bytes,101,rep,name=plain_callers,json=plainCallers,proto3" json:"plain_callers,omitempty"`
+	ClusterKey        string         `protobuf:"bytes,102,opt,name=cluster_key,json=clusterKey,proto3" json:"cluster_key,omitempty"`                      // The fingerprint of the signing cluster key. It is not secret.
+	EndedTasks        uint64         `protobuf:"varint,110,opt,name=ended_tasks,json=endedTasks,proto3" json:"ended_tasks,omitempty"`                     // Number of finished task records.
+	RetainCount       uint64         `protobuf:"varint,111,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`                  // The cluster-wide limit on finished records; see SetRetention.
+	Archive           *ArchiveStatus `protobuf:"bytes,150,opt,name=archive,proto3" json:"archive,omitempty"`                                              // This master's copy of the archive.
+	HistoryCopy       *HistoryCopy   `protobuf:"bytes,151,opt,name=history_copy,json=historyCopy,proto3" json:"history_copy,omitempty"`                   // Set while the master raises HISTORY_COPYING.
+	DifferingSettings []string       `protobuf:"bytes,152,rep,name=differing_settings,json=differingSettings,proto3" json:"differing_settings,omitempty"` // Flags that must be equal on all masters, and differ on another one.
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -480,6 +482,97 @@ func (x *GetStatusResponse) GetArchive() *ArchiveStatus {
 	return nil
 }
 
+func (x *GetStatusResponse) GetHistoryCopy() *HistoryCopy {
+	if x != nil {
+		return x.HistoryCopy
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetDifferingSettings() []string {
+	if x != nil {
+		return x.DifferingSettings
+	}
+	return nil
+}
+
+// HistoryCopy is what a master is known to lack of the archive, the stored output and the event log.
+type HistoryCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ArchivedTasks uint64                 `protobuf:"varint,1,opt,name=archived_tasks,json=archivedTasks,proto3" json:"archived_tasks,omitempty"`
+	OutputBytes   uint64                 `protobuf:"varint,2,opt,name=output_bytes,json=outputBytes,proto3" json:"output_bytes,omitempty"`
+	EventEntries  uint64                 `protobuf:"varint,3,opt,name=event_entries,json=eventEntries,proto3" json:"event_entries,omitempty"` // Number of log entries whose events it lacks.
+	BackupBytes   uint64                 `protobuf:"varint,4,opt,name=backup_bytes,json=backupBytes,proto3" json:"backup_bytes,omitempty"`    // After a restore: what it has yet to read from the backup store.
+	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`                                    // Why its last attempt failed. It keeps trying.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryCopy) Reset() {
+	*x = HistoryCopy{}
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryCopy) ProtoMessage() {}
+
+func (x *HistoryCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryCopy.ProtoReflect.Descriptor instead.
+func (*HistoryCopy) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *HistoryCopy) GetArchivedTasks() uint64 {
+	if x != nil {
+		return x.ArchivedTasks
+	}
+	return 0
+}
+
+func (x *HistoryCopy) GetOutputBytes() uint64 {
+	if x != nil {
+		return x.OutputBytes
+	}
+	return 0
+}
+
+func (x *HistoryCopy) GetEventEntries() uint64 {
+	if x != nil {
+		return x.EventEntries
+	}
+	return 0
+}
+
+func (x *HistoryCopy) GetBackupBytes() uint64 {
+	if x != nil {
+		return x.BackupBytes
+	}
+	return 0
+}
+
+func (x *HistoryCopy) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // ArchiveStatus describes one master's copy of the archive of finished tasks.
 type ArchiveStatus struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -498,7 +591,7 @@ type ArchiveStatus struct {
 
 func (x *ArchiveStatus) Reset() {
 	*x = ArchiveStatus{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[3]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -510,7 +603,7 @@ func (x *ArchiveStatus) String() string {
 func (*ArchiveStatus) ProtoMessage() {}
 
 func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[3]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -523,7 +616,7 @@ func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveStatus.ProtoReflect.Descriptor instead.
 func (*ArchiveStatus) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ArchiveStatus) GetRetain() *durationpb.Duration {
@@ -603,7 +696,7 @@ type PlainCaller struct {
 
 func (x *PlainCaller) Reset() {
 	*x = PlainCaller{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[4]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +708,7 @@ func (x *PlainCaller) String() string {
 func (*PlainCaller) ProtoMessage() {}
 
 func (x *PlainCaller) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[4]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +721,7 @@ func (x *PlainCaller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainCaller.ProtoReflect.Descriptor instead.
 func (*PlainCaller) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PlainCaller) GetHost() string {
@@ -667,7 +760,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[5]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -679,7 +772,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[5]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -692,7 +785,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 type ListMembersResponse struct {
@@ -705,7 +798,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[6]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -717,7 +810,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[6]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -730,7 +823,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListMembersResponse) GetMembers() []*Member {
@@ -756,7 +849,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[7]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -768,7 +861,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[7]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -781,7 +874,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -800,7 +893,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[8]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -812,7 +905,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[8]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -825,7 +918,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() *LeaderInfo {
@@ -847,7 +940,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[9]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -859,7 +952,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[9]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -872,7 +965,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AddMemberRequest) GetName() string {
@@ -916,7 +1009,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[10]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +1021,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[10]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1034,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AddMemberResponse) GetClusterId() string {
@@ -982,13 +1075,14 @@ func (x *AddMemberResponse) GetLockChanges() uint64 {
 type RemoveMemberRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"` // Also while another master is still copying the archive, stored output or events.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[11]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1094,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[11]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1107,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -1021,6 +1115,13 @@ func (x *RemoveMemberRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *RemoveMemberRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 type RemoveMemberResponse struct {
@@ -1032,7 +1133,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[12]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1044,7 +1145,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[12]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1057,7 +1158,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveMemberResponse) GetLeader() *LeaderInfo {
@@ -1077,7 +1178,7 @@ type FinalizeRequest struct {
 
 func (x *FinalizeRequest) Reset() {
 	*x = FinalizeRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[13]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1190,7 @@ func (x *FinalizeRequest) String() string {
 func (*FinalizeRequest) ProtoMessage() {}
 
 func (x *FinalizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[13]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1203,7 @@ func (x *FinalizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FinalizeRequest) GetLevel() uint32 {
@@ -1128,7 +1229,7 @@ type FinalizeResponse struct {
 
 func (x *FinalizeResponse) Reset() {
 	*x = FinalizeResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[14]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1140,7 +1241,7 @@ func (x *FinalizeResponse) String() string {
 func (*FinalizeResponse) ProtoMessage() {}
 
 func (x *FinalizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[14]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1153,7 +1254,7 @@ func (x *FinalizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FinalizeResponse) GetFeatureLevel() uint32 {
@@ -1173,7 +1274,7 @@ type SetLockRequest struct {
 
 func (x *SetLockRequest) Reset() {
 	*x = SetLockRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[15]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1185,7 +1286,7 @@ func (x *SetLockRequest) String() string {
 func (*SetLockRequest) ProtoMessage() {}
 
 func (x *SetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[15]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1198,7 +1299,7 @@ func (x *SetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLockRequest.ProtoReflect.Descriptor instead.
 func (*SetLockRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetLockRequest) GetLocked() bool {
@@ -1223,7 +1324,7 @@ type SetLockResponse struct {
 
 func (x *SetLockResponse) Reset() {
 	*x = SetLockResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[16]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1235,7 +1336,7 @@ func (x *SetLockResponse) String() string {
 func (*SetLockResponse) ProtoMessage() {}
 
 func (x *SetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[16]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1248,7 +1349,7 @@ func (x *SetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLockResponse.ProtoReflect.Descriptor instead.
 func (*SetLockResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 type SetRetentionRequest struct {
@@ -1261,7 +1362,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[17]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1374,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[17]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1387,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SetRetentionRequest) GetRetainCount() uint64 {
@@ -1313,7 +1414,7 @@ type SetRetentionResponse struct {
 
 func (x *SetRetentionResponse) Reset() {
 	*x = SetRetentionResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[18]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1325,7 +1426,7 @@ func (x *SetRetentionResponse) String() string {
 func (*SetRetentionResponse) ProtoMessage() {}
 
 func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[18]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1338,7 +1439,7 @@ func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetRetentionResponse) GetRetainCount() uint64 {
@@ -1366,7 +1467,7 @@ type SetArchiveRequest struct {
 
 func (x *SetArchiveRequest) Reset() {
 	*x = SetArchiveRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[19]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1479,7 @@ func (x *SetArchiveRequest) String() string {
 func (*SetArchiveRequest) ProtoMessage() {}
 
 func (x *SetArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[19]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1492,7 @@ func (x *SetArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchiveRequest.ProtoReflect.Descriptor instead.
 func (*SetArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SetArchiveRequest) GetRetain() *durationpb.Duration {
@@ -1409,7 +1510,7 @@ type SetArchiveResponse struct {
 
 func (x *SetArchiveResponse) Reset() {
 	*x = SetArchiveResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[20]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1421,7 +1522,7 @@ func (x *SetArchiveResponse) String() string {
 func (*SetArchiveResponse) ProtoMessage() {}
 
 func (x *SetArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[20]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1434,7 +1535,7 @@ func (x *SetArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchiveResponse.ProtoReflect.Descriptor instead.
 func (*SetArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 type CompactRequest struct {
@@ -1445,7 +1546,7 @@ type CompactRequest struct {
 
 func (x *CompactRequest) Reset() {
 	*x = CompactRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[21]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1558,7 @@ func (x *CompactRequest) String() string {
 func (*CompactRequest) ProtoMessage() {}
 
 func (x *CompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[21]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1571,7 @@ func (x *CompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactRequest.ProtoReflect.Descriptor instead.
 func (*CompactRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 type CompactResponse struct {
@@ -1483,7 +1584,7 @@ type CompactResponse struct {
 
 func (x *CompactResponse) Reset() {
 	*x = CompactResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[22]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1596,7 @@ func (x *CompactResponse) String() string {
 func (*CompactResponse) ProtoMessage() {}
 
 func (x *CompactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[22]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1609,7 @@ func (x *CompactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactResponse.ProtoReflect.Descriptor instead.
 func (*CompactResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CompactResponse) GetBytesBefore() uint64 {
@@ -1535,7 +1636,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[23]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1648,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[23]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1661,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SaveSnapshotRequest) GetMinIndex() uint64 {
@@ -1587,7 +1688,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[24]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1599,7 +1700,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[24]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1612,7 +1713,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -1663,7 +1764,7 @@ type RestoreSnapshotResponse struct {
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[25]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1776,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[25]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1789,7 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RestoreSnapshotResponse) GetClusterId() string {
@@ -1755,7 +1856,7 @@ type WatchLeaderRequest struct {
 
 func (x *WatchLeaderRequest) Reset() {
 	*x = WatchLeaderRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[26]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1767,7 +1868,7 @@ func (x *WatchLeaderRequest) String() string {
 func (*WatchLeaderRequest) ProtoMessage() {}
 
 func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[26]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1780,7 +1881,7 @@ func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderRequest.ProtoReflect.Descriptor instead.
 func (*WatchLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 type GetStateHashRequest struct {
@@ -1792,7 +1893,7 @@ type GetStateHashRequest struct {
 
 func (x *GetStateHashRequest) Reset() {
 	*x = GetStateHashRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[27]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1905,7 @@ func (x *GetStateHashRequest) String() string {
 func (*GetStateHashRequest) ProtoMessage() {}
 
 func (x *GetStateHashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[27]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +1918,7 @@ func (x *GetStateHashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStateHashRequest.ProtoReflect.Descriptor instead.
 func (*GetStateHashRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetStateHashRequest) GetIndex() uint64 {
@@ -1838,7 +1939,7 @@ type GetStateHashResponse struct {
 
 func (x *GetStateHashResponse) Reset() {
 	*x = GetStateHashResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[28]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1850,7 +1951,7 @@ func (x *GetStateHashResponse) String() string {
 func (*GetStateHashResponse) ProtoMessage() {}
 
 func (x *GetStateHashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[28]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1863,7 +1964,7 @@ func (x *GetStateHashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStateHashResponse.ProtoReflect.Descriptor instead.
 func (*GetStateHashResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetStateHashResponse) GetIndex() uint64 {
@@ -1895,7 +1996,7 @@ type GetStateDigestRequest struct {
 
 func (x *GetStateDigestRequest) Reset() {
 	*x = GetStateDigestRequest{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[29]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1907,7 +2008,7 @@ func (x *GetStateDigestRequest) String() string {
 func (*GetStateDigestRequest) ProtoMessage() {}
 
 func (x *GetStateDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[29]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1920,7 +2021,7 @@ func (x *GetStateDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStateDigestRequest.ProtoReflect.Descriptor instead.
 func (*GetStateDigestRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 type GetStateDigestResponse struct {
@@ -1934,7 +2035,7 @@ type GetStateDigestResponse struct {
 
 func (x *GetStateDigestResponse) Reset() {
 	*x = GetStateDigestResponse{}
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[30]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1946,7 +2047,7 @@ func (x *GetStateDigestResponse) String() string {
 func (*GetStateDigestResponse) ProtoMessage() {}
 
 func (x *GetStateDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_cluster_proto_msgTypes[30]
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +2060,7 @@ func (x *GetStateDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStateDigestResponse.ProtoReflect.Descriptor instead.
 func (*GetStateDigestResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetStateDigestResponse) GetIndex() uint64 {
@@ -2002,7 +2103,8 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationR\vclockOffset\x12\x18\n" +
 	"\aversion\x18\v \x01(\tR\aversion\x12#\n" +
 	"\rfeature_level\x18\f \x01(\rR\ffeatureLevel\"\x12\n" +
-	"\x10GetStatusRequest\"\xfd\t\n" +
+	"\x10GetStatusRequest\"\xeb\n" +
+	"\n" +
 	"\x11GetStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -2041,10 +2143,18 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\vended_tasks\x18n \x01(\x04R\n" +
 	"endedTasks\x12!\n" +
 	"\fretain_count\x18o \x01(\x04R\vretainCount\x125\n" +
-	"\aarchive\x18\x96\x01 \x01(\v2\x1a.taskraft.v1.ArchiveStatusR\aarchive\x1a;\n" +
+	"\aarchive\x18\x96\x01 \x01(\v2\x1a.taskraft.v1.ArchiveStatusR\aarchive\x12<\n" +
+	"\fhistory_copy\x18\x97\x01 \x01(\v2\x18.taskraft.v1.HistoryCopyR\vhistoryCopy\x12.\n" +
+	"\x12differing_settings\x18\x98\x01 \x03(\tR\x11differingSettings\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xdc\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xb5\x01\n" +
+	"\vHistoryCopy\x12%\n" +
+	"\x0earchived_tasks\x18\x01 \x01(\x04R\rarchivedTasks\x12!\n" +
+	"\foutput_bytes\x18\x02 \x01(\x04R\voutputBytes\x12#\n" +
+	"\revent_entries\x18\x03 \x01(\x04R\feventEntries\x12!\n" +
+	"\fbackup_bytes\x18\x04 \x01(\x04R\vbackupBytes\x12\x14\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"\xdc\x02\n" +
 	"\rArchiveStatus\x121\n" +
 	"\x06retain\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06retain\x12\x1c\n" +
 	"\tsucceeded\x18\x02 \x01(\x04R\tsucceeded\x12\x16\n" +
@@ -2079,9 +2189,10 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\tserver_id\x18\x02 \x01(\tR\bserverId\x12-\n" +
 	"\amembers\x18\x03 \x03(\v2\x13.taskraft.v1.MemberR\amembers\x12\x16\n" +
 	"\x06locked\x18d \x01(\bR\x06locked\x12!\n" +
-	"\flock_changes\x18e \x01(\x04R\vlockChanges\")\n" +
+	"\flock_changes\x18e \x01(\x04R\vlockChanges\"?\n" +
 	"\x13RemoveMemberRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"G\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"G\n" +
 	"\x14RemoveMemberResponse\x12/\n" +
 	"\x06leader\x18\x01 \x01(\v2\x17.taskraft.v1.LeaderInfoR\x06leader\"L\n" +
 	"\x0fFinalizeRequest\x12\x14\n" +
@@ -2169,103 +2280,105 @@ func file_taskraft_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_cluster_proto_rawDescData
 }
 
-var file_taskraft_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_taskraft_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_taskraft_v1_cluster_proto_goTypes = []any{
 	(*Member)(nil),                     // 0: taskraft.v1.Member
 	(*GetStatusRequest)(nil),           // 1: taskraft.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),          // 2: taskraft.v1.GetStatusResponse
-	(*ArchiveStatus)(nil),              // 3: taskraft.v1.ArchiveStatus
-	(*PlainCaller)(nil),                // 4: taskraft.v1.PlainCaller
-	(*ListMembersRequest)(nil),         // 5: taskraft.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 6: taskraft.v1.ListMembersResponse
-	(*TransferLeadershipRequest)(nil),  // 7: taskraft.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 8: taskraft.v1.TransferLeadershipResponse
-	(*AddMemberRequest)(nil),           // 9: taskraft.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),          // 10: taskraft.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),        // 11: taskraft.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 12: taskraft.v1.RemoveMemberResponse
-	(*FinalizeRequest)(nil),            // 13: taskraft.v1.FinalizeRequest
-	(*FinalizeResponse)(nil),           // 14: taskraft.v1.FinalizeResponse
-	(*SetLockRequest)(nil),             // 15: taskraft.v1.SetLockRequest
-	(*SetLockResponse)(nil),            // 16: taskraft.v1.SetLockResponse
-	(*SetRetentionRequest)(nil),        // 17: taskraft.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),       // 18: taskraft.v1.SetRetentionResponse
-	(*SetArchiveRequest)(nil),          // 19: taskraft.v1.SetArchiveRequest
-	(*SetArchiveResponse)(nil),         // 20: taskraft.v1.SetArchiveResponse
-	(*CompactRequest)(nil),             // 21: taskraft.v1.CompactRequest
-	(*CompactResponse)(nil),            // 22: taskraft.v1.CompactResponse
-	(*SaveSnapshotRequest)(nil),        // 23: taskraft.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 24: taskraft.v1.SnapshotChunk
-	(*RestoreSnapshotResponse)(nil),    // 25: taskraft.v1.RestoreSnapshotResponse
-	(*WatchLeaderRequest)(nil),         // 26: taskraft.v1.WatchLeaderRequest
-	(*GetStateHashRequest)(nil),        // 27: taskraft.v1.GetStateHashRequest
-	(*GetStateHashResponse)(nil),       // 28: taskraft.v1.GetStateHashResponse
-	(*GetStateDigestRequest)(nil),      // 29: taskraft.v1.GetStateDigestRequest
-	(*GetStateDigestResponse)(nil),     // 30: taskraft.v1.GetStateDigestResponse
-	nil,                                // 31: taskraft.v1.GetStatusResponse.CountersEntry
-	(*durationpb.Duration)(nil),        // 32: google.protobuf.Duration
-	(*LeaderInfo)(nil),                 // 33: taskraft.v1.LeaderInfo
-	(*timestamppb.Timestamp)(nil),      // 34: google.protobuf.Timestamp
-	(*Position)(nil),                   // 35: taskraft.v1.Position
+	(*HistoryCopy)(nil),                // 3: taskraft.v1.HistoryCopy
+	(*ArchiveStatus)(nil),              // 4: taskraft.v1.ArchiveStatus
+	(*PlainCaller)(nil),                // 5: taskraft.v1.PlainCaller
+	(*ListMembersRequest)(nil),         // 6: taskraft.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 7: taskraft.v1.ListMembersResponse
+	(*TransferLeadershipRequest)(nil),  // 8: taskraft.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 9: taskraft.v1.TransferLeadershipResponse
+	(*AddMemberRequest)(nil),           // 10: taskraft.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),          // 11: taskraft.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),        // 12: taskraft.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 13: taskraft.v1.RemoveMemberResponse
+	(*FinalizeRequest)(nil),            // 14: taskraft.v1.FinalizeRequest
+	(*FinalizeResponse)(nil),           // 15: taskraft.v1.FinalizeResponse
+	(*SetLockRequest)(nil),             // 16: taskraft.v1.SetLockRequest
+	(*SetLockResponse)(nil),            // 17: taskraft.v1.SetLockResponse
+	(*SetRetentionRequest)(nil),        // 18: taskraft.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),       // 19: taskraft.v1.SetRetentionResponse
+	(*SetArchiveRequest)(nil),          // 20: taskraft.v1.SetArchiveRequest
+	(*SetArchiveResponse)(nil),         // 21: taskraft.v1.SetArchiveResponse
+	(*CompactRequest)(nil),             // 22: taskraft.v1.CompactRequest
+	(*CompactResponse)(nil),            // 23: taskraft.v1.CompactResponse
+	(*SaveSnapshotRequest)(nil),        // 24: taskraft.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 25: taskraft.v1.SnapshotChunk
+	(*RestoreSnapshotResponse)(nil),    // 26: taskraft.v1.RestoreSnapshotResponse
+	(*WatchLeaderRequest)(nil),         // 27: taskraft.v1.WatchLeaderRequest
+	(*GetStateHashRequest)(nil),        // 28: taskraft.v1.GetStateHashRequest
+	(*GetStateHashResponse)(nil),       // 29: taskraft.v1.GetStateHashResponse
+	(*GetStateDigestRequest)(nil),      // 30: taskraft.v1.GetStateDigestRequest
+	(*GetStateDigestResponse)(nil),     // 31: taskraft.v1.GetStateDigestResponse
+	nil,                                // 32: taskraft.v1.GetStatusResponse.CountersEntry
+	(*durationpb.Duration)(nil),        // 33: google.protobuf.Duration
+	(*LeaderInfo)(nil),                 // 34: taskraft.v1.LeaderInfo
+	(*timestamppb.Timestamp)(nil),      // 35: google.protobuf.Timestamp
+	(*Position)(nil),                   // 36: taskraft.v1.Position
 }
 var file_taskraft_v1_cluster_proto_depIdxs = []int32{
-	32, // 0: taskraft.v1.Member.clock_offset:type_name -> google.protobuf.Duration
-	33, // 1: taskraft.v1.GetStatusResponse.leader:type_name -> taskraft.v1.LeaderInfo
-	32, // 2: taskraft.v1.GetStatusResponse.fsync_p50:type_name -> google.protobuf.Duration
-	32, // 3: taskraft.v1.GetStatusResponse.fsync_p99:type_name -> google.protobuf.Duration
-	34, // 4: taskraft.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
-	31, // 5: taskraft.v1.GetStatusResponse.counters:type_name -> taskraft.v1.GetStatusResponse.CountersEntry
-	35, // 6: taskraft.v1.GetStatusResponse.position:type_name -> taskraft.v1.Position
-	32, // 7: taskraft.v1.GetStatusResponse.cluster_time_offset:type_name -> google.protobuf.Duration
-	4,  // 8: taskraft.v1.GetStatusResponse.plain_callers:type_name -> taskraft.v1.PlainCaller
-	3,  // 9: taskraft.v1.GetStatusResponse.archive:type_name -> taskraft.v1.ArchiveStatus
-	32, // 10: taskraft.v1.ArchiveStatus.retain:type_name -> google.protobuf.Duration
-	34, // 11: taskraft.v1.ArchiveStatus.oldest_succeeded:type_name -> google.protobuf.Timestamp
-	34, // 12: taskraft.v1.ArchiveStatus.oldest_failed:type_name -> google.protobuf.Timestamp
-	34, // 13: taskraft.v1.PlainCaller.last:type_name -> google.protobuf.Timestamp
-	0,  // 14: taskraft.v1.ListMembersResponse.members:type_name -> taskraft.v1.Member
-	35, // 15: taskraft.v1.ListMembersResponse.position:type_name -> taskraft.v1.Position
-	33, // 16: taskraft.v1.TransferLeadershipResponse.leader:type_name -> taskraft.v1.LeaderInfo
-	0,  // 17: taskraft.v1.AddMemberResponse.members:type_name -> taskraft.v1.Member
-	33, // 18: taskraft.v1.RemoveMemberResponse.leader:type_name -> taskraft.v1.LeaderInfo
-	32, // 19: taskraft.v1.SetArchiveRequest.retain:type_name -> google.protobuf.Duration
-	35, // 20: taskraft.v1.GetStateHashResponse.position:type_name -> taskraft.v1.Position
-	35, // 21: taskraft.v1.GetStateDigestResponse.position:type_name -> taskraft.v1.Position
-	1,  // 22: taskraft.v1.ClusterService.GetStatus:input_type -> taskraft.v1.GetStatusRequest
-	5,  // 23: taskraft.v1.ClusterService.ListMembers:input_type -> taskraft.v1.ListMembersRequest
-	7,  // 24: taskraft.v1.ClusterService.TransferLeadership:input_type -> taskraft.v1.TransferLeadershipRequest
-	9,  // 25: taskraft.v1.ClusterService.AddMember:input_type -> taskraft.v1.AddMemberRequest
-	11, // 26: taskraft.v1.ClusterService.RemoveMember:input_type -> taskraft.v1.RemoveMemberRequest
-	13, // 27: taskraft.v1.ClusterService.Finalize:input_type -> taskraft.v1.FinalizeRequest
-	15, // 28: taskraft.v1.ClusterService.SetLock:input_type -> taskraft.v1.SetLockRequest
-	17, // 29: taskraft.v1.ClusterService.SetRetention:input_type -> taskraft.v1.SetRetentionRequest
-	19, // 30: taskraft.v1.ClusterService.SetArchive:input_type -> taskraft.v1.SetArchiveRequest
-	21, // 31: taskraft.v1.ClusterService.Compact:input_type -> taskraft.v1.CompactRequest
-	23, // 32: taskraft.v1.ClusterService.SaveSnapshot:input_type -> taskraft.v1.SaveSnapshotRequest
-	24, // 33: taskraft.v1.ClusterService.RestoreSnapshot:input_type -> taskraft.v1.SnapshotChunk
-	26, // 34: taskraft.v1.ClusterService.WatchLeader:input_type -> taskraft.v1.WatchLeaderRequest
-	29, // 35: taskraft.v1.ClusterService.GetStateDigest:input_type -> taskraft.v1.GetStateDigestRequest
-	27, // 36: taskraft.v1.ClusterService.GetStateHash:input_type -> taskraft.v1.GetStateHashRequest
-	2,  // 37: taskraft.v1.ClusterService.GetStatus:output_type -> taskraft.v1.GetStatusResponse
-	6,  // 38: taskraft.v1.ClusterService.ListMembers:output_type -> taskraft.v1.ListMembersResponse
-	8,  // 39: taskraft.v1.ClusterService.TransferLeadership:output_type -> taskraft.v1.TransferLeadershipResponse
-	10, // 40: taskraft.v1.ClusterService.AddMember:output_type -> taskraft.v1.AddMemberResponse
-	12, // 41: taskraft.v1.ClusterService.RemoveMember:output_type -> taskraft.v1.RemoveMemberResponse
-	14, // 42: taskraft.v1.ClusterService.Finalize:output_type -> taskraft.v1.FinalizeResponse
-	16, // 43: taskraft.v1.ClusterService.SetLock:output_type -> taskraft.v1.SetLockResponse
-	18, // 44: taskraft.v1.ClusterService.SetRetention:output_type -> taskraft.v1.SetRetentionResponse
-	20, // 45: taskraft.v1.ClusterService.SetArchive:output_type -> taskraft.v1.SetArchiveResponse
-	22, // 46: taskraft.v1.ClusterService.Compact:output_type -> taskraft.v1.CompactResponse
-	24, // 47: taskraft.v1.ClusterService.SaveSnapshot:output_type -> taskraft.v1.SnapshotChunk
-	25, // 48: taskraft.v1.ClusterService.RestoreSnapshot:output_type -> taskraft.v1.RestoreSnapshotResponse
-	33, // 49: taskraft.v1.ClusterService.WatchLeader:output_type -> taskraft.v1.LeaderInfo
-	30, // 50: taskraft.v1.ClusterService.GetStateDigest:output_type -> taskraft.v1.GetStateDigestResponse
-	28, // 51: taskraft.v1.ClusterService.GetStateHash:output_type -> taskraft.v1.GetStateHashResponse
-	37, // [37:52] is the sub-list for method output_type
-	22, // [22:37] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	33, // 0: taskraft.v1.Member.clock_offset:type_name -> google.protobuf.Duration
+	34, // 1: taskraft.v1.GetStatusResponse.leader:type_name -> taskraft.v1.LeaderInfo
+	33, // 2: taskraft.v1.GetStatusResponse.fsync_p50:type_name -> google.protobuf.Duration
+	33, // 3: taskraft.v1.GetStatusResponse.fsync_p99:type_name -> google.protobuf.Duration
+	35, // 4: taskraft.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
+	32, // 5: taskraft.v1.GetStatusResponse.counters:type_name -> taskraft.v1.GetStatusResponse.CountersEntry
+	36, // 6: taskraft.v1.GetStatusResponse.position:type_name -> taskraft.v1.Position
+	33, // 7: taskraft.v1.GetStatusResponse.cluster_time_offset:type_name -> google.protobuf.Duration
+	5,  // 8: taskraft.v1.GetStatusResponse.plain_callers:type_name -> taskraft.v1.PlainCaller
+	4,  // 9: taskraft.v1.GetStatusResponse.archive:type_name -> taskraft.v1.ArchiveStatus
+	3,  // 10: taskraft.v1.GetStatusResponse.history_copy:type_name -> taskraft.v1.HistoryCopy
+	33, // 11: taskraft.v1.ArchiveStatus.retain:type_name -> google.protobuf.Duration
+	35, // 12: taskraft.v1.ArchiveStatus.oldest_succeeded:type_name -> google.protobuf.Timestamp
+	35, // 13: taskraft.v1.ArchiveStatus.oldest_failed:type_name -> google.protobuf.Timestamp
+	35, // 14: taskraft.v1.PlainCaller.last:type_name -> google.protobuf.Timestamp
+	0,  // 15: taskraft.v1.ListMembersResponse.members:type_name -> taskraft.v1.Member
+	36, // 16: taskraft.v1.ListMembersResponse.position:type_name -> taskraft.v1.Position
+	34, // 17: taskraft.v1.TransferLeadershipResponse.leader:type_name -> taskraft.v1.LeaderInfo
+	0,  // 18: taskraft.v1.AddMemberResponse.members:type_name -> taskraft.v1.Member
+	34, // 19: taskraft.v1.RemoveMemberResponse.leader:type_name -> taskraft.v1.LeaderInfo
+	33, // 20: taskraft.v1.SetArchiveRequest.retain:type_name -> google.protobuf.Duration
+	36, // 21: taskraft.v1.GetStateHashResponse.position:type_name -> taskraft.v1.Position
+	36, // 22: taskraft.v1.GetStateDigestResponse.position:type_name -> taskraft.v1.Position
+	1,  // 23: taskraft.v1.ClusterService.GetStatus:input_type -> taskraft.v1.GetStatusRequest
+	6,  // 24: taskraft.v1.ClusterService.ListMembers:input_type -> taskraft.v1.ListMembersRequest
+	8,  // 25: taskraft.v1.ClusterService.TransferLeadership:input_type -> taskraft.v1.TransferLeadershipRequest
+	10, // 26: taskraft.v1.ClusterService.AddMember:input_type -> taskraft.v1.AddMemberRequest
+	12, // 27: taskraft.v1.ClusterService.RemoveMember:input_type -> taskraft.v1.RemoveMemberRequest
+	14, // 28: taskraft.v1.ClusterService.Finalize:input_type -> taskraft.v1.FinalizeRequest
+	16, // 29: taskraft.v1.ClusterService.SetLock:input_type -> taskraft.v1.SetLockRequest
+	18, // 30: taskraft.v1.ClusterService.SetRetention:input_type -> taskraft.v1.SetRetentionRequest
+	20, // 31: taskraft.v1.ClusterService.SetArchive:input_type -> taskraft.v1.SetArchiveRequest
+	22, // 32: taskraft.v1.ClusterService.Compact:input_type -> taskraft.v1.CompactRequest
+	24, // 33: taskraft.v1.ClusterService.SaveSnapshot:input_type -> taskraft.v1.SaveSnapshotRequest
+	25, // 34: taskraft.v1.ClusterService.RestoreSnapshot:input_type -> taskraft.v1.SnapshotChunk
+	27, // 35: taskraft.v1.ClusterService.WatchLeader:input_type -> taskraft.v1.WatchLeaderRequest
+	30, // 36: taskraft.v1.ClusterService.GetStateDigest:input_type -> taskraft.v1.GetStateDigestRequest
+	28, // 37: taskraft.v1.ClusterService.GetStateHash:input_type -> taskraft.v1.GetStateHashRequest
+	2,  // 38: taskraft.v1.ClusterService.GetStatus:output_type -> taskraft.v1.GetStatusResponse
+	7,  // 39: taskraft.v1.ClusterService.ListMembers:output_type -> taskraft.v1.ListMembersResponse
+	9,  // 40: taskraft.v1.ClusterService.TransferLeadership:output_type -> taskraft.v1.TransferLeadershipResponse
+	11, // 41: taskraft.v1.ClusterService.AddMember:output_type -> taskraft.v1.AddMemberResponse
+	13, // 42: taskraft.v1.ClusterService.RemoveMember:output_type -> taskraft.v1.RemoveMemberResponse
+	15, // 43: taskraft.v1.ClusterService.Finalize:output_type -> taskraft.v1.FinalizeResponse
+	17, // 44: taskraft.v1.ClusterService.SetLock:output_type -> taskraft.v1.SetLockResponse
+	19, // 45: taskraft.v1.ClusterService.SetRetention:output_type -> taskraft.v1.SetRetentionResponse
+	21, // 46: taskraft.v1.ClusterService.SetArchive:output_type -> taskraft.v1.SetArchiveResponse
+	23, // 47: taskraft.v1.ClusterService.Compact:output_type -> taskraft.v1.CompactResponse
+	25, // 48: taskraft.v1.ClusterService.SaveSnapshot:output_type -> taskraft.v1.SnapshotChunk
+	26, // 49: taskraft.v1.ClusterService.RestoreSnapshot:output_type -> taskraft.v1.RestoreSnapshotResponse
+	34, // 50: taskraft.v1.ClusterService.WatchLeader:output_type -> taskraft.v1.LeaderInfo
+	31, // 51: taskraft.v1.ClusterService.GetStateDigest:output_type -> taskraft.v1.GetStateDigestResponse
+	29, // 52: taskraft.v1.ClusterService.GetStateHash:output_type -> taskraft.v1.GetStateHashResponse
+	38, // [38:53] is the sub-list for method output_type
+	23, // [23:38] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_cluster_proto_init() }
@@ -2281,7 +2394,7 @@ func file_taskraft_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_cluster_proto_rawDesc), len(file_taskraft_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   32,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -285,7 +285,7 @@ func (x *Event) GetBroadcast() uint64 {
 // ListEventsRequest pages through events, oldest first. An unset filter matches all events.
 type ListEventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Since         string                 `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"` // A cursor, "oldest" (the default) or "now".
+	Since         string                 `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"` // A cursor, "oldest" (the default), "now", or "before-restore" for the events of the cluster that this one was restored from.
 	Task          uint64                 `protobuf:"varint,2,opt,name=task,proto3" json:"task,omitempty"`
 	Queue         string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
 	WorkerId      string                 `protobuf:"bytes,4,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
@@ -463,7 +463,7 @@ func (x *ListEventsResponse) GetPosition() *Position {
 
 type WatchEventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Since         string                 `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"` // A cursor, "oldest" (the default) or "now".
+	Since         string                 `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"` // A cursor, "oldest" (the default), "now", or "before-restore" for the events of the cluster that this one was restored from.
 	Task          uint64                 `protobuf:"varint,2,opt,name=task,proto3" json:"task,omitempty"`
 	Queue         string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
 	WorkerId      string                 `protobuf:"bytes,4,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`

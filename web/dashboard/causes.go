@@ -154,6 +154,7 @@ func (h *Handler) archivedMessage(ctx context.Context, c *cause) string {
 type deadCache struct {
 	mu     sync.Mutex
 	until  time.Time
+	erased uint64 // a deletion ends it early
 	groups []*fsm.DeadGroup
 }
 
@@ -163,11 +164,11 @@ func (h *Handler) allDeadGroups(ctx context.Context) []*fsm.DeadGroup {
 	c := &h.deadCache
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	began := time.Now()
-	if began.Before(c.until) {
+	began, erased := time.Now(), h.cfg.Node.Erased().Count()
+	if began.Before(c.until) && erased == c.erased {
 		return c.groups
 	}
-	c.groups = nil
+	c.groups, c.until, c.erased = nil, time.Time{}, erased
 	for after, more := uint64(0), true; more; {
 		more = false
 		_, _ = stateview.Everything.Read(ctx, h.cfg.Node, 0, func(m stateview.View) { // as in table

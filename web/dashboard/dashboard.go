@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/cluster/erasure"
 	"github.com/taskraft/taskraft/cluster/events"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/rpc/auth"
@@ -44,6 +45,7 @@ type Node interface {
 	CatchUp(context.Context) error
 	Leader() (leader.Leader, <-chan struct{})
 	Members(context.Context) []cluster.Member
+	Erased() *erasure.Set
 	TakeEndings() []cluster.Endings
 	Events(cluster.EventsFrom, events.Filter) (*events.Stream, error)
 	MoreEvents(context.Context, *events.Stream) error

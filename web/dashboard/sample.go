@@ -66,6 +66,7 @@ func (h *Handler) sample(ctx context.Context) {
 // look adds a step with what has happened since the last look.
 func (s *sampler) look(ctx context.Context, now time.Time) {
 	step, workers := s.read()
+	s.h.history.Forget(s.h.cfg.Node.Erased().Has)
 	submitted, before, at := step.Submitted, s.submitted, s.at
 	s.submitted, s.at = submitted, now
 	if s.behind(ctx) || at.IsZero() && step.Leader == "" { // a master that starts reads its log first

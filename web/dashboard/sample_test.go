@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/cluster/erasure"
 	"github.com/taskraft/taskraft/cluster/events"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
@@ -29,10 +30,12 @@ type table struct {
 	age     time.Duration
 	others  uint64 // how far another master is
 	endings []cluster.Endings
+	erased  erasure.Set
 	alone   bool // no leader is known
 }
 
 func (n *table) ClusterID() string             { return "c1" }
+func (n *table) Erased() *erasure.Set          { return &n.erased }
 func (n *table) CaughtUp() bool                { return true }
 func (n *table) CatchUp(context.Context) error { return nil }
 func (n *table) Status() cluster.Status        { return cluster.Status{} }

@@ -47,6 +47,7 @@ func (h *Handler) trend(scope stateview.Scope, queue string) queueTrend {
 // countedErrors returns the history's errors that the viewer may read.
 func (h *Handler) countedErrors(ctx context.Context) []history.Error {
 	scope := scopeOf(ctx, rights.Read)
+	h.history.Forget(h.cfg.Node.Erased().Has)
 	return slices.DeleteFunc(h.history.Errors(), func(e history.Error) bool { return !scope.Queue(e.Queue) })
 }
 

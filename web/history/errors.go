@@ -94,6 +94,19 @@ func addPoint(points []Point, at time.Time, n uint64, keep time.Duration) []Poin
 	return append(points, Point{at.Unix(), n})
 }
 
+// Forget removes the errors whose latest task was deleted: it may have been the last one with that text.
+func (h *History) Forget(deleted func(task uint64, queue string) bool) {
+	l := &h.errors
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for key, e := range l.all {
+		if deleted(e.Example, e.Queue) {
+			delete(l.all, key)
+			l.changed, l.savedAt = true, time.Time{}
+		}
+	}
+}
+
 // Errors returns copies of the errors of the last week, in no order.
 func (h *History) Errors() []Error { return h.errors.list() }
 

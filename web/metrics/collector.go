@@ -56,8 +56,8 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	c.raft(s, &st)
 	archive(s, &st.Archive)
 	output(s, &st.Output)
-	s.gauge("backup_age_seconds", "Age of the newest state that can be restored from the backup store; 0 on followers and without a store (node).", st.BackupAge.Seconds())
-	s.gauge("backup_full_age_seconds", "Age of the newest full backup in the backup store; 0 on followers and without a store (node).", st.FullBackupAge.Seconds())
+	s.gauge("backup_age_seconds", "Age of the newest state that can be restored from the backup store; 0 on followers and if no master has a store (node).", st.BackupAge.Seconds())
+	s.gauge("backup_full_age_seconds", "Age of the newest full backup in the backup store; 0 on followers and if no master has a store (node).", st.FullBackupAge.Seconds())
 	if c.node.CaughtUp() { // else counters would go back, and tasks that finished long ago would fire alerts
 		c.table(s)
 	}

@@ -25,6 +25,16 @@ func (d Dir) path(name string) string { return filepath.Join(string(d), filepath
 func (d Dir) Put(_ context.Context, name string, content *io.SectionReader) error {
 	dir := filepath.Dir(d.path(name))
 	partial := filepath.Join(dir, ".partial")
+	root, err := os.Stat(string(d))
+	if err != nil {
+		return err
+	}
+	mode := 0o700 | root.Mode()&fs.ModeSetgid
+	for _, class := range []fs.FileMode{0o070, 0o007} { // those who may write to the store share it, whatever the umask
+		if root.Mode()&class == class {
+			mode |= class
+		}
+	}
 	for _, path := range []string{dir, partial} {
 		err := os.Mkdir(path, 0o700)
 		if err == nil {
@@ -33,12 +43,14 @@ func (d Dir) Put(_ context.Context, name string, content *io.SectionReader) erro
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
+		share(path, mode, root)
 	}
 	removeAbandoned(partial)
 	f, err := os.CreateTemp(partial, "")
 	if err != nil {
 		return err
 	}
+	share(f.Name(), mode&0o666, root)
 	_, err = io.Copy(f, content)
 	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
 		err = os.Rename(f.Name(), d.path(name))

@@ -12,6 +12,8 @@ import (
 const (
 	Full = "full"
 	Log  = "log"
+	// History files are in a directory of their own, and package history gives their fields another meaning.
+	History = "history"
 )
 
 const (
@@ -42,7 +44,7 @@ func (f File) associatedData() []byte {
 	return []byte(f.Name())
 }
 
-var nameForm = regexp.MustCompile(`^(\w+)/(\w+)-(\d+)-(\d+)-([\dT.]+Z)-(\w{8})-(\w{32})-(\w+)\.(full|log)$`)
+var nameForm = regexp.MustCompile(`^(\w+)/(\w+)-(\d+)-(\d+)-([\dT.]+Z)-(\w{8})-(\w{32})-(\w+)\.(full|log|history)$`)
 
 // parseName is the inverse of Name. It reports false for a foreign file.
 func parseName(name string) (File, bool) {

@@ -1,14 +1,17 @@
 package chain
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"hash"
 	"io"
+	"os"
 	"slices"
 	"time"
 
@@ -51,7 +54,8 @@ func transfer(ctx context.Context, size int64) (context.Context, context.CancelF
 	return context.WithTimeout(ctx, requestTimeout+time.Duration(size/slowestRate)*time.Second)
 }
 
-func (r Repository) keyID() string {
+// KeyID is the Key of new files.
+func (r Repository) KeyID() string {
 	if r.Cipher == nil {
 		return noKey
 	}
@@ -69,7 +73,7 @@ func (r Repository) List(ctx context.Context, cluster string) ([]File, error) {
 	}
 	var files []File
 	for name, size := range sizes {
-		if f, ok := parseName(name); ok && (cluster == "" || f.Cluster == cluster) {
+		if f, ok := parseName(name); ok && (cluster == "" && f.Kind != History || f.Cluster == cluster) {
 			f.Size = size
 			files = append(files, f)
 		}
@@ -84,7 +88,7 @@ func sumOf(h hash.Hash) string { return hex.EncodeToString(h.Sum(nil)[:sha256.Si
 
 // encode writes the bytes to be stored, and sets the file's Key and Sum.
 func (r Repository) encode(f *File, to io.Writer, write func(io.Writer) error) error {
-	f.Key = r.keyID()
+	f.Key = r.KeyID()
 	h := sha256.New()
 	defer func() { f.Sum = sumOf(h) }()
 	if r.Cipher == nil {
@@ -97,6 +101,19 @@ func (r Repository) encode(f *File, to io.Writer, write func(io.Writer) error) e
 	return errors.Join(write(w), w.Close())
 }
 
+// Write stores a file from memory, and returns its complete description.
+func (r Repository) Write(ctx context.Context, f File, content []byte) (File, error) {
+	var stored bytes.Buffer
+	err := r.encode(&f, &stored, func(w io.Writer) error {
+		_, err := w.Write(content)
+		return err
+	})
+	if f.Size = int64(stored.Len()); err != nil {
+		return f, err
+	}
+	return f, r.put(ctx, f, bytes.NewReader(stored.Bytes()))
+}
+
 // put uploads a file and reads it back. It removes a file that comes back different.
 func (r Repository) put(ctx context.Context, f File, content io.ReaderAt) error {
 	upload, cancel := transfer(ctx, f.Size)
@@ -106,12 +123,31 @@ func (r Repository) put(ctx context.Context, f File, content io.ReaderAt) error 
 	}
 	err := r.Check(ctx, f)
 	if errors.Is(err, backup.ErrDamaged) {
-		return errors.Join(err, r.remove(ctx, f))
+		return errors.Join(err, r.Remove(ctx, f))
 	}
 	return err
 }
 
-func (r Repository) remove(ctx context.Context, f File) error {
+// Probe lists, writes, reads and deletes a file that no restore looks at.
+func (r Repository) Probe(ctx context.Context) error {
+	dir := "probe_" + rand.Text()
+	ctx, cancel := transfer(ctx, 0)
+	defer cancel()
+	if d, ok := r.Store.(Dir); ok { // other users could not list a store in which this user has left a directory
+		defer os.RemoveAll(d.path(dir))
+	}
+	if _, err := r.List(ctx, dir); err != nil {
+		return err
+	}
+	f, err := r.Write(ctx, File{Cluster: dir, Timeline: dir, Kind: History, Time: time.Now()}, []byte(dir))
+	if err != nil {
+		return err
+	}
+	return r.Remove(ctx, f)
+}
+
+// Remove deletes a file.
+func (r Repository) Remove(ctx context.Context, f File) error {
 	ctx, cancel := transfer(ctx, 0)
 	defer cancel()
 	if err := r.Store.Delete(ctx, f.Name()); err != nil {

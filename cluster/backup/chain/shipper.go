@@ -38,6 +38,8 @@ type Config struct {
 	FullInterval, LogInterval time.Duration
 	// Retention is how far back a restore can go.
 	Retention time.Duration
+	// History includes the archive, stored output and events.
+	History bool
 }
 
 // Counters are shared by the successive Shippers of a master.
@@ -149,7 +151,7 @@ func (s *Shipper) resume(ctx context.Context) error {
 // back, because the previous leader may not have lived to do so.
 func (s *Shipper) canContinue(ctx context.Context, end File) bool {
 	e, err := s.source.Entry(end.Last)
-	return err == nil && e.mark() == end.Mark && end.Key == s.cfg.keyID() && (end.Kind == Full || s.cfg.Check(ctx, end) == nil)
+	return err == nil && e.mark() == end.Mark && end.Key == s.cfg.KeyID() && (end.Kind == Full || s.cfg.Check(ctx, end) == nil)
 }
 
 // update changes the progress under the lock. Shipped log counts only if a full backup precedes it.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"log/slog"
 	"time"
 
@@ -28,7 +27,7 @@ func (s *Shipper) shipLog(ctx context.Context) error {
 			break
 		}
 		if err == nil {
-			err = s.cfg.put(ctx, f, bytes.NewReader(content))
+			f, err = s.cfg.Write(ctx, f, content)
 		}
 		if err != nil {
 			return err
@@ -40,7 +39,7 @@ func (s *Shipper) shipLog(ctx context.Context) error {
 	return nil
 }
 
-// Flush stores the log up to a committed entry, for a master that is shutting down. It needs no leadership,
+// Flush stores the log up to a committed entry, for a master that has stopped leading. It needs no leadership,
 // and may be called during or after Run: like a deposed leader's upload, it can only repeat entries.
 func (s *Shipper) Flush(ctx context.Context, to uint64) error {
 	at := s.Shipped()
@@ -49,10 +48,15 @@ func (s *Shipper) Flush(ctx context.Context, to uint64) error {
 		if err != nil {
 			return err
 		}
-		if err := s.cfg.put(ctx, f, bytes.NewReader(content)); err != nil {
+		if _, err := s.cfg.Write(ctx, f, content); err != nil {
 			return err
 		}
 		at = f.Last
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.timeline == "" || s.full.Last < s.since {
+		return errors.New("this leader has not completed a backup")
 	}
 	return nil
 }
@@ -61,7 +65,7 @@ func (s *Shipper) Flush(ctx context.Context, to uint64) error {
 // stays in memory, so that it needs nothing from a full disk.
 func (s *Shipper) pack(ctx context.Context, from, to uint64) (File, []byte, error) {
 	f := File{Cluster: s.cluster, Timeline: s.timeline, Kind: Log, First: from}
-	var packed, stored bytes.Buffer
+	var packed bytes.Buffer
 	z, err := zstd.NewWriter(&packed, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(1<<20))
 	if err != nil {
 		return f, nil, err
@@ -91,10 +95,5 @@ func (s *Shipper) pack(ctx context.Context, from, to uint64) (File, []byte, erro
 	if e, err := fsm.DecodeEntry(stamped); err == nil { // fails if no entry has a time
 		f.Time = time.Unix(0, e.Now)
 	}
-	err = s.cfg.encode(&f, &stored, func(w io.Writer) error {
-		_, err := packed.WriteTo(w)
-		return err
-	})
-	f.Size = int64(stored.Len())
-	return f, stored.Bytes(), err
+	return f, packed.Bytes(), nil
 }

@@ -790,6 +790,19 @@ class ArchiveStatus(Record):
     """Why this master cannot write its archive."""
 
 
+class HistoryCopy(Record):
+    """The API's message HistoryCopy."""
+
+    archived_tasks: Field[int] = Field(int, 0)
+    output_bytes: Field[int] = Field(int, 0)
+    event_entries: Field[int] = Field(int, 0)
+    """Number of log entries whose events it lacks."""
+    backup_bytes: Field[int] = Field(int, 0)
+    """After a restore: what it has yet to read from the backup store."""
+    error: Field[str] = Field(str, "")
+    """Why its last attempt failed. It keeps trying."""
+
+
 class MasterStatus(Record):
     """The API's message GetStatusResponse."""
 
@@ -814,8 +827,7 @@ class MasterStatus(Record):
     start_time: Field[datetime | None] = optional(read_time)
     version: Field[str] = Field(str, "")
     alarms: Field[list[str]] = repeated(str)
-    """CLOCK_SKEW, CLUSTER_TIME, DATA_DAMAGED, DISK_LOW, MEMORY_LOW, SLOW_DISK, DIVERGED,
-    TASKS_AT_RISK, AWAITING_RESTORE, CERT_BROKEN, CERT_EXPIRING."""
+    """The alarms that it raises, such as DISK_LOW or HISTORY_COPYING."""
     counters: Field[dict[str, int]] = mapping(int)
     """entries, commands, elections, observed_death_failovers, …"""
     position: Field[Position | None] = optional(Position)
@@ -840,6 +852,10 @@ class MasterStatus(Record):
     """The cluster-wide limit on finished records; see SetRetention."""
     archive: Field[ArchiveStatus | None] = optional(ArchiveStatus)
     """This master's copy of the archive."""
+    history_copy: Field[HistoryCopy | None] = optional(HistoryCopy)
+    """Set while the master raises HISTORY_COPYING."""
+    differing_settings: Field[list[str]] = repeated(str)
+    """Flags that must be equal on all masters, and differ on another one."""
 
 
 class Member(Record):

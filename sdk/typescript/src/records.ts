@@ -876,10 +876,7 @@ export interface StatusRecord {
   queues: number;
   startTime: Date | undefined;
   version: string;
-  /**
-   * CLOCK_SKEW, CLUSTER_TIME, DATA_DAMAGED, DISK_LOW, MEMORY_LOW, SLOW_DISK, DIVERGED, TASKS_AT_RISK,
-   * AWAITING_RESTORE, CERT_BROKEN, CERT_EXPIRING.
-   */
+  /** The alarms that it raises, such as DISK_LOW or HISTORY_COPYING. */
   alarms: Array<string>;
   /** entries, commands, elections, observed_death_failovers, … */
   counters: Record<string, number>;
@@ -904,6 +901,10 @@ export interface StatusRecord {
   retainCount: number;
   /** This master's copy of the archive. */
   archive: ArchiveStatusRecord | undefined;
+  /** Set while the master raises HISTORY_COPYING. */
+  historyCopy: HistoryCopyRecord | undefined;
+  /** Flags that must be equal on all masters, and differ on another one. */
+  differingSettings: Array<string>;
 }
 
 /** LeaderInfo is the leader's name and addresses. */
@@ -959,6 +960,18 @@ export interface ArchiveStatusRecord {
   /** Number of tasks that this master lacks. It fetches them if another master has them. */
   missing: number;
   /** Why this master cannot write its archive. */
+  error: string;
+}
+
+/** HistoryCopy is what a master is known to lack of the archive, the stored output and the event log. */
+export interface HistoryCopyRecord {
+  archivedTasks: number;
+  outputBytes: number;
+  /** Number of log entries whose events it lacks. */
+  eventEntries: number;
+  /** After a restore: what it has yet to read from the backup store. */
+  backupBytes: number;
+  /** Why its last attempt failed. It keeps trying. */
   error: string;
 }
 
@@ -1394,6 +1407,8 @@ export const FIELDS: Record<string, Record<string, string>> = {
     ended_tasks: "number",
     retain_count: "number",
     archive: "ArchiveStatus?",
+    history_copy: "HistoryCopy?",
+    differing_settings: "string[]",
   },
   LeaderInfo: {
     name: "string",
@@ -1424,6 +1439,13 @@ export const FIELDS: Record<string, Record<string, string>> = {
     bytes: "number",
     limit: "number",
     missing: "number",
+    error: "string",
+  },
+  HistoryCopy: {
+    archived_tasks: "number",
+    output_bytes: "number",
+    event_entries: "number",
+    backup_bytes: "number",
     error: "string",
   },
 };

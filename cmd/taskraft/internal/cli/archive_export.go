@@ -39,7 +39,10 @@ each line. That includes the tasks that are not archived yet, unless you give --
 
 The objects have the fields of taskraft task get -o json. The fields payload and result are
 JSON values if the data is JSON, and strings if it is other text. Binary data is in
-payload_base64 and result_base64.`,
+payload_base64 and result_base64.
+
+If a part of the archive is damaged or out of reach, the command writes the rest and exits
+with status 1.`,
 		example: "  taskraft archive export --since 7d > week.jsonl\n  taskraft archive export --queue mail --state dead | jq -r .payload.to",
 		rows:    concat(f.rows(finished), rows, a.config.clientRows()), check: f.check,
 		run: func(ctx context.Context, _ []string) error {
@@ -53,7 +56,7 @@ payload_base64 and result_base64.`,
 			}
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				bare := make(map[string]bool) // queues with a task that has no payload
-				_, err := a.searchTasks(ctx, c, client.Search{Filter: f.String(), Full: true}, 0, func(t *taskraftv1.Task) error {
+				_, incomplete, err := a.searchTasks(ctx, c, client.Search{Filter: f.String(), Full: true}, 0, func(t *taskraftv1.Task) error {
 					if len(t.GetSpec().GetPayload()) == 0 {
 						bare[t.GetSpec().GetQueue()] = true
 					}
@@ -61,6 +64,9 @@ payload_base64 and result_base64.`,
 				})
 				if err := errors.Join(err, out.Flush()); err != nil {
 					return err
+				}
+				if incomplete {
+					return fail(exitError, "taskraft archive status", "the export may lack tasks")
 				}
 				return a.warnOfUnreadable(ctx, slices.Sorted(maps.Keys(bare)))
 			})

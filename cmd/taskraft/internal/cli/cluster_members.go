@@ -92,12 +92,14 @@ func votes(ctx context.Context, c *client.Client, serverID string) (bool, error)
 }
 
 func (a *app) clusterRemoveCommand() *cobra.Command {
+	var force bool
+	rows := settings.Table{{Flag: "force", Value: settings.Switch(&force), Doc: "remove it even while another master is still copying the archive, stored output or events"}}
 	return a.command(commandSpec{
 		use: "remove NAME [flags]", short: "Remove a master from the cluster",
 		long: `Remove a master from the cluster. The request is rejected if too few of the remaining voters
 are reachable to form a quorum. A leader transfers leadership first. The removed master
 exits with status 13, and its data directory cannot be used again.`,
-		example: "  taskraft cluster remove n4", rows: a.dataRows(),
+		example: "  taskraft cluster remove n4", rows: concat(rows, a.dataRows()),
 		args: func(_ *cobra.Command, args []string) []settings.Problem {
 			if len(args) == 0 {
 				return missing("NAME", "taskraft cluster remove n4")
@@ -111,7 +113,11 @@ exits with status 13, and its data directory cannot be used again.`,
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				ctx, cancel := a.call(ctx)
 				defer cancel()
-				if err := c.RemoveMember(ctx, args[0]); err != nil {
+				remove := c.RemoveMember
+				if force {
+					remove = c.ForceRemoveMember
+				}
+				if err := remove(ctx, args[0]); err != nil {
 					return err
 				}
 				removed := map[string]string{"removed": args[0]}

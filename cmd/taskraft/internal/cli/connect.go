@@ -173,7 +173,7 @@ var reasonExits = map[string]struct {
 	reason.MemberExists:      {exitConflict, "taskraft cluster members\nuse --replace if the existing member's data is lost"},
 	reason.MemberUnreachable: {exitConflict, "check the new master's log, and that the leader can reach its --advertise-raft address"},
 	reason.MemberRefused:     {exitConflict, "start the new master with an empty data directory"},
-	reason.ChangeUnderWay:    {exitConflict, "taskraft cluster members\nretry when every master is a voter"},
+	reason.ChangeUnderWay:    {exitConflict, "taskraft cluster health\nretry when every master is a voter and has the history"},
 	reason.QuorumAtRisk:      {exitConflict, "taskraft cluster health\nrestart the masters that are down, or add a master first"},
 	reason.LevelRefused:      {exitConflict, "taskraft cluster finalize"},
 	reason.NotEmpty:          {exitConflict, "restore into a newly formed cluster"},

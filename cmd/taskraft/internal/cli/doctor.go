@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -33,8 +34,9 @@ func (a *app) doctorCommand() *cobra.Command {
 	return a.command(commandSpec{
 		use: "doctor [--data-dir DIR] [flags]", short: "Check whether this machine can run a master",
 		long: `Check this machine against a master's configuration: the data directory, its file system and
-fsync latency, free space, ports, the open-file limit and time synchronization. Nothing is
-changed. You can run it while a master is running and using its ports.
+fsync latency, free space, ports, the open-file limit, time synchronization and the backup
+store. It writes only test files, which it removes. You can run it while a master is running
+and using its ports.
 
 The exit code is 1 if there is a problem, and 0 if there are only notes.`,
 		example: "  taskraft doctor --data-dir /var/lib/taskraft\n  taskraft doctor --config /etc/taskraft.yaml",
@@ -47,8 +49,7 @@ The exit code is 1 if there is a problem, and 0 if there are only notes.`,
 func doctorRows(m *masterConfig) settings.Table {
 	var rows settings.Table
 	for _, r := range m.rows() {
-		switch r.Flag {
-		case "data-dir", "grpc-addr", "raft-addr", "http-addr", "raft-timing":
+		if slices.Contains([]string{"data-dir", "grpc-addr", "raft-addr", "http-addr", "raft-timing"}, r.Flag) || strings.HasPrefix(r.Flag, "backup-") {
 			r.Required = false
 			rows = append(rows, r)
 		}
@@ -67,6 +68,9 @@ func (a *app) examine(ctx context.Context) *findings.List {
 		findPort(f, ctx, x.flag, x.addr)
 	}
 	findFiles(f)
+	if m.backups.location != "" {
+		a.findInStore(ctx, f, m.backups.location)
+	}
 	switch synchronized, known := clockSynchronized(); {
 	case !known:
 		f.Add(findings.Note, "clock", "", "", "this system does not report whether its clock is synchronized")

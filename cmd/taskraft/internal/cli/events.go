@@ -13,13 +13,14 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cluster/events"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/rpc/reason"
 )
 
 func (a *app) eventsCommand() *cobra.Command {
 	q := new(client.EventQuery)
 	rows := settings.Table{
 		{Flag: "follow", Short: "f", Value: settings.Switch(&q.Follow), Doc: "stream new events, continuing across master failures; starts now unless --since is given"},
-		{Flag: "since", Arg: "INDEX[.SUB]", Value: settings.Text(&q.Since, checkSince), Doc: "start at this log index, or after this event; oldest for all retained events, now for new events only"},
+		{Flag: "since", Arg: "INDEX[.SUB]", Value: settings.Text(&q.Since, checkSince), Doc: "start at this log index, or after this event; oldest for all retained events, now for new events only, before-restore for those of the cluster that this one was restored from"},
 		{Flag: "task", Short: "t", Arg: "ID", Value: settings.Int(&q.Task, 1, math.MaxInt64, nil), Doc: "only events for this task"},
 		{Flag: "queue", Short: "q", Arg: "QUEUE", Value: settings.Text(&q.Queue, checkQueue), Doc: "only events for this queue"},
 		{Flag: "worker", Arg: "ID", Value: settings.Text(&q.Worker, nil), Doc: "only events for this worker"},
@@ -45,7 +46,7 @@ the command exits with status 6 instead of silently skipping them.`,
 			if q.Since == "" && q.Follow {
 				q.Since = client.Now
 			}
-			return a.showEvents(ctx, *q)
+			return a.showEvents(ctx, *q, false)
 		},
 	})
 }
@@ -54,19 +55,19 @@ func (a *app) taskHistoryCommand() *cobra.Command {
 	var ids []uint64
 	return a.command(commandSpec{
 		use: "history ID", short: "Show the event history of a task",
-		long: `Show a task's events, oldest first, as far back as the masters retain events. This is the
-same as taskraft events --task ID.`,
+		long: `Show a task's events, oldest first, as far back as the masters retain events. In a restored
+cluster that includes the events from before the restore.`,
 		example: "  taskraft task history 1042",
 		rows:    a.dataRows(),
 		args:    oneTask(&ids, "taskraft task history 1042"),
 		run: func(ctx context.Context, _ []string) error {
-			return a.showEvents(ctx, client.EventQuery{Task: ids[0]})
+			return a.showEvents(ctx, client.EventQuery{Task: ids[0]}, true)
 		},
 	})
 }
 
-// showEvents prints events as they come.
-func (a *app) showEvents(ctx context.Context, q client.EventQuery) error {
+// showEvents prints events as they come. With inherited it begins with those from before a restore, if there was one.
+func (a *app) showEvents(ctx context.Context, q client.EventQuery, inherited bool) error {
 	return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 		if !q.Follow {
 			var cancel context.CancelFunc
@@ -74,12 +75,21 @@ func (a *app) showEvents(ctx context.Context, q client.EventQuery) error {
 			defer cancel()
 		}
 		out := a.newEventList(q.Follow)
-		for e, err := range c.Events(ctx, q) {
-			if err == nil {
-				err = out.Add(e)
-			}
-			if err != nil {
-				return errors.Join(out.Close(), eventsFailure(err))
+		starts := []string{q.Since}
+		if inherited {
+			starts = []string{client.BeforeRestore, q.Since}
+		}
+		for _, q.Since = range starts {
+			for e, err := range c.Events(ctx, q) {
+				if refused, ok := errors.AsType[*client.Error](err); ok && refused.Reason == reason.InvalidField && inherited && q.Since == client.BeforeRestore {
+					break
+				}
+				if err == nil {
+					err = out.Add(e)
+				}
+				if err != nil {
+					return errors.Join(out.Close(), eventsFailure(err))
+				}
 			}
 		}
 		if out.Count() == 0 && a.printer().People() {
@@ -102,7 +112,7 @@ func eventsFailure(err error) error {
 }
 
 func checkSince(s string) error {
-	if s == client.Oldest || s == client.Now {
+	if s == client.Oldest || s == client.Now || s == client.BeforeRestore {
 		return nil
 	}
 	if _, err := events.ParseCursor(s); err != nil {

@@ -282,7 +282,7 @@ func (m *masterConfig) clusterConfig(version string) cluster.Config {
 	cfg.Rejoin, cfg.AwaitRestore = m.rejoin, m.awaitRestore
 	cfg.AutoJoin, cfg.AutoRejoin, cfg.RemoveReplacedAfter = m.autoJoin, m.autoRejoin, m.removeReplaced
 	cfg.ScrubRate, cfg.ScrubInterval = m.scrubRate, m.scrubEvery
-	cfg.Backups = m.backups.Config
+	cfg.Backups, cfg.Shared = m.backups.Config, m.sharedSettings()
 	cfg.SessionTTL = m.sessionTTL
 	cfg.SnapshotBytes, cfg.TailBytes, cfg.EventBytes = m.snapshotBytes, m.tailBytes, m.eventBytes
 	cfg.ArchiveBytes, cfg.OutputBytes = m.archiveBytes, m.outputBytes

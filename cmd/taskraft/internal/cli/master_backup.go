@@ -38,6 +38,10 @@ func (b *backupConfig) rows() settings.Table {
 			Flag: "backup-retention", Arg: "DURATION", Default: settings.ShortDuration(defaults.Retention), Value: settings.Duration(&b.Retention, time.Second, 3650*24*time.Hour),
 			Doc: "how far back a restore can go; older backups are deleted",
 		}),
+		setting("master.backup_history", settings.Row{
+			Flag: "backup-history", Default: "true", Value: settings.Switch(&b.History),
+			Doc: "also back up the archive, stored output and events, and bring them back after a restore",
+		}),
 	}, b.accessRows())
 }
 

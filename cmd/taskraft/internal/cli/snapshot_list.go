@@ -40,13 +40,17 @@ func (a *app) snapshotListCommand() *cobra.Command {
 	return a.command(commandSpec{
 		use: "list --store STORE [flags]", short: "List the backups in a backup store",
 		long: `List the full backups in a store, newest first. With the log that follows it, each one
-can restore any time from TAKEN to UNTIL. The command needs no running cluster.`,
+can restore any time from TAKEN to UNTIL. The command needs no running cluster. It exits
+with status 10 if it finds no backup.`,
 		example: "  taskraft snapshot list --store /mnt/backups",
 		rows:    rows,
 		run: func(ctx context.Context, _ []string) error {
 			_, files, err := a.listStore(ctx, from)
 			if err != nil {
 				return err
+			}
+			if len(chain.Chains(files)) == 0 {
+				return fail(exitData, "compare --store and --cluster-id with the masters' --backup-store", "%s has no backups", from.location)
 			}
 			list := show.NewList(a.printer(), "backups", func(v chainView) string { return v.File }, chainColumns)
 			for _, c := range chain.Chains(files) {

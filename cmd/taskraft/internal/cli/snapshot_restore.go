@@ -57,6 +57,9 @@ for point-in-time recovery.`,
 					return err
 				}
 				a.warnOfExpired(resp)
+				if from.location != "" && a.printer().People() {
+					a.info("masters that have this store as their --backup-store now read the archive, stored output and events from it: see taskraft cluster health")
+				}
 				return a.printer().Object(resp, resp.GetClusterId(), func(w io.Writer) error { return describeRestore(w, resp, at, o.Paused) })
 			})
 		},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/backup"
 	"github.com/taskraft/taskraft/cluster/backup/chain"
+	"github.com/taskraft/taskraft/cluster/backup/history"
 	"github.com/taskraft/taskraft/cluster/spill"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
@@ -76,6 +78,17 @@ func (a *app) clusterFiles(ctx context.Context, from storeChoice) (chain.Reposit
 	return r, files, err
 }
 
+// filesWithHistory is clusterFiles, followed by the files of that cluster's history.
+func (a *app) filesWithHistory(ctx context.Context, from storeChoice) (chain.Repository, []chain.File, error) {
+	r, files, err := a.clusterFiles(ctx, from)
+	if err != nil || len(files) == 0 {
+		return r, files, err
+	}
+	from.cluster = history.Dir(files[0].Cluster)
+	_, more, err := a.listStore(ctx, from)
+	return r, append(files, more...), err
+}
+
 // replay passes the chosen state to use, and then discards it.
 func (a *app) replay(ctx context.Context, r chain.Repository, files []chain.File, from storeChoice, use func(*chain.State) error) error {
 	scratch := spill.NewTemp()
@@ -109,7 +122,7 @@ func lastStored(files []chain.File) (last time.Time) {
 
 // verifyStore checks every file of a cluster, and replays the chosen state.
 func (a *app) verifyStore(ctx context.Context, from storeChoice) error {
-	r, files, err := a.clusterFiles(ctx, from)
+	r, files, err := a.filesWithHistory(ctx, from)
 	if err != nil {
 		return err
 	}
@@ -121,7 +134,7 @@ func (a *app) verifyStore(ctx context.Context, from storeChoice) error {
 			failures[f.Name()] = err
 		}
 	}
-	if r, files, err = a.clusterFiles(ctx, from); err != nil || ctx.Err() != nil { // some may have expired meanwhile
+	if r, files, err = a.filesWithHistory(ctx, from); err != nil || ctx.Err() != nil { // some may have expired meanwhile
 		return cmp.Or(ctx.Err(), err)
 	}
 	bad := 0
@@ -134,6 +147,7 @@ func (a *app) verifyStore(ctx context.Context, from storeChoice) error {
 	if bad > 0 {
 		return fail(exitData, "check the store, and save a backup now with taskraft snapshot save", "%s: %s failed verification", from.location, plural(bad, "file"))
 	}
+	files = slices.DeleteFunc(files, func(f chain.File) bool { return f.Kind == chain.History })
 	return a.replay(ctx, r, files, from, func(s *chain.State) error {
 		v.Info = s.Info
 		v.Counts.Tasks, v.Counts.Sessions, v.Counts.Queues = s.Table.Counts()

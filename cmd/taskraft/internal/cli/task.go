@@ -63,7 +63,7 @@ func checkQueue(name string) error {
 // listTasks prints up to limit tasks.
 func (a *app) listTasks(ctx context.Context, c *client.Client, f *filterFlags, limit int) error {
 	list := a.newTaskList()
-	more, err := a.searchTasks(ctx, c, client.Search{Filter: f.String()}, limit, list.Add)
+	more, _, err := a.searchTasks(ctx, c, client.Search{Filter: f.String()}, limit, list.Add)
 	if err != nil {
 		return errors.Join(list.Close(), err)
 	}

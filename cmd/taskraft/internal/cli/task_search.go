@@ -9,9 +9,9 @@ import (
 
 // searchTasks visits up to limit tasks (0: all) page by page, each bounded by --call-timeout. It reports
 // whether there may be more. A long search shows its progress on a terminal.
-func (a *app) searchTasks(ctx context.Context, c *client.Client, s client.Search, limit int, visit func(*taskraftv1.Task) error) (more bool, err error) {
+func (a *app) searchTasks(ctx context.Context, c *client.Client, s client.Search, limit int, visit func(*taskraftv1.Task) error) (more, warned bool, err error) {
 	const pageSize = 500
-	found, warned := 0, false
+	found := 0
 	for {
 		if s.Size = pageSize; limit > 0 {
 			s.Size = min(pageSize, limit-found)
@@ -20,11 +20,11 @@ func (a *app) searchTasks(ctx context.Context, c *client.Client, s client.Search
 		page, err := c.Search(callCtx, s)
 		cancel()
 		if err != nil {
-			return false, err
+			return false, warned, err
 		}
 		for _, t := range page.GetTasks() {
 			if err := visit(t); err != nil {
-				return false, err
+				return false, warned, err
 			}
 		}
 		if page.GetWarning() != "" && !warned {
@@ -33,7 +33,7 @@ func (a *app) searchTasks(ctx context.Context, c *client.Client, s client.Search
 		}
 		found, s.Token = found+len(page.GetTasks()), page.GetNextPageToken()
 		if s.Token == "" || limit > 0 && found >= limit {
-			return s.Token != "", nil
+			return s.Token != "", warned, nil
 		}
 		if page.GetSearchedTo() != 0 && isTerminal(a.Err) {
 			a.info("searched back to task %d: %d found so far", page.GetSearchedTo(), found)

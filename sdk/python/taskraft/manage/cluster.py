@@ -63,9 +63,15 @@ class ClusterCalls(Calls):
         answer = await self._change("POST", "/v1/cluster/members", body, timeout)
         return [Member(member) for member in answer.get("members", ())]
 
-    async def remove_member(self, name: str, *, timeout: Duration | None = None) -> None:
-        """Removes a master, unless the others would have no quorum."""
-        await self._change("DELETE", f"/v1/cluster/members/{segment(name)}", None, timeout)
+    async def remove_member(
+        self, name: str, *, force: bool = False, timeout: Duration | None = None
+    ) -> None:
+        """Removes a master, unless the others would have no quorum.
+
+        force removes it even while another master is still copying history.
+        """
+        path = f"/v1/cluster/members/{segment(name)}?{query(force=force)}"
+        await self._change("DELETE", path, None, timeout)
 
     async def transfer_leadership(
         self, to: str = "", *, timeout: Duration | None = None

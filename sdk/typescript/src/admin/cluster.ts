@@ -53,8 +53,10 @@ export class Admin {
     await this.#change("POST", "/v1/cluster/members", { name, raft, replace: options.replace }, request);
   }
 
-  async removeMember(name: string, options: RequestOptions = {}): Promise<void> {
-    await this.#change("DELETE", `/v1/cluster/members/${named(name)}`, undefined, checked("admin.removeMember()", options));
+  /** Removes a master. `force` removes it even while another master is still copying history. */
+  async removeMember(name: string, options: RequestOptions & { force?: boolean } = {}): Promise<void> {
+    const request = checked("admin.removeMember()", options, { force: boolean });
+    await this.#change("DELETE", `/v1/cluster/members/${named(name)}?${options.force ? "force=true" : ""}`, undefined, request);
   }
 
   /** Transfers the leadership to the member `to`, or to the best follower, and returns the new leader. */

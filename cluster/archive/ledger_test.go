@@ -1,0 +1,135 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// link is a peer that can be out of reach.
+type link struct {
+	*Archive
+	down atomic.Bool
+}
+
+func (l *link) peers() []Peer { return []Peer{l} }
+
+func (l *link) Inventory(ctx context.Context) (Inventory, error) {
+	if l.down.Load() {
+		return Inventory{}, errors.New("no answer")
+	}
+	return l.Archive.Inventory(ctx)
+}
+
+func TestExpiredIsNotLacking(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		old := &link{Archive: w.open(w.config(t.TempDir()))}
+		w.retain(3 * fsm.Hour)
+		w.keep("q", 0)
+		w.run("q", 100, 30)
+		time.Sleep(4 * time.Hour)
+		w.run("q", 10, 30)
+		cfg := w.config(t.TempDir())
+		cfg.Peers = old.peers
+		a := w.open(cfg)
+		synctest.Wait()
+		a.Close()
+		old.down.Store(true)
+		a = w.open(cfg)
+		if wantAll(t, a, 10); !a.Stats().LostAt.IsZero() {
+			t.Error("expiry passes for a loss")
+		}
+	})
+}
+
+func TestSmallArchiveSearchesThroughItsPeer(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		roomy, cfg := &link{Archive: w.open(w.config(t.TempDir()))}, w.config(t.TempDir())
+		cfg.Bytes, cfg.Peers = 512<<10, roomy.peers
+		a := w.open(cfg)
+		w.keep("q", 0)
+		w.run("q", 1500, 1000)
+		time.Sleep(2 * time.Minute)
+		for _, q := range []Query{{Limit: 400}, {Filter: &fsmpb.TaskFilter{Kind: "kind1"}}, {Limit: 2, Match: func(t *fsm.Task) bool { return t.ID%499 == 1 }}} {
+			want, _ := find(t, roomy.Archive, q)
+			if got, incomplete := find(t, a, q); !slices.Equal(got, want) || incomplete {
+				t.Errorf("%+v: %d tasks, want %d; incomplete: %v", q, len(got), len(want), incomplete)
+			}
+		}
+		w.archives = []*Archive{a} // the peer lags
+		w.erase(1)
+		wantAll(t, a, 1499)
+		roomy.down.Store(true)
+		if found, _ := a.Search(t.Context(), Query{High: 1500, Limit: 5}); found.Incomplete {
+			t.Error("the newest tasks need the peer")
+		}
+		a.Close()
+		if _, incomplete := find(t, w.open(cfg), Query{}); !incomplete {
+			t.Error("after a restart, what it has removed for room passes for expired")
+		}
+	})
+}
+
+func TestBadBlockCostsNoOther(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		dir := t.TempDir()
+		a := w.open(w.config(dir))
+		w.keep("q", 0)
+		for range 3 {
+			w.run("q", 50, 30)
+			a.Flush()
+		}
+		first := a.locate(fsm.SeriesSucceeded, 1).unclosed[0]
+		for at, want := range map[int64]int{3: 150, first.filterAt + 6: 150, first.filterAt + 40: 150, first.recordsAt + 5: 110, first.recordsAt + 99: 110} {
+			crashed := t.TempDir()
+			if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
+				t.Fatal(err)
+			}
+			change(t, files(t, crashed)[1], func(b []byte) []byte { b[at] ^= 4; return b })
+			copied, err := OpenReadOnly(crashed)
+			if err != nil || copied.Damage() == nil {
+				t.Fatalf("at %d: the damage is not reported: %v", at, err)
+			}
+			q := Query{Filter: &fsmpb.TaskFilter{Queue: "q"}}
+			exported, _ := find(t, copied, q)
+			again := w.open(w.config(crashed))
+			time.Sleep(time.Minute)
+			if kept, _ := find(t, again, q); len(exported) != want || len(kept) != want {
+				t.Errorf("at %d: %d tasks are exported and %d kept, want %d", at, len(exported), len(kept), want)
+			}
+		}
+	})
+}
+
+func TestReadErrorCostsNothing(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		cfg := w.config(t.TempDir())
+		a := w.open(cfg)
+		w.keep("q", 0)
+		w.run("q", 50, 30)
+		time.Sleep(2 * time.Hour)
+		path := files(t, cfg.Dir)[1]
+		if err := errors.Join(os.Rename(path, path+"~"), os.Symlink(path, path)); err != nil { // opening it fails
+			t.Fatal(err)
+		}
+		for range 2 {
+			if ids, incomplete := find(t, a, Query{}); len(ids) != 10 || !incomplete {
+				t.Errorf("%d tasks; incomplete: %v", len(ids), incomplete)
+			}
+			time.Sleep(5 * time.Minute)
+		}
+		if err := os.Rename(path+"~", path); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Minute)
+		wantAll(t, a, 50)
+	})
+}
