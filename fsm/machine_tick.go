@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/fsmpb"
+import (
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
 
 // tick does all that is due, and what becomes due by that: the end of a task may end the tasks
 // that wait for it, and fill their queues. What exceeds the entry's budget stays due for the next
@@ -64,6 +67,9 @@ func (m *Machine) tickOnce(spareBefore int64) {
 		if next, _ := m.nextDueName(); next == it && m.budget == left {
 			break // a queue that waits for the end of this entry: see finishDeletion
 		}
+	}
+	for m.atLevel(feature.LargePayloads) && m.budget > 0 && m.trimAll(1) > 0 { // a large record costs more than 1
+		m.budget--
 	}
 	m.budget -= m.trimAll(m.budget)
 	m.dropIdleQueues()

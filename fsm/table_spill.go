@@ -35,7 +35,7 @@ func (m *Machine) Spill(s *Spill) { m.tasks.packer.spill, m.requests.packer.spil
 func (m *Machine) holdStores(exclusive bool) {
 	k := m.tasks.packer
 	k.exclusive, m.requests.packer.exclusive = exclusive, exclusive
-	k.shares = k.spill != nil && k.spill.Join != nil && m.atLevel(feature.Cascades) // older versions cannot open joined pieces
+	k.shares = k.spill != nil && k.spill.Join != nil && m.atLevel(feature.LargePayloads) // older versions cannot open joined pieces
 }
 
 // tidyStores packs and compacts what is due. It changes nothing that can be observed.

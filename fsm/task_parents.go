@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -142,7 +143,13 @@ func (m *Machine) notifyChildren() {
 		if !ok {
 			return
 		}
-		m.notifyChildrenOf(parent, m.budget)
+		if !m.atLevel(feature.LargePayloads) {
+			m.notifyChildrenOf(parent, m.budget)
+			continue
+		}
+		for ; ok && m.budget > 0; _, ok = m.endedParents.Get(parent) { // a few at a time, because they may be large
+			m.notifyChildrenOf(parent, min(m.budget, MaxTransitions*bytesPerTransition/MaxPayload))
+		}
 	}
 }
 

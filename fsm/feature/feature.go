@@ -59,6 +59,7 @@ const (
 	Revisions      = 5 // a task counts how often a retry has changed its payload
 	Admission      = 5 // child tasks wait for room, and callbacks and steps count when a task enters a queue
 	Cascades       = 5 // changes of child tasks and of kept records continue in later entries, and a retried child keeps its limit and its turn
+	LargePayloads  = 5 // the size of tasks counts against the budget of an entry, and blocks on disk share payloads
 	TrustedMoves   = 5 // steps and signals enter only a queue whose permissions allow them
 	VersionSignals = 5 // a signal by unique key reaches an older version that waits for it
 	CopyOwners     = 5 // the copy of an archived task belongs to the token of the original
