@@ -102,6 +102,9 @@ func (s *Server) deletion(ctx context.Context, id uint64) (*fsmpb.Delete, error)
 		}
 	}
 	d.Archived, d.RequestId = true, t.RequestID
+	if s.atLevel(ctx, feature.DeletionTraces) {
+		d.KeySlot = t.KeySlot()
+	}
 	return d, nil
 }
 

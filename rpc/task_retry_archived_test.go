@@ -18,7 +18,7 @@ func TestAnArchivedVersionIsOutdatedWhereverItsSuccessorIs(t *testing.T) {
 	for _, c := range []struct {
 		queue   string
 		deleted bool
-	}{{"kept", false}, {"archived", false}, {"kept", true}} {
+	}{{"kept", false}, {"archived", false}, {"kept", true}, {"archived", true}} {
 		key := fmt.Sprint(c)
 		older := submitKilled(t, m, &v1.TaskSpec{Queue: "shop", UniqueKey: key})
 		other := submitKilled(t, m, &v1.TaskSpec{Queue: "shop", UniqueKey: "other " + key})
