@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -42,14 +44,14 @@ func (m *Machine) recordDeleted(t *Task) {
 	}
 }
 
-// archivedDeleted follows a command that may have deleted archived tasks, whose schedules are not known.
+// archivedDeleted follows a command that may have deleted tasks without a record, whose schedules are not known.
 func (m *Machine) archivedDeleted(c *fsmpb.Delete, outcomes []Outcome) {
-	if !m.atLevel(feature.DeletionTraces) || !c.GetArchived() {
+	if !m.atLevel(feature.DeletionTraces) || !c.GetArchived() && !slices.Contains(outcomes, Forgotten) {
 		return
 	}
 	deleted := make(map[uint64]bool)
 	for i, o := range outcomes {
-		deleted[c.Tasks[i]] = o == Accepted
+		deleted[c.Tasks[i]] = o == Accepted || o == Forgotten
 	}
 	if len(c.Tasks) > 0 && deleted[c.Tasks[0]] {
 		m.noteDeletedKey(c.KeySlot, c.Tasks[0])
