@@ -25,8 +25,8 @@ const (
 	erasePause = 30 * time.Minute
 )
 
-// erasure is a round that has begun.
-type erasure struct {
+// eraseRound is a round that has begun.
+type eraseRound struct {
 	deletions uint64 // fsm.Archive.Erased before the cut
 	cut       logstore.Place
 }
@@ -60,7 +60,7 @@ func (n *Node) deletions(ctx context.Context) (count uint64, pending bool) {
 }
 
 // beginErasure returns nil if there is nothing to erase.
-func (n *Node) beginErasure(ctx context.Context) (*erasure, error) {
+func (n *Node) beginErasure(ctx context.Context) (*eraseRound, error) {
 	count, pending := n.deletions(ctx)
 	if !pending {
 		return nil, nil
@@ -73,10 +73,10 @@ func (n *Node) beginErasure(ctx context.Context) (*erasure, error) {
 		return nil, err
 	}
 	_ = n.applyBeyond(ctx, n.store.Stats().Last) // backups need an entry to get past the cut; finishErasure tries again
-	return &erasure{count, cut}, nil
+	return &eraseRound{count, cut}, nil
 }
 
-func (n *Node) finishErasure(ctx context.Context, e *erasure) error {
+func (n *Node) finishErasure(ctx context.Context, e *eraseRound) error {
 	left := func() (uint64, error) { // 0: the log is past the cut
 		through, gone, err := n.store.Through(e.cut)
 		if through == 0 && !gone { // an installed snapshot has emptied the log, but its files are still there
