@@ -59,10 +59,13 @@ func (n *Node) deletions(ctx context.Context) (count uint64, pending bool) {
 	return count, err != nil || erased != count
 }
 
-// beginErasure returns nil if there is nothing to erase.
+// beginErasure returns nil if there is nothing to erase yet.
 func (n *Node) beginErasure(ctx context.Context) (*eraseRound, error) {
 	count, pending := n.deletions(ctx)
-	if !pending {
+	n.table.Mu.RLock()
+	early := pending && n.table.M.DeletesQueue() // it counts as one deletion, at its beginning
+	n.table.Mu.RUnlock()
+	if !pending || early {
 		return nil, nil
 	}
 	if n.disk.now().Room() < wal.DefaultSegment {

@@ -57,6 +57,16 @@ func (m *Machine) finishDeletion(q *queueState) {
 	}
 }
 
+// DeletesQueue reports whether ticks are still removing the records of a deleted queue.
+func (m *Machine) DeletesQueue() bool {
+	for _, q := range m.queues.Scan {
+		if q.deleting {
+			return true
+		}
+	}
+	return false
+}
+
 // stagedFor counts the tasks of open batches that will go into a queue.
 func (m *Machine) stagedFor(name string) (n uint64) {
 	if m.queueUsers[name] == 0 {
