@@ -147,7 +147,7 @@ func TestDeletionReachesTheArchive(t *testing.T) {
 			t.Errorf("task %d: %v, %v", id, get, again)
 		}
 	}
-	for _, id := range []uint64{first, ofQueue} {
+	for _, id := range []uint64{first, ofQueue, promised} {
 		if got, err := m.WaitTask(t.Context(), &v1.WaitTaskRequest{Id: id}); reasonOf(err) != reason.Forgotten {
 			t.Errorf("a wait for a deleted task: %v, %v", got, err)
 		}

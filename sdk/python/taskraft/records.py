@@ -292,9 +292,9 @@ class TaskRecord(Record):
     """Debounce: the newer task that has taken this task's place."""
     held_by: Field[str] = Field(str, "")
     """Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of
-    paused, concurrency, rate, key_concurrency or key_rate. For a suspended workflow whose
-    child tasks wait for room, and for a finished child that waits to be resumed, one of
-    queue_full, disk_low, memory_low or token_rate."""
+    paused, concurrency, rate, key_concurrency, key_rate, disk_low or memory_low. For a
+    suspended workflow whose child tasks wait for room, and for a finished child that waits to
+    be resumed, one of queue_full, disk_low, memory_low or token_rate."""
     full_queue: Field[str] = Field(str, "")
     """With the held_by queue_full: the queue that has no room."""
     summary: Field[str] = Field(str, "")
@@ -515,7 +515,8 @@ class QueueRecord(Record):
     size, and when the last one was."""
     dead_evicted_time: Field[datetime | None] = optional(read_time)
     held_by: Field[str] = Field(str, "")
-    """Why no task can start: paused, concurrency or rate. Empty if tasks can start."""
+    """Why no task can start: paused, concurrency, rate, disk_low or memory_low. Empty if tasks
+    can start."""
     unserved: Field[list[Unserved]] = repeated(Unserved)
     """Groups of tasks that no worker can run, largest first; at most 20."""
     wanted: Field[int | None] = optional(int)

@@ -86,8 +86,9 @@ export interface TaskRecord {
   replacedBy: number;
   /**
    * Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of paused,
-   * concurrency, rate, key_concurrency or key_rate. For a suspended workflow whose child tasks wait for room, and
-   * for a finished child that waits to be resumed, one of queue_full, disk_low, memory_low or token_rate.
+   * concurrency, rate, key_concurrency, key_rate, disk_low or memory_low. For a suspended workflow whose child
+   * tasks wait for room, and for a finished child that waits to be resumed, one of queue_full, disk_low,
+   * memory_low or token_rate.
    */
   heldBy: string;
   /** With the held_by queue_full: the queue that has no room. */
@@ -496,7 +497,7 @@ export interface QueueRecord {
    */
   deadEvictedTotal: number;
   deadEvictedTime: Date | undefined;
-  /** Why no task can start: paused, concurrency or rate. Empty if tasks can start. */
+  /** Why no task can start: paused, concurrency, rate, disk_low or memory_low. Empty if tasks can start. */
   heldBy: string;
   /** Groups of tasks that no worker can run, largest first; at most 20. */
   unserved: Array<UnservedRecord>;

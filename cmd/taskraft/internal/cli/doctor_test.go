@@ -30,6 +30,8 @@ func TestDoctorFindings(t *testing.T) {
 		"condemned": {func(m *masterConfig) error {
 			return os.WriteFile(filepath.Join(m.dataDir, "condemned"), []byte("the table differs\n"), 0o600)
 		}, "must not be used: the table differs", 1},
+		"backup store":     {func(m *masterConfig) error { m.backups.location = t.TempDir(); return nil }, "healthy", 0},
+		"no backup store":  {func(m *masterConfig) error { m.backups.location = filepath.Join(m.dataDir, "b"); return nil }, "cannot be used as a backup store", 1},
 		"no such parent":   {func(m *masterConfig) error { m.dataDir = filepath.Join(m.dataDir, "a", "b"); return nil }, "is not writable", 1},
 		"A09 port in use":  {func(m *masterConfig) error { m.grpcAddr = busy.Addr().String(); return nil }, "address in use", 1},
 		"A11 not our host": {func(m *masterConfig) error { m.raftAddr = "192.0.2.1:7401"; return nil }, "is not an address of this machine", 1},
@@ -54,4 +56,8 @@ func TestDoctorFindings(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestListOfTheWrongStoreFails(t *testing.T) {
+	run(t, "snapshot", "list", "--store", t.TempDir()).wantCode(t, exitData, "has no backups")
 }

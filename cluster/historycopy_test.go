@@ -1,0 +1,99 @@
+package cluster
+
+import (
+	"crypto/rand"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/taskraft/taskraft/cluster/archive"
+	"github.com/taskraft/taskraft/cluster/backup/chain"
+	"github.com/taskraft/taskraft/cluster/segment"
+	"github.com/taskraft/taskraft/cluster/spill"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+func TestNoRemovalWhileHistoryIsCopied(t *testing.T) {
+	c := newTestCluster(t, 1, nil)
+	c.start(0)
+	lead := c.nodes[c.leader()]
+	var stuck atomic.Bool
+	stuck.Store(true)
+	at := c.joiner("n2")
+	c.cfgs[at].hooks.archive = func(a *archive.Config) { a.Current = func() bool { return !stuck.Load() } }
+	joined := c.start(at)
+	c.voters("n1", "n2")
+	if err := lead.RemoveMember(t.Context(), "n1"); !errors.Is(err, ErrChangeUnderWay) || !slices.Contains(joined.Status().Alarms, AlarmHistoryCopying) {
+		t.Errorf("removing the only master with the history: %v; alarms %v", err, joined.Status().Alarms)
+	}
+	stuck.Store(false)
+	eventually(t, "the copy is complete", func() bool { return joined.Status().HistoryCopy == nil })
+}
+
+// A record can exceed what one call between masters carries, in either protocol.
+func TestLargeArchivedTaskReachesAPeer(t *testing.T) {
+	c := newTestCluster(t, 1, nil)
+	c.start(0)
+	c.leader()
+	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "q", Settings: &fsmpb.QueueSettings{RetainDeadCount: new(uint64(0))}}}})
+	payload := make([]byte, fsm.MaxPayload)
+	rand.Read(payload)
+	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "q", Payload: payload}}}}})
+	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: []uint64{1}}}})
+	n := c.start(c.joiner("n2"))
+	c.voters("n1", "n2")
+	peer, r := archivePeer{historyPeer{n, n.peers.others()[0]}}, archive.ReadRequest{Series: fsm.SeriesFailed, Span: segment.Span{From: 1, To: 1}}
+	block, err := peer.Read(t.Context(), r)
+	released, failed := peer.releasedRead(t.Context(), r)
+	if err != nil || failed != nil || len(block) <= len(payload) || !slices.Equal(block, released) {
+		t.Errorf("%d bytes, %v; as in level 4: %d bytes, %v", len(block), err, len(released), failed)
+	}
+}
+
+func TestBackupsDoNotStopInSilence(t *testing.T) {
+	repo := chain.Repository{Store: chain.Dir(t.TempDir())}
+	c := newTestCluster(t, 3, func(i int, cfg *Config) {
+		if cfg.Shared = map[string]string{"same": "", "store": ""}; i == 0 {
+			cfg.Backups.Repository, cfg.Backups.LogInterval, cfg.Shared["store"] = repo, time.Hour, "dir"
+		}
+	})
+	c.startAll()
+	lead := func(i int) {
+		eventually(t, "the leadership moves", func() bool {
+			at := c.leader()
+			if at != i {
+				_ = c.nodes[at].transferLeadership(t.Context(), c.cfgs[i].Name)
+			}
+			return at == i
+		})
+	}
+	stored := func(want int) {
+		t.Helper()
+		eventually(t, "the store has all tasks", func() bool {
+			scratch := spill.NewTemp()
+			defer scratch.Close()
+			files, _ := repo.List(t.Context(), "")
+			s, err := repo.Replay(t.Context(), files, time.Time{}, scratch)
+			if err != nil {
+				return false
+			}
+			got, _, _ := s.Table.Counts()
+			return got == want
+		})
+	}
+	lead(1)
+	c.submit("first")
+	eventually(t, "the leader without a store says so", func() bool {
+		s := c.nodes[1].Status()
+		return slices.Contains(s.Alarms, AlarmBackupStale) && s.BackupAge > 0 && slices.Equal(s.DifferingSettings, []string{"store"})
+	})
+	lead(0)
+	stored(1)
+	c.submit("last")
+	c.stop(1)
+	c.stop(2)
+	stored(2)
+}
