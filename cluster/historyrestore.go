@@ -27,8 +27,9 @@ const (
 
 // inheritance is the history of the cluster from whose backup this one was restored.
 type inheritance struct {
-	ring    atomic.Pointer[events.Ring] // nil unless there is such a cluster
-	restore *backfill.Loop
+	ring      atomic.Pointer[events.Ring] // nil unless there is such a cluster
+	restore   *backfill.Loop
+	skippedAt atomic.Pointer[time.Time] // when files of the backup store were found to be unusable
 }
 
 // restoresHistory reports whether this master has yet to read the backup store, if the cluster is a restored one.
@@ -77,6 +78,9 @@ func (n *Node) restoreHistory(ctx context.Context, state *fsm.Archive) error {
 		Sources: []history.Source{n.archive.Load(), n.output.Load(), n.inherited.ring.Load()},
 	}.Run(ctx)
 	switch {
+	case errors.Is(err, history.ErrSkipped):
+		n.inherited.skippedAt.Store(new(time.Now()))
+		fallthrough
 	case errors.Is(err, history.ErrNone): // the next start looks again
 		n.log.Warn("history not restored", slog.String("of", state.Origin), slog.Any("err", err))
 		return nil

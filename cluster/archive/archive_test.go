@@ -186,6 +186,10 @@ func TestDeletedTasksLeaveTheFiles(t *testing.T) {
 		w.do(&fsmpb.Command{Kind: &fsmpb.Command_DeleteQueue{DeleteQueue: &fsmpb.DeleteQueue{Queue: "gone", Archived: true}}})
 		w.keep("gone", 0)
 		w.run("gone", 5, 30) // of a new queue with that name
+		seen := 0
+		if find(t, a, Query{Match: func(*fsm.Task) bool { seen++; return false }}); seen != 103 {
+			t.Errorf("Match sees %d tasks, so the output of deleted ones would stay", seen)
+		}
 		wantAll(t, a, 103)
 		time.Sleep(2 * time.Hour)
 		wantAll(t, a, 103)

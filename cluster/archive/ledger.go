@@ -22,6 +22,9 @@ import (
 // ledgerName is a file with one block, which is the ledger as JSON.
 const ledgerName = "ledger"
 
+// unknown is above every record number.
+const unknown = 1 << 63
+
 // ledger is what a master knows about the records that it does not have.
 type ledger struct {
 	Gone   [fsm.SeriesCount]spans
@@ -42,7 +45,7 @@ type Inventory struct {
 
 // ReleasedInventory is that of a master whose version keeps no ledger.
 func ReleasedInventory(have [fsm.SeriesCount]segment.Spans) Inventory {
-	return Inventory{ledger{Partial: true}, have, [...]uint64{1 << 63, 1 << 63}}
+	return Inventory{ledger{Partial: true}, have, [...]uint64{unknown, unknown}}
 }
 
 // Inventory needs no disk. It fails until the files are loaded.
@@ -83,29 +86,47 @@ func (a *Archive) merge(all []Inventory, everybody bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	l := &a.ledger
+	var have [fsm.SeriesCount]spans
+	restored := false // some of what came before a restore is there
 	for which := range fsm.SeriesCount {
-		var have spans
-		final, excused := a.state.Counts[which], a.state.Inherited[which]
 		for _, v := range all {
-			l.Gone[which], have = l.Gone[which].Plus(v.Gone[which]...), have.Plus(v.Have[which]...)
-			final, excused = min(final, v.Final[which]), max(excused, v.Floor[which])
-			if v.Partial {
-				excused = a.state.Counts[which]
-			}
+			l.Gone[which], have[which] = l.Gone[which].Plus(v.Gone[which]...), have[which].Plus(v.Have[which]...)
 		}
-		if !everybody {
-			continue
+		restored = restored || len(have[which]) > 0 && have[which][0].From <= a.state.Inherited[which]
+	}
+	for which := fsm.Series(0); everybody && which < fsm.SeriesCount; which++ {
+		before, inherited := a.state.Counts[which], a.state.Inherited[which]
+		if len(have[which]) > 0 {
+			before = have[which][0].From - 1
 		}
-		if len(have) > 0 { // a later hole stays missing, unless a restore has left it
-			final = min(final, max(have[0].From-1, a.state.Inherited[which]))
+		final, excused := max(before, inherited), evictedByMost(all, which) // a later hole stays missing, unless a restore has left it
+		for _, v := range all {
+			final = min(final, v.Final[which])
 		}
-		gone := a.lacks(which).Within(segment.Between(1, final)).Minus(have)
+		if restored { // the backup begins where the old cluster's archive did
+			excused = max(excused, min(before, inherited))
+		}
+		gone := a.lacks(which).Within(segment.Between(1, final)).Minus(have[which])
 		if lost := gone.Minus(segment.Between(1, excused)).Count(); lost > 0 {
 			l.LostAt = time.Now()
-			a.cfg.Logger.Error("archived tasks are lost: no master has them", slog.Uint64("count", lost))
+			a.cfg.Logger.Warn("archived tasks are lost: no master has them", slog.Uint64("count", lost))
 		}
 		l.Gone[which] = l.Gone[which].Plus(gone...)
 	}
+}
+
+// evictedByMost returns the number up to which size limits explain why no master has a record. One master's limit
+// does not, and a new master has never had the record.
+func evictedByMost(all []Inventory, which fsm.Series) uint64 {
+	var floors []uint64
+	for _, v := range all {
+		if v.Partial {
+			return unknown
+		}
+		floors = append(floors, v.Floor[which])
+	}
+	slices.Sort(floors)
+	return floors[len(floors)/2]
 }
 
 // readLedger returns the ledger of an existing directory. Without a readable one, the other masters' will do.

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/taskraft/taskraft/cluster/backfill"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -24,7 +25,7 @@ func (l *link) peers() []Peer { return []Peer{l} }
 
 func (l *link) Inventory(ctx context.Context) (Inventory, error) {
 	if l.down.Load() {
-		return Inventory{}, errors.New("no answer")
+		return Inventory{}, backfill.ErrDown
 	}
 	return l.Archive.Inventory(ctx)
 }
@@ -76,6 +77,52 @@ func TestSmallArchiveSearchesThroughItsPeer(t *testing.T) {
 			t.Error("after a restart, what it has removed for room passes for expired")
 		}
 	})
+}
+
+func TestOneSmallArchiveExcusesNoLoss(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		away := new(link)
+		away.down.Store(true)
+		small, empty, cfg := w.config(t.TempDir()), w.config(t.TempDir()), w.config(t.TempDir())
+		small.Bytes, small.Peers, empty.Peers = 1, away.peers, away.peers
+		first := w.open(small)
+		w.keep("q", 0)
+		w.run("q", 10, 30)
+		time.Sleep(2 * time.Minute)
+		cfg.Peers = peers(first, w.open(empty))
+		a := w.open(cfg)
+		if time.Sleep(time.Minute); a.Stats().LostAt.IsZero() {
+			t.Error("the loss is not reported")
+		}
+	})
+}
+
+func TestRestoreReportsWhatItLacks(t *testing.T) {
+	for stored, lost := range map[Span]bool{{From: 1, To: 16}: false, {From: 3, To: 8}: false, {From: 1, To: 6}: true, {From: 9, To: 16}: true} {
+		inWorld(t, func(t *testing.T, w *world) {
+			old, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
+			w.keep("q", 0)
+			w.run("q", 10, 30)
+			state := w.m.Archive()
+			state.Origin, state.Inherited = "old", state.Counts
+			w.run("q", 10, 30) // after the restored state
+			var done atomic.Bool
+			cfg.Restoring = func() bool { return !done.Load() }
+			a := Open(cfg)
+			defer a.Close()
+			a.Jump(state, time.Now().UnixNano())
+			time.Sleep(time.Minute)
+			err := a.Import(t.Context(), "succeeded", stored, func() ([]byte, error) {
+				blocks, _, err := old.Export(t.Context(), "succeeded", stored, 1<<20)
+				return blocks, err
+			})
+			done.Store(true)
+			time.Sleep(time.Minute)
+			if wantAll(t, a, int(min(stored.To, 8)+1-stored.From)); err != nil || a.Stats().LostAt.IsZero() == lost {
+				t.Errorf("from %v: %v, %+v", stored, err, a.Stats())
+			}
+		})
+	}
 }
 
 func TestBadBlockCostsNoOther(t *testing.T) {

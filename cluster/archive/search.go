@@ -30,7 +30,7 @@ type Query struct {
 	Low, High uint64 // ids, inclusive
 	Filter    *fsmpb.TaskFilter
 	UniqueKey string
-	Match     func(*fsm.Task) bool // nil: all; it must not keep the task
+	Match     func(*fsm.Task) bool // nil: all; it sees no deleted task, and must not keep any
 
 	Limit int           // of the records that are returned
 	For   time.Duration // after this time the search returns what it has; 0: no limit
@@ -283,7 +283,7 @@ func (s *search) open(p *part) error {
 func (s *search) collect(raw []byte, from uint64) error {
 	found := s.found.Records
 	err := eachRecord(&s.tasks, raw, from, s.low, s.High, func(r Record) {
-		if s.matches(r.Task) && !s.archive.isErased(r) {
+		if s.matches(r.Task) && !s.archive.isErased(r) && (s.Match == nil || s.Match(r.Task)) {
 			found = append(found, Record{r.Detach(), r.WithoutPayload, r.number})
 		}
 	})
@@ -305,7 +305,7 @@ func (s *search) collect(raw []byte, from uint64) error {
 
 func (s *search) matches(t *fsm.Task) bool {
 	return uint64(t.FinishedAt) > s.expired && t.Matches(s.Filter) &&
-		(s.UniqueKey == "" || t.Extras != nil && t.Extras.UniqueKey == s.UniqueKey) && (s.Match == nil || s.Match(t))
+		(s.UniqueKey == "" || t.Extras != nil && t.Extras.UniqueKey == s.UniqueKey)
 }
 
 func (s *search) result() Found {

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,7 +55,7 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 			t.Helper()
 			to := new(tape)
 			err := Restore{cfg.Repository, "c", []Source{to}, func() uint64 { return erased }, func(uint64) {}, slog.New(slog.DiscardHandler)}.Run(t.Context())
-			if got := bytes.Count(to.data[:], []byte("x")); got != want || err != nil {
+			if got := bytes.Count(to.data[:], []byte("x")); got != want || (err != nil) != strings.HasPrefix(when, "with ") {
 				t.Errorf("%s: %d positions are restored, want %d; %v", when, got, want, err)
 			}
 		}
@@ -68,6 +69,9 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 		files := pass(true)
 		if restores("merged", 40); len(files) > mergeCount {
 			t.Errorf("%d files", len(files))
+		}
+		if list, _ := cfg.List(t.Context(), Dir("c")); len(Gaps(list)) != 0 || len(Gaps(append(list[:1], list[2:]...))) != 1 {
+			t.Error("a missing file is not told from a complete stream")
 		}
 		if err := os.WriteFile(files[len(files)-1], []byte("y"), 0o600); err != nil {
 			t.Fatal(err)

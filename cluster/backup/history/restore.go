@@ -16,6 +16,9 @@ import (
 // ErrNone means that the store has no history of a cluster.
 var ErrNone = errors.New("the backup store has no history of the restored cluster")
 
+// ErrSkipped means that everything was restored except for files that another try would not change.
+var ErrSkipped = errors.New("some files of the history are damaged or outdated")
+
 // Restore brings back the history of the cluster from whose backup this one was restored.
 type Restore struct {
 	chain.Repository
@@ -27,7 +30,7 @@ type Restore struct {
 }
 
 // Run offers every file to the sources, the newest of a stream first. After an error it can run again, and then
-// downloads only what is still missing. It skips damaged files.
+// downloads only what is still missing.
 func (r Restore) Run(ctx context.Context) error {
 	files, err := r.List(ctx, Dir(r.Origin))
 	if err != nil || len(files) == 0 {
@@ -37,6 +40,7 @@ func (r Restore) Run(ctx context.Context) error {
 		return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(b.Last, a.Last), b.Time.Compare(a.Time))
 	})
 	var left int64
+	var skipped error
 	for _, f := range files {
 		left += f.Size
 	}
@@ -44,12 +48,13 @@ func (r Restore) Run(ctx context.Context) error {
 		r.Left(uint64(left))
 		left -= f.Size
 		if failed := r.offer(ctx, f); errors.Is(failed, backup.ErrDamaged) || errors.Is(failed, errOutdated) {
+			skipped = ErrSkipped
 			r.Log.Error("a part of the history is not restored", slog.String("file", f.Name()), slog.Any("err", failed))
 		} else if err = cmp.Or(err, failed); ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
-	return err
+	return cmp.Or(err, skipped)
 }
 
 var errOutdated = errors.New("the file may have tasks whose deletion the cluster has forgotten")

@@ -147,6 +147,11 @@ func (a *app) verifyStore(ctx context.Context, from storeChoice) error {
 	if bad > 0 {
 		return fail(exitData, "check the store, and save a backup now with taskraft snapshot save", "%s: %s failed verification", from.location, plural(bad, "file"))
 	}
+	if gaps := history.Gaps(files); len(gaps) > 0 { // the cluster itself may have them too
+		a.warn("the history in the store has gaps, in: %s", strings.Join(gaps, ", "))
+	} else if n := len(files); n > 0 && files[n-1].Kind != chain.History {
+		a.warn("the store has no archive, stored output or events of this cluster")
+	}
 	files = slices.DeleteFunc(files, func(f chain.File) bool { return f.Kind == chain.History })
 	return a.replay(ctx, r, files, from, func(s *chain.State) error {
 		v.Info = s.Info
