@@ -103,6 +103,6 @@ func (n *Node) finishErasure(ctx context.Context, e *eraseRound) error {
 	if err := waitFor(ctx, func() error { return n.store.SetErased(e.deletions) }); err != nil {
 		return err
 	}
-	n.log.Info("deleted tasks erased from disk")
+	n.log.Info("deleted tasks erased from the log, snapshots and spool files")
 	return nil
 }

@@ -45,6 +45,13 @@ func (n *Node) ringOf(inherited bool) *events.Ring {
 	return n.ring.Load()
 }
 
+// refetchEvents follows the upgrade of a peer, whose former version may not have shared its events.
+func (n *Node) refetchEvents() {
+	if r := n.ring.Load(); r != nil {
+		r.Refetch()
+	}
+}
+
 // Erased returns the tasks that were deleted.
 func (n *Node) Erased() *erasure.Set { return &n.applier.erased }
 

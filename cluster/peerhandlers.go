@@ -20,7 +20,7 @@ func (n *Node) handlePing(ctx context.Context, from transport.Caller, _ struct{}
 	p := pong{
 		masterInfo: n.info(), Wall: n.cfg.wallClock().UnixNano(), Applied: n.applier.index.Load(),
 		State: n.applier.hashes.last(), FsyncP99: n.fsyncP99(), FsyncNow: n.fsyncNow(), DiskLow: n.disk.low.Load(),
-		Undecided: n.undecided.Load(), CopiesHistory: n.copiesHistory(n.historyCopy()), BacksUp: n.cfg.Backups.Store != nil, Shared: n.cfg.Shared,
+		Undecided: n.undecided.Load(), CopiesHistory: n.copiesHistory(), BacksUp: n.cfg.Backups.Store != nil, Shared: n.cfg.Shared,
 	}
 	if m := n.raftNode.Load(); m != nil {
 		p.Running, p.Term, p.Log = n.hasLog.Load(), m.raft.CurrentTerm(), endOfLog(m.raft)

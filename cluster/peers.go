@@ -111,6 +111,7 @@ type peers struct {
 	log       *slog.Logger
 	wallClock func() time.Time // this master's wall clock
 	heard     func()           // something new about a peer
+	upgraded  func()           // a peer has come back with a newer version
 	// removed: the leader says that this node is no member any more.
 	removed func()
 	raft    atomic.Pointer[raft.Raft] // its configuration has the members; nil before it runs
@@ -228,6 +229,9 @@ func (p *peers) ping(ctx context.Context, to raft.Server) error {
 	p.mu.Unlock()
 	if out {
 		p.removed()
+	}
+	if known && before.Level < a.Level {
+		p.upgraded()
 	}
 	p.serving(id, a.Serves)
 	if !known || before.masterInfo != a.masterInfo || before.Running != a.Running {

@@ -13,12 +13,12 @@ const (
 	// A pass that has failed is retried after a pause that grows between these limits.
 	minRetry = 20 * time.Millisecond
 	maxRetry = time.Second
-	// downRetry is the longest pause while a master is down.
-	downRetry = 5 * time.Second
+	// laterRetry is that pause once the copy has been complete.
+	laterRetry = 5 * time.Second
 )
 
 var (
-	// ErrDown marks the error of a call to a master that is down. A copy is complete without that master.
+	// ErrDown marks the error of a call to a master that is down. A pass continues without that master.
 	ErrDown = errors.New("the master is down")
 	// ErrBehind means that the state machine has not caught up, so it is not known yet what is missing.
 	ErrBehind = errors.New("the master has not caught up with the leader")
@@ -34,7 +34,7 @@ func Worse(a, b error) error {
 
 // Progress describes the copy since the start, or since the state machine was last replaced.
 type Progress struct {
-	Done bool   // it has had all that the running masters offered, as far as its size limit allows
+	Done bool   // it has had all that the other masters offered, as far as its size limit allows
 	Left uint64 // what is known to remain, in the unit of its store; 0 when Done
 	Err  error  // why the last pass failed; nil when Done
 }
@@ -58,7 +58,7 @@ func (l *Loop) Run(ctx context.Context, every time.Duration, pass func(context.C
 		if done := l.finish(err); !done {
 			wait, retry = retry, min(2*retry, maxRetry)
 		} else if err != nil {
-			wait = aligned.Next(min(every, downRetry))
+			wait = aligned.Next(min(every, laterRetry))
 		}
 		select {
 		case <-time.After(wait):
@@ -74,7 +74,7 @@ func (l *Loop) finish(err error) (done bool) {
 	defer l.mu.Unlock()
 	switch {
 	case l.progress.Done, len(l.restarted) > 0: // after a restart, the pass was about an earlier state
-	case err == nil, errors.Is(err, ErrDown):
+	case err == nil:
 		l.progress = Progress{Done: true}
 	default:
 		l.progress.Err = err
@@ -98,7 +98,10 @@ func (l *Loop) SetLeft(left uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.progress.Done {
-		l.progress = Progress{Left: left}
+		l.progress.Left = left
+	}
+	if !errors.Is(l.progress.Err, ErrDown) { // that is not disproved by progress with another master
+		l.progress.Err = nil
 	}
 }
 

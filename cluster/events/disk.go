@@ -6,9 +6,11 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/taskraft/taskraft/cluster/datadir"
 	format "github.com/taskraft/taskraft/cluster/segment"
 )
 
@@ -128,8 +130,13 @@ func (r *Ring) Flush() {
 	_ = r.disk.do(ctx, func() error { // write reports its errors
 		r.disk.write(true)
 		r.disk.closeOut()
-		return nil
+		return r.disk.syncNames()
 	})
+}
+
+// syncNames makes the names of the segments durable.
+func (d *disk) syncNames() error {
+	return errors.Join(datadir.SyncDir(d.r.cfg.Dir), datadir.SyncDir(filepath.Dir(d.r.cfg.Dir)))
 }
 
 // do runs a function in the goroutine, and waits for it until ctx ends.

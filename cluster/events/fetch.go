@@ -93,5 +93,8 @@ func fetchSpan(ctx context.Context, p Peer, want format.Span) (blocks []byte, er
 	return blocks, err
 }
 
+// Refetch says that another master may now offer more.
+func (r *Ring) Refetch() { r.backfill.Restart() }
+
 // Backfill returns the progress of the copy from other masters, in log entries.
 func (r *Ring) Backfill() backfill.Progress { return r.backfill.Progress() }

@@ -104,7 +104,7 @@ func (d *disk) prepend(blocks []byte, from, to uint64) error {
 	case st.Oldest != to+1:
 		return errMoved
 	}
-	if err := format.Replace(g.path, contents); err != nil {
+	if err := errors.Join(format.Replace(g.path, contents), d.syncNames()); err != nil {
 		return err
 	}
 	r.mu.Lock()

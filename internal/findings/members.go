@@ -24,7 +24,7 @@ func (l *List) members(c *Cluster) {
 			l.Add(Problem, "clock", m.GetName(), "check its time synchronization", "is %s off the leader's clock", quantity.Rough(off.Abs()))
 		}
 		if !m.GetVoter() {
-			l.Add(Note, "membership", m.GetName(), "wait", "is not a voter until it has caught up")
+			l.Add(Problem, "membership", m.GetName(), "wait", "is not a voter until it has caught up")
 		}
 		if m.GetReachable() {
 			versions[m.GetVersion()] = append(versions[m.GetVersion()], m.GetName())

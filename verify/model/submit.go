@@ -200,7 +200,7 @@ func (m *Table) enterAs(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 
 // build returns the record of a task that was submitted at a time.
 func (m *Table) build(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
-	knownFields(s.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 25, 26, 27, 28, 29, 40, 55, 56, 60, 61, 62, 63, 64)
+	knownFields(s.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 25, 26, 27, 28, 29, 40, 55, 56, 60, 61, 62, 63, 64, 65)
 	q := m.queue(s.GetQueue())
 	t := &Task{
 		ID: id, Generation: 1, State: Ready, Queue: s.GetQueue(), Kind: s.GetKind(), Payload: string(s.GetPayload()), Program: s.GetProgram(), labels: s.GetLabels(),

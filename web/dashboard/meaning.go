@@ -53,7 +53,7 @@ var meanings = map[string]meaning{
 	"history_lost":  {fine, "Old tasks and their output may be gone, unless another master has them.", clusterPath, clusterName},
 	"settings":      {fine, "The cluster behaves differently, depending on which master leads.", clusterPath, clusterName},
 	"alarm":         {partial, "That master runs a newer version.", clusterPath, clusterName},
-	"membership":    {fine, "It does not count towards the quorum yet.", clusterPath, clusterName},
+	"membership":    {spareGone, "It does not count towards the quorum yet.", clusterPath, clusterName},
 	"versions":      {fine, "The cluster works normally. New features may be unavailable until all masters are upgraded.", clusterPath, clusterName},
 	"level":         {fine, "New features are unavailable until you finalize the upgrade. After that, you cannot roll back.", clusterPath, clusterName},
 	"security":      {partial, "Plaintext clients bypass authentication until the cluster requires TLS.", clusterPath, clusterName},

@@ -97,8 +97,9 @@ func (c *Checks) Report() Report {
 	}
 	check("fresh", pos.Age <= maxAge && pos.Term == st.Term, "the leader of term %d was heard %s ago, the table is of term %d", st.Term, pos.Age.Round(time.Millisecond), pos.Term)
 	check("disk_space", !slices.Contains(st.Alarms, cluster.AlarmDiskLow), "free space is low: submits are rejected")
+	check("voter", !st.Learner, "the master is not a voter yet")
 	// If all masters are copying, as after a restore, clients must still be able to reach them.
-	check("history", st.HistoryCopy == nil || !st.HistoryCopy.Elsewhere, "the archive, stored output and events are still being copied")
+	check("history", st.HistoryCopy == nil || !st.HistoryCopy.Unready, "the archive, stored output and events are still being copied")
 	r.warn(st.Alarms)
 	return r
 }
