@@ -167,3 +167,12 @@ func (m *Master) Tasks() (taskraftv1.TaskServiceClient, error) {
 	}
 	return taskraftv1.NewTaskServiceClient(conn), nil
 }
+
+// Events returns the master's EventService.
+func (m *Master) Events() (taskraftv1.EventServiceClient, error) {
+	conn, err := m.dial()
+	if err != nil {
+		return nil, err
+	}
+	return taskraftv1.NewEventServiceClient(conn), nil
+}
