@@ -52,6 +52,7 @@ func Check(h *History, floor Floor) *Report {
 		r.replay(log)
 		r.checkAcknowledged(h, log)
 		r.checkExpiries(h, log)
+		r.checkKept(h, log)
 	}
 	r.checkFreshness(h)
 	r.checkStableResults(h)

@@ -257,6 +257,10 @@ func (r *Report) checkFinals(h *History) {
 	for _, f := range h.Finals {
 		finals[f.Task] = f
 	}
+	deleted := make(map[uint64]bool)
+	for _, t := range h.Archived {
+		deleted[t.Task] = t.Deletion == OK || t.Deletion == Maybe
+	}
 	for _, run := range h.Runs {
 		if f, read := finals[run.Task]; run.Confirmed && read && f.State != "SUCCEEDED" {
 			r.add("S5", "task %d was confirmed as completed under fence %d and is %q at the end", run.Task, run.Fence, f.State)
@@ -270,6 +274,7 @@ func (r *Report) checkFinals(h *History) {
 		switch {
 		case !read:
 			r.add("vacuity", "task %d was not read at the end", op.Task)
+		case f.Gone && deleted[op.Task]:
 		case f.Gone:
 			r.add("S1", "task %d was acknowledged, and at the end the leader does not know it", op.Task)
 		case !terminal(f.State):

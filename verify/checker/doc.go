@@ -9,6 +9,8 @@
 //	runs.jsonl                when executions began and ended, by the program that ran
 //	nemesis.jsonl             which fault was done when, and whether it took effect
 //	final.jsonl               every task as read from the leader at the end
+//	archived.jsonl            the tasks that went to the archive, and which were deleted
+//	kept.jsonl                each master's archive, stored output and events at the end
 //
 // and can be checked again at any time: go run ./verify/checker/check DIR.
 //
@@ -24,4 +26,5 @@
 //	         the last heartbeat of its worker
 //	gaps     L3: the longest time without an acknowledged change around each fault
 //	end      L1: every acknowledged task came to its end
+//	kept     S33 S39 S40 S41: every master has the history, without the deleted tasks
 package checker

@@ -83,6 +83,8 @@ type Fault struct {
 	End     int64  `json:"end"`
 	Effect  string `json:"effect,omitempty"` // how it was seen to work; "": it was not
 	Skipped string `json:"skipped,omitempty"`
+	// Unwritable says that a disk was full or failing, so that masters may have dropped output.
+	Unwritable bool `json:"unwritable,omitempty"`
 }
 
 // Final is a task as the leader showed it at the end.
@@ -100,6 +102,9 @@ type History struct {
 	Runs    []Run
 	Faults  []Fault
 	Finals  []Final
+
+	Archived []Archived
+	Kept     []Kept
 }
 
 // Load reads a run's directory.
@@ -126,7 +131,8 @@ func Load(dir string) (*History, error) {
 		}
 	}
 	return h, errors.Join(read(filepath.Join(dir, "runs.jsonl"), &h.Runs),
-		read(filepath.Join(dir, "nemesis.jsonl"), &h.Faults), read(filepath.Join(dir, "final.jsonl"), &h.Finals))
+		read(filepath.Join(dir, "nemesis.jsonl"), &h.Faults), read(filepath.Join(dir, "final.jsonl"), &h.Finals),
+		read(filepath.Join(dir, "archived.jsonl"), &h.Archived), read(filepath.Join(dir, "kept.jsonl"), &h.Kept))
 }
 
 // read appends the lines of a file. One that a killed process left without its
