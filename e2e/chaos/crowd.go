@@ -34,6 +34,8 @@ type crowd struct {
 	end     context.CancelFunc
 	ballast atomic.Int64 // bytes that a submit carries beside its work
 
+	archived []checker.Archived // belongs to writeHistory until stop returns
+
 	mu     sync.Mutex
 	ops    map[string][]checker.Op
 	acked  []uint64
@@ -44,8 +46,11 @@ func newCrowd(s *stage, pause time.Duration) *crowd {
 	return &crowd{stage: s, pause: pause, ops: make(map[string][]checker.Op)}
 }
 
-func (c *crowd) start(ctx context.Context, n int) {
+func (c *crowd) start(ctx context.Context, n int, history bool) {
 	ctx, c.end = context.WithCancel(ctx)
+	if history {
+		c.working.Go(func() { c.writeHistory(ctx) })
+	}
 	for i := range n {
 		c.working.Go(func() { c.work(ctx, fmt.Sprintf("c%d", i+1)) })
 	}
@@ -215,8 +220,8 @@ func (c *crowd) drain(ctx context.Context) error {
 			})
 		}
 		f := checker.Final{Task: id, State: word(t.GetState()), Result: string(t.GetResult())}
-		switch {
-		case status.Code(err) == codes.NotFound:
+		switch e, rejected := errors.AsType[*client.Error](err); {
+		case rejected && e.Code == codes.NotFound:
 			f.Gone = true
 		case err != nil:
 			return fmt.Errorf("wait for task %d: %w", id, err)
@@ -227,7 +232,7 @@ func (c *crowd) drain(ctx context.Context) error {
 }
 
 func (c *crowd) save() error {
-	var errs []error
+	errs := []error{save(filepath.Join(c.stage.dir, "archived.jsonl"), c.archived)}
 	for name, ops := range c.ops {
 		errs = append(errs, save(filepath.Join(c.stage.dir, "ops-"+name+".jsonl"), ops))
 	}

@@ -3,7 +3,8 @@
 // workers, links that are cut, slow or lossy, also in one direction, disks that lose
 // what was not synced, fail, hang or fill up, damaged logs, clocks that jump, members
 // that are replaced. Then everything is healed, every task must come to its end, and
-// all tables must be equal.
+// all tables must be equal. With -history, disks also stay full, all masters are replaced,
+// and each master's archive, stored output and events are checked.
 //
 //	go build -tags chaos -o bin/taskraft-chaos ./cmd/taskraft
 //	go run ./e2e/chaos -taskraft bin/taskraft-chaos -for 5m

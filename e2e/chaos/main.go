@@ -33,6 +33,7 @@ type options struct {
 	clusters     int
 	together     int
 	long         bool
+	history      bool
 }
 
 func main() {
@@ -45,6 +46,7 @@ func main() {
 	flag.IntVar(&o.together, "together", 1, "so many clusters at once")
 	flag.DurationVar(&o.pause, "pause", 40*time.Millisecond, "of each of four clients between two calls, at most: longer where the machine is slow")
 	flag.BoolVar(&o.long, "long", false, "also kinds of faults that take half a minute each")
+	flag.BoolVar(&o.history, "history", false, "also check the archive, stored output and events, and begin with the faults that threaten them")
 	flag.Func("only", "these kinds of faults alone, separated by commas", func(text string) error {
 		o.only = strings.FieldsFunc(text, func(r rune) bool { return r == ',' })
 		return nil
@@ -147,9 +149,14 @@ func (r *run) suffer(ctx context.Context, o options, outside error) (_ *checker.
 	if err := s.start(ctx); err != nil {
 		return nil, err
 	}
+	if o.history {
+		if err := s.startHistoryQueue(ctx); err != nil {
+			return nil, err
+		}
+	}
 	crowd := newCrowd(s, o.pause)
-	crowd.start(ctx, 4)
-	n, hands := newNemesis(s, crowd, o.seed+uint64(r.number), o.only, o.long)
+	crowd.start(ctx, 4, o.history)
+	n, hands := newNemesis(s, crowd, o.seed+uint64(r.number), o.only, o.long, o.history)
 	struck := strike(ctx, hands, o.length)
 	crowd.stop()
 	var unhealed error
@@ -168,7 +175,12 @@ func (r *run) suffer(ctx context.Context, o options, outside error) (_ *checker.
 	if err != nil {
 		return nil, errors.Join(struck, err)
 	}
-	return checker.Check(h, floor(o.length, o.only)), struck
+	least := floor(o.length, o.only)
+	if o.history {
+		struck = errors.Join(struck, n.readHistory(ctx, h))
+		least["copy intact"], least["copy deleted"] = 60, 6
+	}
+	return checker.Check(h, least), struck
 }
 
 // within does something that must not take longer.
@@ -180,6 +192,11 @@ func within(ctx context.Context, d time.Duration, do func(context.Context) error
 
 // strike has all hands at work until the time is over or one fails.
 func strike(ctx context.Context, hands []*hand, length time.Duration) error {
+	for _, h := range hands {
+		if err := h.runHistoryKinds(ctx); err != nil {
+			return err
+		}
+	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var working sync.WaitGroup

@@ -18,8 +18,9 @@ import (
 // nemesis does one fault to the masters after the other, and beside them one to the
 // workers after the other, and notes each with its effect.
 type nemesis struct {
-	stage *stage
-	crowd *crowd
+	stage   *stage
+	crowd   *crowd
+	history bool // the flag -history
 
 	mu     sync.Mutex
 	faults []checker.Fault
@@ -43,14 +44,17 @@ type kind struct {
 	needs  string // what not every stage has
 	worker bool   // done to workers, beside those done to masters
 	long   bool   // half a minute and more: only where it was asked for
+
+	history    bool // only with -history
+	unwritable bool // see checker.Fault
 }
 
-var allKinds = slices.Concat(processKinds, networkKinds, silenceKinds, diskKinds, memberKinds)
+var allKinds = slices.Concat(processKinds, networkKinds, silenceKinds, diskKinds, memberKinds, historyKinds)
 
 // newNemesis returns a nemesis of these kinds of faults, all but long ones if there
 // are none, and its hands.
-func newNemesis(s *stage, c *crowd, seed uint64, only []string, long bool) (*nemesis, []*hand) {
-	n := &nemesis{stage: s, crowd: c}
+func newNemesis(s *stage, c *crowd, seed uint64, only []string, long, history bool) (*nemesis, []*hand) {
+	n := &nemesis{stage: s, crowd: c, history: history}
 	masters := &hand{nemesis: n, rng: rand.New(rand.NewPCG(seed, 1))}
 	workers := &hand{nemesis: n, rng: rand.New(rand.NewPCG(seed, 2))}
 	for _, k := range allKinds {
@@ -59,7 +63,7 @@ func newNemesis(s *stage, c *crowd, seed uint64, only []string, long bool) (*nem
 			h = workers
 		}
 		switch missing := s.missing[k.needs]; {
-		case len(only) > 0 && !slices.Contains(only, k.name), len(only) == 0 && k.long && !long:
+		case len(only) > 0 && !slices.Contains(only, k.name), len(only) == 0 && k.long && !long, len(only) == 0 && k.history && !history:
 		case missing != "":
 			fmt.Printf("chaos: %s: %s is SKIPPED: no %s: %s\n", s.label, k.name, k.needs, missing)
 			n.faults = append(n.faults, checker.Fault{Kind: k.name, Skipped: missing})
@@ -95,6 +99,19 @@ func (h *hand) run(ctx context.Context, length time.Duration) error {
 	return nil
 }
 
+// runHistoryKinds does each of those once, so that a short run has them too.
+func (h *hand) runHistoryKinds(ctx context.Context) error {
+	for _, k := range h.kinds {
+		if !k.history {
+			continue
+		}
+		if err := h.one(ctx, k); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // injected returns how many faults are over.
 func (n *nemesis) injected() (count int) {
 	n.mu.Lock()
@@ -110,8 +127,11 @@ func (n *nemesis) injected() (count int) {
 func (h *hand) one(ctx context.Context, k kind) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, faultLimit, fmt.Errorf("%s: not over within %v", k.name, faultLimit))
 	defer cancel()
-	f := checker.Fault{Kind: k.name, Start: time.Now().UnixNano()}
+	f := checker.Fault{Kind: k.name, Unwritable: k.unwritable, Start: time.Now().UnixNano()}
 	effect, err := k.do(ctx, h, &f)
+	if err == nil && h.history && !k.worker {
+		err = h.historySettled(ctx)
+	}
 	f.End, f.Effect = time.Now().UnixNano(), effect
 	h.mu.Lock()
 	h.faults = append(h.faults, f)

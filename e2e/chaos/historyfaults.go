@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/taskraft/taskraft/internal/lab/localcluster"
+	"github.com/taskraft/taskraft/internal/sleep"
+	"github.com/taskraft/taskraft/verify/checker"
+	"github.com/taskraft/taskraft/verify/faultdisk"
+)
+
+// historyKinds threaten the archive, stored output and the event log.
+var historyKinds = []kind{
+	{name: "replace all masters", do: replaceAll, history: true},
+	{name: "one disk stays full", do: fillOne, needs: needsDisk, history: true, unwritable: true},
+	{name: "all disks stay full", do: fillAll, needs: needsDisk, history: true, unwritable: true},
+}
+
+// replaceAll gives one master after the other an empty disk, and waits for health in between, as the manual says.
+func replaceAll(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
+	f.Target = "all"
+	if err := h.outrun(ctx); err != nil { // or the new masters could rebuild the history from the log
+		return "", err
+	}
+	for _, m := range h.stage.cluster.Masters() {
+		if err := m.Stop(); err != nil {
+			return "", err
+		}
+		if err := h.stage.wipe(m); err != nil {
+			return "", err
+		}
+		if err := m.Start(); err != nil {
+			return "", err
+		}
+		var health error
+		if err := localcluster.Poll(ctx, 250*time.Millisecond, "the cluster is healthy", func() bool {
+			if err := h.stage.cluster.CLI(ctx, "cluster health"); ctx.Err() == nil {
+				health = err
+			}
+			return health == nil && ctx.Err() == nil
+		}); err != nil {
+			return "", errors.Join(err, health)
+		}
+	}
+	return "all three rejoined with empty disks, and the cluster is healthy", nil
+}
+
+func fillOne(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
+	m, err := h.anyMaster(ctx, f)
+	if err != nil {
+		return "", err
+	}
+	return h.fill(ctx, m)
+}
+
+func fillAll(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
+	f.Target = "all"
+	return h.fill(ctx, h.stage.cluster.Masters()...)
+}
+
+// fill keeps disks full for several of the five-second periods in which masters fit their history to the free space.
+func (h *hand) fill(ctx context.Context, masters ...*localcluster.Master) (effect string, err error) {
+	for _, m := range masters {
+		h.stage.disks[m.Name].Set(faultdisk.Faults{Full: true})
+	}
+	for _, m := range masters {
+		err = errors.Join(err, h.alarmed(ctx, m, "DISK_LOW"))
+	}
+	err = errors.Join(err, sleep.For(ctx, h.between(12, 16)))
+	exited := 0
+	for _, m := range masters {
+		h.stage.disks[m.Name].Set(faultdisk.Faults{})
+		if !m.Running() { // its log found no room
+			exited++
+			err = errors.Join(err, ended(ctx, m))
+		}
+	}
+	for _, m := range masters {
+		err = errors.Join(err, h.up(ctx, m))
+	}
+	return fmt.Sprintf("%d stayed up with DISK_LOW, and %d exited", len(masters)-exited, exited), err
+}
+
+// historySettled waits until every master has copied the history and can write it. Otherwise the next fault could
+// take the last copy.
+func (n *nemesis) historySettled(ctx context.Context) error {
+	unsettled := func(alarm string) bool {
+		return alarm == "HISTORY_COPYING" || alarm == "DISK_LOW" || alarm == "ARCHIVE_FAILED"
+	}
+	return localcluster.Poll(ctx, 100*time.Millisecond, "all masters have the history, and room for it", func() bool {
+		return !slices.ContainsFunc(n.stage.cluster.Masters(), func(m *localcluster.Master) bool {
+			s, err := m.Status(ctx)
+			return err != nil || slices.ContainsFunc(s.GetAlarms(), unsettled)
+		})
+	})
+}

@@ -1,0 +1,117 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/taskraft/taskraft/internal/lab/localcluster"
+	"github.com/taskraft/taskraft/internal/sleep"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/verify/checker"
+)
+
+// readHistory records what the masters have kept. They fetch what they lack about once a minute, so until healLimit it
+// reads again while something is missing. A deleted task gets no such second chance (S41).
+func (n *nemesis) readHistory(ctx context.Context, h *checker.History) (err error) {
+	final := func(f checker.Finding) bool { return f.ID == "S41" }
+	for until := time.Now().Add(healLimit); ; {
+		if h.Kept, err = n.readApart(ctx, h.Archived); err != nil {
+			return err
+		}
+		found := checker.CheckKept(h)
+		if len(found) == 0 || slices.ContainsFunc(found, final) || time.Now().After(until) {
+			return save(filepath.Join(n.stage.dir, "kept.jsonl"), h.Kept)
+		}
+		fmt.Printf("chaos: %s: waiting for the history: %s\n", n.stage.label, found[0].Text)
+		if err := sleep.For(ctx, 70*time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+// readApart partitions the masters and reads each, because a master asks the others for what it lacks.
+func (n *nemesis) readApart(ctx context.Context, tasks []checker.Archived) (all []checker.Kept, err error) {
+	ctx, cancel := context.WithTimeout(ctx, faultLimit)
+	defer cancel()
+	defer func() { err = errors.Join(err, n.stage.net.Heal()) }()
+	for _, m := range n.stage.cluster.Masters() {
+		if err := n.stage.net.Block([]string{m.Name}, n.others(m)); err != nil {
+			return nil, err
+		}
+	}
+	if err := n.stage.cluster.Leaderless(ctx); err != nil {
+		return nil, err
+	}
+	for _, m := range n.stage.cluster.Masters() {
+		api, err := m.Tasks()
+		if err != nil {
+			return nil, err
+		}
+		k := checker.Kept{Master: m.Name, Records: make(map[uint64][]string), Outputs: make(map[uint64]checker.Output)}
+		if err := errors.Join(readArchive(ctx, api, &k), readOutputs(ctx, api, tasks, &k), readEvents(ctx, m, &k)); err != nil {
+			return nil, fmt.Errorf("read the history of %s: %w", m.Name, err)
+		}
+		all = append(all, k)
+	}
+	return all, nil
+}
+
+func readArchive(ctx context.Context, api taskraftv1.TaskServiceClient, k *checker.Kept) error {
+	req := &taskraftv1.ListTasksRequest{Filter: "archived=true", Full: true, Consistency: taskraftv1.Consistency_STALE}
+	for {
+		page, err := api.ListTasks(ctx, req)
+		for _, t := range page.GetTasks() {
+			k.Records[t.GetId()] = append(k.Records[t.GetId()], record(t, t.GetSpec().GetPayload()))
+		}
+		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+			return err
+		}
+	}
+}
+
+func readOutputs(ctx context.Context, api taskraftv1.TaskServiceClient, tasks []checker.Archived, k *checker.Kept) error {
+	for _, t := range tasks {
+		if k.Records[t.Task] == nil && t.Deletion == "" {
+			continue // already a finding, and each such read waits for the other masters
+		}
+		page, err := api.ReadOutput(ctx, &taskraftv1.ReadOutputRequest{Id: t.Task, Fence: t.Fence, Consistency: taskraftv1.Consistency_STALE})
+		if status.Code(err) == codes.NotFound {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		var data []byte
+		for _, chunk := range page.GetOutput() {
+			data = append(data, chunk.GetData()...)
+		}
+		gap := slices.ContainsFunc(page.GetAttempts(), func(a *taskraftv1.AttemptOutput) bool { return !a.GetComplete() })
+		k.Outputs[t.Task] = checker.Output{Digest: digest(data), Complete: !gap}
+	}
+	return nil
+}
+
+func readEvents(ctx context.Context, m *localcluster.Master, k *checker.Kept) error {
+	api, err := m.Events()
+	if err != nil {
+		return err
+	}
+	for since := "oldest"; ; {
+		page, err := api.ListEvents(ctx, &taskraftv1.ListEventsRequest{Since: since, PageSize: 1000})
+		if err != nil || page.GetNext() == since {
+			return err
+		}
+		for _, e := range page.GetEvents() {
+			text := e.GetError() + e.GetReason() + e.GetDetail()
+			k.Events = append(k.Events, checker.LoggedEvent{Index: e.GetIndex(), Task: e.GetTask(), Type: e.GetType(), Text: text})
+		}
+		since = page.GetNext()
+	}
+}
