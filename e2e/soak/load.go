@@ -1,0 +1,82 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/worker"
+)
+
+const (
+	queue = "soak"
+	// A round starts every second. Its first task fails.
+	roundTasks   = 40
+	sampleRounds = 10
+	deleteRounds = 120
+)
+
+// load runs rounds of tasks, and calls sample between some of them.
+func load(ctx context.Context, cl *client.Client, masters []string, length time.Duration, sample func() error) error {
+	var working sync.WaitGroup
+	defer working.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	cfg := worker.DefaultConfig()
+	cfg.Masters, cfg.ID, cfg.Slots, cfg.Logger = masters, "soak", roundTasks, slog.New(slog.DiscardHandler)
+	cfg.Queues = []worker.Queue{{Name: queue}}
+	cfg.Handlers = map[string]worker.Handler{"succeed": handle, "fail": handle}
+	working.Go(func() { cancel(worker.Run(ctx, cfg)) })
+
+	var doomed uint64
+	tick := time.Tick(time.Second)
+	for n, end := 0, time.Now().Add(length); time.Now().Before(end); n++ {
+		failed, err := round(ctx, cl, n)
+		if err == nil && n%deleteRounds == 0 {
+			if doomed != 0 { // it has reached the files by now
+				err = cl.Delete(ctx, doomed)
+			}
+			doomed = failed
+		}
+		if err == nil && n%sampleRounds == 0 {
+			err = sample()
+		}
+		if err != nil {
+			return fmt.Errorf("round %d: %w", n, errors.Join(err, context.Cause(ctx)))
+		}
+		<-tick
+	}
+	return nil
+}
+
+// round submits the tasks of round n, waits for the one that fails, and returns its id.
+func round(ctx context.Context, cl *client.Client, n int) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	tasks := make([]client.Task, roundTasks)
+	for i := range tasks {
+		tasks[i] = client.Task{Queue: queue, Kind: "succeed", Payload: make([]byte, 256), MaxAttempts: 1}
+		rand.Read(tasks[i].Payload) // incompressible, so that the size limits are reached
+	}
+	tasks[0].Kind, tasks[0].Payload = "fail", []byte(mark(n))
+	receipts, err := cl.SubmitMany(ctx, tasks)
+	if err != nil {
+		return 0, err
+	}
+	_, err = cl.Wait(ctx, receipts[0].ID)
+	return receipts[0].ID, err
+}
+
+// handle copies the payload to the output and, if the task is to fail, to its error.
+func handle(ctx context.Context, t *worker.Task) (worker.Result, error) {
+	_, err := worker.Output(ctx, worker.Stdout).Write(t.Payload)
+	if t.Kind == "fail" {
+		err = errors.New(string(t.Payload))
+	}
+	return worker.Result{}, err
+}
