@@ -35,7 +35,7 @@ RAPID_SEED    := 1
 else ifeq ($(TIER),all)
 FSM_SEEDS     := 1000
 CLUSTER_SEEDS := 200
-CHAOSARGS     ?= -for 50s
+CHAOSARGS     ?= -for 50s -history
 RELEASES      := all
 RAPID_SEED    := 0
 export HANG_TIMEOUT    ?= 2h
@@ -73,6 +73,7 @@ endif
 # Options, as in `make fuzz FUZZTIME=10m`. Others are TESTARGS, PACKAGES, CHAOSARGS, BENCHARGS and SCALEARGS.
 FUZZTIME  ?= 20s
 SIMTIME   ?= 1m
+SOAKTIME  ?= 1h
 PARALLEL  ?= 4
 BASE      ?= HEAD
 PGO       ?= cmd/taskraft/cpu.pgo
@@ -276,7 +277,13 @@ sim-cluster: ## new seeds of whole clusters with Raft, in virtual time, for SIMT
 
 .PHONY: chaos-long
 chaos-long: chaos-build ## chaos for 10 minutes per cluster, with the slow faults
-	$(RUN) chaos-long bin/chaos -taskraft bin/taskraft-chaos -for 10m -long
+	$(RUN) chaos-long bin/chaos -taskraft bin/taskraft-chaos -for 10m -long -history
+
+##@ Outside the test tiers
+
+.PHONY: soak
+soak: test-build ## memory, files and descriptors stay level under small limits, for SOAKTIME (default 1h)
+	$(LONG) soak go run ./e2e/soak -taskraft $(BIN) -for $(SOAKTIME)
 
 ##@ Benchmarks
 
