@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -76,24 +77,32 @@ func readArchive(ctx context.Context, api taskraftv1.TaskServiceClient, k *check
 	}
 }
 
+// readOutputs reads concurrently, because each read that finds a gap waits seconds for the other masters.
 func readOutputs(ctx context.Context, api taskraftv1.TaskServiceClient, tasks []checker.Archived, k *checker.Kept) error {
-	for _, t := range tasks {
-		if k.Records[t.Task] == nil && t.Deletion == "" {
-			continue // already a finding, and each such read waits for the other masters
-		}
-		page, err := api.ReadOutput(ctx, &taskraftv1.ReadOutputRequest{Id: t.Task, Fence: t.Fence, Consistency: taskraftv1.Consistency_STALE})
-		if status.Code(err) == codes.NotFound {
+	pages, errs := make([]*taskraftv1.ReadOutputResponse, len(tasks)), make([]error, len(tasks))
+	var reading sync.WaitGroup
+	places := make(chan struct{}, 32)
+	for i, t := range tasks {
+		places <- struct{}{}
+		reading.Go(func() {
+			pages[i], errs[i] = api.ReadOutput(ctx, &taskraftv1.ReadOutputRequest{Id: t.Task, Fence: t.Fence, Consistency: taskraftv1.Consistency_STALE})
+			<-places
+		})
+	}
+	reading.Wait()
+	for i, page := range pages {
+		if status.Code(errs[i]) == codes.NotFound {
 			continue
 		}
-		if err != nil {
-			return err
+		if errs[i] != nil {
+			return errs[i]
 		}
 		var data []byte
 		for _, chunk := range page.GetOutput() {
 			data = append(data, chunk.GetData()...)
 		}
 		gap := slices.ContainsFunc(page.GetAttempts(), func(a *taskraftv1.AttemptOutput) bool { return !a.GetComplete() })
-		k.Outputs[t.Task] = checker.Output{Digest: digest(data), Complete: !gap}
+		k.Outputs[tasks[i].Task] = checker.Output{Digest: digest(data), Complete: !gap}
 	}
 	return nil
 }
