@@ -101,7 +101,8 @@ func (o *output) sync() error {
 	}
 	err := o.f.Sync()
 	if dir := filepath.Dir(o.f.Name()); err == nil && o.synced == 0 {
-		err = errors.Join(datadir.SyncDir(dir), datadir.SyncDir(filepath.Dir(dir)))
+		parent := filepath.Dir(dir) // it may be as new as dir
+		err = errors.Join(datadir.SyncDir(dir), datadir.SyncDir(parent), datadir.SyncDir(filepath.Dir(parent)))
 	}
 	o.synced = o.size
 	return err
