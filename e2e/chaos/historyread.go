@@ -18,16 +18,16 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// readHistory records what the masters have kept. They fetch what they lack about once a minute, so until healLimit it
-// reads again while something is missing. A deleted task gets no such second chance (S41).
+// readHistory records what the masters have kept. They fetch what they lack about once a minute, so it reads up
+// to three times while something is missing. A deleted task gets no such second chance (S41).
 func (n *nemesis) readHistory(ctx context.Context, h *checker.History) (err error) {
 	final := func(f checker.Finding) bool { return f.ID == "S41" }
-	for until := time.Now().Add(healLimit); ; {
+	for reads := 1; ; reads++ {
 		if h.Kept, err = n.readApart(ctx, h.Archived); err != nil {
 			return err
 		}
 		found := checker.CheckKept(h)
-		if len(found) == 0 || slices.ContainsFunc(found, final) || time.Now().After(until) {
+		if len(found) == 0 || slices.ContainsFunc(found, final) || reads == 3 {
 			return save(filepath.Join(n.stage.dir, "kept.jsonl"), h.Kept)
 		}
 		fmt.Printf("chaos: %s: waiting for the history: %s\n", n.stage.label, found[0].Text)
