@@ -86,6 +86,9 @@ func (g *gauges) report() error {
 		if !strings.HasSuffix(name, "KiB") {
 			slack = max(slack, 3)
 		}
+		if whole, _ := filepath.Match("n? KiB", name); whole {
+			slack += 32 << 10 // a data directory briefly has one more log segment
+		}
 		if peaks[3] == 0 || peaks[3] > before+slack {
 			errs = append(errs, fmt.Errorf("%s went from %d to %d", name, before, peaks[3]))
 		}
