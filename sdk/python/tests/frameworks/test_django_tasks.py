@@ -147,7 +147,7 @@ def test_ids_that_name_no_django_task(taskraft_master):
 
 def test_result_that_was_archived_without_its_payload(taskraft_master):
     client = taskraft.client()
-    client.set_queue_sync("default", retain_count=0, archive="all", archive_payloads=False)
+    client.update_queue_sync("default", retain_count=0, archive="all", archive_payloads=False)
     result = tasks.echo.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("Ada")
     client.task(result.id).cancel_sync()
     with pytest.raises(TaskResultDoesNotExist, match="neither arguments nor return values"):
