@@ -46,7 +46,7 @@ func TestHealthFindings(t *testing.T) {
 		"clock":       {func(_ *clusterView, ms []*M, _ *taskraftv1.Worker) { ms[1].ClockOffset = durationpb.New(-time.Minute) }, "problem  clock: n2 is 1m", false},
 		"other":       {func(v *clusterView, _ []*M, _ *taskraftv1.Worker) { v.Masters[1].status.ClusterId = "b" }, "problem  identity: the masters belong to 2", false},
 		"away":        {func(_ *clusterView, _ []*M, w *taskraftv1.Worker) { w.State = taskraftv1.WorkerState_WORKER_AWAY }, "problem  workers: w1 is disconnected with 2 tasks", false},
-		"no vote":     {func(_ *clusterView, ms []*M, _ *taskraftv1.Worker) { ms[2].Voter = false }, "problem  membership: n3 is not a voter", true},
+		"no vote":     {func(_ *clusterView, ms []*M, _ *taskraftv1.Worker) { ms[2].Voter = false }, "problem  membership: n3 is not a voter", false},
 		"versions":    {func(_ *clusterView, ms []*M, _ *taskraftv1.Worker) { ms[2].Version = "v2" }, "note  versions: masters run different versions: n1, n2 v1; n3 v2", true},
 		"not raised":  {func(_ *clusterView, ms []*M, _ *taskraftv1.Worker) { level(ms, 2) }, "note  level: the cluster is at feature level 1, and every master supports level 2", true},
 		"half raised": {func(_ *clusterView, ms []*M, _ *taskraftv1.Worker) { level(ms[:2], 2) }, "healthy", true},
