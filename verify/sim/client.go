@@ -283,7 +283,14 @@ func (c *client) answered(one *call, r fsm.Result) {
 	one.answer = &r
 	c.open = slices.DeleteFunc(c.open, func(o *call) bool { return o == one })
 	c.said = append(c.said, one)
-	if r.Outcome == fsm.Accepted {
+	switch {
+	case r.Outcome != fsm.Accepted:
+	case one.command.GetSweep() != nil: // the id is the sweep's
+	case one.command.GetCommitBatch() != nil: // the id is the first of Count, which may be none
+		for i := range r.Count {
+			c.acked = append(c.acked, r.IDs[0]+i)
+		}
+	default:
 		c.acked = append(c.acked, r.IDs...)
 	}
 }

@@ -17,6 +17,7 @@ func TestSeeds(t *testing.T) {
 // TestSeedsThatDisagreed plays the seeds in which the model once differed from the state machine.
 func TestSeedsThatDisagreed(t *testing.T) {
 	for what, seed := range map[string]uint64{
+		"an empty batch has no first task":                              2467010165,
 		"a retry in a batch whose results are released":                 2275321140,
 		"a poll beside the grandchildren of a cancelled parent":         669127350,
 		"a tick that forgets thousands of workers":                      700002250,
