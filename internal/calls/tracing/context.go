@@ -2,6 +2,7 @@ package tracing
 
 import (
 	"context"
+	"encoding/hex"
 
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
@@ -17,30 +18,6 @@ const (
 // to carry, by the standard.
 const maxState = 512
 
-// texts is a context as text: it implements propagation.TextMapCarrier.
-type texts struct{ parent, state string }
-
-func (t *texts) Get(key string) string {
-	switch key {
-	case ParentHeader:
-		return t.parent
-	case StateHeader:
-		return t.state
-	}
-	return ""
-}
-
-func (t *texts) Set(key, value string) {
-	switch key {
-	case ParentHeader:
-		t.parent = value
-	case StateHeader:
-		t.state = value
-	}
-}
-
-func (t *texts) Keys() []string { return []string{ParentHeader, StateHeader} }
-
 // Parse reads a context. As the standard has it, a parent that cannot be read is
 // none (the result is not valid then), and a state that cannot be read is dropped.
 func Parse(parent, state string) trace.SpanContext {
@@ -50,18 +27,41 @@ func Parse(parent, state string) trace.SpanContext {
 	if len(state) > maxState {
 		state = ""
 	}
-	ctx := propagation.TraceContext{}.Extract(context.Background(), &texts{parent, state})
+	if sc := parseUsual(parent); sc.IsValid() {
+		ts, _ := trace.ParseTraceState(state) // empty after an error
+		return sc.WithTraceState(ts)
+	}
+	ctx := propagation.TraceContext{}.Extract(context.Background(), propagation.MapCarrier{ParentHeader: parent, StateHeader: state})
 	return trace.SpanContextFromContext(ctx)
 }
 
-// Format is the inverse; both texts are empty for a context that is not valid.
+// usual is the form of nearly every parent. The propagator takes several allocations to read or write one, and a
+// task passes it four times.
+const usual = "00-tttttttttttttttttttttttttttttttt-ssssssssssssssss-0f"
+
+// parseUsual returns a context that is not valid for any other form.
+func parseUsual(p string) trace.SpanContext {
+	if len(p) != len(usual) || p[:3] != "00-" || p[35] != '-' || p[52:54] != "-0" || p[54] < '0' || p[54] > '3' {
+		return trace.SpanContext{}
+	}
+	t, badTrace := trace.TraceIDFromHex(p[3:35])
+	s, badSpan := trace.SpanIDFromHex(p[36:52])
+	if badTrace != nil || badSpan != nil {
+		return trace.SpanContext{}
+	}
+	return trace.NewSpanContext(trace.SpanContextConfig{TraceID: t, SpanID: s, TraceFlags: trace.TraceFlags(p[54] - '0'), Remote: true})
+}
+
+// Format is the inverse of Parse; both texts are empty for a context that is not valid.
 func Format(sc trace.SpanContext) (parent, state string) {
 	if !sc.IsValid() {
 		return "", ""
 	}
-	var t texts
-	propagation.TraceContext{}.Inject(trace.ContextWithSpanContext(context.Background(), sc), &t)
-	return t.parent, t.state
+	t, s, p := sc.TraceID(), sc.SpanID(), [len(usual)]byte([]byte(usual))
+	hex.Encode(p[3:], t[:])
+	hex.Encode(p[36:], s[:])
+	p[54] = '0' + byte(sc.TraceFlags()&(trace.FlagsSampled|trace.FlagsRandom))
+	return string(p[:]), sc.TraceState().String()
 }
 
 // packed is the length of a context in the log: trace, span, flags.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 )
 
@@ -73,5 +74,23 @@ func TestIDs(t *testing.T) {
 	b, _ := IDs{}.NewIDs(context.Background())
 	if !a.IsValid() || !s.IsValid() || a == b {
 		t.Error("ids are not random")
+	}
+}
+
+// TestLikeThePropagator replaces each character of a parent.
+func TestLikeThePropagator(t *testing.T) {
+	const good = "00-000000000000000000000000000000a0-0b00000000000000-01"
+	for i := range len(good) {
+		for _, c := range []string{"", "0", "2", "3", "4", "f", "F", "g", "-", "1-x", "\xff"} {
+			for _, state := range []string{"", "a=b,c=d", "a=b,broken"} {
+				parent, written := good[:i]+c+good[i+1:], propagation.MapCarrier{}
+				ctx := propagation.TraceContext{}.Extract(t.Context(), propagation.MapCarrier{ParentHeader: parent, StateHeader: state})
+				propagation.TraceContext{}.Inject(ctx, written)
+				got := Parse(parent, state)
+				if p, s := Format(got); !got.Equal(trace.SpanContextFromContext(ctx)) || p != written[ParentHeader] || s != written[StateHeader] {
+					t.Errorf("%q, %q became %q, %q, want %v", parent, state, p, s, written)
+				}
+			}
+		}
 	}
 }
