@@ -35,7 +35,7 @@ func (t *Task) WithoutPayload() *Task {
 	if len(c.Result) > 0 {
 		c.editResultFields().Result = nil
 	}
-	if x := c.Extras; !x.KeyAtMost() && !x.isOrdinary() {
+	if x := c.Extras; !x.Plain() && !x.isOrdinary() {
 		x = c.editExtras()
 		x.Steps, x.Superseded, x.OnSuccess, x.OnDead = nil, nil, nil, nil
 	}

@@ -164,7 +164,7 @@ func (b *batchState) hasWork() bool {
 // inCancelledBatch reports whether t belongs to a cancelled batch and ticks have not cancelled it
 // yet: it must not start.
 func (m *Machine) inCancelledBatch(t *Task) bool {
-	if t.Extras.KeyAtMost() || t.Extras.Batch == 0 {
+	if t.Extras.Plain() || t.Extras.Batch == 0 {
 		return false
 	}
 	b := m.batchStates[t.Extras.Batch]

@@ -287,10 +287,11 @@ func (m *Machine) countSpec(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 	q := m.queueStates[queueName(spec.GetQueue())]
 	if sign > 0 {
 		m.searchIndex.states[Scheduled].Add(id)
-		m.searchIndex.add(q, id, spec.GetKind(), labelsOf(spec.GetLabels()))
+		m.searchIndex.add(q, id, spec.GetKind())
+		m.indexLabels(id, labelsOf(spec.GetLabels()))
 	} else {
 		m.searchIndex.states[Scheduled].Remove(id)
-		m.searchIndex.remove(q, id, spec.GetKind(), labelsOf(spec.GetLabels()))
+		m.searchIndex.remove(q, id, spec.GetKind()) // the labels stay, for its record
 	}
 	if q.ordering != Unordered && specTakesTurns(spec) {
 		q.indexDeferred(id, spec.GetConcurrencyKey(), sign > 0)

@@ -115,8 +115,8 @@ func (t *Task) broadcast() *Broadcast {
 
 // editBroadcast gives t, a copy, a broadcast part of its own to change.
 func (t *Task) editBroadcast() *Broadcast {
-	x, b := *t.Extras, *t.Extras.Broadcast
-	x.Broadcast, t.Extras = &b, &x
+	b := *t.Extras.Broadcast
+	t.editExtras().Broadcast = &b
 	return &b
 }
 

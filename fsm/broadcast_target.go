@@ -34,8 +34,8 @@ func (m *Machine) broadcastOfTarget(t *Task) *Task {
 
 // editTarget gives t, a copy, a target part of its own to change.
 func (t *Task) editTarget() *Target {
-	x, a := *t.Extras, *t.Extras.Target
-	x.Target, t.Extras = &a, &x
+	a := *t.Extras.Target
+	t.editExtras().Target = &a
 	return &a
 }
 

@@ -497,18 +497,12 @@ func searchSets(m *Machine) map[string][]uint64 {
 	for kind, s := range m.searchIndex.kinds.all {
 		note("kind "+kind, s)
 	}
-	labelled := m.searchIndex.labels.first.Len()
-	for _, list := range m.searchIndex.labels.further {
-		labelled += list.set().Len()
-	}
-	for _, c := range m.searchIndex.labels.pending {
-		labelled += 1 - 2*int(bit(c.removes))
-	}
-	out["entries of labels"] = []uint64{uint64(labelled)}
+	out["labelled"] = []uint64{uint64(m.searchIndex.labels.Len())}
 	for t := range m.TasksBefore(0) {
 		for _, label := range t.labels() {
 			if name := "label " + label.Key + "=" + label.Value; out[name] == nil {
-				note(name, m.withLabel(label))
+				s := m.searchFor(&fsmpb.TaskFilter{Labels: []*fsmpb.Label{{Key: label.Key, Value: label.Value}}})
+				note(name, s.set())
 			}
 		}
 	}
@@ -590,11 +584,18 @@ func sameApplied(tb reporter, want, got *Applied) {
 	tb.Helper()
 	whole := gocmp.Transformer("extra", func(x *TaskExtras) TaskExtras { // empty extras are equal to none
 		if x == nil {
-			return TaskExtras{}
+			return TaskExtras{RareExtras: &noRareExtras}
 		}
 		return *x
 	})
-	if diff := gocmp.Diff(want, got, protocmp.Transform(), cmpopts.EquateEmpty(), whole, gocmp.AllowUnexported(Task{}, TaskExtras{}, Steps{}, keptHandler{}), cmpopts.IgnoreFields(TaskExtras{}, "shared", "sharedHash")); diff != "" {
+	due := cmpopts.AcyclicTransformer("due", func(e Event) Event {
+		if e.Due {
+			e.Task = new(*e.Task)
+			e.Task.Payload = zeros[:len(e.Task.Payload)]
+		}
+		return e
+	})
+	if diff := gocmp.Diff(want, got, protocmp.Transform(), cmpopts.EquateEmpty(), whole, due, cmpopts.IgnoreUnexported(Event{}), gocmp.AllowUnexported(Task{}, TaskExtras{}, RareExtras{}, Steps{}, keptHandler{}), cmpopts.IgnoreFields(TaskExtras{}, "shared", "sharedHash")); diff != "" {
 		tb.Fatalf("two machines answer differently (-one +other):\n%s", diff)
 	}
 }

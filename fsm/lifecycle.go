@@ -114,7 +114,7 @@ func (m *Machine) admit(q *queueState, t *Task) {
 	}
 	m.put(q, nil, t)
 	m.emit(Event{Kind: TaskSubmitted, Task: t})
-	if t.Extras.KeyAtMost() || len(t.Extras.After) == 0 {
+	if t.Extras.Plain() || len(t.Extras.After) == 0 {
 		return
 	}
 	if parent, s, hopeless := m.failedParent(t); hopeless {
@@ -190,6 +190,17 @@ func (m *Machine) startWaiting(q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskReady, Task: &t, Due: true})
 }
 
+// startWaitingPacked is startWaiting for the head of a packed task, which stays where it is.
+func (m *Machine) startWaitingPacked(q *queueState, t *Task) {
+	old := *t
+	m.tasks.mark(t.ID)
+	taskFormat{}.marked(t)
+	m.changed(q, &old, t)
+	m.emit(Event{Kind: TaskReady, Task: t, Due: true})
+}
+
+func (taskFormat) marked(t *Task) { t.State = Ready }
+
 // reschedule gives a waiting task that is not parked another start time, and returns it. A task that is
 // due before and after keeps its place in the queue.
 func (m *Machine) reschedule(q *queueState, old *Task, at int64) *Task {
@@ -240,7 +251,7 @@ func (m *Machine) addTarget(q *queueState, t *Task, worker string) {
 		ID: m.lastTask, Generation: 1, State: Ready,
 		Options: t.Options, Attempt: &noAttempt, ResultFields: &noResultFields,
 		Payload: t.Payload, SubmittedAt: m.now, EligibleAt: m.now,
-		Extras: &TaskExtras{Target: &Target{Broadcast: t.ID, Worker: worker, Until: t.broadcast().Until}, Trace: t.Extras.Trace},
+		Extras: &TaskExtras{Trace: t.Extras.Trace, RareExtras: &RareExtras{Target: &Target{Broadcast: t.ID, Worker: worker, Until: t.broadcast().Until}}},
 	}
 	m.put(q, nil, target)
 	m.emit(Event{Kind: TaskSubmitted, Task: target})
@@ -655,7 +666,7 @@ func (m *Machine) finish(q *queueState, old, t *Task, s State, cause Cause, reas
 	t.State, t.FinishedAt = s, m.now
 	t.setReason(reason)
 	var next []*fsmpb.TaskSpec
-	if !t.Extras.KeyAtMost() {
+	if !t.Extras.Plain() {
 		next = t.takeFollowUps()
 		m.keepFor(t, next)
 		m.endSteps(q, t)
@@ -666,14 +677,14 @@ func (m *Machine) finish(q *queueState, old, t *Task, s State, cause Cause, reas
 	m.freeRequest(t)
 	m.endParent(t)
 	m.endRun(t)
-	if !t.Extras.KeyAtMost() && t.Extras.Follows != 0 {
+	if !t.Extras.Plain() && t.Extras.Follows != 0 {
 		m.answerCall(t)
 	}
 	if t.target() != nil {
 		m.targetEnded(q, t)
 	}
 	m.retain(q)
-	if t.Extras.KeyAtMost() {
+	if t.Extras.Plain() {
 		return
 	}
 	m.followTask(q, t, t.Maker, next)

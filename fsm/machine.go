@@ -132,7 +132,7 @@ type Machine struct {
 	principal         string  // of its caller
 	caller            *Token  // its caller's; nil: he has none
 	events            []Event // the next entry reuses the memory
-	trimBuffers       trimBuffers
+	entryBuffers      entryBuffers
 	queueHeads        queueHeads // memory for startTasks
 	spareKeys         spareKeys  // memory for keyOf
 	keyExtras         keyExtras
@@ -228,7 +228,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	}
 	m.holdStores(true)
 	defer m.holdStores(false)
-	m.trimBuffers.reset()
+	m.entryBuffers.reset()
 	m.budget, m.tasks.packer.accesses = MaxTransitions, 0
 	m.visited, m.balanced = 0, 0
 	stale := len(m.events)

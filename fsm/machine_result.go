@@ -79,15 +79,26 @@ type Event struct {
 	// processor's cache.
 	ID      uint64
 	Options *Options
-	// Ordinary is set for what most tasks go through: submitted and ready, assigned for the first time,
+	// Ordinary is set for what most tasks go through: submitted and ready, due, assigned for the first time,
 	// succeeded in that attempt, trimmed after that; without a batch, a schedule or a broadcast.
 	Ordinary bool
 
 	Changed Changed // TaskUpdated
-	Due     bool    // TaskReady: its start time has come
+	Due     bool    // TaskReady: its start time has come. Task is valid as for TaskTrimmed, and may have zeros for a payload
 
 	Archived       bool // TaskTrimmed: it is the next record of its series in the archive
 	WithoutPayload bool // there; see Task.WithoutPayload
+
+	head *[]byte
+}
+
+// Head returns what Packer.AppendHead would write for the task of a TaskTrimmed event, if this master's table had
+// packed it, and otherwise nil. It is valid as long as the task.
+func (e *Event) Head() []byte {
+	if e.head == nil {
+		return nil
+	}
+	return *e.head
 }
 
 // describe fills in what the event says of its task.
@@ -96,7 +107,7 @@ func (e *Event) describe() {
 	e.ID, e.Options = t.ID, t.Options
 	state, attempts := Succeeded, uint32(1)
 	switch {
-	case e.Kind == TaskSubmitted:
+	case e.Kind == TaskSubmitted, e.Due:
 		state, attempts = Ready, 0
 	case e.Kind == TaskAssigned && e.Cause == CauseNone:
 		state = Running
@@ -106,5 +117,5 @@ func (e *Event) describe() {
 	}
 	x := t.Extras
 	e.Ordinary = t.State == state && t.Attempts == attempts && t.Generation == 1 &&
-		(x.KeyAtMost() || x.Batch == 0 && x.Schedule == "" && x.Target == nil && x.Broadcast == nil)
+		(x.Plain() || x.Batch == 0 && x.Schedule == "" && x.Target == nil && x.Broadcast == nil)
 }

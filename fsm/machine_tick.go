@@ -48,8 +48,7 @@ func (m *Machine) tickOnce(spareBefore int64) {
 		if !ok || it.At > m.now {
 			break
 		}
-		t, _ := m.tasks.Get(it.ID)
-		m.handleDueTask(m.queueStates[t.Queue], t)
+		m.handleDueTask(it.ID)
 	}
 	m.continueRoomReview()
 	m.admitDeferred()
@@ -117,7 +116,15 @@ func (m *Machine) nextTask(spareBefore int64) (index.Key, bool) {
 }
 
 // handleDueTask does what a task is due for.
-func (m *Machine) handleDueTask(q *queueState, t *Task) {
+func (m *Machine) handleDueTask(id uint64) {
+	if m.atLevel(feature.MarkedRows) && m.tasks.isPacked(id) && !mutated("M25") { // so it has no attempt, and is no broadcast
+		if t := m.entryBuffers.read(&m.tasks, id, withoutPayload); !t.hasExpired(m.now) && !t.Steps().Parked {
+			m.startWaitingPacked(m.queueNamed(t.Queue), t)
+			return
+		}
+	}
+	t, _ := m.tasks.Get(id)
+	q := m.queueNamed(t.Queue)
 	switch at := t.expiry(); {
 	case t.State == Running && t.broadcast() != nil:
 		m.broadcastDeadline(q, t)

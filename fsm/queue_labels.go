@@ -17,9 +17,11 @@ func (a Label) compare(b Label) int {
 
 // internExtras completes x, and makes it share strings with tasks that are ready already.
 func (q *queueState) internExtras(x *TaskExtras) *TaskExtras {
-	x.pool = poolName(x.Require, x.Needs)
-	if p := q.pools[x.pool]; p != nil {
-		x.pool, x.Require, x.Needs = p.name, p.require, p.needs
+	if !x.Plain() {
+		x.pool = poolName(x.Require, x.Needs)
+		if p := q.pools[x.pool]; p != nil {
+			x.pool, x.Require, x.Needs = p.name, p.require, p.needs
+		}
 	}
 	if k := q.keys[x.ConcurrencyKey]; k != nil {
 		x.ConcurrencyKey = k.name
@@ -37,8 +39,13 @@ func labelsOf(in []*fsmpb.Label) []Label {
 
 // labelsInto is labelsOf with memory for as many labels.
 func labelsInto(out []Label, in []*fsmpb.Label) []Label {
+	canonical := true
 	for i, label := range in {
 		out[i] = Label{label.GetKey(), label.GetValue()}
+		canonical = canonical && (i == 0 || out[i-1].Key < out[i].Key)
+	}
+	if canonical {
+		return out
 	}
 	slices.SortFunc(out, Label.compare)
 	return slices.Compact(out)

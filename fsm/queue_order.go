@@ -33,7 +33,7 @@ func (o Ordering) String() string { return name([]string{"off", "on", "strict"},
 // (queue_order_nested.go) has none: its caller would wait for it, and it for its caller.
 func (t *Task) takesTurns() bool {
 	x := t.Extras
-	return x != nil && x.ConcurrencyKey != "" && (x.KeyAtMost() || !x.Nested && x.Broadcast == nil)
+	return x != nil && x.ConcurrencyKey != "" && (x.Plain() || !x.Nested && x.Broadcast == nil)
 }
 
 // specTakesTurns is takesTurns for a task of a batch.

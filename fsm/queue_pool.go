@@ -84,7 +84,7 @@ func (p *pool) listFor(t *Task) *readyList {
 // indexReady updates the ready lists, and the number of running tasks per concurrency key.
 func (q *queueState) indexReady(old, t *Task) {
 	switch {
-	case t.Extras == nil && !q.shares:
+	case t.Extras.Plain() && t.concurrencyKey() == "" && !q.shares:
 		q.reindexReady(&q.unrestricted, old, t)
 	case q.ordering != Unordered && t.takesTurns():
 		q.indexLine(old, t)

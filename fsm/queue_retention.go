@@ -66,7 +66,7 @@ func (q *queueState) hasTrimmable() bool {
 // one by one, then the broadcast.
 func (m *Machine) trim(q *queueState, class recordClass) {
 	it, _ := q.kept[class].order.First()
-	t := m.trimBuffers.read(&m.tasks, it.ID)
+	t := m.entryBuffers.read(&m.tasks, it.ID, withPayload)
 	if last := m.lastTarget(t); last != nil {
 		t = last
 	}
@@ -128,7 +128,7 @@ func (m *Machine) discard(q *queueState, t *Task, why TrimReason) {
 	if why == TrimDeleted {
 		m.recordDeleted(t)
 	}
-	e := Event{Kind: TaskTrimmed, Task: t, Trim: why}
+	e := Event{Kind: TaskTrimmed, Task: t, Trim: why, head: m.entryBuffers.headOf(t)}
 	m.archiveTrimmed(q, &e)
 	m.emit(e)
 	if q.records() == 0 {

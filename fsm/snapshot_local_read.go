@@ -3,7 +3,6 @@ package fsm
 import (
 	"fmt"
 	"io"
-	"math"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -61,31 +60,6 @@ func (l *loader) rows(r *fsmpb.RowsRecord) error {
 		return loadRows(l, &l.m.requests.store, r.Rows, &l.m.requests.last, l.addRequest)
 	}
 	return loadRows(l, &l.m.tasks, r.Rows, &l.lastID, l.addPackedTask)
-}
-
-// loadRows adds rows behind the last id to a store, and calls add with the item of each, which moves last on.
-func loadRows[T any, F format[T]](l *loader, s *store[T, F], rows []byte, last *uint64, add func(*T) error) error {
-	c, id := cursor{b: rows}, uint64(0)
-	for !c.done() {
-		id += c.number()
-		number, offset := c.number(), c.number()
-		if c.bad || id <= *last || number >= uint64(len(s.blocks)) || s.blocks[number] == nil || offset > math.MaxUint32 {
-			return errInconsistent
-		}
-		at := row{uint32(number), uint32(offset)}
-		item, err := s.unpack(l.reader, id, at, l.whole != nil)
-		if err != nil {
-			return damagedFile(err)
-		}
-		if l.whole == nil {
-			s.addRow(s.pageFor(id), id, at)
-			s.n++
-		}
-		if err := add(item); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // addPackedTask is addTask for a task that has its row. t is valid until the next one is read.

@@ -38,6 +38,7 @@ type loader struct {
 	version uint16
 	spill   *Spill
 	reader  *blockReader // of rows
+	buffers []taskBuffer // for their tasks
 	v2      *v2Loader    // nil: the snapshot has another version
 	whole   *wholeWriter // nil: the table is wanted
 
@@ -57,7 +58,7 @@ func newLoader(s *Spill) *loader {
 	m.holdStores(true)
 	m.due.loading = new(dueLoad)
 	return &loader{
-		m: m, last: -1, lastTask: new(Task), spill: s, reader: scanningReader(),
+		m: m, last: -1, lastTask: new(Task), spill: s, reader: new(blockReader),
 		taskRecord: &fsmpb.Record_Task{Task: new(fsmpb.TaskRecord)},
 	}
 }

@@ -78,6 +78,7 @@ func (l *loader) index(t *Task) error {
 		}
 	}
 	if t.Fence != 0 {
+		l.m.indexLabels(t.ID, t.labels()) // cheapest in the order of ids
 		l.attempts = append(l.attempts, t)
 		return nil
 	}

@@ -64,7 +64,7 @@ func (e *encoder) task(t *Task) {
 		e.ended(&t.Ended[i])
 		e.Close(start)
 	}
-	if t.Extras.KeyAtMost() {
+	if t.Extras == nil || t.Extras.isOnlyKey() {
 		e.Text(41, t.concurrencyKey())
 	} else {
 		e.Message(t.Extras.record()) // 37 to 101

@@ -24,7 +24,7 @@ func (l *loader) consistent(t *Task) bool {
 		t.FinishedAt >= 0 && t.EligibleAt >= 0 && t.ExpiresAt >= 0 &&
 		len(t.Ended) <= KeepEnded && len(t.Superseded()) <= KeepSuperseded &&
 		t.Failures <= t.MaxAttempts && t.SoloCrashes <= PoisonCrashes && (t.FinishedAt != 0) == t.State.Terminal()
-	if x := t.Extras; !x.KeyAtMost() {
+	if x := t.Extras; !x.Plain() {
 		ok = ok && l.consistentSteps(t) && (!x.Waiting || t.State == Scheduled && (len(x.After) > 0 || x.Called || x.Schedule != "")) &&
 			uint64(x.Depth) < t.ID && x.Deferral.GetUntil() >= 0 && x.TimeLimitAt >= 0 && x.BatchTotal <= MaxStagedTasks && x.BatchFirst <= l.m.lastTask+1
 	}

@@ -53,8 +53,7 @@ type blockWriter struct {
 	payloads         [][]byte
 	payloadBytes     int
 
-	options     *Options // of the last task
-	optionBytes []byte
+	options packedOptions
 }
 
 // hasRoom reports whether an item with a payload of this size may be added.

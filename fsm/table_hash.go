@@ -63,7 +63,7 @@ func (t *Task) hashSubmitted() hash {
 	if t.Extras == nil {
 		return h
 	}
-	if t.Extras.KeyAtMost() {
+	if t.Extras.shared != 0 {
 		return h + t.Extras.sharedHash - noExtrasHash
 	}
 	return h + t.Extras.hashSubmitted() - noExtrasHash
@@ -85,7 +85,7 @@ func (x *TaskExtras) hashSubmitted() hash {
 
 // noExtrasHash is subtracted, so that empty extras, which a transition may have added, hash like
 // none.
-var noExtrasHash = new(TaskExtras).hashSubmitted()
+var noExtrasHash = (&TaskExtras{RareExtras: &noRareExtras}).hashSubmitted()
 
 // hashChanging covers the fields that transitions change.
 func (t *Task) hashChanging() hash {
@@ -103,7 +103,7 @@ func (t *Task) hashChanging() hash {
 		e := &t.Ended[i]
 		h = h.word(e.Fence).word(e.Digest).word(uint64(e.At)).word(uint64(e.Cause) | uint64(e.Verb)<<8)
 	}
-	if x := t.Extras; !x.KeyAtMost() {
+	if x := t.Extras; !x.Plain() {
 		w := uint64(len(x.After)) | bit(x.Waiting)<<32 | uint64(len(x.Superseded))<<33
 		if w |= uint64(len(x.OnSuccess))<<40 | uint64(len(x.OnDead))<<52; w != 0 {
 			h = h.word(w)

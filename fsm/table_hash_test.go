@@ -32,7 +32,7 @@ func TestHashSeesEveryField(t *testing.T) {
 	record := func() *Task {
 		return &Task{
 			ID: 7, State: Running, Options: &Options{}, Attempt: &Attempt{Fence: 3}, ResultFields: &ResultFields{Result: []byte("r")},
-			Extras: &TaskExtras{Batch: 5, TimeLimit: 1, Broadcast: &Broadcast{Until: 1}, Target: &Target{Broadcast: 1}, Steps: new(Steps)}, Ended: []EndedAttempt{{Fence: 2}},
+			Extras: &TaskExtras{RareExtras: &RareExtras{Batch: 5, TimeLimit: 1, Broadcast: &Broadcast{Until: 1}, Target: &Target{Broadcast: 1}, Steps: new(Steps)}}, Ended: []EndedAttempt{{Fence: 2}},
 		}
 	}
 	base := record().hash()
@@ -75,6 +75,7 @@ func TestHashSeesEveryField(t *testing.T) {
 	each("ResultFields.", func(t *Task) any { return t.ResultFields })
 	each("Ended.", func(t *Task) any { return &t.Ended[0] })
 	each("Extras.", func(t *Task) any { return t.Extras })
+	each("Extras.", func(t *Task) any { return t.Extras.RareExtras })
 	each("Broadcast.", func(t *Task) any { return t.Extras.Broadcast })
 	each("Target.", func(t *Task) any { return t.Extras.Target })
 }
@@ -87,7 +88,7 @@ func TestHashSeesSteps(t *testing.T) {
 		wait.Fence++
 		s.open([]*Wait{&wait})
 		s.add(done)
-		task := &Task{ID: 7, Options: &Options{}, Attempt: &noAttempt, ResultFields: &noResultFields, Extras: &TaskExtras{Steps: s}}
+		task := &Task{ID: 7, Options: &Options{}, Attempt: &noAttempt, ResultFields: &noResultFields, Extras: &TaskExtras{RareExtras: &RareExtras{Steps: s}}}
 		return task.hash()
 	}
 	base := record(Step{}, Wait{})

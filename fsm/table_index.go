@@ -13,11 +13,16 @@ import (
 // each costs one transition. Callers that change ended tasks also call retain or setTrimDue for
 // the queue.
 func (m *Machine) put(q *queueState, old, t *Task) {
+	m.tasks.Set(t.ID, t)
+	m.changed(q, old, t)
+}
+
+// changed is put for a change that the table of tasks has already.
+func (m *Machine) changed(q *queueState, old, t *Task) {
 	m.budget--
 	if old != nil && old.Fence == 0 && t.Fence == 0 { // a task with an attempt is in memory anyway
 		m.spendOnSize(old)
 	}
-	m.tasks.Set(t.ID, t)
 	m.rehash(old, t)
 	m.reindex(q, old, t)
 }
@@ -54,6 +59,7 @@ func (m *Machine) exchange(old, t *Task) {
 	m.dueIn(t).add(t.due(), t.ID)
 	m.searchIndex.drop(from, old)
 	m.searchIndex.update(q, &absent, t)
+	m.reindexLabels(old, t)
 }
 
 // drop removes the record of an ended task.
@@ -62,7 +68,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 	m.tasks.Delete(t.ID)
 	m.sum -= t.submittedHash + t.hashChanging()
 	q.counts[t.State]--
-	if !t.Extras.KeyAtMost() {
+	if !t.Extras.Plain() {
 		m.dropBroadcast(t)
 		m.indexVersion(t, &absent)
 		m.indexDependent(t.cancelledWithParent(), false, t)
@@ -73,7 +79,10 @@ func (m *Machine) drop(q *queueState, t *Task) {
 		q.unindexReady(t)
 	}
 	m.searchIndex.drop(q, t)
-	if !t.Extras.KeyAtMost() {
+	if len(t.labels()) > 0 {
+		m.searchIndex.labels.Remove(t.ID)
+	}
+	if !t.Extras.Plain() {
 		m.trimmedFromBatch(t)
 		m.indexPins(t, &absent)
 		m.indexNeededParents(t, &absent)
@@ -88,6 +97,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 func (m *Machine) reindex(q *queueState, old, t *Task) {
 	if old == nil {
 		old = &absent
+		m.indexLabels(t.ID, t.labels())
 	}
 	if old.State != t.State {
 		q.counts[t.State]++
@@ -102,10 +112,10 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 			q.liveBytes += n
 		}
 	}
-	if !t.Extras.KeyAtMost() {
+	if !t.Extras.Plain() {
 		m.indexUnique(old, t)
 	}
-	if t.Extras != nil && (t.Extras.Broadcast != nil || t.Extras.Target != nil) {
+	if !t.Extras.Plain() && (t.Extras.Broadcast != nil || t.Extras.Target != nil) {
 		m.indexBroadcast(old, t)
 	}
 	if t.target() == nil {
@@ -126,7 +136,7 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 		m.indexDead(old, t)
 	}
 	m.searchIndex.update(q, old, t)
-	if !t.Extras.KeyAtMost() {
+	if !t.Extras.Plain() {
 		q.liveBytes += t.liveExtraBytes() - old.liveExtraBytes()
 		q.countCalled(t, 1)
 		q.countCalled(old, -1)

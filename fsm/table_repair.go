@@ -16,8 +16,8 @@ import (
 //	another one   Supply at an index j ≥ i
 //	this table    Repair at an index k ≥ j
 //
-// Every change of an item removes its row. An item that still has its row at k has therefore not changed
-// since i, and the other table had the same item at j (C1). Nothing that can be observed changes.
+// Every change of an item removes or marks its row. An item that still has its row at k is therefore, but for
+// the mark, the item that the other table had at j (C1). Nothing that can be observed changes.
 
 // Wanted names items that a table cannot read. Masters exchange it as JSON.
 type Wanted struct {
@@ -178,7 +178,10 @@ func (m *Machine) Repair(d DiskBlock, items []byte) bool {
 	}
 	lost := m.tasks.rowsIn(d)
 	m.tasks.supplied(items, func(id uint64, t *Task) {
-		if slices.ContainsFunc(lost, func(it blockItem) bool { return it.id == id }) {
+		if i := slices.IndexFunc(lost, func(it blockItem) bool { return it.id == id }); i >= 0 {
+			if (row{at: lost[i].at}).marked() {
+				taskFormat{}.marked(t)
+			}
 			m.tasks.Set(id, t)
 		}
 	})

@@ -14,14 +14,16 @@ import (
 // all and in at least one of any. A block of 4,096 ids costs a look-up and 64 words for each set,
 // so a page of results among a million tasks costs little more than the tasks that it shows.
 type search struct {
+	m         *Machine
 	all, any  []*index.IDSet
+	labels    [][]byte // that they must have, too
 	low, high uint64
 }
 
 // searchFor translates a filter into sets; what is unset matches all tasks.
 func (m *Machine) searchFor(f *fsmpb.TaskFilter) search {
 	c := &m.searchIndex
-	s := search{low: max(f.GetFirst(), 1), high: m.lastTask}
+	s := search{m: m, low: max(f.GetFirst(), 1), high: m.lastTask}
 	need := func(set *index.IDSet) {
 		if set == nil {
 			set = &c.empty
@@ -52,7 +54,10 @@ func (m *Machine) searchFor(f *fsmpb.TaskFilter) search {
 		need(c.kinds.all[f.GetKind()])
 	}
 	for _, label := range f.GetLabels() {
-		need(m.withLabel(Label{label.GetKey(), label.GetValue()}))
+		if label.GetKey()+label.GetValue() == "" {
+			need(nil)
+		}
+		s.labels = append(s.labels, Label{label.GetKey(), label.GetValue()}.append(nil))
 	}
 	if f.GetWorker() != "" {
 		need(c.workers.all[f.GetWorker()])
@@ -128,6 +133,14 @@ func (m *Machine) nextSubmit(id uint64) (at int64, ok bool) {
 // bases returns the numbers of the blocks that may contain results, in order.
 func (s *search) bases() []uint64 {
 	var out []uint64
+	for i, label := range s.labels {
+		if in := s.m.searchIndex.labels.Bases(label, s.low>>index.BlockBits, s.high>>index.BlockBits); i == 0 || len(in) < len(out) {
+			out = in
+		}
+	}
+	if len(s.labels) > 0 {
+		return out
+	}
 	take := func(set *index.IDSet) {
 		for i := range set.Blocks() {
 			if base := set.Base(i); base >= s.low>>index.BlockBits && base <= s.high>>index.BlockBits {
@@ -172,6 +185,11 @@ func (s *search) mask(base uint64) index.BlockMask {
 					found[w] &^= 1 << (in % 64)
 				}
 			}
+		}
+	}
+	for i := 0; i < len(s.labels) && found != (index.BlockMask{}); i++ { // last, because this reads a task
+		for w, word := range s.m.searchIndex.labels.Block(s.labels[i], base, s.m.labelTerms) {
+			found[w] &= word
 		}
 	}
 	return found

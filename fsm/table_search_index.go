@@ -8,14 +8,15 @@ import "github.com/taskraft/taskraft/fsm/internal/index"
 type searchIndex struct {
 	states  [Cancelled + 1]index.IDSet
 	kinds   idSets
-	labels  labelIndex
+	labels  index.Terms // see table_search_labels.go
+	term    []byte      // memory for adding one
 	workers idSets      // by the worker that holds a task, or held it last
 	waits   idSets      // by the step that a parked task waits for
 	empty   index.IDSet // always empty
 }
 
 func newSearchIndex() searchIndex {
-	return searchIndex{kinds: newIDSets(), workers: newIDSets(), waits: newIDSets(), labels: labelIndex{further: make(map[index.Hash]*labelList)}}
+	return searchIndex{kinds: newIDSets(), workers: newIDSets(), waits: newIDSets()}
 }
 
 // LastWorker is the worker that holds t, or held it last; "": none yet.
@@ -31,7 +32,7 @@ func (t *Task) LastWorker() string {
 
 // labels returns the labels that a search can ask for.
 func (t *Task) labels() []Label {
-	if t.Extras.KeyAtMost() {
+	if t.Extras == nil {
 		return nil
 	}
 	return t.Extras.Labels
@@ -40,7 +41,7 @@ func (t *Task) labels() []Label {
 // update changes the sets from old to t.
 func (c *searchIndex) update(q *queueState, old, t *Task) {
 	if old == &absent {
-		c.add(q, t.ID, t.Kind, t.labels())
+		c.add(q, t.ID, t.Kind)
 		c.states[t.State].Add(t.ID)
 	} else if old.State != t.State {
 		c.states[old.State].Remove(t.ID)
@@ -63,25 +64,19 @@ func (c *searchIndex) update(q *queueState, old, t *Task) {
 // drop removes a task whose record is dropped.
 func (c *searchIndex) drop(q *queueState, t *Task) {
 	c.states[t.State].Remove(t.ID)
-	c.remove(q, t.ID, t.Kind, t.labels())
+	c.remove(q, t.ID, t.Kind)
 	c.workers.remove(t.LastWorker(), t.ID)
 }
 
 // add adds a task by the fields that never change.
-func (c *searchIndex) add(q *queueState, id uint64, kind string, labels []Label) {
+func (c *searchIndex) add(q *queueState, id uint64, kind string) {
 	q.ids.Add(id)
 	c.kinds.add(kind, id)
-	for _, label := range labels {
-		c.labels.add(label, id)
-	}
 }
 
-func (c *searchIndex) remove(q *queueState, id uint64, kind string, labels []Label) {
+func (c *searchIndex) remove(q *queueState, id uint64, kind string) {
 	q.ids.Remove(id)
 	c.kinds.remove(kind, id)
-	for _, label := range labels {
-		c.labels.remove(label, id)
-	}
 }
 
 // idSets has a set of ids for each key except the empty one. Changes often come in runs with the

@@ -2,10 +2,7 @@ package fsm
 
 import (
 	"fmt"
-	"maps"
-	"math/rand/v2"
 	"slices"
-	"strconv"
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -163,51 +160,6 @@ func BenchmarkSearch(b *testing.B) {
 					}
 				}
 			})
-		}
-	}
-}
-
-// TestIDList compares a list with a map.
-func TestIDList(t *testing.T) {
-	for _, span := range []uint64{50, 3 * index.BlockIDs} {
-		rnd, want := rand.New(rand.NewPCG(3, span)), map[uint64]bool{}
-		var l idList
-		for i := range 40_000 {
-			id := 1 + rnd.Uint64N(span)
-			if i/10_000%2 == 0 && rnd.IntN(8) == 0 {
-				l.add(id)
-				want[id] = true
-			} else if l.remove(id) != want[id] {
-				t.Fatalf("id %d was there: %t", id, want[id])
-			} else {
-				delete(want, id)
-			}
-			if i%500 == 0 && (!slices.Equal(slices.Collect(l.set().From(0)), slices.Sorted(maps.Keys(want))) || len(l.words) > 2*len(want)) {
-				t.Fatalf("step %d: %d words have other ids than the %d that were added", i, len(l.words), len(want))
-			}
-		}
-	}
-}
-
-// TestLabelsWithOneHash: a search is exact, whatever the index takes for the same label.
-func TestLabelsWithOneHash(t *testing.T) {
-	seen := map[uint64]Label{}
-	var a, b Label
-	for n := 0; a == (Label{}); n++ {
-		b = Label{"order", strconv.Itoa(n)}
-		kept := b.hash().Kept()
-		a, seen[kept] = seen[kept], b
-	}
-	w := newTable(t)
-	specs := benchSpecs(6 * firstOfLabel)
-	for i, s := range specs {
-		s.Labels = []*fsmpb.Label{{Key: a.Key, Value: []string{a.Value, b.Value, b.Value}[i%3]}}
-	}
-	w.do(submitCmd(specs...))
-	packAll(w.m)
-	for _, tt := range []struct{ spec, want int }{{0, 2 * firstOfLabel}, {1, 4 * firstOfLabel}} {
-		if n := w.m.Count(&fsmpb.TaskFilter{Labels: specs[tt.spec].Labels}); n != tt.want {
-			t.Errorf("%d tasks have the label %v, want %d", n, specs[tt.spec].Labels, tt.want)
 		}
 	}
 }

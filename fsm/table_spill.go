@@ -23,6 +23,9 @@ type Spill struct {
 	Join func(sections []*io.SectionReader) io.ReaderAt
 	// Open returns the piece that Local.Name has named; nil: local snapshots cannot be read.
 	Open func(name []byte) (io.ReaderAt, error)
+	// Beside calls other in another goroutine and own in this one, and returns or panics only when both have ended.
+	// nil: a local snapshot is read on one core.
+	Beside func(other, own func())
 	// Lost is called when the table cannot read back what it needs, maybe in the middle of an entry. It
 	// should not return: the table panics then. Snapshots return the error instead. nil: the table panics.
 	Lost func(*SpillError)

@@ -396,8 +396,8 @@ func TestDetachedTasksStay(t *testing.T) {
 			}
 		}
 	}
-	if len(w.m.trimBuffers.all) != 1 || !reflect.DeepEqual(kept, want) {
-		t.Errorf("with %d buffers the tasks are %+v, want %+v", len(w.m.trimBuffers.all), kept, want)
+	if len(w.m.entryBuffers.all) != 1 || !reflect.DeepEqual(kept, want) {
+		t.Errorf("with %d buffers the tasks are %+v, want %+v", len(w.m.entryBuffers.all), kept, want)
 	}
 }
 

@@ -35,6 +35,8 @@ type format[T any] interface {
 	appendHead(*blockWriter, *T)
 	// decode is the inverse; nil: these are not the bytes of an item. It may keep payload, but not head.
 	decode(r *blockReader, id uint64, head, payload []byte) *T
+	// marked changes an item whose row has the mark; see table_store_mark.go.
+	marked(*T)
 }
 
 const (
@@ -122,15 +124,19 @@ func (s *store[T, F]) reader() *blockReader {
 
 // unpack reads and decodes an item.
 func (s *store[T, F]) unpack(r *blockReader, id uint64, at row, part itemPart) (*T, error) {
-	head, payload, err := r.item(s.blocks[at.block], id, int(at.at), part)
+	head, payload, err := r.item(s.blocks[at.block], id, int(at.offset()), part)
 	if err != nil {
 		return nil, err
 	}
 	var f F
-	if item := f.decode(r, id, head, payload); item != nil {
-		return item, nil
+	item := f.decode(r, id, head, payload)
+	if item == nil {
+		return nil, errMalformed
 	}
-	return nil, errMalformed
+	if at.marked() {
+		f.marked(item)
+	}
+	return item, nil
 }
 
 func (s *store[T, F]) mustUnpack(r *blockReader, id uint64, at row, part itemPart) *T {

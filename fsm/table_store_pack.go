@@ -236,7 +236,7 @@ func (s *store[T, F]) compact(number uint32) error {
 		if !ok {
 			continue
 		}
-		if at, ok := s.pages[i].rows.get(uint8(it.id)); ok && at == (row{number, it.at}) {
+		if at, ok := s.pages[i].rows.get(uint8(it.id)); ok && at.block == number && at.offset() == it.at {
 			item, err := s.unpack(&k.reader, it.id, at, withPayload)
 			if err != nil {
 				return err

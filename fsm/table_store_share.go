@@ -25,7 +25,7 @@ func (s *store[T, F]) noteOrigin(p *page[T], id uint64, item *T) {
 		return
 	}
 	b := s.blocks[at.block]
-	head, err := s.reader().head(b, int(at.at))
+	head, err := s.reader().head(b, int(at.offset()))
 	if err != nil { // it is being repaired
 		return
 	}

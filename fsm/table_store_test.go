@@ -63,7 +63,7 @@ func someTask(id uint64, rnd *rand.Rand) *Task {
 		return t
 	}
 	if rnd.IntN(2) == 0 {
-		t.RequestID, t.Extras = "request", &TaskExtras{ConcurrencyKey: "k", Labels: slices.Repeat([]Label{{"of", strconv.Itoa(int(id))}}, 1+rnd.IntN(3))}
+		t.RequestID, t.Extras = "request", &TaskExtras{RareExtras: &noRareExtras, ConcurrencyKey: "k", Labels: slices.Repeat([]Label{{"of", strconv.Itoa(int(id))}}, 1+rnd.IntN(3))}
 	}
 	if rnd.IntN(2) == 0 {
 		t.State, t.Attempts, t.FinishedAt = Succeeded, 1, 20

@@ -18,7 +18,8 @@ type taskFormat struct{}
 const (
 	// About what a record takes without its payload, and what extras add.
 	taskBytes   = 256
-	extrasBytes = 512
+	extrasBytes = 256
+	rareBytes   = 384
 	// maxPackedParts is how many steps, waits and parents a task may have to be packed. Each Get would
 	// decode them all, and each of them is a reason for one.
 	maxPackedParts = 64
@@ -37,14 +38,17 @@ func (taskFormat) weigh(t *Task) int {
 		return 0
 	}
 	n := taskBytes + len(t.Payload) + len(t.Result)
-	if t.Extras.KeyAtMost() {
+	if t.Extras == nil || t.Extras.shared != 0 {
+		return n
+	}
+	if n += extrasBytes; t.Extras.Plain() {
 		return n
 	}
 	s := t.Steps()
 	if t.broadcast() != nil || t.target() != nil || len(s.Done)+len(s.Waits)+len(s.Calls)+len(t.Extras.After) > maxPackedParts {
 		return 0
 	}
-	return n + extrasBytes + s.bytes
+	return n + rareBytes + s.bytes
 }
 
 func (taskFormat) class(t *Task) blockClass {
@@ -63,16 +67,13 @@ func (taskFormat) appendHead(w *blockWriter, t *Task) {
 	}
 	switch x := t.Extras; {
 	case x == nil:
-	case x.KeyAtMost() || x.isOrdinary():
+	case x.Plain() || x.isOrdinary():
 		has |= hasOrdinaryExtras
 	default:
 		has |= hasOtherExtras
 	}
 	w.number(uint64(t.State)<<3 | has)
-	if w.options != t.Options {
-		w.options, w.optionBytes = t.Options, t.Options.append(w.optionBytes[:0])
-	}
-	w.bytes(w.optionBytes)
+	w.bytes(w.options.of(t.Options))
 	w.fixed(uint64(t.submittedHash))
 	w.fixed(uint64(t.SubmittedAt))
 	w.signed(t.EligibleAt - t.SubmittedAt)
@@ -123,7 +124,9 @@ type taskReader struct {
 // taskBuffer is the memory of an ordinary task.
 type taskBuffer struct {
 	endedTask
-	extras ordinaryExtras
+	extras    ordinaryExtras
+	keepsHead bool
+	head      []byte // as it was packed
 }
 
 // endedTask is a task with room for one ended attempt.
@@ -137,7 +140,9 @@ func (taskFormat) decode(r *blockReader, id uint64, head, payload []byte) *Task 
 	has := c.number()
 	var own *endedTask
 	if r.into != nil {
-		own = &r.into.endedTask
+		if own = &r.into.endedTask; r.into.keepsHead {
+			r.into.head = append(r.into.head[:0], head...)
+		}
 	} else {
 		own = new(endedTask)
 	}
@@ -208,4 +213,25 @@ func (r *taskReader) optionsOf(b []byte) *Options {
 	}
 	r.last, r.lastBytes = o, append(r.lastBytes[:0], b...)
 	return o
+}
+
+// packedOptions is Options.append with memory. The zero value is ready for use.
+type packedOptions struct {
+	last  *Options
+	bytes []byte
+	all   map[*Options][]byte
+}
+
+func (p *packedOptions) of(o *Options) []byte {
+	if o == p.last {
+		return p.bytes
+	}
+	if p.last, p.bytes = o, p.all[o]; p.bytes == nil {
+		if p.all == nil || len(p.all) >= maxReadOptions {
+			p.all = make(map[*Options][]byte)
+		}
+		p.bytes = o.append(nil)
+		p.all[o] = p.bytes
+	}
+	return p.bytes
 }

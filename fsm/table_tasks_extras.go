@@ -3,7 +3,7 @@ package fsm
 import "github.com/taskraft/taskraft/fsm/fsmpb"
 
 // Ordinary extras are those that applications give to any task: keys, labels, a trace, a batch and a
-// deadline. They are packed without protobuf, and take one allocation.
+// deadline. They are packed without protobuf.
 
 // ordinaryExtras is extras with room for what they point to.
 type ordinaryExtras struct {
@@ -11,14 +11,19 @@ type ordinaryExtras struct {
 	labels [2]Label
 	trace  Trace
 	parent [32]byte
+	rare   *RareExtras // for the next decode
 }
 
 // isOrdinary reports whether x has nothing but what appendOrdinary writes.
-func (x *TaskExtras) isOrdinary() bool {
+func (x *RareExtras) isOrdinary() bool {
 	return x.Schedule == "" && x.pool == "" && x.Follows|x.FollowsBatch|uint64(x.FireTime) == 0 && !x.AfterRun && !x.Waiting &&
 		x.Broadcast == nil && x.Target == nil && x.Steps == nil && x.Revision == 0 && x.Depth == 0 && x.FanOut == nil && x.Deferral == nil && x.CancelSignal == "" &&
 		x.BatchFirst == 0 && x.BatchTotal == 0 && x.FollowUpBytes == 0 && x.GPUs == 0 && !x.Called && !x.ReadsInputs && !x.Nested && x.ReplacedBy == 0 &&
 		len(x.Avoids)+len(x.Require)+len(x.Needs)+len(x.After)+len(x.OnSuccess)+len(x.OnDead)+len(x.Superseded) == 0
+}
+
+func (x *RareExtras) isEmpty() bool {
+	return x.Batch == 0 && x.UniqueKey == "" && !x.UntilStart && x.TimeLimit|x.TimeLimitAt == 0 && x.isOrdinary()
 }
 
 func (x *TaskExtras) appendOrdinary(w *blockWriter) {
@@ -44,14 +49,21 @@ func (x *TaskExtras) appendOrdinary(w *blockWriter) {
 // decode is the inverse of appendOrdinary, for the end of a head.
 func (o *ordinaryExtras) decode(c *cursor) *TaskExtras {
 	x := &o.TaskExtras
-	x.Batch, x.UntilStart, x.TimeLimit, x.TimeLimitAt = c.number(), c.number() != 0, c.signed(), c.signed()
+	batch, untilStart, limit, limitAt := c.number(), c.number() != 0, c.signed(), c.signed()
 	o.trace.Parent = append(o.parent[:0], c.bytes()...)
 	begin, all := c.at, string(c.b[c.at:]) // the strings are parts of one
 	text := func() string {
 		n := len(c.bytes())
 		return all[c.at-begin-n : c.at-begin]
 	}
-	o.trace.State, x.ConcurrencyKey, x.UniqueKey, x.Trace, x.Labels = text(), text(), text(), nil, nil
+	o.trace.State, x.ConcurrencyKey, x.Trace, x.Labels, x.RareExtras = text(), text(), nil, nil, &noRareExtras
+	if key := text(); key != "" || batch != 0 || untilStart || limit|limitAt != 0 {
+		if o.rare == nil {
+			o.rare = new(RareExtras)
+		}
+		x.RareExtras = o.rare
+		x.UniqueKey, x.Batch, x.UntilStart, x.TimeLimit, x.TimeLimitAt = key, batch, untilStart, limit, limitAt
+	}
 	if len(o.trace.Parent) > 0 {
 		x.Trace = &o.trace
 	}
@@ -64,13 +76,17 @@ func (o *ordinaryExtras) decode(c *cursor) *TaskExtras {
 	return x
 }
 
-func (o *ordinaryExtras) setLabelsAndTrace(spec *fsmpb.TaskSpec) {
+// plainExtrasOf returns the extras of a spec without the rare ones.
+func plainExtrasOf(spec *fsmpb.TaskSpec) *TaskExtras {
+	o := new(ordinaryExtras)
+	o.ConcurrencyKey, o.RareExtras = spec.GetConcurrencyKey(), &noRareExtras
 	if n := len(spec.GetLabels()); n > 0 {
 		o.Labels = labelsInto(o.roomForLabels(n), spec.GetLabels())
 	}
 	if parent := spec.GetTraceparent(); len(parent) > 0 {
 		o.trace, o.Trace = Trace{parent, spec.GetTracestate()}, &o.trace
 	}
+	return &o.TaskExtras
 }
 
 func (o *ordinaryExtras) roomForLabels(n int) []Label {

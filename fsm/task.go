@@ -258,7 +258,7 @@ func (t *Task) expiry() int64 {
 
 // timeLimitAt is the deadline of the whole task; 0: it has none.
 func (t *Task) timeLimitAt() int64 {
-	if t.Extras.KeyAtMost() {
+	if t.Extras.Plain() {
 		return 0
 	}
 	return t.Extras.TimeLimitAt
@@ -305,7 +305,7 @@ func (t *Task) size() int64 {
 	for i := range t.Ended {
 		n += len(t.Ended[i].Error)
 	}
-	if !t.Extras.KeyAtMost() {
+	if t.Extras != nil {
 		n += t.Extras.size()
 	}
 	if t.target() == nil { // else it is counted with its broadcast

@@ -31,7 +31,7 @@ func (t *Task) avoidance() avoidance {
 func (t *Task) poolKey() string {
 	x := t.Extras
 	switch {
-	case x.KeyAtMost():
+	case x.Plain():
 		return ""
 	case len(x.Avoids) == 0:
 		return x.pool

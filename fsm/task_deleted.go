@@ -35,7 +35,7 @@ func (m *Machine) noteDeletedKey(slot uint32, id uint64) {
 
 // recordDeleted follows the deletion of a record.
 func (m *Machine) recordDeleted(t *Task) {
-	if !m.atLevel(feature.DeletionTraces) || t.Extras.KeyAtMost() {
+	if !m.atLevel(feature.DeletionTraces) || t.Extras.Plain() {
 		return
 	}
 	m.noteDeletedKey(t.KeySlot(), t.ID)

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -11,22 +10,27 @@ import (
 )
 
 // TaskExtras holds the fields that most tasks do not use: a task without any of them has a nil
-// pointer. It is frozen like the Task that it belongs to: an update copies both.
+// pointer. It is frozen like the Task that it belongs to: change it by Task.editExtras.
 type TaskExtras struct {
-	// Every transition reads these, so they lie together.
 	ConcurrencyKey string
-	Broadcast      *Broadcast // set for a broadcast: every matching worker runs it
-	Target         *Target    // set for a target: a broadcast's task for one worker
-	Trace          *Trace     // nil: it is not traced
-	Steps          *Steps     // nil: it has recorded none, and is not parked
-	shared         uint16     // its number in Machine.keyExtras, where it is or was; 0: it may have more than a key
-	sharedHash     hash       // hashSubmitted's result, if it is shared
+	Labels         []Label // for searches; sorted, without duplicates
+	Trace          *Trace  // nil: it is not traced
+	*RareExtras            // never nil: noRareExtras if there are none
+
+	shared     uint16 // its number in Machine.keyExtras, where it is or was; 0: it may have more than a key
+	sharedHash hash   // hashSubmitted's result, if it is shared
+}
+
+// RareExtras are the extras that tie a task to other tasks, or to indexes of their own.
+type RareExtras struct {
+	Broadcast *Broadcast // set for a broadcast: every matching worker runs it
+	Target    *Target    // set for a target: a broadcast's task for one worker
+	Steps     *Steps     // nil: it has recorded none, and is not parked
 
 	Require    []Label  // a session must have all of them; sorted, without duplicates
 	Needs      []Amount // what it takes of its session's amounts; sorted, without duplicates and zeros
 	UniqueKey  string   // no other task with this key is accepted while this one holds it
 	UntilStart bool     // it holds the key until it has started, not until it has ended
-	Labels     []Label  // for searches; sorted, without duplicates
 
 	Schedule string // the schedule that submitted it; "": none
 	FireTime int64  // the nominal time of the schedule; 0: it was triggered
@@ -68,9 +72,12 @@ type TaskExtras struct {
 	Avoids       []uint64              // sessions, ascending; see task_avoid.go
 }
 
-// KeyAtMost reports that a task with these extras, which may be nil, has none but a concurrency key.
-// False says nothing: it only saves looking at the others.
-func (x *TaskExtras) KeyAtMost() bool { return x == nil || x.shared != 0 }
+// noRareExtras are shared by all plain extras. They are never written to.
+var noRareExtras RareExtras
+
+// Plain reports that a task with these extras, which may be nil, has no rare ones. False says nothing: it only
+// saves looking at each of them.
+func (x *TaskExtras) Plain() bool { return x == nil || x.RareExtras == &noRareExtras }
 
 // Parent is a task that another one waits for: the generation that it had when the other one was
 // submitted.
@@ -80,7 +87,7 @@ type Parent struct {
 }
 
 // waiting reports whether t waits for parents.
-func (t *Task) waiting() bool { return !t.Extras.KeyAtMost() && t.Extras.Waiting }
+func (t *Task) waiting() bool { return !t.Extras.Plain() && t.Extras.Waiting }
 
 // Superseded returns the rejected results of t, oldest first.
 func (t *Task) Superseded() []Superseded {
@@ -100,13 +107,16 @@ func (t *Task) schedule() string {
 
 // editExtras gives t, a copy, extras of its own to change.
 func (t *Task) editExtras() *TaskExtras {
-	x := new(TaskExtras)
+	own := new(struct {
+		x    TaskExtras
+		rare RareExtras
+	})
 	if t.Extras != nil {
-		*x = *t.Extras
-		x.shared = 0
+		own.x, own.rare = *t.Extras, *t.Extras.RareExtras
 	}
-	t.Extras = x
-	return x
+	own.x.RareExtras, own.x.shared = &own.rare, 0
+	t.Extras = &own.x
+	return t.Extras
 }
 
 // size is what the extras count towards their queue's retain_bytes.
@@ -114,6 +124,12 @@ func (x *TaskExtras) size() int {
 	n := 16 * len(x.After)
 	for _, label := range x.Labels {
 		n += len(label.Key) + len(label.Value)
+	}
+	if x.Trace != nil {
+		n += len(x.Trace.Parent) + len(x.Trace.State)
+	}
+	if x.Plain() {
+		return n
 	}
 	for _, specs := range [][]*fsmpb.TaskSpec{x.OnSuccess, x.OnDead} {
 		for _, s := range specs {
@@ -125,9 +141,6 @@ func (x *TaskExtras) size() int {
 	}
 	if x.Steps != nil {
 		n += x.Steps.bytes
-	}
-	if x.Trace != nil {
-		n += len(x.Trace.Parent) + len(x.Trace.State)
 	}
 	return n
 }
@@ -162,16 +175,20 @@ func (o *origin) parent(item uint32) uint64 {
 // newExtras returns the extras of a new task: nil for most. It changes nothing.
 func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *TaskExtras {
 	parents := len(spec.GetAfter()) + len(spec.GetAfterItems())
-	if from.batch|from.follows == 0 && from.followsBatch == nil && spec.GetDeadline() <= 0 && parents+len(spec.GetOnSuccess())+len(spec.GetOnDead())+len(spec.GetRequire())+len(spec.GetNeeds())+len(spec.GetLabels())+len(spec.GetTraceparent()) == 0 &&
-		spec.GetUniqueKey() == "" && from.schedule == "" && spec.GetBroadcast() == nil {
+	plain := from.batch|from.follows == 0 && from.followsBatch == nil && from.schedule == "" &&
+		spec.GetDeadline() <= 0 && spec.GetUniqueKey() == "" && spec.GetBroadcast() == nil &&
+		parents+len(spec.GetOnSuccess())+len(spec.GetOnDead())+len(spec.GetRequire())+len(spec.GetNeeds()) == 0
+	if plain && len(spec.GetLabels())+len(spec.GetTraceparent()) == 0 {
 		if x, ok := m.keyExtras.of(spec.GetConcurrencyKey()); ok {
 			return x
 		}
 	}
-	own := new(ordinaryExtras)
-	x := &own.TaskExtras
-	*x = TaskExtras{
-		Require: labelsOf(spec.GetRequire()), Needs: amountsOf(spec.GetNeeds()), ConcurrencyKey: spec.GetConcurrencyKey(),
+	x := plainExtrasOf(spec)
+	if plain {
+		return q.internExtras(x)
+	}
+	x.RareExtras = &RareExtras{
+		Require: labelsOf(spec.GetRequire()), Needs: amountsOf(spec.GetNeeds()),
 		UniqueKey: spec.GetUniqueKey(), UntilStart: spec.GetUniqueKey() != "" && spec.GetUniqueUntilStart(),
 		Batch: from.batch, Follows: from.follows, Called: from.called, Nested: from.nested, Waiting: from.held,
 		Depth: from.depth, FanOut: from.fanOut, CancelSignal: from.cancelSignal,
@@ -179,7 +196,6 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *
 		OnSuccess: spec.GetOnSuccess(), OnDead: spec.GetOnDead(),
 		Broadcast: broadcastOf(spec.GetBroadcast()),
 	}
-	own.setLabelsAndTrace(spec)
 	if parents > 0 {
 		x.AfterRun = spec.GetAfterRun()
 		x.After = m.parents(spec, from)
@@ -198,94 +214,4 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *
 		}
 	}
 	return q.internExtras(x)
-}
-
-// record returns the fields of a task's record that x makes up.
-func (x *TaskExtras) record() *fsmpb.TaskRecord {
-	r := &fsmpb.TaskRecord{
-		ConcurrencyKey: x.ConcurrencyKey, UniqueKey: x.UniqueKey, UniqueUntilStart: x.UntilStart,
-		Schedule: x.Schedule, FireTime: x.FireTime,
-		Batch: x.Batch, AfterRun: x.AfterRun, Waiting: x.Waiting, Follows: x.Follows, FollowsBatch: x.FollowsBatch,
-		OnSuccess: x.OnSuccess, OnDead: x.OnDead, Needs: recordOfAmounts(x.Needs), Gpus: uint64(x.GPUs),
-		TimeLimit: x.TimeLimit, TimeLimitAt: x.TimeLimitAt, BatchFirst: x.BatchFirst, BatchTotal: x.BatchTotal,
-		FollowUpBytes: x.FollowUpBytes, Called: x.Called, ReadsInputs: x.ReadsInputs, Nested: x.Nested, ReplacedBy: x.ReplacedBy,
-		Revision: x.Revision, Depth: x.Depth, Deferral: x.Deferral, CancelSignal: x.CancelSignal, Avoids: x.Avoids,
-	}
-	if f := x.FanOut; f != nil {
-		r.FanOut, r.FanOutLimit = f.Group, f.Limit
-	}
-	for _, label := range x.Require {
-		r.Require = append(r.Require, &fsmpb.Label{Key: label.Key, Value: label.Value})
-	}
-	for _, label := range x.Labels {
-		r.Labels = append(r.Labels, &fsmpb.Label{Key: label.Key, Value: label.Value})
-	}
-	if x.Trace != nil {
-		r.Traceparent, r.Tracestate = x.Trace.Parent, x.Trace.State
-	}
-	for _, p := range x.After {
-		r.After = append(r.After, p.Task)
-	}
-	if slices.ContainsFunc(x.After, func(p Parent) bool { return p.Generation != 1 }) {
-		for _, p := range x.After {
-			r.AfterGeneration = append(r.AfterGeneration, p.Generation)
-		}
-	}
-	for i := range x.Superseded {
-		s := &x.Superseded[i]
-		r.Superseded = append(r.Superseded, &fsmpb.SupersededResult{
-			Fence: s.Fence, Worker: s.Worker, Outcome: uint32(s.Outcome),
-			Result: s.Result, Truncated: s.Truncated, At: s.At,
-		})
-	}
-	if x.Broadcast != nil {
-		r.Broadcast = x.Broadcast.record()
-	}
-	if x.Target != nil {
-		r.Target = x.Target.record()
-	}
-	return r
-}
-
-// extrasOf is extrasIn for a task of the queue: nil if it has none.
-func (q *queueState) extrasOf(r *fsmpb.TaskRecord) *TaskExtras {
-	if r.Batch|r.Follows|r.FollowsBatch == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil && r.TimeLimit == 0 && r.FollowUpBytes == 0 && r.Revision == 0 && r.Deferral == nil && !hasSteps(r) &&
-		len(r.Avoids)+len(r.Require)+len(r.Needs)+len(r.Labels)+len(r.After)+len(r.OnSuccess)+len(r.OnDead)+len(r.Superseded)+len(r.Traceparent) == 0 {
-		if x, ok := q.m.keyExtras.of(r.ConcurrencyKey); ok {
-			return x
-		}
-	}
-	x := q.internExtras(extrasIn(r))
-	q.m.keyExtras.add(x)
-	return x
-}
-
-// extrasIn is the inverse of record. It shares no memory with other tasks.
-func extrasIn(r *fsmpb.TaskRecord) *TaskExtras {
-	x := &TaskExtras{
-		Require: labelsOf(r.Require), Needs: amountsOf(r.Needs), ConcurrencyKey: r.ConcurrencyKey, UniqueKey: r.UniqueKey, UntilStart: r.UniqueUntilStart,
-		Labels: labelsOf(r.Labels), GPUs: GPUs(r.Gpus),
-		Schedule: r.Schedule, FireTime: r.FireTime,
-		Batch: r.Batch, AfterRun: r.AfterRun, Waiting: r.Waiting, Follows: r.Follows, FollowsBatch: r.FollowsBatch,
-		OnSuccess: r.OnSuccess, OnDead: r.OnDead, Broadcast: broadcastIn(r.Broadcast), Target: targetIn(r.Target),
-		Trace: traceOf(r.Traceparent, r.Tracestate), Steps: stepsOf(r),
-		TimeLimit: r.TimeLimit, TimeLimitAt: r.TimeLimitAt, BatchFirst: r.BatchFirst, BatchTotal: r.BatchTotal,
-		FollowUpBytes: r.FollowUpBytes, Called: r.Called, ReadsInputs: r.ReadsInputs, Nested: r.Nested, ReplacedBy: r.ReplacedBy,
-		Revision: r.Revision, Depth: r.Depth, FanOut: fanOutOf(r.FanOut, r.FanOutLimit), Deferral: r.Deferral, CancelSignal: r.CancelSignal, Avoids: slices.Clone(r.Avoids),
-	}
-	for i, id := range r.After {
-		p := Parent{id, 1}
-		if i < len(r.AfterGeneration) {
-			p.Generation = r.AfterGeneration[i]
-		}
-		x.After = append(x.After, p)
-	}
-	for _, s := range r.Superseded {
-		x.Superseded = append(x.Superseded, Superseded{
-			Fence: s.Fence, Worker: s.Worker, Outcome: Outcome(s.Outcome),
-			Result: s.Result, Truncated: s.Truncated, At: s.At,
-		})
-	}
-	x.pool = poolName(x.Require, x.Needs)
-	return x
 }

@@ -57,7 +57,7 @@ func (m *Machine) pinOf(t *Task) pin {
 	if len(m.pinnedTasks) > 0 {
 		p = m.pinnedTasks[t.ID].strongest()
 	}
-	if !t.Extras.KeyAtMost() && t.Extras.Batch != 0 {
+	if !t.Extras.Plain() && t.Extras.Batch != 0 {
 		p = max(p, pin(m.listedBy(t.Extras.Batch, "", t.ID, int64(m.pinnedBatches[t.Extras.Batch].strongest()))))
 	}
 	return p

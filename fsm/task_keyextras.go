@@ -5,7 +5,7 @@ package fsm
 // but memory use.
 type keyExtras map[string]*TaskExtras
 
-// maxKeyExtras is how many keys it has at most. They take 6 MiB.
+// maxKeyExtras is how many keys it has at most. They take 4 MiB.
 const maxKeyExtras = 1 << 14
 
 // of returns the extras of a task that has at most a key. It changes nothing; false: there are none yet.
@@ -19,7 +19,7 @@ func (all keyExtras) of(key string) (x *TaskExtras, ok bool) {
 
 // add has later tasks share the extras of a new one, if it has only a key.
 func (all *keyExtras) add(x *TaskExtras) {
-	if x.KeyAtMost() || !x.isOnlyKey() {
+	if x == nil || x.shared != 0 || !x.isOnlyKey() {
 		return
 	}
 	if len(*all) >= maxKeyExtras {
@@ -34,6 +34,5 @@ func (all *keyExtras) add(x *TaskExtras) {
 
 // isOnlyKey reports whether x has a concurrency key and nothing else.
 func (x *TaskExtras) isOnlyKey() bool {
-	return x.ConcurrencyKey != "" && x.UniqueKey == "" && !x.UntilStart && len(x.Labels) == 0 && x.Trace == nil &&
-		x.Batch == 0 && x.TimeLimit|x.TimeLimitAt == 0 && x.isOrdinary()
+	return x.ConcurrencyKey != "" && len(x.Labels) == 0 && x.Trace == nil && x.Plain()
 }

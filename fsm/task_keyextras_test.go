@@ -34,23 +34,21 @@ func TestTasksShareExtras(t *testing.T) {
 func TestKeyExtrasAreBounded(t *testing.T) {
 	var all keyExtras
 	for i := range 2*maxKeyExtras + 1 {
-		all.add(&TaskExtras{ConcurrencyKey: strconv.Itoa(i)})
+		all.add(&TaskExtras{RareExtras: &noRareExtras, ConcurrencyKey: strconv.Itoa(i)})
 		if x, ok := all.of(strconv.Itoa(i)); !ok || len(all) > maxKeyExtras {
 			t.Fatalf("after %d keys: %d are there, the last one is %v", i+1, len(all), x)
 		}
 	}
 }
 
-// TestIsOnlyKey sets each field of extras beside a key.
-func TestIsOnlyKey(t *testing.T) {
-	if x := (TaskExtras{ConcurrencyKey: "k"}); !x.isOnlyKey() {
-		t.Error("a key alone is not taken for one")
+// TestRareExtrasAreSeen sets each field of the rare extras.
+func TestRareExtrasAreSeen(t *testing.T) {
+	if !reflect.ValueOf(noRareExtras).IsZero() || !noRareExtras.isEmpty() {
+		t.Errorf("plain tasks have the extras %+v", noRareExtras)
 	}
-	for f := range reflect.TypeFor[TaskExtras]().Fields() {
-		x := TaskExtras{ConcurrencyKey: "k"}
+	for f := range reflect.TypeFor[RareExtras]().Fields() {
+		var x RareExtras
 		switch v := reflect.ValueOf(&x).Elem().FieldByIndex(f.Index); {
-		case f.Name == "ConcurrencyKey" || f.Name == "shared" || f.Name == "sharedHash":
-			continue
 		case f.Name == "pool":
 			x.pool = "labels"
 		case v.Kind() == reflect.Pointer:
@@ -64,8 +62,8 @@ func TestIsOnlyKey(t *testing.T) {
 		default:
 			v.Set(reflect.ValueOf(7).Convert(f.Type))
 		}
-		if x.isOnlyKey() {
-			t.Errorf("extras with %s are taken for a key alone", f.Name)
+		if x.isEmpty() {
+			t.Errorf("extras with %s are taken for none", f.Name)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func (t *Task) mustFinish() bool { return t.held() || t.isWorkflow() && t.unfini
 func (t *Task) isWorkflow() bool { return t.HasSteps || len(t.Steps().Waits)+len(t.Steps().Calls) > 0 }
 
 // outdated reports whether a newer task of its unique key has replaced t.
-func (t *Task) outdated() bool { return !t.Extras.KeyAtMost() && t.Extras.ReplacedBy != 0 }
+func (t *Task) outdated() bool { return !t.Extras.Plain() && t.Extras.ReplacedBy != 0 }
 
 // isOlderVersion reports whether t has released its unique key, and could still run or be retried.
 func (t *Task) isOlderVersion() bool {

@@ -236,7 +236,7 @@ func (m *Machine) build(id uint64, spec *fsmpb.TaskSpec, q *queueState, from *or
 	if spec.GetExpiresIn() > 0 {
 		t.ExpiresAt = addTime(at, spec.GetExpiresIn())
 	}
-	if !t.Extras.KeyAtMost() && len(t.Extras.After) > 0 {
+	if !t.Extras.Plain() && len(t.Extras.After) > 0 {
 		t.Extras.Waiting = m.countPendingEdges(t) > 0
 	}
 	return t

@@ -122,7 +122,7 @@ func (s *Session) HasAmounts(has []*fsmpb.Amount) bool { return slices.Equal(s.H
 
 // needs returns what t takes of its session's amounts; nil for most tasks.
 func (t *Task) needs() []Amount {
-	if t.Extras.KeyAtMost() {
+	if t.Extras.Plain() {
 		return nil
 	}
 	return t.Extras.Needs

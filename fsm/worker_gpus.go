@@ -29,7 +29,7 @@ func (g GPUs) Numbers() (out []uint32) {
 }
 
 func (t *Task) gpus() GPUs {
-	if t.Extras.KeyAtMost() {
+	if t.Extras.Plain() {
 		return 0
 	}
 	return t.Extras.GPUs

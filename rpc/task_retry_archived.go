@@ -116,7 +116,7 @@ func (s *Server) checkNewestVersion(ctx context.Context, t *fsm.Task) error {
 func copyable(req *taskraftv1.RetryTaskRequest, r archive.Record) error {
 	x, why := r.Extras, ""
 	if x == nil {
-		x = new(fsm.TaskExtras)
+		x = &fsm.TaskExtras{RareExtras: new(fsm.RareExtras)}
 	}
 	done := r.Steps().Done
 	first := slices.IndexFunc(done, func(s fsm.Step) bool { return s.Kind != fsm.StepSignal })

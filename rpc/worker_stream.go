@@ -227,7 +227,7 @@ func spread(tasks []*fsm.Task) int {
 	size := 0
 	for i, t := range tasks {
 		size += len(t.Payload) + t.Steps().Size() + stepOverhead*t.Steps().Len()
-		if !t.Extras.KeyAtMost() {
+		if t.Extras != nil {
 			for _, label := range t.Extras.Labels {
 				size += len(label.Key) + len(label.Value)
 			}

@@ -73,4 +73,5 @@ const (
 	RestartPayloads = 5 // a retry's payload replaces the input of a restart
 	Avoidance       = 5 // a task can avoid the workers on which it has failed
 	KeyOverrides    = 5 // a queue can set the concurrency limit of a single key
+	MarkedRows      = 5 // a packed task becomes ready by a mark in its row, which local snapshots keep
 )

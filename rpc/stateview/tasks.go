@@ -82,10 +82,10 @@ func (v View) shown(t *fsm.Task) *fsm.Task {
 		Attempt: new(fsm.Attempt), ResultFields: new(fsm.ResultFields),
 	}
 	if x, s := t.Extras, t.Steps(); x != nil {
-		out.Extras = &fsm.TaskExtras{
-			Labels: x.Labels, After: x.After, FollowsBatch: x.FollowsBatch, Broadcast: x.Broadcast,
+		out.Extras = &fsm.TaskExtras{Labels: x.Labels, RareExtras: &fsm.RareExtras{
+			After: x.After, FollowsBatch: x.FollowsBatch, Broadcast: x.Broadcast,
 			Steps: &fsm.Steps{Parked: s.Parked, Waits: s.Waits, Calls: s.Calls},
-		}
+		}}
 	}
 	return out
 }

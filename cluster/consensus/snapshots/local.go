@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -169,11 +170,19 @@ func ReadTable(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 		return nil, err
 	}
 	defer files.Close()
-	s.Open = files.Open
+	s.Open, s.Beside = files.Open, beside
 	defer func() { s.Open = nil }()
 	m, err := ReadSnapshot(r, s)
 	if err == nil {
 		l.store.newest.Store(l.meta.Size + files.Size())
 	}
 	return m, err
+}
+
+// beside implements fsm.Spill.Beside.
+func beside(other, own func()) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(other)
+	own()
 }

@@ -191,7 +191,7 @@ func (a *Archive) Record(events []fsm.Event, state fsm.Archive, now int64) {
 		if e := &events[i]; e.Archived {
 			series := fsm.SeriesOf(e.Task)
 			numbers[series]++
-			a.add(series, Record{e.Task, e.WithoutPayload, numbers[series]})
+			a.add(series, Record{e.Task, e.WithoutPayload, numbers[series], e.Head()})
 		}
 	}
 	a.moveTo(state, now)
@@ -224,7 +224,7 @@ func (a *Archive) add(which fsm.Series, r Record) {
 		a.dropped++
 		return
 	case r.WithoutPayload:
-		r.Task = r.Task.WithoutPayload()
+		r.Task, r.head = r.Task.WithoutPayload(), nil
 	}
 	b := a.batchFor(s, number)
 	before := len(b.raw)

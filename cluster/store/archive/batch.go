@@ -16,6 +16,7 @@ type Record struct {
 	*fsm.Task
 	WithoutPayload bool   // see fsm.Task.WithoutPayload
 	number         uint64 // in its series
+	head           []byte // the packed form of Task; nil: not known
 }
 
 // batch is the uncompressed form of a block. Each record is
@@ -56,12 +57,15 @@ func (b *batch) add(p *packer, r Record) {
 		step |= 1
 	}
 	payload := r.Payload
-	if !r.Extras.KeyAtMost() && r.Extras.Target != nil { // its broadcast has it
+	if !r.Extras.Plain() && r.Extras.Target != nil { // its broadcast has it
 		payload = nil
 	}
-	p.head = p.AppendHead(p.head[:0], r.Task)
+	if r.head == nil {
+		p.head = p.AppendHead(p.head[:0], r.Task)
+		r.head = p.head
+	}
 	b.raw = binary.AppendVarint(binary.AppendUvarint(b.raw, step), int64(r.ID-b.lastID))
-	b.raw = append(binary.AppendUvarint(b.raw, uint64(len(p.head))), p.head...)
+	b.raw = append(binary.AppendUvarint(b.raw, uint64(len(r.head))), r.head...)
 	b.raw = append(binary.AppendUvarint(b.raw, uint64(len(payload))), payload...)
 	b.lastNumber, b.lastID, b.To = number, r.ID, max(b.To, number)
 	b.entry.add(r.Task)
@@ -86,7 +90,7 @@ func eachRecord(u *fsm.Unpacker, raw []byte, from, low, high uint64, visit func(
 		if t == nil {
 			return segment.ErrDamaged
 		}
-		visit(Record{t, step&1 != 0, number})
+		visit(Record{Task: t, WithoutPayload: step&1 != 0, number: number})
 	}
 	return nil
 }

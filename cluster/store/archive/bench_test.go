@@ -23,7 +23,7 @@ func fill(b *testing.B, w *world, a *Archive, n uint64) {
 	for id := uint64(1); id <= n; id++ {
 		t := *like
 		t.ID, t.SubmittedAt, t.FinishedAt = id, time.Now().UnixNano(), time.Now().UnixNano()
-		t.Extras = &fsm.TaskExtras{Labels: []fsm.Label{{Key: "order", Value: strconv.FormatUint(id, 10)}, {Key: "tenant", Value: strconv.FormatUint(id%100, 10)}}}
+		t.Extras = &fsm.TaskExtras{RareExtras: new(fsm.RareExtras), Labels: []fsm.Label{{Key: "order", Value: strconv.FormatUint(id, 10)}, {Key: "tenant", Value: strconv.FormatUint(id%100, 10)}}}
 		t.Payload = fmt.Appendf(nil, `{"to": "customer-%d@example.org", "order": %d, "token": "%016x%016x", "cents": %d, "currency": "EUR", `+
 			`"template": "invoice", "locale": "en-GB", "subject": "Your invoice is ready", "attach": true}`,
 			w.rng.IntN(1e6), id, w.rng.Uint64(), w.rng.Uint64(), w.rng.IntN(1e5))

@@ -54,7 +54,7 @@ func (l *keyList) add(t *fsm.Task) {
 		l.keys = append(l.keys, numberKey(termGroup, group))
 	}
 	x := t.Extras
-	if x.KeyAtMost() {
+	if x == nil {
 		return
 	}
 	for _, label := range x.Labels {

@@ -290,7 +290,7 @@ func (s *search) collect(raw []byte, from uint64) error {
 	found := s.found.Records
 	err := eachRecord(&s.tasks, raw, from, s.low, s.High, func(r Record) {
 		if s.matches(r.Task) && !s.archive.isErased(r) && (s.Match == nil || s.Match(r.Task)) {
-			found = append(found, Record{r.Detach(), r.WithoutPayload, r.number})
+			found = append(found, Record{r.Detach(), r.WithoutPayload, r.number, nil})
 		}
 	})
 	if len(found) == len(s.found.Records) {

@@ -38,9 +38,6 @@ type Hash uint64
 // HashOf hashes a key. The result differs between processes.
 func HashOf(key string) Hash { return Hash(maphash.String(keySeed, key)) }
 
-// Kept returns the bits of a hash that a Hashed stores. Keys that agree in them collide.
-func (h Hash) Kept() uint64 { return h.slot(uint64(h % hashShards)) }
-
 // slot returns the slot of an id with this hash.
 func (h Hash) slot(id uint64) uint64 {
 	return max(uint64(h)&^slotIDMask, 1<<slotIDBits) | id&slotIDMask
@@ -127,25 +124,6 @@ func (x *Hashed) Find(h Hash) iter.Seq[uint64] {
 			}
 		}
 	}
-}
-
-// Count returns how many ids find yields.
-func (x *Hashed) Count(h Hash) (n int) {
-	for range x.Find(h) {
-		n++
-	}
-	return n
-}
-
-// Peek reads the slots at which the search for a hash begins, to bring them into the cache.
-func (x *Hashed) Peek(h Hash) uint64 {
-	if x.n == 0 || x.shards[h%hashShards].n == 0 {
-		return 0
-	}
-	const slotsPerLine = 8
-	s := &x.shards[h%hashShards]
-	i := s.home(h.slot(0))
-	return s.slots[i] + s.slots[min(i+slotsPerLine, len(s.slots)-1)]
 }
 
 // Len returns the number of entries.

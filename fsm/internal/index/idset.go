@@ -49,6 +49,9 @@ func (s *IDSet) find(base uint64) (int, bool) {
 	} else if s.blocks[n-1].base == base {
 		return n - 1, true
 	}
+	if i := base - s.blocks[0].base; i < uint64(len(s.blocks)) && s.blocks[i].base == base { // a large set has few gaps
+		return int(i), true
+	}
 	low, high := 0, len(s.blocks)
 	for low < high {
 		if mid := int(uint(low+high) / 2); s.blocks[mid].base < base {
@@ -218,6 +221,14 @@ func (s *IDSet) Base(i int) uint64 { return s.blocks[i].base }
 func (s *IDSet) Lowest() uint64 {
 	for id := range s.From(0) {
 		return id
+	}
+	return 0
+}
+
+// lenOfBlock returns how many ids a block has. Like a change, it must not run beside other calls.
+func (s *IDSet) lenOfBlock(base uint64) int {
+	if i, ok := s.locate(base); ok {
+		return s.blocks[i].n
 	}
 	return 0
 }

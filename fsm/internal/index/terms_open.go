@@ -1,0 +1,102 @@
+package index
+
+import (
+	"bytes"
+	"slices"
+)
+
+// openBlock collects the terms of the block of ids that Terms is filling.
+type openBlock struct {
+	base           uint64
+	entries, spare []termEntry
+	text           []byte
+}
+
+// termEntry is a posting with the place of its term in openBlock.text.
+type termEntry struct {
+	posting
+	from, to uint32
+}
+
+// keptText is how much memory for terms the next block takes over.
+const keptText = 1 << 20
+
+func (o *openBlock) is(base uint64) bool     { return o.base == base && len(o.entries) > 0 }
+func (o *openBlock) term(e termEntry) []byte { return o.text[e.from:e.to] }
+
+func (o *openBlock) add(p posting, term []byte) {
+	o.entries = append(o.entries, termEntry{p, uint32(len(o.text)), uint32(len(o.text) + len(term))})
+	o.text = append(o.text, term...)
+}
+
+// drop removes postings, and their text once that is most of it.
+func (o *openBlock) drop(gone func(posting) bool) {
+	o.entries = slices.DeleteFunc(o.entries, func(e termEntry) bool { return gone(e.posting) })
+	used := 0
+	for _, e := range o.entries {
+		used += int(e.to - e.from)
+	}
+	if old := *o; 2*used < len(o.text) {
+		o.entries, o.text = o.entries[:0], nil
+		for _, e := range old.entries {
+			o.add(e.posting, old.term(e))
+		}
+	}
+}
+
+func (o *openBlock) match(term []byte, f func(posting)) {
+	fingerprint := fingerprintOf(term)
+	for _, e := range o.entries {
+		if e.fingerprint() == fingerprint && bytes.Equal(o.term(e), term) {
+			f(e.posting)
+		}
+	}
+}
+
+// postings returns the postings of the live ids, sorted and in groups. Only reset may follow.
+func (o *openBlock) postings(live *BlockMask) []posting {
+	o.entries = slices.DeleteFunc(o.entries, func(e termEntry) bool { return !live.has(e.in()) })
+	o.sort()
+	out := make([]posting, 0, len(o.entries))
+	for rest := o.entries; len(rest) > 0; {
+		first, n := rest[0], 1
+		out = append(out, first.posting)
+		for i := 1; i < len(rest) && rest[i].fingerprint() == first.fingerprint(); i++ {
+			if bytes.Equal(o.term(rest[i]), o.term(first)) {
+				out = append(out, rest[i].posting|sameTerm)
+				rest[i] = rest[n]
+				n++
+			}
+		}
+		rest = rest[n:]
+	}
+	return out
+}
+
+// sort is a radix sort by fingerprint. With comparisons, sorting would be most of the index's cost.
+func (o *openBlock) sort() {
+	const digitBits = (fingerprintBits + 1) / 2
+	o.spare = slices.Grow(o.spare[:0], len(o.entries))[:len(o.entries)]
+	for shift := 32 - 2*digitBits; shift < 32; shift += digitBits {
+		var next [1 << digitBits]uint32
+		for _, e := range o.entries {
+			next[e.posting>>shift%(1<<digitBits)]++
+		}
+		sum := uint32(0)
+		for digit, n := range next {
+			next[digit], sum = sum, sum+n
+		}
+		for _, e := range o.entries {
+			at := &next[e.posting>>shift%(1<<digitBits)]
+			o.spare[*at] = e
+			*at++
+		}
+		o.entries, o.spare = o.spare, o.entries
+	}
+}
+
+func (o *openBlock) reset() {
+	if o.entries, o.text = o.entries[:0], o.text[:0]; cap(o.text) > keptText {
+		*o = openBlock{}
+	}
+}
