@@ -355,8 +355,9 @@ func (d *Decoder) readTaskSpec(b []byte, m, last *fsmpb.TaskSpec) bool {
 			m.UniqueUntilStart = f.Number() != 0
 		case 20:
 			if list20.Items == nil {
-				n, _ := protofast.Count(b, 20)
-				list20 = d.taskSpecLabels(n)
+				list20 = d.taskSpecLabels(f.Run())
+			} else if list20.Full() {
+				return false
 			}
 			item, previous := list20.NextLike(last.GetLabels())
 			f.Again(d.readLabel(f.Body(), item, previous))

@@ -56,8 +56,8 @@ func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpe
 		v.add("payload", "got %d bytes, want at most %d", len(out.Payload), s.cfg.MaxPayload)
 	}
 	v.unique(in, out)
-	out.Require = v.require("require", in.GetRequire())
-	out.Labels = v.require("labels", in.GetLabels())
+	out.Require = v.labels("require", in.GetRequire())
+	out.Labels = v.labels("labels", in.GetLabels())
 	out.Needs = s.needs(v, "needs", in.GetNeeds())
 	out.Priority = v.priority("priority", in.Priority)
 	switch start := in.GetStart().(type) {
@@ -213,14 +213,22 @@ func (v *violations) unique(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	}
 }
 
-// require returns the labels in the order of their keys: equal maps have equal digests.
-func (v *violations) require(field string, labels map[string]string) []*fsmpb.Label {
+// labels checks labels, and returns them in the order of their keys: equal maps have equal digests.
+func (v *violations) labels(field string, labels map[string]string) []*fsmpb.Label {
 	if len(labels) == 0 {
 		return nil
 	}
-	v.labels(field, labels)
+	if len(labels) > maxLabels {
+		v.add(field, "got %d, want at most %d", len(labels), maxLabels)
+	}
 	all, out := make([]fsmpb.Label, len(labels)), make([]*fsmpb.Label, 0, len(labels))
 	for key, value := range labels {
+		switch {
+		case key == "" || len(key) > maxLabelKey || strings.Contains(key, "\x00"):
+			v.add(field, "key %s: want 1 to %d bytes without NUL", quoted(key), maxLabelKey)
+		case len(value) > maxLabel || strings.Contains(value, "\x00"):
+			v.add(field+"["+key+"]", "want at most %d bytes without NUL", maxLabel)
+		}
 		label := &all[len(out)]
 		label.Key, label.Value = key, value
 		out = append(out, label)

@@ -30,7 +30,7 @@ func (v *violations) broadcast(field string, in *taskraftv1.BroadcastSpec) *fsmp
 		v.add(field+".require", "got %d, want 0 (all) to %d", n, maxRequire)
 	}
 	out := &fsmpb.BroadcastSpec{
-		Selector: v.require(field+".selector", in.GetSelector()), Require: in.GetRequire(), Late: in.GetLateJoiners(),
+		Selector: v.labels(field+".selector", in.GetSelector()), Require: in.GetRequire(), Late: in.GetLateJoiners(),
 	}
 	if d := in.GetDeadline(); d != nil {
 		out.Patience = v.duration(field+".deadline", d, time.Millisecond, maxBroadcastTime)

@@ -107,20 +107,6 @@ func (v *violations) workerID(field, id string) {
 	}
 }
 
-func (v *violations) labels(field string, labels map[string]string) {
-	if len(labels) > maxLabels {
-		v.add(field, "got %d, want at most %d", len(labels), maxLabels)
-	}
-	for key, value := range labels {
-		switch {
-		case key == "" || len(key) > maxLabelKey || strings.ContainsRune(key, 0):
-			v.add(field, "key %s: want 1 to %d bytes without NUL", quoted(key), maxLabelKey)
-		case len(value) > maxLabel || strings.ContainsRune(value, 0):
-			v.add(field+"["+key+"]", "want at most %d bytes without NUL", maxLabel)
-		}
-	}
-}
-
 // duration checks an optional duration and returns it in nanoseconds, 0 when unset.
 func (v *violations) duration(field string, d *durationpb.Duration, least, most time.Duration) int64 {
 	if d == nil {

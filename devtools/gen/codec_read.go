@@ -79,7 +79,7 @@ func (g *codecFile) readField(m *fastMessage, f fastField) {
 		g.line("%s.texts.Read(&f, &m.%s)", r, f.GoName)
 	case list:
 		if m.item {
-			g.line("if list%d.Items == nil {\nn, _ := %s(b, %[1]d)\nlist%[1]d = %[3]s.%s(n)\n}", f.number, protofast.Ident("Count"), r, f.hook)
+			g.line("if list%d.Items == nil {\nlist%[1]d = %s.%s(f.Run())\n} else if list%[1]d.Full() {\nreturn false\n}", f.number, r, f.hook)
 			g.line("item, previous := list%d.NextLike(last.Get%s())", f.number, f.GoName)
 		} else {
 			g.line("item, previous := list%d.Next()", f.number)

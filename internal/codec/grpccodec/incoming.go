@@ -1,6 +1,8 @@
 package grpccodec
 
 import (
+	"sync"
+
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -25,12 +27,12 @@ const structBytes, fieldBytes, numberBytes = 48, 16, 8
 
 // FootprintOf measures an encoded message of m's type, until it has found more than maxParts.
 func FootprintOf(encoded []byte, m proto.Message, maxParts int) (f Footprint) {
-	f.add(encoded, m.ProtoReflect().Descriptor().Fields(), maxParts, protowire.DefaultRecursionLimit)
+	f.add(encoded, layoutOf(m.ProtoReflect().Descriptor()), maxParts, protowire.DefaultRecursionLimit)
 	return f
 }
 
 // add stops at what cannot be read or is nested too deeply, which is not decoded either.
-func (f *Footprint) add(b []byte, fields protoreflect.FieldDescriptors, maxParts, depth int) {
+func (f *Footprint) add(b []byte, fields layout, maxParts, depth int) {
 	for len(b) > 0 && f.Parts <= maxParts && depth > 0 {
 		num, typ, tag := protowire.ConsumeTag(b)
 		if tag < 0 {
@@ -40,20 +42,48 @@ func (f *Footprint) add(b []byte, fields protoreflect.FieldDescriptors, maxParts
 		if size < 0 {
 			return
 		}
-		switch field := fields.ByNumber(num); {
-		case field == nil:
-		case typ == protowire.BytesType && field.Message() != nil:
-			body, _ := protowire.ConsumeBytes(b[tag:])
-			inner := field.Message().Fields()
-			f.Parts++
-			f.Bytes += structBytes + fieldBytes*inner.Len()
-			f.add(body, inner, maxParts, depth-1)
-		case !field.IsList():
-		case field.IsPacked():
-			f.Bytes += numberBytes * size
-		default:
-			f.Bytes += fieldBytes
+		if int(num) < len(fields) {
+			if field := &fields[num]; typ == protowire.BytesType && field.inner != nil {
+				body, _ := protowire.ConsumeBytes(b[tag:])
+				f.Parts++
+				f.Bytes += field.message
+				f.add(body, field.inner(), maxParts, depth-1)
+			} else {
+				f.Bytes += field.each + field.perByte*size
+			}
 		}
 		b = b[tag+size:]
 	}
+}
+
+// layout has the sizes of a message's fields in memory, by their numbers. Asking the descriptors for each field
+// would take half as long as decoding it.
+type layout []struct {
+	inner                  func() layout // of a message; types can be recursive
+	message, each, perByte int
+}
+
+var layouts sync.Map // by descriptor
+
+func layoutOf(m protoreflect.MessageDescriptor) layout {
+	if known, ok := layouts.Load(m); ok {
+		return known.(layout)
+	}
+	var all layout
+	for i := range m.Fields().Len() {
+		field := m.Fields().Get(i)
+		all = append(all, make(layout, max(int(field.Number())+1-len(all), 0))...)
+		of := &all[field.Number()]
+		if inner := field.Message(); inner != nil {
+			of.inner, of.message = sync.OnceValue(func() layout { return layoutOf(inner) }), structBytes+fieldBytes*inner.Fields().Len()
+		}
+		switch {
+		case field.IsPacked():
+			of.perByte = numberBytes
+		case field.IsList():
+			of.each = fieldBytes
+		}
+	}
+	layouts.Store(m, all)
+	return all
 }

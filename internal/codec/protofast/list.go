@@ -16,7 +16,7 @@ func ListIn[T any](items []T, pointers []*T) List[T] {
 	for i := range pointers {
 		pointers[i] = &items[i]
 	}
-	return List[T]{Items: pointers[:0]}
+	return List[T]{Items: slices.Clip(pointers)[:0]}
 }
 
 // Reuse returns a list for n items. It overwrites the items of old if there are enough.
@@ -26,6 +26,9 @@ func Reuse[T any](old []*T, n int) List[T] {
 	}
 	return ListOf(make([]T, n))
 }
+
+// Full reports whether there is no memory for another item.
+func (l *List[T]) Full() bool { return len(l.Items) == cap(l.Items) }
 
 // Next appends a zero item and returns it with its predecessor, which is nil for the first.
 func (l *List[T]) Next() (item, previous *T) {

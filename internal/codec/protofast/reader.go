@@ -152,6 +152,20 @@ func Count(b []byte, want protowire.Number) (n int, only bool) {
 	return n, only
 }
 
+// Run returns how many fields like the present one, which is made of bytes, follow each other from it on. Encoders
+// write the items of a list together.
+func (r *Reader) Run() int {
+	b, want := r.all, uint64(r.Num)<<3|uint64(protowire.BytesType)
+	for n, at := 1, r.next; ; n++ {
+		tag, from := varint(b, at)
+		if tag != want {
+			return n
+		}
+		size, from := varint(b, from)
+		at = from + int(min(size, uint64(len(b))))
+	}
+}
+
 // Item returns the body of the first field of b, which Count has seen, and the rest.
 func Item(b []byte) (body, rest []byte) {
 	_, at := varint(b, 0)

@@ -1,6 +1,7 @@
 package protofast
 
 import (
+	"encoding/binary"
 	"slices"
 	"strings"
 
@@ -44,13 +45,14 @@ func (w *Writer) texts(num protowire.Number, m map[string]string) {
 	type entry struct{ key, value string }
 	entries := make([]entry, 0, 8)
 	for key, value := range m {
-		entries = append(entries, entry{key, value})
+		if entries = append(entries, entry{key, value}); len(entries) == len(m) {
+			break // finding that no entry is left costs as much as one
+		}
 	}
 	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.key, b.key) })
 	for _, e := range entries {
-		start := w.Open(num)
+		w.Buf = binary.AppendUvarint(appendTag(w.Buf, num, protowire.BytesType), uint64(2+protowire.SizeBytes(len(e.key))+protowire.SizeBytes(len(e.value))))
 		w.text(1, e.key)
 		w.text(2, e.value)
-		w.Close(start)
 	}
 }
