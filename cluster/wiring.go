@@ -99,11 +99,12 @@ func (n *Node) storeConfig() logstore.Config {
 	return c
 }
 
-// storing has the followers write a leader's new entries while it writes them itself.
+// storing has the followers write a leader's new entries while it writes them itself, and has any master decode them.
 func (n *Node) storing(logs []*raft.Log) {
 	if m := n.raftNode.Load(); m != nil && m.raft.State() == raft.Leader && logs[0].Term == m.raft.CurrentTerm() {
 		m.transport.Storing(m.raft, logs)
 	}
+	n.applier.Expect(logs)
 }
 
 func (n *Node) fsyncP99() time.Duration { return n.store.FsyncP99() }

@@ -59,7 +59,8 @@ type Applier struct {
 	endings  endings
 	recorder applyRecorder
 	failed   bool
-	decoder  fsm.Decoder
+	decoder  fsm.Decoder // of small entries
+	ahead    lookahead
 	stage    RestoreStage
 
 	// oldest is the lowest snapshot index that leaves no hole before the log. Set
@@ -92,7 +93,7 @@ type unseen struct{}
 // Apply implements raft.FSM; with ApplyBatch there, Raft does not call it.
 func (a *Applier) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch implements raft.BatchingFSM: one lock per batch, decoding before it.
+// ApplyBatch implements raft.BatchingFSM: small entries share one lock, and are decoded before it.
 func (a *Applier) ApplyBatch(logs []*raft.Log) []any {
 	if a.Spills != nil { // nil in tests of the applier alone
 		if wait := a.Spills.Delay(); wait > 0 {
@@ -104,8 +105,12 @@ func (a *Applier) ApplyBatch(logs []*raft.Log) []any {
 		out[i] = unseen{}
 	}
 	for done := 0; done < len(logs) && !a.failed; {
-		n := slices.IndexFunc(logs[done:], func(l *raft.Log) bool { return l.Type == raft.LogCommand && IsRestoreEntry(l.Data) })
+		n := slices.IndexFunc(logs[done:], func(l *raft.Log) bool { return isLarge(l) || l.Type == raft.LogCommand && IsRestoreEntry(l.Data) })
+		a.ahead.start(logs[done+1:], logs[done].Index-1)
 		switch {
+		case n == 0 && isLarge(logs[done]):
+			n = 1
+			a.applyLarge(logs[done], out[done:])
 		case n == 0:
 			n, out[done] = 1, a.applyRestore(logs[done])
 		case n < 0:
@@ -127,6 +132,19 @@ func (a *Applier) applyToTable(logs []*raft.Log, out []any) {
 		a.fail(logs[len(entries)].Index, err)
 	}
 }
+
+func (a *Applier) applyLarge(l *raft.Log, out []any) {
+	d := a.ahead.take(l)
+	defer d.release()
+	if e, err := d.entry(); err != nil {
+		a.fail(l.Index, err)
+	} else {
+		a.commit([]*raft.Log{l}, []*fsm.Entry{e}, out)
+	}
+}
+
+// Expect announces entries that are being written to the log. Any goroutine may call it.
+func (a *Applier) Expect(logs []*raft.Log) { a.ahead.start(logs, a.index.Load()) }
 
 // applyRestore applies an entry of a restore. The new table is built outside the lock: only this
 // goroutine changes the present one.

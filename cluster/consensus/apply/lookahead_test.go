@@ -1,0 +1,43 @@
+package apply
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// TestEntriesDecodedAhead applies large and small entries, some of which replace entries that were expected, up to
+// one that cannot be decoded.
+func TestEntriesDecodedAhead(t *testing.T) {
+	entry := func(index, term uint64, size int) *raft.Log {
+		c := oneTask("")
+		c.GetSubmit().Tasks[0].Payload = bytes.Repeat([]byte{byte(16*term + index)}, size)
+		return entryLog(t, index, term, fsm.Entry{Header: fsm.Header{Level: 1, Term: term, Now: 1}, Commands: []*fsmpb.Command{c}})
+	}
+	var lost, logs []*raft.Log
+	sizes := []int{largeEntry, largeEntry, 1, largeEntry, 1, 1, largeEntry, largeEntry, largeEntry, largeEntry}
+	for i, size := range sizes {
+		lost, logs = append(lost, entry(uint64(i+1), 1, largeEntry)), append(logs, entry(uint64(i+1), 2, size))
+	}
+	logs[8].Data = logs[8].Data[:largeEntry]
+	a, _, faults := testApplier()
+	a.Expect(logs[:1])
+	if a.Expect(lost[1:]); len(a.ahead.started) != mostAhead {
+		t.Errorf("%d entries are decoded ahead", len(a.ahead.started))
+	}
+	for i, answer := range a.ApplyBatch(logs) {
+		task, _ := a.Table.M.Task(uint64(i + 1))
+		if done, ok := answer.(*fsm.Applied); ok != (i < 8) || ok != (task != nil) {
+			t.Errorf("entry %d has the answer %v", i+1, answer)
+		} else if ok && (done.Index != logs[i].Index || !bytes.Equal(task.Payload, bytes.Repeat([]byte{byte(33 + i)}, sizes[i]))) {
+			t.Errorf("entry %d has made another task", i+1)
+		}
+	}
+	if len(*faults) != 1 || a.Index() != 8 {
+		t.Errorf("at entry %d with the faults %v", a.Index(), *faults)
+	}
+}
