@@ -47,6 +47,7 @@ type LocalWriter struct {
 
 	sealing  atomic.Bool                // the next snapshot ends the files that are being filled, so that they can go
 	checkAll atomic.Bool                // all such blocks are read back, not a share
+	wrote    atomic.Bool                // the last snapshot was local
 	order    atomic.Pointer[SweepOrder] // for the next snapshot
 
 	turn    uint32 // counts the snapshots
@@ -71,6 +72,7 @@ func (l *LocalWriter) Suits(s *fsm.Snapshot) bool {
 // skip is called for a snapshot that is whole. Like a local one, it sees to it that a few blocks do not
 // keep large files.
 func (l *LocalWriter) skip(s *fsm.Snapshot) {
+	l.wrote.Store(false)
 	s.ForgetKept()
 	for piece := range s.Spilled {
 		l.Store.Gather(piece)
@@ -103,6 +105,7 @@ func (l *LocalWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 	if err == nil {
 		err = links.Sync()
 	}
+	l.wrote.Store(err == nil)
 	switch _, ok := errors.AsType[*os.LinkError](err); {
 	case !ok, errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 	case errors.Is(err, os.ErrNotExist):

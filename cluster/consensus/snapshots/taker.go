@@ -63,10 +63,11 @@ const snapshotRetry = 10 * time.Second
 
 // Run looks once a second until ctx ends.
 func (s *Taker) Run(ctx context.Context) {
-	last := time.Now()
+	last, before := time.Now(), int64(0)
 	for await.Pause(ctx, aligned.Next(time.Second)) {
 		behind := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
-		if s.Held() || !s.full(behind) && (behind == 0 || time.Since(last) < s.Age) {
+		quiet := behind >= before && behind-before < s.Bytes/quietSeconds
+		if before = behind; s.Held() || !s.full(behind, quiet) && (behind == 0 || time.Since(last) < s.Age) {
 			continue
 		}
 		if err := s.Take(ctx); err != nil {
@@ -82,11 +83,15 @@ func (s *Taker) Run(ctx context.Context) {
 	}
 }
 
-// full reports whether so much log makes the next snapshot.
-func (s *Taker) full(behind int64) bool {
+// quietSeconds is how long the log of a master with time to spare takes at least to grow by Config.Bytes.
+const quietSeconds = 64
+
+// full reports whether so much log makes the next snapshot. A quiet master does not put off a local one, which
+// writes little of a large table, and shortens the next restart.
+func (s *Taker) full(behind int64, quiet bool) bool {
 	members := s.Raft.GetConfiguration().Configuration().Servers
 	bytes := s.Bytes
-	if !s.Low() {
+	if cheap := quiet && s.Local != nil && s.Local.wrote.Load(); !cheap && !s.Low() {
 		bytes = dueBytes(bytes, s.Kept.NewestBytes())
 	}
 	return behind >= turnBytes(bytes, members, s.Self)
