@@ -582,6 +582,11 @@ func checkHeldCall(tb reporter, m *Machine, t *Task) {
 // sameApplied compares what two machines answered to one entry (C4).
 func sameApplied(tb reporter, want, got *Applied) {
 	tb.Helper()
+	for _, e := range slices.Concat(want.Events, got.Events) {
+		if head := e.Head(); head != nil && !bytes.Equal(head, new(Packer).AppendHead(nil, e.Task)) {
+			tb.Fatalf("task %d has another head than its event", e.ID)
+		}
+	}
 	whole := gocmp.Transformer("extra", func(x *TaskExtras) TaskExtras { // empty extras are equal to none
 		if x == nil {
 			return TaskExtras{RareExtras: &noRareExtras}
@@ -591,7 +596,8 @@ func sameApplied(tb reporter, want, got *Applied) {
 	due := cmpopts.AcyclicTransformer("due", func(e Event) Event {
 		if e.Due {
 			e.Task = new(*e.Task)
-			e.Task.Payload = zeros[:len(e.Task.Payload)]
+			x := e.Task.editExtras()
+			e.Task.Payload, e.Task.RequestID, e.Task.SubmittedAt, e.Task.submittedHash, x.Labels, x.Trace = nil, "", 0, 0, nil, nil
 		}
 		return e
 	})

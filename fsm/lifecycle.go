@@ -199,6 +199,11 @@ func (m *Machine) startWaitingPacked(q *queueState, t *Task) {
 	m.emit(Event{Kind: TaskReady, Task: t, Due: true})
 }
 
+// delayedTask returns as much of a task that has only waited since its submit as startWaitingPacked needs.
+func delayedTask(id uint64, due int64, o *Options) Task {
+	return Task{ID: id, Generation: 1, State: Scheduled, Options: o, Attempt: &noAttempt, ResultFields: &noResultFields, EligibleAt: due}
+}
+
 func (taskFormat) marked(t *Task) { t.State = Ready }
 
 // reschedule gives a waiting task that is not parked another start time, and returns it. A task that is

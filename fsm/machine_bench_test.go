@@ -341,3 +341,28 @@ func BenchmarkStore(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkDue makes a million tasks on disk ready that are due at random times within a second.
+func BenchmarkDue(b *testing.B) {
+	const tasks = 1_000_000
+	for b.Loop() {
+		b.StopTimer()
+		w := newTable(b)
+		w.raise()
+		w.m.Spill(fileSpill(b))
+		apply := func(c *fsmpb.Command) {
+			w.step(&Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{c}})
+		}
+		for n := 0; n < tasks; n += benchBatch {
+			specs := shapedSpecs("ordinary", n, benchBatch)
+			for _, s := range specs {
+				s.Delay = 1 + rand.Int64N(Second)
+			}
+			apply(submitCmd(specs...))
+		}
+		b.StartTimer()
+		for w.now += Second; w.m.due.Len() > 0; {
+			apply(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{Most: 512}}})
+		}
+	}
+}

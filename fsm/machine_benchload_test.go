@@ -113,6 +113,8 @@ func BenchmarkLoad(b *testing.B) {
 func benchmarkLoad(b *testing.B, backlog, queues, keys int) {
 	w := newTable(b)
 	w.raise()
+	w.m.Spill(fileSpill(b))
+	w.m.tasks.packer.spill.Above = 32 << 20
 	l := newLoad(w, queues, keys)
 	queued := encoded(b, epochStart, submitCmd(l.submit.GetSubmit().Tasks...))
 	for range backlog / benchBatch {

@@ -84,7 +84,9 @@ type Event struct {
 	Ordinary bool
 
 	Changed Changed // TaskUpdated
-	Due     bool    // TaskReady: its start time has come. Task is valid as for TaskTrimmed, and may have zeros for a payload
+	// Due is set in TaskReady if its start time has come. Task is then valid as for TaskTrimmed, and may lack its payload,
+	// request id, time of submission, labels and trace.
+	Due bool
 
 	Archived       bool // TaskTrimmed: it is the next record of its series in the archive
 	WithoutPayload bool // there; see Task.WithoutPayload

@@ -48,7 +48,7 @@ func (m *Machine) tickOnce(spareBefore int64) {
 		if !ok || it.At > m.now {
 			break
 		}
-		m.handleDueTask(it.ID)
+		m.handleDueTask(it)
 	}
 	m.continueRoomReview()
 	m.admitDeferred()
@@ -115,15 +115,28 @@ func (m *Machine) nextTask(spareBefore int64) (index.Key, bool) {
 	return next, ok
 }
 
-// handleDueTask does what a task is due for.
-func (m *Machine) handleDueTask(id uint64) {
-	if m.atLevel(feature.MarkedRows) && m.tasks.isPacked(id) && !mutated("M25") { // so it has no attempt, and is no broadcast
-		if t := m.entryBuffers.read(&m.tasks, id, withoutPayload); !t.hasExpired(m.now) && !t.Steps().Parked {
-			m.startWaitingPacked(m.queueNamed(t.Queue), t)
-			return
-		}
+// packedToStart returns the head of a due task if it is packed and only has to become ready, or else nil. A packed
+// task has no attempt, and is no broadcast.
+func (m *Machine) packedToStart(it index.Key) *Task {
+	switch o, packed := m.tasks.outlineOf(it.ID); {
+	case !packed || !m.atLevel(feature.MarkedRows) || mutated("M25"):
+		return nil
+	case o != nil:
+		return new(delayedTask(it.ID, it.At, o))
 	}
-	t, _ := m.tasks.Get(id)
+	if t := m.entryBuffers.read(&m.tasks, it.ID, withoutPayload); !t.hasExpired(m.now) && !t.Steps().Parked {
+		return t
+	}
+	return nil
+}
+
+// handleDueTask does what a task is due for.
+func (m *Machine) handleDueTask(it index.Key) {
+	if t := m.packedToStart(it); t != nil {
+		m.startWaitingPacked(m.queueNamed(t.Queue), t)
+		return
+	}
+	t, _ := m.tasks.Get(it.ID)
 	q := m.queueNamed(t.Queue)
 	switch at := t.expiry(); {
 	case t.State == Running && t.broadcast() != nil:

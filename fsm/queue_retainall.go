@@ -46,7 +46,8 @@ func (m *Machine) EndedTasks() (n int) {
 // keepsTooMany reports whether there are more records of a class than are kept over all queues, and
 // one that can be removed.
 func (m *Machine) keepsTooMany(class recordClass) bool {
-	return m.atLevel(feature.ClusterRetention) && class != neededRecord && m.dueQueues[class].Len() > 0 && uint64(m.kept[class]) > m.RetainCount()
+	return m.kept[class] > 0 && uint64(m.kept[class]) > m.RetainCount() &&
+		m.atLevel(feature.ClusterRetention) && class != neededRecord && m.dueQueues[class].Len() > 0
 }
 
 // trimAll removes at most n records above what is kept over all queues, and returns how many.

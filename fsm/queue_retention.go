@@ -165,7 +165,9 @@ func (m *Machine) pauseRetention(q *queueState) {
 // setTrimDue updates the queue's due times for retention. There is one for each class of records.
 func (m *Machine) setTrimDue(q *queueState) {
 	for class := range recordClasses {
-		m.setClassDue(q, class, q.trimAt(class))
+		if k := &q.kept[class]; class == ordinaryRecord || k.dueAt != 0 || k.order.Len() > 0 {
+			m.setClassDue(q, class, q.trimAt(class))
+		}
 	}
 }
 

@@ -124,7 +124,7 @@ func writeStore[T any, F format[T]](w *localWriter, s *store[T, F], kind recordK
 		if item != nil {
 			return flush() && record(item)
 		}
-		for _, n := range [...]uint64{id - last, numbers[at.block], uint64(at.at)} {
+		for _, n := range [...]uint64{id - last, numbers[at.block], uint64(at.at &^ rowOutline)} {
 			r.Rows = binary.AppendUvarint(r.Rows, n)
 		}
 		last = id

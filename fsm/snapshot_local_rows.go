@@ -1,9 +1,6 @@
 package fsm
 
-import (
-	"cmp"
-	"math"
-)
+import "cmp"
 
 // Reading and decoding the heads of a local snapshot takes nearly as long as building the indexes from them. So the
 // next rows are read while the last ones are added.
@@ -33,7 +30,7 @@ func (r *rowReader[T, F]) read(out []readRow[T], buffers []taskBuffer) []readRow
 	for c, blocks := &r.rows, r.store.blocks; len(out) < len(buffers) && !c.done(); {
 		r.id += c.number()
 		number, offset := c.number(), c.number()
-		if c.bad || number >= uint64(len(blocks)) || blocks[number] == nil || offset > math.MaxUint32 {
+		if c.bad || number >= uint64(len(blocks)) || blocks[number] == nil || offset&^rowMark >= blockBytes {
 			r.err = errInconsistent
 			break
 		}
@@ -72,7 +69,7 @@ func loadRows[T any, F format[T]](l *loader, s *store[T, F], rows []byte, last *
 				return
 			}
 			if l.whole == nil {
-				s.addRow(s.pageFor(it.id), it.id, it.at)
+				s.addRow(s.pageFor(it.id), it.id, it.at, it.item)
 				s.n++
 			}
 			err = add(it.item)

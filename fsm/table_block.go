@@ -80,16 +80,26 @@ func (w *blockWriter) end() {
 	binary.LittleEndian.PutUint32(head[4:], crc32.Checksum(head[headPrefix:], castagnoli))
 }
 
-func (w *blockWriter) number(v uint64) { w.Buf = binary.AppendUvarint(w.Buf, v) }
-func (w *blockWriter) signed(v int64)  { w.Buf = binary.AppendVarint(w.Buf, v) }
-func (w *blockWriter) fixed(v uint64)  { w.Buf = binary.LittleEndian.AppendUint64(w.Buf, v) }
+// number appends in place, which unlike binary.AppendUvarint stores only the new length.
+func (w *blockWriter) number(v uint64) {
+	for ; v >= 0x80; v >>= 7 {
+		w.Buf = append(w.Buf, byte(v)|0x80)
+	}
+	w.Buf = append(w.Buf, byte(v))
+}
+
+func (w *blockWriter) signed(v int64) { w.number(uint64(v<<1 ^ v>>63)) }
+func (w *blockWriter) fixed(v uint64) { w.Buf = binary.LittleEndian.AppendUint64(w.Buf, v) }
 
 func (w *blockWriter) text(s string) {
-	w.Buf = append(binary.AppendUvarint(w.Buf, uint64(len(s))), s...)
+	if w.number(uint64(len(s))); s != "" {
+		w.Buf = append(w.Buf, s...)
+	}
 }
 
 func (w *blockWriter) bytes(b []byte) {
-	w.Buf = append(binary.AppendUvarint(w.Buf, uint64(len(b))), b...)
+	w.number(uint64(len(b)))
+	w.Buf = append(w.Buf, b...)
 }
 
 func (w *blockWriter) describe() *block {
@@ -135,15 +145,17 @@ type cursor struct {
 	bad bool
 }
 
-func (c *cursor) number() uint64 {
-	if c.at < len(c.b) && c.b[c.at] < 0x80 {
+// number is small enough to be inlined, unlike binary.Uvarint.
+func (c *cursor) number() (v uint64) {
+	for shift := uint(0); uint(c.at) < uint(len(c.b)) && shift < 64; shift += 7 {
+		b := c.b[c.at]
 		c.at++
-		return uint64(c.b[c.at-1])
+		if v |= uint64(b&0x7f) << shift; b < 0x80 {
+			return v
+		}
 	}
-	v, n := binary.Uvarint(c.b[c.at:])
-	c.at += max(n, 0)
-	c.bad = c.bad || n <= 0
-	return v
+	c.bad = true
+	return 0
 }
 
 func (c *cursor) signed() int64 {

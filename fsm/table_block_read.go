@@ -25,6 +25,9 @@ const (
 	// readGap behind what was read for the one before.
 	readAhead = 32 << 10
 	readGap   = 8 << 10
+	// readCost is how many bytes take as long to read as one more call. Once the calls for a block have cost as much
+	// as reading all of it, that is done: retention over many queues removes a block's tasks in no order.
+	readCost = 16 << 10
 	// sharedPayloads is the size up to which the payloads of a block in memory are not copied. They all stay
 	// as long as one task uses its own, so a task that runs for long may keep this much.
 	sharedPayloads = 64 << 10
@@ -48,9 +51,10 @@ type windows struct {
 }
 
 type window struct {
-	of *block
-	at int // the offset of b
-	b  []byte
+	of    *block
+	at    int // the offset of b
+	b     []byte
+	reads int
 }
 
 // scanningReader returns one whose items are valid only until it reads the next.
@@ -115,7 +119,7 @@ func (r *blockReader) ofHeads(b *block, at, size int) ([]byte, error) {
 	case b.piece == nil:
 		return b.heads[at : at+size], nil
 	}
-	return r.heads.read(b, at, size, int(b.headBytes))
+	return r.heads.read(b, at, size, 0, int(b.headBytes))
 }
 
 // payload reads a payload from disk into memory of its own.
@@ -124,7 +128,7 @@ func (r *blockReader) payload(b *block, at, size int, sum uint32) ([]byte, error
 		own := make([]byte, size)
 		return own, readChecked(b.piece, own, int64(at), sum)
 	}
-	payload, err := r.payloads.read(b, at, size, int(b.size))
+	payload, err := r.payloads.read(b, at, size, int(b.headBytes), int(b.size))
 	if err != nil {
 		return nil, err
 	}
@@ -155,23 +159,26 @@ func (x *windows) find(b *block) *window {
 	return nil
 }
 
-// read returns bytes of the part of a block that ends at end. They are valid until the next call.
-func (x *windows) read(b *block, at, size, end int) ([]byte, error) {
+// read returns bytes of the part of a block from begin to end. They are valid until the next call.
+func (x *windows) read(b *block, at, size, begin, end int) ([]byte, error) {
 	w := x.find(b)
 	if w == nil {
 		w, x.oldest = &x.all[x.oldest], (x.oldest+1)%len(x.all)
-		if *w = (window{of: b, at: end, b: w.b[:0]}); cap(w.b) > 2*readAhead {
+		if *w = (window{of: b, at: end, b: w.b[:0]}); cap(w.b) > 2*blockBytes {
 			w.b = nil
 		}
 	}
 	if at < w.at || at+size > w.at+len(w.b) {
-		n := leastRead
-		if at > w.at && at <= w.at+len(w.b)+readGap {
+		from, n := at, leastRead
+		switch w.reads++; {
+		case at > w.at && at <= w.at+len(w.b)+readGap:
 			n = readAhead
+		case (w.reads-2)*readCost >= end-begin:
+			from, n = begin, end-begin
 		}
-		n = max(size, min(n, end-at))
-		w.at, w.b = at, slices.Grow(w.b[:0], n)[:n]
-		if err := readAll(w.of.piece, w.b, int64(at)); err != nil {
+		n = max(size, min(n, end-from))
+		w.at, w.b = from, slices.Grow(w.b[:0], n)[:n]
+		if err := readAll(w.of.piece, w.b, int64(from)); err != nil {
 			w.of = nil
 			return nil, err
 		}

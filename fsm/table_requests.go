@@ -72,6 +72,7 @@ type requestFormat struct{}
 func (requestFormat) weigh(r *request) int      { return 96 + len(r.id) }
 func (requestFormat) class(*request) blockClass { return waitingBlock }
 func (requestFormat) marked(*request)           {}
+func (requestFormat) outline(*request) *Options { return nil }
 func (requestFormat) payload(*request) []byte   { return nil }
 
 func (requestFormat) appendHead(w *blockWriter, r *request) {

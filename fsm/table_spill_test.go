@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"weak"
 
@@ -21,7 +22,8 @@ import (
 // fakeDisk keeps payloads for a Spill.
 type fakeDisk struct {
 	pieces     [][]byte
-	kept, read int // bytes
+	kept, read int        // bytes
+	mu         sync.Mutex // a restore reads in two goroutines
 	full       bool
 	turn       uint32
 }
@@ -47,7 +49,13 @@ type countingReader struct {
 
 // spill returns a Spill that keeps and finds pieces on the disk.
 func (d *fakeDisk) spill(above int64) *Spill {
-	return &Spill{Above: above, Keep: d.keep, Open: func(name []byte) (io.ReaderAt, error) {
+	beside := func(other, own func()) {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(other)
+		own()
+	}
+	return &Spill{Above: above, Keep: d.keep, Beside: beside, Open: func(name []byte) (io.ReaderAt, error) {
 		i := int(binary.BigEndian.Uint32(name))
 		if i >= len(d.pieces) || d.pieces[i] == nil {
 			return nil, errors.New("no such piece")
@@ -85,6 +93,8 @@ func (d *fakeDisk) restore(t reporter, m *Machine, above int64) *Machine {
 }
 
 func (r countingReader) ReadAt(b []byte, at int64) (int, error) {
+	r.disk.mu.Lock()
+	defer r.disk.mu.Unlock()
 	r.disk.read += len(b)
 	return r.ReaderAt.ReadAt(b, at)
 }

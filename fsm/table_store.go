@@ -37,6 +37,8 @@ type format[T any] interface {
 	decode(r *blockReader, id uint64, head, payload []byte) *T
 	// marked changes an item whose row has the mark; see table_store_mark.go.
 	marked(*T)
+	// outline returns the options of an item of which marking needs nothing else, or nil.
+	outline(*T) *Options
 }
 
 const (

@@ -48,6 +48,8 @@ type packer struct {
 	unused   []uint32            // numbers of blocks
 	sparse   []uint32            // blocks that have become half empty, oldest first
 
+	outlines outlines // see table_store_mark.go
+
 	shares  bool                  // see table_store_share.go
 	origins map[uint64]pieceRange // by id: where the payloads of records were on disk
 	scratch []byte
@@ -61,6 +63,18 @@ type packer struct {
 type changes struct {
 	all   []change // oldest first; each id once
 	bytes int64
+	array []change // that all is a part of
+}
+
+// add reuses the memory of the changes that have left.
+func (c *changes) add(one change) {
+	if n := len(c.all); n == cap(c.all) {
+		if len(c.array) <= n*3/2 || len(c.array) > 8*(n+blockItems) {
+			c.array = make([]change, 2*(n+1))
+		}
+		c.all = c.array[:copy(c.array, c.all)]
+	}
+	c.all, c.bytes = append(c.all, one), c.bytes+one.bytes
 }
 
 // change is a record that was set, with its weight and the time.
@@ -78,7 +92,7 @@ func (s *store[T, F]) noteChange(p *page[T], id uint64, item *T) {
 	}
 	if n, c := int64(f.weigh(item)), &s.packer.recent[class]; n > 0 {
 		p.recent[class].set(uint8(id))
-		c.all, c.bytes = append(c.all, change{id, n, s.packer.now}), c.bytes+n
+		c.add(change{id, n, s.packer.now})
 	}
 }
 
@@ -175,8 +189,8 @@ func (s *store[T, F]) seal(class blockClass) {
 	number := s.addBlock(b)
 	for _, it := range w.items {
 		p := s.pageFor(it.id)
-		p.records.take(uint8(it.id))
-		s.addRow(p, it.id, row{number, it.at})
+		item, _ := p.records.take(uint8(it.id))
+		s.addRow(p, it.id, row{number, it.at}, item)
 	}
 	w.reset()
 }
@@ -200,7 +214,11 @@ func (s *store[T, F]) addBlock(b *block) uint32 {
 	return number
 }
 
-func (s *store[T, F]) addRow(p *page[T], id uint64, at row) {
+func (s *store[T, F]) addRow(p *page[T], id uint64, at row, item *T) {
+	var f F
+	if o := f.outline(item); o != nil {
+		at.at |= s.packer.outlines.acquire(o) * blockBytes
+	}
 	p.rows.set(uint8(id), at)
 	s.blocks[at.block].live++
 }
@@ -212,6 +230,7 @@ func (s *store[T, F]) dropRow(p *page[T], id uint64) bool {
 		return false
 	}
 	k, b := s.packer, s.blocks[at.block]
+	k.outlines.release(at.outline())
 	switch b.live--; b.live {
 	case 0:
 		k.inMemory[b.class] -= b.memory()

@@ -58,6 +58,16 @@ func (taskFormat) class(t *Task) blockClass {
 	return waitingBlock
 }
 
+func (taskFormat) outline(t *Task) *Options {
+	if t.State != Scheduled || !t.Extras.Plain() || t.concurrencyKey() != "" || len(t.Payload) >= bytesPerTransition {
+		return nil
+	}
+	if like := delayedTask(t.ID, t.EligibleAt, t.Options); like.hashChanging() != t.hashChanging() {
+		return nil
+	}
+	return t.Options
+}
+
 func (taskFormat) payload(t *Task) []byte { return t.Payload }
 
 func (taskFormat) appendHead(w *blockWriter, t *Task) {

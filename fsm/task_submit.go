@@ -168,7 +168,7 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 				continue
 			}
 			if newIDs == nil {
-				newIDs = make(map[string]uint64)
+				newIDs = make(map[string]uint64, len(specs)-n)
 			}
 			newIDs[id] = spec.GetContentDigest()
 			if ids++; m.requests.Len()+ids > m.maxRequestIDs() {

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// A million tasks that are due at once keep Ticks busy for many seconds. A Tick that takes all of its
+// A million tasks that are due at once keep Ticks busy for seconds. A Tick that takes all of its
 // entry leaves nothing for the assignments behind it, and every submit waits for it. So while anything
 // else happens, Ticks are short, but long enough to keep up with what that causes.
 
@@ -25,6 +25,7 @@ const (
 // tickShare is what Ticks have to share the entries with.
 type tickShare struct {
 	otherWork      int           // transitions since the last Tick
+	unread         int           // transitions since then that needed no record, and so took next to no time
 	otherWorkUntil time.Duration // monotonic
 	tickedAt       time.Duration // monotonic
 }
@@ -41,8 +42,8 @@ func (s *tickShare) countOtherWork(d *draft, now time.Duration) {
 
 // tickLimit returns Tick.most for a Tick that is added to d.
 func (l *leadership) tickLimit(d *draft) uint32 {
-	other := l.otherWork
-	l.otherWork = 0
+	other := max(l.otherWork, l.unread)
+	l.otherWork, l.unread = 0, 0
 	alone := d.transitions == 0 && len(l.planned)+len(l.queuesToSpread) == 0 && l.e.mono() >= l.otherWorkUntil
 	if l.level < feature.TickLimits || alone && !l.archiveBehind() {
 		return 0

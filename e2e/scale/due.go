@@ -83,7 +83,7 @@ func (t *trial) burst(ctx context.Context, c *localcluster.Cluster, filling *tim
 	what := count(t.queued) + " due in one second, "
 	t.record(metric{what: what + "other queues' submit p99", unit: "ms", want: t.at(1_000_000, atMost(50))}, millis(o.Submits.Quantile(0.99)))
 	t.record(metric{what: what + "other queues' submit to start p99", unit: "ms"}, millis(o.Starts.Quantile(0.99)))
-	t.record(metric{what: what + "until all are ready", unit: "s"}, took.Seconds())
+	t.record(metric{what: what + "until all are ready", unit: "s", want: t.at(1_000_000, atMost(5))}, took.Seconds())
 	return nil
 }
 

@@ -130,7 +130,7 @@ func (t *trial) recovery(ctx context.Context, c *localcluster.Cluster) error {
 	if err != nil {
 		return err
 	}
-	t.record(metric{what: t.among("restart until caught up"), unit: "s", want: t.at(tenMillion, atMost(15))}, took.Seconds())
+	t.record(metric{what: t.among("restart until caught up"), unit: "s", want: t.at(tenMillion, atMost(8))}, took.Seconds())
 	if t.kills == 0 {
 		return nil
 	}

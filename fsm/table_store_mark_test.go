@@ -1,0 +1,105 @@
+package fsm
+
+import (
+	"bytes"
+	"strconv"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+func tickCommand() *fsmpb.Command {
+	return &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}}
+}
+
+// TestDueTasksStayPacked compares a table whose delayed tasks are on disk with one that has records.
+func TestDueTasksStayPacked(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change        func(i int, s *fsmpb.TaskSpec)
+		reads, writes bool
+	}{
+		"ordinary":        {change: func(i int, s *fsmpb.TaskSpec) { s.Priority = new(int32(i % 3)) }},
+		"concurrency key": {change: func(i int, s *fsmpb.TaskSpec) { s.ConcurrencyKey = strconv.Itoa(i) }, reads: true},
+		"unique key":      {change: func(i int, s *fsmpb.TaskSpec) { s.UniqueKey = strconv.Itoa(i) }, reads: true},
+		"large":           {change: func(i int, s *fsmpb.TaskSpec) { s.Payload = make([]byte, i%2*bytesPerTransition) }, reads: true},
+		"expires later":   {change: func(_ int, s *fsmpb.TaskSpec) { s.ExpiresIn = Hour }, reads: true},
+		"has expired":     {change: func(_ int, s *fsmpb.TaskSpec) { s.ExpiresIn = Second / 2 }, reads: true, writes: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			records, packed, disk := newTable(t), newTable(t), new(fakeDisk)
+			records.raise()
+			packed.raise()
+			packed.m.Spill(disk.spill(0))
+			both := func(c *fsmpb.Command) {
+				t.Helper()
+				records.now += Second
+				e := &Entry{Header: Header{Level: 1, Term: 1, Now: records.now}, Commands: []*fsmpb.Command{c}}
+				records.step(e)
+				packed.step(e)
+				if packAll(packed.m); records.m.Hash() != packed.m.Hash() || records.m.budget != packed.m.budget {
+					t.Fatal("the tables differ")
+				}
+			}
+			specs := shapedSpecs("keyed", 0, rowsAhead+100)
+			for i, s := range specs {
+				s.Delay = 1 + int64(i*7919%1000)
+				tt.change(i, s)
+			}
+			both(submitCmd(specs...))
+			packed.m = disk.restore(t, packed.m, 0)
+			read, kept := disk.read, disk.kept
+			both(tickCommand())
+			if reads, writes := disk.read > read, disk.kept > kept; reads != tt.reads || writes != tt.writes || len(packed.m.tasks.packer.outlines.numbers) > 0 {
+				t.Errorf("read: %t, written: %t, outlines: %v", reads, writes, packed.m.tasks.packer.outlines.numbers)
+			}
+			packed.m = disk.restore(t, packed.m, 0)
+			both(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: 100, Queues: []*fsmpb.QueueWeight{{Queue: specs[0].Queue}}}))
+			both(assignCmd(1, 100))
+			if err := packed.m.Repack(packed.m.StaleBlocks()); err != nil || !bytes.Equal(snapshotBytes(t, packed.m), snapshotBytes(t, records.m)) {
+				t.Errorf("the snapshots differ: %v", err)
+			}
+		})
+	}
+}
+
+// TestRepairKeepsTheMark: a damaged task becomes ready after a peer has supplied it.
+func TestRepairKeepsTheMark(t *testing.T) {
+	s, peer := newExposedTable(0), newExposedTable(0)
+	for _, x := range []*exposedTable{s, peer} {
+		x.level = Level
+		x.apply(submitCmd(&fsmpb.TaskSpec{Delay: 1}))
+	}
+	s.pieces[0][10] ^= 1
+	block := s.damaged()[0]
+	items, _ := peer.Supply(s.Salvage(block))
+	s.apply(tickCommand())
+	peer.apply(tickCommand())
+	if !s.Repair(block, items) || s.head(1).State != Ready || !bytes.Equal(s.whole(t), peer.whole(t)) {
+		t.Error("the tables differ after the repair")
+	}
+}
+
+// TestNoMarksBelowTheirLevel: an older version may have to read the local snapshot.
+func TestNoMarksBelowTheirLevel(t *testing.T) {
+	s := newExposedTable(0)
+	s.level = feature.MarkedRows - 1
+	s.apply(submitCmd(&fsmpb.TaskSpec{Delay: 1}))
+	s.apply(tickCommand())
+	if at, _ := s.tasks.pages[0].rows.get(1); at.marked() || s.head(1).State != Ready {
+		t.Errorf("the row is %+v", at)
+	}
+}
+
+func TestOutlinesRunOut(t *testing.T) {
+	var x outlines
+	for n := range uint32(rowOutline / blockBytes) {
+		if r := (row{at: blockBytes - 1 | x.acquire(new(Options))*blockBytes}); r.outline() != n+1 || r.marked() || r.offset() != blockBytes-1 {
+			t.Fatalf("outline %d makes the row %+v", n+1, r)
+		}
+	}
+	full := x.acquire(new(Options))
+	if x.release(7); full != 0 || x.acquire(new(Options)) != 7 {
+		t.Errorf("a full table gave the number %d, or did not reuse one", full)
+	}
+}
