@@ -170,6 +170,10 @@ var layers = []layer{
 		why: "it does its worst to what users have, and has others judge",
 	},
 	{
+		dir: "e2e/cost", mine: []string{"client", "rpc/taskraftv1", "lab/localcluster", "lab/shape", "internal/clock/sleep"},
+		why: "it counts from outside, so that it can run a released binary too",
+	},
+	{
 		dir: "e2e/failover", mine: []string{"client", "worker", "lab/loadgen", "lab/localcluster", "lab/netspace", "internal/clock/sleep", "internal/security/trust"},
 		why: "it measures what callers see, by every protocol",
 	},

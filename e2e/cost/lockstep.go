@@ -1,0 +1,104 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/clock/sleep"
+	"github.com/taskraft/taskraft/lab/shape"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+const (
+	queue        = "cost"
+	stepTasks    = 500
+	payloadBytes = 256
+	// settleTime is the pause before a run's last step. It exceeds finishedGrace in fsm, so that step packs
+	// the finished tasks that are left. Otherwise the number of packed tasks would depend on the machine's speed.
+	settleTime = 6 * time.Second
+)
+
+// lockstep is a producer and a worker with one request in flight between them, so timing cannot change how
+// tasks are grouped into log entries. Package worker would send completions as its handlers happen to return.
+type lockstep struct {
+	client    *client.Client
+	stream    taskraftv1.WorkerService_WorkClient
+	shape     shape.Shape
+	submitted uint64
+}
+
+// attach opens the worker's stream, which closes with ctx.
+func (l *lockstep) attach(ctx context.Context, leader *grpc.ClientConn) (err error) {
+	if l.stream, err = taskraftv1.NewWorkerServiceClient(leader).Work(ctx); err != nil {
+		return err
+	}
+	return l.stream.Send(&taskraftv1.WorkerMessage{Attach: &taskraftv1.Attach{
+		WorkerId: "w", BootId: "1", Slots: stepTasks, Queues: []*taskraftv1.QueueWeight{{Queue: queue}},
+		Ttl: durationpb.New(trialTimeout), // it sends no heartbeats
+	}})
+}
+
+// run takes count tasks through their lifecycle. After each step it pauses for rest times the step's duration.
+func (l *lockstep) run(ctx context.Context, count, rest int) error {
+	tasks := make([]client.Task, stepTasks)
+	var pause time.Duration
+	for left := count; left > 0; left -= stepTasks {
+		if left == stepTasks {
+			pause = settleTime
+		}
+		if err := sleep.For(ctx, pause); err != nil {
+			return err
+		}
+		began := time.Now()
+		for i := range tasks {
+			l.submitted++
+			tasks[i].Queue, tasks[i].Payload = queue, make([]byte, payloadBytes)
+			rand.Read(tasks[i].Payload) // so that bytes written depend little on compression
+			l.shape.Apply(&tasks[i], l.submitted)
+		}
+		if _, err := l.client.SubmitMany(ctx, tasks); err != nil {
+			return err
+		}
+		if err := l.complete(); err != nil {
+			return fmt.Errorf("complete tasks: %w", err)
+		}
+		pause = time.Since(began) * time.Duration(rest)
+	}
+	return nil
+}
+
+// complete receives a step's tasks, completes them in one message, and waits for the outcomes.
+func (l *lockstep) complete() error {
+	var report taskraftv1.WorkerMessage
+	for len(report.Completions) < stepTasks {
+		m, err := l.stream.Recv()
+		if err != nil {
+			return err
+		}
+		for _, a := range m.GetAssignments() {
+			report.Completions = append(report.Completions, &taskraftv1.Completion{Task: a.GetTask(), Fence: a.GetFence()})
+		}
+	}
+	if err := l.stream.Send(&report); err != nil {
+		return err
+	}
+	for accepted := 0; accepted < stepTasks; {
+		m, err := l.stream.Recv()
+		if err != nil {
+			return err
+		}
+		for _, o := range m.GetOutcomes() {
+			if o.GetOutcome() != taskraftv1.Outcome_ACCEPTED {
+				return fmt.Errorf("task %d has the outcome %s", o.GetTask(), o.GetOutcome())
+			}
+			accepted++
+		}
+	}
+	return nil
+}
