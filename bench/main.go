@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 
 	"github.com/taskraft/taskraft/bench/peer"
+	"github.com/taskraft/taskraft/bench/sdk"
+	"github.com/taskraft/taskraft/lab/netspace"
 )
 
 func main() {
@@ -28,10 +31,29 @@ func main() {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(2)
 	}
+	if slices.ContainsFunc(o.sdks, func(c sdk.Comparison) bool { return c.Isolated }) {
+		isolate()
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	if err := run(ctx, o); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
+	}
+}
+
+// isolate runs this program again in a network namespace with only loopback, and returns only there.
+func isolate() {
+	if os.Getuid() != 0 { // in a user namespace the only user is root, which PostgreSQL rejects
+		fmt.Fprintln(os.Stderr, "bench: -sdk workflows needs root, to create a network namespace")
+		os.Exit(1)
+	}
+	status, ran, err := netspace.Enter()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(1)
+	}
+	if ran {
+		os.Exit(status)
 	}
 }

@@ -38,7 +38,7 @@ func parse(args []string) (options, error) {
 	flags.DurationVar(&o.warmup, "warmup", 10*time.Second, "how long it runs before that: until heaps and page cache have their size")
 	flags.StringVar(&systems, "systems", "", "which systems, by comma (default all): "+strings.Join(systemNames(), ","))
 	flags.StringVar(&names, "cells", "", "which loads, by comma (default all but backlog): "+strings.Join(cellNames(), ","))
-	flags.StringVar(&sdks, "sdk", "", "compare SDKs instead, by comma: python (with Celery), typescript (with BullMQ); -measure is then 2s and -warmup 1s by default")
+	flags.StringVar(&sdks, "sdk", "", "compare SDKs instead, by comma: python (with Celery), typescript (with BullMQ), workflows (with Restate and DBOS); -measure is then 2s and -warmup 1s (3s with workflows) by default")
 	flags.IntVar(&o.kills, "kills", 3, "kills of the leader in a run of the cell kill")
 	flags.IntVar(&o.backlog, "backlog", 1_000_000, "queued tasks in the cell backlog")
 	flags.BoolVar(&o.mainWays, "main-ways", false, "use each system only in its first way")
@@ -102,13 +102,16 @@ func (o *options) forSDKs(flags *flag.FlagSet, list string) (err error) {
 			return fmt.Errorf("-%s cannot be combined with -sdk", name)
 		}
 	}
+	o.sdks, err = choose(list, sdk.All(), func(c sdk.Comparison) (string, bool) { return c.Name, false })
 	if !given["measure"] {
 		o.measure = 2 * time.Second
 	}
 	if !given["warmup"] {
 		o.warmup = time.Second
+		for _, c := range o.sdks {
+			o.warmup = max(o.warmup, c.Warmup)
+		}
 	}
-	o.sdks, err = choose(list, sdk.All(), func(c sdk.Comparison) (string, bool) { return c.Name, false })
 	return err
 }
 

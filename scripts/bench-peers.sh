@@ -4,7 +4,7 @@
 #
 # Peers that come as Debian packages are first unpacked into .tools if they are missing; INSTALL=no
 # prevents that. The benchmark starts its own processes. A peer that is missing is skipped.
-# With -sdk, Celery or BullMQ is installed into .tools as well, and is required.
+# With -sdk, the peers of those comparisons are installed into .tools, and are required.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export PATH=$PWD/.tools/bin:$PATH
@@ -12,6 +12,7 @@ if [[ " $* " =~ \ --?sdk[\ =]([a-z,]+) ]]; then
 	sdks=${BASH_REMATCH[1]}
 	[[ $sdks != *python* ]] || scripts/install-tools.sh celery
 	[[ $sdks != *typescript* ]] || { scripts/install-tools.sh bullmq && node sdk/typescript/build.mjs; }
+	[[ $sdks != *workflows* ]] || { scripts/install-tools.sh workflows && node sdk/typescript/build.mjs; }
 else
 	scripts/install-tools.sh peers || echo "bench-peers: peers that are missing will be skipped" >&2
 fi

@@ -18,6 +18,7 @@
 #   release     the builders of the Python and npm packages
 #   peers       the servers of make bench-peers
 #   celery, bullmq  these libraries and Redis, for its comparisons of the SDKs
+#   workflows   Restate, DBOS, PostgreSQL and ip, for its comparison of workflows
 #
 # Go, Python and npm packages are installed once for all clones, into ~/.cache/taskraft/tools, and .tools/
 # links to them. So are servers, which are only unpacked (scripts/unpack-deb.sh), so no system service
@@ -71,6 +72,8 @@ server() {
 	have "$1" || add unpack "$2"
 }
 
+postgresql() { compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || server initdb postgresql; }
+
 python=${PYTHON:-python3}
 
 # requirements VENV: prints the name of the file that pins the packages of .tools/VENV.
@@ -110,6 +113,9 @@ npm_packages() {
 	axe) echo axe-core@4.14.1 ;;
 	typescript) echo openapi-typescript@7.13.0 typescript@5.9.3 ;;
 	bullmq) echo bullmq@6.9.0 ioredis@6.2.0 ;;
+	workflows) # Restate's SDK does not run on Node 20
+		echo node@24.24.0 @restatedev/restate-server@1.8.1 @restatedev/restate-sdk{,-clients}@1.17.2 @dbos-inc/dbos-sdk@5.3.0
+		;;
 	faktory) echo faktory-worker@4.7.1 ;;
 	linters) echo oxlint@1.99.0 @bufbuild/buf@1.76.0 ;;
 	recipes) # what the TypeScript SDK's recipes are tested with
@@ -198,7 +204,7 @@ plan() {
 		;;
 	frameworks)
 		venv frameworks
-		compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || server initdb postgresql
+		postgresql
 		;;
 	python314) ! have micromamba || venv python314 ;;
 	docs | openapi) venv "$1" ;;
@@ -210,7 +216,7 @@ plan() {
 		;;
 	outbox)
 		plan gotestsum
-		compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || server initdb postgresql
+		postgresql
 		[[ -x /usr/sbin/mariadbd ]] || server mariadbd mariadb-server
 		[[ -x /usr/sbin/pgbouncer ]] || server pgbouncer pgbouncer
 		;;
@@ -226,8 +232,13 @@ plan() {
 		server redis-server redis-server
 		npm_set bullmq sdk-typescript
 		;;
+	workflows)
+		postgresql
+		program ip iproute2
+		npm_set workflows sdk-typescript
+		;;
 	peers)
-		compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || server initdb postgresql
+		postgresql
 		server redis-server redis-server
 		server beanstalkd beanstalkd
 		;;
@@ -285,9 +296,10 @@ install_venv() {
 	PIP_ROOT_USER_ACTION=ignore "$2/bin/python" -m pip install --quiet --disable-pip-version-check -r "$(requirements "$1")"
 }
 
+# Restate's package depends on Scarf, which would report the installation.
 install_npm() {
 	# shellcheck disable=SC2046 # a list of words
-	npm install --loglevel=error --no-fund --no-audit --no-package-lock --prefix "$2" $(npm_packages "$1") >/dev/null
+	SCARF_ANALYTICS=false npm install --loglevel=error --no-fund --no-audit --no-package-lock --prefix "$2" $(npm_packages "$1") >/dev/null
 }
 
 install_go() {

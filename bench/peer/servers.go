@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"strconv"
+
+	"github.com/jackc/pgx/v5"
 )
 
 // Servers are a system's servers alone, for clients in other languages.
@@ -30,6 +32,27 @@ func StartMasters(ctx context.Context, dir, binary string) (Servers, error) {
 		}
 	}
 	return Servers{append(addrs, leader.HTTP), t.Stop}, nil
+}
+
+// StartPostgres starts one PostgreSQL server with its data under dir. The user "bench" needs no password.
+func StartPostgres(ctx context.Context, dir string) (Servers, error) {
+	var p postgres
+	if err := p.open(ctx, dir); err != nil {
+		return Servers{}, errors.Join(err, p.close())
+	}
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	err := untilNil(ctx, "PostgreSQL accepts clients", func() error {
+		conn, err := pgx.Connect(ctx, "postgres://bench@"+p.addr+"/postgres?sslmode=disable")
+		if err != nil {
+			return err
+		}
+		return conn.Close(ctx)
+	})
+	if err != nil {
+		return Servers{}, errors.Join(err, p.close())
+	}
+	return Servers{[]string{p.addr}, p.close}, nil
 }
 
 // StartRedis starts one redis-server with an append-only file under dir, and without snapshots.

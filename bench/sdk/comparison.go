@@ -2,6 +2,7 @@ package sdk
 
 import (
 	"context"
+	"time"
 
 	"github.com/taskraft/taskraft/bench/peer"
 )
@@ -9,12 +10,14 @@ import (
 // Comparison is one language's systems and what is measured on them. Paths are relative to the
 // repository's root.
 type Comparison struct {
-	Name    string
-	command []string // the measuring script
-	env     []string
-	pins    string // the file that names the peer's version
-	systems []system
-	rows    []row
+	Name     string
+	Warmup   time.Duration // the default, if it needs more than a second
+	Isolated bool          // it must run in a network namespace with only loopback
+	command  []string      // the measuring script
+	env      []string
+	pins     string // the file that names the peer's version
+	systems  []system
+	rows     []row
 }
 
 // system is a client library with its servers. The first of a comparison is Taskraft.
@@ -36,6 +39,10 @@ func onRedis(title, module, appendfsync string) system {
 	return system{title + ", appendfsync " + appendfsync, module, func(ctx context.Context, dir, _ string) (peer.Servers, error) {
 		return peer.StartRedis(ctx, dir, appendfsync)
 	}}
+}
+
+func onOwnServers(title, module string, start func(ctx context.Context, dir string) (peer.Servers, error)) system {
+	return system{title, module, func(ctx context.Context, dir, _ string) (peer.Servers, error) { return start(ctx, dir) }}
 }
 
 // All returns the comparisons. Rows that leave many tasks behind come last.
@@ -62,6 +69,19 @@ func All() []Comparison {
 				{name: "round-trip", title: "submit to result, p50", milliseconds: true},
 				{name: "worker", title: "one worker with 32 slots"},
 				{name: "submitters", title: "submits, 64 concurrent callers"},
+			},
+		},
+		{
+			Name: "workflows", Warmup: 3 * time.Second, Isolated: true,
+			command: []string{".tools/workflows/node_modules/.bin/node", "bench/sdk/typescript/measure.mjs"},
+			env:     []string{"NODE_ENV=production", "RESTATE_LOGGING=WARN"},
+			pins:    ".tools/workflows/pins",
+			systems: []system{
+				masters, onOwnServers("Restate, 3 nodes", "restate", peer.StartRestate), onOwnServers("DBOS, 1 PostgreSQL", "dbos", peer.StartPostgres),
+			},
+			rows: []row{
+				{name: "workflow", title: "three steps, one caller, p50", milliseconds: true},
+				{name: "workflows", title: "three steps, best concurrency"},
 			},
 		},
 	}

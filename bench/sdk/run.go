@@ -32,6 +32,7 @@ type Run struct {
 	System string  `json:"system"`
 	Row    string  `json:"row"`
 	Value  float64 `json:"value"`
+	Note   string  `json:"note,omitempty"` // the script's, such as the rate for each number of callers
 }
 
 // Run measures every row on one system after another in each round, on servers that are new for each turn.
@@ -64,19 +65,19 @@ func (c Comparison) turn(ctx context.Context, p Plan, s system, round int) (runs
 		if r.against != "" && s.module != masters.module {
 			continue
 		}
-		value, err := c.measure(ctx, p, s, r, servers.Addrs)
+		value, note, err := c.measure(ctx, p, s, r, servers.Addrs)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", r.title, err)
 		}
-		p.Talk("round %d/%d  %-32s %-32s %s", round, p.Rounds, s.title, r.title, r.format(value))
-		runs = append(runs, Run{Round: round, System: s.title, Row: r.title, Value: value})
+		p.Talk("round %d/%d  %-32s %-32s %s  %s", round, p.Rounds, s.title, r.title, r.format(value), note)
+		runs = append(runs, Run{Round: round, System: s.title, Row: r.title, Value: value, Note: note})
 	}
 	return runs, nil
 }
 
 // measure runs the script for one row, in a process group that also takes its worker.
-func (c Comparison) measure(ctx context.Context, p Plan, s system, r row, addrs []string) (float64, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.Warmup+2*p.Measure+rowTimeout)
+func (c Comparison) measure(ctx context.Context, p Plan, s system, r row, addrs []string) (value float64, note string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, p.Warmup+4*p.Measure+rowTimeout)
 	defer cancel()
 	args := slices.Concat(c.command[1:], []string{s.module, r.name, fmt.Sprint(p.Warmup.Seconds()), fmt.Sprint(p.Measure.Seconds())})
 	cmd := exec.CommandContext(ctx, c.command[0], args...)
@@ -88,13 +89,14 @@ func (c Comparison) measure(ctx context.Context, p Plan, s system, r row, addrs 
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	out, err := cmd.Output()
 	if err != nil {
-		return 0, fmt.Errorf("%w\n%s", errors.Join(err, ctx.Err()), &log)
+		return 0, "", fmt.Errorf("%w\n%s", errors.Join(err, ctx.Err()), &log)
 	}
-	value, err := strconv.ParseFloat(strings.TrimSpace(string(out)), 64)
+	figure, note, _ := strings.Cut(strings.TrimSpace(string(out)), " ")
+	value, err = strconv.ParseFloat(figure, 64)
 	if err != nil || value <= 0 {
-		return 0, fmt.Errorf("the script printed %q, want a figure above 0\n%s", out, &log)
+		return 0, "", fmt.Errorf("the script printed %q, want a figure above 0\n%s", out, &log)
 	}
-	return value, nil
+	return value, note, nil
 }
 
 // Versions returns the pinned packages of the peer.

@@ -11,14 +11,14 @@ func TestTable(t *testing.T) {
 		{name: "time", title: "T", milliseconds: true}, {name: "rate", title: "R"}, {name: "ours", title: "O", against: "rate"},
 	}}
 	runs := []Run{
-		{1, masters.title, "T", 9},
-		{2, masters.title, "T", 1},
-		{3, masters.title, "T", 2},
-		{1, other.title, "T", 3},
-		{1, masters.title, "R", 100},
-		{2, masters.title, "R", 300},
-		{1, other.title, "R", 400},
-		{1, masters.title, "O", 800},
+		{1, masters.title, "T", 9, ""},
+		{2, masters.title, "T", 1, ""},
+		{3, masters.title, "T", 2, ""},
+		{1, other.title, "T", 3, ""},
+		{1, masters.title, "R", 100, ""},
+		{2, masters.title, "R", 300, ""},
+		{1, other.title, "R", 400, ""},
+		{1, masters.title, "O", 800, ""},
 	}
 	var out strings.Builder
 	if err := c.Table(&out, runs); err != nil {

@@ -1,22 +1,24 @@
-// measure.mjs SYSTEM ROW WARMUP SECONDS: measures one row for Taskraft or BullMQ, and prints the figure.
+// measure.mjs SYSTEM ROW WARMUP SECONDS: measures one row for one system, and prints the figure. A note may follow it.
 //
-// measure.mjs SYSTEM work runs the worker that a row starts. BENCH_SERVERS has the servers' addresses, and
-// BENCH_QUEUE an unused queue.
+// measure.mjs SYSTEM work (or workOnWorkflows) runs the worker that a row starts. BENCH_SERVERS has the servers'
+// addresses, and BENCH_QUEUE an unused queue.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout } from "node:timers/promises";
+import { checked } from "./workflow.mjs";
 
 const CALLERS = 64;
 const SLOTS = 32;
 const MOST_WAITING = 150_000;
+const WORKFLOW_CALLERS = [64, 256, 1024];
 
 const [script, name, row] = process.argv.slice(1);
 const [warmup, seconds] = process.argv.slice(4).map(Number);
 const system = await import(`./${name}.mjs`);
 const now = () => performance.now() / 1000;
 
-async function withWorker(measure) {
-  const worker = spawn(process.execPath, [script, name, "work"], { stdio: ["ignore", 2, 2] });
+async function withWorker(measure, work = "work") {
+  const worker = spawn(process.execPath, [script, name, work], { stdio: ["ignore", 2, 2] });
   const exited = once(worker, "exit");
   try {
     return await Promise.race([measure(), exited.then(() => Promise.reject(new Error("the worker has exited")))]);
@@ -50,13 +52,19 @@ async function drainRate() {
 
 async function medianRoundTrip() {
   const roundTrip = await system.roundTrips();
-  await roundTrip(); // waits until the worker has started
-  const took = [];
-  const start = now() + warmup;
-  for (let before = now(); before < start + seconds || took.length === 0; before = now()) {
+  return medianTime(async () => {
     if ((await roundTrip()) !== 1) {
       throw new Error("the result is wrong");
     }
+  });
+}
+
+async function medianTime(call) {
+  await call(); // waits until the worker has started
+  const took = [];
+  const start = now() + warmup;
+  for (let before = now(); before < start + seconds || took.length === 0; before = now()) {
+    await call();
     if (before >= start) {
       took.push(now() - before);
     }
@@ -76,9 +84,46 @@ async function submitRate() {
   return count / seconds;
 }
 
+/** Returns the calls per second. Results can arrive in waves, so the time runs until the last call has returned. */
+async function callRate(call, callers, duration) {
+  const start = now();
+  let count = 0;
+  async function caller() {
+    for (; now() < start + duration; count++) {
+      await call();
+    }
+  }
+  await Promise.all(Array.from({ length: callers }, caller));
+  return count / (now() - start);
+}
+
+/** Returns the highest rate of any number of callers, followed by all rates. */
+async function bestRate(call) {
+  await call(); // waits until the worker has started
+  await callRate(call, CALLERS, warmup);
+  const rates = [];
+  for (const callers of WORKFLOW_CALLERS) {
+    rates.push(await callRate(call, callers, seconds));
+  }
+  return `${Math.max(...rates)} ${rates.map((rate, i) => `${WORKFLOW_CALLERS[i]} callers: ${Math.round(rate)}/s`).join(", ")}`;
+}
+
+function withWorkflows(measure) {
+  const run = async () => measure(checked(await system.workflows()));
+  return system.workOnWorkflows ? withWorker(run, "workOnWorkflows") : run();
+}
+
 if (row === "work") {
   system.work(SLOTS);
+} else if (row === "workOnWorkflows") {
+  await system.workOnWorkflows(Math.max(...WORKFLOW_CALLERS));
 } else {
-  const rows = { worker: drainRate, "round-trip": () => withWorker(medianRoundTrip), submitters: submitRate };
+  const rows = {
+    worker: drainRate,
+    "round-trip": () => withWorker(medianRoundTrip),
+    submitters: submitRate,
+    workflow: () => withWorkflows(medianTime),
+    workflows: () => withWorkflows(bestRate),
+  };
   process.stdout.write(`${await rows[row]()}\n`, () => process.exit(0)); // the clients' connections are still open
 }
