@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 
 	"github.com/taskraft/taskraft/lab/shape"
@@ -30,15 +31,22 @@ func run(released, current string) error {
 	defer stop()
 	var results []result
 	for _, s := range []shape.Shape{shape.Bare, shape.Ordinary} {
-		r := result{shape: s}
-		var err error
-		if r.released, err = trial(ctx, released, s); err != nil {
-			return fmt.Errorf("run %s tasks on %s: %w", s, released, err)
+		// Side by side, both see the same load on the machine, and their timers fire equally often.
+		var got [2]counts
+		var errs [2]error
+		var trials sync.WaitGroup
+		for i, binary := range []string{released, current} {
+			trials.Go(func() {
+				if got[i], errs[i] = trial(ctx, binary, s); errs[i] != nil {
+					errs[i] = fmt.Errorf("run %s tasks on %s: %w", s, binary, errs[i])
+				}
+			})
 		}
-		if r.current, err = trial(ctx, current, s); err != nil {
-			return fmt.Errorf("run %s tasks on %s: %w", s, current, err)
+		trials.Wait()
+		if err := errors.Join(errs[:]...); err != nil {
+			return err
 		}
-		results = append(results, r)
+		results = append(results, result{s, got[0], got[1]})
 	}
 	return compare(os.Stdout, results)
 }
