@@ -9,7 +9,7 @@
 // like it is needed, it comes from outside: the time is the entry's now, which the leader sets and
 // which never goes back; jitter is a hash of task id and attempt; the caller holds the one lock.
 // io.Reader and io.Writer appear only in snapshots, and in Spill, which gives back the bytes that it
-// got. A test of the repository checks the list of imports.
+// got, and lends a restore a second goroutine. A test of the repository checks the list of imports.
 //
 // Apply returns no errors: a refusal is an Outcome, a result like any other. A programmer's error
 // panics. Effects leave Apply as data: a Result per command for the caller, Events for the
