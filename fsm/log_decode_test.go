@@ -61,6 +61,9 @@ func FuzzDecodeCommands(f *testing.F) {
 	complete := []byte("\x9a\x00\x02\x08\x05\x1a\x03\x08\x80\x01\x1a\x00") // with a tag longer than it needs to be
 	command := protowire.AppendBytes(protowire.AppendTag(nil, 18, protowire.BytesType), complete)
 	f.Add(protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), command))
+	apart := &fsmpb.TaskSpec{Labels: []*fsmpb.Label{{Key: "a"}}, Program: "between two labels"}
+	apart.ProtoReflect().SetUnknown([]byte("\xa2\x01\x03\x0a\x01b"))
+	add(submitCmd(apart))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		quick, err := new(Decoder).commands(b)
 		slow, slowErr := decodeWithProtobuf(b)

@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -160,6 +161,33 @@ func BenchmarkSearch(b *testing.B) {
 					}
 				}
 			})
+		}
+	}
+}
+
+// TestLabelsInOlderBlocks: replaced tasks get other labels, on both sides of the end of a block of ids.
+func TestLabelsInOlderBlocks(t *testing.T) {
+	w, disk := newTable(t), new(fakeDisk)
+	w.raise()
+	w.m.Spill(disk.spill(0))
+	label := func(n int) []*fsmpb.Label { return []*fsmpb.Label{{Key: "tenant", Value: strconv.Itoa(n % 4)}} }
+	submit := func(from, to, shift int) {
+		specs := benchSpecs(to - from)
+		for i, s := range specs {
+			s.UniqueKey, s.Replace, s.Delay, s.Labels = strconv.Itoa(from+i), true, Hour, label((from+i)*shift)
+		}
+		w.step(&Entry{Header: Header{Level: Level, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(specs...)}})
+		packAll(w.m)
+	}
+	for n := 0; n < 5000; n += 1000 {
+		submit(n, n+1000, 1)
+	}
+	submit(4000, 4400, 0)
+	for _, m := range []*Machine{w.m, disk.restore(t, w.m, 0)} {
+		for n, want := range []int{1550, 1150, 1150, 1150} {
+			if got := m.Count(&fsmpb.TaskFilter{Labels: label(n)}); got != want {
+				t.Errorf("tenant %d has %d tasks, want %d", n, got, want)
+			}
 		}
 	}
 }

@@ -23,6 +23,7 @@ import (
 type fakeDisk struct {
 	pieces     [][]byte
 	kept, read int        // bytes
+	calls      int        // of ReadAt
 	mu         sync.Mutex // a restore reads in two goroutines
 	full       bool
 	turn       uint32
@@ -95,6 +96,7 @@ func (d *fakeDisk) restore(t reporter, m *Machine, above int64) *Machine {
 func (r countingReader) ReadAt(b []byte, at int64) (int, error) {
 	r.disk.mu.Lock()
 	defer r.disk.mu.Unlock()
+	r.disk.calls++
 	r.disk.read += len(b)
 	return r.ReaderAt.ReadAt(b, at)
 }

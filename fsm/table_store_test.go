@@ -135,3 +135,21 @@ func TestTableForgets(t *testing.T) {
 	}
 	runtime.KeepAlive(table)
 }
+
+// TestBlockInNoOrder: retention over many queues does not read a block task by task.
+func TestBlockInNoOrder(t *testing.T) {
+	w, disk := newTable(t), new(fakeDisk)
+	w.m.Spill(disk.spill(0))
+	w.do(submitCmd(shapedSpecs("ordinary", 0, blockItems)...))
+	want := slices.Collect(w.m.TasksBefore(0))
+	packAll(w.m)
+	w.m.holdStores(true)
+	for _, task := range want { // backwards
+		if got, _ := w.m.tasks.Get(task.ID); got.hash() != task.hash() {
+			t.Fatalf("task %d has changed", task.ID)
+		}
+	}
+	if disk.calls == 0 || disk.calls > 30 {
+		t.Errorf("%d tasks took %d reads", len(want), disk.calls)
+	}
+}

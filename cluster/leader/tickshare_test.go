@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -73,6 +74,35 @@ func TestTicksLeaveTheArchiveTime(t *testing.T) {
 		time.Sleep(2 * archivePoll)
 		if last := r.task(1000); last.State != fsm.Ready {
 			t.Errorf("when the archive has caught up, the last reminder is %v", last.State)
+		}
+	})
+}
+
+func TestTicksThatReadNoTaskGrow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil)
+		defer r.close()
+		r.raise()
+		r.e.table.Mu.Lock()
+		r.e.table.M.Spill(&fsm.Spill{Eager: true})
+		r.e.table.Mu.Unlock()
+		c := submitTo("reminders", 1000)
+		for _, spec := range c.GetSubmit().Tasks {
+			spec.Delay = int64(otherWorkLasts / 2)
+		}
+		c.GetSubmit().Tasks[0].Delay /= 2 // the first tick is as long as the submit
+		if _, _, err := r.e.Propose(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+		_, n := r.raft.since(0)
+		time.Sleep(otherWorkLasts)
+		entries, _ := r.raft.since(n + 1)
+		var limits []uint32
+		for _, e := range entries {
+			limits = append(limits, e.Commands[0].GetTick().GetMost())
+		}
+		if !slices.Equal(limits, []uint32{leastTick, 2 * leastTick, 4 * leastTick}) {
+			t.Errorf("the ticks have the limits %v", limits)
 		}
 	})
 }

@@ -66,8 +66,8 @@ func (s *Taker) Run(ctx context.Context) {
 	last, before := time.Now(), int64(0)
 	for await.Pause(ctx, aligned.Next(time.Second)) {
 		behind := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
-		quiet := behind >= before && behind-before < s.Bytes/quietSeconds
-		if before = behind; s.Held() || !s.full(behind, quiet) && (behind == 0 || time.Since(last) < s.Age) {
+		grown := behind - before
+		if before = behind; s.Held() || !s.full(behind, grown) && (behind == 0 || time.Since(last) < s.Age) {
 			continue
 		}
 		if err := s.Take(ctx); err != nil {
@@ -86,15 +86,21 @@ func (s *Taker) Run(ctx context.Context) {
 // quietSeconds is how long the log of a master with time to spare takes at least to grow by Config.Bytes.
 const quietSeconds = 64
 
-// full reports whether so much log makes the next snapshot. A quiet master does not put off a local one, which
-// writes little of a large table, and shortens the next restart.
-func (s *Taker) full(behind int64, quiet bool) bool {
+// full reports whether so much log makes the next snapshot, after it has grown by so much in a second.
+func (s *Taker) full(behind, grown int64) bool {
 	members := s.Raft.GetConfiguration().Configuration().Servers
 	bytes := s.Bytes
-	if cheap := quiet && s.Local != nil && s.Local.wrote.Load(); !cheap && !s.Low() {
+	if s.putsOff(grown) {
 		bytes = dueBytes(bytes, s.Kept.NewestBytes())
 	}
 	return behind >= turnBytes(bytes, members, s.Self)
+}
+
+// putsOff reports whether the snapshot of a large table may wait. On a quiet master a local one does not: it writes
+// little of the table, and shortens the next restart.
+func (s *Taker) putsOff(grown int64) bool {
+	cheap := 0 <= grown && grown < s.Bytes/quietSeconds && s.Local != nil && s.Local.wrote.Load()
+	return !cheap && !s.Low()
 }
 
 // dueBytes is how much log makes the next snapshot after one of size bytes, those in files

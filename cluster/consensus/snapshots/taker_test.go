@@ -49,3 +49,21 @@ func TestSnapshotsOneAfterTheOther(t *testing.T) {
 		t.Errorf("no member: after %d bytes, want 800", got)
 	}
 }
+
+func TestWhichSnapshotsArePutOff(t *testing.T) {
+	for name, tt := range map[string]struct {
+		grown            int64
+		local, low, want bool
+	}{
+		"busy":                  {grown: 100, local: true, want: true},
+		"just after a snapshot": {grown: -1, local: true, want: true},
+		"quiet":                 {grown: 99, local: true},
+		"quiet, but whole":      {want: true},
+		"busy, on a low disk":   {grown: 100, low: true},
+	} {
+		s := NewTaker(Config{Bytes: 100 * quietSeconds, Local: new(LocalWriter), Low: func() bool { return tt.low }})
+		if s.Local.wrote.Store(tt.local); s.putsOff(tt.grown) != tt.want {
+			t.Errorf("%s: put off: %t", name, !tt.want)
+		}
+	}
+}
