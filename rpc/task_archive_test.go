@@ -96,13 +96,14 @@ func TestRetryOfAnArchivedTaskSubmitsOneCopy(t *testing.T) {
 	m := startMaster(t)
 	archiveDead(t, m, "mail", true)
 	archiveDead(t, m, "private", false)
-	id := submitKilled(t, m, &v1.TaskSpec{Queue: "mail", Kind: "send", Payload: []byte("p"), RequestId: "r", UniqueKey: "u", Labels: map[string]string{"a": "b"}})
+	const parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+	id := submitKilled(t, m, &v1.TaskSpec{Traceparent: parent, Queue: "mail", Kind: "send", Payload: []byte("p"), RequestId: "r", UniqueKey: "u", Labels: map[string]string{"a": "b"}})
 	req := &v1.RetryTaskRequest{Id: id, Call: &v1.Call{ClientId: []byte("0123456789abcdef"), Seq: 1}, Changes: &v1.TaskChanges{Priority: new(int32(7))}}
 	for range 2 {
 		resp, err := m.RetryTask(t.Context(), req)
 		got := resp.GetTask()
 		if spec := got.GetSpec(); err != nil || got.GetId() != id+1 || got.GetState() != v1.TaskState_READY || string(spec.GetPayload()) != "p" ||
-			spec.GetPriority() != 7 || spec.GetLabels()["a"] != "b" || spec.GetLabels()["retry_of"] != fmt.Sprint(id) {
+			!strings.Contains(got.String(), parent) || spec.GetPriority() != 7 || spec.GetLabels()["a"] != "b" || spec.GetLabels()["retry_of"] != fmt.Sprint(id) {
 			t.Fatalf("%v, %v", resp, err)
 		}
 		req.Call.Repeat = true

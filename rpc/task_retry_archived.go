@@ -54,7 +54,10 @@ func (s *Server) retryArchived(ctx context.Context, cmd *fsmpb.Command, req *tas
 			return nil, err
 		}
 	}
+	traced := s.accept(ctx)
+	traced.stamp([]*taskraftv1.TaskSpec{spec}, specs)
 	res, pos, err := s.submit(ctx, cmd)
+	traced.end(res, err)
 	if err != nil {
 		return nil, err
 	}

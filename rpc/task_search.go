@@ -27,7 +27,7 @@ const (
 	maxScanned = 100_000
 )
 
-const incompleteArchive = "this master lacks a part of the archive, and no other master could supply it, so tasks may be missing: see taskraft archive status"
+const incompleteArchive = "this master lacks a part of the archive, and no other master could supply it, so tasks may be missing, or still on their way from a backup: see taskraft archive status"
 
 // matcher returns the test for the terms that need a scan. Encrypted data is never searched. A text
 // with a space can span the arguments of a command, so it is also looked for in the command line that lists show.

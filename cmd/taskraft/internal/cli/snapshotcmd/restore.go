@@ -61,7 +61,7 @@ for point-in-time recovery.`,
 				}
 				warnOfExpired(a, resp)
 				if from.location != "" && a.Printer().People() {
-					a.Info("masters that have this store as their --backup-store now read the archive, stored output and events from it: see taskraft cluster health")
+					a.Info("the archive, stored output and events are restored only if the masters have this store as their --backup-store: see taskraft cluster health")
 				}
 				return a.Printer().Object(resp, resp.GetClusterId(), func(w io.Writer) error { return describeRestore(w, resp, at, o.Paused) })
 			})
