@@ -11,6 +11,7 @@ load() { "$scratch/taskraft" bench --start 3 --duration 23s "$@" >/dev/null; }
 batches=(--producers 8 --batch 500 --slots 4000)
 load --shape ordinary
 load "${batches[@]}"
+load "${batches[@]}" --shape ordinary
 load "${batches[@]}" --shape keyed --queues 100
 load "${batches[@]}" --keys 10000
 # With a binary that is named so, the profile has no path of this machine.
