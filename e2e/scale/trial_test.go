@@ -51,3 +51,9 @@ func TestCompareAlternatesAndRelatesTrialsOfTheSameTurn(t *testing.T) {
 		t.Errorf("figures (-want +got):\n%s", diff)
 	}
 }
+
+func TestMedianOfTwoTurnsFavoursNeither(t *testing.T) {
+	if two, three := middle([]float64{4, 2}), middle([]float64{9, 1, 2}); two != 3 || three != 2 {
+		t.Errorf("the medians are %v and %v", two, three)
+	}
+}

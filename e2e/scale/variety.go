@@ -50,7 +50,10 @@ func (b *bench) queues(ctx context.Context) error {
 }
 
 // middle returns the median.
-func middle(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
+func middle(all []float64) float64 {
+	sorted := slices.Sorted(slices.Values(all))
+	return (sorted[(len(all)-1)/2] + sorted[len(all)/2]) / 2
+}
 
 // payloads gives the tasks other sizes; a call carries at most 256 KiB or one task.
 func (b *bench) payloads(ctx context.Context) error {
