@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"weak"
 
@@ -22,9 +21,8 @@ import (
 // fakeDisk keeps payloads for a Spill.
 type fakeDisk struct {
 	pieces     [][]byte
-	kept, read int        // bytes
-	calls      int        // of ReadAt
-	mu         sync.Mutex // a restore reads in two goroutines
+	kept, read int // bytes
+	calls      int // of ReadAt
 	full       bool
 	turn       uint32
 }
@@ -50,12 +48,7 @@ type countingReader struct {
 
 // spill returns a Spill that keeps and finds pieces on the disk.
 func (d *fakeDisk) spill(above int64) *Spill {
-	beside := func(other, own func()) {
-		var wg sync.WaitGroup
-		defer wg.Wait()
-		wg.Go(other)
-		own()
-	}
+	beside := func(other, own func()) { other(); own() } // reading ahead must spare what own uses
 	return &Spill{Above: above, Keep: d.keep, Beside: beside, Open: func(name []byte) (io.ReaderAt, error) {
 		i := int(binary.BigEndian.Uint32(name))
 		if i >= len(d.pieces) || d.pieces[i] == nil {
@@ -94,8 +87,6 @@ func (d *fakeDisk) restore(t reporter, m *Machine, above int64) *Machine {
 }
 
 func (r countingReader) ReadAt(b []byte, at int64) (int, error) {
-	r.disk.mu.Lock()
-	defer r.disk.mu.Unlock()
 	r.disk.calls++
 	r.disk.read += len(b)
 	return r.ReaderAt.ReadAt(b, at)

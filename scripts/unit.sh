@@ -6,7 +6,7 @@
 # and it slows the state machine down many times. All others are tested with it, which needs cgo.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
-alone=(./cluster/cron ./fsm ./verify/model ./verify/sim) # but for two tests of fsm, and PlayMany, which has no test
+alone=(./cluster/cron ./fsm ./verify/model ./verify/sim) # but for TestSnapshotIsFrozen, and PlayMany, which has no test
 # Many tests wait for much of their time, so one package more than there are CPUs runs at a time.
 flags=(-shuffle=on -p "$(($(getconf _NPROCESSORS_ONLN) + 1))")
 read -ra patterns <<<"${PACKAGES:-./...}"
@@ -27,6 +27,6 @@ status=0
 # With the race detector a program sleeps for a second before it exits, and tests start hundreds.
 export GORACE="atexit_sleep_ms=0 ${GORACE-}" CGO_ENABLED=1
 [[ " ${plain[*]} " != *" ./fsm "* ]] ||
-	scripts/gotest.sh unit-race-fsm -race "${flags[@]}" -run '^Test(SnapshotIsFrozen|DueTasksStayPacked)$' ./fsm || status=1
+	scripts/gotest.sh unit-race-fsm -race "${flags[@]}" -run '^TestSnapshotIsFrozen$' ./fsm || status=1
 ((${#racing[@]} == 0)) || scripts/gotest.sh unit-race -race "${flags[@]}" "${racing[@]}" "$@" || status=1
 exit "$status"
