@@ -79,7 +79,7 @@
 //	broadcast_*      one task for every matching worker; its targets
 //	worker_*         workers, their sessions, what these can run (ability), polls, addresses to
 //	                 dial (push)
-//	token_*          tokens: setting and removing, expiry, what a caller may do (caller)
+//	token_*          tokens: setting and removing, expiry, issuers, logins, what a caller may do (caller)
 //	schedule_*       schedules; what their fire times make (fire)
 //	table_*          tasks and request ids by number (store; packed in blocks, which may spill to disk),
 //	                 indexes, sets of ids, state hash, search, reads

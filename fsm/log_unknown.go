@@ -115,6 +115,14 @@ func unknownInKind(c *fsmpb.Command) bool {
 		return unknownInToken(k.SetToken)
 	case *fsmpb.Command_RemoveToken:
 		return hasUnknownFields(k.RemoveToken)
+	case *fsmpb.Command_SetIssuer:
+		return unknownInIssuer(k.SetIssuer)
+	case *fsmpb.Command_RemoveIssuer:
+		return hasUnknownFields(k.RemoveIssuer)
+	case *fsmpb.Command_Login:
+		return hasUnknownFields(k.Login) || k.Login.Secret != nil && hasUnknownFields(k.Login.Secret)
+	case *fsmpb.Command_Logout:
+		return hasUnknownFields(k.Logout)
 	case *fsmpb.Command_OpenBatch:
 		return hasUnknownFields(k.OpenBatch) || k.OpenBatch.Batch != nil && unknownInBatch(k.OpenBatch.Batch)
 	case *fsmpb.Command_StageBatch:
@@ -143,6 +151,10 @@ func unknownInKind(c *fsmpb.Command) bool {
 
 func unknownInToken(t *fsmpb.SetToken) bool {
 	return hasUnknownFields(t) || anyHasUnknownFields(t.Secrets)
+}
+
+func unknownInIssuer(i *fsmpb.Issuer) bool {
+	return hasUnknownFields(i) || anyHasUnknownFields(i.Rules)
 }
 
 func unknownInChange(c *fsmpb.Change) bool { return c != nil && hasUnknownFields(c) }

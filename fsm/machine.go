@@ -391,6 +391,14 @@ func (m *Machine) execute(c *fsmpb.Command) Result {
 		return m.setToken(k.SetToken)
 	case *fsmpb.Command_RemoveToken:
 		return m.removeToken(k.RemoveToken)
+	case *fsmpb.Command_SetIssuer:
+		return m.setIssuer(k.SetIssuer)
+	case *fsmpb.Command_RemoveIssuer:
+		return m.removeIssuer(k.RemoveIssuer.GetName())
+	case *fsmpb.Command_Login:
+		return m.login(k.Login)
+	case *fsmpb.Command_Logout:
+		return m.logout(k.Logout.GetSecretId())
 	case *fsmpb.Command_Checkpoint:
 		return m.checkpoint(k.Checkpoint)
 	case *fsmpb.Command_Signal:

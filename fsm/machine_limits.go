@@ -25,6 +25,8 @@ const (
 	MaxWeight         = 1000
 	MaxPushes         = 10_000 // addresses of workers that the leader dials
 	MaxTokens         = 4096   // and as many removed ones are remembered
+	MaxIssuers        = 8
+	MaxLogins         = 8 // live secrets of one person
 	MaxCallsPerClient = 1024
 	KeepEnded         = 16
 	KeepSuperseded    = 4
@@ -74,9 +76,11 @@ const (
 	KeepStaging      = 10 * Minute // an open batch, from its last chunk
 	KeepQueue        = 10 * Minute // that nothing uses
 	KeepRemovedToken = 30 * 24 * Hour
-	SessionTTL       = 10 * Second
-	PullSessionSlop  = 10 * Second
-	MisfireAfter     = 30 * Second // a fire time that is later than this is a misfire
+	// KeepPerson is how long a person's token outlives the last login.
+	KeepPerson      = 90 * 24 * Hour
+	SessionTTL      = 10 * Second
+	PullSessionSlop = 10 * Second
+	MisfireAfter    = 30 * Second // a fire time that is later than this is a misfire
 
 	MaxAgeing      = 365 * 24 * Hour // per step of priority
 	maxAgeingSteps = 100             // priorities beyond ±100 count as ±100 for ageing

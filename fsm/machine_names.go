@@ -18,6 +18,7 @@ var (
 		"CALL_REUSED", "NOT_PERMITTED", "NO_STEP", "ABANDONED",
 		"OUTDATED", "NOT_CHANGEABLE", "ORDERED_PER_KEY",
 		"DEFERRED", "CALLBACK_QUEUE_FULL", "UNTRUSTED_STEPS", "UNTRUSTED_SIGNAL", "BACKLOG_TOO_LARGE", "SIGNAL_PENDING",
+		"NO_ISSUER", "ISSUER_CHANGED", "ISSUERS_FULL",
 	}
 
 	causeNames = [...]string{
@@ -36,7 +37,7 @@ var (
 		"schedule_changed",
 		"worker_changed", "push_changed", "report_refused", "batch_accepted", "batch_cancelled", "sweep_started", "dead_retried", "level_raised",
 		"queue_removed", "lock_changed", "token_set", "token_removed", "token_expired",
-		"step_recorded", "replaced", "updated", "session_awaited",
+		"step_recorded", "replaced", "updated", "session_awaited", "issuer_set", "issuer_removed",
 	}
 )
 

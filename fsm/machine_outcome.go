@@ -77,7 +77,7 @@ const (
 
 	CallReused // the call number belongs to another call: nothing was done
 
-	NotPermitted // signal: the caller's token may not signal this task
+	NotPermitted // signal: the caller's token may not signal this task; login: no rule matches
 	NoStep       // retry: the task has no step of that name
 	Abandoned    // retry: the task was called by one that has gone on without it
 
@@ -91,7 +91,11 @@ const (
 	UntrustedSignal   // move: the sender of one of the task's signals may not signal in that queue
 	BacklogTooLarge   // set queue: more than MaxRearranged tasks or keys would have to be arranged again
 	SignalPending     // complete: the task runs again, because its handler has asked to receive a signal first
+
+	NoIssuer      // no such issuer
+	IssuerChanged // set issuer: the command was made from another revision of the issuer, or has another URL
+	IssuersFull   // set issuer: MaxIssuers reached
 )
 
 // lastOutcome is the newest number that this binary knows.
-const lastOutcome = SignalPending
+const lastOutcome = IssuersFull

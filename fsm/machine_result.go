@@ -58,6 +58,8 @@ const (
 	TaskReplaced    // a submit has replaced what the waiting task was
 	TaskUpdated     // Changed: what an update or a retry has changed; Name: the queue that it was in
 	SessionAwaited  // Session: a parked task is reserved for it
+	IssuerSet       // Name: the issuer that was created or changed
+	IssuerRemoved   // the same
 )
 
 // Event is a change that an entry caused, as data. Task is frozen, but that of TaskTrimmed is valid

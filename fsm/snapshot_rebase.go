@@ -119,7 +119,7 @@ func (m *Machine) pauseAll() {
 // the copy are dropped, since some of them may have been removed later, unless they are to be kept.
 // Numbers of the copy stand in its tasks and mean nobody else.
 func (m *Machine) rebaseTokens(own *Tokens, keep bool) {
-	if m.lastToken == 0 && (own == nil || own.Len() == 0) {
+	if m.lastToken == 0 && (own == nil || own.Len()+len(own.issuers) == 0) {
 		return
 	}
 	m.lastToken = (m.lastToken/rebaseIDStep + 1) * rebaseIDStep
@@ -128,7 +128,13 @@ func (m *Machine) rebaseTokens(own *Tokens, keep bool) {
 		tokens = m.allTokens.clone()
 	}
 	if own != nil {
+		for _, issuer := range own.issuers {
+			m.rebaseIssuer(tokens, issuer)
+		}
 		for t := range own.All() {
+			if other := tokens.BoundTo(t.Binding); other != nil {
+				tokens.drop(other.Name)
+			}
 			for _, s := range t.Secrets {
 				if other := cmp.Or(tokens.WithID(s.ID), tokens.WithSum(s.Sum)); other != nil {
 					tokens.drop(other.Name)

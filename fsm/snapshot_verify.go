@@ -155,7 +155,7 @@ func unknownInRecord(r *fsmpb.Record) bool {
 }
 
 func unknownInTokens(r *fsmpb.Meta) bool {
-	return anyHasUnknownFields(r.RemovedTokens) || slices.ContainsFunc(r.Tokens, func(t *fsmpb.TokenRecord) bool {
+	return anyHasUnknownFields(r.RemovedTokens) || slices.ContainsFunc(r.Issuers, unknownInIssuer) || slices.ContainsFunc(r.Tokens, func(t *fsmpb.TokenRecord) bool {
 		return hasUnknownFields(t) || t.Token != nil && unknownInToken(t.Token)
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -14,14 +15,20 @@ type Token struct {
 	Number   uint64 // never given again
 	Revision uint64 // 1 at first; each change adds one
 	Name     string
-	Secrets  []TokenSecret // two while one replaces the other, the newest last
+	Secrets  []TokenSecret // two while one replaces the other, or one for each login; the newest last
 	Rights   rights.Rights
 	Expires  int64    // Unix nanoseconds; 0: never
 	From     []string // prefixes of IP addresses from which it is taken; none: all
 	Rate     uint32   // how many tasks its holders may submit in a second; 0: any number. The leader counts
 	MadeAt   int64
 	MadeBy   string // principal
+
+	Binding         // zero for an ordinary token
+	Person  *Person // nil unless a login has created it
 }
+
+// Binding is the subject of an issuer that a token stands for.
+type Binding struct{ Issuer, Subject string }
 
 // TokenSecret is how a line is recognized that a token's holder has.
 type TokenSecret struct {
@@ -43,12 +50,14 @@ type RemovedToken struct {
 	Sums    [][32]byte
 }
 
-// Tokens are all tokens at one position of the log. They are frozen: any goroutine may read them.
+// Tokens are all tokens and issuers at one position of the log. They are frozen: any goroutine may read them.
 type Tokens struct {
 	all         []*Token // by name
 	byNumber    map[uint64]*Token
 	byID        map[[16]byte]*Token
 	bySum       map[[32]byte]*Token
+	byBinding   map[Binding]*Token
+	issuers     []*fsmpb.Issuer // by name
 	removed     []*RemovedToken // oldest first, at most MaxTokens
 	removedID   map[[16]byte]*RemovedToken
 	removedSum  map[[32]byte]*RemovedToken
@@ -79,6 +88,9 @@ func (t *Tokens) WithID(id [16]byte) *Token { return t.byID[id] }
 // WithSum returns the token whose line has this SHA-256, nil if there is none.
 func (t *Tokens) WithSum(sum [32]byte) *Token { return t.bySum[sum] }
 
+// BoundTo returns the token of an issuer's subject, nil if there is none.
+func (t *Tokens) BoundTo(b Binding) *Token { return t.byBinding[b] }
+
 // RemovedWithID returns what became of the token, or only the secret, with this public key; nil if
 // that is not known.
 func (t *Tokens) RemovedWithID(id [16]byte) *RemovedToken { return t.removedID[id] }
@@ -99,6 +111,7 @@ func (t *Tokens) clone() *Tokens {
 		all: slices.Clone(t.all), removed: slices.Clone(t.removed), contentHash: t.contentHash,
 		byNumber: copyOf(t.byNumber), byID: copyOf(t.byID), bySum: copyOf(t.bySum),
 		removedID: copyOf(t.removedID), removedSum: copyOf(t.removedSum),
+		byBinding: copyOf(t.byBinding), issuers: slices.Clone(t.issuers),
 	}
 }
 
@@ -116,6 +129,9 @@ func (t *Tokens) put(v *Token) {
 	i, _ := t.place(v.Name)
 	t.all = slices.Insert(t.all, i, v)
 	t.byNumber[v.Number] = v
+	if v.Issuer != "" {
+		t.byBinding[v.Binding] = v
+	}
 	for _, s := range v.Secrets {
 		t.byID[s.ID], t.bySum[s.Sum] = v, v
 	}
@@ -131,6 +147,7 @@ func (t *Tokens) drop(name string) {
 	old := t.all[i]
 	t.all = slices.Delete(t.all, i, i+1)
 	delete(t.byNumber, old.Number)
+	delete(t.byBinding, old.Binding)
 	for _, s := range old.Secrets {
 		delete(t.byID, s.ID)
 		delete(t.bySum, s.Sum)
@@ -179,6 +196,9 @@ func (t *Tokens) setDue() {
 	}
 	for _, v := range t.all {
 		soonest(v.Expires)
+		if v.Person != nil {
+			soonest(v.Person.KeepUntil)
+		}
 		for _, s := range v.Secrets {
 			soonest(s.Expires)
 		}

@@ -155,18 +155,24 @@ func (m *Machine) mayGoOn(s *sessionState) bool {
 	return true
 }
 
-// endUnrightful ends the sessions of a token that has lost a right which they need. Their tasks
+// endUnrightful ends the sessions of tokens that have lost a right which they need. Their tasks
 // return as if an operator had removed the workers.
-func (m *Machine) endUnrightful(token uint64) {
+func (m *Machine) endUnrightful(tokens ...*Token) {
+	changed := make(map[uint64]bool, len(tokens))
+	for _, t := range tokens {
+		changed[t.Number] = true
+	}
 	var over []*sessionState
 	m.sessions.Scan(func(id uint64, rec *sessionRecord) bool {
-		if s := m.sessionStates[id]; s.token == token && rec.Ending == CauseNone && !m.mayGoOn(s) {
+		if s := m.sessionStates[id]; changed[s.token] && rec.Ending == CauseNone && !m.mayGoOn(s) {
 			over = append(over, s)
 		}
 		return true
 	})
-	if m.allTokens.Numbered(token) == nil {
-		m.dropPushesOf(token)
+	for _, t := range tokens {
+		if m.allTokens.Numbered(t.Number) == nil {
+			m.dropPushesOf(t.Number)
+		}
 	}
 	for _, s := range over {
 		m.endSession(s, CauseRevoked)
@@ -184,4 +190,13 @@ func (m *Machine) pauseSchedulesOf(token *Token, all bool) {
 			m.plan(old, &s)
 		}
 	}
+}
+
+// scheduleOwners returns the numbers of the tokens that own a schedule.
+func (m *Machine) scheduleOwners() map[uint64]bool {
+	owners := make(map[uint64]bool)
+	for _, s := range m.schedules.Values() {
+		owners[s.Maker] = true
+	}
+	return owners
 }

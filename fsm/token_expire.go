@@ -3,7 +3,8 @@ package fsm
 import "slices"
 
 // expireTokens removes what has expired: tokens, secrets that others have replaced, and what is
-// remembered of removed tokens. A token without a secret that is taken has expired, too.
+// remembered of removed tokens. A token without a secret that is taken has expired, too, unless it is a
+// person's.
 func (m *Machine) expireTokens() {
 	if at := m.allTokens.due; at == 0 || at > m.now {
 		return
@@ -11,27 +12,37 @@ func (m *Machine) expireTokens() {
 	over := func(at int64) bool { return at != 0 && at <= m.now }
 	tokens := m.allTokens.clone()
 	var changed []Event
-	var numbers []uint64
-	var expired []*Token
+	var touched, expired []*Token
+	owners := m.scheduleOwners()
 	for t := range m.allTokens.All() {
 		next := *t
 		next.Secrets = slices.DeleteFunc(slices.Clone(t.Secrets), func(s TokenSecret) bool { return over(s.Expires) })
-		gone := over(t.Expires) || len(next.Secrets) == 0 && len(t.Secrets) > 0
+		gone := over(t.Expires)
+		switch p := t.Person; {
+		case p == nil:
+			gone = gone || len(next.Secrets) == 0 && len(t.Secrets) > 0
+		case over(p.KeepUntil) && owners[t.Number]:
+			next.Person = &Person{Claims: p.Claims, LoginAt: p.LoginAt, KeepUntil: addTime(m.now, 24*Hour)}
+			tokens.put(new(next))
+		case over(p.KeepUntil):
+			gone = true
+		}
 		if !gone && len(next.Secrets) == len(t.Secrets) {
 			continue
 		}
-		ended := RemovedToken{At: m.now, By: m.principal, Expired: true, Renewed: !gone}
-		if numbers = append(numbers, t.Number); gone {
+		kind, ended := TokenExpired, t.Secrets
+		if gone {
 			expired = append(expired, t)
 			tokens.drop(t.Name)
-			tokens.remember(removedToken(t.Name, t.Secrets, ended))
-			changed = append(changed, Event{Kind: TokenExpired, Name: t.Name})
-			continue
+		} else {
+			kind, ended = TokenSet, slices.DeleteFunc(slices.Clone(t.Secrets), next.hasSecret)
+			next.Revision++
+			tokens.put(&next)
 		}
-		next.Revision++
-		tokens.put(&next)
-		tokens.remember(removedToken(t.Name, slices.DeleteFunc(slices.Clone(t.Secrets), next.hasSecret), ended))
-		changed = append(changed, Event{Kind: TokenSet, Name: t.Name})
+		if t.Person == nil { // daily logins would push revoked tokens out of the list
+			tokens.remember(removedToken(t.Name, ended, RemovedToken{At: m.now, By: m.principal, Expired: true, Renewed: !gone}))
+		}
+		touched, changed = append(touched, t), append(changed, Event{Kind: kind, Name: t.Name})
 	}
 	for len(tokens.removed) > 0 && over(addTime(tokens.removed[0].At, KeepRemovedToken)) {
 		tokens.forgetOldest()
@@ -39,7 +50,7 @@ func (m *Machine) expireTokens() {
 	m.replaceTokens(tokens)
 	for i, e := range changed {
 		m.emit(e)
-		m.endUnrightful(numbers[i])
+		m.endUnrightful(touched[i])
 	}
 	for _, t := range expired {
 		m.pauseSchedulesOf(t, false)

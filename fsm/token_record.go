@@ -3,6 +3,8 @@ package fsm
 import (
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -11,8 +13,18 @@ import (
 
 // record adds the tokens to the first record.
 func (t *Tokens) record(r *fsmpb.Meta) {
+	r.Issuers = t.issuers
 	for v := range t.All() {
-		r.Tokens = append(r.Tokens, &fsmpb.TokenRecord{Number: v.Number, Token: v.Spec(), MadeAt: v.MadeAt, MadeBy: v.MadeBy})
+		out := &fsmpb.TokenRecord{Number: v.Number, Token: v.Spec(), MadeAt: v.MadeAt, MadeBy: v.MadeBy}
+		if p := v.Person; p != nil {
+			out.LoginAt, out.KeepUntil = p.LoginAt, p.KeepUntil
+			for i, rule := range t.Issuer(v.Issuer).GetRules() {
+				if p.has(rule.Claim) {
+					out.Rules = append(out.Rules, uint32(i))
+				}
+			}
+		}
+		r.Tokens = append(r.Tokens, out)
 	}
 	for _, v := range t.removed {
 		out := &fsmpb.RemovedTokenRecord{Name: v.Name, At: v.At, By: v.By, Expired: v.Expired, Renewed: v.Renewed}
@@ -29,8 +41,14 @@ func (t *Tokens) record(r *fsmpb.Meta) {
 // tokens loads the tokens and reports whether they are consistent.
 func (l *loader) tokens(r *fsmpb.Meta) bool {
 	t := l.m.allTokens.clone()
-	if len(r.Tokens) > MaxTokens || len(r.RemovedTokens) > MaxTokens {
+	if len(r.RemovedTokens) > MaxTokens { // a restore that keeps tokens can exceed the other limits
 		return false
+	}
+	for i, in := range r.Issuers {
+		if i > 0 && in.Name <= r.Issuers[i-1].Name || in.Revision == 0 || in.Revision > r.LastToken {
+			return false
+		}
+		t.putIssuer(proto.CloneOf(in))
 	}
 	last, seen := "", make(map[uint64]bool)
 	for i, in := range r.Tokens {
@@ -40,6 +58,9 @@ func (l *loader) tokens(r *fsmpb.Meta) bool {
 		}
 		last, seen[in.Number] = v.Name, true
 		v.Number, v.MadeAt, v.MadeBy = in.Number, in.MadeAt, in.MadeBy
+		if v = t.loadBinding(v, in); v == nil {
+			return false
+		}
 		t.put(v)
 	}
 	at := int64(0)
@@ -62,20 +83,58 @@ func (l *loader) tokens(r *fsmpb.Meta) bool {
 	return true
 }
 
+// loadBinding returns a token with what follows from its issuer, or nil if the record is inconsistent.
+func (t *Tokens) loadBinding(v *Token, in *fsmpb.TokenRecord) *Token {
+	issuer := t.Issuer(v.Issuer)
+	switch {
+	case issuer == nil && (v.Binding != Binding{} || in.KeepUntil != 0), t.BoundTo(v.Binding) != nil:
+		return nil
+	case in.KeepUntil == 0:
+		return v
+	}
+	var claims []string
+	for _, i := range in.Rules {
+		if int(i) >= len(issuer.Rules) {
+			return nil
+		}
+		claims = append(claims, issuer.Rules[i].Claim)
+	}
+	v.Person = &Person{LoginAt: in.LoginAt, KeepUntil: in.KeepUntil}
+	return v.withClaims(issuer, claims)
+}
+
+// issuerHash is the hash of the whole record.
+func issuerHash(i *fsmpb.Issuer) hash {
+	h := hash(2).word(i.Revision).word(uint64(i.LoginFor)).word(uint64(i.KeysFetched)).list(i.Scopes).list(i.Keys).
+		list([]string{i.Name, i.Url, i.Audience, i.ClientId, i.RedirectUrl, i.Ca, i.AuthorizationUrl, i.TokenUrl, i.UserinfoUrl})
+	for _, r := range i.Rules {
+		h = h.text(r.Claim).list(r.Rights)
+	}
+	return h
+}
+
+func (h hash) list(texts []string) hash {
+	for _, s := range texts {
+		h = h.text(s)
+	}
+	return h.word(uint64(len(texts)))
+}
+
 // hash is the hash of the whole record.
 func (t *Token) hash() hash {
 	h := hash(0).word(t.Number).word(t.Revision).text(t.Name).word(uint64(t.Expires)).word(uint64(t.MadeAt)).text(t.MadeBy)
 	for _, s := range t.Secrets {
 		h = h.bytes(s.ID[:]).bytes(s.Sum[:]).bytes(s.ClusterKey[:]).word(uint64(s.Expires))
 	}
-	for _, list := range [][]string{t.Rights.Strings(), t.From} {
-		for _, s := range list {
-			h = h.text(s)
-		}
-		h = h.word(uint64(len(list)))
-	}
+	h = h.list(t.Rights.Strings()).list(t.From)
 	if t.Rate != 0 { // so that a token without one has the hash that it always had
 		h = h.word(uint64(t.Rate))
+	}
+	if t.Issuer != "" {
+		h = h.text(t.Issuer).text(t.Subject)
+	}
+	if p := t.Person; p != nil {
+		h = h.list(p.Claims).word(uint64(p.LoginAt)).word(uint64(p.KeepUntil))
 	}
 	return h
 }

@@ -61,6 +61,7 @@ func demandOf(cmd *fsmpb.Command) demand {
 		*fsmpb.Command_SetQueue, *fsmpb.Command_DeleteQueue, *fsmpb.Command_SetRetention, *fsmpb.Command_SetArchive,
 		*fsmpb.Command_SetSchedule, *fsmpb.Command_PauseSchedule, *fsmpb.Command_DeleteSchedule,
 		*fsmpb.Command_SetToken, *fsmpb.Command_RemoveToken, *fsmpb.Command_SetLock,
+		*fsmpb.Command_SetIssuer, *fsmpb.Command_RemoveIssuer, *fsmpb.Command_Login, *fsmpb.Command_Logout,
 		*fsmpb.Command_SetMember, *fsmpb.Command_RemoveMember, *fsmpb.Command_Finalize:
 		return demand{class: upkeep}
 	}

@@ -74,4 +74,5 @@ const (
 	Avoidance       = 5 // a task can avoid the workers on which it has failed
 	KeyOverrides    = 5 // a queue can set the concurrency limit of a single key
 	MarkedRows      = 5 // a packed task becomes ready by a mark in its row, which local snapshots keep
+	Issuers         = 5 // OpenID Connect issuers, logins of people, and tokens that are bound to a subject
 )

@@ -125,6 +125,10 @@ type Command struct {
 	//	*Command_ForgetRequests
 	//	*Command_Update
 	//	*Command_SetArchive
+	//	*Command_SetIssuer
+	//	*Command_RemoveIssuer
+	//	*Command_Login
+	//	*Command_Logout
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -573,6 +577,42 @@ func (x *Command) GetSetArchive() *SetArchive {
 	return nil
 }
 
+func (x *Command) GetSetIssuer() *Issuer {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetIssuer); ok {
+			return x.SetIssuer
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveIssuer() *RemoveIssuer {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RemoveIssuer); ok {
+			return x.RemoveIssuer
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetLogin() *Login {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Login); ok {
+			return x.Login
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetLogout() *Logout {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Logout); ok {
+			return x.Logout
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -745,6 +785,22 @@ type Command_SetArchive struct {
 	SetArchive *SetArchive `protobuf:"bytes,90,opt,name=set_archive,json=setArchive,proto3,oneof"` // feature.Archive
 }
 
+type Command_SetIssuer struct {
+	SetIssuer *Issuer `protobuf:"bytes,91,opt,name=set_issuer,json=setIssuer,proto3,oneof"` // feature.Issuers
+}
+
+type Command_RemoveIssuer struct {
+	RemoveIssuer *RemoveIssuer `protobuf:"bytes,92,opt,name=remove_issuer,json=removeIssuer,proto3,oneof"` // feature.Issuers
+}
+
+type Command_Login struct {
+	Login *Login `protobuf:"bytes,93,opt,name=login,proto3,oneof"` // feature.Issuers
+}
+
+type Command_Logout struct {
+	Logout *Logout `protobuf:"bytes,94,opt,name=logout,proto3,oneof"` // feature.Issuers
+}
+
 func (*Command_Submit) isCommand_Kind() {}
 
 func (*Command_Assign) isCommand_Kind() {}
@@ -828,6 +884,14 @@ func (*Command_ForgetRequests) isCommand_Kind() {}
 func (*Command_Update) isCommand_Kind() {}
 
 func (*Command_SetArchive) isCommand_Kind() {}
+
+func (*Command_SetIssuer) isCommand_Kind() {}
+
+func (*Command_RemoveIssuer) isCommand_Kind() {}
+
+func (*Command_Login) isCommand_Kind() {}
+
+func (*Command_Logout) isCommand_Kind() {}
 
 // Call identifies one call of one SDK client so that a repeat is answered with
 // the first outcome.
@@ -5353,14 +5417,19 @@ func (x *SetLock) GetLocked() bool {
 
 // SetToken makes a token, or replaces all of one but its number.
 type SetToken struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // that it has now; 0: there is none of this name
-	Secrets       []*TokenSecret         `protobuf:"bytes,3,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	Rights        []string               `protobuf:"bytes,4,rep,name=rights,proto3" json:"rights,omitempty"`    // as package rights writes them
-	Expires       int64                  `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"` // Unix nanoseconds; 0: never
-	From          []string               `protobuf:"bytes,6,rep,name=from,proto3" json:"from,omitempty"`        // prefixes of IP addresses from which it is taken; none: all
-	Rate          uint32                 `protobuf:"varint,7,opt,name=rate,proto3" json:"rate,omitempty"`       // how many tasks its holders may submit in a second; 0: any number
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // that it has now; 0: there is none of this name
+	Secrets  []*TokenSecret         `protobuf:"bytes,3,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	Rights   []string               `protobuf:"bytes,4,rep,name=rights,proto3" json:"rights,omitempty"`    // as package rights writes them
+	Expires  int64                  `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"` // Unix nanoseconds; 0: never
+	From     []string               `protobuf:"bytes,6,rep,name=from,proto3" json:"from,omitempty"`        // prefixes of IP addresses from which it is taken; none: all
+	Rate     uint32                 `protobuf:"varint,7,opt,name=rate,proto3" json:"rate,omitempty"`       // how many tasks its holders may submit in a second; 0: any number
+	// A token can be bound to a subject of an issuer, for its whole life. A subject has at most one token. A change
+	// of the binding and a second token are TOKEN_EXISTS, and an unknown issuer is NO_ISSUER. For a person's token,
+	// which Login creates, secrets and rights are ignored.
+	Issuer        string `protobuf:"bytes,8,opt,name=issuer,proto3" json:"issuer,omitempty"`   // feature.Issuers
+	Subject       string `protobuf:"bytes,9,opt,name=subject,proto3" json:"subject,omitempty"` // feature.Issuers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5442,6 +5511,20 @@ func (x *SetToken) GetRate() uint32 {
 		return x.Rate
 	}
 	return 0
+}
+
+func (x *SetToken) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *SetToken) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
 }
 
 // TokenSecret is how a line is recognized that its holder has. A token has two while one replaces
@@ -5567,6 +5650,412 @@ func (x *RemoveToken) GetPauseSchedules() bool {
 	return false
 }
 
+// Issuer is an OpenID Connect provider. As a command, it creates or replaces the issuer of its name.
+//
+// The outcome is ISSUER_CHANGED if revision is not that of the stored issuer (0 if there is none), or if the URL
+// differs from the stored one. It is ISSUERS_FULL for a ninth issuer. Otherwise the issuer takes the next token
+// number as its revision, so a revision is never reused.
+//
+// People lose the claims whose rules are gone, and get the roles of their remaining rules. With their last claim
+// they lose their secrets. A token that changes gets a new revision, and sessions that it no longer allows end.
+type Issuer struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Url      string                 `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`
+	Rules    []*IssuerRule          `protobuf:"bytes,4,rep,name=rules,proto3" json:"rules,omitempty"`                        // with distinct claims
+	LoginFor int64                  `protobuf:"varint,5,opt,name=login_for,json=loginFor,proto3" json:"login_for,omitempty"` // the lifetime of a login's secret, in nanoseconds
+	// The state machine only stores the rest.
+	Audience         string   `protobuf:"bytes,6,opt,name=audience,proto3" json:"audience,omitempty"`                 // of the JWTs of workloads; "": it has no workloads
+	ClientId         string   `protobuf:"bytes,7,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"` // "": people cannot sign in
+	RedirectUrl      string   `protobuf:"bytes,8,opt,name=redirect_url,json=redirectUrl,proto3" json:"redirect_url,omitempty"`
+	Scopes           []string `protobuf:"bytes,9,rep,name=scopes,proto3" json:"scopes,omitempty"`
+	Ca               string   `protobuf:"bytes,10,opt,name=ca,proto3" json:"ca,omitempty"` // PEM; "": the system's CAs
+	AuthorizationUrl string   `protobuf:"bytes,11,opt,name=authorization_url,json=authorizationUrl,proto3" json:"authorization_url,omitempty"`
+	TokenUrl         string   `protobuf:"bytes,12,opt,name=token_url,json=tokenUrl,proto3" json:"token_url,omitempty"`
+	UserinfoUrl      string   `protobuf:"bytes,13,opt,name=userinfo_url,json=userinfoUrl,proto3" json:"userinfo_url,omitempty"`
+	Keys             []string `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`                                   // public JSON Web Keys, sorted
+	KeysFetched      int64    `protobuf:"varint,15,opt,name=keys_fetched,json=keysFetched,proto3" json:"keys_fetched,omitempty"` // Unix nanoseconds; 0: the keys were given, and are never fetched
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Issuer) Reset() {
+	*x = Issuer{}
+	mi := &file_log_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Issuer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Issuer) ProtoMessage() {}
+
+func (x *Issuer) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
+func (*Issuer) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *Issuer) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Issuer) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Issuer) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *Issuer) GetRules() []*IssuerRule {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *Issuer) GetLoginFor() int64 {
+	if x != nil {
+		return x.LoginFor
+	}
+	return 0
+}
+
+func (x *Issuer) GetAudience() string {
+	if x != nil {
+		return x.Audience
+	}
+	return ""
+}
+
+func (x *Issuer) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *Issuer) GetRedirectUrl() string {
+	if x != nil {
+		return x.RedirectUrl
+	}
+	return ""
+}
+
+func (x *Issuer) GetScopes() []string {
+	if x != nil {
+		return x.Scopes
+	}
+	return nil
+}
+
+func (x *Issuer) GetCa() string {
+	if x != nil {
+		return x.Ca
+	}
+	return ""
+}
+
+func (x *Issuer) GetAuthorizationUrl() string {
+	if x != nil {
+		return x.AuthorizationUrl
+	}
+	return ""
+}
+
+func (x *Issuer) GetTokenUrl() string {
+	if x != nil {
+		return x.TokenUrl
+	}
+	return ""
+}
+
+func (x *Issuer) GetUserinfoUrl() string {
+	if x != nil {
+		return x.UserinfoUrl
+	}
+	return ""
+}
+
+func (x *Issuer) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *Issuer) GetKeysFetched() int64 {
+	if x != nil {
+		return x.KeysFetched
+	}
+	return 0
+}
+
+// IssuerRule grants roles to the people who have a claim.
+type IssuerRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Claim         string                 `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`   // NAME=VALUE
+	Rights        []string               `protobuf:"bytes,2,rep,name=rights,proto3" json:"rights,omitempty"` // as package rights writes them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IssuerRule) Reset() {
+	*x = IssuerRule{}
+	mi := &file_log_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IssuerRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IssuerRule) ProtoMessage() {}
+
+func (x *IssuerRule) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IssuerRule.ProtoReflect.Descriptor instead.
+func (*IssuerRule) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *IssuerRule) GetClaim() string {
+	if x != nil {
+		return x.Claim
+	}
+	return ""
+}
+
+func (x *IssuerRule) GetRights() []string {
+	if x != nil {
+		return x.Rights
+	}
+	return nil
+}
+
+// RemoveIssuer removes an issuer and the tokens that are bound to it, or is NO_ISSUER. Their sessions and schedules
+// fare as after RemoveToken without pause_schedules, but they are not remembered as removed.
+type RemoveIssuer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveIssuer) Reset() {
+	*x = RemoveIssuer{}
+	mi := &file_log_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveIssuer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveIssuer) ProtoMessage() {}
+
+func (x *RemoveIssuer) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveIssuer.ProtoReflect.Descriptor instead.
+func (*RemoveIssuer) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *RemoveIssuer) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// Login adds a secret to a person's token, which it creates if necessary, and replaces the person's claims. The
+// first of these that applies is the outcome:
+//
+//	NO_ISSUER      no issuer has this name and URL
+//	DUPLICATE      the person's token has the secret
+//	TOKEN_EXISTS   the subject is a workload's, or the secret is another token's or is remembered as removed
+//	NOT_PERMITTED  no claim has a rule. An existing token loses its claims, roles and secrets
+//	TOKENS_FULL    there is no room for a new token
+//
+// A ninth secret replaces the oldest. A person's token outlives its secrets, and secrets that end in any other
+// way than by RemoveToken are not remembered as removed. A tick removes the token 90 days after its last login,
+// or looks again a day later if it owns a schedule. If Login or SetToken needs room, it removes the person with
+// the oldest last login (then the first by name) among those without a secret and without a schedule.
+type Login struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Issuer        string                 `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	Url           string                 `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
+	Subject       string                 `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
+	Name          string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`     // of a new token. If it is taken, the first free one of NAME-2, NAME-3 and so on
+	Claims        []string               `protobuf:"bytes,5,rep,name=claims,proto3" json:"claims,omitempty"` // as in IssuerRule; those without a rule are dropped
+	Secret        *TokenSecret           `protobuf:"bytes,6,opt,name=secret,proto3" json:"secret,omitempty"` // it expires after the issuer's login_for, whatever it says
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Login) Reset() {
+	*x = Login{}
+	mi := &file_log_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Login) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Login) ProtoMessage() {}
+
+func (x *Login) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Login.ProtoReflect.Descriptor instead.
+func (*Login) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *Login) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *Login) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *Login) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *Login) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Login) GetClaims() []string {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
+func (x *Login) GetSecret() *TokenSecret {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
+}
+
+// Logout ends one secret of a person's token, or is NO_TOKEN.
+type Logout struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SecretId      []byte                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Logout) Reset() {
+	*x = Logout{}
+	mi := &file_log_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Logout) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Logout) ProtoMessage() {}
+
+func (x *Logout) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Logout.ProtoReflect.Descriptor instead.
+func (*Logout) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *Logout) GetSecretId() []byte {
+	if x != nil {
+		return x.SecretId
+	}
+	return nil
+}
+
 // SetSchedule makes a schedule, or replaces one when it may.
 type SetSchedule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5586,7 +6075,7 @@ type SetSchedule struct {
 
 func (x *SetSchedule) Reset() {
 	*x = SetSchedule{}
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5598,7 +6087,7 @@ func (x *SetSchedule) String() string {
 func (*SetSchedule) ProtoMessage() {}
 
 func (x *SetSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5611,7 +6100,7 @@ func (x *SetSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSchedule.ProtoReflect.Descriptor instead.
 func (*SetSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{63}
+	return file_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SetSchedule) GetSchedule() string {
@@ -5695,7 +6184,7 @@ type PauseSchedule struct {
 
 func (x *PauseSchedule) Reset() {
 	*x = PauseSchedule{}
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5707,7 +6196,7 @@ func (x *PauseSchedule) String() string {
 func (*PauseSchedule) ProtoMessage() {}
 
 func (x *PauseSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5720,7 +6209,7 @@ func (x *PauseSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseSchedule.ProtoReflect.Descriptor instead.
 func (*PauseSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{64}
+	return file_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *PauseSchedule) GetSchedule() string {
@@ -5746,7 +6235,7 @@ type DeleteSchedule struct {
 
 func (x *DeleteSchedule) Reset() {
 	*x = DeleteSchedule{}
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5758,7 +6247,7 @@ func (x *DeleteSchedule) String() string {
 func (*DeleteSchedule) ProtoMessage() {}
 
 func (x *DeleteSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5771,7 +6260,7 @@ func (x *DeleteSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSchedule.ProtoReflect.Descriptor instead.
 func (*DeleteSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{65}
+	return file_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DeleteSchedule) GetSchedule() string {
@@ -5793,7 +6282,7 @@ type TriggerSchedule struct {
 
 func (x *TriggerSchedule) Reset() {
 	*x = TriggerSchedule{}
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5805,7 +6294,7 @@ func (x *TriggerSchedule) String() string {
 func (*TriggerSchedule) ProtoMessage() {}
 
 func (x *TriggerSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5818,7 +6307,7 @@ func (x *TriggerSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSchedule.ProtoReflect.Descriptor instead.
 func (*TriggerSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{66}
+	return file_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *TriggerSchedule) GetSchedule() string {
@@ -5853,7 +6342,7 @@ type Fire struct {
 
 func (x *Fire) Reset() {
 	*x = Fire{}
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5865,7 +6354,7 @@ func (x *Fire) String() string {
 func (*Fire) ProtoMessage() {}
 
 func (x *Fire) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5878,7 +6367,7 @@ func (x *Fire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fire.ProtoReflect.Descriptor instead.
 func (*Fire) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{67}
+	return file_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Fire) GetItems() []*FireItem {
@@ -5901,7 +6390,7 @@ type FireItem struct {
 
 func (x *FireItem) Reset() {
 	*x = FireItem{}
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5913,7 +6402,7 @@ func (x *FireItem) String() string {
 func (*FireItem) ProtoMessage() {}
 
 func (x *FireItem) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5926,7 +6415,7 @@ func (x *FireItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireItem.ProtoReflect.Descriptor instead.
 func (*FireItem) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{68}
+	return file_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FireItem) GetSchedule() string {
@@ -5970,7 +6459,7 @@ const file_log_proto_rawDesc = "" +
 	"\n" +
 	"\tlog.proto\x12\ftaskraft.fsm\"=\n" +
 	"\bCommands\x121\n" +
-	"\bcommands\x18\x01 \x03(\v2\x15.taskraft.fsm.CommandR\bcommands\"\x8b\x14\n" +
+	"\bcommands\x18\x01 \x03(\v2\x15.taskraft.fsm.CommandR\bcommands\"\xe2\x15\n" +
 	"\aCommand\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12&\n" +
 	"\x04call\x18\x02 \x01(\v2\x12.taskraft.fsm.CallR\x04call\x12\x14\n" +
@@ -6024,7 +6513,12 @@ const file_log_proto_rawDesc = "" +
 	"\x0fforget_requests\x18A \x01(\v2\x1c.taskraft.fsm.ForgetRequestsH\x00R\x0eforgetRequests\x12.\n" +
 	"\x06update\x18K \x01(\v2\x14.taskraft.fsm.UpdateH\x00R\x06update\x12;\n" +
 	"\vset_archive\x18Z \x01(\v2\x18.taskraft.fsm.SetArchiveH\x00R\n" +
-	"setArchiveB\x06\n" +
+	"setArchive\x125\n" +
+	"\n" +
+	"set_issuer\x18[ \x01(\v2\x14.taskraft.fsm.IssuerH\x00R\tsetIssuer\x12A\n" +
+	"\rremove_issuer\x18\\ \x01(\v2\x1a.taskraft.fsm.RemoveIssuerH\x00R\fremoveIssuer\x12+\n" +
+	"\x05login\x18] \x01(\v2\x13.taskraft.fsm.LoginH\x00R\x05login\x12.\n" +
+	"\x06logout\x18^ \x01(\v2\x14.taskraft.fsm.LogoutH\x00R\x06logoutB\x06\n" +
 	"\x04kind\"\x81\x01\n" +
 	"\x04Call\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\fR\x06client\x12\x10\n" +
@@ -6483,7 +6977,7 @@ const file_log_proto_rawDesc = "" +
 	"SetArchive\x12\x16\n" +
 	"\x06retain\x18\x01 \x01(\x03R\x06retain\"!\n" +
 	"\aSetLock\x12\x16\n" +
-	"\x06locked\x18\x01 \x01(\bR\x06locked\"\xc9\x01\n" +
+	"\x06locked\x18\x01 \x01(\bR\x06locked\"\xfb\x01\n" +
 	"\bSetToken\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x123\n" +
@@ -6491,7 +6985,9 @@ const file_log_proto_rawDesc = "" +
 	"\x06rights\x18\x04 \x03(\tR\x06rights\x12\x18\n" +
 	"\aexpires\x18\x05 \x01(\x03R\aexpires\x12\x12\n" +
 	"\x04from\x18\x06 \x03(\tR\x04from\x12\x12\n" +
-	"\x04rate\x18\a \x01(\rR\x04rate\"j\n" +
+	"\x04rate\x18\a \x01(\rR\x04rate\x12\x16\n" +
+	"\x06issuer\x18\b \x01(\tR\x06issuer\x12\x18\n" +
+	"\asubject\x18\t \x01(\tR\asubject\"j\n" +
 	"\vTokenSecret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x10\n" +
 	"\x03sum\x18\x02 \x01(\fR\x03sum\x12\x1f\n" +
@@ -6500,7 +6996,39 @@ const file_log_proto_rawDesc = "" +
 	"\aexpires\x18\x04 \x01(\x03R\aexpires\"J\n" +
 	"\vRemoveToken\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
-	"\x0fpause_schedules\x18\x02 \x01(\bR\x0epauseSchedules\"\xa7\x02\n" +
+	"\x0fpause_schedules\x18\x02 \x01(\bR\x0epauseSchedules\"\xbf\x03\n" +
+	"\x06Issuer\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x10\n" +
+	"\x03url\x18\x03 \x01(\tR\x03url\x12.\n" +
+	"\x05rules\x18\x04 \x03(\v2\x18.taskraft.fsm.IssuerRuleR\x05rules\x12\x1b\n" +
+	"\tlogin_for\x18\x05 \x01(\x03R\bloginFor\x12\x1a\n" +
+	"\baudience\x18\x06 \x01(\tR\baudience\x12\x1b\n" +
+	"\tclient_id\x18\a \x01(\tR\bclientId\x12!\n" +
+	"\fredirect_url\x18\b \x01(\tR\vredirectUrl\x12\x16\n" +
+	"\x06scopes\x18\t \x03(\tR\x06scopes\x12\x0e\n" +
+	"\x02ca\x18\n" +
+	" \x01(\tR\x02ca\x12+\n" +
+	"\x11authorization_url\x18\v \x01(\tR\x10authorizationUrl\x12\x1b\n" +
+	"\ttoken_url\x18\f \x01(\tR\btokenUrl\x12!\n" +
+	"\fuserinfo_url\x18\r \x01(\tR\vuserinfoUrl\x12\x12\n" +
+	"\x04keys\x18\x0e \x03(\tR\x04keys\x12!\n" +
+	"\fkeys_fetched\x18\x0f \x01(\x03R\vkeysFetched\":\n" +
+	"\n" +
+	"IssuerRule\x12\x14\n" +
+	"\x05claim\x18\x01 \x01(\tR\x05claim\x12\x16\n" +
+	"\x06rights\x18\x02 \x03(\tR\x06rights\"\"\n" +
+	"\fRemoveIssuer\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xaa\x01\n" +
+	"\x05Login\x12\x16\n" +
+	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x10\n" +
+	"\x03url\x18\x02 \x01(\tR\x03url\x12\x18\n" +
+	"\asubject\x18\x03 \x01(\tR\asubject\x12\x12\n" +
+	"\x04name\x18\x04 \x01(\tR\x04name\x12\x16\n" +
+	"\x06claims\x18\x05 \x03(\tR\x06claims\x121\n" +
+	"\x06secret\x18\x06 \x01(\v2\x19.taskraft.fsm.TokenSecretR\x06secret\"%\n" +
+	"\x06Logout\x12\x1b\n" +
+	"\tsecret_id\x18\x01 \x01(\fR\bsecretId\"\xa7\x02\n" +
 	"\vSetSchedule\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
@@ -6544,7 +7072,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_log_proto_goTypes = []any{
 	(*Commands)(nil),        // 0: taskraft.fsm.Commands
 	(*Command)(nil),         // 1: taskraft.fsm.Command
@@ -6609,118 +7137,129 @@ var file_log_proto_goTypes = []any{
 	(*SetToken)(nil),        // 60: taskraft.fsm.SetToken
 	(*TokenSecret)(nil),     // 61: taskraft.fsm.TokenSecret
 	(*RemoveToken)(nil),     // 62: taskraft.fsm.RemoveToken
-	(*SetSchedule)(nil),     // 63: taskraft.fsm.SetSchedule
-	(*PauseSchedule)(nil),   // 64: taskraft.fsm.PauseSchedule
-	(*DeleteSchedule)(nil),  // 65: taskraft.fsm.DeleteSchedule
-	(*TriggerSchedule)(nil), // 66: taskraft.fsm.TriggerSchedule
-	(*Fire)(nil),            // 67: taskraft.fsm.Fire
-	(*FireItem)(nil),        // 68: taskraft.fsm.FireItem
-	nil,                     // 69: taskraft.fsm.OpenSession.LabelsEntry
-	nil,                     // 70: taskraft.fsm.UpdateSession.LabelsEntry
-	nil,                     // 71: taskraft.fsm.QueueSettings.WeightsEntry
-	nil,                     // 72: taskraft.fsm.QueueSettings.KeyLimitsEntry
+	(*Issuer)(nil),          // 63: taskraft.fsm.Issuer
+	(*IssuerRule)(nil),      // 64: taskraft.fsm.IssuerRule
+	(*RemoveIssuer)(nil),    // 65: taskraft.fsm.RemoveIssuer
+	(*Login)(nil),           // 66: taskraft.fsm.Login
+	(*Logout)(nil),          // 67: taskraft.fsm.Logout
+	(*SetSchedule)(nil),     // 68: taskraft.fsm.SetSchedule
+	(*PauseSchedule)(nil),   // 69: taskraft.fsm.PauseSchedule
+	(*DeleteSchedule)(nil),  // 70: taskraft.fsm.DeleteSchedule
+	(*TriggerSchedule)(nil), // 71: taskraft.fsm.TriggerSchedule
+	(*Fire)(nil),            // 72: taskraft.fsm.Fire
+	(*FireItem)(nil),        // 73: taskraft.fsm.FireItem
+	nil,                     // 74: taskraft.fsm.OpenSession.LabelsEntry
+	nil,                     // 75: taskraft.fsm.UpdateSession.LabelsEntry
+	nil,                     // 76: taskraft.fsm.QueueSettings.WeightsEntry
+	nil,                     // 77: taskraft.fsm.QueueSettings.KeyLimitsEntry
 }
 var file_log_proto_depIdxs = []int32{
-	1,  // 0: taskraft.fsm.Commands.commands:type_name -> taskraft.fsm.Command
-	2,  // 1: taskraft.fsm.Command.call:type_name -> taskraft.fsm.Call
-	3,  // 2: taskraft.fsm.Command.submit:type_name -> taskraft.fsm.Submit
-	15, // 3: taskraft.fsm.Command.assign:type_name -> taskraft.fsm.Assign
-	16, // 4: taskraft.fsm.Command.complete:type_name -> taskraft.fsm.Complete
-	19, // 5: taskraft.fsm.Command.fail:type_name -> taskraft.fsm.Fail
-	28, // 6: taskraft.fsm.Command.release:type_name -> taskraft.fsm.Release
-	30, // 7: taskraft.fsm.Command.cancel:type_name -> taskraft.fsm.Cancel
-	32, // 8: taskraft.fsm.Command.retry:type_name -> taskraft.fsm.Retry
-	40, // 9: taskraft.fsm.Command.open_session:type_name -> taskraft.fsm.OpenSession
-	41, // 10: taskraft.fsm.Command.update_session:type_name -> taskraft.fsm.UpdateSession
-	44, // 11: taskraft.fsm.Command.close_session:type_name -> taskraft.fsm.CloseSession
-	45, // 12: taskraft.fsm.Command.expire_session:type_name -> taskraft.fsm.ExpireSession
-	46, // 13: taskraft.fsm.Command.tick:type_name -> taskraft.fsm.Tick
-	47, // 14: taskraft.fsm.Command.set_queue:type_name -> taskraft.fsm.SetQueue
-	54, // 15: taskraft.fsm.Command.set_member:type_name -> taskraft.fsm.SetMember
-	56, // 16: taskraft.fsm.Command.finalize:type_name -> taskraft.fsm.Finalize
-	35, // 17: taskraft.fsm.Command.delete:type_name -> taskraft.fsm.Delete
-	37, // 18: taskraft.fsm.Command.sweep:type_name -> taskraft.fsm.Sweep
-	7,  // 19: taskraft.fsm.Command.open_batch:type_name -> taskraft.fsm.OpenBatch
-	8,  // 20: taskraft.fsm.Command.stage_batch:type_name -> taskraft.fsm.StageBatch
-	9,  // 21: taskraft.fsm.Command.commit_batch:type_name -> taskraft.fsm.CommitBatch
-	10, // 22: taskraft.fsm.Command.cancel_batch:type_name -> taskraft.fsm.CancelBatch
-	11, // 23: taskraft.fsm.Command.retry_dead:type_name -> taskraft.fsm.RetryDead
-	63, // 24: taskraft.fsm.Command.set_schedule:type_name -> taskraft.fsm.SetSchedule
-	64, // 25: taskraft.fsm.Command.pause_schedule:type_name -> taskraft.fsm.PauseSchedule
-	65, // 26: taskraft.fsm.Command.delete_schedule:type_name -> taskraft.fsm.DeleteSchedule
-	66, // 27: taskraft.fsm.Command.trigger_schedule:type_name -> taskraft.fsm.TriggerSchedule
-	67, // 28: taskraft.fsm.Command.fire:type_name -> taskraft.fsm.Fire
-	51, // 29: taskraft.fsm.Command.drain_worker:type_name -> taskraft.fsm.DrainWorker
-	52, // 30: taskraft.fsm.Command.remove_worker:type_name -> taskraft.fsm.RemoveWorker
-	53, // 31: taskraft.fsm.Command.set_push:type_name -> taskraft.fsm.SetPush
-	55, // 32: taskraft.fsm.Command.remove_member:type_name -> taskraft.fsm.RemoveMember
-	48, // 33: taskraft.fsm.Command.delete_queue:type_name -> taskraft.fsm.DeleteQueue
-	59, // 34: taskraft.fsm.Command.set_lock:type_name -> taskraft.fsm.SetLock
-	60, // 35: taskraft.fsm.Command.set_token:type_name -> taskraft.fsm.SetToken
-	62, // 36: taskraft.fsm.Command.remove_token:type_name -> taskraft.fsm.RemoveToken
-	25, // 37: taskraft.fsm.Command.checkpoint:type_name -> taskraft.fsm.Checkpoint
-	27, // 38: taskraft.fsm.Command.signal:type_name -> taskraft.fsm.Signal
-	31, // 39: taskraft.fsm.Command.kill:type_name -> taskraft.fsm.Kill
-	57, // 40: taskraft.fsm.Command.set_retention:type_name -> taskraft.fsm.SetRetention
-	36, // 41: taskraft.fsm.Command.forget_requests:type_name -> taskraft.fsm.ForgetRequests
-	33, // 42: taskraft.fsm.Command.update:type_name -> taskraft.fsm.Update
-	58, // 43: taskraft.fsm.Command.set_archive:type_name -> taskraft.fsm.SetArchive
-	5,  // 44: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
-	6,  // 45: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
-	4,  // 46: taskraft.fsm.Submit.fan_out:type_name -> taskraft.fsm.FanOutPlace
-	27, // 47: taskraft.fsm.Submit.signal:type_name -> taskraft.fsm.Signal
-	12, // 48: taskraft.fsm.TaskSpec.require:type_name -> taskraft.fsm.Label
-	12, // 49: taskraft.fsm.TaskSpec.labels:type_name -> taskraft.fsm.Label
-	14, // 50: taskraft.fsm.TaskSpec.broadcast:type_name -> taskraft.fsm.BroadcastSpec
-	5,  // 51: taskraft.fsm.TaskSpec.on_success:type_name -> taskraft.fsm.TaskSpec
-	5,  // 52: taskraft.fsm.TaskSpec.on_dead:type_name -> taskraft.fsm.TaskSpec
-	13, // 53: taskraft.fsm.TaskSpec.needs:type_name -> taskraft.fsm.Amount
-	5,  // 54: taskraft.fsm.BatchSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
-	5,  // 55: taskraft.fsm.BatchSpec.on_success:type_name -> taskraft.fsm.TaskSpec
-	6,  // 56: taskraft.fsm.OpenBatch.batch:type_name -> taskraft.fsm.BatchSpec
-	5,  // 57: taskraft.fsm.StageBatch.tasks:type_name -> taskraft.fsm.TaskSpec
-	12, // 58: taskraft.fsm.BroadcastSpec.selector:type_name -> taskraft.fsm.Label
-	17, // 59: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
-	5,  // 60: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
-	18, // 61: taskraft.fsm.Completion.signals:type_name -> taskraft.fsm.ReceivedSignals
-	20, // 62: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
-	24, // 63: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
-	21, // 64: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
-	23, // 65: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
-	24, // 66: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
-	24, // 67: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
-	22, // 68: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
-	13, // 69: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
-	5,  // 70: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
-	26, // 71: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
-	24, // 72: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
-	22, // 73: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
-	29, // 74: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
-	34, // 75: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
-	34, // 76: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
-	38, // 77: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
-	34, // 78: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
-	12, // 79: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
-	39, // 80: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
-	69, // 81: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
-	13, // 82: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
-	39, // 83: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
-	70, // 84: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
-	43, // 85: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
-	42, // 86: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
-	49, // 87: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
-	50, // 88: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
-	71, // 89: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
-	50, // 90: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
-	72, // 91: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
-	61, // 92: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
-	5,  // 93: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
-	68, // 94: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
-	95, // [95:95] is the sub-list for method output_type
-	95, // [95:95] is the sub-list for method input_type
-	95, // [95:95] is the sub-list for extension type_name
-	95, // [95:95] is the sub-list for extension extendee
-	0,  // [0:95] is the sub-list for field type_name
+	1,   // 0: taskraft.fsm.Commands.commands:type_name -> taskraft.fsm.Command
+	2,   // 1: taskraft.fsm.Command.call:type_name -> taskraft.fsm.Call
+	3,   // 2: taskraft.fsm.Command.submit:type_name -> taskraft.fsm.Submit
+	15,  // 3: taskraft.fsm.Command.assign:type_name -> taskraft.fsm.Assign
+	16,  // 4: taskraft.fsm.Command.complete:type_name -> taskraft.fsm.Complete
+	19,  // 5: taskraft.fsm.Command.fail:type_name -> taskraft.fsm.Fail
+	28,  // 6: taskraft.fsm.Command.release:type_name -> taskraft.fsm.Release
+	30,  // 7: taskraft.fsm.Command.cancel:type_name -> taskraft.fsm.Cancel
+	32,  // 8: taskraft.fsm.Command.retry:type_name -> taskraft.fsm.Retry
+	40,  // 9: taskraft.fsm.Command.open_session:type_name -> taskraft.fsm.OpenSession
+	41,  // 10: taskraft.fsm.Command.update_session:type_name -> taskraft.fsm.UpdateSession
+	44,  // 11: taskraft.fsm.Command.close_session:type_name -> taskraft.fsm.CloseSession
+	45,  // 12: taskraft.fsm.Command.expire_session:type_name -> taskraft.fsm.ExpireSession
+	46,  // 13: taskraft.fsm.Command.tick:type_name -> taskraft.fsm.Tick
+	47,  // 14: taskraft.fsm.Command.set_queue:type_name -> taskraft.fsm.SetQueue
+	54,  // 15: taskraft.fsm.Command.set_member:type_name -> taskraft.fsm.SetMember
+	56,  // 16: taskraft.fsm.Command.finalize:type_name -> taskraft.fsm.Finalize
+	35,  // 17: taskraft.fsm.Command.delete:type_name -> taskraft.fsm.Delete
+	37,  // 18: taskraft.fsm.Command.sweep:type_name -> taskraft.fsm.Sweep
+	7,   // 19: taskraft.fsm.Command.open_batch:type_name -> taskraft.fsm.OpenBatch
+	8,   // 20: taskraft.fsm.Command.stage_batch:type_name -> taskraft.fsm.StageBatch
+	9,   // 21: taskraft.fsm.Command.commit_batch:type_name -> taskraft.fsm.CommitBatch
+	10,  // 22: taskraft.fsm.Command.cancel_batch:type_name -> taskraft.fsm.CancelBatch
+	11,  // 23: taskraft.fsm.Command.retry_dead:type_name -> taskraft.fsm.RetryDead
+	68,  // 24: taskraft.fsm.Command.set_schedule:type_name -> taskraft.fsm.SetSchedule
+	69,  // 25: taskraft.fsm.Command.pause_schedule:type_name -> taskraft.fsm.PauseSchedule
+	70,  // 26: taskraft.fsm.Command.delete_schedule:type_name -> taskraft.fsm.DeleteSchedule
+	71,  // 27: taskraft.fsm.Command.trigger_schedule:type_name -> taskraft.fsm.TriggerSchedule
+	72,  // 28: taskraft.fsm.Command.fire:type_name -> taskraft.fsm.Fire
+	51,  // 29: taskraft.fsm.Command.drain_worker:type_name -> taskraft.fsm.DrainWorker
+	52,  // 30: taskraft.fsm.Command.remove_worker:type_name -> taskraft.fsm.RemoveWorker
+	53,  // 31: taskraft.fsm.Command.set_push:type_name -> taskraft.fsm.SetPush
+	55,  // 32: taskraft.fsm.Command.remove_member:type_name -> taskraft.fsm.RemoveMember
+	48,  // 33: taskraft.fsm.Command.delete_queue:type_name -> taskraft.fsm.DeleteQueue
+	59,  // 34: taskraft.fsm.Command.set_lock:type_name -> taskraft.fsm.SetLock
+	60,  // 35: taskraft.fsm.Command.set_token:type_name -> taskraft.fsm.SetToken
+	62,  // 36: taskraft.fsm.Command.remove_token:type_name -> taskraft.fsm.RemoveToken
+	25,  // 37: taskraft.fsm.Command.checkpoint:type_name -> taskraft.fsm.Checkpoint
+	27,  // 38: taskraft.fsm.Command.signal:type_name -> taskraft.fsm.Signal
+	31,  // 39: taskraft.fsm.Command.kill:type_name -> taskraft.fsm.Kill
+	57,  // 40: taskraft.fsm.Command.set_retention:type_name -> taskraft.fsm.SetRetention
+	36,  // 41: taskraft.fsm.Command.forget_requests:type_name -> taskraft.fsm.ForgetRequests
+	33,  // 42: taskraft.fsm.Command.update:type_name -> taskraft.fsm.Update
+	58,  // 43: taskraft.fsm.Command.set_archive:type_name -> taskraft.fsm.SetArchive
+	63,  // 44: taskraft.fsm.Command.set_issuer:type_name -> taskraft.fsm.Issuer
+	65,  // 45: taskraft.fsm.Command.remove_issuer:type_name -> taskraft.fsm.RemoveIssuer
+	66,  // 46: taskraft.fsm.Command.login:type_name -> taskraft.fsm.Login
+	67,  // 47: taskraft.fsm.Command.logout:type_name -> taskraft.fsm.Logout
+	5,   // 48: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
+	6,   // 49: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
+	4,   // 50: taskraft.fsm.Submit.fan_out:type_name -> taskraft.fsm.FanOutPlace
+	27,  // 51: taskraft.fsm.Submit.signal:type_name -> taskraft.fsm.Signal
+	12,  // 52: taskraft.fsm.TaskSpec.require:type_name -> taskraft.fsm.Label
+	12,  // 53: taskraft.fsm.TaskSpec.labels:type_name -> taskraft.fsm.Label
+	14,  // 54: taskraft.fsm.TaskSpec.broadcast:type_name -> taskraft.fsm.BroadcastSpec
+	5,   // 55: taskraft.fsm.TaskSpec.on_success:type_name -> taskraft.fsm.TaskSpec
+	5,   // 56: taskraft.fsm.TaskSpec.on_dead:type_name -> taskraft.fsm.TaskSpec
+	13,  // 57: taskraft.fsm.TaskSpec.needs:type_name -> taskraft.fsm.Amount
+	5,   // 58: taskraft.fsm.BatchSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
+	5,   // 59: taskraft.fsm.BatchSpec.on_success:type_name -> taskraft.fsm.TaskSpec
+	6,   // 60: taskraft.fsm.OpenBatch.batch:type_name -> taskraft.fsm.BatchSpec
+	5,   // 61: taskraft.fsm.StageBatch.tasks:type_name -> taskraft.fsm.TaskSpec
+	12,  // 62: taskraft.fsm.BroadcastSpec.selector:type_name -> taskraft.fsm.Label
+	17,  // 63: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
+	5,   // 64: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
+	18,  // 65: taskraft.fsm.Completion.signals:type_name -> taskraft.fsm.ReceivedSignals
+	20,  // 66: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
+	24,  // 67: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
+	21,  // 68: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
+	23,  // 69: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
+	24,  // 70: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
+	24,  // 71: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
+	22,  // 72: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
+	13,  // 73: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
+	5,   // 74: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
+	26,  // 75: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
+	24,  // 76: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
+	22,  // 77: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
+	29,  // 78: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
+	34,  // 79: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
+	34,  // 80: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
+	38,  // 81: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
+	34,  // 82: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
+	12,  // 83: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
+	39,  // 84: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
+	74,  // 85: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
+	13,  // 86: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
+	39,  // 87: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
+	75,  // 88: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
+	43,  // 89: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
+	42,  // 90: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
+	49,  // 91: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
+	50,  // 92: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
+	76,  // 93: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
+	50,  // 94: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
+	77,  // 95: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
+	61,  // 96: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
+	64,  // 97: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
+	61,  // 98: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
+	5,   // 99: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
+	73,  // 100: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
+	101, // [101:101] is the sub-list for method output_type
+	101, // [101:101] is the sub-list for method input_type
+	101, // [101:101] is the sub-list for extension type_name
+	101, // [101:101] is the sub-list for extension extendee
+	0,   // [0:101] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -6771,6 +7310,10 @@ func file_log_proto_init() {
 		(*Command_ForgetRequests)(nil),
 		(*Command_Update)(nil),
 		(*Command_SetArchive)(nil),
+		(*Command_SetIssuer)(nil),
+		(*Command_RemoveIssuer)(nil),
+		(*Command_Login)(nil),
+		(*Command_Logout)(nil),
 	}
 	file_log_proto_msgTypes[3].OneofWrappers = []any{}
 	file_log_proto_msgTypes[5].OneofWrappers = []any{}
@@ -6784,7 +7327,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   73,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

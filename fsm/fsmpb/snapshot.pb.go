@@ -68,6 +68,7 @@ type Meta struct {
 	RoomReview    *RoomPlace      `protobuf:"bytes,167,opt,name=room_review,json=roomReview,proto3" json:"room_review,omitempty"`            // the next place to review; none: there is no review
 	OldCallers    uint64          `protobuf:"varint,168,opt,name=old_callers,json=oldCallers,proto3" json:"old_callers,omitempty"`           // tasks up to this id may have children that lack their fan-out's limit
 	DeletedKeys   []uint64        `protobuf:"varint,169,rep,packed,name=deleted_keys,json=deletedKeys,proto3" json:"deleted_keys,omitempty"` // pairs of a key slot and its newest deleted task; by slot
+	Issuers       []*Issuer       `protobuf:"bytes,170,rep,name=issuers,proto3" json:"issuers,omitempty"`                                    // by name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -364,6 +365,13 @@ func (x *Meta) GetOldCallers() uint64 {
 func (x *Meta) GetDeletedKeys() []uint64 {
 	if x != nil {
 		return x.DeletedKeys
+	}
+	return nil
+}
+
+func (x *Meta) GetIssuers() []*Issuer {
+	if x != nil {
+		return x.Issuers
 	}
 	return nil
 }
@@ -944,11 +952,15 @@ func (x *Erasure) GetLastTask() uint64 {
 }
 
 type TokenRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	Token         *SetToken              `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // with its present revision
-	MadeAt        int64                  `protobuf:"varint,3,opt,name=made_at,json=madeAt,proto3" json:"made_at,omitempty"`
-	MadeBy        string                 `protobuf:"bytes,4,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Token  *SetToken              `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // with its present revision
+	MadeAt int64                  `protobuf:"varint,3,opt,name=made_at,json=madeAt,proto3" json:"made_at,omitempty"`
+	MadeBy string                 `protobuf:"bytes,4,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
+	// Level 5, only for a person. The token has no rights then: they follow from the rules.
+	LoginAt       int64    `protobuf:"varint,5,opt,name=login_at,json=loginAt,proto3" json:"login_at,omitempty"`
+	KeepUntil     int64    `protobuf:"varint,6,opt,name=keep_until,json=keepUntil,proto3" json:"keep_until,omitempty"`
+	Rules         []uint32 `protobuf:"varint,7,rep,packed,name=rules,proto3" json:"rules,omitempty"` // the person's claims, as positions in the issuer's rules
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1009,6 +1021,27 @@ func (x *TokenRecord) GetMadeBy() string {
 		return x.MadeBy
 	}
 	return ""
+}
+
+func (x *TokenRecord) GetLoginAt() int64 {
+	if x != nil {
+		return x.LoginAt
+	}
+	return 0
+}
+
+func (x *TokenRecord) GetKeepUntil() int64 {
+	if x != nil {
+		return x.KeepUntil
+	}
+	return 0
+}
+
+func (x *TokenRecord) GetRules() []uint32 {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
 }
 
 type RemovedTokenRecord struct {
@@ -5425,7 +5458,7 @@ var File_snapshot_proto protoreflect.FileDescriptor
 
 const file_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\xa1\v\n" +
+	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\xd2\v\n" +
 	"\x04Meta\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x10\n" +
@@ -5474,7 +5507,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"roomReview\x12 \n" +
 	"\vold_callers\x18\xa8\x01 \x01(\x04R\n" +
 	"oldCallers\x12\"\n" +
-	"\fdeleted_keys\x18\xa9\x01 \x03(\x04R\vdeletedKeys\"8\n" +
+	"\fdeleted_keys\x18\xa9\x01 \x03(\x04R\vdeletedKeys\x12/\n" +
+	"\aissuers\x18\xaa\x01 \x03(\v2\x14.taskraft.fsm.IssuerR\aissuers\"8\n" +
 	"\fQueueCeiling\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x03R\x04size\"7\n" +
@@ -5519,12 +5553,16 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06counts\x18\x03 \x03(\x04R\x06counts\x12\x1b\n" +
-	"\tlast_task\x18\x04 \x01(\x04R\blastTask\"\x85\x01\n" +
+	"\tlast_task\x18\x04 \x01(\x04R\blastTask\"\xd5\x01\n" +
 	"\vTokenRecord\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12,\n" +
 	"\x05token\x18\x02 \x01(\v2\x16.taskraft.fsm.SetTokenR\x05token\x12\x17\n" +
 	"\amade_at\x18\x03 \x01(\x03R\x06madeAt\x12\x17\n" +
-	"\amade_by\x18\x04 \x01(\tR\x06madeBy\"\xa2\x01\n" +
+	"\amade_by\x18\x04 \x01(\tR\x06madeBy\x12\x19\n" +
+	"\blogin_at\x18\x05 \x01(\x03R\aloginAt\x12\x1d\n" +
+	"\n" +
+	"keep_until\x18\x06 \x01(\x03R\tkeepUntil\x12\x14\n" +
+	"\x05rules\x18\a \x03(\rR\x05rules\"\xa2\x01\n" +
 	"\x12RemovedTokenRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x03R\x02at\x12\x0e\n" +
@@ -6062,18 +6100,19 @@ var file_snapshot_proto_goTypes = []any{
 	(*Group)(nil),              // 42: taskraft.fsm.Group
 	(*GroupedRecord)(nil),      // 43: taskraft.fsm.GroupedRecord
 	nil,                        // 44: taskraft.fsm.SessionRecord.LabelsEntry
-	(*Deferral)(nil),           // 45: taskraft.fsm.Deferral
-	(*SetToken)(nil),           // 46: taskraft.fsm.SetToken
-	(*RetryDead)(nil),          // 47: taskraft.fsm.RetryDead
-	(*Label)(nil),              // 48: taskraft.fsm.Label
-	(*Amount)(nil),             // 49: taskraft.fsm.Amount
-	(*TaskSpec)(nil),           // 50: taskraft.fsm.TaskSpec
-	(*BroadcastSpec)(nil),      // 51: taskraft.fsm.BroadcastSpec
-	(*QueueSettings)(nil),      // 52: taskraft.fsm.QueueSettings
-	(*QueueWeight)(nil),        // 53: taskraft.fsm.QueueWeight
-	(*SetMember)(nil),          // 54: taskraft.fsm.SetMember
-	(*TaskFilter)(nil),         // 55: taskraft.fsm.TaskFilter
-	(*Change)(nil),             // 56: taskraft.fsm.Change
+	(*Issuer)(nil),             // 45: taskraft.fsm.Issuer
+	(*Deferral)(nil),           // 46: taskraft.fsm.Deferral
+	(*SetToken)(nil),           // 47: taskraft.fsm.SetToken
+	(*RetryDead)(nil),          // 48: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 49: taskraft.fsm.Label
+	(*Amount)(nil),             // 50: taskraft.fsm.Amount
+	(*TaskSpec)(nil),           // 51: taskraft.fsm.TaskSpec
+	(*BroadcastSpec)(nil),      // 52: taskraft.fsm.BroadcastSpec
+	(*QueueSettings)(nil),      // 53: taskraft.fsm.QueueSettings
+	(*QueueWeight)(nil),        // 54: taskraft.fsm.QueueWeight
+	(*SetMember)(nil),          // 55: taskraft.fsm.SetMember
+	(*TaskFilter)(nil),         // 56: taskraft.fsm.TaskFilter
+	(*Change)(nil),             // 57: taskraft.fsm.Change
 }
 var file_snapshot_proto_depIdxs = []int32{
 	11, // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
@@ -6085,72 +6124,73 @@ var file_snapshot_proto_depIdxs = []int32{
 	1,  // 6: taskraft.fsm.Meta.ceilings:type_name -> taskraft.fsm.QueueCeiling
 	2,  // 7: taskraft.fsm.Meta.holds:type_name -> taskraft.fsm.QueueHold
 	3,  // 8: taskraft.fsm.Meta.room_review:type_name -> taskraft.fsm.RoomPlace
-	45, // 9: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
-	8,  // 10: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
-	46, // 11: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
-	47, // 12: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
-	12, // 13: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
-	13, // 14: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
-	48, // 15: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
-	48, // 16: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
-	49, // 17: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
-	21, // 18: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
-	22, // 19: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
-	50, // 20: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	50, // 21: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
-	15, // 22: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
-	17, // 23: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
-	17, // 24: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
-	16, // 25: taskraft.fsm.TaskRecord.kept:type_name -> taskraft.fsm.KeptRecord
-	5,  // 26: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
-	17, // 27: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
-	50, // 28: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	50, // 29: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	50, // 30: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
-	51, // 31: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
-	52, // 32: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
-	24, // 33: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
-	25, // 34: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
-	25, // 35: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
-	53, // 36: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
-	44, // 37: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
-	49, // 38: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
-	27, // 39: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
-	49, // 40: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
-	30, // 41: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
-	54, // 42: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
-	50, // 43: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
-	35, // 44: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
-	35, // 45: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
-	55, // 46: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
-	56, // 47: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
-	0,  // 48: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
-	14, // 49: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
-	23, // 50: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
-	26, // 51: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
-	28, // 52: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
-	29, // 53: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
-	31, // 54: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
-	33, // 55: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
-	36, // 56: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
-	18, // 57: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
-	19, // 58: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
-	20, // 59: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
-	34, // 60: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
-	32, // 61: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
-	38, // 62: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
-	39, // 63: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
-	40, // 64: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
-	41, // 65: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
-	43, // 66: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
-	14, // 67: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
-	14, // 68: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
-	14, // 69: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
-	70, // [70:70] is the sub-list for method output_type
-	70, // [70:70] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	45, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
+	46, // 10: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
+	8,  // 11: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
+	47, // 12: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
+	48, // 13: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
+	12, // 14: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
+	13, // 15: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
+	49, // 16: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
+	49, // 17: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
+	50, // 18: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
+	21, // 19: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
+	22, // 20: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
+	51, // 21: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	51, // 22: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
+	15, // 23: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
+	17, // 24: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
+	17, // 25: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
+	16, // 26: taskraft.fsm.TaskRecord.kept:type_name -> taskraft.fsm.KeptRecord
+	5,  // 27: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
+	17, // 28: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
+	51, // 29: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	51, // 30: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	51, // 31: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
+	52, // 32: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
+	53, // 33: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
+	24, // 34: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
+	25, // 35: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
+	25, // 36: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
+	54, // 37: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
+	44, // 38: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
+	50, // 39: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
+	27, // 40: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
+	50, // 41: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
+	30, // 42: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
+	55, // 43: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
+	51, // 44: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
+	35, // 45: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
+	35, // 46: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
+	56, // 47: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
+	57, // 48: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
+	0,  // 49: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
+	14, // 50: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
+	23, // 51: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
+	26, // 52: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
+	28, // 53: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
+	29, // 54: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
+	31, // 55: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
+	33, // 56: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
+	36, // 57: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
+	18, // 58: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
+	19, // 59: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
+	20, // 60: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
+	34, // 61: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
+	32, // 62: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
+	38, // 63: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
+	39, // 64: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
+	40, // 65: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
+	41, // 66: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
+	43, // 67: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
+	14, // 68: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
+	14, // 69: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
+	14, // 70: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
+	71, // [71:71] is the sub-list for method output_type
+	71, // [71:71] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }

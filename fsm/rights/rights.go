@@ -58,7 +58,7 @@ func Parse(grants []string) (Rights, error) {
 	if len(grants) == 0 {
 		return nil, errors.New("no rights: say what it may do, such as submit:mail")
 	}
-	byRole := make(map[Role][]string)
+	var all []Grant
 	for _, g := range grants {
 		name, list, limited := strings.Cut(g, ":")
 		role := Role(strings.TrimSpace(name))
@@ -81,7 +81,22 @@ func Parse(grants []string) (Rights, error) {
 		if role == Backup && !slices.Equal(queues, []string{every}) {
 			return nil, fmt.Errorf("%s: a backup holds all queues: want backup", g)
 		}
-		byRole[role] = append(byRole[role], queues...)
+		all = append(all, Grant{role, queues})
+	}
+	out := Union(all)
+	for _, g := range out {
+		if len(g.Queues) > maxPatterns {
+			return nil, fmt.Errorf("%s: %d queues, at most %d may be named: a name that ends in * stands for many", g.Role, len(g.Queues), maxPatterns)
+		}
+	}
+	return out, nil
+}
+
+// Union merges grants into one for each role. It may name more queues than Parse accepts.
+func Union(grants []Grant) Rights {
+	byRole := make(map[Role][]string)
+	for _, g := range grants {
+		byRole[g.Role] = append(byRole[g.Role], g.Queues...)
 	}
 	var out Rights
 	for role, queues := range byRole {
@@ -90,13 +105,10 @@ func Parse(grants []string) (Rights, error) {
 		if slices.Contains(queues, every) {
 			queues = []string{every}
 		}
-		if len(queues) > maxPatterns {
-			return nil, fmt.Errorf("%s: %d queues, at most %d may be named: a name that ends in * stands for many", role, len(queues), maxPatterns)
-		}
 		out = append(out, Grant{role, queues})
 	}
 	slices.SortFunc(out, func(a, b Grant) int { return strings.Compare(string(a.Role), string(b.Role)) })
-	return out, nil
+	return out
 }
 
 func checkPattern(p string) error {

@@ -305,9 +305,18 @@ func ofOther(v *events.Event, ev *fsm.Event, command *fsmpb.Command, result *fsm
 		}
 	case fsm.TokenSet:
 		v.Type, v.Detail = events.TokenSet, ev.Name
-		if c := command.GetSetToken(); c != nil {
-			v.Detail = capped(c.GetName() + " may " + strings.Join(c.GetRights(), " "))
+		switch may := command.GetSetToken().GetRights(); {
+		case len(may) > 0:
+			v.Detail = capped(ev.Name + " may " + strings.Join(may, " "))
+		case command.GetLogin() != nil && result.Outcome == fsm.Accepted:
+			v.Detail = capped(ev.Name + " signed in with " + strings.Join(command.GetLogin().GetClaims(), " "))
+		case command.GetLogout() != nil:
+			v.Detail += " logged out"
 		}
+	case fsm.IssuerSet:
+		v.Type, v.Detail = events.IssuerSet, ev.Name
+	case fsm.IssuerRemoved:
+		v.Type, v.Detail = events.IssuerRemoved, ev.Name
 	case fsm.TokenRemoved:
 		v.Type, v.Detail = events.TokenRemoved, ev.Name
 	case fsm.TokenExpired:
@@ -353,7 +362,7 @@ func ofSchedule(command *fsmpb.Command) (events.Type, string) {
 	switch {
 	case command.GetDeleteSchedule() != nil:
 		return events.ScheduleDeleted, ""
-	case command.GetPauseSchedule().GetPaused(), command.GetRemoveToken() != nil:
+	case command.GetPauseSchedule().GetPaused(), command.GetRemoveToken() != nil, command.GetRemoveIssuer() != nil:
 		return events.SchedulePaused, ""
 	case command.GetPauseSchedule() != nil:
 		return events.ScheduleResumed, ""

@@ -75,6 +75,9 @@ const (
 	Replaced // a later submit with its unique key has made the waiting task another one
 	Updated  // an update or a retry has changed the task; Detail: the new values
 
+	IssuerSet     // Detail: its name
+	IssuerRemoved // the same
+
 	typeEnd
 )
 
@@ -86,7 +89,7 @@ var typeNames = [typeEnd]string{
 	"batch_created", "batch_cancelled", "batch_finished", "sweep_started", "dead_retried",
 	"member_set", "member_removed", "level_raised", "push_added", "push_removed",
 	"queue_deleted", "locked", "unlocked", "token_set", "token_removed", "token_expired",
-	"parked", "step_recorded", "signalled", "replaced", "updated",
+	"parked", "step_recorded", "signalled", "replaced", "updated", "issuer_set", "issuer_removed",
 }
 
 // String returns the type's name, as in "completed".
