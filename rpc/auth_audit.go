@@ -47,6 +47,14 @@ func about(req any) (out []any) {
 	switch m := req.(type) {
 	case *taskraftv1.TransferLeadershipRequest:
 		out = append(out, "to", m.GetTo())
+	case *taskraftv1.CreateTokenRequest:
+		if m.GetIssuer() != "" {
+			out = append(out, "issuer", m.GetIssuer(), "subject", m.GetSubject())
+		}
+	case *taskraftv1.SetIssuerRequest:
+		out = append(out, "url", m.GetUrl(), "audience", m.GetAudience(), "client_id", m.GetClientId(), "sets_keys", m.Keys != nil)
+	case *taskraftv1.SetIssuerRuleRequest:
+		out = append(out, "claim", m.GetClaim())
 	case *taskraftv1.SetLockRequest:
 		out = append(out, "locked", m.GetLocked())
 	case *taskraftv1.SetRetentionRequest:

@@ -112,6 +112,11 @@ var needs = map[string]need{
 	"/taskraft.v1.TokenService/ListTokens":  {role: rights.Admin, in: everywhere},
 	"/taskraft.v1.TokenService/WhoAmI":      {in: validToken},
 
+	"/taskraft.v1.TokenService/SetIssuer":     {role: rights.Admin, in: everywhere, audited: true},
+	"/taskraft.v1.TokenService/SetIssuerRule": {role: rights.Admin, in: everywhere, audited: true},
+	"/taskraft.v1.TokenService/RemoveIssuer":  {role: rights.Admin, in: everywhere, audited: true},
+	"/taskraft.v1.TokenService/ListIssuers":   {role: rights.Admin, in: everywhere},
+
 	"/grpc.health.v1.Health/Check": {open: true},
 	"/grpc.health.v1.Health/List":  {in: anyToken},
 	"/grpc.health.v1.Health/Watch": {in: anyToken},

@@ -61,6 +61,8 @@ type Config struct {
 	Gate *trust.Gate
 	// Owner is the only user, besides root, whose programs are answered in plain text; nil: all are.
 	Owner *localuser.Owner
+	// SSO connects a node to identity providers; nil: issuers cannot be set, and no JWT is accepted.
+	SSO func(*cluster.Node) SSO
 	// Tracing makes spans; nil: none.
 	Tracing *Tracing
 	Logger  *slog.Logger
@@ -90,6 +92,7 @@ type Server struct {
 	limiter *connLimiter
 	in      incoming
 	callers *auth.Callers
+	sso     SSO // may be nil
 	grpc    *grpc.Server
 	local   *inproc.Conn
 	health  *health.Server
@@ -101,9 +104,12 @@ type Server struct {
 // NewServer returns a server for node; Serve starts it.
 func NewServer(node *cluster.Node, cfg Config) *Server {
 	s := &Server{node: node, cfg: cfg, limiter: newConnLimiter(cfg.Gate, cfg.Owner), health: health.NewServer(), roster: leader.NewSignal("")}
+	if cfg.SSO != nil && cfg.Gate != nil {
+		s.sso = cfg.SSO(node)
+	}
 	s.callers = auth.New(auth.Config{
 		Gate: cfg.Gate, Tokens: node.Tokens, Age: node.TableAge, Logger: cfg.Logger, Audit: cfg.Audit,
-		Leads: func() bool { l, _ := node.Leader(); return l.Self }, Table: node,
+		Leads: func() bool { l, _ := node.Leader(); return l.Self }, Table: node, JWTs: s.sso,
 	})
 
 	options := []grpc.ServerOption{
@@ -141,6 +147,9 @@ func NewServer(node *cluster.Node, cfg Config) *Server {
 	s.stop = cancel
 	s.wg.Go(func() { s.reportHealth(ctx) })
 	s.wg.Go(func() { s.watchRoster(ctx) })
+	if s.sso != nil {
+		s.wg.Go(func() { s.sso.Run(ctx) })
+	}
 	return s
 }
 

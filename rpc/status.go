@@ -234,4 +234,6 @@ var refusals = map[fsm.Outcome]refusalStatus{
 	fsm.UntrustedSignal:   {codes.PermissionDenied, reason.SignalDenied, "the new queue requires the role signal, and the task has a signal from a token without that role there: grant it to the sender that the task's steps name, or submit a new task"},
 	fsm.BacklogTooLarge:   {codes.FailedPrecondition, reason.BacklogTooLarge, "the queue is too large for this change, which would stall the cluster: ordered can change with up to 100,000 unfinished and DEAD tasks, and share with up to 100,000 concurrency keys: let the queue drain, or move its tasks to a new queue with that setting"},
 	fsm.TokensFull:        {codes.ResourceExhausted, reason.TokensFull, "too many tokens: revoke some first"},
+	fsm.NoIssuer:          {codes.NotFound, reason.IssuerNotFound, "no such issuer: see taskraft issuer list"},
+	fsm.IssuersFull:       {codes.ResourceExhausted, reason.IssuersFull, "too many issuers: a cluster has at most 8"},
 }

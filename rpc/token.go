@@ -30,8 +30,13 @@ func (s *Server) CreateToken(ctx context.Context, req *taskraftv1.CreateTokenReq
 		Name: req.GetName(), Rights: v.may(req.GetMay()), Expires: v.end(req.GetExpireTime()), From: v.from(req.GetFrom()),
 		Rate: v.perSecond(req.GetRate()),
 	}
-	line, secret := s.secret(&v, req.GetNewSecret())
-	set.Secrets = []*fsmpb.TokenSecret{secret}
+	var line string
+	if req.GetIssuer() == "" && req.GetSubject() == "" {
+		set.Secrets = make([]*fsmpb.TokenSecret, 1)
+		line, set.Secrets[0] = s.secret(&v, req.GetNewSecret())
+	} else if err := s.bind(ctx, &v, set, req); err != nil {
+		return nil, err
+	}
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -50,6 +55,9 @@ func (s *Server) UpdateToken(ctx context.Context, req *taskraftv1.UpdateTokenReq
 	}
 	var v violations
 	set := old.Spec()
+	if old.Person != nil && (len(req.GetMay()) > 0 || req.GetExpireTime() != nil) {
+		v.add("name", "the roles and the expiry of a person come from the issuer: see taskraft issuer get %s", old.Issuer)
+	}
 	if len(req.GetMay()) > 0 {
 		set.Rights = v.may(req.GetMay())
 	}
@@ -95,6 +103,9 @@ func (s *Server) RenewToken(ctx context.Context, req *taskraftv1.RenewTokenReque
 		return nil, err
 	}
 	var v violations
+	if old.Issuer != "" {
+		v.add("name", "the token has no secret to rotate, because it authenticates through the issuer %s", old.Issuer)
+	}
 	keep := int64(keepOld)
 	if req.GetKeepOld() != nil {
 		keep = v.duration("keep_old", req.GetKeepOld(), 0, year)
@@ -156,6 +167,9 @@ func (s *Server) WhoAmI(ctx context.Context, _ *taskraftv1.WhoAmIRequest) (*task
 	if call := callOf(ctx); call != nil {
 		t := call.Caller().Token
 		out.Token, out.May, out.ExpireTime = t.Name, t.Rights.Strings(), timestamp(t.Expires)
+		if login, ok := call.Caller().Login(); ok {
+			out.ExpireTime = timestamp(login.Expires)
+		}
 	}
 	return out, nil
 }

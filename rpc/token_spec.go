@@ -96,7 +96,15 @@ func tokenRecord(t *fsm.Token) *taskraftv1.Token {
 	}
 	out := &taskraftv1.Token{
 		Name: t.Name, May: t.Rights.Strings(), ExpireTime: timestamp(t.Expires), From: t.From,
-		CreateTime: timestamp(t.MadeAt), CreatedBy: t.MadeBy, Rate: t.Rate,
+		CreateTime: timestamp(t.MadeAt), CreatedBy: t.MadeBy, Rate: t.Rate, Issuer: t.Issuer, Subject: t.Subject,
+	}
+	if p := t.Person; p != nil {
+		var end int64
+		for _, x := range t.Secrets {
+			end = max(end, x.Expires)
+		}
+		out.LoginTime, out.Claims, out.LoginExpireTime = timestamp(p.LoginAt), p.Claims, timestamp(end)
+		return out
 	}
 	for _, x := range t.Secrets {
 		out.Id = trust.Pin(x.ID).String()

@@ -121,7 +121,7 @@ func wantsPage(r *http.Request) bool {
 // whether a master lives, and nothing there tells of the cluster.
 func forAnybody(path string) bool {
 	switch path {
-	case "/", "/ui", "/livez", "/readyz", "/openapi.json", "/openapi3.json", "/ui/login", "/ui/logout":
+	case "/", "/ui", "/livez", "/readyz", "/openapi.json", "/openapi3.json", "/ui/login", "/ui/login/sso", "/ui/login/callback", "/ui/login/cli", "/ui/logout":
 		return true
 	}
 	return strings.HasPrefix(path, "/ui/static/")

@@ -99,6 +99,16 @@ http:
       delete: /v1/tokens/{name}
     - selector: taskraft.v1.TokenService.WhoAmI
       get: /v1/whoami
+    - selector: taskraft.v1.TokenService.SetIssuer
+      patch: /v1/issuers/{name}
+      body: "*"
+    - selector: taskraft.v1.TokenService.SetIssuerRule
+      post: /v1/issuers/{name}:allow
+      body: "*"
+    - selector: taskraft.v1.TokenService.RemoveIssuer
+      delete: /v1/issuers/{name}
+    - selector: taskraft.v1.TokenService.ListIssuers
+      get: /v1/issuers
 
     # Workers that pull
     - selector: taskraft.v1.WorkerService.Work

@@ -10,6 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/sso"
 	"github.com/taskraft/taskraft/web/api"
 	"github.com/taskraft/taskraft/web/dashboard"
 	"github.com/taskraft/taskraft/web/debug"
@@ -42,6 +43,8 @@ type Config struct {
 	Advertised string
 	// Gate says which connections are TLS; nil: none is.
 	Gate *trust.Gate
+	// OIDCSecretFile has the client secrets for single sign-on; "": there are none.
+	OIDCSecretFile string
 	// MaxPayload is the largest payload or result in bytes that the API accepts.
 	MaxPayload int
 	Logger     *slog.Logger
@@ -71,7 +74,10 @@ func NewServer(cfg Config) *Server {
 	for path, h := range debug.Handlers(cfg.Debug) {
 		mux.Handle(path, problem.Reads(h))
 	}
-	pages := dashboard.New(dashboard.Config{Node: cfg.Node, Conn: cfg.Conn, API: calls, Ask: calls.Ask, Callers: cfg.Callers, Name: cfg.Name, History: cfg.Node.HistoryPath(), Logger: cfg.Logger})
+	pages := dashboard.New(dashboard.Config{
+		Node: cfg.Node, Conn: cfg.Conn, API: calls, Ask: calls.Ask, Callers: cfg.Callers, Name: cfg.Name, History: cfg.Node.HistoryPath(), Logger: cfg.Logger,
+		SignIn: sso.SignIn{Node: cfg.Node, Gate: cfg.Gate, SecretFile: cfg.OIDCSecretFile},
+	})
 	mux.Handle("/ui/", pages)
 	for _, path := range []string{"/{$}", "/ui"} { // a relative link stays below a proxy's path
 		mux.Handle(path, problem.Reads(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -67,19 +67,21 @@ var layers = []layer{
 	{dir: "rpc/reason", foreign: []string{}, why: "SDKs and the command line import the reasons without our servers"},
 	{dir: "rpc/inproc", foreign: grpcModules, why: "a transport knows nothing of what it carries"},
 	{
-		dir: "web", mine: []string{"cluster", "cluster/leader", "internal/input/quantity", "fsm/rights", "internal/calls/callpool", "internal/input/taskinput", "internal/codec/jsoncodec", "internal/security/trust", "rpc/auth", "rpc/inproc", "rpc/taskraftv1", "rpc/reason", "web/…"},
+		dir: "web", mine: []string{"cluster", "cluster/leader", "internal/input/quantity", "fsm/rights", "internal/calls/callpool", "internal/input/taskinput", "internal/codec/jsoncodec", "internal/security/trust", "rpc/auth", "rpc/inproc", "rpc/taskraftv1", "rpc/reason", "sso", "web/…"},
 		why: "the HTTP side is the same API in another form: it decides nothing about tasks",
 	},
 	{
 		dir: "fwp", mine: []string{"cluster", "fsm", "fsm/fsmpb", "fsm/rights", "internal/calls/callpool", "internal/calls/httprecord", "internal/security/localuser", "internal/security/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1"},
 		why: "it is the same API in another protocol: it decides nothing about tasks",
 	},
+	{dir: "sso", mine: []string{"cluster/leader", "fsm", "fsm/fsmpb", "internal/security/trust", "rpc/auth", "rpc/reason"}, why: "it proves who holds a token, and knows nothing of tasks"},
+	{dir: "sso/ssotest", mine: []string{}, why: "a provider shares no code with its client"},
 	{dir: "web/gateway", mine: []string{"rpc/taskraftv1"}, why: "generated routes know only the API's messages"},
 	{dir: "web/problem", mine: []string{"rpc/reason"}, why: "a refusal is written from a status alone"},
 	{dir: "web/debug", mine: []string{"rpc/reason", "web/problem"}, foreign: []string{}, why: "it describes the process, and never a task"},
 	{dir: "web/metrics", mine: []string{"cluster", "cluster/leader", "fsm"}, why: "it reads counters of the node and of the table"},
 	{
-		dir: "web/dashboard", mine: []string{"cluster", "cluster/cron", "cluster/store/erasure", "cluster/store/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/clock/aligned", "internal/input/cmdline", "internal/explain/findings", "internal/calls/httprecord", "internal/input/quantity", "internal/explain/tasklife", "internal/security/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "web/history", "web/problem"},
+		dir: "web/dashboard", mine: []string{"cluster", "cluster/cron", "cluster/store/erasure", "cluster/store/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/clock/aligned", "internal/input/cmdline", "internal/explain/findings", "internal/calls/httprecord", "internal/input/quantity", "internal/explain/tasklife", "internal/security/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "sso", "web/history", "web/problem"},
 		why: "pages read this master's table, and act through the API",
 	},
 	{dir: "web/dashboard/chart", mine: []string{}, foreign: []string{}, why: "a picture knows only its values"},
@@ -153,7 +155,7 @@ var layers = []layer{
 	{dir: "internal/security/localuser", mine: []string{}, foreign: []string{"golang.org/x/sys"}, why: "it asks the kernel, and nobody else"},
 	{dir: "internal/calls/leaderconn", mine: []string{"internal/codec/grpccodec", "internal/testing/testport", "internal/security/trust", "rpc/taskraftv1", "rpc/reason"}, foreign: grpcModules, why: grpcOnly},
 	{
-		dir: "cmd", mine: []string{"cmd/…", "client", "cluster/…", "fsm", "fwp", "fsm/rights", "fsm/traceback", "rpc/…", "worker/…", "sealed", "internal/…", "client/taskjson", "lab/…", "server/…", "verify/checker", "web", "web/debug", "web/metrics", "web/problem"},
+		dir: "cmd", mine: []string{"cmd/…", "client", "cluster/…", "fsm", "fwp", "fsm/rights", "fsm/traceback", "rpc/…", "worker/…", "sealed", "internal/…", "client/taskjson", "lab/…", "server/…", "sso", "verify/checker", "web", "web/debug", "web/metrics", "web/problem"},
 		why: "the command wires the parts together",
 	},
 	{
@@ -239,6 +241,9 @@ var fenced = []struct{ prefix, home, why string }{
 	{"github.com/boltdb/bolt", "nowhere", "use go.etcd.io/bbolt: the old one has known corruption bugs"},
 	{"github.com/grpc-ecosystem/", "web", "the gateway serves HTTP: a user's program must not link it"},
 	{"github.com/prometheus/", "web", "metrics are collected where they are served, not where things happen"},
+	{"github.com/coreos/go-oidc", "sso", "neither the state machine nor an SDK may link OpenID Connect"},
+	{"github.com/go-jose/", "sso", "JWTs are verified in one place"},
+	{"golang.org/x/oauth2", "sso", "only masters talk to identity providers"},
 	{"github.com/spf13/", "cmd", "flags are read in one place"},
 	{"charm.land/", "cmd", "only the command draws on terminals"},
 	{"github.com/hanwen/", "verify/faultdisk", "file systems are mounted by tests alone"},

@@ -56,7 +56,11 @@ func (a *Callers) Read(c *Caller, addr, queue string) {
 // LoggedIn logs that somebody has logged in and may come back without a token. Refused is for who has
 // tried.
 func (a *Callers) LoggedIn(c *Caller, addr string) {
-	a.cfg.Audit.Info("logged in", "by", c.by(), "caller", addr)
+	log := a.cfg.Audit
+	if t := c.Token; t != nil && t.Person != nil {
+		log = log.With("issuer", t.Issuer, "subject", t.Subject, "claims", t.Person.Claims)
+	}
+	log.Info("logged in", "by", c.by(), "caller", addr)
 }
 
 // textOf returns what a caller is told.

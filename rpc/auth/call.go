@@ -15,6 +15,7 @@ type Call struct {
 	callers *Callers
 	end     context.CancelCauseFunc
 	caller  atomic.Pointer[Caller] // with mu held for writing
+	expiry  *time.Timer            // of its JWT; nil without one
 
 	mu    sync.Mutex
 	wants map[want]struct{}
@@ -38,6 +39,9 @@ func (a *Callers) Begin(ctx context.Context, c *Caller) (context.Context, *Call,
 		call.End()
 		return nil, nil, err
 	}
+	if !c.jwtUntil.IsZero() {
+		call.expiry = time.AfterFunc(time.Until(c.jwtUntil), call.review)
+	}
 	return ctx, call, nil
 }
 
@@ -46,6 +50,9 @@ func (c *Call) End() {
 	c.callers.mu.Lock()
 	delete(c.callers.open, c)
 	c.callers.mu.Unlock()
+	if c.expiry != nil {
+		c.expiry.Stop()
+	}
 	c.end(nil)
 }
 
@@ -86,6 +93,9 @@ func (c *Call) Renew() error {
 	if err != nil {
 		return c.callers.whileReplaying(err)
 	}
+	if now.Stranger() { // the last issuer of an unlocked cluster was removed
+		return refused(c.Caller().Token.Name, "was revoked with its issuer")
+	}
 	for w := range c.wants {
 		if err := now.Want(w.role, w.queue); err != nil {
 			return c.callers.whileReplaying(err)
@@ -93,6 +103,13 @@ func (c *Call) Renew() error {
 	}
 	c.caller.Store(now)
 	return nil
+}
+
+// review ends the call if it is no longer allowed.
+func (c *Call) review() {
+	if err := c.Renew(); err != nil {
+		c.end(err)
+	}
 }
 
 // follow ends calls whose tokens change, until ctx is done.
@@ -106,9 +123,7 @@ func (a *Callers) follow(ctx context.Context) {
 		}
 		a.mu.Unlock()
 		for _, c := range open {
-			if err := c.Renew(); err != nil {
-				c.end(err)
-			}
+			c.review()
 		}
 		select {
 		case <-changed:

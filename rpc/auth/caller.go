@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"time"
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/rights"
@@ -13,6 +14,8 @@ type Caller struct {
 	shown Shown
 	// outdated means that the token may have been removed long ago: nobody has told this master.
 	outdated bool
+	// jwtUntil is when its JWT expires; zero if it has authenticated in another way.
+	jwtUntil time.Time
 }
 
 var (
@@ -26,10 +29,25 @@ var (
 // a master that knows that the cluster is locked by now.
 func (c *Caller) Stranger() bool { return c == stranger }
 
-// Bearer returns the line of the token that the caller has sent, "" if it has sent none.
+// Bearer returns the token or the JWT that the caller has sent, "" if it has sent none.
 func (c *Caller) Bearer() string {
+	if !c.jwtUntil.IsZero() {
+		return c.shown.jwt()
+	}
 	line, _ := c.shown.bearer() // two of them would not have been let in
 	return line
+}
+
+// Login returns the secret of a person's single sign-on. It reports false for all other callers.
+func (c *Caller) Login() (fsm.TokenSecret, bool) {
+	if c != nil && c.Token != nil && c.Token.Person != nil {
+		for _, s := range c.Token.Secrets {
+			if s.ID == c.secret() {
+				return s, true
+			}
+		}
+	}
+	return fsm.TokenSecret{}, false
 }
 
 // What a role may be wanted in, besides a queue of some name.

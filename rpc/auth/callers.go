@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -24,7 +25,9 @@ type Config struct {
 	// Leads reports whether this master leads.
 	Leads func() bool
 	// Table is this master's, which may be behind the leader's; nil: it never is.
-	Table  Table
+	Table Table
+	// JWTs is nil if this master accepts none.
+	JWTs   JWTs
 	Logger *slog.Logger
 	// Audit has who was refused, and who did and read what; default: Logger.
 	Audit *slog.Logger
@@ -83,6 +86,9 @@ func (a *Callers) IdentifyWithin(s Shown, limit time.Duration) (*Caller, error) 
 	if a.cfg.Table != nil && a.cfg.Table.AwaitsRestore() {
 		return nil, errAwaitsRestore
 	}
+	if errors.Is(err, ErrUnknownKey) && limit > 0 {
+		a.fetchKeys(s, limit)
+	}
 	if err := a.catchUp(limit); err != nil {
 		return nil, err
 	}
@@ -106,6 +112,10 @@ func (a *Callers) identify(s Shown) (*Caller, error) {
 		return a.bySession(s)
 	case s.Who.Role == trust.Holder:
 		return a.byID(s)
+	}
+	// Beside other credentials a JWT is ignored, because authenticating proxies add their own.
+	if jwt := s.jwt(); jwt != "" && (s.Who.Role == "" || s.Forwarded) {
+		return a.byJWT(jwt, s)
 	}
 	return a.unnamed(&s)
 }
@@ -166,10 +176,15 @@ func (a *Callers) missing(was *fsm.RemovedToken, t *trust.Token, id trust.Pin) e
 // key that it is for, whoever sends it.
 func (a *Callers) holder(t *fsm.Token, s Shown, outdated bool, shown func(fsm.TokenSecret) bool) (*Caller, error) {
 	if i := slices.IndexFunc(t.Secrets, shown); a.cfg.Gate != nil && (i < 0 || !a.cfg.Gate.Trusts(t.Secrets[i].ClusterKey)) {
-		return nil, keyRemoved(t.Name)
+		return nil, keyRemoved(t)
 	}
-	if len(t.From) > 0 && !within(s.Addr, t.From) {
-		return nil, byTable{elsewhere(t.Name, s.Addr)}
+	return admit(&Caller{Token: t, shown: s, outdated: outdated})
+}
+
+// admit returns a caller that has proved its token, if the token is accepted from its address.
+func admit(c *Caller) (*Caller, error) {
+	if t := c.Token; len(t.From) > 0 && !within(c.shown.Addr, t.From) {
+		return nil, byTable{elsewhere(t.Name, c.shown.Addr)}
 	}
-	return &Caller{Token: t, shown: s, outdated: outdated}, nil
+	return c, nil
 }

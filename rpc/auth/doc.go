@@ -2,6 +2,7 @@
 //
 //	shown.go     what a call shows of its caller: a certificate, a bearer
 //	callers.go   who that is, or why nobody
+//	workload.go  callers with a JWT
 //	catchup.go   no final refusal from a table that is behind the leader's
 //	caller.go    what a caller may do, in which queues
 //	session.go   logins of browsers, and callers that one master passes on to another
@@ -9,7 +10,6 @@
 //	call.go      calls under way, which end when their token no longer allows them
 //	refusal.go   refusals in plain words; refused.go logs them
 //	audit.go     who did and read what
-//	rate.go      how many tasks the holders of a token submit
 //
 // Who has the cluster key may do everything, and so may everybody where plain text is spoken. The
 // rights of a token count wherever it is shown.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
@@ -52,9 +53,10 @@ func NewLogins(c *Callers, master string) *Logins {
 }
 
 var (
-	errNoLogins   = &Refusal{Reason: reason.NoTokens, Message: "the masters have no cluster key, so no login is needed"}
-	errBadCode    = &Refusal{Reason: reason.TokenRefused, Message: "unknown login code: it was already used, or is more than five minutes old. Get a new code with taskraft ui --code"}
-	errManyLogins = &Refusal{Reason: reason.TokenRefused, Message: "too many browser sessions from other masters: log in with a code from taskraft ui --code"}
+	errNoLogins      = &Refusal{Reason: reason.NoTokens, Message: "the masters have no cluster key, so no login is needed"}
+	errBadCode       = &Refusal{Reason: reason.TokenRefused, Message: "unknown login code: it was already used, or is more than five minutes old. Get a new code with taskraft ui --code"}
+	errWorkloadLogin = &Refusal{Reason: reason.NoRight, Message: "a JWT cannot be exchanged for a browser session, which would outlast it: use taskraft ui without --code"}
+	errManyLogins    = &Refusal{Reason: reason.TokenRefused, Message: "too many browser sessions from other masters: log in with a code from taskraft ui --code"}
 )
 
 // Code returns a code by which a browser becomes the caller, once and at this master.
@@ -64,6 +66,9 @@ func (l *Logins) Code(c *Caller) (string, error) {
 	}
 	if c == nil || c.Stranger() {
 		return "", errNobody
+	}
+	if !c.jwtUntil.IsZero() {
+		return "", errWorkloadLogin
 	}
 	code, now := newCode(), time.Now()
 	w := waiting{l.of(c), now.Add(CodeLife)}
@@ -146,14 +151,24 @@ func (l *Logins) LogIn(code string, from net.Addr) (cookie string, c *Caller, en
 	if err != nil {
 		return "", nil, end, err
 	}
-	if cookie, err = s.encrypt(l.callers.cfg.Gate.Party, forBrowser); err != nil {
-		return "", nil, end, err
-	}
-	c, err = l.callers.Verify(Shown{Secure: true, Session: cookie, Addr: from}, catchUpWithin)
+	cookie, c, err = l.open(s, from)
 	if Temporary(err) {
 		putBack() // the same code works once this master has caught up
 	}
 	return cookie, c, s.end, err
+}
+
+// SignIn is LogIn for the secret of a single sign-on.
+func (l *Logins) SignIn(secret trust.Pin, end time.Time, from net.Addr) (cookie string, c *Caller, err error) {
+	return l.open(session{token: secret, end: end}, from)
+}
+
+func (l *Logins) open(s session, from net.Addr) (cookie string, c *Caller, err error) {
+	if cookie, err = s.encrypt(l.callers.cfg.Gate.Party, forBrowser); err != nil {
+		return "", nil, err
+	}
+	c, err = l.callers.Verify(Shown{Secure: true, Session: cookie, Addr: from}, catchUpWithin)
+	return cookie, c, err
 }
 
 // take uses up a code or a ticket.

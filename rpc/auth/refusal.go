@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -42,6 +43,9 @@ func (a *Callers) exposed(line string, from net.Addr) error {
 	if t := known.WithSum(trust.SumOf(line)); t != nil {
 		r.Token = t.Name
 		r.Message = "the token " + t.Name + " was sent in plaintext and is compromised; rotate it, and send the new token over TLS only: taskraft token renew " + t.Name + " --now"
+		if t.Person != nil {
+			r.Message = "the login of " + t.Name + " was sent in plaintext and is compromised; revoke it, and sign in again: taskraft token remove " + t.Name
+		}
 		if a.exposures.line() {
 			a.cfg.Logger.Warn("token exposed in plain text: renew it", "token", t.Name, "caller", from)
 		}
@@ -67,8 +71,13 @@ func (a *Callers) unknown(was *fsm.RemovedToken, t *trust.Token, id trust.Pin) e
 		return &Refusal{Reason: reason.TokenRefused, Message: fmt.Sprintf(
 			"the token is for cluster key %s, but these masters have %s: use a token issued by this cluster", t.Cluster().Short(), g.Pin().Short())}
 	}
+	if known, _ := a.cfg.Tokens(); slices.ContainsFunc(known.Issuers(), func(i *fsmpb.Issuer) bool { return i.ClientId != "" }) {
+		return &Refusal{Reason: reason.TokenRefused, Message: "the login has ended, or this cluster has no token " + id.Short() + ": " + signInAgain}
+	}
 	return &Refusal{Reason: reason.TokenRefused, Message: "this cluster has no token " + id.Short() + ": it was rotated, or revoked long ago; create a new token with taskraft token create"}
 }
+
+const signInAgain = "sign in again, on the dashboard or with taskraft login --sso URL"
 
 func refused(name, what string) error {
 	return &Refusal{Reason: reason.TokenRefused, Token: name, Message: "token " + name + " " + what}
@@ -82,8 +91,12 @@ func elsewhere(name string, addr net.Addr) error {
 	return refused(name, "is not accepted from "+from+": taskraft token list")
 }
 
-func keyRemoved(name string) error {
-	return refused(name, "belongs to a cluster key that is no longer in use: taskraft token renew "+name)
+func keyRemoved(t *fsm.Token) error {
+	advice := "taskraft token renew " + t.Name
+	if t.Person != nil {
+		advice = signInAgain
+	}
+	return refused(t.Name, "belongs to a cluster key that is no longer in use: "+advice)
 }
 
 func date(ns int64) string { return time.Unix(0, ns).UTC().Format("2 Jan 2006 at 15:04 UTC") }
@@ -112,6 +125,9 @@ const undisclosed = "?"
 func noRight(t *fsm.Token, role rights.Role, queue string) error {
 	r := &Refusal{Reason: reason.NoRight, Token: t.Name}
 	allow := ": taskraft token allow " + t.Name + " --may " + string(role)
+	if t.Person != nil {
+		allow = ": taskraft issuer allow " + t.Issuer + " --claim NAME=VALUE --may " + string(role)
+	}
 	deed, named := deeds[role]
 	if !named {
 		r.Message = t.Name + " may not do this" + allow

@@ -35,9 +35,8 @@ var errTwoBearers = errors.New("two tokens")
 // bearer returns the line of the token that a call brings in its header, "" if there is none.
 func (s *Shown) bearer() (line string, err error) {
 	for _, value := range s.Authorization {
-		kind, rest, _ := strings.Cut(strings.TrimSpace(value), " ")
-		rest = strings.TrimSpace(rest)
-		if !strings.EqualFold(kind, scheme) || !strings.HasPrefix(rest, prefix) {
+		rest := bearerIn(value)
+		if !strings.HasPrefix(rest, prefix) {
 			continue
 		}
 		if line != "" {
@@ -46,6 +45,25 @@ func (s *Shown) bearer() (line string, err error) {
 		line = rest
 	}
 	return line, nil
+}
+
+// jwt returns the first bearer token that has the three parts of a signed JWT, "" if there is none.
+func (s *Shown) jwt() string {
+	for _, value := range s.Authorization {
+		if rest := bearerIn(value); strings.Count(rest, ".") == 2 {
+			return rest
+		}
+	}
+	return ""
+}
+
+// bearerIn returns the credential of an Authorization header, "" if it has another scheme.
+func bearerIn(header string) string {
+	kind, rest, _ := strings.Cut(strings.TrimSpace(header), " ")
+	if !strings.EqualFold(kind, scheme) {
+		return ""
+	}
+	return strings.TrimSpace(rest)
 }
 
 // ipOf returns the IP address of an address with a port or without; the zero one if there is none.

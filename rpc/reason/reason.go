@@ -63,7 +63,7 @@ const (
 )
 
 // Authentication and permission errors. Nothing was changed. Retrying does not help, except after
-// TOKEN_CHANGED.
+// TOKEN_CHANGED and TOKEN_EXPIRED.
 const (
 	// TLSOnly: UNAUTHENTICATED. The cluster is locked, and the call used plaintext. Connect over TLS
 	// with a token or the cluster key.
@@ -78,6 +78,9 @@ const (
 	// it is not accepted from this address; or the call has two sets of credentials. Copy the whole
 	// token again, or create a new one. The metadata key "token" has its name, if it is known.
 	TokenRefused = "TOKEN_REFUSED"
+	// TokenExpired: UNAUTHENTICATED. The JWT has expired, is not valid yet, or is signed with a key that
+	// the masters do not have at present. Read the token file again, and retry with the same call id.
+	TokenExpired = "TOKEN_EXPIRED"
 	// TokenExposed: UNAUTHENTICATED. The token was sent in plaintext, where others could read it.
 	// Rotate it with `taskraft token renew`.
 	TokenExposed = "TOKEN_EXPOSED"
@@ -95,6 +98,9 @@ const (
 	// NoTokens: FAILED_PRECONDITION. Tokens require a cluster key, and the masters have none. Start
 	// them with --cluster-key-file.
 	NoTokens = "NO_TOKENS"
+	// ProviderFailed: FAILED_PRECONDITION. The identity provider could not be reached, or its answer is
+	// unusable. The message has the cause.
+	ProviderFailed = "PROVIDER_FAILED"
 )
 
 // Resource exhaustion. Nothing was changed. Workers can still complete their tasks.
@@ -119,6 +125,8 @@ const (
 	PushesFull = "PUSHES_FULL"
 	// TokensFull: RESOURCE_EXHAUSTED. The cluster has the maximum number of tokens. Revoke some.
 	TokensFull = "TOKENS_FULL"
+	// IssuersFull: RESOURCE_EXHAUSTED. The cluster has the maximum number of issuers. Remove one.
+	IssuersFull = "ISSUERS_FULL"
 	// RequestIDsFull: RESOURCE_EXHAUSTED. The cluster stores the maximum number of request ids.
 	// Submit without one, retry later, or release ids that you no longer need.
 	RequestIDsFull = "REQUEST_IDS_FULL"
@@ -172,6 +180,8 @@ const (
 	MemberNotFound = "MEMBER_NOT_FOUND"
 	// TokenNotFound: NOT_FOUND. There is no token with this name.
 	TokenNotFound = "TOKEN_NOT_FOUND"
+	// IssuerNotFound: NOT_FOUND. There is no issuer with this name.
+	IssuerNotFound = "ISSUER_NOT_FOUND"
 	// Compacted: OUT_OF_RANGE. This master no longer retains the events at the cursor. The metadata
 	// key "oldest" has its oldest entry. Continue from there, try another master, or read the
 	// current state and continue from its index. If the key "restored" is set, the cursor or min_index

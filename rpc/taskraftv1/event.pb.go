@@ -39,7 +39,8 @@ type Event struct {
 	// schedule_set, schedule_paused, schedule_resumed, schedule_deleted, batch_created,
 	// batch_cancelled, batch_finished, sweep_started, dead_retried, member_set,
 	// member_removed, level_raised, push_added, push_removed, queue_deleted,
-	// locked, unlocked, token_set, token_removed, token_expired, parked, step_recorded,
+	// locked, unlocked, token_set, token_removed, token_expired, issuer_set, issuer_removed,
+	// parked, step_recorded,
 	// signalled, replaced, updated.
 	Type       string    `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
 	Principal  string    `protobuf:"bytes,6,opt,name=principal,proto3" json:"principal,omitempty"` // The caller: "client:…", "worker:…" or "master:…".

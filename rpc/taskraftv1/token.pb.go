@@ -39,9 +39,14 @@ type Token struct {
 	ClusterKeys  []string               `protobuf:"bytes,8,rep,name=cluster_keys,json=clusterKeys,proto3" json:"cluster_keys,omitempty"`
 	RenewedUntil *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=renewed_until,json=renewedUntil,proto3" json:"renewed_until,omitempty"` // The previous secret is valid until this time.
 	// Rate limit in tasks submitted per second, shared by all users of the token; 0 means none.
-	Rate          uint32 `protobuf:"varint,10,opt,name=rate,proto3" json:"rate,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Rate            uint32                 `protobuf:"varint,10,opt,name=rate,proto3" json:"rate,omitempty"`
+	Issuer          string                 `protobuf:"bytes,11,opt,name=issuer,proto3" json:"issuer,omitempty"`                                            // The issuer of a person or a workload; empty for an ordinary token.
+	Subject         string                 `protobuf:"bytes,12,opt,name=subject,proto3" json:"subject,omitempty"`                                          // Its sub claim at that issuer.
+	LoginTime       *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=login_time,json=loginTime,proto3" json:"login_time,omitempty"`                     // When a person last signed in; unset for other tokens.
+	Claims          []string               `protobuf:"bytes,14,rep,name=claims,proto3" json:"claims,omitempty"`                                            // The claims that grant a person's roles, as NAME=VALUE.
+	LoginExpireTime *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=login_expire_time,json=loginExpireTime,proto3" json:"login_expire_time,omitempty"` // When all logins of a person end; unset if there is none.
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Token) Reset() {
@@ -144,6 +149,41 @@ func (x *Token) GetRate() uint32 {
 	return 0
 }
 
+func (x *Token) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *Token) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *Token) GetLoginTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LoginTime
+	}
+	return nil
+}
+
+func (x *Token) GetClaims() []string {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
+func (x *Token) GetLoginExpireTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LoginExpireTime
+	}
+	return nil
+}
+
 // NewSecret lets the masters verify a secret that the caller generated. Without it, the leader
 // generates the secret, and a retried request generates a different one.
 type NewSecret struct {
@@ -207,13 +247,16 @@ func (x *NewSecret) GetClusterKey() []byte {
 }
 
 type CreateTokenRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	May           []string               `protobuf:"bytes,2,rep,name=may,proto3" json:"may,omitempty"`
-	ExpireTime    *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"` // Unset means never.
-	From          []string               `protobuf:"bytes,4,rep,name=from,proto3" json:"from,omitempty"`
-	NewSecret     *NewSecret             `protobuf:"bytes,5,opt,name=new_secret,json=newSecret,proto3" json:"new_secret,omitempty"`
-	Rate          uint32                 `protobuf:"varint,6,opt,name=rate,proto3" json:"rate,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	May        []string               `protobuf:"bytes,2,rep,name=may,proto3" json:"may,omitempty"`
+	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"` // Unset means never.
+	From       []string               `protobuf:"bytes,4,rep,name=from,proto3" json:"from,omitempty"`
+	NewSecret  *NewSecret             `protobuf:"bytes,5,opt,name=new_secret,json=newSecret,proto3" json:"new_secret,omitempty"`
+	Rate       uint32                 `protobuf:"varint,6,opt,name=rate,proto3" json:"rate,omitempty"`
+	// With an issuer, the token has no secret. A workload authenticates with a JWT of that issuer.
+	Issuer        string `protobuf:"bytes,7,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	Subject       string `protobuf:"bytes,8,opt,name=subject,proto3" json:"subject,omitempty"` // The sub claim of that JWT.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -288,6 +331,20 @@ func (x *CreateTokenRequest) GetRate() uint32 {
 		return x.Rate
 	}
 	return 0
+}
+
+func (x *CreateTokenRequest) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *CreateTokenRequest) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
 }
 
 type CreateTokenResponse struct {
@@ -847,8 +904,8 @@ type WhoAmIResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Principal     string                 `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"` // As in events.
 	May           []string               `protobuf:"bytes,2,rep,name=may,proto3" json:"may,omitempty"`
-	ExpireTime    *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
-	Token         string                 `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"` // The token's name; empty if the caller has the cluster key, or the cluster has none.
+	ExpireTime    *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"` // When the token, or the login of a person, expires.
+	Token         string                 `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`                             // The token's name; empty if the caller has the cluster key, or the cluster has none.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -911,11 +968,647 @@ func (x *WhoAmIResponse) GetToken() string {
 	return ""
 }
 
+// Issuer is an OpenID Connect provider whose people or workloads can authenticate.
+type Issuer struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Url         string                 `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`                           // The iss claim of its JWTs.
+	Audience    string                 `protobuf:"bytes,3,opt,name=audience,proto3" json:"audience,omitempty"`                 // The aud claim that workloads need; empty means that it has no workloads.
+	ClientId    string                 `protobuf:"bytes,4,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"` // Empty means that people cannot sign in.
+	RedirectUrl string                 `protobuf:"bytes,5,opt,name=redirect_url,json=redirectUrl,proto3" json:"redirect_url,omitempty"`
+	Scopes      []string               `protobuf:"bytes,6,rep,name=scopes,proto3" json:"scopes,omitempty"`
+	LoginFor    *durationpb.Duration   `protobuf:"bytes,7,opt,name=login_for,json=loginFor,proto3" json:"login_for,omitempty"`
+	Rules       []*IssuerRule          `protobuf:"bytes,8,rep,name=rules,proto3" json:"rules,omitempty"`                 // Ordered by claim.
+	KeyIds      []string               `protobuf:"bytes,9,rep,name=key_ids,json=keyIds,proto3" json:"key_ids,omitempty"` // The ids of its signing keys.
+	// When the keys were fetched, to within six hours. Unset means that they are fixed.
+	KeysFetchTime *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=keys_fetch_time,json=keysFetchTime,proto3" json:"keys_fetch_time,omitempty"`
+	ProviderCa    string                 `protobuf:"bytes,11,opt,name=provider_ca,json=providerCa,proto3" json:"provider_ca,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Issuer) Reset() {
+	*x = Issuer{}
+	mi := &file_taskraft_v1_token_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Issuer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Issuer) ProtoMessage() {}
+
+func (x *Issuer) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_token_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
+func (*Issuer) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_token_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Issuer) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Issuer) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *Issuer) GetAudience() string {
+	if x != nil {
+		return x.Audience
+	}
+	return ""
+}
+
+func (x *Issuer) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *Issuer) GetRedirectUrl() string {
+	if x != nil {
+		return x.RedirectUrl
+	}
+	return ""
+}
+
+func (x *Issuer) GetScopes() []string {
+	if x != nil {
+		return x.Scopes
+	}
+	return nil
+}
+
+func (x *Issuer) GetLoginFor() *durationpb.Duration {
+	if x != nil {
+		return x.LoginFor
+	}
+	return nil
+}
+
+func (x *Issuer) GetRules() []*IssuerRule {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *Issuer) GetKeyIds() []string {
+	if x != nil {
+		return x.KeyIds
+	}
+	return nil
+}
+
+func (x *Issuer) GetKeysFetchTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.KeysFetchTime
+	}
+	return nil
+}
+
+func (x *Issuer) GetProviderCa() string {
+	if x != nil {
+		return x.ProviderCa
+	}
+	return ""
+}
+
+// IssuerRule grants roles to the people who have a claim.
+type IssuerRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Claim         string                 `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"` // NAME=VALUE, such as groups=oncall.
+	May           []string               `protobuf:"bytes,2,rep,name=may,proto3" json:"may,omitempty"`     // Roles, as in Token.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IssuerRule) Reset() {
+	*x = IssuerRule{}
+	mi := &file_taskraft_v1_token_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IssuerRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IssuerRule) ProtoMessage() {}
+
+func (x *IssuerRule) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_token_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IssuerRule.ProtoReflect.Descriptor instead.
+func (*IssuerRule) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_token_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *IssuerRule) GetClaim() string {
+	if x != nil {
+		return x.Claim
+	}
+	return ""
+}
+
+func (x *IssuerRule) GetMay() []string {
+	if x != nil {
+		return x.May
+	}
+	return nil
+}
+
+// SetIssuerRequest changes only the fields that are set. An empty string clears an optional field.
+type SetIssuerRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Url           string                 `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`                                       // An https URL, exactly as in the iss claim. It cannot be changed.
+	Audience      *string                `protobuf:"bytes,3,opt,name=audience,proto3,oneof" json:"audience,omitempty"`                       // Accept the JWTs of workloads that have this aud claim.
+	ClientId      *string                `protobuf:"bytes,4,opt,name=client_id,json=clientId,proto3,oneof" json:"client_id,omitempty"`       // Let people sign in with this OAuth client. Clearing it removes the rules.
+	RedirectUrl   string                 `protobuf:"bytes,5,opt,name=redirect_url,json=redirectUrl,proto3" json:"redirect_url,omitempty"`    // The dashboard's public URL, ending in /ui/login/callback.
+	Scopes        []string               `protobuf:"bytes,6,rep,name=scopes,proto3" json:"scopes,omitempty"`                                 // Scopes to request besides openid; email and profile by default.
+	LoginFor      *durationpb.Duration   `protobuf:"bytes,7,opt,name=login_for,json=loginFor,proto3" json:"login_for,omitempty"`             // How long a login lasts, from 1 second to 30 days; 12 hours by default.
+	Keys          *string                `protobuf:"bytes,8,opt,name=keys,proto3,oneof" json:"keys,omitempty"`                               // A JSON Web Key Set to use instead of fetching the provider's keys.
+	ProviderCa    *string                `protobuf:"bytes,9,opt,name=provider_ca,json=providerCa,proto3,oneof" json:"provider_ca,omitempty"` // The PEM certificates that verify the provider, instead of the system's CAs.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetIssuerRequest) Reset() {
+	*x = SetIssuerRequest{}
+	mi := &file_taskraft_v1_token_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetIssuerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetIssuerRequest) ProtoMessage() {}
+
+func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_token_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
+func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_token_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *SetIssuerRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetIssuerRequest) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *SetIssuerRequest) GetAudience() string {
+	if x != nil && x.Audience != nil {
+		return *x.Audience
+	}
+	return ""
+}
+
+func (x *SetIssuerRequest) GetClientId() string {
+	if x != nil && x.ClientId != nil {
+		return *x.ClientId
+	}
+	return ""
+}
+
+func (x *SetIssuerRequest) GetRedirectUrl() string {
+	if x != nil {
+		return x.RedirectUrl
+	}
+	return ""
+}
+
+func (x *SetIssuerRequest) GetScopes() []string {
+	if x != nil {
+		return x.Scopes
+	}
+	return nil
+}
+
+func (x *SetIssuerRequest) GetLoginFor() *durationpb.Duration {
+	if x != nil {
+		return x.LoginFor
+	}
+	return nil
+}
+
+func (x *SetIssuerRequest) GetKeys() string {
+	if x != nil && x.Keys != nil {
+		return *x.Keys
+	}
+	return ""
+}
+
+func (x *SetIssuerRequest) GetProviderCa() string {
+	if x != nil && x.ProviderCa != nil {
+		return *x.ProviderCa
+	}
+	return ""
+}
+
+type SetIssuerResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Issuer        *Issuer                `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	Position      *Position              `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetIssuerResponse) Reset() {
+	*x = SetIssuerResponse{}
+	mi := &file_taskraft_v1_token_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetIssuerResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetIssuerResponse) ProtoMessage() {}
+
+func (x *SetIssuerResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_token_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetIssuerResponse.ProtoReflect.Descriptor instead.
+func (*SetIssuerResponse) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_token_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SetIssuerResponse) GetIssuer() *Issuer {
+	if x != nil {
+		return x.Issuer
+	}
+	return nil
+}
+
+func (x *SetIssuerResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+type SetIssuerRuleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`   // The issuer.
+	Claim         string                 `protobuf:"bytes,2,opt,name=claim,proto3" json:"claim,omitempty"` // As in IssuerRule.
+	May           []string               `protobuf:"bytes,3,rep,name=may,proto3" json:"may,omitempty"`     // Replaces the rule's roles. Empty removes the rule.
+	Add           bool                   `protobuf:"varint,4,opt,name=add,proto3" json:"add,omitempty"`    // Add the roles to those that the rule has, instead of replacing them.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetIssuerRuleRequest) Reset() {
+	*x = SetIssuerRuleRequest{}
+	mi := &file_taskraft_v1_token_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetIssuerRuleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetIssuerRuleRequest) ProtoMessage() {}
+
+func (x *SetIssuerRuleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_token_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetIssuerRuleRequest.ProtoReflect.Descriptor instead.
+func (*SetIssuerRuleRequest) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_token_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *SetIssuerRuleRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetIssuerRuleRequest) GetClaim() string {
+	if x != nil {
+		return x.Claim
+	}
+	return ""
+}
+
+func (x *SetIssuerRuleRequest) GetMay() []string {
+	if x != nil {
+		return x.May
+	}
+	return nil
+}
+
+func (x *SetIssuerRuleRequest) GetAdd() bool {
+	if x != nil {
+		return x.Add
+	}
+	return false
+}
+
+type SetIssuerRuleResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Issuer        *Issuer                `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	Position      *Position              `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetIssuerRuleResponse) Reset() {
+	*x = SetIssuerRuleResponse{}
+	mi := &file_taskraft_v1_token_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetIssuerRuleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetIssuerRuleResponse) ProtoMessage() {}
+
+func (x *SetIssuerRuleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_token_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetIssuerRuleResponse.ProtoReflect.Descriptor instead.
+func (*SetIssuerRuleResponse) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_token_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *SetIssuerRuleResponse) GetIssuer() *Issuer {
+	if x != nil {
+		return x.Issuer
+	}
+	return nil
+}
+
+func (x *SetIssuerRuleResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+type RemoveIssuerRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveIssuerRequest) Reset() {
+	*x = RemoveIssuerRequest{}
+	mi := &file_taskraft_v1_token_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveIssuerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveIssuerRequest) ProtoMessage() {}
+
+func (x *RemoveIssuerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_token_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveIssuerRequest.ProtoReflect.Descriptor instead.
+func (*RemoveIssuerRequest) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_token_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *RemoveIssuerRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type RemoveIssuerResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Position      *Position              `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveIssuerResponse) Reset() {
+	*x = RemoveIssuerResponse{}
+	mi := &file_taskraft_v1_token_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveIssuerResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveIssuerResponse) ProtoMessage() {}
+
+func (x *RemoveIssuerResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_token_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveIssuerResponse.ProtoReflect.Descriptor instead.
+func (*RemoveIssuerResponse) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_token_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *RemoveIssuerResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+type ListIssuersRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListIssuersRequest) Reset() {
+	*x = ListIssuersRequest{}
+	mi := &file_taskraft_v1_token_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListIssuersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListIssuersRequest) ProtoMessage() {}
+
+func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_token_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
+func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_token_proto_rawDescGZIP(), []int{22}
+}
+
+type ListIssuersResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Issuers       []*Issuer              `protobuf:"bytes,1,rep,name=issuers,proto3" json:"issuers,omitempty"`
+	Position      *Position              `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListIssuersResponse) Reset() {
+	*x = ListIssuersResponse{}
+	mi := &file_taskraft_v1_token_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListIssuersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListIssuersResponse) ProtoMessage() {}
+
+func (x *ListIssuersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_token_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListIssuersResponse.ProtoReflect.Descriptor instead.
+func (*ListIssuersResponse) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_token_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ListIssuersResponse) GetIssuers() []*Issuer {
+	if x != nil {
+		return x.Issuers
+	}
+	return nil
+}
+
+func (x *ListIssuersResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
 var File_taskraft_v1_token_proto protoreflect.FileDescriptor
 
 const file_taskraft_v1_token_proto_rawDesc = "" +
 	"\n" +
-	"\x17taskraft/v1/token.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\"\xe2\x02\n" +
+	"\x17taskraft/v1/token.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\"\xaf\x04\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03may\x18\x02 \x03(\tR\x03may\x12;\n" +
@@ -930,12 +1623,18 @@ const file_taskraft_v1_token_proto_rawDesc = "" +
 	"\fcluster_keys\x18\b \x03(\tR\vclusterKeys\x12?\n" +
 	"\rrenewed_until\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\frenewedUntil\x12\x12\n" +
 	"\x04rate\x18\n" +
-	" \x01(\rR\x04rate\"N\n" +
+	" \x01(\rR\x04rate\x12\x16\n" +
+	"\x06issuer\x18\v \x01(\tR\x06issuer\x12\x18\n" +
+	"\asubject\x18\f \x01(\tR\asubject\x129\n" +
+	"\n" +
+	"login_time\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\tloginTime\x12\x16\n" +
+	"\x06claims\x18\x0e \x03(\tR\x06claims\x12F\n" +
+	"\x11login_expire_time\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\x0floginExpireTime\"N\n" +
 	"\tNewSecret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x10\n" +
 	"\x03sum\x18\x02 \x01(\fR\x03sum\x12\x1f\n" +
 	"\vcluster_key\x18\x03 \x01(\fR\n" +
-	"clusterKey\"\xd6\x01\n" +
+	"clusterKey\"\x88\x02\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03may\x18\x02 \x03(\tR\x03may\x12;\n" +
@@ -944,7 +1643,9 @@ const file_taskraft_v1_token_proto_rawDesc = "" +
 	"\x04from\x18\x04 \x03(\tR\x04from\x125\n" +
 	"\n" +
 	"new_secret\x18\x05 \x01(\v2\x16.taskraft.v1.NewSecretR\tnewSecret\x12\x12\n" +
-	"\x04rate\x18\x06 \x01(\rR\x04rate\"\x8a\x01\n" +
+	"\x04rate\x18\x06 \x01(\rR\x04rate\x12\x16\n" +
+	"\x06issuer\x18\a \x01(\tR\x06issuer\x12\x18\n" +
+	"\asubject\x18\b \x01(\tR\asubject\"\x8a\x01\n" +
 	"\x13CreateTokenResponse\x12(\n" +
 	"\x05token\x18\x01 \x01(\v2\x12.taskraft.v1.TokenR\x05token\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\tR\x06secret\x121\n" +
@@ -986,7 +1687,60 @@ const file_taskraft_v1_token_proto_rawDesc = "" +
 	"\x03may\x18\x02 \x03(\tR\x03may\x12;\n" +
 	"\vexpire_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"expireTime\x12\x14\n" +
-	"\x05token\x18\x04 \x01(\tR\x05token2\xe5\x03\n" +
+	"\x05token\x18\x04 \x01(\tR\x05token\"\x87\x03\n" +
+	"\x06Issuer\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03url\x18\x02 \x01(\tR\x03url\x12\x1a\n" +
+	"\baudience\x18\x03 \x01(\tR\baudience\x12\x1b\n" +
+	"\tclient_id\x18\x04 \x01(\tR\bclientId\x12!\n" +
+	"\fredirect_url\x18\x05 \x01(\tR\vredirectUrl\x12\x16\n" +
+	"\x06scopes\x18\x06 \x03(\tR\x06scopes\x126\n" +
+	"\tlogin_for\x18\a \x01(\v2\x19.google.protobuf.DurationR\bloginFor\x12-\n" +
+	"\x05rules\x18\b \x03(\v2\x17.taskraft.v1.IssuerRuleR\x05rules\x12\x17\n" +
+	"\akey_ids\x18\t \x03(\tR\x06keyIds\x12B\n" +
+	"\x0fkeys_fetch_time\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\rkeysFetchTime\x12\x1f\n" +
+	"\vprovider_ca\x18\v \x01(\tR\n" +
+	"providerCa\"4\n" +
+	"\n" +
+	"IssuerRule\x12\x14\n" +
+	"\x05claim\x18\x01 \x01(\tR\x05claim\x12\x10\n" +
+	"\x03may\x18\x02 \x03(\tR\x03may\"\xe1\x02\n" +
+	"\x10SetIssuerRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03url\x18\x02 \x01(\tR\x03url\x12\x1f\n" +
+	"\baudience\x18\x03 \x01(\tH\x00R\baudience\x88\x01\x01\x12 \n" +
+	"\tclient_id\x18\x04 \x01(\tH\x01R\bclientId\x88\x01\x01\x12!\n" +
+	"\fredirect_url\x18\x05 \x01(\tR\vredirectUrl\x12\x16\n" +
+	"\x06scopes\x18\x06 \x03(\tR\x06scopes\x126\n" +
+	"\tlogin_for\x18\a \x01(\v2\x19.google.protobuf.DurationR\bloginFor\x12\x17\n" +
+	"\x04keys\x18\b \x01(\tH\x02R\x04keys\x88\x01\x01\x12$\n" +
+	"\vprovider_ca\x18\t \x01(\tH\x03R\n" +
+	"providerCa\x88\x01\x01B\v\n" +
+	"\t_audienceB\f\n" +
+	"\n" +
+	"_client_idB\a\n" +
+	"\x05_keysB\x0e\n" +
+	"\f_provider_ca\"s\n" +
+	"\x11SetIssuerResponse\x12+\n" +
+	"\x06issuer\x18\x01 \x01(\v2\x13.taskraft.v1.IssuerR\x06issuer\x121\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"d\n" +
+	"\x14SetIssuerRuleRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05claim\x18\x02 \x01(\tR\x05claim\x12\x10\n" +
+	"\x03may\x18\x03 \x03(\tR\x03may\x12\x10\n" +
+	"\x03add\x18\x04 \x01(\bR\x03add\"w\n" +
+	"\x15SetIssuerRuleResponse\x12+\n" +
+	"\x06issuer\x18\x01 \x01(\v2\x13.taskraft.v1.IssuerR\x06issuer\x121\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\")\n" +
+	"\x13RemoveIssuerRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"I\n" +
+	"\x14RemoveIssuerResponse\x121\n" +
+	"\bposition\x18\x01 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\x14\n" +
+	"\x12ListIssuersRequest\"w\n" +
+	"\x13ListIssuersResponse\x12-\n" +
+	"\aissuers\x18\x01 \x03(\v2\x13.taskraft.v1.IssuerR\aissuers\x121\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition2\xb0\x06\n" +
 	"\fTokenService\x12P\n" +
 	"\vCreateToken\x12\x1f.taskraft.v1.CreateTokenRequest\x1a .taskraft.v1.CreateTokenResponse\x12P\n" +
 	"\vUpdateToken\x12\x1f.taskraft.v1.UpdateTokenRequest\x1a .taskraft.v1.UpdateTokenResponse\x12M\n" +
@@ -995,7 +1749,11 @@ const file_taskraft_v1_token_proto_rawDesc = "" +
 	"\vRemoveToken\x12\x1f.taskraft.v1.RemoveTokenRequest\x1a .taskraft.v1.RemoveTokenResponse\x12M\n" +
 	"\n" +
 	"ListTokens\x12\x1e.taskraft.v1.ListTokensRequest\x1a\x1f.taskraft.v1.ListTokensResponse\x12A\n" +
-	"\x06WhoAmI\x12\x1a.taskraft.v1.WhoAmIRequest\x1a\x1b.taskraft.v1.WhoAmIResponseBk\n" +
+	"\x06WhoAmI\x12\x1a.taskraft.v1.WhoAmIRequest\x1a\x1b.taskraft.v1.WhoAmIResponse\x12J\n" +
+	"\tSetIssuer\x12\x1d.taskraft.v1.SetIssuerRequest\x1a\x1e.taskraft.v1.SetIssuerResponse\x12V\n" +
+	"\rSetIssuerRule\x12!.taskraft.v1.SetIssuerRuleRequest\x1a\".taskraft.v1.SetIssuerRuleResponse\x12S\n" +
+	"\fRemoveIssuer\x12 .taskraft.v1.RemoveIssuerRequest\x1a!.taskraft.v1.RemoveIssuerResponse\x12P\n" +
+	"\vListIssuers\x12\x1f.taskraft.v1.ListIssuersRequest\x1a .taskraft.v1.ListIssuersResponseBk\n" +
 	"\x15io.github.taskraft.v1B\n" +
 	"TokenProtoP\x01Z6github.com/taskraft/taskraft/rpc/taskraftv1;taskraftv1\xaa\x02\vTaskraft.V1b\x06proto3"
 
@@ -1011,7 +1769,7 @@ func file_taskraft_v1_token_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_token_proto_rawDescData
 }
 
-var file_taskraft_v1_token_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_taskraft_v1_token_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_taskraft_v1_token_proto_goTypes = []any{
 	(*Token)(nil),                 // 0: taskraft.v1.Token
 	(*NewSecret)(nil),             // 1: taskraft.v1.NewSecret
@@ -1027,46 +1785,77 @@ var file_taskraft_v1_token_proto_goTypes = []any{
 	(*ListTokensResponse)(nil),    // 11: taskraft.v1.ListTokensResponse
 	(*WhoAmIRequest)(nil),         // 12: taskraft.v1.WhoAmIRequest
 	(*WhoAmIResponse)(nil),        // 13: taskraft.v1.WhoAmIResponse
-	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
-	(*Position)(nil),              // 15: taskraft.v1.Position
-	(*durationpb.Duration)(nil),   // 16: google.protobuf.Duration
+	(*Issuer)(nil),                // 14: taskraft.v1.Issuer
+	(*IssuerRule)(nil),            // 15: taskraft.v1.IssuerRule
+	(*SetIssuerRequest)(nil),      // 16: taskraft.v1.SetIssuerRequest
+	(*SetIssuerResponse)(nil),     // 17: taskraft.v1.SetIssuerResponse
+	(*SetIssuerRuleRequest)(nil),  // 18: taskraft.v1.SetIssuerRuleRequest
+	(*SetIssuerRuleResponse)(nil), // 19: taskraft.v1.SetIssuerRuleResponse
+	(*RemoveIssuerRequest)(nil),   // 20: taskraft.v1.RemoveIssuerRequest
+	(*RemoveIssuerResponse)(nil),  // 21: taskraft.v1.RemoveIssuerResponse
+	(*ListIssuersRequest)(nil),    // 22: taskraft.v1.ListIssuersRequest
+	(*ListIssuersResponse)(nil),   // 23: taskraft.v1.ListIssuersResponse
+	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
+	(*Position)(nil),              // 25: taskraft.v1.Position
+	(*durationpb.Duration)(nil),   // 26: google.protobuf.Duration
 }
 var file_taskraft_v1_token_proto_depIdxs = []int32{
-	14, // 0: taskraft.v1.Token.expire_time:type_name -> google.protobuf.Timestamp
-	14, // 1: taskraft.v1.Token.create_time:type_name -> google.protobuf.Timestamp
-	14, // 2: taskraft.v1.Token.renewed_until:type_name -> google.protobuf.Timestamp
-	14, // 3: taskraft.v1.CreateTokenRequest.expire_time:type_name -> google.protobuf.Timestamp
-	1,  // 4: taskraft.v1.CreateTokenRequest.new_secret:type_name -> taskraft.v1.NewSecret
-	0,  // 5: taskraft.v1.CreateTokenResponse.token:type_name -> taskraft.v1.Token
-	15, // 6: taskraft.v1.CreateTokenResponse.position:type_name -> taskraft.v1.Position
-	14, // 7: taskraft.v1.UpdateTokenRequest.expire_time:type_name -> google.protobuf.Timestamp
-	0,  // 8: taskraft.v1.UpdateTokenResponse.token:type_name -> taskraft.v1.Token
-	15, // 9: taskraft.v1.UpdateTokenResponse.position:type_name -> taskraft.v1.Position
-	16, // 10: taskraft.v1.RenewTokenRequest.keep_old:type_name -> google.protobuf.Duration
-	1,  // 11: taskraft.v1.RenewTokenRequest.new_secret:type_name -> taskraft.v1.NewSecret
-	0,  // 12: taskraft.v1.RenewTokenResponse.token:type_name -> taskraft.v1.Token
-	15, // 13: taskraft.v1.RenewTokenResponse.position:type_name -> taskraft.v1.Position
-	15, // 14: taskraft.v1.RemoveTokenResponse.position:type_name -> taskraft.v1.Position
-	0,  // 15: taskraft.v1.ListTokensResponse.tokens:type_name -> taskraft.v1.Token
-	15, // 16: taskraft.v1.ListTokensResponse.position:type_name -> taskraft.v1.Position
-	14, // 17: taskraft.v1.WhoAmIResponse.expire_time:type_name -> google.protobuf.Timestamp
-	2,  // 18: taskraft.v1.TokenService.CreateToken:input_type -> taskraft.v1.CreateTokenRequest
-	4,  // 19: taskraft.v1.TokenService.UpdateToken:input_type -> taskraft.v1.UpdateTokenRequest
-	6,  // 20: taskraft.v1.TokenService.RenewToken:input_type -> taskraft.v1.RenewTokenRequest
-	8,  // 21: taskraft.v1.TokenService.RemoveToken:input_type -> taskraft.v1.RemoveTokenRequest
-	10, // 22: taskraft.v1.TokenService.ListTokens:input_type -> taskraft.v1.ListTokensRequest
-	12, // 23: taskraft.v1.TokenService.WhoAmI:input_type -> taskraft.v1.WhoAmIRequest
-	3,  // 24: taskraft.v1.TokenService.CreateToken:output_type -> taskraft.v1.CreateTokenResponse
-	5,  // 25: taskraft.v1.TokenService.UpdateToken:output_type -> taskraft.v1.UpdateTokenResponse
-	7,  // 26: taskraft.v1.TokenService.RenewToken:output_type -> taskraft.v1.RenewTokenResponse
-	9,  // 27: taskraft.v1.TokenService.RemoveToken:output_type -> taskraft.v1.RemoveTokenResponse
-	11, // 28: taskraft.v1.TokenService.ListTokens:output_type -> taskraft.v1.ListTokensResponse
-	13, // 29: taskraft.v1.TokenService.WhoAmI:output_type -> taskraft.v1.WhoAmIResponse
-	24, // [24:30] is the sub-list for method output_type
-	18, // [18:24] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	24, // 0: taskraft.v1.Token.expire_time:type_name -> google.protobuf.Timestamp
+	24, // 1: taskraft.v1.Token.create_time:type_name -> google.protobuf.Timestamp
+	24, // 2: taskraft.v1.Token.renewed_until:type_name -> google.protobuf.Timestamp
+	24, // 3: taskraft.v1.Token.login_time:type_name -> google.protobuf.Timestamp
+	24, // 4: taskraft.v1.Token.login_expire_time:type_name -> google.protobuf.Timestamp
+	24, // 5: taskraft.v1.CreateTokenRequest.expire_time:type_name -> google.protobuf.Timestamp
+	1,  // 6: taskraft.v1.CreateTokenRequest.new_secret:type_name -> taskraft.v1.NewSecret
+	0,  // 7: taskraft.v1.CreateTokenResponse.token:type_name -> taskraft.v1.Token
+	25, // 8: taskraft.v1.CreateTokenResponse.position:type_name -> taskraft.v1.Position
+	24, // 9: taskraft.v1.UpdateTokenRequest.expire_time:type_name -> google.protobuf.Timestamp
+	0,  // 10: taskraft.v1.UpdateTokenResponse.token:type_name -> taskraft.v1.Token
+	25, // 11: taskraft.v1.UpdateTokenResponse.position:type_name -> taskraft.v1.Position
+	26, // 12: taskraft.v1.RenewTokenRequest.keep_old:type_name -> google.protobuf.Duration
+	1,  // 13: taskraft.v1.RenewTokenRequest.new_secret:type_name -> taskraft.v1.NewSecret
+	0,  // 14: taskraft.v1.RenewTokenResponse.token:type_name -> taskraft.v1.Token
+	25, // 15: taskraft.v1.RenewTokenResponse.position:type_name -> taskraft.v1.Position
+	25, // 16: taskraft.v1.RemoveTokenResponse.position:type_name -> taskraft.v1.Position
+	0,  // 17: taskraft.v1.ListTokensResponse.tokens:type_name -> taskraft.v1.Token
+	25, // 18: taskraft.v1.ListTokensResponse.position:type_name -> taskraft.v1.Position
+	24, // 19: taskraft.v1.WhoAmIResponse.expire_time:type_name -> google.protobuf.Timestamp
+	26, // 20: taskraft.v1.Issuer.login_for:type_name -> google.protobuf.Duration
+	15, // 21: taskraft.v1.Issuer.rules:type_name -> taskraft.v1.IssuerRule
+	24, // 22: taskraft.v1.Issuer.keys_fetch_time:type_name -> google.protobuf.Timestamp
+	26, // 23: taskraft.v1.SetIssuerRequest.login_for:type_name -> google.protobuf.Duration
+	14, // 24: taskraft.v1.SetIssuerResponse.issuer:type_name -> taskraft.v1.Issuer
+	25, // 25: taskraft.v1.SetIssuerResponse.position:type_name -> taskraft.v1.Position
+	14, // 26: taskraft.v1.SetIssuerRuleResponse.issuer:type_name -> taskraft.v1.Issuer
+	25, // 27: taskraft.v1.SetIssuerRuleResponse.position:type_name -> taskraft.v1.Position
+	25, // 28: taskraft.v1.RemoveIssuerResponse.position:type_name -> taskraft.v1.Position
+	14, // 29: taskraft.v1.ListIssuersResponse.issuers:type_name -> taskraft.v1.Issuer
+	25, // 30: taskraft.v1.ListIssuersResponse.position:type_name -> taskraft.v1.Position
+	2,  // 31: taskraft.v1.TokenService.CreateToken:input_type -> taskraft.v1.CreateTokenRequest
+	4,  // 32: taskraft.v1.TokenService.UpdateToken:input_type -> taskraft.v1.UpdateTokenRequest
+	6,  // 33: taskraft.v1.TokenService.RenewToken:input_type -> taskraft.v1.RenewTokenRequest
+	8,  // 34: taskraft.v1.TokenService.RemoveToken:input_type -> taskraft.v1.RemoveTokenRequest
+	10, // 35: taskraft.v1.TokenService.ListTokens:input_type -> taskraft.v1.ListTokensRequest
+	12, // 36: taskraft.v1.TokenService.WhoAmI:input_type -> taskraft.v1.WhoAmIRequest
+	16, // 37: taskraft.v1.TokenService.SetIssuer:input_type -> taskraft.v1.SetIssuerRequest
+	18, // 38: taskraft.v1.TokenService.SetIssuerRule:input_type -> taskraft.v1.SetIssuerRuleRequest
+	20, // 39: taskraft.v1.TokenService.RemoveIssuer:input_type -> taskraft.v1.RemoveIssuerRequest
+	22, // 40: taskraft.v1.TokenService.ListIssuers:input_type -> taskraft.v1.ListIssuersRequest
+	3,  // 41: taskraft.v1.TokenService.CreateToken:output_type -> taskraft.v1.CreateTokenResponse
+	5,  // 42: taskraft.v1.TokenService.UpdateToken:output_type -> taskraft.v1.UpdateTokenResponse
+	7,  // 43: taskraft.v1.TokenService.RenewToken:output_type -> taskraft.v1.RenewTokenResponse
+	9,  // 44: taskraft.v1.TokenService.RemoveToken:output_type -> taskraft.v1.RemoveTokenResponse
+	11, // 45: taskraft.v1.TokenService.ListTokens:output_type -> taskraft.v1.ListTokensResponse
+	13, // 46: taskraft.v1.TokenService.WhoAmI:output_type -> taskraft.v1.WhoAmIResponse
+	17, // 47: taskraft.v1.TokenService.SetIssuer:output_type -> taskraft.v1.SetIssuerResponse
+	19, // 48: taskraft.v1.TokenService.SetIssuerRule:output_type -> taskraft.v1.SetIssuerRuleResponse
+	21, // 49: taskraft.v1.TokenService.RemoveIssuer:output_type -> taskraft.v1.RemoveIssuerResponse
+	23, // 50: taskraft.v1.TokenService.ListIssuers:output_type -> taskraft.v1.ListIssuersResponse
+	41, // [41:51] is the sub-list for method output_type
+	31, // [31:41] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_token_proto_init() }
@@ -1075,13 +1864,14 @@ func file_taskraft_v1_token_proto_init() {
 		return
 	}
 	file_taskraft_v1_task_proto_init()
+	file_taskraft_v1_token_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_token_proto_rawDesc), len(file_taskraft_v1_token_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,12 +21,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	TokenService_CreateToken_FullMethodName = "/taskraft.v1.TokenService/CreateToken"
-	TokenService_UpdateToken_FullMethodName = "/taskraft.v1.TokenService/UpdateToken"
-	TokenService_RenewToken_FullMethodName  = "/taskraft.v1.TokenService/RenewToken"
-	TokenService_RemoveToken_FullMethodName = "/taskraft.v1.TokenService/RemoveToken"
-	TokenService_ListTokens_FullMethodName  = "/taskraft.v1.TokenService/ListTokens"
-	TokenService_WhoAmI_FullMethodName      = "/taskraft.v1.TokenService/WhoAmI"
+	TokenService_CreateToken_FullMethodName   = "/taskraft.v1.TokenService/CreateToken"
+	TokenService_UpdateToken_FullMethodName   = "/taskraft.v1.TokenService/UpdateToken"
+	TokenService_RenewToken_FullMethodName    = "/taskraft.v1.TokenService/RenewToken"
+	TokenService_RemoveToken_FullMethodName   = "/taskraft.v1.TokenService/RemoveToken"
+	TokenService_ListTokens_FullMethodName    = "/taskraft.v1.TokenService/ListTokens"
+	TokenService_WhoAmI_FullMethodName        = "/taskraft.v1.TokenService/WhoAmI"
+	TokenService_SetIssuer_FullMethodName     = "/taskraft.v1.TokenService/SetIssuer"
+	TokenService_SetIssuerRule_FullMethodName = "/taskraft.v1.TokenService/SetIssuerRule"
+	TokenService_RemoveIssuer_FullMethodName  = "/taskraft.v1.TokenService/RemoveIssuer"
+	TokenService_ListIssuers_FullMethodName   = "/taskraft.v1.TokenService/ListIssuers"
 )
 
 // TokenServiceClient is the client API for TokenService service.
@@ -34,7 +38,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // TokenService manages access tokens, which authenticate clients that do not have the cluster
-// key. The leader serves it.
+// key, and the identity providers that can vouch for a token. The leader serves it.
 type TokenServiceClient interface {
 	// CreateToken creates a token. Repeating the call with the same secret has no effect.
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error)
@@ -49,6 +53,16 @@ type TokenServiceClient interface {
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
 	// WhoAmI returns the caller's identity and roles.
 	WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIResponse, error)
+	// SetIssuer adds an OpenID Connect provider, or changes its settings. The leader contacts the
+	// provider first, unless the issuer has fixed keys and no client id.
+	SetIssuer(ctx context.Context, in *SetIssuerRequest, opts ...grpc.CallOption) (*SetIssuerResponse, error)
+	// SetIssuerRule sets or removes the roles that a claim grants. The roles of people who signed
+	// in with that claim change immediately.
+	SetIssuerRule(ctx context.Context, in *SetIssuerRuleRequest, opts ...grpc.CallOption) (*SetIssuerRuleResponse, error)
+	// RemoveIssuer removes an issuer, and revokes the tokens of its people and workloads.
+	RemoveIssuer(ctx context.Context, in *RemoveIssuerRequest, opts ...grpc.CallOption) (*RemoveIssuerResponse, error)
+	// ListIssuers returns all issuers, ordered by name.
+	ListIssuers(ctx context.Context, in *ListIssuersRequest, opts ...grpc.CallOption) (*ListIssuersResponse, error)
 }
 
 type tokenServiceClient struct {
@@ -119,12 +133,52 @@ func (c *tokenServiceClient) WhoAmI(ctx context.Context, in *WhoAmIRequest, opts
 	return out, nil
 }
 
+func (c *tokenServiceClient) SetIssuer(ctx context.Context, in *SetIssuerRequest, opts ...grpc.CallOption) (*SetIssuerResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetIssuerResponse)
+	err := c.cc.Invoke(ctx, TokenService_SetIssuer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tokenServiceClient) SetIssuerRule(ctx context.Context, in *SetIssuerRuleRequest, opts ...grpc.CallOption) (*SetIssuerRuleResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetIssuerRuleResponse)
+	err := c.cc.Invoke(ctx, TokenService_SetIssuerRule_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tokenServiceClient) RemoveIssuer(ctx context.Context, in *RemoveIssuerRequest, opts ...grpc.CallOption) (*RemoveIssuerResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveIssuerResponse)
+	err := c.cc.Invoke(ctx, TokenService_RemoveIssuer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tokenServiceClient) ListIssuers(ctx context.Context, in *ListIssuersRequest, opts ...grpc.CallOption) (*ListIssuersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListIssuersResponse)
+	err := c.cc.Invoke(ctx, TokenService_ListIssuers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TokenServiceServer is the server API for TokenService service.
 // All implementations must embed UnimplementedTokenServiceServer
 // for forward compatibility.
 //
 // TokenService manages access tokens, which authenticate clients that do not have the cluster
-// key. The leader serves it.
+// key, and the identity providers that can vouch for a token. The leader serves it.
 type TokenServiceServer interface {
 	// CreateToken creates a token. Repeating the call with the same secret has no effect.
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error)
@@ -139,6 +193,16 @@ type TokenServiceServer interface {
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)
 	// WhoAmI returns the caller's identity and roles.
 	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error)
+	// SetIssuer adds an OpenID Connect provider, or changes its settings. The leader contacts the
+	// provider first, unless the issuer has fixed keys and no client id.
+	SetIssuer(context.Context, *SetIssuerRequest) (*SetIssuerResponse, error)
+	// SetIssuerRule sets or removes the roles that a claim grants. The roles of people who signed
+	// in with that claim change immediately.
+	SetIssuerRule(context.Context, *SetIssuerRuleRequest) (*SetIssuerRuleResponse, error)
+	// RemoveIssuer removes an issuer, and revokes the tokens of its people and workloads.
+	RemoveIssuer(context.Context, *RemoveIssuerRequest) (*RemoveIssuerResponse, error)
+	// ListIssuers returns all issuers, ordered by name.
+	ListIssuers(context.Context, *ListIssuersRequest) (*ListIssuersResponse, error)
 	mustEmbedUnimplementedTokenServiceServer()
 }
 
@@ -166,6 +230,18 @@ func (UnimplementedTokenServiceServer) ListTokens(context.Context, *ListTokensRe
 }
 func (UnimplementedTokenServiceServer) WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method WhoAmI not implemented")
+}
+func (UnimplementedTokenServiceServer) SetIssuer(context.Context, *SetIssuerRequest) (*SetIssuerResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetIssuer not implemented")
+}
+func (UnimplementedTokenServiceServer) SetIssuerRule(context.Context, *SetIssuerRuleRequest) (*SetIssuerRuleResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetIssuerRule not implemented")
+}
+func (UnimplementedTokenServiceServer) RemoveIssuer(context.Context, *RemoveIssuerRequest) (*RemoveIssuerResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveIssuer not implemented")
+}
+func (UnimplementedTokenServiceServer) ListIssuers(context.Context, *ListIssuersRequest) (*ListIssuersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListIssuers not implemented")
 }
 func (UnimplementedTokenServiceServer) mustEmbedUnimplementedTokenServiceServer() {}
 func (UnimplementedTokenServiceServer) testEmbeddedByValue()                      {}
@@ -296,6 +372,78 @@ func _TokenService_WhoAmI_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TokenService_SetIssuer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetIssuerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TokenServiceServer).SetIssuer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TokenService_SetIssuer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TokenServiceServer).SetIssuer(ctx, req.(*SetIssuerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TokenService_SetIssuerRule_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetIssuerRuleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TokenServiceServer).SetIssuerRule(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TokenService_SetIssuerRule_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TokenServiceServer).SetIssuerRule(ctx, req.(*SetIssuerRuleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TokenService_RemoveIssuer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveIssuerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TokenServiceServer).RemoveIssuer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TokenService_RemoveIssuer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TokenServiceServer).RemoveIssuer(ctx, req.(*RemoveIssuerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TokenService_ListIssuers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListIssuersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TokenServiceServer).ListIssuers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TokenService_ListIssuers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TokenServiceServer).ListIssuers(ctx, req.(*ListIssuersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // TokenService_ServiceDesc is the grpc.ServiceDesc for TokenService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -326,6 +474,22 @@ var TokenService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WhoAmI",
 			Handler:    _TokenService_WhoAmI_Handler,
+		},
+		{
+			MethodName: "SetIssuer",
+			Handler:    _TokenService_SetIssuer_Handler,
+		},
+		{
+			MethodName: "SetIssuerRule",
+			Handler:    _TokenService_SetIssuerRule_Handler,
+		},
+		{
+			MethodName: "RemoveIssuer",
+			Handler:    _TokenService_RemoveIssuer_Handler,
+		},
+		{
+			MethodName: "ListIssuers",
+			Handler:    _TokenService_ListIssuers_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

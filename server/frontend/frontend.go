@@ -15,6 +15,8 @@ import (
 type Config struct {
 	// HTTPHosts are additional host names by which browsers reach the HTTP port.
 	HTTPHosts []string
+	// OIDCSecretFile has the client secrets for single sign-on; "" if there are none.
+	OIDCSecretFile string
 	// FWP enables the Faktory protocol.
 	FWP bool
 	// FWPPasswords returns the passwords that Faktory clients may authenticate with; nil if they need none.
@@ -28,7 +30,7 @@ func (c Config) New(cfg *server.Config, node *cluster.Node, api *rpc.Server) ser
 	gate, owner, log := cfg.API.Gate, cfg.API.Owner, cfg.API.Logger
 	http := web.NewServer(web.Config{
 		Node: node, Conn: api.Local(), Callers: api.Callers(), Name: cfg.Node.Name, Hosts: c.HTTPHosts, Advertised: cfg.Node.HTTP,
-		MaxPayload: max(cfg.API.MaxPayload, cfg.API.MaxResult), Gate: gate, Logger: log, Debug: c.Debug,
+		MaxPayload: max(cfg.API.MaxPayload, cfg.API.MaxResult), Gate: gate, Logger: log, Debug: c.Debug, OIDCSecretFile: c.OIDCSecretFile,
 	})
 	out := server.Frontends{HTTP: filtered{http, func(l net.Listener) net.Listener {
 		return listenTo(owner, l, api.Callers().Refused, log)

@@ -13,10 +13,10 @@ const catchUpWithin = time.Second
 // showsTable reports whether a route answers from this master's table. Forms are sent to the leader.
 func showsTable(pattern string) bool {
 	switch pattern {
-	case "GET /ui/cluster", "GET /ui/live", "GET /ui/charts", "GET /ui/login", "GET /ui/static/":
+	case "GET /ui/cluster", "GET /ui/live", "GET /ui/charts", "GET /ui/static/":
 		return false
 	}
-	return strings.HasPrefix(pattern, "GET ")
+	return strings.HasPrefix(pattern, "GET ") && !strings.HasPrefix(pattern, "GET /ui/login")
 }
 
 // caughtUp reports whether this master has caught up since its start, or does so in a moment.

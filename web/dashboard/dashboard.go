@@ -28,6 +28,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/sso"
 	"github.com/taskraft/taskraft/web/history"
 	"github.com/taskraft/taskraft/web/problem"
 )
@@ -62,6 +63,7 @@ type Config struct {
 	Ask func(ctx context.Context, to, path string, answer proto.Message) error
 	// Callers tells who logs in.
 	Callers *auth.Callers
+	SignIn  sso.SignIn
 	Name    string
 	// History is the directory of what the charts show; "": they forget it with the process.
 	History string
@@ -151,6 +153,9 @@ func New(cfg Config) *Handler {
 	h.mux.HandleFunc("GET /ui/charts", h.chartValues)
 	h.mux.HandleFunc("GET /ui/login", h.loginForm)
 	h.mux.HandleFunc("POST /ui/login", h.logIn)
+	h.mux.HandleFunc("GET "+cliLogin, h.cliLoginForm)
+	h.mux.HandleFunc("GET /ui/login/sso", h.beginSignIn)
+	h.mux.HandleFunc("GET /ui/login/callback", h.finishSignIn)
 	h.mux.HandleFunc("POST /ui/logout", h.logOut)
 	h.mux.HandleFunc("POST /ui/code", h.code)
 	h.mux.Handle("GET /ui/static/", http.StripPrefix("/ui/static/"+static.version+"/", static))

@@ -44,13 +44,13 @@ var allEventKinds = []eventKinds{
 	{"people", "Manual changes", []string{
 		"retried", "dead_retried", "sweep_started", "batch_cancelled", "deleted", "queue_set", "queue_paused", "queue_resumed", "queue_deleted",
 		"schedule_set", "schedule_paused", "schedule_resumed", "schedule_deleted", "worker_drained", "worker_undrained", "worker_removed",
-		"push_added", "push_removed", "token_set", "token_removed", "signalled",
+		"push_added", "push_removed", "token_set", "token_removed", "issuer_set", "issuer_removed", "signalled",
 	}},
 	{"tasks", "Finished tasks", []string{"completed", "dead", "cancelled", "expired"}},
 	{"workers", "Workers", []string{
 		"session_opened", "session_closed", "session_expired", "worker_drained", "worker_undrained", "worker_removed", "push_added", "push_removed",
 	}},
-	{"cluster", "Cluster", []string{"member_set", "member_removed", "level_raised", "locked", "unlocked", "token_set", "token_removed", "token_expired"}},
+	{"cluster", "Cluster", []string{"member_set", "member_removed", "level_raised", "locked", "unlocked", "token_set", "token_removed", "token_expired", "issuer_set", "issuer_removed"}},
 }
 
 // lookBack is how long a page of events may take to look for those that match.

@@ -22,7 +22,12 @@ type loginPage struct {
 	Master       string // its address, to ask for a code; "" behind a proxy
 	Why          string // nobody is let in
 	Done         string
-	Form         bool
+	Form         bool // it asks for a code
+	CLI          bool // the sign-in is for taskraft login
+	SignIn       []signInLink
+	// After a sign-in, one of these is set.
+	Onward string // the page to continue with
+	Paste  string // the lines for taskraft login
 }
 
 // AskToLogIn answers who may not see a page by one to log in.
@@ -43,7 +48,9 @@ func (h *Handler) AskToLogIn(w http.ResponseWriter, r *http.Request, p problem.P
 
 func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, v loginPage) {
 	v.Root, v.Static = root(r), "ui/static/"+static.version
-	v.Form = r.Header.Get(auth.UIHeader) == "" // its browser has nothing to log in with
+	if v.To != "" && r.Header.Get(auth.UIHeader) == "" { // the browser of taskraft ui has nothing to log in with
+		v.Form, v.CLI, v.SignIn = v.To != cliLogin, v.To == cliLogin, h.signInLinks(v.To)
+	}
 	if !proxied(r) {
 		v.Master = r.Host
 	}
@@ -59,7 +66,7 @@ func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, 
 }
 
 func (h *Handler) loginForm(w http.ResponseWriter, r *http.Request) {
-	if caller := auth.Of(r.Context()); caller != nil && caller.Stranger() { // nobody has to
+	if caller := auth.Of(r.Context()); caller != nil && caller.Stranger() && len(h.cfg.SignIn.Issuers()) == 0 { // nobody has to
 		show(w, r, "/ui/")
 		return
 	}
@@ -94,6 +101,12 @@ func (h *Handler) logIn(w http.ResponseWriter, r *http.Request) {
 
 func (h *Handler) logOut(w http.ResponseWriter, r *http.Request) {
 	http.SetCookie(w, h.sessionCookie("", time.Unix(1, 0)))
+	if err := h.cfg.SignIn.LogOut(r.Context(), auth.Of(r.Context()), r.RemoteAddr); err != nil {
+		h.showLogin(w, r, http.StatusServiceUnavailable, loginPage{
+			To: "/ui/", Why: "This browser is logged out. The cluster has no leader, so a copy of its cookie would work until the login expires.",
+		})
+		return
+	}
 	show(w, r, "/ui/login?out")
 }
 

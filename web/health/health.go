@@ -116,6 +116,7 @@ func (r *Report) warn(alarms []string) {
 		{cluster.AlarmTasksAtRisk, "tasks", "a stopped master may be the only one that has some acknowledged tasks: save them with cluster recover"},
 		{cluster.AlarmCertBroken, "certificate", "the --tls-cert and --tls-key files are invalid: the previous certificate is still in use"},
 		{cluster.AlarmCertExpiring, "certificate_end", "the --tls-cert certificate has expired or expires soon"},
+		{cluster.AlarmIssuerKeys, "issuer_keys", "the signing keys of an identity provider are more than a day old"},
 	} {
 		c := Check{Name: x.name, OK: true}
 		if slices.Contains(alarms, x.alarm) {

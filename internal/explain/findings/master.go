@@ -86,6 +86,8 @@ func (l *List) alarm(m *Master, alarm string) {
 		l.Add(Problem, "certificate", who, "check its log, and fix the --tls-cert and --tls-key files, which it reloads automatically", "cannot use its new TLS certificate, and still serves the previous one")
 	case "CERT_EXPIRING":
 		l.Add(Problem, "certificate", who, "replace the --tls-cert and --tls-key files, which it reloads automatically", "has a TLS certificate that has expired or expires soon")
+	case "ISSUER_KEYS_STALE":
+		l.Add(Problem, "issuer", who, "find the issuer with taskraft issuer list, and run taskraft issuer set NAME to see why the leader cannot fetch them", "has signing keys of an identity provider that are more than a day old")
 	default: // of a newer version
 		l.Add(Problem, "alarm", who, "see the documentation of the version that it runs", "raises the alarm %s, which this version does not recognize", alarm)
 	}

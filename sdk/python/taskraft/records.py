@@ -635,7 +635,7 @@ class Event(Record):
     schedule_resumed, schedule_deleted, batch_created, batch_cancelled, batch_finished,
     sweep_started, dead_retried, member_set, member_removed, level_raised, push_added,
     push_removed, queue_deleted, locked, unlocked, token_set, token_removed, token_expired,
-    parked, step_recorded, signalled, replaced, updated."""
+    issuer_set, issuer_removed, parked, step_recorded, signalled, replaced, updated."""
     principal: Field[str] = Field(str, "")
     """The caller: `client:…`, `worker:…` or `master:…`."""
     task: Field[int] = Field(int, 0)

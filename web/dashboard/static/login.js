@@ -2,7 +2,7 @@
 const form = document.querySelector("form");
 const ticket = location.hash.slice(1); // from a page of another master, which is lost
 
-if (ticket || !location.pathname.endsWith("/ui/login")) {
+if (ticket || !/\/ui\/login(\/|$)/.test(location.pathname)) {
   history.replaceState(null, "", location.pathname + location.search);
   // After a link on another site, the browser keeps a session to itself until this page asks.
   const wanted = new URL(form.to.value.slice(1), document.baseURI);

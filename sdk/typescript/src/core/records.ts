@@ -738,8 +738,8 @@ export interface EventRecord {
    * session_expired, worker_drained, worker_undrained, worker_removed, queue_set, queue_paused, queue_resumed,
    * schedule_set, schedule_paused, schedule_resumed, schedule_deleted, batch_created, batch_cancelled,
    * batch_finished, sweep_started, dead_retried, member_set, member_removed, level_raised, push_added,
-   * push_removed, queue_deleted, locked, unlocked, token_set, token_removed, token_expired, parked, step_recorded,
-   * signalled, replaced, updated.
+   * push_removed, queue_deleted, locked, unlocked, token_set, token_removed, token_expired, issuer_set,
+   * issuer_removed, parked, step_recorded, signalled, replaced, updated.
    */
   type: string;
   /** The caller: "client:…", "worker:…" or "master:…". */

@@ -12,6 +12,7 @@ import (
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/contexts"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/internal/input/textfile"
@@ -29,17 +30,28 @@ const maxPasted = 64 << 10
 func LoginCommand(a *app.App) *cobra.Command {
 	rows := a.Config.ClientRows()
 	rows = slices.DeleteFunc(rows, func(r *settings.Row) bool { return r.Flag == "cluster-key-file" || r.Flag == "token-file" })
+	var dashboard string
+	rows = append(settings.Table{{
+		Flag: "sso", Arg: "URL", Value: settings.Text(&dashboard, checkDashboard), Example: "https://tasks.example",
+		Doc: "get the token by single sign-on, from the dashboard at this address",
+	}}, rows...)
 	return a.Command(app.Spec{
 		Use: "login [NAME] [flags]", Short: "Save a token and cluster addresses for later commands",
 		Long: `Read a token from standard input, or prompt for it on a terminal. The token is verified and
 saved with the masters' addresses in ~/.config/taskraft/contexts.yaml, which only you can
 read. You can paste one or both of the lines printed by taskraft token create.
 
+With --sso, you sign in with your identity provider in a browser, which can be on another
+machine, and paste the lines that it shows.
+
 NAME is the name of the context (default "default"), so that you can log in to several
 clusters. Commands use the most recent login until you switch with taskraft context NAME.`,
-		Example: "  taskraft login\n  taskraft login prod --masters n1:7400 < builder.token",
+		Example: "  taskraft login\n  taskraft login --sso https://tasks.example\n  taskraft login prod --masters n1:7400 < builder.token",
 		Rows:    rows, Args: contextArgs("login"), Names: a.ContextNames,
 		Run: func(ctx context.Context, args []string) error {
+			if dashboard != "" {
+				openSignIn(a, dashboard)
+			}
 			return login(ctx, a, append(args, usualContext)[0], rows.Find("masters"))
 		},
 	})
@@ -78,6 +90,9 @@ func login(ctx context.Context, a *app.App, name string, masters *settings.Row) 
 		return exit.With(exit.Data, "set XDG_CONFIG_HOME to a writable directory", "save the token: %w", err)
 	}
 	a.Info("logged in as %s, which may %s; context %s is in %s", who.GetToken(), strings.Join(who.GetMay(), ", "), name, file.Path())
+	if who.GetExpireTime() != nil {
+		a.Info("it expires at %s", phrase.Stamp(who.GetExpireTime()))
+	}
 	WarnOfVariables(a)
 	return nil
 }

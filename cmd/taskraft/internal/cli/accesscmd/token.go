@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
@@ -26,7 +27,13 @@ func TokenCommand(a *app.App) *cobra.Command {
 
 // tokenArgs checks the name of one token.
 func tokenArgs(verb string, flags ...string) func(*cobra.Command, []string) []settings.Problem {
-	return app.NameArgs("NAME", "token", app.ShellCommand(append([]string{"token", verb, "builder"}, flags...)), "taskraft token list", 1)
+	check := app.NameArgs("NAME", "token", app.ShellCommand(append([]string{"token", verb, "builder"}, flags...)), "taskraft token list", 1)
+	return func(cmd *cobra.Command, args []string) []settings.Problem {
+		if len(args) == 1 && verb != "create" && settings.Match("a person", `[a-z0-9_.-]+@[a-z0-9_.@-]*`)(args[0]) == nil {
+			return nil
+		}
+		return check(cmd, args)
+	}
 }
 
 // newName completes the name of what does not exist yet.
@@ -50,15 +57,26 @@ func newTokenList(a *app.App, keyInUse string) *show.List[*taskraftv1.Token] {
 		{Head: "KEY", Cell: func(t T) string { return oldKey(keyInUse, t) }, Tint: func(T) int { return show.Yellow }},
 		{Head: "MADE", Wide: true, Right: true, Cell: func(t T) string { return phrase.Since(now, t.GetCreateTime()) }},
 		{Head: "ID", Wide: true, Cell: T.GetId},
+		{Head: "ISSUER", Wide: true, Cell: T.GetIssuer},
+		{Head: "SUBJECT", Wide: true, Cell: T.GetSubject},
 	})
+}
+
+// endOf returns when a token or a person's last login expires, and the text for having no such time.
+func endOf(t *taskraftv1.Token) (end *timestamppb.Timestamp, otherwise string) {
+	if t.GetLoginTime() != nil {
+		return t.GetLoginExpireTime(), "signed out"
+	}
+	return t.GetExpireTime(), "never"
 }
 
 // expires is how long a token goes on.
 func expires(now time.Time, t *taskraftv1.Token) string {
-	if t.GetExpireTime() == nil {
-		return "never"
+	end, otherwise := endOf(t)
+	if end == nil {
+		return otherwise
 	}
-	if d := t.GetExpireTime().AsTime().Sub(now).Truncate(time.Second); d > 0 {
+	if d := end.AsTime().Sub(now).Truncate(time.Second); d > 0 {
 		return "in " + show.Duration(d)
 	}
 	return "expired"
@@ -126,11 +144,14 @@ func printToken(a *app.App, t *taskraftv1.Token, keyInUse string) error {
 		if from == "" {
 			from = "anywhere"
 		}
-		end := "never"
-		if t.GetExpireTime() != nil {
-			end = phrase.Stamp(t.GetExpireTime())
+		at, end := endOf(t)
+		if at != nil {
+			end = phrase.Stamp(at)
 		}
-		pairs := []string{"token", t.GetName()}
+		pairs := []string{"token", t.GetName(), "issuer", t.GetIssuer(), "subject", show.Clean(t.GetSubject()), "last sign-in", phrase.Stamp(t.GetLoginTime())}
+		for _, claim := range t.GetClaims() {
+			pairs = append(pairs, "claim", show.Clean(claim))
+		}
 		for _, grant := range t.GetMay() {
 			pairs = append(pairs, "may", grant)
 		}

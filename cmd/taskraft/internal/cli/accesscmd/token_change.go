@@ -98,6 +98,9 @@ unless you add --pause-schedules.`,
 					return err
 				}
 				a.Info("token %s revoked", token.GetName())
+				if token.GetLoginTime() != nil {
+					a.Info("this person can sign in again while %s accepts them and a rule matches", token.GetIssuer())
+				}
 				return nil
 			})
 		},

@@ -63,19 +63,33 @@ const rolesHelp = `
 
 func tokenCreateCommand(a *app.App) *cobra.Command {
 	f, out := new(tokenFlags), new(tokenOut)
+	var issuer, subject string
+	own := settings.Table{
+		out.row("write the token to this new file instead of printing it"),
+		{Flag: "issuer", Arg: "NAME", Narrows: true, Value: settings.Text(&issuer, nil), Doc: "create no secret, and accept the JWTs that this issuer signs for --subject", Example: "k8s"},
+		{Flag: "subject", Arg: "SUBJECT", Narrows: true, Value: settings.Text(&subject, nil), Doc: "sub claim of the workload's JWTs", Example: "system:serviceaccount:shop:mailer"},
+	}
 	return a.Command(app.Spec{
 		Use: "create NAME --may ROLE[:QUEUE,…] [flags]", Short: "Create an access token",
 		Long: `Create an access token, and print the two environment variables that a client needs. The
 secret is generated locally, shown once, and not stored anywhere. With --out, it is written
-to a file for --token-file instead.
+to a file for --token-file instead. With --issuer, a workload authenticates with a JWT, and
+there is no secret.
 
 The roles are:` + rolesHelp,
 		Example: `  taskraft token create builder --may work:build
   taskraft token create ci --may submit:build,test --may watch --expires 90d
-  taskraft token create w7 --may work --out w7.token`,
-		Rows: slices.Concat(f.rows(), settings.Table{out.row("write the token to this new file instead of printing it")}, a.DataRows()), Args: f.args("create"), Names: newName,
+  taskraft token create w7 --may work --out w7.token
+  taskraft token create mailer --may work:mail --issuer k8s \
+    --subject system:serviceaccount:shop:mailer`,
+		Rows: slices.Concat(f.rows(), own, a.DataRows()), Args: f.args("create"), Names: newName,
 		Check: func() []settings.Problem {
-			if len(f.may) > 0 {
+			switch {
+			case (issuer == "") != (subject == ""):
+				return []settings.Problem{{Where: "--issuer and --subject", Problem: "only one is given", Want: "both or neither", Do: "add the other"}}
+			case issuer != "" && out.name != "":
+				return []settings.Problem{{Where: "--out", Problem: "a token with --issuer has no secret", Want: "one of them", Do: "remove --out"}}
+			case len(f.may) > 0:
 				return nil
 			}
 			return []settings.Problem{{Where: "--may", Problem: "missing", Want: "ROLE or ROLE:QUEUE,…", Do: "for example --may submit:mail; --help lists the roles"}}
@@ -85,16 +99,23 @@ The roles are:` + rolesHelp,
 				return err
 			}
 			defer func() { err = errors.Join(err, out.discard()) }()
-			return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
-				line, secret, err := DrawSecret(ctx, a, t)
-				if err != nil {
-					return err
+			return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) (err error) {
+				req := &taskraftv1.CreateTokenRequest{Name: args[0], May: f.may, ExpireTime: f.expires.stamp(), From: f.from, Rate: f.rate.n, Issuer: issuer, Subject: subject}
+				var line string
+				if issuer == "" {
+					if line, req.NewSecret, err = DrawSecret(ctx, a, t); err != nil {
+						return err
+					}
 				}
-				req := &taskraftv1.CreateTokenRequest{Name: args[0], May: f.may, ExpireTime: f.expires.stamp(), From: f.from, Rate: f.rate.n, NewSecret: secret}
 				resp, err := app.CallLeader(ctx, t, "create token", func(ctx context.Context, c taskraftv1.TokenServiceClient) (*taskraftv1.CreateTokenResponse, error) {
 					return c.CreateToken(ctx, req)
 				})
-				if err != nil {
+				switch {
+				case issuer != "" && err == nil:
+					return printToken(a, resp.GetToken(), "")
+				case issuer != "":
+					return exit.Hinted(err, exit.Conflict, "taskraft token list -o wide")
+				case err != nil:
 					return exit.Hinted(err, exit.Conflict, fmt.Sprintf("taskraft token get %s\nchange its roles with taskraft token allow, or rotate its secret with taskraft token renew", args[0]))
 				}
 				return printSecret(ctx, a, t, resp.GetToken(), line+resp.GetSecret(), out)

@@ -48,6 +48,8 @@ type masterConfig struct {
 	fwpAddr, fwpPasswordFile string
 	fwpPasswords             func() []string // of that file
 
+	oidcSecretFile string
+
 	backups BackupConfig
 
 	sameUser bool
@@ -76,7 +78,7 @@ var raftTimings = map[string]time.Duration{
 const NameForm = `[a-z0-9][a-z0-9-]{0,62}`
 
 func (m *masterConfig) rows() settings.Table {
-	return slices.Concat(m.placeRows(), m.fwpRows(), m.accessRows(), m.healingRows(), m.backups.rows(), m.tuningRows())
+	return slices.Concat(m.placeRows(), m.fwpRows(), m.accessRows(), m.ssoRows(), m.healingRows(), m.backups.rows(), m.tuningRows())
 }
 
 // placeRows are the master's name and addresses.
@@ -162,7 +164,7 @@ func (m *masterConfig) tuningRows() settings.Table {
 		}),
 		app.Setting("master.snapshot_bytes", settings.Row{
 			Flag: "snapshot-bytes", Arg: "SIZE", Default: settings.FormatSize(defaults.SnapshotBytes), Value: settings.Size(&m.snapshotBytes, 64<<10, 64<<30),
-			Doc: "take a snapshot after this much log; up to four times as much if the last snapshot was large, and an eighth less on each successive master to stagger them",
+			Doc: "take a snapshot after this much log; up to four times as much while the master is busy and its last snapshot was large, and an eighth less on each successive master to stagger them",
 		}),
 		app.Setting("master.tail_bytes", settings.Row{
 			Flag: "tail-bytes", Arg: "SIZE", Default: settings.FormatSize(defaults.TailBytes), Value: settings.Size(&m.tailBytes, 1<<20, 64<<30),

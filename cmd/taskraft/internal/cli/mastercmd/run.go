@@ -10,6 +10,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/bind"
@@ -21,6 +22,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/server"
 	"github.com/taskraft/taskraft/server/frontend"
+	"github.com/taskraft/taskraft/sso"
 	"github.com/taskraft/taskraft/web/debug"
 )
 
@@ -42,6 +44,9 @@ func runMaster(ctx context.Context, a *app.App, m *masterConfig, rows settings.T
 		return err
 	}
 	if err := m.readPasswords(log); err != nil {
+		return err
+	}
+	if err := m.checkOIDCSecrets(); err != nil {
 		return err
 	}
 	if m.backups.location != "" {
@@ -111,6 +116,7 @@ func serverConfig(a *app.App, m *masterConfig, addrs server.Addrs, gate *trust.G
 	api := rpc.DefaultConfig()
 	api.MaxPayload, api.MaxResult, api.Logger = int(m.maxPayload), int(m.maxResult), log
 	api.Tracing, api.Gate, api.Owner, api.Audit = spans, gate, m.owner, m.audit
+	api.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, log) }
 
 	node := m.clusterConfig(a.Version)
 	node.Logger, node.Gate, node.Owner, node.PushDialer = log, gate, m.owner, rpc.NewPushDialer(api)
@@ -130,7 +136,7 @@ func serverConfig(a *app.App, m *masterConfig, addrs server.Addrs, gate *trust.G
 	}
 	return server.Config{
 		Node: node, API: api, HandOver: handOver, LastCalls: lastCalls,
-		Frontends: frontend.Config{HTTPHosts: m.httpHosts, FWP: m.fwpAddr != "", FWPPasswords: m.fwpPasswords, Debug: sources}.New,
+		Frontends: frontend.Config{HTTPHosts: m.httpHosts, OIDCSecretFile: m.oidcSecretFile, FWP: m.fwpAddr != "", FWPPasswords: m.fwpPasswords, Debug: sources}.New,
 		Stopping:  func() { notifySystemd(log, daemon.SdNotifyStopping) },
 	}
 }

@@ -71,6 +71,8 @@ func subject(e *taskraftv1.Event) string {
 		return "push list"
 	case t == events.TokenSet, t == events.TokenRemoved, t == events.TokenExpired:
 		return "token"
+	case t == events.IssuerSet, t == events.IssuerRemoved:
+		return "issuer"
 	}
 	return "queue"
 }

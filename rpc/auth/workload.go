@@ -1,0 +1,55 @@
+package auth
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/reason"
+)
+
+// JWTs verifies the JSON Web Tokens of workloads. Package sso implements it.
+type JWTs interface {
+	// Verify returns the subject of a JWT and the end of its validity, or a *Refusal. It does no I/O.
+	Verify(jwt string, known *fsm.Tokens) (fsm.Binding, time.Time, error)
+	// FetchKeys tries to bring the keys of a JWT's issuer up to date on this master.
+	FetchKeys(ctx context.Context, jwt string)
+}
+
+// ErrUnknownKey rejects a JWT whose signing key its issuer does not have. Clients retry it, because the key may be
+// new, or their next JWT may have another one.
+var ErrUnknownKey = &Refusal{Reason: reason.TokenExpired, Message: "the JWT is not signed with a known key of its issuer: " +
+	"a new key is fetched within a minute, unless the keys were fixed with taskraft issuer set --keys"}
+
+var errJWTExposed = &Refusal{Reason: reason.TokenExposed, Message: "the JWT was sent in plaintext, and others could use it until it expires: send it over TLS only"}
+
+// byJWT returns the workload that has sent a JWT.
+func (a *Callers) byJWT(jwt string, s Shown) (*Caller, error) {
+	known, outdated := a.tokens()
+	switch {
+	case !s.Forwarded && len(known.Issuers()) == 0 && a.cfg.Gate.Plain(): // it is meant for a proxy
+		return stranger, nil
+	case a.cfg.JWTs == nil:
+		return nil, errNobody
+	case !s.Secure:
+		return nil, errJWTExposed
+	}
+	b, until, err := a.cfg.JWTs.Verify(jwt, known)
+	if err != nil {
+		return nil, byTable{err}
+	}
+	t := known.BoundTo(b)
+	if t == nil || t.Person != nil { // a person's roles last only as long as a login
+		return nil, byTable{&Refusal{Reason: reason.TokenRefused, Message: fmt.Sprintf(
+			"no workload token is bound to the subject %q: create one with taskraft token create --issuer %s --subject", b.Subject, b.Issuer)}}
+	}
+	return admit(&Caller{Token: t, shown: s, outdated: outdated, jwtUntil: until})
+}
+
+// fetchKeys waits up to limit for the key of a call's JWT.
+func (a *Callers) fetchKeys(s Shown, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	a.cfg.JWTs.FetchKeys(ctx, s.jwt())
+}

@@ -1,0 +1,159 @@
+package rpc
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// SSO is a master's connection to identity providers. Package sso implements it. It is an interface so that
+// tasktest does not link OpenID Connect into users' tests.
+type SSO interface {
+	auth.JWTs
+	// ParseKeys returns the public signing keys of a JSON Web Key Set, as an issuer stores them.
+	ParseKeys(set []byte) ([]string, error)
+	// Discover adds what an issuer needs from its provider: endpoints, and keys unless they are fixed.
+	Discover(context.Context, *fsmpb.Issuer) error
+	// Run keeps the issuers' keys up to date until the context ends.
+	Run(context.Context)
+}
+
+// SetIssuer adds an issuer, or changes its settings.
+func (s *Server) SetIssuer(ctx context.Context, req *taskraftv1.SetIssuerRequest) (*taskraftv1.SetIssuerResponse, error) {
+	issuer, pos, err := s.changeIssuer(ctx, req.GetName(), func(i *fsmpb.Issuer) error {
+		if err := s.applyIssuerSettings(i, req); err != nil {
+			return err
+		}
+		if err := s.sso.Discover(ctx, i); err != nil {
+			return statusError(codes.FailedPrecondition, reason.ProviderFailed, err.Error(), nil)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &taskraftv1.SetIssuerResponse{Issuer: issuer, Position: pos}, nil
+}
+
+// SetIssuerRule sets or removes a rule. It does not contact the provider, so it also works while that is down.
+func (s *Server) SetIssuerRule(ctx context.Context, req *taskraftv1.SetIssuerRuleRequest) (*taskraftv1.SetIssuerRuleResponse, error) {
+	issuer, pos, err := s.changeIssuer(ctx, req.GetName(), func(i *fsmpb.Issuer) error {
+		if i.Revision == 0 {
+			return refusal(fsm.NoIssuer, nil)
+		}
+		return applyIssuerRule(i, req)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &taskraftv1.SetIssuerRuleResponse{Issuer: issuer, Position: pos}, nil
+}
+
+// RemoveIssuer removes an issuer with its tokens.
+func (s *Server) RemoveIssuer(ctx context.Context, req *taskraftv1.RemoveIssuerRequest) (*taskraftv1.RemoveIssuerResponse, error) {
+	known, err := s.leadersIssuers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if known.Issuer(req.GetName()) == nil {
+		return nil, refusal(fsm.NoIssuer, nil)
+	}
+	res, pos, err := s.node.Propose(ctx, &fsmpb.Command{
+		Principal: principal(ctx, nil), Kind: &fsmpb.Command_RemoveIssuer{RemoveIssuer: &fsmpb.RemoveIssuer{Name: req.GetName()}},
+	})
+	switch {
+	case err != nil:
+		return nil, s.statusOf(err)
+	case res.Outcome != fsm.Accepted:
+		return nil, refusal(res.Outcome, nil)
+	}
+	return &taskraftv1.RemoveIssuerResponse{Position: s.position(pos)}, nil
+}
+
+// ListIssuers returns all issuers by name.
+func (s *Server) ListIssuers(ctx context.Context, _ *taskraftv1.ListIssuersRequest) (*taskraftv1.ListIssuersResponse, error) {
+	var issuers []*fsmpb.Issuer
+	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { issuers = m.Tokens().Issuers() })
+	if err != nil {
+		return nil, s.statusOf(err)
+	}
+	out := &taskraftv1.ListIssuersResponse{Position: s.position(pos)}
+	for _, i := range issuers {
+		out.Issuers = append(out.Issuers, issuerRecord(i))
+	}
+	return out, nil
+}
+
+// leadersIssuers returns the leader's tokens and issuers, or an error if the cluster can have no issuers.
+func (s *Server) leadersIssuers(ctx context.Context) (known *fsm.Tokens, err error) {
+	switch err := s.takesTokens(ctx); {
+	case err != nil:
+		return nil, err
+	case s.sso == nil:
+		return nil, statusError(codes.FailedPrecondition, reason.NoTokens, "this embedded master has no single sign-on", nil)
+	case !s.atLevel(ctx, feature.Issuers):
+		return nil, tooEarly(feature.Issuers, "an issuer")
+	}
+	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { known = m.Tokens() }); err != nil {
+		return nil, s.statusOf(err)
+	}
+	return known, nil
+}
+
+// changeIssuer edits a copy of an issuer, or a new one, and proposes it. It starts again after a concurrent change.
+func (s *Server) changeIssuer(ctx context.Context, name string, edit func(*fsmpb.Issuer) error) (*taskraftv1.Issuer, *taskraftv1.Position, error) {
+	for {
+		known, err := s.leadersIssuers(ctx)
+		if err != nil {
+			return nil, nil, err
+		}
+		next := newIssuer(name)
+		if old := known.Issuer(name); old != nil {
+			next = proto.CloneOf(old)
+		}
+		if err := edit(next); err != nil {
+			return nil, nil, err
+		}
+		res, pos, err := s.node.Propose(ctx, &fsmpb.Command{Principal: principal(ctx, nil), Kind: &fsmpb.Command_SetIssuer{SetIssuer: next}})
+		switch {
+		case err != nil:
+			return nil, nil, s.statusOf(err)
+		case res.Outcome == fsm.Accepted:
+			return issuerRecord(next), s.position(pos), nil
+		case res.Outcome != fsm.IssuerChanged:
+			return nil, nil, refusal(res.Outcome, nil)
+		}
+	}
+}
+
+// bind makes a new token that of a workload.
+func (s *Server) bind(ctx context.Context, v *violations, set *fsmpb.SetToken, req *taskraftv1.CreateTokenRequest) error {
+	known, err := s.leadersIssuers(ctx)
+	if err != nil {
+		return err
+	}
+	set.Issuer, set.Subject = req.GetIssuer(), v.printable("subject", req.GetSubject(), maxClaim)
+	issuer, other := known.Issuer(set.Issuer), known.BoundTo(fsm.Binding{Issuer: set.Issuer, Subject: set.Subject})
+	switch {
+	case set.Issuer == "" || set.Subject == "":
+		v.add("issuer", "want both an issuer and a subject, or neither")
+	case req.GetNewSecret() != nil:
+		v.add("new_secret", "contradicts issuer")
+	case issuer == nil:
+		return refusal(fsm.NoIssuer, nil)
+	case issuer.Audience == "":
+		v.add("issuer", "it accepts no workloads: taskraft issuer set %s --audience AUDIENCE", issuer.Name)
+	case other != nil && other.Name != set.Name:
+		return statusError(codes.AlreadyExists, reason.TokenExists, "the token "+other.Name+" is already bound to this subject", map[string]string{"token": other.Name})
+	}
+	return nil
+}

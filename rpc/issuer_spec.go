@@ -1,0 +1,165 @@
+package rpc
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// Limits of an issuer. Sizes are in bytes.
+const (
+	maxRules      = 256
+	maxRulesSize  = 128 << 10
+	maxClaim      = 512 // also a subject, an audience, a client id, a URL, and all scopes
+	maxProviderCA = 64 << 10
+	maxLoginFor   = 30 * 24 * time.Hour
+)
+
+const callbackPath = "/ui/login/callback"
+
+// newIssuer returns an issuer with the default settings.
+func newIssuer(name string) *fsmpb.Issuer {
+	return &fsmpb.Issuer{Name: name, LoginFor: int64(12 * time.Hour), Scopes: []string{"email", "profile"}}
+}
+
+// applyIssuerSettings copies the fields that a request sets, and validates the result.
+func (s *Server) applyIssuerSettings(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRequest) error {
+	var v violations
+	v.queue("name", req.GetName())
+	if i.Url = v.httpsURL("url", cmp.Or(i.Url, req.GetUrl())); req.GetUrl() != "" && req.GetUrl() != i.Url {
+		v.add("url", "cannot change from %s, because subjects belong to it: add another issuer, or remove this one first", i.Url)
+	}
+	if req.Audience != nil {
+		i.Audience = v.printable("audience", req.GetAudience(), maxClaim)
+	}
+	if req.ClientId != nil {
+		i.ClientId = v.printable("client_id", req.GetClientId(), maxClaim)
+	}
+	switch {
+	case i.Audience == "" && i.ClientId == "":
+		v.add("client_id", "want a client id for people, an audience for workloads, or both")
+	case i.Audience == i.ClientId:
+		v.add("audience", "must differ from the client id, or a person's ID token would pass for a workload's JWT")
+	}
+	if req.ProviderCa != nil {
+		i.Ca = v.certificates("provider_ca", req.GetProviderCa())
+	}
+	if req.Keys != nil {
+		i.Keys, i.KeysFetched = nil, 0
+	}
+	if req.GetKeys() != "" {
+		var err error
+		if i.Keys, err = s.sso.ParseKeys([]byte(req.GetKeys())); err != nil {
+			v.add("keys", "%v", err)
+		}
+	}
+	v.signInSettings(i, req)
+	return v.err()
+}
+
+func (v *violations) signInSettings(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRequest) {
+	if i.ClientId == "" {
+		if req.GetRedirectUrl() != "" || len(req.GetScopes()) > 0 || req.GetLoginFor() != nil {
+			v.add("client_id", "missing: a redirect URL, scopes and a login lifetime apply only to people who sign in")
+		}
+		i.RedirectUrl, i.Rules = "", nil
+		return
+	}
+	if i.RedirectUrl = cmp.Or(req.GetRedirectUrl(), i.RedirectUrl); strings.HasSuffix(i.RedirectUrl, callbackPath) {
+		v.httpsURL("redirect_url", i.RedirectUrl)
+	} else {
+		v.add("redirect_url", "got %s, want the dashboard's address with its callback, as in https://tasks.example%s", quoted(i.RedirectUrl), callbackPath)
+	}
+	if len(req.GetScopes()) > 0 {
+		all := strings.Fields(v.printable("scopes", strings.Join(req.GetScopes(), " "), maxClaim))
+		i.Scopes = slices.DeleteFunc(all, func(s string) bool { return s == "openid" })
+	}
+	if req.GetLoginFor() != nil {
+		i.LoginFor = v.duration("login_for", req.GetLoginFor(), time.Second, maxLoginFor)
+	}
+}
+
+// applyIssuerRule sets or removes one rule.
+func applyIssuerRule(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRuleRequest) error {
+	var v violations
+	claim := v.printable("claim", req.GetClaim(), maxClaim)
+	if name, value, _ := strings.Cut(claim, "="); name == "" || value == "" || strings.TrimSpace(name)+"="+strings.TrimSpace(value) != claim {
+		v.add("claim", "got %s, want NAME=VALUE without spaces around either, such as groups=oncall", quoted(claim))
+	}
+	if i.ClientId == "" {
+		v.add("name", "rules are for people, and this issuer has no client id: bind a workload with taskraft token create --issuer")
+	}
+	may := req.GetMay()
+	at, found := slices.BinarySearchFunc(i.Rules, claim, func(r *fsmpb.IssuerRule, claim string) int { return cmp.Compare(r.Claim, claim) })
+	if found {
+		if req.GetAdd() {
+			may = slices.Concat(i.Rules[at].Rights, may)
+		}
+		i.Rules = slices.Delete(i.Rules, at, at+1)
+	}
+	if len(may) > 0 {
+		i.Rules = slices.Insert(i.Rules, at, &fsmpb.IssuerRule{Claim: claim, Rights: v.may(may)})
+	}
+	if len(i.Rules) > maxRules || proto.Size(&fsmpb.Issuer{Rules: i.Rules}) > maxRulesSize {
+		v.add("claim", "an issuer has at most %d rules, of %d KiB in total", maxRules, maxRulesSize>>10)
+	}
+	return v.err()
+}
+
+func (v *violations) printable(field, text string, limit int) string {
+	if len(text) > limit || strings.ContainsFunc(text, unicode.IsControl) {
+		v.add(field, "got %s, want at most %d bytes without control characters", quoted(text), limit)
+	}
+	return text
+}
+
+func (v *violations) httpsURL(field, text string) string {
+	u, err := url.Parse(v.printable(field, text, maxClaim))
+	if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(text, "?# ") {
+		v.add(field, "got %s, want an https URL without a user, query or fragment", quoted(text))
+	}
+	return text
+}
+
+// certificates returns only the certificates of a PEM file, so that a private key beside them is not stored.
+func (v *violations) certificates(field, text string) string {
+	var out bytes.Buffer
+	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
+		if _, err := x509.ParseCertificate(block.Bytes); err == nil {
+			out.Write(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: block.Bytes}))
+		}
+	}
+	if text != "" && out.Len() == 0 || out.Len() > maxProviderCA {
+		v.add(field, "want PEM certificates, of at most %d KiB", maxProviderCA>>10)
+	}
+	return out.String()
+}
+
+func issuerRecord(i *fsmpb.Issuer) *taskraftv1.Issuer {
+	out := &taskraftv1.Issuer{Name: i.Name, Url: i.Url, Audience: i.Audience, KeysFetchTime: timestamp(i.KeysFetched), ProviderCa: i.Ca}
+	if i.ClientId != "" {
+		out.ClientId, out.RedirectUrl, out.Scopes, out.LoginFor = i.ClientId, i.RedirectUrl, i.Scopes, durationpb.New(time.Duration(i.LoginFor))
+	}
+	for _, r := range i.Rules {
+		out.Rules = append(out.Rules, &taskraftv1.IssuerRule{Claim: r.Claim, May: r.Rights})
+	}
+	for _, text := range i.Keys {
+		var key struct{ Kid string }
+		_ = json.Unmarshal([]byte(text), &key) // ParseKeys has written it
+		out.KeyIds = append(out.KeyIds, key.Kid)
+	}
+	return out
+}

@@ -1,0 +1,77 @@
+package sso
+
+import (
+	"crypto"
+	"crypto/rsa"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+const (
+	maxKeys    = 64
+	maxKeySize = 2 << 10 // bytes of JSON, enough for RSA with 8,192 bits
+	minRSABits = 2048
+)
+
+// algorithms are the asymmetric ones. With HMAC, anybody who has the public key could sign.
+var algorithms = []jose.SignatureAlgorithm{
+	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
+}
+
+// ParseKeys returns the public signing keys of a JSON Web Key Set, as an issuer stores them.
+func (*Service) ParseKeys(set []byte) ([]string, error) { return parseKeys(set) }
+
+// parseKeys skips the keys that it cannot use, as RFC 7517 section 5 advises. It drops certificates and private parts.
+func parseKeys(data []byte) ([]string, error) {
+	var set struct{ Keys []json.RawMessage }
+	if err := json.Unmarshal(data, &set); err != nil {
+		return nil, fmt.Errorf(`want a JSON Web Key Set, {"keys": […]}: %w`, err)
+	}
+	var keys []string
+	for _, raw := range set.Keys {
+		var k jose.JSONWebKey
+		if k.UnmarshalJSON(raw) != nil || !signs(k.Public()) {
+			continue
+		}
+		text, err := jose.JSONWebKey{Key: k.Public().Key, KeyID: k.KeyID, Algorithm: k.Algorithm}.MarshalJSON()
+		if err == nil && len(text) <= maxKeySize {
+			keys = append(keys, string(text))
+		}
+		if len(keys) > maxKeys {
+			return nil, fmt.Errorf("the set has more than %d signing keys", maxKeys)
+		}
+	}
+	if len(keys) == 0 {
+		return nil, errors.New(`the list "keys" has no signing key: want RSA with at least 2,048 bits, ECDSA or Ed25519`)
+	}
+	slices.Sort(keys) // some providers change the order with every request
+	return slices.Compact(keys), nil
+}
+
+func signs(k jose.JSONWebKey) bool {
+	if public, ok := k.Key.(*rsa.PublicKey); ok && public.N.BitLen() < minRSABits {
+		return false
+	}
+	return k.Valid() && (k.Use == "" || k.Use == "sig") && (k.Algorithm == "" || slices.Contains(algorithms, jose.SignatureAlgorithm(k.Algorithm)))
+}
+
+// keysFor returns the keys of an issuer that may have signed a JWT, and whether the JWT names one by its id.
+func keysFor(issuer *fsmpb.Issuer, h jose.Header) (keys []crypto.PublicKey, named bool) {
+	for _, text := range issuer.Keys {
+		var k jose.JSONWebKey
+		if k.UnmarshalJSON([]byte(text)) != nil || k.KeyID != h.KeyID && k.KeyID != "" && h.KeyID != "" {
+			continue
+		}
+		named = named || k.KeyID != "" && h.KeyID != ""
+		if k.Algorithm == "" || k.Algorithm == h.Algorithm {
+			keys = append(keys, k.Key)
+		}
+	}
+	return keys, named
+}

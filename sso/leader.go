@@ -1,0 +1,98 @@
+package sso
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/reason"
+)
+
+// Node is a master; *cluster.Node implements it.
+type Node interface {
+	Tokens() (*fsm.Tokens, <-chan struct{})
+	Leader() (leader.Leader, <-chan struct{})
+	Propose(context.Context, *fsmpb.Command) (fsm.Result, leader.Position, error)
+	CallLeader(ctx context.Context, request []byte) ([]byte, error)
+	HandleLeaderCalls(func(ctx context.Context, request []byte) ([]byte, error))
+}
+
+// Service verifies the JWTs of workloads. On the leader it also fetches keys and proposes logins.
+type Service struct {
+	node     Node
+	log      *slog.Logger
+	verified cache
+	demands  chan demand
+}
+
+// New returns the service of a master. It fetches keys only during Run.
+func New(node Node, log *slog.Logger) *Service {
+	s := &Service{node: node, log: log, demands: make(chan demand)}
+	node.HandleLeaderCalls(s.answer)
+	return s
+}
+
+// leaderRequest is safe to repeat. It travels between masters of different versions, so its names are frozen.
+type leaderRequest struct {
+	FetchKeys string `json:"fetch_keys,omitempty"` // an issuer's name
+	Command   []byte `json:"command,omitempty"`    // a login or a logout
+}
+
+// askLeader returns once this master has applied the request's effect.
+func askLeader(ctx context.Context, node Node, r leaderRequest) (outcome fsm.Outcome, err error) {
+	request, err := json.Marshal(r)
+	if err != nil {
+		return 0, err
+	}
+	reply, err := node.CallLeader(ctx, request)
+	if err != nil {
+		return 0, &auth.Refusal{Reason: reason.NoLeader, Message: "the cluster has no working leader at the moment: try again"}
+	}
+	err = json.Unmarshal(reply, &outcome)
+	return outcome, err
+}
+
+func propose(ctx context.Context, node Node, cmd *fsmpb.Command) (fsm.Outcome, error) {
+	data, err := proto.Marshal(cmd)
+	if err != nil {
+		return 0, err
+	}
+	return askLeader(ctx, node, leaderRequest{Command: data})
+}
+
+// answer runs on the leader.
+func (s *Service) answer(ctx context.Context, request []byte) ([]byte, error) {
+	var r leaderRequest
+	if err := json.Unmarshal(request, &r); err != nil {
+		return nil, err
+	}
+	if r.FetchKeys != "" {
+		s.awaitKeys(ctx, r.FetchKeys)
+		return json.Marshal(fsm.Accepted)
+	}
+	cmd := new(fsmpb.Command)
+	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(r.Command, cmd); err != nil {
+		return nil, err
+	}
+	if cmd.GetLogin() == nil && cmd.GetLogout() == nil {
+		return nil, fmt.Errorf("got %T, want a login or a logout", cmd.Kind)
+	}
+	res, _, err := s.node.Propose(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(res.Outcome)
+}
+
+// issuerNamed returns this master's copy of an issuer, or nil.
+func issuerNamed(node Node, name string) *fsmpb.Issuer {
+	known, _ := node.Tokens()
+	return known.Issuer(name)
+}

@@ -1,0 +1,124 @@
+package sso
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+const (
+	providerTimeout = 8 * time.Second // for one request, and for a whole discovery
+	maxResponse     = 1 << 20         // bytes
+	maxEndpoint     = 2 << 10         // bytes of a URL
+)
+
+// transportTo is a variable because tests in virtual time cannot use sockets.
+var transportTo = func(issuer *fsmpb.Issuer) http.RoundTripper {
+	cfg := new(tls.Config)
+	if issuer.Ca != "" {
+		cfg.RootCAs = x509.NewCertPool()
+		cfg.RootCAs.AppendCertsFromPEM([]byte(issuer.Ca))
+	}
+	return &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: cfg, DisableKeepAlives: true}
+}
+
+func clientFor(issuer *fsmpb.Issuer) *http.Client {
+	return &http.Client{Transport: guarded{transportTo(issuer)}, Timeout: providerTimeout}
+}
+
+// guarded requires HTTPS, also after a redirect, and limits the size of responses.
+type guarded struct{ next http.RoundTripper }
+
+// RoundTrip implements http.RoundTripper.
+func (g guarded) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Scheme != "https" {
+		return nil, errors.New("the provider must use https")
+	}
+	resp, err := g.next.RoundTrip(r)
+	if err == nil {
+		resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponse)
+	}
+	return resp, err
+}
+
+// Discover adds the provider's endpoints to an issuer, and its keys unless they are fixed. An issuer with fixed keys
+// and only workloads needs neither.
+func (*Service) Discover(ctx context.Context, issuer *fsmpb.Issuer) error {
+	fixed := len(issuer.Keys) > 0 && issuer.KeysFetched == 0
+	if fixed && issuer.ClientId == "" {
+		return nil
+	}
+	client := clientFor(issuer)
+	ctx, cancel := context.WithTimeout(oidc.ClientContext(ctx, client), providerTimeout)
+	defer cancel()
+	var found oidc.ProviderConfig
+	provider, err := oidc.NewProvider(ctx, issuer.Url) // it fails if the document names another issuer
+	if err == nil {
+		err = provider.Claims(&found)
+	}
+	if err != nil {
+		return fmt.Errorf("discover %s: %s", issuer.Url, describe(err))
+	}
+	if issuer.ClientId != "" {
+		if !usable(found.AuthURL) || !usable(found.TokenURL) || found.UserInfoURL != "" && !usable(found.UserInfoURL) {
+			return fmt.Errorf("%s has no https endpoints for signing in", issuer.Url)
+		}
+		issuer.AuthorizationUrl, issuer.TokenUrl, issuer.UserinfoUrl = found.AuthURL, found.TokenURL, found.UserInfoURL
+	}
+	if fixed {
+		return nil
+	}
+	if issuer.Keys, err = getKeys(ctx, client, found.JWKSURL); err != nil {
+		return fmt.Errorf("fetch the keys of %s: %s", issuer.Url, describe(err))
+	}
+	issuer.KeysFetched = time.Now().UnixNano()
+	return nil
+}
+
+func usable(endpoint string) bool {
+	return strings.HasPrefix(endpoint, "https://") && len(endpoint) <= maxEndpoint
+}
+
+func getKeys(ctx context.Context, client *http.Client, url string) ([]string, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Cache-Control", "no-cache")
+	resp, err := client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, errors.New(resp.Status)
+	}
+	set, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return nil, err
+	}
+	return parseKeys(set)
+}
+
+// describe shortens a provider's error, which may contain a whole web page, and adds advice for the usual ones.
+func describe(err error) string {
+	text := fsm.Clip(strings.Join(strings.Fields(strings.ToValidUTF8(err.Error(), "?")), " "), 300)
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return text + ": set the issuer's --provider-ca"
+	}
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return "the response is larger than 1 MiB"
+	}
+	return text
+}

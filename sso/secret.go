@@ -1,0 +1,40 @@
+package sso
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/taskraft/taskraft/internal/security/trust"
+)
+
+// CheckSecretFile returns an error unless a file has one client secret, or lines of the form ISSUER SECRET.
+func CheckSecretFile(path string) error {
+	_, err := clientSecret(path, "", 1)
+	return err
+}
+
+// clientSecret reads the secret of one of several issuers, or returns "" for a public client. The file is read for
+// every sign-in, so a new secret needs no restart.
+func clientSecret(path, issuer string, issuers int) (secret string, err error) {
+	if path == "" {
+		return "", nil
+	}
+	lines, err := trust.ReadSecrets(path, "client secret")
+	if err != nil {
+		return "", err
+	}
+	if len(lines) == 0 {
+		return "", fmt.Errorf("%s has no client secret", path)
+	}
+	for _, line := range lines {
+		switch words := strings.Fields(line); {
+		case len(words) == 1 && len(lines) == 1 && issuers == 1: // one provider must not get another one's secret
+			secret = line
+		case len(words) == 1:
+			return "", fmt.Errorf("%s: with several issuers or secrets, each line must be ISSUER SECRET", path)
+		case words[0] == issuer:
+			secret = strings.TrimSpace(line[len(issuer):])
+		}
+	}
+	return secret, nil
+}

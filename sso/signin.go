@@ -1,0 +1,154 @@
+package sso
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"encoding/json"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+	"golang.org/x/oauth2"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/security/trust"
+	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/reason"
+)
+
+// FlowLife is how long a person may take at the provider.
+const FlowLife = 10 * time.Minute
+
+const (
+	forFlow      = "sign-in 1"
+	finishWithin = 25 * time.Second
+	logOutWithin = 5 * time.Second
+)
+
+// SignIn runs the authorization code flow with PKCE. It keeps no state, so any master can finish a flow.
+type SignIn struct {
+	Node       Node
+	Gate       *trust.Gate // nil without a cluster key: nobody can sign in
+	SecretFile string      // with the client secrets; "": all clients are public
+}
+
+// flow travels through the provider as the state parameter, encrypted with the cluster key. The browser keeps only
+// a random value that all its flows share, so several tabs can sign in at the same time.
+type flow struct {
+	Issuer, Browser, Verifier, Nonce, To string
+	Until                                int64 // Unix seconds
+}
+
+// Login is the result of a flow.
+type Login struct {
+	To     string    // as passed to Begin; also set with most errors
+	Token  string    // the new secret
+	Secret trust.Pin // its id
+	Until  time.Time
+}
+
+// Issuers returns those with which people can sign in.
+func (s SignIn) Issuers() []*fsmpb.Issuer {
+	if s.Gate == nil {
+		return nil
+	}
+	known, _ := s.Node.Tokens()
+	return slices.DeleteFunc(slices.Clone(known.Issuers()), func(i *fsmpb.Issuer) bool { return i.ClientId == "" })
+}
+
+var errNoIssuer = rejected("single sign-on with this provider is not set up")
+
+// Begin returns the provider's URL for a browser to open. browser is a random value that only this browser has.
+func (s SignIn) Begin(issuerName, browser, to string) (string, error) {
+	issuer := issuerNamed(s.Node, issuerName)
+	if s.Gate == nil || issuer.GetClientId() == "" {
+		return "", errNoIssuer
+	}
+	f := flow{issuer.Name, browser, oauth2.GenerateVerifier(), rand.Text(), to, time.Now().Add(FlowLife).Unix()}
+	plain, err := json.Marshal(f)
+	if err != nil {
+		return "", err
+	}
+	state, err := s.Gate.Encrypt(forFlow, plain)
+	if err != nil {
+		return "", err
+	}
+	return oauthClient(issuer, "").AuthCodeURL(state, oauth2.S256ChallengeOption(f.Verifier), oidc.Nonce(f.Nonce)), nil
+}
+
+// Finish takes the query of the provider's callback from a browser at addr, and logs the person in. Errors are
+// *auth.Refusal, unless they are internal.
+func (s SignIn) Finish(ctx context.Context, callback url.Values, browser, addr string) (Login, error) {
+	if s.Gate == nil {
+		return Login{}, errNoIssuer
+	}
+	var f flow
+	plain, err := s.Gate.Decrypt(forFlow, callback.Get("state"))
+	if err != nil || json.Unmarshal(plain, &f) != nil {
+		return Login{}, rejected("this sign-in was not started here: sign in again")
+	}
+	login, issuer := Login{To: f.To}, issuerNamed(s.Node, f.Issuer)
+	switch {
+	case time.Now().Unix() > f.Until:
+		return login, rejected("this sign-in is more than ten minutes old: sign in again")
+	case subtle.ConstantTimeCompare([]byte(browser), []byte(f.Browser)) != 1:
+		return login, rejected("this sign-in was started in another browser, or cookies are blocked: sign in again")
+	case issuer.GetClientId() == "":
+		return login, errNoIssuer
+	case callback.Has("iss") && callback.Get("iss") != issuer.Url: // RFC 9207
+		return login, rejected("the response is from another provider than %s", issuer.Name)
+	case callback.Has("error"):
+		return login, rejected("the provider has denied the sign-in: %.60s %.300s", callback.Get("error"), callback.Get("error_description"))
+	}
+	// The request may belong to an earlier login, which this one can end.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishWithin)
+	defer cancel()
+	who, err := s.identify(ctx, issuer, f, callback.Get("code"))
+	if err != nil {
+		return login, err
+	}
+	login.Token, login.Until = trust.NewToken(s.Gate.Pin()), time.Now().Add(time.Duration(issuer.LoginFor))
+	token, err := trust.ParseToken(login.Token)
+	if err != nil {
+		return login, err
+	}
+	login.Secret = token.ID()
+	return login, s.logIn(ctx, issuer, who, token, addr)
+}
+
+// logIn also proposes a person without a matching rule, which ends that person's earlier logins.
+func (s SignIn) logIn(ctx context.Context, issuer *fsmpb.Issuer, who person, token *trust.Token, addr string) error {
+	id, sum, key := token.ID(), token.Sum(), token.Cluster()
+	outcome, err := propose(ctx, s.Node, &fsmpb.Command{Principal: "client:" + addr, Kind: &fsmpb.Command_Login{Login: &fsmpb.Login{
+		Issuer: issuer.Name, Url: issuer.Url, Subject: who.subject, Name: who.name(issuer), Claims: who.matching(issuer),
+		Secret: &fsmpb.TokenSecret{Id: id[:], Sum: sum[:], ClusterKey: key[:]},
+	}}})
+	switch {
+	case err != nil, outcome == fsm.Accepted, outcome == fsm.Duplicate:
+		return err
+	case outcome == fsm.NotPermitted:
+		return &auth.Refusal{Reason: reason.NoRight, Message: who.name(issuer) + " has no access: " + who.mismatch(issuer)}
+	case outcome == fsm.TokensFull:
+		return &auth.Refusal{Reason: reason.TokensFull, Message: "the cluster has no room for another person: an administrator must revoke some tokens"}
+	case outcome == fsm.NoIssuer:
+		return errNoIssuer
+	}
+	return rejected("the subject %q belongs to a workload's token, or its token was just revoked", who.subject)
+}
+
+// LogOut ends the login with which a person has authenticated, on all masters. For other callers it does nothing.
+func (s SignIn) LogOut(ctx context.Context, c *auth.Caller, addr string) error {
+	secret, ok := c.Login()
+	if !ok {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), logOutWithin) // the request ends with its login
+	defer cancel()
+	_, err := propose(ctx, s.Node, &fsmpb.Command{
+		Principal: "client:" + c.Token.Name + "/" + addr, Kind: &fsmpb.Command_Logout{Logout: &fsmpb.Logout{SecretId: secret.ID[:]}},
+	})
+	return err
+}

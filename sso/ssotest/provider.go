@@ -1,0 +1,170 @@
+package ssotest
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"encoding/json"
+	"encoding/pem"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+	"golang.org/x/oauth2"
+)
+
+// The provider's only client, and the audience of its workloads.
+const (
+	ClientID = "dashboard"
+	Audience = "taskraft"
+)
+
+// Claims add to the usual claims of a JWT, or replace them. A nil value removes one.
+type Claims map[string]any
+
+// Provider is an identity provider.
+type Provider struct {
+	URL, CA    string       // CA is in PEM
+	Secret     string       // of the client; set it before the first request
+	Down       atomic.Bool  // it answers 503
+	KeyFetches atomic.Int64 // requests for its key set
+
+	mu             sync.Mutex
+	keys           []jose.JSONWebKey // the last one signs
+	user, userInfo Claims
+	codes          map[string]url.Values // the requests that they answer
+}
+
+// New returns a provider that is only an http.Handler.
+func New(issuerURL string) *Provider {
+	p := &Provider{URL: issuerURL, codes: make(map[string]url.Values)}
+	p.Rotate(false)
+	return p
+}
+
+// Start returns a provider that serves HTTPS on loopback until the test ends.
+func Start(t testing.TB) *Provider {
+	server := httptest.NewUnstartedServer(nil)
+	p := New("https://" + server.Listener.Addr().String())
+	server.Config.Handler = p
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	p.CA = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
+	return p
+}
+
+// Rotate starts to sign with a new key.
+func (p *Provider) Rotate(keepOld bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !keepOld {
+		p.keys = nil
+	}
+	p.keys = append(p.keys, jose.JSONWebKey{Key: must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), KeyID: rand.Text(), Algorithm: "ES256", Use: "sig"})
+}
+
+// Keys returns the JSON Web Key Set.
+func (p *Provider) Keys() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var set jose.JSONWebKeySet
+	for _, k := range p.keys {
+		set.Keys = append(set.Keys, k.Public())
+	}
+	return string(must(json.Marshal(set)))
+}
+
+// Sign returns a JWT. By default it is for Audience, and expires in ten minutes.
+func (p *Provider) Sign(claims ...Claims) string {
+	all := map[string]any{"iss": p.URL, "aud": Audience, "iat": time.Now().Unix(), "exp": time.Now().Unix() + 600}
+	for _, c := range claims {
+		maps.Copy(all, c)
+	}
+	maps.DeleteFunc(all, func(_ string, v any) bool { return v == nil })
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	signer := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: p.keys[len(p.keys)-1]}, nil))
+	return must(jwt.Signed(signer).Claims(all).Serialize())
+}
+
+// SetUser sets the claims of the next ID tokens, and the whole of the UserInfo response. Without one, that has only sub.
+func (p *Provider) SetUser(idToken, userInfo Claims) {
+	if userInfo == nil {
+		userInfo = Claims{"sub": idToken["sub"]}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.user, p.userInfo = idToken, userInfo
+}
+
+// ServeHTTP implements http.Handler.
+func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if p.Down.Load() {
+		http.Error(w, "maintenance", http.StatusServiceUnavailable)
+		return
+	}
+	switch r.URL.Path {
+	case "/.well-known/openid-configuration":
+		reply(w, http.StatusOK, Claims{
+			"issuer": p.URL, "jwks_uri": p.URL + "/keys",
+			"authorization_endpoint": p.URL + "/authorize", "token_endpoint": p.URL + "/token", "userinfo_endpoint": p.URL + "/userinfo",
+		})
+	case "/keys":
+		p.KeyFetches.Add(1)
+		reply(w, http.StatusOK, json.RawMessage(p.Keys()))
+	case "/authorize":
+		code, asked := rand.Text(), r.URL.Query()
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.codes[code] = asked
+		http.Redirect(w, r, asked.Get("redirect_uri")+"?"+url.Values{"code": {code}, "state": asked["state"], "iss": {p.URL}}.Encode(), http.StatusFound)
+	case "/token":
+		p.exchange(w, r)
+	case "/userinfo":
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		reply(w, http.StatusOK, p.userInfo)
+	default:
+		http.NotFound(w, r)
+	}
+}
+
+func (p *Provider) exchange(w http.ResponseWriter, r *http.Request) {
+	id, secret, basic := r.BasicAuth()
+	if !basic {
+		id, secret = r.PostFormValue("client_id"), r.PostFormValue("client_secret")
+	}
+	if id != ClientID || secret != p.Secret {
+		reply(w, http.StatusUnauthorized, Claims{"error": "invalid_client"})
+		return
+	}
+	p.mu.Lock()
+	asked, user := p.codes[r.PostFormValue("code")], p.user
+	delete(p.codes, r.PostFormValue("code"))
+	p.mu.Unlock()
+	if asked.Get("code_challenge") != oauth2.S256ChallengeFromVerifier(r.PostFormValue("code_verifier")) || asked.Get("redirect_uri") != r.PostFormValue("redirect_uri") {
+		reply(w, http.StatusBadRequest, Claims{"error": "invalid_grant"})
+		return
+	}
+	reply(w, http.StatusOK, Claims{"access_token": rand.Text(), "token_type": "Bearer", "id_token": p.Sign(Claims{"aud": ClientID, "nonce": asked.Get("nonce")}, user)})
+}
+
+func reply(w http.ResponseWriter, status int, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(body) // the client has gone
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}

@@ -1,0 +1,121 @@
+package sso
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/rpc/auth"
+)
+
+const (
+	maxBearer = 8 << 10 // bytes of a workload's JWT
+	maxCached = 1 << 14 // JWTs, which usually have about 1 KiB
+)
+
+// Verify implements auth.JWTs.
+func (s *Service) Verify(raw string, known *fsm.Tokens) (_ fsm.Binding, until time.Time, err error) {
+	w := s.verified.get(raw)
+	if !w.valid(known) {
+		if w, err = verifyWorkload(raw, known); err != nil {
+			return fsm.Binding{}, until, err
+		}
+		s.verified.put(raw, w, known)
+	}
+	return w.Binding, w.until, nil
+}
+
+// FetchKeys implements auth.JWTs.
+func (s *Service) FetchKeys(ctx context.Context, raw string) {
+	u, err := parse(raw)
+	if err != nil {
+		return
+	}
+	known, _ := s.node.Tokens()
+	for _, issuer := range known.Issuers() {
+		if issuer.Url == u.Issuer && issuer.KeysFetched != 0 {
+			_, _ = askLeader(ctx, s.node, leaderRequest{FetchKeys: issuer.Name}) // without the key, Verify fails again
+		}
+	}
+}
+
+// workload is a verified JWT.
+type workload struct {
+	fsm.Binding
+	until   time.Time
+	issuers []*fsmpb.Issuer // all, at the time
+}
+
+func (w workload) valid(known *fsm.Tokens) bool {
+	return time.Now().Before(w.until) && slices.Equal(w.issuers, known.Issuers())
+}
+
+// verifyWorkload tries every issuer with the JWT's URL. Kubernetes clusters often share one, and differ in their keys.
+func verifyWorkload(raw string, known *fsm.Tokens) (workload, error) {
+	if len(raw) > maxBearer {
+		return workload{}, rejected("the JWT has %d bytes, and the limit is %d", len(raw), maxBearer)
+	}
+	u, err := parse(raw)
+	if err != nil {
+		return workload{}, err
+	}
+	issuers := slices.DeleteFunc(slices.Clone(known.Issuers()), func(i *fsmpb.Issuer) bool { return i.Url != u.Issuer })
+	if slices.ContainsFunc(issuers, func(i *fsmpb.Issuer) bool { return i.ClientId != "" && u.Audience.Contains(i.ClientId) }) {
+		return workload{}, rejected("the JWT is an ID token for signing in, and no bearer token: use taskraft login --sso URL")
+	}
+	err = rejected("no issuer accepts workloads of %.200q: see taskraft issuer list", u.Issuer)
+	best := -1
+	for _, issuer := range issuers {
+		if issuer.Audience == "" {
+			continue
+		}
+		_, failure := u.verify(issuer, issuer.Audience)
+		if failure == nil {
+			return workload{fsm.Binding{Issuer: issuer.Name, Subject: u.Subject}, u.Expiry.Time().Add(leeway), known.Issuers()}, nil
+		}
+		fit := 0 // the error comes from the issuer that the JWT was most likely meant for
+		if u.Audience.Contains(issuer.Audience) {
+			fit += 2
+		}
+		if !errors.Is(failure, auth.ErrUnknownKey) {
+			fit++
+		}
+		if fit > best {
+			best, err = fit, failure
+		}
+	}
+	return workload{}, err
+}
+
+// cache has the verified JWTs. The key is the JWT itself, because its SHA-256 would cost more than all the rest of
+// authenticating a call.
+type cache struct {
+	mu      sync.RWMutex
+	jwts    map[string]workload
+	sweepAt int // the size at which invalid entries are removed
+}
+
+func (c *cache) get(raw string) workload {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.jwts[raw]
+}
+
+func (c *cache) put(raw string, w workload, known *fsm.Tokens) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.jwts == nil {
+		c.jwts = make(map[string]workload)
+	}
+	if len(c.jwts) >= c.sweepAt {
+		maps.DeleteFunc(c.jwts, func(_ string, w workload) bool { return !w.valid(known) })
+		maps.DeleteFunc(c.jwts, func(string, workload) bool { return len(c.jwts) > maxCached*3/4 })
+		c.sweepAt = min(2*len(c.jwts)+64, maxCached)
+	}
+	c.jwts[raw] = w
+}

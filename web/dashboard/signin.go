@@ -1,0 +1,138 @@
+package dashboard
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/sso"
+)
+
+const (
+	// flowCookie ties a sign-in to the browser that began it. It is Lax, because the callback comes from another site.
+	flowCookie = "__Host-taskraft-sign-in"
+	// cliLogin is the page that taskraft login --sso opens. A sign-in for it shows a token instead of setting a cookie.
+	cliLogin = "/ui/login/cli"
+	// maxOnward is the longest address that a sign-in returns to, because providers limit the state parameter.
+	maxOnward = 512
+	// signInCatchUp is how long a sign-in waits for a leader.
+	signInCatchUp = 5 * time.Second
+)
+
+// signInLink starts a single sign-on.
+type signInLink struct{ Issuer, URL string }
+
+// signInLinks lead to the host of each issuer's callback, because only that host gets the flow's cookie back.
+func (h *Handler) signInLinks(to string) (links []signInLink) {
+	for _, i := range h.cfg.SignIn.Issuers() {
+		query := url.Values{"issuer": {i.Name}, "to": {to}}
+		links = append(links, signInLink{i.Name, strings.TrimSuffix(i.RedirectUrl, "callback") + "sso?" + query.Encode()})
+	}
+	return links
+}
+
+func (h *Handler) cliLoginForm(w http.ResponseWriter, r *http.Request) {
+	h.caughtUp(r.Context()) // for its issuers
+	h.showLogin(w, r, http.StatusOK, loginPage{To: cliLogin})
+}
+
+func (h *Handler) beginSignIn(w http.ResponseWriter, r *http.Request) {
+	to, browser := ours(r.URL.Query().Get("to")).String(), rand.Text()
+	if len(to) > maxOnward {
+		to = "/ui/"
+	}
+	if c, err := r.Cookie(flowCookie); err == nil && len(c.Value) == len(browser) {
+		browser = c.Value
+	}
+	if !h.readyForSignIn(w, r) {
+		return
+	}
+	provider, err := h.cfg.SignIn.Begin(r.URL.Query().Get("issuer"), browser, to)
+	if err != nil {
+		h.signInFailed(w, r, to, err)
+		return
+	}
+	http.SetCookie(w, &http.Cookie{
+		Name: flowCookie, Value: browser, Path: "/", MaxAge: int(sso.FlowLife / time.Second),
+		Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode,
+	})
+	w.Header().Set("Location", provider)
+	w.WriteHeader(http.StatusSeeOther)
+}
+
+// finishSignIn answers with a page that navigates onward. After a redirect, the request would still count as coming
+// from the provider's site, and lack the Strict session cookie.
+func (h *Handler) finishSignIn(w http.ResponseWriter, r *http.Request) {
+	if !h.readyForSignIn(w, r) {
+		return
+	}
+	var browser, cookie string
+	if c, err := r.Cookie(flowCookie); err == nil {
+		browser = c.Value
+	}
+	var caller *auth.Caller
+	login, err := h.cfg.SignIn.Finish(r.Context(), r.URL.Query(), browser, r.RemoteAddr)
+	if err == nil {
+		cookie, caller, err = h.logins.SignIn(login.Secret, login.Until, addrOf(r))
+	}
+	if err == nil && login.To != cliLogin {
+		err = h.cfg.Callers.Authorize(caller, rights.Watch, auth.Some)
+	}
+	if err != nil {
+		h.signInFailed(w, r, login.To, err)
+		return
+	}
+	h.cfg.Callers.LoggedIn(caller, r.RemoteAddr)
+	page := loginPage{Done: "You are signed in as " + caller.Token.Name + "."}
+	if login.To == cliLogin {
+		var masters []string
+		for _, m := range h.members.get(r.Context(), h.cfg.Node) {
+			if m.GRPC != "" {
+				masters = append(masters, m.GRPC)
+			}
+		}
+		page.Paste = "TASKRAFT_TOKEN=" + login.Token + "\nTASKRAFT_MASTERS=" + strings.Join(masters, ",")
+	} else {
+		page.Onward = strings.TrimPrefix(login.To, "/")
+		http.SetCookie(w, h.sessionCookie(cookie, login.Until))
+	}
+	h.showLogin(w, r, http.StatusOK, page)
+}
+
+// readyForSignIn answers a request that this master cannot serve. A master that is behind might judge by old rules.
+func (h *Handler) readyForSignIn(w http.ResponseWriter, r *http.Request) bool {
+	ctx, cancel := context.WithTimeout(r.Context(), signInCatchUp)
+	defer cancel()
+	switch {
+	case r.TLS == nil:
+		h.signInFailed(w, r, "", &auth.Refusal{Reason: reason.TLSOnly, Message: "single sign-on requires TLS, also between a proxy and the masters"})
+	case h.cfg.Node.CatchUp(ctx) != nil:
+		w.Header().Set("Refresh", "2") // the provider's code is still unused
+		h.showLogin(w, r, http.StatusServiceUnavailable, loginPage{To: "/ui/", Why: "This master cannot reach a leader. The page will try again."})
+	default:
+		return true
+	}
+	return false
+}
+
+func (h *Handler) signInFailed(w http.ResponseWriter, r *http.Request, to string, err error) {
+	h.cfg.Callers.Refused(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
+	status, page := refusalStatus(err), loginPage{To: ours(to).String(), Why: err.Error()}
+	switch why, ok := errors.AsType[*auth.Refusal](err); {
+	case !ok:
+		h.cfg.Logger.Error("sign-in failed", "err", err)
+		status, page.Why = http.StatusInternalServerError, "The sign-in failed. The log of the master "+h.cfg.Name+" has the cause."
+	case why.Reason == reason.ProviderFailed:
+		status = http.StatusFailedDependency // proxies would replace the page of a 502
+	case why.Reason == reason.TokenRefused, why.Reason == reason.TokenExpired:
+		status = http.StatusUnauthorized
+	}
+	h.showLogin(w, r, status, page)
+}
