@@ -126,11 +126,15 @@ func callTokens(m *master) {
 		m.t.Errorf("who am I: %s", got.raw)
 	}
 	m.want(200, "GET", "/v1/tokens", "")
+	m.want(200, "GET", "/v1/issuers", "")
 	for _, c := range [][3]string{
 		{"POST", "/v1/tokens", `{"name": "ci", "may": ["submit"]}`},
 		{"PATCH", "/v1/tokens/ci", "{}"},
 		{"POST", "/v1/tokens/ci:renew", "{}"},
 		{"DELETE", "/v1/tokens/ci", ""},
+		{"PATCH", "/v1/issuers/corp", "{}"},
+		{"POST", "/v1/issuers/corp:allow", "{}"},
+		{"DELETE", "/v1/issuers/corp", ""},
 	} {
 		m.refused(m.call(c[0], c[1], c[2]), 409, "NO_TOKENS", "require a cluster key")
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc"
+	"github.com/taskraft/taskraft/sso"
 	"github.com/taskraft/taskraft/web"
 )
 
@@ -32,6 +33,7 @@ type master struct {
 	server *web.Server
 	cfg    cluster.Config
 	stop   func()
+	audit  *auditLog
 	// polls counts those of the worker that fails tasks.
 	polls int
 	// saw is called with every answer.
@@ -110,6 +112,9 @@ func runConfigured(t *testing.T, cfg cluster.Config) *master {
 	}
 	rc := rpc.DefaultConfig()
 	rc.Logger, rc.Gate = cfg.Logger, gate
+	audit := new(auditLog)
+	rc.Audit = slog.New(slog.NewTextHandler(audit, nil))
+	rc.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, cfg.Logger) }
 	calls := rpc.NewServer(node, rc)
 	server := web.NewServer(web.Config{
 		Node: node, Conn: calls.Local(), Callers: calls.Callers(), Name: cfg.Name, Hosts: []string{"tasks.example"}, MaxPayload: rc.MaxPayload, Gate: gate, Logger: cfg.Logger,
@@ -129,7 +134,7 @@ func runConfigured(t *testing.T, cfg cluster.Config) *master {
 		}
 	})
 	t.Cleanup(stop)
-	return &master{t: t, cfg: cfg, stop: stop, addr: cfg.HTTP, node: node, conn: calls.Local(), server: server}
+	return &master{t: t, cfg: cfg, stop: stop, addr: cfg.HTTP, node: node, conn: calls.Local(), server: server, audit: audit}
 }
 
 func listen(t *testing.T) net.Listener {

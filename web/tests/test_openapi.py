@@ -32,7 +32,7 @@ CHECKS = [
 ]
 
 # The master connects to the address in these requests, so they get no generated one. TestContract calls them.
-DIALS = {"POST /v1/workers", "POST /v1/cluster/members"}
+DIALS = {"POST /v1/workers", "POST /v1/cluster/members", "PATCH /v1/issuers/{name}"}
 ENDLESS = "GET /v1/cluster/leader:watch"
 
 OPERATIONS = sorted(

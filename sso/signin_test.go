@@ -1,0 +1,79 @@
+package sso
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+func TestFlowExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := SignIn{Node: newNode(t), Gate: newGate()}
+		asked := must(url.Parse(must(s.Begin("corp", "browser", "/ui/")))).Query()
+		time.Sleep(FlowLife + time.Second)
+		_, err := s.Finish(t.Context(), asked, "browser", "")
+		contains(t, err, "ten minutes")
+	})
+}
+
+func TestClaimsMatch(t *testing.T) {
+	var c claims
+	if err := json.Unmarshal([]byte(`{"groups": ["cn=a,ou=b", null, ["x"]], "https://shop.example/roles": ["ops"], "id": 9007199254740993,
+		"resource_access": {"tasks.example": {"roles": ["dev"]}}, "admin": false, "email": "\u212Aim@Example.com", "email_verified": "true"}`), &c); err != nil {
+		t.Fatal(err)
+	}
+	for claim, want := range map[string]bool{
+		"groups=cn=a,ou=b": true, "groups=cn=a": false, "groups=x": false, "groups=[x]": false, "groups=<nil>": false,
+		"https://shop.example/roles=ops": true, "resource_access.tasks.example.roles=dev": true,
+		"id=9007199254740993": true, "id=9007199254740992": false, "admin=true": false,
+		"email=\u212Aim@example.COM": true, "email=kim@example.com": false,
+	} {
+		got := person{sources: []claims{c}}.matching(&fsmpb.Issuer{Rules: []*fsmpb.IssuerRule{{Claim: claim}}})
+		if len(got) > 0 != want {
+			t.Errorf("%s: got %v, want %v", claim, got, want)
+		}
+	}
+}
+
+func TestNames(t *testing.T) {
+	long := strings.Repeat("a", 100)
+	for want, c := range map[string]claims{
+		"o_neil_x@example.com":      {"email": "O'Neil+x@example.com", "email_verified": true},
+		"boss_example.com@corp":     {"email": "boss@example.com", "preferred_username": "boss@example.com"},
+		"rf__@corp":                 {"preferred_username": "-rf /"},
+		"auth0_17@corp":             {},
+		long[:40] + "@" + long[:18]: {"email": long + "@" + long, "email_verified": true},
+	} {
+		if got := (person{"auth0|17", []claims{c}}).name(&fsmpb.Issuer{Name: "corp"}); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestClientSecrets(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "secret")
+	for _, tt := range []struct {
+		text    string
+		issuers int
+		want    string
+	}{
+		{"\ufeffs3cret==\r\n", 1, `"s3cret==" <nil>`},
+		{"# ours\nother a\ncorp\tb\n", 2, `"b" <nil>`},
+		{"other a\n", 2, `"" <nil>`},
+		{"s3cret\n", 2, "ISSUER SECRET"},
+		{"a\nb\n", 1, "ISSUER SECRET"},
+		{"\n", 1, "no client secret"},
+	} {
+		must(0, os.WriteFile(file, []byte(tt.text), 0o600))
+		secret, err := clientSecret(file, "corp", tt.issuers)
+		contains(t, fmt.Sprintf("%q %v", secret, err), tt.want)
+	}
+}

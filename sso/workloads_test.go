@@ -1,0 +1,133 @@
+package sso
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/rsa"
+	"encoding/json"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/security/trust"
+	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/sso/ssotest"
+)
+
+func sign(key any, alg jose.SignatureAlgorithm, o *jose.SignerOptions) string {
+	all := map[string]any{"iss": "https://idp.example", "aud": "taskraft", "sub": "pod", "exp": time.Now().Unix() + 600}
+	return must(jwt.Signed(must(jose.NewSigner(jose.SigningKey{Algorithm: alg, Key: key}, o))).Claims(all).Serialize())
+}
+
+func TestBearerJWTs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, now := newNode(t), time.Now().Unix()
+		with := func(name string, value any) string { return n.idp.Sign(pod, ssotest.Claims{name: value}) }
+		good, other := strings.Split(n.idp.Sign(pod), "."), strings.Split(with("sub", "admin"), ".")
+		own := ed25519.NewKeyFromSeed(make([]byte, 32))
+		for token, want := range map[string]string{
+			with("aud", []string{"vault", "taskraft"}):     "corp/pod",
+			with("exp", now-59):                            "corp/pod",
+			with("exp", float64(now)+0.5):                  "corp/pod",
+			with("nbf", now+59):                            "corp/pod",
+			with("exp", now-61):                            "TOKEN_EXPIRED the JWT of",
+			with("nbf", now+61):                            "not valid yet",
+			with("iat", now+61):                            "not valid yet",
+			with("exp", nil):                               "(exp)",
+			with("sub", "a\nb"):                            "(sub)",
+			with("aud", nil):                               "audience",
+			with("aud", []string{"taskraft", "dashboard"}): "ID token",
+			with("iss", "https://idp.example/"):            "no issuer",
+			with("groups", strings.Repeat("g", maxBearer)): "limit is 8192",
+
+			good[0] + "." + other[1] + "." + good[2]: "TOKEN_REFUSED the JWT has an invalid signature",
+			"eyJhbGciOiJub25lIn0." + good[1] + ".":   `algorithm "none"`,
+			"a.b.c":                                  "malformed",
+
+			sign([]byte(n.idp.Keys()), jose.HS256, nil):                                                    `algorithm "HS256"`,
+			sign(own, jose.EdDSA, &jose.SignerOptions{EmbedJWK: true}):                                     "known key",
+			sign(own, jose.EdDSA, new(jose.SignerOptions).WithHeader("jku", "https://other.example/keys")): "known key",
+		} {
+			contains(t, n.verdict(token), want)
+		}
+		cached := n.idp.Sign(pod)
+		contains(t, n.verdict(cached), "corp/pod")
+		time.Sleep(11*time.Minute + time.Second)
+		contains(t, n.verdict(cached), "TOKEN_EXPIRED")
+	})
+}
+
+func TestIssuersWithOneURL(t *testing.T) {
+	n, east := newNode(t), ssotest.New("https://idp.example")
+	n.add(t, &fsmpb.Issuer{Name: "east", Url: east.URL, Audience: ssotest.Audience, Keys: must(parseKeys([]byte(east.Keys())))})
+	contains(t, n.verdict(n.idp.Sign(pod)), "corp/pod")
+	contains(t, n.verdict(east.Sign(pod)), "east/pod")
+	contains(t, n.verdict(east.Sign(pod, ssotest.Claims{"exp": 1})), "expired at")
+}
+
+func TestOnlyPublicSigningKeysAreKept(t *testing.T) {
+	key := must(rsa.GenerateKey(rand.Reader, 2048))
+	keys := must(parseKeys(must(json.Marshal(map[string][]any{"keys": {
+		map[string]string{"kty": "future"},
+		jose.JSONWebKey{KeyID: "enc", Key: key.Public(), Use: "enc"},
+		jose.JSONWebKey{KeyID: "oaep", Key: key.Public(), Algorithm: "RSA-OAEP"},
+		jose.JSONWebKey{KeyID: "hmac", Key: make([]byte, 32)},
+		jose.JSONWebKey{KeyID: "short", Key: must(rsa.GenerateKey(rand.Reader, 1024)).Public()},
+		jose.JSONWebKey{KeyID: "private", Key: key, Algorithm: "RS256"},
+	}}))))
+	if len(keys) != 1 || !strings.Contains(keys[0], "private") || strings.Contains(keys[0], `"d"`) {
+		t.Fatalf("got %s, want the public part of the last key", keys)
+	}
+	n := newNode(t)
+	n.add(t, &fsmpb.Issuer{Name: "rsa", Url: n.idp.URL, Audience: ssotest.Audience, Keys: keys})
+	contains(t, n.verdict(sign(key, jose.RS256, nil)), "rsa/pod")
+	contains(t, n.verdict(sign(jose.JSONWebKey{KeyID: "private", Key: key}, jose.PS256, nil)), "invalid signature")
+}
+
+func TestCacheIsBounded(t *testing.T) {
+	var c cache
+	for i := range 3 * maxCached {
+		c.put(strconv.Itoa(i), workload{until: time.Now().Add(time.Hour)}, new(fsm.Tokens))
+	}
+	if len(c.jwts) > maxCached || len(c.jwts) < maxCached/2 {
+		t.Errorf("%d JWTs are cached", len(c.jwts))
+	}
+}
+
+// BenchmarkAuthenticate repeats what the gRPC server does for one call.
+func BenchmarkAuthenticate(b *testing.B) {
+	n, gate := newNode(b), newGate()
+	line := trust.NewToken(gate.Pin())
+	token := must(trust.ParseToken(line))
+	id, sum, pin := token.ID(), token.Sum(), gate.Pin()
+	for _, set := range []*fsmpb.SetToken{
+		{Name: "a", Secrets: []*fsmpb.TokenSecret{{Id: id[:], Sum: sum[:], ClusterKey: pin[:]}}},
+		{Name: "b", Issuer: "corp", Subject: "pod"},
+	} {
+		n.Propose(b.Context(), &fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}})
+	}
+	callers := auth.New(auth.Config{Gate: gate, Tokens: n.Tokens, JWTs: n, Age: func() time.Duration { return 0 }, Logger: n.log})
+	defer callers.Close()
+	bearer := func(s string) auth.Shown { return auth.Shown{Secure: true, Authorization: []string{"Bearer " + s}} }
+	for name, shown := range map[string]auth.Shown{
+		"certificate": {Secure: true, Who: trust.Identity{Role: trust.Holder, Token: id}},
+		"token":       bearer(line),
+		"jwt":         bearer(n.idp.Sign(pod, ssotest.Claims{"kubernetes.io": strings.Repeat("x", 600)})),
+	} {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				must(callers.Identify(shown))
+				_, call, err := callers.Begin(b.Context(), must(callers.Identify(shown)))
+				must(call, err).End()
+			}
+		})
+	}
+}

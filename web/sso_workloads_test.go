@@ -1,0 +1,96 @@
+package web_test
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/taskraft/taskraft/sso/ssotest"
+)
+
+func TestWorkloads(t *testing.T) {
+	c := startCompany(t, 3)
+	c.admin("POST", "/v1/tokens", `{"name": "mailer", "may": ["submit:mail", "watch"], "issuer": "corp", "subject": "pod"}`)
+	pod, follower := ssotest.Claims{"sub": "pod"}, c.masters[1]
+	before, _ := follower.node.Tokens()
+	for _, m := range c.masters { // each JWT is new
+		c.expect(201)(c.ask(c.anybody, m, c.idp.Sign(pod), "POST", "/v1/tasks", `{"queue": "mail"}`))
+		c.expect(403, "mailer may")(c.ask(c.anybody, m, c.idp.Sign(pod), "POST", "/v1/tasks", `{"queue": "payroll"}`))
+	}
+	if after, _ := follower.node.Tokens(); after != before {
+		t.Error("new JWTs have changed the replicated tokens")
+	}
+	c.expect(403, "browser session")(c.ask(c.anybody, follower, c.idp.Sign(pod), "POST", "/ui/code", ""))
+	follower.refused(follower.call("GET", "/v1/whoami", "", "Authorization", "Bearer "+c.idp.Sign(pod)), 401, "TOKEN_EXPOSED", "plaintext")
+
+	wrong := c.idp.Sign(pod, ssotest.Claims{"aud": "vault"})
+	c.expect(401, "TOKEN_REFUSED")(c.whoami(follower, wrong))
+	if log := follower.audit.String(); !strings.Contains(log, "vault") || strings.Contains(log, "eyJ") {
+		t.Errorf("want the reason and no JWT in the audit log: %s", log)
+	}
+
+	// A proxy's JWT changes nothing for a caller with credentials.
+	b := c.browser(follower)
+	c.expect(200)(b.signIn())
+	c.expect(200, "ada@")(c.ask(b.client, follower, wrong, "GET", "/v1/whoami", ""))
+	c.expect(200, "admin")(c.ask(c.root, follower, wrong, "GET", "/v1/whoami", ""))
+
+	_, said := c.ask(c.anybody, follower, c.idp.Sign(pod, ssotest.Claims{"exp": time.Now().Unix() - 58}), "GET", "/v1/events:watch", "")
+	c.expect(200, "TOKEN_EXPIRED")(200, said)
+
+	old := c.idp.Sign(pod)
+	c.expect(200)(c.whoami(follower, old))
+	c.idp.Rotate(false)
+	_, fetched := follower.node.Tokens()
+	c.whoami(follower, c.idp.Sign(pod)) // it succeeds too, unless the machine is very slow
+	<-fetched
+	c.idp.Down.Store(true)
+	c.expect(200, "mailer")(c.whoami(follower, c.idp.Sign(pod)))
+	c.expect(401, "known key")(c.whoami(follower, old))
+
+	c.admin("DELETE", "/v1/tokens/mailer", "")
+	c.expect(401, "no workload token")(c.whoami(follower, c.idp.Sign(pod)))
+}
+
+func TestJWTOfAProxyIsIgnoredWithoutAClusterKey(t *testing.T) {
+	startMaster(t).want(200, "GET", "/v1/queues", "", "Authorization", "Bearer "+ssotest.New("https://proxy.example").Sign())
+}
+
+func TestInvalidIssuers(t *testing.T) {
+	c := startCompany(t, 1)
+	fixed := fmt.Sprintf(`{"url": %q, "audience": "pods", "keys": %q}`, c.idp.URL, c.idp.Keys())
+	c.admin("PATCH", "/v1/issuers/k8s", fixed)
+	c.admin("POST", "/v1/tokens", `{"name": "a", "may": ["work"], "issuer": "k8s", "subject": "a"}`)
+	for _, tt := range []struct {
+		call, body string
+		status     int
+		want       string
+	}{
+		{"PATCH /v1/issuers/x", `{"url": "http://HOST", "audience": "a"}`, 400, "https"},
+		{"PATCH /v1/issuers/x", `{"url": "https://HOST"}`, 400, "an audience for workloads"},
+		{"PATCH /v1/issuers/x", `{"url": "https://HOST", "audience": "a"}`, 409, "--provider-ca"},
+		{"PATCH /v1/issuers/x", `{"url": "https://HOST/", "audience": "a", "provider_ca": PEM}`, 409, "did not match"},
+		{"PATCH /v1/issuers/x", `{"url": "https://HOST", "client_id": "a"}`, 400, "/ui/login/callback"},
+		{"PATCH /v1/issuers/corp", `{"url": "https://HOST/new"}`, 400, "cannot change"},
+		{"PATCH /v1/issuers/corp", `{"audience": "dashboard"}`, 400, "must differ"},
+		{"PATCH /v1/issuers/corp", `{"provider_ca": "text"}`, 400, "PEM"},
+		{"PATCH /v1/issuers/k8s", `{"keys": "{}"}`, 400, "no signing key"},
+		{"POST /v1/issuers/corp:allow", `{"claim": "groups = a", "may": ["read"]}`, 400, "NAME=VALUE"},
+		{"POST /v1/issuers/k8s:allow", `{"claim": "groups=a", "may": ["read"]}`, 400, "rules are for people"},
+		{"POST /v1/issuers/x:allow", `{"claim": "groups=a", "may": ["read"]}`, 404, "ISSUER_NOT_FOUND"},
+		{"POST /v1/tokens", `{"name": "b", "may": ["work"], "issuer": "x", "subject": "b"}`, 404, "ISSUER_NOT_FOUND"},
+		{"POST /v1/tokens", `{"name": "b", "may": ["work"], "issuer": "k8s", "subject": "a"}`, 409, "already bound"},
+		{"POST /v1/tokens", `{"name": "b", "may": ["work"], "subject": "b"}`, 400, "both"},
+		{"POST /v1/tokens/a:renew", `{}`, 400, "no secret"},
+	} {
+		method, path, _ := strings.Cut(tt.call, " ")
+		body := strings.NewReplacer("HOST", strings.TrimPrefix(c.idp.URL, "https://"), "PEM", strconv.Quote(c.idp.CA)).Replace(tt.body)
+		c.expect(tt.status, tt.want)(c.ask(c.root, c.masters[0], "", method, path, body))
+	}
+	for n := range 6 {
+		c.admin("PATCH", fmt.Sprint("/v1/issuers/k", n), fixed)
+	}
+	c.expect(429, "ISSUERS_FULL")(c.ask(c.root, c.masters[0], "", "PATCH", "/v1/issuers/ninth", fixed))
+}
