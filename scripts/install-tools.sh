@@ -15,6 +15,7 @@
 #   typescript  the SDK's compiler and test libraries, Deno, Bun, and the frameworks of its recipes
 #   openapi     a virtual environment with tools/openapi/requirements.txt (Schemathesis)
 #   outbox      PostgreSQL, PgBouncer and MariaDB
+#   kubernetes  python, Node, and with micromamba kube-apiserver, kubectl and etcd, which issue workloads' JWTs
 #   release     the builders of the Python and npm packages
 #   peers       the servers of make bench-peers
 #   celery, bullmq  these libraries and Redis, for its comparisons of the SDKs
@@ -86,6 +87,7 @@ conda_packages() {
 	frameworks) echo python=3.13.11 uwsgi=2.0.31 pip ;; # uWSGI embeds this Python, and crashes beside another
 	python314) echo python=3.14.8 pip ;;
 	rclone) echo rclone=1.73.3 ;; # Debian's has no S3 server
+	kubernetes) echo kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 ;;
 	esac
 }
 
@@ -219,6 +221,12 @@ plan() {
 		postgresql
 		[[ -x /usr/sbin/mariadbd ]] || server mariadbd mariadb-server
 		[[ -x /usr/sbin/pgbouncer ]] || server pgbouncer pgbouncer
+		;;
+	kubernetes)
+		plan python
+		npm_set sdk-typescript
+		program jq jq
+		conda_set kubernetes
 		;;
 	release)
 		venv venv
