@@ -134,9 +134,10 @@ func proposeAgain(ctx context.Context, try func() (fsm.Result, leader.Position, 
 	return res, pos, err
 }
 
-// because returns why a call was ended, if its token does not allow it any more.
+// because returns why a call was ended, if its token does not allow it any more. Clients retry
+// TOKEN_EXPIRED as a call that had no effect, so it must not hide an unknown outcome.
 func because(ctx context.Context, err error) error {
-	if r, ok := errors.AsType[*auth.Refusal](context.Cause(ctx)); ok {
+	if r, ok := errors.AsType[*auth.Refusal](context.Cause(ctx)); ok && (r.Reason != reason.TokenExpired || reasonOf(err) != reason.OutcomeUnknown) {
 		return r
 	}
 	return err

@@ -74,7 +74,7 @@ func (s *Server) statusOf(err error) error {
 		return statusError(codes.ResourceExhausted, reason.Overloaded, limited.Error(), map[string]string{"token": limited.Token.Name},
 			&errdetails.RetryInfo{RetryDelay: durationpb.New(limited.Wait)})
 	}
-	if r, ok := errors.AsType[*auth.Refusal](err); ok {
+	if r, ok := errors.AsType[*auth.Refusal](err); ok && (r.Reason != reason.TokenExpired || !errors.Is(err, leader.ErrUncertain)) {
 		return callerRefused(r)
 	}
 	if gone, ok := errors.AsType[*events.CompactedError](err); ok {

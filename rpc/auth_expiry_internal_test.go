@@ -1,0 +1,23 @@
+package rpc
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/reason"
+)
+
+func TestExpiryDuringACommitIsUncertain(t *testing.T) {
+	s, expired := new(Server), &auth.Refusal{Reason: reason.TokenExpired}
+	ctx, cancel := context.WithCancelCause(t.Context())
+	cancel(expired)
+	if err := because(ctx, s.statusOf(fmt.Errorf("%w: %w", leader.ErrUncertain, expired))); reasonOf(err) != reason.OutcomeUnknown {
+		t.Errorf("after the proposal: %v", err)
+	}
+	if err := because(ctx, s.statusOf(ctx.Err())); err != expired {
+		t.Errorf("before the proposal: %v", err)
+	}
+}
