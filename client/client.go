@@ -47,7 +47,7 @@ type Client struct {
 // New returns a Client that connects in the background. It fails only if the configuration is
 // invalid. For a malformed token or key, the error is [ErrNotTrusted].
 func New(cfg Config) (*Client, error) {
-	party, err := leaderconn.Proof{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile}.Party("client")
+	party, err := leaderconn.Proof{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile, CAFile: cfg.CAFile}.Party("client")
 	if err != nil {
 		return nil, fmt.Errorf("start client: %w", err)
 	}

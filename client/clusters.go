@@ -59,6 +59,7 @@ func OpenCluster(file, cluster string, cfg Config) (*Client, error) {
 
 func openPlace(file string, places *clustermap.Map, cluster *clustermap.Cluster, cfg Config) (*Client, error) {
 	cfg.Masters, cfg.Token, cfg.TokenFile, cfg.ClusterKeyFile = cluster.Masters, "", cluster.TokenFile, cluster.ClusterKeyFile
+	cfg.CAFile = cluster.CAFile
 	c, err := New(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("%s: clusters.%s: %w", file, cluster.Name, err)

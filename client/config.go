@@ -19,8 +19,13 @@ type Config struct {
 	// authenticates the client with the token's roles. It is redacted in fmt and slog output.
 	Token string `json:"-"`
 	// TokenFile is the path of a file that contains the token, such as a systemd credential or a
-	// Kubernetes Secret. A world-readable file is rejected. The file is reread every ten seconds.
+	// Kubernetes Secret. A world-readable file is rejected, unless it contains a JWT. The file is
+	// reread every ten seconds, and when its JWT has expired.
 	TokenFile string
+	// CAFile is the path of a file with the output of `taskraft key ca`, which verifies the masters
+	// if the token is a workload's JWT. It is then required, and reread like TokenFile. With other
+	// credentials it is ignored.
+	CAFile string
 	// ClusterKeyFile is the path of a file that contains the cluster key, which turns on TLS and
 	// grants full access. The file is reread like TokenFile.
 	//

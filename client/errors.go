@@ -25,6 +25,7 @@ var (
 	// ErrNotTrusted reports that authentication failed. The token is unknown, revoked, expired,
 	// malformed or for another cluster, or the cluster requires a credential and the client has
 	// none, or the client has one and the cluster uses plaintext. Retrying does not help.
+	// With an expired JWT in a token file, a call first waits up to 70 s for a new one.
 	ErrNotTrusted = leaderconn.ErrNotTrusted
 	// ErrNotAllowed reports that the token lacks the permission for this call. Retrying does not
 	// help until the token is granted the role. Other calls may succeed.

@@ -37,7 +37,7 @@ func TestTokenAfterPowerCut(t *testing.T) {
 	first := c.Masters()[0]
 	must(t, first.Start())
 
-	holder, err := trust.ReadHolder(token)
+	holder, err := trust.ReadHolder(token, "")
 	must(t, err)
 	conn, err := grpc.NewClient(first.GRPC, grpc.WithTransportCredentials(credentials.NewTLS(holder.Client(trust.GRPC))))
 	must(t, err)

@@ -49,7 +49,7 @@ func runClusters(ctx context.Context, cfg Config, boot string) error {
 		}
 		own := cfg
 		own.Queues, own.Masters = queues[cluster.Name], cluster.Masters
-		own.Token, own.TokenFile, own.ClusterKeyFile = "", cluster.TokenFile, cluster.ClusterKeyFile
+		own.Token, own.TokenFile, own.ClusterKeyFile, own.CAFile = "", cluster.TokenFile, cluster.ClusterKeyFile, cluster.CAFile
 		own.Logger = cfg.Logger.With("cluster", cluster.Name)
 		w := &worker{cfg: own, boot: boot, home: &home{cluster.Name, places}, shares: shared}
 		all.Go(func() {

@@ -62,7 +62,7 @@ type worker struct {
 // (client.ErrNotTrusted), if the token lacks or loses the work role on one of the queues
 // (client.ErrNotAllowed), if another process has the worker's id (reason.WorkerIDInUse) or has
 // taken it over (reason.BootReplaced), or if the masters reject the worker for another permanent
-// reason.
+// reason. An expired JWT is not permanent: the worker logs it and keeps retrying.
 func Run(ctx context.Context, cfg Config) error {
 	var random [16]byte
 	rand.Read(random[:])
@@ -80,11 +80,18 @@ func Run(ctx context.Context, cfg Config) error {
 // run is Run for one cluster.
 func (w *worker) run(ctx context.Context) error {
 	cfg := &w.cfg
-	party, err := leaderconn.Proof{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile}.Party("worker:" + cfg.ID)
+	proof := leaderconn.Proof{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile}
+	if cfg.Push == nil { // without a CA file a JWT is rejected, also one that appears in the token file later
+		proof.CAFile = cfg.CAFile
+	}
+	party, err := proof.Party("worker:" + cfg.ID)
+	if cfg.Push != nil && errors.Is(err, trust.ErrNoCA) {
+		err = errors.New("a push worker cannot authenticate with a JWT: create a token without --issuer, or run a pull worker")
+	}
 	if err != nil {
 		return fmt.Errorf("start worker: %w", err)
 	}
-	f, err := leaderconn.New(leaderconn.Config{Masters: cfg.Masters, Party: party, Dial: cfg.DialOptions, Logger: cfg.Logger})
+	f, err := leaderconn.New(leaderconn.Config{Masters: cfg.Masters, Party: party, AwaitJWT: true, Dial: cfg.DialOptions, Logger: cfg.Logger})
 	if err != nil {
 		return fmt.Errorf("start worker: %w", err)
 	}

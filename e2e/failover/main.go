@@ -180,7 +180,7 @@ func (s *site) createToken(ctx context.Context) error {
 		return err
 	}
 	s.token = lines[0]
-	s.party, err = trust.ReadHolder(file)
+	s.party, err = trust.ReadHolder(file, "")
 	return err
 }
 

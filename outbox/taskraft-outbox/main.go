@@ -94,8 +94,8 @@ func shown(arg string) string {
 
 // settings are the flags of run.
 type settings struct {
-	database, masters, token, key string
-	every, keepIDs                time.Duration
+	database, masters, token, key, ca string
+	every, keepIDs                    time.Duration
 }
 
 func relayFlags() (*settings, *flag.FlagSet) {
@@ -105,6 +105,7 @@ func relayFlags() (*settings, *flag.FlagSet) {
 	s.database = os.Getenv("DATABASE_URL") // the help would print a default, with its password
 	f.StringVar(&s.masters, "masters", os.Getenv("TASKRAFT_MASTERS"), "comma-separated gRPC addresses of the masters [TASKRAFT_MASTERS]")
 	f.StringVar(&s.token, "token-file", os.Getenv("TASKRAFT_TOKEN_FILE"), "file with a token that has the submit role [TASKRAFT_TOKEN_FILE]")
+	f.StringVar(&s.ca, "ca-file", os.Getenv("TASKRAFT_CA_FILE"), "file with the output of taskraft key ca, if the token is a JWT [TASKRAFT_CA_FILE]")
 	f.StringVar(&s.key, "cluster-key-file", os.Getenv("TASKRAFT_CLUSTER_KEY_FILE"), "file with the cluster key [TASKRAFT_CLUSTER_KEY_FILE]")
 	f.DurationVar(&s.every, "every", 200*time.Millisecond, "polling interval when the table is empty")
 	f.DurationVar(&s.keepIDs, "keep-ids", time.Minute, "deduplication window: how long a row that reappears still maps to the same task, 10s to 1h")
@@ -134,7 +135,7 @@ func relay(ctx context.Context, s *settings) error {
 		slog.Info("parameters of the database URL do not apply to a relay", "names", strings.Join(db.ignored, ","))
 	}
 	cfg := client.DefaultConfig()
-	cfg.TokenFile, cfg.ClusterKeyFile, cfg.Logger = s.token, s.key, slog.Default()
+	cfg.TokenFile, cfg.ClusterKeyFile, cfg.CAFile, cfg.Logger = s.token, s.key, s.ca, slog.Default()
 	if s.masters != "" {
 		cfg.Masters = strings.Split(s.masters, ",")
 	}

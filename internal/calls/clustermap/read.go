@@ -22,6 +22,7 @@ type Cluster struct {
 	Name                      string
 	Masters                   []string // gRPC addresses
 	TokenFile, ClusterKeyFile string
+	CAFile                    string // for a JWT in TokenFile
 }
 
 // Read reads the map in file. An error names the file, the key and what is wrong.
@@ -107,6 +108,8 @@ func readCluster(name string, value any, dir string) (Cluster, error) {
 			return c, err
 		case key == "token_file":
 			c.TokenFile = file
+		case key == "ca_file":
+			c.CAFile = file
 		case key == "cluster_key_file":
 			c.ClusterKeyFile = file
 		}

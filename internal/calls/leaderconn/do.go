@@ -1,6 +1,7 @@
 package leaderconn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -72,6 +73,7 @@ type tries struct {
 	once    bool      // not again when it may have taken effect
 	unknown bool      // some try may have taken effect
 	refused time.Time // when a master first did not know the token
+	expired time.Time // since when its JWT is rejected with TOKEN_EXPIRED
 }
 
 func (t *tries) onLeader(call Call) error {
@@ -96,7 +98,7 @@ func (t *tries) one(to target, call Call) (done bool, err error) {
 	}
 	ctx, cancel := context.WithCancelCause(t.ctx)
 	unbind := context.AfterFunc(to.bound, func() { cancel(errNewLeader) })
-	began := time.Now()
+	began, jwt := time.Now(), t.f.cfg.Party.JWT()
 	err = call(ctx, to.master)
 	switch took := time.Since(began); {
 	case took > maxPause: // a stream that was served: what ended it is new
@@ -112,6 +114,7 @@ func (t *tries) one(to target, call Call) (done bool, err error) {
 	}
 	noLeader := t.noLeader
 	t.errorClass = classify(err)
+	t.again = t.again || t.awaitsJWT(jwt, began, err)
 	if !t.again && (t.showedOldToken(began, err) || t.lags(to.master, err) || t.f.stranger(t.ctx, to.master, err)) {
 		t.errorClass = errorClass{again: true, noLeader: true}
 	}
@@ -128,7 +131,7 @@ func (t *tries) one(to target, call Call) (done bool, err error) {
 	}
 	switch {
 	case !t.again, t.once && t.maybe:
-		return true, err
+		return true, cmp.Or(t.stillExpired(), err)
 	case t.ctx.Err() != nil:
 		return true, t.gaveUp()
 	case t.noLeader && t.f.untrusted():
@@ -166,7 +169,9 @@ func (t *tries) pause(to target) error {
 	return nil
 }
 
-func (t *tries) gaveUp() error { return t.gaveUpFor(context.Cause(t.ctx)) }
+func (t *tries) gaveUp() error {
+	return cmp.Or(t.stillExpired(), t.gaveUpFor(context.Cause(t.ctx)))
+}
 
 func (t *tries) gaveUpFor(cause error) error {
 	err := &GaveUpError{Cause: cause, Last: t.last, Maybe: t.unknown, NoLeader: t.noLeader}

@@ -36,5 +36,6 @@
 //	contact.go    who answers at each address, what is hopeless, the log of outages
 //	explain.go    gRPC's connection errors in plain words
 //	do.go         calls: targets, repeats, pauses
+//	jwt.go        a workload's JWT: sending it, and waiting for the next one
 //	classify.go   what an error means for the call, and whether to repeat it
 package leaderconn

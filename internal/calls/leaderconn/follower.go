@@ -28,6 +28,8 @@ type Config struct {
 	// Party has the cluster key or a token, with which TLS is spoken; nil: plain text is. The
 	// Follower has it read its file anew.
 	Party *trust.Party
+	// AwaitJWT retries TOKEN_EXPIRED until the context is done, as a worker must.
+	AwaitJWT bool
 	// Dial adds to the options of every connection.
 	Dial   []grpc.DialOption
 	Logger *slog.Logger // nil: discard
@@ -51,6 +53,8 @@ type Follower struct {
 	known   knownLeader
 	met     bool // some master has answered since New
 	current *leadership
+
+	warnedOfJWT time.Time
 
 	posMu sync.Mutex
 	pos   Position

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/taskraft/taskraft/internal/codec/grpccodec"
+	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -129,6 +130,9 @@ func (m *master) dial() (*grpc.ClientConn, error) {
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(grpccodec.Proto{}), grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
 	)
+	if party := m.f.cfg.Party; party.MayHaveJWT() {
+		opts = append(opts, grpc.WithPerRPCCredentials(bearer{party}))
+	}
 	return grpc.NewClient(uri(m.addr), append(opts, m.f.cfg.Dial...)...)
 }
 
@@ -205,7 +209,12 @@ func (m *master) watch() {
 		if status.Code(err) == codes.Unauthenticated { // a push worker makes no other call that would find out
 			m.f.cfg.Party.CloseOutdated(time.Now())
 		}
-		m.f.missed(m, err)
+		if Reason(err) == reason.TokenExpired { // the master is up
+			m.f.cfg.Party.RereadJWT()
+			m.f.reached(m)
+		} else {
+			m.f.missed(m, err)
+		}
 		p.Wait(m.ctx, nil)
 	}
 }

@@ -12,12 +12,13 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// Proof is how a program that is no master proves who it is: at most one field is set. With none it
-// speaks plain text.
+// Proof is how a program that is no master proves who it is: at most one of the first three fields is
+// set. With none it speaks plain text.
 type Proof struct {
 	Token          string // the line itself
 	TokenFile      string
 	ClusterKeyFile string
+	CAFile         string // ignored unless the token is a JWT
 }
 
 // Party returns the party that proves itself so, nil for plain text. A secret that is none is an
@@ -42,7 +43,9 @@ func (p Proof) Party(name string) (*trust.Party, error) {
 func (p Proof) party(name string) (*trust.Party, error) {
 	switch {
 	case p.TokenFile != "":
-		return trust.ReadHolder(p.TokenFile)
+		return trust.ReadHolder(p.TokenFile, p.CAFile)
+	case trust.JWTIn(p.Token) != "":
+		return trust.NewWorkload(trust.JWTIn(p.Token), p.CAFile)
 	case p.Token == "":
 		return trust.ReadParty(p.ClusterKeyFile, name)
 	}
@@ -57,6 +60,9 @@ func (p Proof) party(name string) (*trust.Party, error) {
 func Name(token string) string {
 	if token == "" {
 		return ""
+	}
+	if trust.JWTIn(token) != "" {
+		return "(JWT)"
 	}
 	t, err := trust.ParseToken(token)
 	if err != nil {

@@ -21,6 +21,7 @@
 //	text.go         the strings that people copy
 //	key.go          the key, its pin, what is derived from it
 //	token.go        the same of a token
+//	jwt.go          a workload's JWT, which is a bearer token, and its CA file
 //	secretfile.go   the files that they lie in; keyfile.go: those of keys
 //	certificate.go  what the CA signs
 //	party.go        what a process has, and shows

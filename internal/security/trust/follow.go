@@ -68,7 +68,7 @@ func (p *Party) suspect() {
 type look struct{ text, err string }
 
 func (f *secretFile) look() look {
-	text, err := f.text()
+	text, err := f.content()
 	if err != nil {
 		return look{err: err.Error()}
 	}
@@ -95,7 +95,7 @@ func (p *Party) use(now look, log *slog.Logger) {
 	p.has, p.certs = has, nil
 	ended := 0
 	for c := range p.open {
-		c.outdated = c.outdated || has.token != nil && has.token.ID() != was.token.ID()
+		c.outdated = c.outdated || has.tokenID() != was.tokenID()
 		if !has.trust(c.who.Key) {
 			c.raw.Close()
 			delete(p.open, c)

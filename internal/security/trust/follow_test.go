@@ -215,7 +215,7 @@ func TestConnectionsEndWithTheirKey(t *testing.T) {
 func TestTokenFileIsReadAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := keyOf(t)
-		r := following(t, ReadHolder, NewToken(k.Pin()))
+		r := following(t, func(path string) (*Party, error) { return ReadHolder(path, "") }, NewToken(k.Pin()))
 		line := NewToken(k.Pin())
 		r.write(line)
 		token, err := ParseToken(line)

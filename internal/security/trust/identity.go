@@ -14,11 +14,15 @@ import (
 type OtherKeyError struct {
 	Got, Want Pin
 	Token     bool // it is a token that wants the other key
+	CAFile    bool // it is the CA file of a JWT
 }
 
 func (e *OtherKeyError) Error() string { return "it " + e.text() }
 
 func (e *OtherKeyError) text() string {
+	if e.CAFile {
+		return fmt.Sprintf("has cluster key %s, but the CA file is for %s", e.Got.Short(), e.Want.Short())
+	}
 	if e.Token {
 		return fmt.Sprintf("has cluster key %s, but the token is for %s", e.Got.Short(), e.Want.Short())
 	}
@@ -46,9 +50,8 @@ func (s secrets) identify(state tls.ConnectionState) (Identity, error) {
 	if len(certs) == 0 {
 		return Identity{}, errStranger
 	}
-	if s.token != nil {
-		role, err := s.token.identifyMaster(certs)
-		return Identity{Role: role, Key: s.token.cluster}, err
+	if len(s.keys) == 0 {
+		return s.identifyMaster(certs)
 	}
 	if id, ok := tokenOf(certs[0]); ok {
 		key := pinIn(state.ServerName)

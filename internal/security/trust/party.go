@@ -45,16 +45,29 @@ type Party struct {
 	closedAt time.Time // when CloseOutdated last closed one
 }
 
-// secrets are what a party proves itself by: a token, or cluster keys.
+// secrets are what a party proves itself by: a token, a JWT, or cluster keys.
 type secrets struct {
 	token *Token
 	keys  []*Key // the first signs, all are trusted
+	jwt   string
+	cas   []Pin // with a JWT: the cluster keys of the CA file
+}
+
+// tokenID names the token that connections are authenticated with. It is zero without one.
+func (s secrets) tokenID() Pin {
+	if s.token == nil {
+		return Pin{}
+	}
+	return s.token.id
 }
 
 // String names what they are; nobody is let in by it.
 func (s secrets) String() string {
 	if s.token != nil {
 		return s.token.String()
+	}
+	if s.jwt != "" {
+		return "JWT"
 	}
 	names := make([]string, len(s.keys))
 	for i, k := range s.keys {
@@ -68,12 +81,16 @@ func (s secrets) pin() Pin {
 	if s.token != nil {
 		return s.token.cluster
 	}
+	if s.jwt != "" {
+		return s.cas[0]
+	}
 	return s.keys[0].pin
 }
 
 // trust reports whether a cluster key is one of those that count.
 func (s secrets) trust(pin Pin) bool {
-	return s.token != nil && s.token.cluster == pin || slices.ContainsFunc(s.keys, func(k *Key) bool { return k.pin == pin })
+	return s.token != nil && s.token.cluster == pin || slices.Contains(s.cas, pin) ||
+		slices.ContainsFunc(s.keys, func(k *Key) bool { return k.pin == pin })
 }
 
 func newParty(file *secretFile, has secrets, role Role, name string, hosts []string) (*Party, error) {
@@ -109,9 +126,11 @@ func ReadParty(path, name string) (*Party, error) {
 // NewHolder returns the party of who has a token. It serves nobody but masters.
 func NewHolder(t *Token) (*Party, error) { return newParty(nil, secrets{token: t}, Holder, "", nil) }
 
-// ReadHolder is NewHolder for a token in a file.
-func ReadHolder(path string) (*Party, error) {
-	p, err := readParty(tokenFile.at(path), Holder, "", nil)
+// ReadHolder is NewHolder for a token in a file. The token may be a JWT, and only then is caFile read.
+func ReadHolder(path, caFile string) (*Party, error) {
+	f := tokenFile.at(path)
+	f.caFile = caFile
+	p, err := readParty(f, Holder, "", nil)
 	if err != nil {
 		return nil, fmt.Errorf("read the token: %w", err)
 	}
@@ -162,6 +181,9 @@ func (s secrets) certificates(role Role, name string, hosts []string) (map[Pin]*
 	if s.token != nil {
 		c, err := s.token.certificate()
 		return map[Pin]*tls.Certificate{s.token.cluster: c}, err
+	}
+	if s.jwt != "" {
+		return map[Pin]*tls.Certificate{s.pin(): {}}, nil // it presents none
 	}
 	certs := make(map[Pin]*tls.Certificate)
 	for _, k := range s.keys {

@@ -21,10 +21,13 @@ type secretFile struct {
 	what  string // "key" or "token"
 	parse func(text string) (secrets, error)
 	used  string // the text that was read first
+
+	caFile string // verifies the masters if the token is a JWT
+	fixed  string // a JWT in place of the file
 }
 
 func (f *secretFile) read() (secrets, error) {
-	text, err := f.text()
+	text, err := f.content()
 	if err != nil {
 		return secrets{}, err
 	}
@@ -32,7 +35,24 @@ func (f *secretFile) read() (secrets, error) {
 	return f.parsed(text)
 }
 
+// content is the file's text, and for a JWT also that of the CA file.
+func (f *secretFile) content() (string, error) {
+	if f.fixed != "" {
+		return f.withCA(f.fixed)
+	}
+	text, err := f.text()
+	if f.holdsJWT(text) {
+		return f.withCA(JWTIn(text))
+	}
+	return text, err
+}
+
+func (f *secretFile) holdsJWT(text string) bool { return f.what == "token" && JWTIn(text) != "" }
+
 func (f *secretFile) parsed(text string) (secrets, error) {
+	if jwt, ca, _ := strings.Cut(text, pairEnd); f.holdsJWT(jwt) {
+		return f.parseWorkload(jwt, ca)
+	}
 	has, err := f.parse(text)
 	if err != nil {
 		return secrets{}, fmt.Errorf("%s: %w", f.path, err)
@@ -47,10 +67,11 @@ func (f secretFile) at(path string) *secretFile {
 	return &f
 }
 
-// text reads the file, unless every user of the machine may do that, too.
+// text reads the file, unless every user of the machine may do that, too. A JWT may be
+// world-readable, as the service account tokens that Kubernetes projects often are.
 func (f *secretFile) text() (string, error) {
 	path := f.path
-	if strings.HasPrefix(path, keyPrefix) || strings.HasPrefix(path, tokenPrefix) {
+	if strings.HasPrefix(path, keyPrefix) || strings.HasPrefix(path, tokenPrefix) || JWTIn(path) != "" {
 		return "", errors.New("got the secret itself, want the name of a file that contains it")
 	}
 	open, err := os.Open(path)
@@ -62,18 +83,22 @@ func (f *secretFile) text() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// Windows has no such bits, and says that everybody may read everything.
-	if mode := info.Mode(); mode.IsRegular() && mode.Perm()&0o006 != 0 && runtime.GOOS != "windows" {
-		return "", fmt.Errorf("%s: all users can read the %s (mode %04o): chmod 600 %s", path, f.what, mode.Perm(), path)
-	}
-	text, err := io.ReadAll(io.LimitReader(open, maxSecretFile+1))
+	data, err := io.ReadAll(io.LimitReader(open, maxSecretFile+1))
 	if err != nil {
 		return "", err
 	}
-	if len(text) > maxSecretFile {
+	text, forbidden, verb := string(textfile.Decode(data)), os.FileMode(0o006), "read"
+	if f.holdsJWT(text) {
+		forbidden, verb = 0o002, "replace"
+	}
+	// Windows has no such bits, and says that everybody may read everything.
+	if mode := info.Mode(); mode.IsRegular() && mode.Perm()&forbidden != 0 && runtime.GOOS != "windows" {
+		return "", fmt.Errorf("%s: all users can %s the %s (mode %04o): chmod 600 %s", path, verb, f.what, mode.Perm(), path)
+	}
+	if len(data) > maxSecretFile {
 		return "", fmt.Errorf("%s: the file is too large to be a secrets file", path)
 	}
-	return string(textfile.Decode(text)), nil
+	return text, nil
 }
 
 // ReadSecrets returns the lines that count in a file of other secrets, named what in errors, such as

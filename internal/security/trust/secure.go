@@ -24,7 +24,7 @@ func (p *Party) secure(ctx context.Context, to Service, raw net.Conn, accept fun
 	if err != nil {
 		raw.Close()
 		p.suspect()
-		if notTLS(err) && p.secrets().token != nil {
+		if notTLS(err) && p.HasToken() {
 			err = &plainError{err}
 		}
 		return nil, err

@@ -89,16 +89,18 @@ func tokenOf(c *x509.Certificate) (Pin, bool) {
 	return pinOf(c.RawSubjectPublicKeyInfo), true
 }
 
-// identifyMaster returns the role of who serves, if it has the cluster key that the token names.
-func (t *Token) identifyMaster(certs []*x509.Certificate) (Role, error) {
+// identifyMaster returns who serves, if it has a cluster key that the token or the CA file names.
+func (s secrets) identifyMaster(certs []*x509.Certificate) (Identity, error) {
 	if len(certs) < 2 {
-		return "", errStranger
+		return Identity{}, errStranger
 	}
-	if pin := pinOf(certs[1].RawSubjectPublicKeyInfo); pin != t.cluster {
-		return "", &OtherKeyError{Got: pin, Want: t.cluster, Token: true}
+	pin := pinOf(certs[1].RawSubjectPublicKeyInfo)
+	if !s.trust(pin) {
+		return Identity{}, &OtherKeyError{Got: pin, Want: s.pin(), Token: s.token != nil, CAFile: s.jwt != ""}
 	}
 	if certs[0].CheckSignatureFrom(certs[1]) != nil {
-		return "", errStranger
+		return Identity{}, errStranger
 	}
-	return roleOf(certs[0], begin)
+	role, err := roleOf(certs[0], begin)
+	return Identity{Role: role, Key: pin}, err
 }

@@ -116,6 +116,8 @@ func tokenView(c *app.Caller) settingView {
 	v := settingView{Path: "token", Value: "damaged", Origin: c.Origin.String(), Env: app.TokenVariable, Doc: "an access token; only its id is shown"}
 	if t, err := trust.ParseToken(c.Token); err == nil {
 		v.Value = t.String()
+	} else if trust.JWTIn(c.Token) != "" {
+		v.Value = "JWT"
 	}
 	return v
 }

@@ -61,7 +61,7 @@ func (m *Masters) RoundTrip(r *http.Request) (*http.Response, error) {
 	tries := len(m.addrs)
 	m.mu.Unlock()
 	for {
-		resp, err := m.transport.RoundTrip(r)
+		resp, err := m.transport.RoundTrip(m.party.WithJWT(r))
 		reads := r.Method == http.MethodGet || r.Method == http.MethodHead
 		if tries--; err == nil || !reads || tries <= 0 || r.Context().Err() != nil {
 			return resp, err

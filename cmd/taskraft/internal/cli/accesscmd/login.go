@@ -29,7 +29,9 @@ const maxPasted = 64 << 10
 // LoginCommand returns `taskraft login`.
 func LoginCommand(a *app.App) *cobra.Command {
 	rows := a.Config.ClientRows()
-	rows = slices.DeleteFunc(rows, func(r *settings.Row) bool { return r.Flag == "cluster-key-file" || r.Flag == "token-file" })
+	rows = slices.DeleteFunc(rows, func(r *settings.Row) bool {
+		return r.Flag == "cluster-key-file" || r.Flag == "token-file" || r.Flag == "ca-file"
+	})
 	var dashboard string
 	rows = append(settings.Table{{
 		Flag: "sso", Arg: "URL", Value: settings.Text(&dashboard, checkDashboard), Example: "https://tasks.example",
@@ -70,6 +72,9 @@ func login(ctx context.Context, a *app.App, name string, masters *settings.Row) 
 	}
 	if err := readPasted(a, &next, masters.Origin().Kind == "flag", len(next.Masters) > 0); err != nil {
 		return err
+	}
+	if trust.JWTIn(next.Token) != "" {
+		return exit.With(exit.Usage, "set TASKRAFT_TOKEN_FILE and TASKRAFT_CA_FILE instead", "a JWT expires too soon to be saved")
 	}
 	token, err := trust.ParseToken(next.Token)
 	if err != nil {

@@ -26,6 +26,7 @@ type Config struct {
 	cluster     string
 	KeyFile     string
 	tokenFile   string
+	caFile      string
 	CallTimeout time.Duration
 	logLevel    string
 	logFormat   string
@@ -98,7 +99,7 @@ func (c *Config) LogRows() settings.Table {
 // SDKs read, and what a program gets from the worker that runs it.
 var OtherVariables = []string{
 	TokenVariable,
-	"TASKRAFT_HTTP", "TASKRAFT_CA_FILE", "TASKRAFT_CERT_FILE", "TASKRAFT_BINARY", "TASKRAFT_TEST_PORT",
+	"TASKRAFT_HTTP", "TASKRAFT_CERT_FILE", "TASKRAFT_BINARY", "TASKRAFT_TEST_PORT",
 	"TASKRAFT_TASK", "TASKRAFT_FENCE", "TASKRAFT_ATTEMPT", "TASKRAFT_FAILURES", "TASKRAFT_LAST_ATTEMPT", "TASKRAFT_WORKER",
 	"TASKRAFT_SCHEDULE", "TASKRAFT_FIRE_TIME", "TASKRAFT_GPUS", "TASKRAFT_LEADER", "TASKRAFT_LEADER_GRPC",
 	"TASKRAFT_RUN", stepport.Variable, stepport.KeyVariable,

@@ -53,7 +53,7 @@ func (a *App) chooseCluster(c Spec) []settings.Problem {
 		return []settings.Problem{{Where: a.Caller.Origin.At + " and " + file.Where(), Problem: "both provide credentials", Do: "put the credentials file in the cluster map, or use --masters"}}
 	}
 	a.Cluster, a.Config.Masters = name, cluster.Masters
-	a.Caller = Caller{KeyFile: cluster.ClusterKeyFile, tokenFile: cluster.TokenFile, Origin: settings.Origin{Kind: "file", At: a.Config.Clusters}}
+	a.Caller = Caller{KeyFile: cluster.ClusterKeyFile, tokenFile: cluster.TokenFile, caFile: cluster.CAFile, Origin: settings.Origin{Kind: "file", At: a.Config.Clusters}}
 	return nil
 }
 

@@ -17,12 +17,15 @@ import (
 // TokenVariable has a token itself. No flag has: ps shows flags to everybody.
 const TokenVariable = "TASKRAFT_TOKEN"
 
+const caVariable = "TASKRAFT_CA_FILE"
+
 // Caller is how a command proves to the masters who calls: by a cluster key, by a token, or, where
 // nobody wants to know, not at all.
 type Caller struct {
 	KeyFile   string
 	Token     string // the line
 	tokenFile string
+	caFile    string // for a JWT
 
 	Origin settings.Origin // of what is set
 }
@@ -32,6 +35,9 @@ func (c *Config) tokenRows() settings.Table {
 	return settings.Table{Setting("token_file", settings.Row{
 		Flag: "token-file", Arg: "FILE", Value: settings.Path(&c.tokenFile),
 		Doc: "file with an access token; alternatively, put the token itself in " + TokenVariable, Example: "/etc/taskraft/builder.token",
+	}), Setting("ca_file", settings.Row{
+		Flag: "ca-file", Arg: "FILE", Value: settings.Path(&c.caFile),
+		Doc: "file with the output of taskraft key ca, which verifies the masters if the token is a JWT", Example: "/etc/taskraft/ca.pem",
 	})}
 }
 
@@ -41,7 +47,7 @@ func (c *Caller) Secured() bool { return c.KeyFile != "" || c.Token != "" || c.t
 // Party returns what speaks TLS for the caller; nil: plain text is spoken. name is for the masters'
 // logs.
 func (c *Caller) Party(name string) (*trust.Party, error) {
-	p, err := leaderconn.Proof{Token: c.Token, TokenFile: c.tokenFile, ClusterKeyFile: c.KeyFile}.Party(name)
+	p, err := leaderconn.Proof{Token: c.Token, TokenFile: c.tokenFile, ClusterKeyFile: c.KeyFile, CAFile: c.caFile}.Party(name)
 	switch {
 	case err == nil:
 		return p, nil
@@ -57,6 +63,8 @@ func tokenFailure(err error) error {
 	switch {
 	case found:
 		return exit.With(exit.Usage, "chmod "+command, "%s", text)
+	case errors.Is(err, trust.ErrNoCA):
+		return exit.With(exit.Usage, "set --ca-file or "+caVariable+" to that file", "%w", err)
 	case errors.Is(err, trust.ErrOtherKind):
 		return exit.With(exit.Usage, "provide only the token, without a variable name in front, as written by taskraft token create --out", "%w", err)
 	}
@@ -66,13 +74,13 @@ func tokenFailure(err error) error {
 // Client returns how a Client of package client calls these masters.
 func (c *Caller) Client(masters []string) (client.Config, error) {
 	_, err := c.Party("") // says better what is wrong
-	return client.Config{Masters: masters, ClusterKeyFile: c.KeyFile, Token: c.Token, TokenFile: c.tokenFile}, err
+	return client.Config{Masters: masters, ClusterKeyFile: c.KeyFile, Token: c.Token, TokenFile: c.tokenFile, CAFile: c.caFile}, err
 }
 
 // Worker has a worker call the masters as this caller.
 func (c *Caller) Worker(cfg *worker.Config) error {
 	_, err := c.Party("")
-	cfg.ClusterKeyFile, cfg.Token, cfg.TokenFile = c.KeyFile, c.Token, c.tokenFile
+	cfg.ClusterKeyFile, cfg.Token, cfg.TokenFile, cfg.CAFile = c.KeyFile, c.Token, c.tokenFile, c.caFile
 	return err
 }
 
@@ -92,5 +100,19 @@ func (a *App) HTTPClient() (scheme string, c *http.Client, err error) {
 	}
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.TLSClientConfig = party.Client(trust.HTTP)
-	return "https", &http.Client{Transport: t}, nil
+	return "https", &http.Client{Transport: jwtTransport{t, party}}, nil
+}
+
+// jwtTransport sends the party's JWT, if it has one.
+type jwtTransport struct {
+	*http.Transport
+	party *trust.Party
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t jwtTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Scheme == "https" { // a redirect could lead to plaintext
+		r = t.party.WithJWT(r)
+	}
+	return t.Transport.RoundTrip(r)
 }

@@ -10,6 +10,9 @@ import (
 
 // settle gives a command's settings their values, and finds out as whom it calls the masters.
 func (a *App) settle(rows settings.Table, in settings.Input) []settings.Problem {
+	if in.Env[caVariable] == "" { // it is shared with the SDKs, for which empty means unset
+		delete(in.Env, caVariable)
+	}
 	masters := rows.Find("masters")
 	if masters == nil || masters.Path == "" { // it calls none that run already
 		problems := rows.Resolve(in)
@@ -72,6 +75,7 @@ func (a *App) identify(rows settings.Table, in settings.Input, context string, c
 		}
 		if len(same) == 1 {
 			a.Caller = same[0].Caller
+			a.Caller.caFile = a.Config.caFile
 			return nil
 		}
 	}

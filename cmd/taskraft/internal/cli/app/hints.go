@@ -20,7 +20,7 @@ import (
 // it can be pasted. It inherits the flags that say which cluster to call. Prose follows "hint:".
 
 // connectionFlags select the cluster and the credentials.
-var connectionFlags = []string{"--config", "--masters", "--clusters", "--cluster", "--cluster-key-file", "--token-file"}
+var connectionFlags = []string{"--config", "--masters", "--clusters", "--cluster", "--cluster-key-file", "--token-file", "--ca-file"}
 
 // maxCommandLength is the longest command line that is repeated in a hint.
 const maxCommandLength = 500

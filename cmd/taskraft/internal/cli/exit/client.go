@@ -73,6 +73,7 @@ var ReasonExits = map[string]struct {
 	reason.InvalidField:      {Usage, "{help}"},
 	reason.TLSOnly:           {NotTrusted, TryKey},
 	reason.NoClusterKey:      {NotTrusted, TryKey},
+	reason.TokenExpired:      {NotTrusted, "get a new JWT, and check that its token file is being renewed"},
 	reason.OtherUser:         {NotTrusted, "give the masters a cluster key, or run them without --same-user"},
 	reason.CrossOrigin:       {Error, "remove the Origin header"},
 	reason.LockRefused:       {Conflict, "taskraft cluster health"},

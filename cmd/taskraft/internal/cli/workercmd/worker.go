@@ -230,6 +230,9 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, ownMasters bool
 		cfg.Clusters = a.Config.Clusters
 	}
 	cfg.Masters, cfg.ID, cfg.Queues, cfg.Slots, cfg.Labels = a.Config.Masters, w.id, w.queues, w.slots, w.labels
+	if err := w.confined.checkTokenFiles(&cfg); err != nil {
+		return err
+	}
 	cfg.Has = w.has
 	cfg.TTL, cfg.DrainTimeout, cfg.ExitWhenDone = w.ttl, w.drainTimeout, w.exitWhenDone
 	cfg.Version, cfg.Logger = a.Version, log
