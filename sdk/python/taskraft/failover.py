@@ -14,7 +14,7 @@ from .wire import Answer, BadAnswer, Connection, Interrupt
 
 MAX_PAUSE = 1.0  # between two rounds of all masters
 
-_NOT_CARRIED_OUT = {"NO_LEADER", "STOPPING", "OVERLOADED", "NOT_LEADER"}
+_NOT_CARRIED_OUT = {"NO_LEADER", "STOPPING", "OVERLOADED", "NOT_LEADER", "TOKEN_EXPIRED"}
 
 
 class Interrupted(Exception):
@@ -35,6 +35,7 @@ class Search:
         self.deadline = deadline
         self.at = pool.liveness.preferred
         self.maybe = False  # a master may have carried the call out
+        self.expired: Refused | None = None  # the last answer, if that was TOKEN_EXPIRED
         self._patience = patience
         self._end = math.inf  # patience counts from the first failure: a master may let us wait
         self._why: dict[int, Exception] = {}  # by the place of the address
@@ -63,15 +64,19 @@ class Search:
                 raise error
         await self._next(0.0)
 
-    async def refused(self, answer: Answer) -> None:
-        """Goes on after an answer that another try may change, or raises what it says."""
+    async def refused(self, answer: Answer, renewable: bool = False) -> None:
+        """Goes on after an answer that another try may change, or raises what it says.
+
+        renewable means that there is a token file, which may get a new JWT.
+        """
         try:
             problem = answer.json()
         except ValueError:  # of a proxy, perhaps
             who = self.pool.addresses[self.at]
             problem = {"detail": f"{who} is no master: it answers with HTTP status {answer.status}"}
         refusal = Refused(answer.status, problem)
-        if answer.status not in AGAIN and refusal.reason != "OVERLOADED":
+        self.expired = refusal if renewable and refusal.reason == "TOKEN_EXPIRED" else None
+        if answer.status not in AGAIN and refusal.reason != "OVERLOADED" and not self.expired:
             raise refusal
         if refusal.reason not in _NOT_CARRIED_OUT:
             self.maybe = True
@@ -79,12 +84,12 @@ class Search:
         after = answer.headers.get("Retry-After", "")
         await self._next(float(after) if refusal.reason == "OVERLOADED" and after.isdigit() else 0)
 
-    def timed_out(self) -> CallTimeout:
+    def timed_out(self) -> CallTimeout | Refused:
         """Returns the error for a call whose timeout has passed."""
         text = f"timed out waiting for {self.pool.addresses[self.at]}"
         if self._why:
             text = f"no master has answered within the timeout ({self._whys()})"
-        return CallTimeout(text, self.maybe)
+        return self._rejection() or CallTimeout(text, self.maybe)
 
     async def _next(self, after: float) -> None:
         """Turns to the next master, after a pause if all were tried."""
@@ -101,11 +106,15 @@ class Search:
             after = max(after, self._pause * random.uniform(0.75, 1.25))
             self._pause = min(2 * self._pause, MAX_PAUSE)
         if now + after >= self._end and self._end < self.deadline:
-            raise NoMaster(f"no master has answered in time ({self._whys()})", self.maybe)
+            raise self._rejection() or NoMaster(f"no master has answered in time ({self._whys()})", self.maybe)
         if (seconds := min(after, self.deadline - now)) > 0:
             await pause(seconds, self.interrupt.event if self.interrupt else None)
         if now + after >= self.deadline:
             raise self.timed_out()
+
+    def _rejection(self) -> Refused | None:
+        """Returns the error for a JWT that stays expired, unless the call may have taken effect."""
+        return None if self.maybe else self.expired
 
     def _whys(self) -> str:
         return "; ".join(f"{self.pool.addresses[i]}: {_said(e)}" for i, e in self._why.items())

@@ -181,6 +181,9 @@ class Stream:
         try:
             if isinstance(why, dict):
                 problem = why["error"]
+                if problem.get("reason") == "TOKEN_EXPIRED":
+                    self._search = None
+                    return  # the next open has the new JWT, or waits for it
                 await search.refused(Answer(int(problem.get("status", 503)), {}, encode(problem)))
             else:
                 # A response without keep-alives is merely quiet: ask the same master again.

@@ -6,6 +6,7 @@ import base64
 import binascii
 import json
 import os
+import re
 import stat
 
 PREFIX = "tktok1_"
@@ -16,25 +17,28 @@ PIN = 16
 MAX_FILE = 16 << 10  # bytes
 
 _CASTAGNOLI = 0x82F63B78
+_JWT = re.compile(r"e[wy][\w-]+\.[\w-]+\.[\w-]{40,}", re.ASCII)  # only its shape
 _DAMAGED = "the token was damaged when it was copied: copy the whole line again"
 
 
 def read_token(path: str) -> str:
     """Returns the token that a file has, unless every user of the machine may read it.
 
-    Lines that are empty or begin with # do not count.
+    Lines that are empty or begin with # do not count. A JWT may be world-readable, as the service
+    account tokens that Kubernetes projects often are.
     """
-    if path.startswith((PREFIX, KEY_PREFIX)):
+    if path.startswith((PREFIX, KEY_PREFIX)) or _JWT.fullmatch(path.strip()):
         raise ValueError("the token file is the secret itself: want the name of a file that has it")
     with open(path, "rb") as f:
         mode = os.fstat(f.fileno()).st_mode
-        if os.name == "posix" and stat.S_ISREG(mode) and mode & 0o006:
-            may = f"every user may use the token (mode {stat.S_IMODE(mode):04o})"
-            raise ValueError(f"{path}: {may}: chmod 600 {path}")
         data = f.read(MAX_FILE + 1)
     text = data.decode(json.detect_encoding(data), errors="replace")  # PowerShell writes UTF-16
     lines = [line.strip() for line in text.splitlines()]
     found = [line for line in lines if line and not line.startswith("#")]
+    forbidden = 0o002 if len(found) == 1 and _JWT.fullmatch(found[0]) else 0o006
+    if os.name == "posix" and stat.S_ISREG(mode) and mode & forbidden:
+        may = f"every user may use the token (mode {stat.S_IMODE(mode):04o})"
+        raise ValueError(f"{path}: {may}: chmod 600 {path}")
     if len(found) != 1 or len(data) > MAX_FILE:
         has = "more than one line" if found else "no token"
         raise ValueError(f"{path} has {has}: want the line that taskraft token create prints")

@@ -77,7 +77,8 @@ class Trust:
         try:
             return await dial(self._context(), name)
         except ssl.SSLCertVerificationError as e:
-            raise NotTrusted(f"{to} is no master of this cluster: {e.verify_message}") from None
+            hint = "" if self._pin else ": set TASKRAFT_CA_FILE (taskraft key ca)"
+            raise NotTrusted(f"{to} is no master of this cluster: {e.verify_message}{hint}") from None
 
     def _only(self, *authorities: bytes) -> ssl.SSLContext:
         """Trusts these alone. They sign for nobody but masters to be servers, whatever the name."""

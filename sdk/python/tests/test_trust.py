@@ -15,7 +15,9 @@ import taskraft
 from taskraft.masters import Masters
 from taskraft.proof import Proof
 from taskraft.testing import Master
+from taskraft.token import read_token
 from taskraft.trust import pin_of_ca
+from taskraft.twins import block
 
 DONE = (200, {"id": "7"})
 
@@ -57,6 +59,47 @@ def test_token_is_renewed(ours: Authority, tmp_path: Path) -> None:
                 call.get("/")
         file.write_text(new)
         assert call.get("/") == DONE[1]
+
+
+JWT = "eyJhbGciOiJFUzI1NiJ9.e30." + "s" * 86
+EXPIRED = (401, {"reason": "TOKEN_EXPIRED", "detail": "the JWT expired"})
+
+
+def test_only_a_jwt_may_be_world_readable(ours: Authority, tmp_path: Path) -> None:
+    file = tmp_path / "token"
+    for text, mode in ((token_for(ours.pin), 0o644), ("a.b.c", 0o644), (JWT, 0o666)):
+        file.write_text(text)
+        file.chmod(mode)
+        with pytest.raises(ValueError, match="chmod 600"):
+            read_token(str(file))
+    file.chmod(0o644)
+    assert read_token(str(file)) == JWT
+    with pytest.raises(ValueError, match="the secret itself"):
+        read_token(JWT)
+
+
+@pytest.mark.parametrize("run", [block, asyncio.run])
+def test_expired_jwt(ours: Authority, tmp_path: Path, run) -> None:
+    file, ca = tmp_path / "token", str(ours.file)
+    file.write_text(JWT)
+
+    def answer(server: Mock) -> tuple[int, dict[str, str]]:
+        if len(server.requests) == 3:
+            file.write_text(JWT + "new")
+        return DONE if server.requests[-1][2]["Authorization"].endswith("new") else EXPIRED
+
+    with Mock(answer, ours.server()) as server:
+        assert run(masters(server, token_file=str(file), ca_file=ca).write("POST", "/")) == DONE[1]
+        first, *retries = ({**headers, "Authorization": ""} for _, _, headers, _ in server.requests)
+        assert retries == [first] * 3  # with the same call number
+
+        with pytest.raises(taskraft.Refused, match="TOKEN_EXPIRED"):
+            run(masters(server, token=JWT, ca_file=ca).read("/"))
+        assert len(server.requests) == 5
+
+        file.write_text(JWT)
+        with pytest.raises(taskraft.Refused, match="TOKEN_EXPIRED"):
+            run(masters(server, token_file=str(file), ca_file=ca).read("/", patience=0.1))
 
 
 def test_files_are_followed(ours: Authority, tmp_path: Path) -> None:

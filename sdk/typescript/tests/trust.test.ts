@@ -1,7 +1,7 @@
 /** Whom the token is shown to, and who is believed to be a master. */
 
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import type { ServerOptions } from "node:https";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -9,6 +9,8 @@ import { test, type TestContext } from "node:test";
 
 import { call, NotTrusted, Refused, type Settings, task, Worker } from "taskraft";
 import { Masters } from "../dist/transport/masters.js";
+import { Proof } from "../dist/transport/proof.js";
+import { readToken } from "../dist/transport/token.js";
 import { pinOfCa } from "../dist/transport/trust.js";
 import { Authority, tokenFor } from "./authority.js";
 import { Mock, type Said } from "./mocks.js";
@@ -61,6 +63,47 @@ test("a CA file may have two CAs, while a cluster changes its key", async (t) =>
   for (const trust of [{}, { token }]) {
     assert.deepEqual(await masters(server, { caFile: both, ...trust }).get("/"), DONE![1]);
   }
+});
+
+const JWT = `eyJhbGciOiJFUzI1NiJ9.e30.${"s".repeat(86)}`;
+
+test("only a JWT may be world-readable", () => {
+  const file = join(mkdtempSync(join(tmpdir(), "taskraft-")), "token");
+  for (const [text, mode] of [[token, 0o644], ["a.b.c", 0o644], [JWT, 0o666]] as const) {
+    writeFileSync(file, text);
+    chmodSync(file, mode);
+    assert.throws(() => readToken(file), /chmod 600/);
+  }
+  chmodSync(file, 0o644);
+  assert.equal(readToken(file), JWT);
+  assert.throws(() => readToken(JWT), /the secret itself/);
+});
+
+test("a call with an expired JWT waits for a new one, if there is a file", async (t) => {
+  const files = { tokenFile: join(mkdtempSync(join(tmpdir(), "taskraft-")), "token"), caFile: ours.file };
+  const expired = { reason: "TOKEN_EXPIRED" };
+  writeFileSync(files.tokenFile, JWT);
+  const proof = new Proof({ masters: ["a:1"], ...files });
+  const { trust } = proof;
+  let count = 0;
+  const server = await Mock.open((_, { headers }) => {
+    if (++count === 3) {
+      writeFileSync(files.tokenFile, `${JWT}new`);
+    }
+    return headers.authorization?.endsWith("new") ? DONE : [401, expired];
+  }, ours.server());
+  t.after(() => server.close());
+  assert.deepEqual(await masters(server, files).change("POST", "/"), DONE![1]);
+  const [first, ...retries] = server.requests.map(({ headers }) => ({ ...headers, authorization: "" }));
+  assert.deepEqual(retries, [first, first, first]); // with the same call number
+  assert.equal(proof.look(), `${JWT}new`);
+  assert.equal(proof.trust, trust); // connections are kept with it
+
+  await assert.rejects(masters(server, { token: JWT, caFile: ours.file }).get("/"), expired);
+  assert.equal(count, 5);
+
+  writeFileSync(files.tokenFile, JWT);
+  await assert.rejects(masters(server, files).get("/", { patience: 0.1 }), expired);
 });
 
 test("a token that was renewed is taken from its file", async (t) => {

@@ -226,7 +226,9 @@ class Poller(threading.Thread):
         """Waits a little after a refusal that may pass."""
         now = time.monotonic()
         renewed = refusal.status == 401 and self._answered  # its file may get the new token soon
-        if refusal.reason == "WORKER_ID_IN_USE" or renewed:
+        if refusal.reason == "TOKEN_EXPIRED":  # the provider may be down for any length of time
+            self._refused = 0.0
+        elif refusal.reason == "WORKER_ID_IN_USE" or renewed:
             self._refused = self._refused or now
             if now - self._refused > BEAR:
                 return False

@@ -50,6 +50,8 @@ class Requests:
                 if self._interrupt.event.wait(1.0 if isinstance(e, NotTrusted) else 0.0):
                     return {"refused": str(e), "permanent": False}
             except Refused as e:
+                if e.reason == "TOKEN_EXPIRED" and not self._interrupt.event.wait(0.5):
+                    continue
                 if e.reason in ("NO_SESSION", "BOOT_REPLACED"):
                     return {"outcome": "STEP_VOID"}
                 return {"refused": str(e), "permanent": e.status in (400, 403, 413, 422)}

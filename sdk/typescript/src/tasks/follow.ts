@@ -58,7 +58,7 @@ export async function* follow<Result>(
         waiting?.heard();
         if (error) {
           const refusal = new Refused(error.status ?? 503, error);
-          if (refusal.status < 500) {
+          if (refusal.status < 500 && refusal.reason !== "TOKEN_EXPIRED") {
             throw refusal;
           }
           break;

@@ -53,7 +53,7 @@ export class Connection {
     } catch (e) {
       const { code = "", message } = e as NodeJS.ErrnoException;
       const stranger = socket.authorizationError || /CERT|SIGNATURE/.test(code); // the latter in Deno
-      throw stranger ? new NotTrusted(`${text} is no master of this cluster: ${message}`) : e;
+      throw stranger ? new NotTrusted(`${text} is no master of this cluster: ${message}${trust.hint}`) : e;
     }
     return new Connection(socket, trust);
   }

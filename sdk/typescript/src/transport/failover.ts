@@ -11,7 +11,7 @@ import { type Answer, Lost, Wire } from "./wire.js";
 
 const MAX_PAUSE = 1; // seconds between two rounds of all masters
 const AGAIN = new Set([502, 503, 504]); // another master, or the same one a little later, may do better
-const NOT_CARRIED_OUT = new Set(["NO_LEADER", "STOPPING", "OVERLOADED", "NOT_LEADER"]);
+const NOT_CARRIED_OUT = new Set(["NO_LEADER", "STOPPING", "OVERLOADED", "NOT_LEADER", "TOKEN_EXPIRED"]);
 
 /** What a client has in one process: a copy of the process must share no connection and no client id. */
 export class Local {
@@ -21,6 +21,8 @@ export class Local {
   numbers = new Numbers();
   /** Each address with the reason why it has failed, until a master answers again. */
   trouble = "";
+  /** The last answer, if that was TOKEN_EXPIRED and the token file may get a new JWT. */
+  expired: Refused | undefined;
 
   constructor(
     addresses: Address[],
@@ -33,11 +35,17 @@ export class Local {
   /** Notes a successful answer. The next call goes to the leader that it names, or else to the same master. */
   answered({ at, headers }: Answer): void {
     this.trouble = "";
+    this.expired = undefined;
     this.liveness.preferred = at;
     const leader = String(headers["taskraft-leader"] ?? "").replace(/^\w+:\/\//, "");
     if (leader && leader !== this.wires[at]!.authority) {
       this.liveness.follow(this.wires.findIndex((wire) => wire.authority === leader));
     }
+  }
+
+  /** Returns the error of a call whose time is over. Only NoMaster can tell that it may have taken effect. */
+  late(why: string, maybe: boolean): NoMaster | Refused {
+    return this.expired && !maybe ? this.expired : new NoMaster(`no master has answered in time (${why})`, maybe);
   }
 
   async #probe(wire: Wire, seconds: number): Promise<Health> {
@@ -94,6 +102,9 @@ export class Search {
     if (whys.length === this.masters.wires.length && whys.every((e) => e instanceof NotTrusted)) {
       throw whys.at(-1)!;
     }
+    if (whys.length === this.masters.wires.length && !whys.some((e) => e instanceof Refused)) {
+      this.masters.expired = undefined; // all masters are gone
+    }
     await this.#next(0);
   }
 
@@ -108,7 +119,8 @@ export class Search {
     }
     const refusal = new Refused(answer.status, problem);
     const overloaded = refusal.reason === "OVERLOADED";
-    if (!AGAIN.has(answer.status) && !overloaded) {
+    this.masters.expired = refusal.reason === "TOKEN_EXPIRED" && this.masters.proof.settings.tokenFile ? refusal : undefined;
+    if (!AGAIN.has(answer.status) && !overloaded && !this.masters.expired) {
       throw refusal;
     }
     this.maybe ||= !NOT_CARRIED_OUT.has(refusal.reason);
@@ -142,7 +154,7 @@ export class Search {
       this.signal?.throwIfAborted();
     }
     if (after >= left - 0.001) {
-      throw new NoMaster(`no master has answered in time (${trouble})`, this.maybe);
+      throw masters.late(trouble, this.maybe);
     }
   }
 }

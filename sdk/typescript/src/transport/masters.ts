@@ -2,7 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 
-import { NoMaster, Refused } from "../core/errors.js";
+import { type NoMaster, Refused } from "../core/errors.js";
 import { now } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { type CallOptions, Limit } from "./limit.js";
@@ -94,15 +94,20 @@ export class Masters {
     return this.#here.trouble;
   }
 
+  /** @internal The rejection of the JWT, while calls wait for a new one. */
+  get expired(): Refused | undefined {
+    return this.#here.expired;
+  }
+
   /** @internal Returns the limit of a call that begins now. */
   limit(options: CallOptions): Limit {
     return options.limit ?? new Limit(options, options.patience === undefined ? this.patience : Infinity);
   }
 
   /** @internal Returns the error of a call whose time is over while it waits for others. */
-  late({ seconds }: Limit, maybe = false): NoMaster {
+  late({ seconds }: Limit, maybe = false): NoMaster | Refused {
     const why = this.trouble || `${this.wires[this.at]!.address.text}: no answer within ${seconds} s`;
-    return new NoMaster(`no master has answered in time (${why})`, maybe);
+    return this.#here.late(why, maybe);
   }
 
   /** Closes the connections that nobody uses. Later calls open new ones. */

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 
 import { log } from "../core/log.js";
 import { now } from "../core/pause.js";
-import { addressesOf, type Settings, withToken } from "./settings.js";
+import { addressesOf, pinOf, type Settings, withToken } from "./settings.js";
 import { Trust } from "./trust.js";
 
 const LOOK_EVERY = 10; // seconds between two looks at the files
@@ -14,7 +14,7 @@ export class Proof {
   /** undefined: plain text is spoken. */
   trust: Trust | undefined;
   #token = "";
-  #content = ""; // what the files had
+  #content = ""; // what `trust` was made from: a new token alone keeps it, and so the connections
   #next = now() + LOOK_EVERY;
   #why = ""; // what is in the files is of no use now
 
@@ -49,11 +49,12 @@ export class Proof {
   #read(): boolean {
     const settings = withToken(this.settings);
     const files = [settings.caFile, settings.certFile].map((file) => (file ? readFileSync(file, "latin1") : ""));
-    const content = [settings.token, ...files].join("\n");
-    if (content === this.#content) {
+    const content = [pinOf(settings)?.toString("hex"), ...files].join("\n");
+    if (content !== this.#content) {
+      this.trust = addressesOf(settings).some((address) => address.tls) ? new Trust(settings) : undefined;
+    } else if (settings.token === this.#token) {
       return false;
     }
-    this.trust = addressesOf(settings).some((address) => address.tls) ? new Trust(settings) : undefined;
     this.#content = content;
     this.#token = settings.token ?? "";
     return true;

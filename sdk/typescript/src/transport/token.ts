@@ -7,6 +7,7 @@ import { decodeText } from "../core/textfile.js";
 export const PREFIX = "tktok1_";
 
 const KEY_PREFIX = "tkkey1_"; // of what only masters need
+const JWT = /^e[wy][\w-]+\.[\w-]+\.[\w-]{40,}$/; // only its shape
 const DAMAGED = "the token was damaged when it was copied: copy the whole line again";
 
 const SECRET = 32; // bytes of a token: half its secret, half the pin of the cluster
@@ -16,25 +17,28 @@ const CASTAGNOLI = 0x82f63b78;
 
 /**
  * Returns the token that a file has, unless every user of the machine may read it. Lines that are empty
- * or begin with # do not count.
+ * or begin with # do not count. A JWT may be world-readable, as the service account tokens that Kubernetes
+ * projects often are.
  */
 export function readToken(path: string): string {
-  if (path.startsWith(PREFIX) || path.startsWith(KEY_PREFIX)) {
+  if (path.startsWith(PREFIX) || path.startsWith(KEY_PREFIX) || JWT.test(path.trim())) {
     throw new TypeError("the token file is the secret itself: want the name of a file that has it");
   }
   const file = openSync(path, "r");
   let text: string;
+  let mode: number;
   try {
     const found = fstatSync(file);
-    if (process.platform !== "win32" && found.isFile() && found.mode & 0o006) {
-      throw new TypeError(`${path}: every user may use the token: chmod 600 ${path}`);
-    }
+    mode = process.platform !== "win32" && found.isFile() ? found.mode : 0;
     text = decodeText(readFileSync(file));
   } finally {
     closeSync(file);
   }
   const lines = text.split("\n").map((line) => line.trim());
   const [token, ...more] = lines.filter((line) => line && !line.startsWith("#"));
+  if (mode & (more.length === 0 && JWT.test(token ?? "") ? 0o002 : 0o006)) {
+    throw new TypeError(`${path}: every user may use the token: chmod 600 ${path}`);
+  }
   if (!token || more.length > 0) {
     const has = token ? "more than one line" : "no token";
     throw new TypeError(`${path} has ${has}: want the line that taskraft token create prints`);

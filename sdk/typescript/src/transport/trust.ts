@@ -45,6 +45,11 @@ export class Trust {
     }
   }
 
+  /** What to add to the error for a certificate that is not trusted. */
+  get hint(): string {
+    return this.#pin ? "" : ": set TASKRAFT_CA_FILE (taskraft key ca)";
+  }
+
   /** Returns how to connect to a master so that it has to prove itself. */
   async options(to: Address): Promise<ConnectionOptions> {
     if (!this.#pin) {

@@ -2,7 +2,7 @@
 
 import { setImmediate } from "node:timers";
 
-import { NoMaster, NotYet, type Refused } from "../core/errors.js";
+import { NoMaster, NotYet, Refused } from "../core/errors.js";
 import { after, now, onAbort, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { CallOptions } from "./limit.js";
@@ -37,6 +37,8 @@ interface Watch {
 interface Source {
   readonly patience: number;
   readonly trouble: string;
+  readonly settings: { readonly tokenFile?: string };
+  readonly expired: Refused | undefined;
   get(path: string, options: CallOptions): Promise<Json>;
   wait(path: (wait: string) => string, most: number, signal: AbortSignal, first: boolean): Promise<Json>;
   socket(path: string, options: CallOptions): Promise<WebSocket | undefined>;
@@ -86,9 +88,9 @@ export class Watcher {
     }
   }
 
-  #notYet(id: number, seconds: number): NotYet {
-    const { trouble } = this.masters;
-    return new NotYet(`task ${id} has not ended within ${seconds} s${trouble && `: no master answers (${trouble})`}`);
+  #notYet(id: number, seconds: number): NotYet | Refused {
+    const { trouble, expired } = this.masters;
+    return expired ?? new NotYet(`task ${id} has not ended within ${seconds} s${trouble && `: no master answers (${trouble})`}`);
   }
 
   async #glance(id: number, seconds: number, signal: AbortSignal | undefined): Promise<Json> {
@@ -195,7 +197,7 @@ export class Watcher {
         if (worked) {
           [heard, failures] = [now(), 0];
         }
-        if (refusal && refusal.status < 500) {
+        if (refusal && refusal.status < 500 && refusal.reason !== "TOKEN_EXPIRED") {
           this.#pollAll(); // such as for a task that the token may not see: a request of its own tells which
           break;
         }
@@ -215,8 +217,9 @@ export class Watcher {
   /** Passes an error on. After an outage that began at `heard`, only to those whose patience is over. */
   #fail(error: unknown, heard: number): void {
     const over = ({ since }: Caller): boolean => now() - Math.max(since, heard) >= this.masters.patience;
+    const renewable = error instanceof Refused && error.reason === "TOKEN_EXPIRED" && this.masters.settings.tokenFile;
     for (const id of this.#unsent) {
-      this.#each(id, (caller) => (!(error instanceof NoMaster) || over(caller)) && caller.reject(error));
+      this.#each(id, (caller) => (!(error instanceof NoMaster || renewable) || over(caller)) && caller.reject(error));
     }
   }
 

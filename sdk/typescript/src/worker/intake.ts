@@ -116,7 +116,9 @@ export class Intake {
   #bearable(refusal: Refused): boolean {
     const { reason, status, message } = refusal;
     const renewed = status === 401 && this.#answered; // its file may get the new token soon
-    if (reason === "WORKER_ID_IN_USE" || renewed) {
+    if (reason === "TOKEN_EXPIRED") {
+      this.#refused = undefined; // the provider may be down for any length of time
+    } else if (reason === "WORKER_ID_IN_USE" || renewed) {
       this.#refused ??= now();
       if (now() - this.#refused > BEAR) {
         return false;

@@ -27,6 +27,10 @@ export class Requests {
       try {
         return await this.#ask(request);
       } catch (e) {
+        if (e instanceof Refused && e.reason === "TOKEN_EXPIRED" && !this.signal.aborted) {
+          await pause(0.5, this.signal);
+          continue;
+        }
         if (e instanceof Refused) {
           return GONE.has(e.reason) ? { outcome: "STEP_VOID" } : { refused: e.message, permanent: [400, 403, 413, 422].includes(e.status) };
         }
