@@ -101,6 +101,28 @@ func TestChartRenders(t *testing.T) {
 	}
 }
 
+// identityValues turn on single sign-on and workload identity.
+var identityValues = map[string]any{
+	"oidcSecret": "sso",
+	"workers":    map[string]any{"replicas": 1, "image": "example/work", "audience": "queue", "serviceAccountName": "mailer"},
+}
+
+func TestChartIdentity(t *testing.T) {
+	manifest := render(t, identityValues, manifests...)
+	if c := containerOf(t, manifest, "Deployment"); len(c.EnvFrom) != 0 || len(c.Env) != 2 {
+		t.Errorf("want a token file and a CA file in place of the secret: %+v", c)
+	}
+	out := manifest + render(t, identityValues, "NOTES.txt")
+	for _, want := range []string{
+		"--oidc-secret-file=/etc/taskraft-oidc/oidc.secret\n", "mountPath: /etc/taskraft-oidc,", `{secretName: "sso", defaultMode: 0440}`,
+		`path: token, audience: "queue"`, `configMap: {name: "taskraft-ca"}`, "--audience queue ", "--subject system:serviceaccount:tasks:mailer\n",
+	} {
+		if !strings.Contains(out, want) {
+			t.Errorf("%q is not in what the chart makes", want)
+		}
+	}
+}
+
 func TestChartLeavesReplicasToAnAutoscaler(t *testing.T) {
 	for _, replicas := range []int{0, 2} {
 		out := render(t, map[string]any{"workers": map[string]any{"autoscaled": true, "replicas": replicas, "image": "example/work"}}, "workers.yaml")

@@ -10,6 +10,9 @@ masters: 3
 # A secret with the key cluster.key, which `taskraft key new` makes.
 clusterKeySecret: taskraft
 
+# For single sign-on: a secret whose key oidc.secret has the OIDC client secret.
+oidcSecret: ""
+
 # true lets masters share a node. With that node the cluster is down.
 shareNodes: false
 
@@ -66,6 +69,10 @@ workers:
   autoscaled: false # true creates the Deployment and leaves its replicas to KEDA or an HPA
   image: ""
   tokenSecret: taskraft-workers # a secret with what `taskraft token create` prints, see the notes
+  # Workload identity: with an audience, such as taskraft, the workers authenticate with a short-lived token of
+  # serviceAccountName instead of tokenSecret. The notes have the commands that set it up.
+  audience: ""
+  caConfigMap: taskraft-ca # for that, with the output of `taskraft key ca` as ca.pem
   queues: [default]
   slots: 8
   allowCommands: []

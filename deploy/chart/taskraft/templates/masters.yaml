@@ -68,6 +68,9 @@ spec:
             - --auto-join
             - --http-host={{ .Release.Name }},{{ .Release.Name }}.$(NAMESPACE),{{ .Release.Name }}.$(NAMESPACE).svc,{{ .Release.Name }}.$(NAMESPACE).svc.cluster.local{{ range .Values.httpHosts }},{{ . }}{{ end }}
             - --log-format=json
+            {{- if .Values.oidcSecret }}
+            - --oidc-secret-file=/etc/taskraft-oidc/oidc.secret
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ toJson . }}
             {{- end }}
@@ -136,6 +139,9 @@ spec:
             {{- if .Values.backup.keySecret }}
             - {name: backup-key, mountPath: /etc/taskraft-backup, readOnly: true}
             {{- end }}
+            {{- if .Values.oidcSecret }}
+            - {name: oidc, mountPath: /etc/taskraft-oidc, readOnly: true}
+            {{- end }}
       volumes:
         - name: key
           secret: {secretName: {{ .Values.clusterKeySecret }}, defaultMode: 0440}
@@ -149,6 +155,10 @@ spec:
         {{- end }}
         {{- with .Values.backup.keySecret }}
         - name: backup-key
+          secret: {secretName: {{ toJson . }}, defaultMode: 0440}
+        {{- end }}
+        {{- with .Values.oidcSecret }}
+        - name: oidc
           secret: {secretName: {{ toJson . }}, defaultMode: 0440}
         {{- end }}
   volumeClaimTemplates:

@@ -58,10 +58,26 @@ spec:
             {{- range .Values.workers.extraArgs }}
             - {{ toJson . }}
             {{- end }}
+          {{- if .Values.workers.audience }}
+          env:
+            - {name: TASKRAFT_TOKEN_FILE, value: /var/run/secrets/taskraft/token}
+            - {name: TASKRAFT_CA_FILE, value: /var/run/secrets/taskraft/ca.pem}
+          volumeMounts:
+            - {name: identity, mountPath: /var/run/secrets/taskraft, readOnly: true}
+          {{- else }}
           envFrom: # their token
             - secretRef: {name: {{ .Values.workers.tokenSecret }}}
+          {{- end }}
           resources: {{ toJson .Values.workers.resources }}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
+      {{- with .Values.workers.audience }}
+      volumes:
+        - name: identity
+          projected:
+            sources:
+              - serviceAccountToken: {path: token, audience: {{ toJson . }}, expirationSeconds: 3600}
+              - configMap: {name: {{ $.Values.workers.caConfigMap | default "taskraft-ca" | toJson }}}
+      {{- end }}
 {{- end }}
