@@ -16,6 +16,7 @@
 //	crowd_test.go      a hundred workers come and go; a restarted one is new
 //	production_test.go docs/operate/production.md on three machines of their own
 //	chart_test.go      what the Helm chart makes; its pods on such machines
+//	workload_test.go   clients and workers whose JWTs rotate and expire, also with a real Kubernetes
 //	share_test.go      tenants take turns while leaders die
 //	http_test.go       the JSON API on any master, a Python worker through the leader's death
 //	dashboard_test.go  the dashboard in a real browser, also while the leader dies

@@ -1,0 +1,101 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/taskraft/taskraft/lab/localcluster"
+	"github.com/taskraft/taskraft/sso/ssotest"
+)
+
+// jwtLeeway is how long the masters accept a JWT after its expiry time.
+const jwtLeeway = time.Minute
+
+// addIssuer returns a function that signs JWTs which the masters accept for so long.
+func (p *pod) addIssuer() func(time.Duration) string {
+	provider := ssotest.New("https://issuer.test")
+	must(p.t, os.WriteFile(p.path("keys"), []byte(provider.Keys()), 0o600))
+	p.admin(`taskraft issuer set k8s --url https://issuer.test --audience taskraft --keys keys
+taskraft token create mailer --may admin --may work --issuer k8s --subject ` + workloadSubject)
+	return func(valid time.Duration) string {
+		return provider.Sign(ssotest.Claims{"sub": workloadSubject, "exp": time.Now().Add(valid - jwtLeeway).Unix()})
+	}
+}
+
+// outliveJWTs starts workers and clients with JWTs that last two seconds. Then the rotation stops, until
+// every worker has logged the expiry.
+func (p *pod) outliveJWTs(sign func(time.Duration) string, languages ...string) {
+	ctx := within(p.t, 2*time.Minute)
+	p.project(sign(2 * time.Second))
+	p.start(languages...)
+	must(p.t, localcluster.Poll(ctx, 200*time.Millisecond, "the tasks run", func() bool {
+		p.project(sign(2 * time.Second))
+		return p.running()
+	}))
+	must(p.t, localcluster.Poll(ctx, 100*time.Millisecond, "the workers log the expiry", func() bool {
+		return !slices.ContainsFunc(languages, func(l string) bool { return !strings.Contains(read(p.t, p.path(l+".log")), "expired at") })
+	}))
+	p.project(sign(time.Hour))
+	p.finish()
+}
+
+func TestWorkloadJWTsInAllSDKs(t *testing.T) {
+	p := newPod(t, publicCertificate(t)...)
+	p.buildTypeScript()
+	p.outliveJWTs(p.addIssuer(), "python", "typescript")
+}
+
+// publicCertificate returns the flags of masters with a certificate that no client trusts, and long sessions.
+func publicCertificate(t *testing.T) []string {
+	other, _ := newKey(t)
+	file := filepath.Join(t.TempDir(), "public.pem")
+	runIn(t, ".", os.Environ(), binary, "key", "cert", file, "--cluster-key-file", other)
+	return []string{"--tls-cert", file, "--tls-key", file, "--session-ttl", "1m"}
+}
+
+func TestWorkloadJWTs(t *testing.T) {
+	t.Parallel()
+	p := newPod(t, publicCertificate(t)...)
+	sign := p.addIssuer()
+	p.outliveJWTs(sign, "go", "cli")
+
+	must(t, os.WriteFile(p.path("expired"), []byte(sign(-time.Hour)), 0o600))
+	p.admin(`taskraft key new other.key; taskraft key ca --cluster-key-file other.key > other.pem; cat other.pem ca.pem > both.pem
+taskraft token create plain --may watch --out plain
+echo '{"clusters": {"a": {"masters": ["` + p.cluster.Addrs()[0] + `"], "token_file": "token", "ca_file": "ca.pem"}}, "queues": {"*": "a"}}' > map.json`)
+	const jwt = " --token-file token --ca-file ca.pem"
+	for _, tt := range []struct {
+		env, line string
+		exit      int
+		want      string
+	}{
+		{"", "whoami" + jwt, 0, "mailer"},
+		{"", "token create second --may watch" + jwt, 0, "tktok1_"},
+		{"", "api GET /v1/queues" + jwt, 0, `"cli"`},
+		{"", "cluster status" + jwt, 0, "n3"},
+		{"", "queue list --clusters map.json --cluster a", 0, "cli"},
+		{"", "whoami --token-file token --ca-file both.pem", 0, "mailer"},
+		{"", "whoami --token-file token --ca-file other.pem", 14, "but the CA file is for"},
+		{"", "whoami --token-file token --ca-file keys", 2, "no Taskraft cluster certificate"},
+		{"", "whoami --token-file token", 2, "a JWT requires a CA file"},
+		{"", "whoami --token-file " + sign(time.Hour), 2, "the secret itself"},
+		{"", "worker run --allow-command sh --push 127.0.0.1:0" + jwt, 1, "a push worker cannot authenticate with a JWT"},
+		{"", "queue list --token-file expired --ca-file ca.pem --call-timeout 1s", 14, "expired at"},
+		{"TASKRAFT_TOKEN=" + sign(-time.Hour), "queue list --ca-file ca.pem --call-timeout 1h", 14, "expired at"},
+		{"TASKRAFT_TOKEN=" + sign(time.Hour), "whoami --ca-file ca.pem", 0, "mailer"},
+		{"TASKRAFT_CA_FILE=missing", "whoami --token-file plain", 0, "plain"},
+		{"TASKRAFT_CA_FILE=", "whoami --token-file plain", 0, "plain"},
+	} {
+		cmd := exec.CommandContext(within(t, time.Minute), p.cluster.Binary(), strings.Fields(tt.line)...)
+		cmd.Dir, cmd.Env = p.dir, append(os.Environ(), p.env[0], tt.env)
+		out, err := cmd.CombinedOutput()
+		if text := string(out); cmd.ProcessState.ExitCode() != tt.exit || !strings.Contains(text, tt.want) || strings.Contains(text, "eyJ") {
+			t.Errorf("taskraft %s: %v, want status %d and %q:\n%s", tt.line, err, tt.exit, tt.want, out)
+		}
+	}
+}
