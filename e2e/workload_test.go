@@ -85,7 +85,7 @@ echo '{"clusters": {"a": {"masters": ["` + p.cluster.Addrs()[0] + `"], "token_fi
 		{"", "whoami --token-file token", 2, "a JWT requires a CA file"},
 		{"", "whoami --token-file " + sign(time.Hour), 2, "the secret itself"},
 		{"", "worker run --allow-command sh --push 127.0.0.1:0" + jwt, 1, "a push worker cannot authenticate with a JWT"},
-		{"", "queue list --token-file expired --ca-file ca.pem --call-timeout 1s", 14, "expired at"},
+		{"", "task logs 1 --token-file expired --ca-file ca.pem --call-timeout 1s", 14, "expired at"},
 		{"TASKRAFT_TOKEN=" + sign(-time.Hour), "queue list --ca-file ca.pem --call-timeout 1h", 14, "expired at"},
 		{"TASKRAFT_TOKEN=" + sign(time.Hour), "whoami --ca-file ca.pem", 0, "mailer"},
 		{"TASKRAFT_CA_FILE=missing", "whoami --token-file plain", 0, "plain"},

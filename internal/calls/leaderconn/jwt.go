@@ -56,8 +56,9 @@ func (t *tries) awaitsJWT(sent string, began time.Time, err error) bool {
 
 // stillExpired returns the error of a call that ends while its JWT is rejected, and otherwise nil.
 func (t *tries) stillExpired() error {
+	cancelled := t.ctx.Err() == context.Canceled && context.Cause(t.ctx) != context.DeadlineExceeded
 	switch {
-	case t.expired.IsZero() || Reason(t.last) != reason.TokenExpired || t.ctx.Err() == context.Canceled:
+	case t.expired.IsZero() || Reason(t.last) != reason.TokenExpired || cancelled:
 		return nil
 	case t.unknown:
 		return &GaveUpError{Cause: Refused(t.last), Maybe: true}
