@@ -153,6 +153,13 @@ func DiffToken(have, want Token) string {
 	field(&d, "revision", have.Revision, want.Revision)
 	field(&d, "number of lines", have.Lines, want.Lines)
 	field(&d, "rate", have.Rate, want.Rate)
+	field(&d, "issuer", have.Issuer, want.Issuer)
+	field(&d, "subject", have.Subject, want.Subject)
+	field(&d, "last login", have.LoginAt, want.LoginAt)
+	list(&d, "claims", have.Claims, want.Claims)
+	if !SameRoles(have.May, want.May) {
+		list(&d, "roles", have.May, want.May)
+	}
 	return d.String()
 }
 

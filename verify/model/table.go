@@ -51,6 +51,7 @@ type Table struct {
 	schedules  map[string]*Schedule
 	tokens     map[string]*Token // by name
 	endedLines map[string]int64  // lines of tokens that are taken no more → since when
+	issuers    map[string]*fsmpb.Issuer
 	batches    map[uint64]*Batch
 	sweeps     []*Sweep          // oldest first
 	notifying  map[uint64]string // ended tasks whose children are to be notified → how they ended
@@ -104,6 +105,7 @@ func New() *Table {
 		schedules:  make(map[string]*Schedule),
 		batches:    make(map[uint64]*Batch),
 		tokens:     make(map[string]*Token),
+		issuers:    make(map[string]*fsmpb.Issuer),
 		endedLines: make(map[string]int64),
 		notifying:  make(map[uint64]string),
 		reviews:    make(map[uint64]uint64),
@@ -313,6 +315,14 @@ func (m *Table) do(c *fsmpb.Command) Result {
 		return m.setToken(k.SetToken)
 	case *fsmpb.Command_RemoveToken:
 		return m.removeToken(k.RemoveToken)
+	case *fsmpb.Command_SetIssuer:
+		return m.setIssuer(k.SetIssuer)
+	case *fsmpb.Command_RemoveIssuer:
+		return m.removeIssuer(k.RemoveIssuer)
+	case *fsmpb.Command_Login:
+		return m.login(k.Login)
+	case *fsmpb.Command_Logout:
+		return m.logout(k.Logout)
 	default:
 		panic(unmodelled(fmt.Sprintf("command %T", k)))
 	}

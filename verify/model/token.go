@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -21,7 +23,12 @@ type Token struct {
 	Lines            int      // that are taken
 	Rate             uint32   // tasks a second that its holders may submit; 0: any number
 
-	set *fsmpb.SetToken
+	Issuer, Subject string   // that it is bound to; "": none
+	Claims          []string // of a person, sorted
+	LoginAt         int64    // a person's last login; 0: it is not a person's
+
+	set       *fsmpb.SetToken
+	keepUntil int64
 }
 
 // roles lists what includes a role.
@@ -121,16 +128,22 @@ func (m *Table) hidden(id, maker uint64) bool {
 	}
 }
 
-// grants returns what a command lets a token do, one role and queue each, in order.
-func grants(c *fsmpb.SetToken) (all []string) {
-	for _, g := range c.GetRights() {
+// SameRoles reports whether two lists of ROLE or ROLE:QUEUE,… name the same roles in the same queues.
+func SameRoles(a, b []string) bool { return slices.Equal(a, b) || slices.Equal(grants(a), grants(b)) }
+
+// grants returns one role and queue each, in order. A role in all queues names no others.
+func grants(may []string) (all []string) {
+	for _, g := range may {
 		name, queues, _ := strings.Cut(g, ":")
+		if slices.Contains(may, name) {
+			queues = "*"
+		}
 		for q := range strings.SplitSeq(queues, ",") {
 			all = append(all, name+":"+q)
 		}
 	}
 	slices.Sort(all)
-	return all
+	return slices.Compact(all)
 }
 
 // lines names the lines of a token, with their ends.
@@ -143,22 +156,31 @@ func lines(c *fsmpb.SetToken) (all []string) {
 
 func (m *Table) setToken(c *fsmpb.SetToken) Result {
 	old := m.tokens[c.GetName()]
+	if old.person() {
+		c = proto.CloneOf(c)
+		c.Secrets, c.Rights = old.set.GetSecrets(), old.May
+	}
 	switch {
-	case old != nil && slices.Equal(grants(c), grants(old.set)) && slices.Equal(lines(c), lines(old.set)) && c.GetExpires() == old.set.GetExpires() && c.GetRate() == old.Rate:
+	case c.GetIssuer() != "" && m.issuers[c.GetIssuer()] == nil:
+		return Result{Outcome: "NO_ISSUER"}
+	case old != nil && (old.Issuer != c.GetIssuer() || old.Subject != c.GetSubject()):
+		return Result{Outcome: "TOKEN_EXISTS"}
+	case old != nil && SameRoles(c.GetRights(), old.May) && slices.Equal(lines(c), lines(old.set)) && c.GetExpires() == old.set.GetExpires() && c.GetRate() == old.Rate:
 		return Result{Outcome: "DUPLICATE"}
 	case old == nil && c.GetRevision() > 0:
 		return Result{Outcome: "NO_TOKEN"}
-	case old != nil && old.Revision != c.GetRevision(), m.lineTaken(c):
+	case old != nil && old.Revision != c.GetRevision(), m.lineTaken(c), old == nil && m.tokenOf(c.GetIssuer(), c.GetSubject()) != nil:
 		return Result{Outcome: "TOKEN_EXISTS"}
-	case old == nil && len(m.tokens) == maxTokens:
+	case old == nil && !m.roomForToken():
 		return Result{Outcome: "TOKENS_FULL"}
 	}
 	next := &Token{Revision: c.GetRevision() + 1, May: c.GetRights(), Lines: len(c.GetSecrets()), Rate: c.GetRate(), set: c}
+	next.Issuer, next.Subject = c.GetIssuer(), c.GetSubject()
 	if old == nil {
 		m.lastToken++
 		next.Number = m.lastToken
 	} else {
-		next.Number = old.Number
+		next.Number, next.Claims, next.LoginAt, next.keepUntil = old.Number, old.Claims, old.LoginAt, old.keepUntil
 		m.endLines(old.set, func(s *fsmpb.TokenSecret) bool { return !hasLine(c, s) })
 	}
 	m.tokens[c.GetName()] = next
@@ -249,7 +271,9 @@ func (m *Table) expireTokens() {
 			}
 		}
 		switch {
-		case over(t.set.GetExpires()), len(left) == 0:
+		case t.person():
+			m.expirePerson(t, left)
+		case over(t.set.GetExpires()), len(left) == 0 && t.Issuer == "":
 			m.stopSchedules(t.Number, false)
 			m.dropToken(name)
 		case len(left) < t.Lines:

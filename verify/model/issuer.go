@@ -1,0 +1,98 @@
+package model
+
+import (
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+const maxIssuers = 8
+
+// Issuers returns the names of all issuers.
+func (m *Table) Issuers() []string { return slices.Sorted(maps.Keys(m.issuers)) }
+
+// Issuer returns an issuer with its present revision, or nil. The caller must not change it.
+func (m *Table) Issuer(name string) *fsmpb.Issuer { return m.issuers[name] }
+
+func (m *Table) setIssuer(c *fsmpb.Issuer) Result {
+	old := m.issuers[c.GetName()]
+	switch {
+	case c.GetRevision() != old.GetRevision(), old != nil && old.GetUrl() != c.GetUrl():
+		return Result{Outcome: "ISSUER_CHANGED"}
+	case old == nil && len(m.issuers) >= maxIssuers:
+		return Result{Outcome: "ISSUERS_FULL"}
+	}
+	m.lastToken++
+	next := proto.CloneOf(c)
+	next.Revision = m.lastToken
+	m.issuers[c.GetName()] = next
+	for _, t := range m.boundTo(c.GetName()) {
+		if t.person() && m.setClaims(t, t.Claims) {
+			t.Revision++
+			m.endRightless(t.Number)
+		}
+	}
+	return Result{Outcome: "ACCEPTED"}
+}
+
+func (m *Table) removeIssuer(c *fsmpb.RemoveIssuer) Result {
+	if m.issuers[c.GetName()] == nil {
+		return Result{Outcome: "NO_ISSUER"}
+	}
+	for _, t := range m.boundTo(c.GetName()) {
+		m.forgetToken(t)
+	}
+	delete(m.issuers, c.GetName())
+	return Result{Outcome: "ACCEPTED"}
+}
+
+// boundTo returns the tokens of an issuer's people and workloads, by name.
+func (m *Table) boundTo(issuer string) (all []*Token) {
+	for _, name := range m.Tokens() {
+		if t := m.tokens[name]; issuer != "" && t.Issuer == issuer {
+			all = append(all, t)
+		}
+	}
+	return all
+}
+
+// tokenOf returns the token that is bound to a subject, or nil.
+func (m *Table) tokenOf(issuer, subject string) *Token {
+	for _, t := range m.boundTo(issuer) {
+		if t.Subject == subject {
+			return t
+		}
+	}
+	return nil
+}
+
+// forgetToken removes a token without remembering its secrets.
+func (m *Table) forgetToken(t *Token) {
+	t.setSecrets(nil)
+	m.stopSchedules(t.Number, false)
+	m.dropToken(t.set.GetName())
+}
+
+// matchRules returns the claims that have a rule, sorted, and the roles of those rules.
+func matchRules(issuer *fsmpb.Issuer, claims []string) (matched, may []string) {
+	for _, rule := range issuer.GetRules() {
+		if slices.Contains(claims, rule.GetClaim()) {
+			matched, may = append(matched, rule.GetClaim()), append(may, rule.GetRights()...)
+		}
+	}
+	slices.Sort(matched)
+	return matched, may
+}
+
+// setClaims gives a person the claims that have a rule, with their roles, and reports whether that is a change.
+func (m *Table) setClaims(t *Token, claims []string) (changed bool) {
+	claims, may := matchRules(m.issuers[t.Issuer], claims)
+	changed = !slices.Equal(claims, t.Claims) || !SameRoles(may, t.May)
+	if t.Claims, t.May = claims, may; len(claims) == 0 {
+		t.setSecrets(nil)
+	}
+	return changed
+}
