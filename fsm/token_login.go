@@ -41,7 +41,7 @@ func (t *Token) withClaims(issuer *fsmpb.Issuer, claims []string) *Token {
 
 // login adds a secret to a person's token. The token keeps its number, and with it what the person owns.
 func (m *Machine) login(c *fsmpb.Login) Result {
-	binding, secret := Binding{c.GetIssuer(), c.GetSubject()}, secretOf(c.GetSecret())
+	binding, secret := Binding{c.GetIssuer(), c.GetSubject()}, decodeSecret(c.GetSecret())
 	issuer, old := m.allTokens.Issuer(binding.Issuer), m.allTokens.BoundTo(binding)
 	switch {
 	case issuer == nil || issuer.Url != c.GetUrl():
@@ -75,7 +75,7 @@ func (m *Machine) login(c *fsmpb.Login) Result {
 }
 
 func (m *Machine) logout(secretID []byte) Result {
-	id := secretOf(&fsmpb.TokenSecret{Id: secretID}).ID
+	id := decodeSecret(&fsmpb.TokenSecret{Id: secretID}).ID
 	old := m.allTokens.WithID(id)
 	if old == nil || old.Person == nil {
 		return Result{Outcome: NoToken}

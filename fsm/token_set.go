@@ -14,12 +14,12 @@ func tokenOf(c *fsmpb.SetToken) *Token {
 	t.Rights, _ = rights.Parse(c.GetRights())
 	t.Binding = Binding{c.GetIssuer(), c.GetSubject()}
 	for _, s := range c.GetSecrets() {
-		t.Secrets = append(t.Secrets, secretOf(s))
+		t.Secrets = append(t.Secrets, decodeSecret(s))
 	}
 	return t
 }
 
-func secretOf(s *fsmpb.TokenSecret) TokenSecret {
+func decodeSecret(s *fsmpb.TokenSecret) TokenSecret {
 	secret := TokenSecret{Expires: s.GetExpires()}
 	copy(secret.ID[:], s.GetId())
 	copy(secret.Sum[:], s.GetSum())

@@ -5426,7 +5426,7 @@ type SetToken struct {
 	From     []string               `protobuf:"bytes,6,rep,name=from,proto3" json:"from,omitempty"`        // prefixes of IP addresses from which it is taken; none: all
 	Rate     uint32                 `protobuf:"varint,7,opt,name=rate,proto3" json:"rate,omitempty"`       // how many tasks its holders may submit in a second; 0: any number
 	// A token can be bound to a subject of an issuer, for its whole life. A subject has at most one token. A change
-	// of the binding and a second token are TOKEN_EXISTS, and an unknown issuer is NO_ISSUER. For a person's token,
+	// of the binding and a second token are TOKEN_EXISTS. Otherwise an unknown issuer is NO_ISSUER. For a person's token,
 	// which Login creates, secrets and rights are ignored.
 	Issuer        string `protobuf:"bytes,8,opt,name=issuer,proto3" json:"issuer,omitempty"`   // feature.Issuers
 	Subject       string `protobuf:"bytes,9,opt,name=subject,proto3" json:"subject,omitempty"` // feature.Issuers
