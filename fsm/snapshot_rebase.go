@@ -146,6 +146,12 @@ func (m *Machine) rebaseTokens(own *Tokens, keep bool) {
 			tokens.put(&next)
 		}
 	}
+	owners := m.scheduleOwners()
+	for t := range m.allTokens.All() {
+		if t.Issuer != "" && owners[t.Number] && tokens.Numbered(t.Number) == nil { // as in removeIssuer
+			m.pauseSchedulesOf(t, false)
+		}
+	}
 	m.replaceTokens(tokens)
 }
 
