@@ -83,6 +83,7 @@ func (b *busyLife) second() {
 	b.do(&fsmpb.Command{Kind: &fsmpb.Command_ExpireSession{ExpireSession: &fsmpb.ExpireSession{Session: b.open("w4")}}})
 	b.do(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{}}})
 	b.ofLevel2()
+	b.issuers()
 	b.submit(&fsmpb.TaskSpec{Queue: "mail", Payload: []byte("the last one")})
 }
 
@@ -112,6 +113,26 @@ func (b *busyLife) ofLevel2() {
 	b.do(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: &fsmpb.SetRetention{Count: 1000}}})
 	b.do(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: fsm.DefaultArchiveFor}}})
 	b.tenants()
+}
+
+// issuers leaves one issuer of two, with a workload and a person who has ended one login of two.
+func (b *busyLife) issuers() {
+	const url = "https://127.0.0.1" // never contacted, because the keys count as given
+	for _, name := range []string{"corp", "gone"} {
+		b.do(&fsmpb.Command{Kind: &fsmpb.Command_SetIssuer{SetIssuer: &fsmpb.Issuer{
+			Name: name, Url: url, Audience: "taskraft", ClientId: "dashboard", LoginFor: int64(12 * time.Hour),
+			Rules: []*fsmpb.IssuerRule{{Claim: "groups=ops", Rights: []string{"operate"}}, {Claim: "groups=dev", Rights: []string{"submit:mail"}}},
+		}}})
+	}
+	for _, n := range []byte{3, 4} {
+		b.do(&fsmpb.Command{Kind: &fsmpb.Command_Login{Login: &fsmpb.Login{
+			Issuer: "corp", Url: url, Subject: "17", Name: "ada@example.com", Claims: []string{"groups=dev"},
+			Secret: &fsmpb.TokenSecret{Id: bytes.Repeat([]byte{n}, 16), Sum: bytes.Repeat([]byte{n}, 32), ClusterKey: make([]byte, 16)},
+		}}})
+	}
+	b.do(&fsmpb.Command{Kind: &fsmpb.Command_Logout{Logout: &fsmpb.Logout{SecretId: bytes.Repeat([]byte{3}, 16)}}})
+	b.do(&fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: &fsmpb.SetToken{Name: "mailer", Rights: []string{"work:mail"}, Issuer: "corp", Subject: "pod"}}})
+	b.do(&fsmpb.Command{Kind: &fsmpb.Command_RemoveIssuer{RemoveIssuer: &fsmpb.RemoveIssuer{Name: "gone"}}})
 }
 
 // tenants fills a queue that is shared by keys, with tasks that need amounts and one that was

@@ -42,6 +42,7 @@ type tokenIndexes struct {
 	ByNumber       map[uint64]string
 	ByID           map[[16]byte]string
 	BySum          map[[32]byte]string
+	ByBinding      map[Binding]string
 	Workers        map[string]uint64 // worker → the token of its session
 	Due            int64
 }
@@ -49,7 +50,7 @@ type tokenIndexes struct {
 func tokenIndexesOf(m *Machine) tokenIndexes {
 	x := tokenIndexes{
 		ByNumber: map[uint64]string{}, ByID: map[[16]byte]string{}, BySum: map[[32]byte]string{}, Workers: map[string]uint64{},
-		Due: m.allTokens.due,
+		ByBinding: map[Binding]string{}, Due: m.allTokens.due,
 	}
 	for t := range m.Tokens().All() {
 		x.Names = append(x.Names, t.Name+" "+strings.Join(t.Rights.Strings(), " "))
@@ -65,6 +66,9 @@ func tokenIndexesOf(m *Machine) tokenIndexes {
 	}
 	for sum, t := range m.allTokens.bySum {
 		x.BySum[sum] = t.Name
+	}
+	for b, t := range m.allTokens.byBinding {
+		x.ByBinding[b] = t.Name
 	}
 	for id, r := range m.allTokens.removedID {
 		x.ByID[id] += " removed " + r.Name

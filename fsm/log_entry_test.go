@@ -110,11 +110,20 @@ func everyCommand() map[string]*fsmpb.Command {
 			Name: "ci", Revision: 3, Secrets: []*fsmpb.TokenSecret{secretOf("a line", epochStart)}, Rights: []string{"submit:mail", "work"},
 			Expires: epochStart + Hour, From: []string{"10.0.0.0/8"}, Rate: 100,
 		}),
+		"set_issuer": {Kind: &fsmpb.Command_SetIssuer{SetIssuer: &fsmpb.Issuer{
+			Name: "corp", Revision: 2, Url: providerURL, Rules: []*fsmpb.IssuerRule{{Claim: "groups=dev", Rights: []string{"work"}}}, LoginFor: Hour,
+			Audience: "a", ClientId: "c", RedirectUrl: "r", Scopes: []string{"email"}, Ca: "pem", AuthorizationUrl: "au", TokenUrl: "tu",
+			UserinfoUrl: "uu", Keys: []string{"{}"}, KeysFetched: epochStart,
+		}}},
+		"remove_issuer": removeIssuerCmd("corp"),
+		"login":         loginCmd("corp", "ada", "a login", "dev"),
+		"logout":        logoutCmd("a login"),
 		"remove_token":  removeTokenCmd("ci", true),
 		"drain_worker":  drainCmd("w01", true),
 		"remove_worker": removeCmd("w01", true),
 		"set_push":      pushCmd(&fsmpb.SetPush{Addr: "127.0.0.1:7500", Remove: true, Fixed: true}),
 	}
+	all["login"].GetLogin().Name = "ada@example.com"
 	all["submit"].GetSubmit().Until = epochStart + Minute
 	for _, c := range all {
 		c.Principal = "client:0011223344556677"
@@ -276,6 +285,8 @@ func setLevel5Fields(c *fsmpb.Command) {
 		k.SetQueue.Settings.KeepSteps, k.SetQueue.Settings.KeyLimits = new(true), map[string]uint32{"k": 2}
 	case *fsmpb.Command_Delete:
 		k.Delete.KeySlot = 5
+	case *fsmpb.Command_SetToken:
+		k.SetToken.Issuer, k.SetToken.Subject = "k8s", "pod"
 	case *fsmpb.Command_Fail:
 		f := k.Fail.Items[0]
 		f.Suspend.Deferral, f.Suspend.Keep, f.Elsewhere = deferral, 7, true
@@ -289,7 +300,7 @@ func setLevel5Fields(c *fsmpb.Command) {
 }
 
 func TestLevel5Golden(t *testing.T) {
-	for _, name := range []string{"submit", "fail", "checkpoint", "tick", "delete", "complete", "set_queue"} {
+	for _, name := range []string{"submit", "fail", "checkpoint", "tick", "delete", "complete", "set_queue", "set_token"} {
 		c := proto.CloneOf(everyCommand()[name])
 		setLaterFields(c)
 		setLevel5Fields(c)

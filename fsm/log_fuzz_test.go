@@ -7,6 +7,8 @@ import (
 
 	gocmp "github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/testing/protocmp"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
 // FuzzDecodeEntry: any bytes give an entry or one of the two errors, and an
@@ -45,12 +47,23 @@ func FuzzDecodeEntry(f *testing.F) {
 // on two machines (C4). The bytes are cut into entries by their first two.
 func FuzzApply(f *testing.F) {
 	var log []byte
-	for _, name := range []string{"open_session", "submit", "assign", "complete", "fail", "expire_session", "tick", "retry", "set_queue"} {
-		b, err := EncodeEntry(nil, goldenEntry(everyCommand()[name]))
+	add := func(c *fsmpb.Command) {
+		b, err := EncodeEntry(nil, goldenEntry(c))
 		if err != nil {
 			f.Fatal(err)
 		}
 		log = append(append(log, byte(len(b)>>8), byte(len(b))), b...)
+	}
+	for _, name := range []string{"open_session", "submit", "assign", "complete", "fail", "expire_session", "tick", "retry", "set_queue"} {
+		add(everyCommand()[name])
+	}
+	f.Add(log)
+	log = nil
+	for _, c := range []*fsmpb.Command{
+		memberCmd(&fsmpb.SetMember{Name: "n1", Level: Level}), finalizeCmd(Level), issuerCmd(New(), "corp", "dev/work", "ops/admin"),
+		loginCmd("corp", "ada", "a", "dev"), loginCmd("corp", "ada", "b", "ops"), logoutCmd("a"), everyCommand()["set_issuer"], removeIssuerCmd("k8s"),
+	} {
+		add(c)
 	}
 	f.Add(log)
 	f.Fuzz(func(t *testing.T, b []byte) {

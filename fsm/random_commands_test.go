@@ -392,6 +392,9 @@ func (c *generator) schedule() *fsmpb.Command {
 
 // command draws one command of any kind, for any caller.
 func (c *generator) command() *fsmpb.Command {
+	if c.m.atLevel(5) && c.one(12) {
+		return c.caller(c.signOn())
+	}
 	if c.m.atLevel(2) && c.one(15) {
 		return c.caller(c.token())
 	}

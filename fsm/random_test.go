@@ -157,7 +157,7 @@ func checkNextDue(t *rapid.T, w *table, spare int64) []Event {
 	}
 	records := func(m *Machine) string {
 		tasks, sessions, _ := m.Counts()
-		return fmt.Sprint(tasks, sessions, m.workers.Len(), m.requests.Len(), m.clients.Len(), m.batches.Len(), m.activeBroadcasts.Len(), len(m.allTokens.removed))
+		return fmt.Sprint(tasks, sessions, m.workers.Len(), m.requests.Len(), m.clients.Len(), m.batches.Len(), m.activeBroadcasts.Len(), m.allTokens.contentHash)
 	}
 	w.now = max(w.now, due)
 	before := records(w.m)
@@ -224,6 +224,7 @@ func randomLog(t *rapid.T) {
 		seen.events(t, events)
 		checkLimits(t, w.m, events)
 		checkTokens(t, w.m, events)
+		checkPeople(t, w.m)
 		rates.events(t, w.m, events)
 		if c.one(8) {
 			check(t, w.m)
@@ -256,7 +257,7 @@ func randomLog(t *rapid.T) {
 }
 
 // TestRandomLogs runs random logs against everything that must hold: S4, S6, S8, S9,
-// S11, S16, C3, C4 and an honest NextDue.
+// S11, S16, S48, C3, C4 and an honest NextDue.
 func TestRandomLogs(t *testing.T) { rapid.Check(t, randomLog) }
 
 // FuzzRandomLogs is TestWorld guided by coverage.

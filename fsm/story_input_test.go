@@ -275,6 +275,14 @@ func (s *story) verb(verb string, o options) *fsmpb.Command {
 		return tokenCmd(o.token())
 	case "remove-token":
 		return removeTokenCmd(o.rest[0], o.flag("pause"))
+	case "issuer":
+		return o.issuer()
+	case "remove-issuer":
+		return removeIssuerCmd(o.rest[0])
+	case "login":
+		return o.login()
+	case "logout":
+		return logoutCmd(o.rest[0])
 	case "retention":
 		return retentionCmd(s.number(o.rest[0]))
 	case "archive":
@@ -291,6 +299,7 @@ func (s *story) verb(verb string, o options) *fsmpb.Command {
 // token reads "ci lines=a,b may=work:mail+submit"; a line may have an end, as in "a:1h".
 func (o options) token() *fsmpb.SetToken {
 	t := &fsmpb.SetToken{Name: o.rest[0], Revision: o.num("revision"), Rights: strings.Split(o.set["may"], "+"), From: o.names("from"), Rate: uint32(o.num("rate"))}
+	t.Issuer, t.Subject = o.set["issuer"], o.set["subject"]
 	if _, ok := o.set["expires"]; ok {
 		t.Expires = o.now + o.dur("expires")
 	}

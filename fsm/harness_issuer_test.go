@@ -1,0 +1,101 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/rights"
+)
+
+const providerURL = "https://login.example"
+
+// issuerCmd creates or replaces an issuer of a machine. A rule is written as "ops/work:mail+submit".
+func issuerCmd(m *Machine, name string, rules ...string) *fsmpb.Command {
+	issuer := &fsmpb.Issuer{Name: name, Revision: m.Tokens().Issuer(name).GetRevision(), Url: providerURL, LoginFor: 12 * Hour}
+	for _, rule := range rules {
+		group, may, _ := strings.Cut(rule, "/")
+		issuer.Rules = append(issuer.Rules, &fsmpb.IssuerRule{Claim: "groups=" + group, Rights: strings.Split(may, "+")})
+	}
+	return &fsmpb.Command{Kind: &fsmpb.Command_SetIssuer{SetIssuer: issuer}}
+}
+
+func removeIssuerCmd(name string) *fsmpb.Command {
+	return &fsmpb.Command{Kind: &fsmpb.Command_RemoveIssuer{RemoveIssuer: &fsmpb.RemoveIssuer{Name: name}}}
+}
+
+// loginCmd signs in a person whose subject is also the name.
+func loginCmd(issuer, subject, line string, groups ...string) *fsmpb.Command {
+	login := &fsmpb.Login{Issuer: issuer, Url: providerURL, Subject: subject, Name: subject, Secret: secretOf(line, 1)}
+	for _, group := range groups {
+		login.Claims = append(login.Claims, "groups="+group)
+	}
+	return &fsmpb.Command{Kind: &fsmpb.Command_Login{Login: login}}
+}
+
+func logoutCmd(line string) *fsmpb.Command {
+	return &fsmpb.Command{Kind: &fsmpb.Command_Logout{Logout: &fsmpb.Logout{SecretId: secretOf(line, 0).Id}}}
+}
+
+// issuer reads "corp ops/operate dev/work:mail+submit". The revision is the present one unless it is given.
+func (o options) issuer() *fsmpb.Command {
+	c := issuerCmd(o.m, o.rest[0], o.rest[1:]...)
+	issuer := c.GetSetIssuer()
+	issuer.Url, issuer.KeysFetched = cmp.Or(o.set["url"], providerURL), o.now
+	if _, ok := o.set["revision"]; ok {
+		issuer.Revision = o.num("revision")
+	}
+	return c
+}
+
+// login reads "corp ada line=a groups=ops,dev".
+func (o options) login() *fsmpb.Command {
+	c := loginCmd(o.rest[0], o.rest[1], o.set["line"], o.names("groups")...)
+	c.GetLogin().Url, c.GetLogin().Name = cmp.Or(o.set["url"], providerURL), cmp.Or(o.set["name"], o.rest[1])
+	return c
+}
+
+// signOn draws a command about issuers, people or workloads.
+func (c *generator) signOn() *fsmpb.Command {
+	issuer, subject, line := c.pick("corp", "corp", "corp", "partner"), c.pick("ada", "bob", "t1"), c.pick("a", "b", "c", "d", "e", "f")
+	groups := slices.DeleteFunc([]string{"ops", "dev", "qa"}, func(string) bool { return c.one(3) })
+	switch n := c.n(0, 11); {
+	case n == 0:
+		return removeIssuerCmd(issuer)
+	case n == 1:
+		return logoutCmd(line)
+	case n == 2:
+		return tokenCmd(&fsmpb.SetToken{Name: subject, Issuer: issuer, Subject: subject, Rights: c.rightsOf()})
+	case n < 6 || len(c.m.Tokens().Issuers()) == 0:
+		for i := range groups {
+			groups[i] += "/" + strings.Join(c.rightsOf(), "+")
+		}
+		return issuerCmd(c.m, issuer, groups...)
+	}
+	return loginCmd(issuer, subject, line, groups...)
+}
+
+// checkPeople checks that every bound token has its issuer, and every person the roles of the rules (S48).
+func checkPeople(tb reporter, m *Machine) {
+	tb.Helper()
+	for t := range m.Tokens().All() {
+		issuer := m.Tokens().Issuer(t.Issuer)
+		if t.Issuer != "" && issuer == nil {
+			tb.Fatalf("token %s outlives its issuer", t.Name)
+		}
+		if t.Person == nil {
+			continue
+		}
+		var granted []string
+		for _, rule := range issuer.GetRules() {
+			if slices.Contains(t.Person.Claims, rule.Claim) {
+				granted = append(granted, rule.Rights...)
+			}
+		}
+		want, _ := rights.Parse(granted) // an error means no roles
+		if !slices.Equal(t.Rights.Strings(), want.Strings()) || len(want) == 0 && len(t.Secrets) > 0 {
+			tb.Fatalf("%s has %d logins with the roles %v, and the rules grant %v", t.Name, len(t.Secrets), t.Rights, want)
+		}
+	}
+}

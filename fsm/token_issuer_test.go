@@ -1,0 +1,109 @@
+package fsm
+
+import (
+	"fmt"
+	"testing"
+
+	gocmp "github.com/google/go-cmp/cmp"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// rebasedOnto restores a backup into a cluster.
+func rebasedOnto(backup, cluster *table, keepTokens bool) *Machine {
+	backup.Helper()
+	m, point := restored(backup, snapshotBytes(backup, backup.m)), cluster.m.RebasePoint()
+	point.Index, point.Term, point.Now, point.KeepTokens = 5000, 9, cluster.now, keepTokens
+	m.Rebase(point)
+	check(backup, m)
+	checkPeople(backup, m)
+	return m
+}
+
+func TestIssuerLimit(t *testing.T) {
+	w := tableWithIssuer(t)
+	for i := 1; i < MaxIssuers; i++ {
+		w.wantOutcome(Accepted, issuerCmd(w.m, fmt.Sprint("i", i)))
+	}
+	w.wantOutcome(IssuersFull, issuerCmd(w.m, "ninth"))
+	w.wantOutcome(Accepted, issuerCmd(w.m, "corp", "dev/submit"))
+
+	backup := tableWithIssuer(t)
+	backup.wantOutcome(Accepted, issuerCmd(backup.m, "ninth"))
+	if n := len(rebasedOnto(backup, w, true).Tokens().Issuers()); n != MaxIssuers+1 {
+		t.Errorf("%d issuers after a restore, want those of the backup and of the cluster", n)
+	}
+}
+
+// TestRebaseIssuers: the cluster's issuers and tokens take precedence over those of a backup.
+func TestRebaseIssuers(t *testing.T) {
+	backup := tableWithIssuer(t, "dev/submit", "ops/admin")
+	backup.do(loginCmd("corp", "ada", "ada", "dev", "ops"))
+	backup.do(loginCmd("corp", "bob", "bob", "ops"))
+	backup.do(tokenCmd(&fsmpb.SetToken{Name: "pod", Issuer: "corp", Subject: "pod", Rights: []string{"work"}}))
+
+	otherRules, otherURL, sameSubject := issuerCmd(New(), "corp", "dev/watch"), issuerCmd(New(), "corp", "ops/admin"), loginCmd("corp", "ada", "new", "dev")
+	otherURL.GetSetIssuer().Url, sameSubject.GetLogin().Name = "https://other.example", "ada2"
+	const corp = "corp at " + providerURL
+	for _, tt := range []struct {
+		name          string
+		cluster       []*fsmpb.Command
+		dropped, kept []string // issuers, and tokens with their roles and number of logins
+	}{
+		{"no issuer", nil, nil, []string{corp, "ada [admin submit] 1", "bob [admin] 1", "pod [work] 0"}},
+		{"other rules", []*fsmpb.Command{otherRules}, []string{corp}, []string{corp, "ada [watch] 1", "bob [] 0", "pod [work] 0"}},
+		{"other URL", []*fsmpb.Command{otherURL}, []string{"corp at https://other.example"}, []string{"corp at https://other.example"}},
+		{
+			"same subject",
+			[]*fsmpb.Command{otherRules, sameSubject},
+			[]string{corp, "ada2 [watch] 1"},
+			[]string{corp, "ada2 [watch] 1", "bob [] 0", "pod [work] 0"},
+		},
+	} {
+		cluster := newTable(t)
+		cluster.raise()
+		for _, c := range tt.cluster {
+			cluster.wantOutcome(Accepted, c)
+		}
+		for keep, want := range map[bool][]string{false: tt.dropped, true: tt.kept} {
+			var got []string
+			tokens := rebasedOnto(backup, cluster, keep).Tokens()
+			for _, issuer := range tokens.Issuers() {
+				got = append(got, issuer.Name+" at "+issuer.Url)
+			}
+			for token := range tokens.All() {
+				got = append(got, fmt.Sprintf("%s %v %d", token.Name, token.Rights.Strings(), len(token.Secrets)))
+				if old := backup.m.Tokens().Named(token.Name); old != backup.m.Tokens().Numbered(token.Number) {
+					t.Errorf("%s, keep %t: %s has the wrong number %d", tt.name, keep, token.Name, token.Number)
+				}
+			}
+			if diff := gocmp.Diff(want, got); diff != "" {
+				t.Errorf("%s, keep %t (-want +got):\n%s", tt.name, keep, diff)
+			}
+		}
+	}
+}
+
+func TestRebaseKeepsAnIssuerWithoutTokens(t *testing.T) {
+	if rebasedOnto(newTable(t), tableWithIssuer(t), false).Tokens().Issuer("corp") == nil {
+		t.Error("the issuer is gone")
+	}
+}
+
+// A restore that drops a person's token must not restart the schedules for which the person had lost the role.
+func TestRebaseKeepsForbiddenSchedulesStopped(t *testing.T) {
+	backup := tableWithIssuer(t, "stays/submit", "leaves/submit")
+	for _, name := range []string{"stays", "leaves"} {
+		backup.do(loginCmd("corp", name, name, name))
+		backup.scheduleOf(name)
+	}
+	backup.do(issuerCmd(backup.m, "corp", "stays/submit"))
+	for _, keep := range []bool{false, true} {
+		m := rebasedOnto(backup, newTable(t), keep)
+		for s := range m.SchedulesAfter("") {
+			if runs := !s.Paused && m.makerMayFire(s); runs != (s.Name == "stays") {
+				t.Errorf("keep %t: schedule %s runs: %t", keep, s.Name, runs)
+			}
+		}
+	}
+}

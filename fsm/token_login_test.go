@@ -1,0 +1,148 @@
+package fsm
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/rights"
+)
+
+// tableWithIssuer returns a table with the issuer corp.
+func tableWithIssuer(t *testing.T, rules ...string) *table {
+	w := newTable(t)
+	w.raise()
+	w.wantOutcome(Accepted, issuerCmd(w.m, "corp", rules...))
+	return w
+}
+
+func (w *table) wantOutcome(want Outcome, c *fsmpb.Command) {
+	w.Helper()
+	if got := w.do(c).Outcome; got != want {
+		w.Fatalf("%v: %v, want %v", c, got, want)
+	}
+}
+
+// scheduleOf gives a token a schedule of the token's name.
+func (w *table) scheduleOf(name string) {
+	w.Helper()
+	w.wantOutcome(Accepted, w.as(scheduleCmd(&fsmpb.SetSchedule{Schedule: name, Task: new(fsmpb.TaskSpec)}), name, 0))
+}
+
+func signedIn(m *Machine, line string) bool {
+	return m.Tokens().WithID([16]byte(secretOf(line, 0).Id)) != nil
+}
+
+func TestNinthLoginEndsTheOldest(t *testing.T) {
+	w := tableWithIssuer(t, "dev/submit")
+	for i := range MaxLogins + 1 {
+		w.wantOutcome(Accepted, loginCmd("corp", "ada", fmt.Sprint(i), "dev"))
+	}
+	for i := range MaxLogins + 1 {
+		if got := signedIn(w.m, fmt.Sprint(i)); got != (i > 0) {
+			t.Errorf("login %d is valid: %t", i, got)
+		}
+	}
+	check(t, w.m)
+}
+
+func TestSignedOutPeopleMakeRoom(t *testing.T) {
+	w := tableWithIssuer(t, "dev/submit")
+	for _, together := range [][]string{{"active", "owner", "back"}, {"zoe"}, {"bob", "ada"}, {"back"}} {
+		w.now += Second
+		for _, name := range together {
+			if w.wantOutcome(Accepted, loginCmd("corp", name, name, "dev")); name != "active" {
+				w.wantOutcome(Accepted, logoutCmd(name))
+			}
+		}
+	}
+	w.scheduleOf("owner")
+	tokens := w.m.allTokens.clone() // thousands of commands would take seconds
+	for i := tokens.Len(); i < MaxTokens; i++ {
+		w.m.lastToken++
+		tokens.put(&Token{Number: w.m.lastToken, Revision: 1, Name: tokenName(i), Binding: Binding{"corp", tokenName(i)}})
+	}
+	w.m.replaceTokens(tokens)
+	workload := func(name string) *fsmpb.Command {
+		return tokenCmd(&fsmpb.SetToken{Name: name, Issuer: "corp", Subject: name, Rights: []string{"work"}})
+	}
+
+	w.wantOutcome(NotPermitted, loginCmd("corp", "stranger", "stranger")) // which removes nobody
+	for i, leaves := range []string{"zoe", "ada", "bob", "back"} {
+		name, before := fmt.Sprint("new", i), w.m.Tokens()
+		w.wantOutcome(Accepted, []*fsmpb.Command{loginCmd("corp", name, name, "dev"), workload(name)}[i%2])
+		if before.Named(leaves) == nil || w.m.Tokens().Named(leaves) != nil || w.m.Tokens().Len() != MaxTokens {
+			t.Fatalf("%s has not replaced %s", name, leaves)
+		}
+	}
+	w.wantOutcome(TokensFull, loginCmd("corp", "late", "late", "dev"))
+	w.wantOutcome(TokensFull, workload("late"))
+	w.wantOutcome(Accepted, loginCmd("corp", "owner", "again", "dev"))
+	check(t, w.m)
+}
+
+func TestPeopleAreKeptFor90Days(t *testing.T) {
+	w := tableWithIssuer(t, "dev/submit")
+	after := func(d int64, want string) {
+		t.Helper()
+		w.advance(d)
+		var names []string
+		for token := range w.m.Tokens().All() {
+			names = append(names, token.Name)
+		}
+		if fmt.Sprint(names) != want {
+			t.Fatalf("on day %d: %v, want %s", (w.now-epochStart)/oneDay, names, want)
+		}
+		check(t, w.m)
+	}
+	for _, name := range []string{"ada", "back", "owner"} {
+		w.wantOutcome(Accepted, loginCmd("corp", name, name, "dev"))
+	}
+	w.scheduleOf("owner")
+	after(2*oneDay, "[ada back owner]")
+	w.wantOutcome(Accepted, loginCmd("corp", "back", "again", "dev"))
+	after(88*oneDay-1, "[ada back owner]")
+	after(1, "[back owner]")
+	after(2*oneDay, "[owner]")
+	w.wantOutcome(Accepted, deleteScheduleCmd("owner"))
+	after(oneDay, "[]")
+}
+
+// Logins that end must not push revoked tokens out of the bounded list of removed ones.
+func TestEndedLoginsAreNotRemembered(t *testing.T) {
+	w := tableWithIssuer(t, "dev/submit")
+	w.wantOutcome(Accepted, loginCmd("corp", "revoked", "revoked", "dev"))
+	w.wantOutcome(Accepted, removeTokenCmd("revoked", false))
+	for i := range MaxLogins + 1 {
+		w.wantOutcome(Accepted, loginCmd("corp", "ada", fmt.Sprint(i), "dev"))
+	}
+	w.wantOutcome(Accepted, logoutCmd("1"))
+	w.advance(oneDay)
+	w.wantOutcome(Accepted, loginCmd("corp", "ada", "a", "dev"))
+	w.wantOutcome(Accepted, issuerCmd(w.m, "corp", "ops/submit"))
+	w.wantOutcome(Accepted, loginCmd("corp", "ada", "b", "ops"))
+	w.wantOutcome(Accepted, removeIssuerCmd("corp"))
+	if removed := w.m.allTokens.removed; len(removed) != 1 || removed[0].Name != "revoked" {
+		t.Errorf("%d tokens are remembered, want only the revoked one", len(removed))
+	}
+}
+
+// One role of an ordinary token names at most 64 queues, but the rules of a person can add up to more.
+func TestRolesInManyQueues(t *testing.T) {
+	var groups, rules []string
+	for i := range 70 {
+		groups, rules = append(groups, fmt.Sprint(i)), append(rules, fmt.Sprintf("%d/work:q%d", i, i))
+	}
+	w := tableWithIssuer(t, rules...)
+	w.wantOutcome(Accepted, loginCmd("corp", "ada", "a", groups...))
+	limited := w.m.Tokens().Named("ada").Spec()
+	limited.Rate = 5
+	w.wantOutcome(Accepted, tokenCmd(limited))
+	roles := restored(t, snapshotBytes(t, w.m)).Tokens().Named("ada").Rights
+	for i := range len(rules) + 1 {
+		if got := roles.May(rights.Work, fmt.Sprint("q", i)); got != (i < len(rules)) {
+			t.Errorf("work in q%d: %t", i, got)
+		}
+	}
+	check(t, w.m)
+}
