@@ -161,8 +161,6 @@ func (m *Table) setToken(c *fsmpb.SetToken) Result {
 		c.Secrets, c.Rights = old.set.GetSecrets(), old.May
 	}
 	switch {
-	case c.GetIssuer() != "" && m.issuers[c.GetIssuer()] == nil:
-		return Result{Outcome: "NO_ISSUER"}
 	case old != nil && (old.Issuer != c.GetIssuer() || old.Subject != c.GetSubject()):
 		return Result{Outcome: "TOKEN_EXISTS"}
 	case old != nil && SameRoles(c.GetRights(), old.May) && slices.Equal(lines(c), lines(old.set)) && c.GetExpires() == old.set.GetExpires() && c.GetRate() == old.Rate:
@@ -171,6 +169,8 @@ func (m *Table) setToken(c *fsmpb.SetToken) Result {
 		return Result{Outcome: "NO_TOKEN"}
 	case old != nil && old.Revision != c.GetRevision(), m.lineTaken(c), old == nil && m.tokenOf(c.GetIssuer(), c.GetSubject()) != nil:
 		return Result{Outcome: "TOKEN_EXISTS"}
+	case c.GetIssuer() != "" && m.issuers[c.GetIssuer()] == nil:
+		return Result{Outcome: "NO_ISSUER"}
 	case old == nil && !m.roomForToken():
 		return Result{Outcome: "TOKENS_FULL"}
 	}
@@ -273,7 +273,7 @@ func (m *Table) expireTokens() {
 		switch {
 		case t.person():
 			m.expirePerson(t, left)
-		case over(t.set.GetExpires()), len(left) == 0 && t.Issuer == "":
+		case over(t.set.GetExpires()), len(left) == 0 && t.Lines > 0:
 			m.stopSchedules(t.Number, false)
 			m.dropToken(name)
 		case len(left) < t.Lines:

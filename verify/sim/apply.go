@@ -30,6 +30,7 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 	busy := env.table.HasUnfinished()
 	done := env.table.Apply(env.index, env.leader.term, decoded)
 	checkCost(env.table, decoded)
+	env.checkRoles(e.Commands, done)
 	env.model.Follow(env.changes(done.Events), busy || env.table.HasUnfinished() || env.table.Touched() > fsm.MaxTransitions/2)
 	want, err := env.model.Apply(env.index, env.leader.term, data)
 	if err != nil {
@@ -103,6 +104,7 @@ func (env *simEnv) compare(done *fsm.Applied, want *model.Applied) {
 			env.compareTask(e.Task.ID)
 		}
 		env.countLevel2(e, want.Commands[e.Command])
+		env.countPeople(e, want.Commands[e.Command])
 		env.countToken(e, want.Commands[e.Command])
 	}
 	env.countPairs(done, want.Commands)
@@ -112,6 +114,7 @@ func (env *simEnv) compare(done *fsm.Applied, want *model.Applied) {
 	env.compareSchedules()
 	env.compareReservations()
 	env.compareTokens()
+	env.compareIssuers()
 	if have, want := env.table.Lock().Locked, env.model.Locked(); have != want {
 		failf("entry %d: locked: %t, the model says %t", env.index, have, want)
 	}

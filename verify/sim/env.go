@@ -29,6 +29,8 @@ type simEnv struct {
 
 	options map[uint64][]string // task → the fields that its submit has set
 
+	signIns signIns
+
 	bulkRetried   bool // there was a bulk retry of thousands
 	comparesLater bool // the table is not compared with the model after each entry: see age
 
@@ -92,7 +94,7 @@ func newSimEnv(seed uint64, trace io.Writer) *simEnv {
 	env := &simEnv{
 		rng: rng, cfg: drawSwarm(rng), trace: trace, cover: make(Coverage), now: epoch,
 		table: fsm.New(), model: model.New(), follower: &follower{table: fsm.New()},
-		options:  make(map[uint64][]string),
+		options: make(map[uint64][]string), signIns: newSignIns(),
 		recorded: make(map[uint64][]recorded), effects: make(map[string]uint64), readers: make(map[uint64][]uint64), rules: make(map[string]*model.Rule), byName: make(map[string]*worker),
 	}
 	if seed%crowdEvery == 0 {
@@ -104,6 +106,7 @@ func newSimEnv(seed uint64, trace io.Writer) *simEnv {
 	if seed%tangleEvery == 1 {
 		env.cfg.tangle(rng)
 	}
+	env.cfg.people = seed%peopleEvery == 3
 	env.tracef("%+v", env.cfg)
 	for i := range env.cfg.workers {
 		one := newWorker(env, fmt.Sprintf("w%d", i))
@@ -134,6 +137,7 @@ func (env *simEnv) play() {
 	env.changeOrdering()
 	env.changeSettings()
 	env.changeTokens()
+	env.startPeople()
 	for _, one := range env.workers {
 		env.after(env.rng.Int64N(second), one.start)
 	}

@@ -25,7 +25,11 @@ func (env *simEnv) changeDeadRetention() {
 // each other for a retry, but none forever.
 func (env *simEnv) age() {
 	tick := &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}}
-	for _, d := range []int64{11 * minute, 25 * hour, 15 * 24 * hour, 15 * 24 * hour} {
+	ages := []int64{11 * minute, 25 * hour, 15 * 24 * hour, 15 * 24 * hour}
+	if len(env.model.Issuers()) > 0 { // to just before and after the 90 days for which people are kept
+		ages = append(ages, 58*24*hour, 24*hour)
+	}
+	for _, d := range ages {
 		env.leader.base += d
 		// Forgetting a worker takes a part of a tick, and has no event. With thousands, the model cannot tell where
 		// a tick stops, so it is compared when all are done.

@@ -47,6 +47,7 @@ type swarm struct {
 	broadcasts     bool
 	kinds          bool    // not every worker runs every task
 	tokens         bool    // some workers and clients have one
+	people         bool    // see peopleEvery
 	steps          bool    // handlers record steps, and wait
 	shares         bool    // concurrency keys take turns
 	oldLevel       bool    // the table stays at feature level 1

@@ -1,0 +1,113 @@
+package sim
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// People sign in at two issuers, and run workers and clients with their tokens, while an operator changes the rules.
+
+// peopleEvery is how often a seed has people. They draw nothing in other seeds, or below their feature level.
+const peopleEvery = 5
+
+var (
+	issuerNames = []string{"corp", "corp", "corp", "partner"}
+	subjects    = []string{"ada", "ada", "bob", "bob", "pod"} // also the names that their tokens ask for
+	claims      = []string{"groups=ops", "groups=dev", "email=ada@example.com"}
+	ruleRoles   = [][]string{{"work", "submit"}, {"work:a", "submit:a"}, {"work:b*", "submit:b", "signal:a"}, {"operate", "work:a,b"}, {"watch:a"}, {"admin"}}
+)
+
+func anyOf[T any](env *simEnv, all []T) T { return all[env.rng.IntN(len(all))] }
+
+// startPeople waits for the feature level, and then adds people, each with a client and a worker.
+func (env *simEnv) startPeople() {
+	switch {
+	case !env.cfg.people || env.faultsOver:
+		return
+	case !env.has(feature.Issuers):
+		env.after(second, env.startPeople)
+		return
+	}
+	env.changeIssuer()
+	env.every(2*second, env.changeIssuer)
+	env.every(second/3, env.signIn)
+	env.every(3*second, env.signOut)
+	env.every(3*second, env.changeBoundToken)
+	for _, name := range []string{"ada", "bob"} {
+		c := newClient(env, len(env.clients))
+		c.token, env.clients = name, append(env.clients, c)
+		env.after(second, c.act)
+
+		o := newWorker(env, "of-"+name)
+		o.token, env.workers, env.byName[o.name] = name, append(env.workers, o), o
+		env.after(second, o.start)
+	}
+}
+
+// sendUnanswered sends a command over the network, so it may arrive late, twice or never.
+func (env *simEnv) sendUnanswered(c *fsmpb.Command) { env.send(func() { env.propose(c, nil) }) }
+
+// issuerURL returns the URL of an issuer, and at times another one.
+func (env *simEnv) issuerURL(name string) string {
+	if issuer := env.table.Tokens().Issuer(name); issuer != nil && env.chance(0.95) {
+		return issuer.Url
+	}
+	return fmt.Sprintf("https://login.example/%d", env.rng.IntN(3))
+}
+
+func (env *simEnv) changeIssuer() {
+	name := anyOf(env, issuerNames)
+	if env.chance(0.1) {
+		env.sendUnanswered(&fsmpb.Command{Kind: &fsmpb.Command_RemoveIssuer{RemoveIssuer: &fsmpb.RemoveIssuer{Name: name}}})
+		return
+	}
+	old := env.table.Tokens().Issuer(name)
+	next := &fsmpb.Issuer{Name: name, Revision: old.GetRevision(), Url: env.issuerURL(name), LoginFor: anyOf(env, []int64{3 * second, 12 * hour})}
+	for _, i := range env.rng.Perm(len(claims)) { // snapshots name a rule by its position
+		switch was := slices.IndexFunc(old.GetRules(), func(r *fsmpb.IssuerRule) bool { return r.Claim == claims[i] }); {
+		case was >= 0 && env.chance(0.5):
+			next.Rules = append(next.Rules, old.Rules[was])
+		case env.chance(0.6):
+			next.Rules = append(next.Rules, &fsmpb.IssuerRule{Claim: claims[i], Rights: anyOf(env, ruleRoles)})
+		}
+	}
+	env.sendUnanswered(&fsmpb.Command{Kind: &fsmpb.Command_SetIssuer{SetIssuer: next}})
+}
+
+func (env *simEnv) signIn() {
+	issuer, subject := anyOf(env, issuerNames), anyOf(env, subjects)
+	sum := sha256.Sum256(fmt.Append(nil, "login", env.rng.IntN(300)))
+	env.sendUnanswered(&fsmpb.Command{Kind: &fsmpb.Command_Login{Login: &fsmpb.Login{
+		Issuer: issuer, Url: env.issuerURL(issuer), Subject: subject, Name: subject,
+		Claims: slices.DeleteFunc(slices.Clone(claims), func(string) bool { return env.chance(0.3) }),
+		Secret: &fsmpb.TokenSecret{Id: sum[:16], Sum: sum[:], ClusterKey: sum[16:]},
+	}}})
+}
+
+// signOut ends a login, or tries that with the secret of an ordinary token.
+func (env *simEnv) signOut() {
+	if t := env.table.Tokens().Named(anyOf(env, slices.Concat(subjects, tokenNames))); t != nil && len(t.Secrets) > 0 {
+		id := anyOf(env, t.Secrets).ID
+		env.sendUnanswered(&fsmpb.Command{Kind: &fsmpb.Command_Logout{Logout: &fsmpb.Logout{SecretId: id[:]}}})
+	}
+}
+
+// changeBoundToken binds a token to a workload, or changes or revokes the token of a person or workload.
+func (env *simEnv) changeBoundToken() {
+	set := &fsmpb.SetToken{Name: anyOf(env, subjects), Issuer: anyOf(env, issuerNames), Subject: "pod", Rights: anyOf(env, ruleRoles)}
+	if env.chance(0.2) {
+		env.sendUnanswered(&fsmpb.Command{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: set.Name, PauseSchedules: env.chance(0.5)}}})
+		return
+	}
+	if old := env.table.Tokens().Named(set.Name); old != nil {
+		set.Revision, set.Subject, set.Rate = old.Revision, old.Subject, env.rng.Uint32N(3)
+	}
+	if env.chance(0.2) {
+		set.Expires = env.tableTime() + env.rng.Int64N(20*second) + 1
+	}
+	env.sendUnanswered(&fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}})
+}

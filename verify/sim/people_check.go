@@ -1,0 +1,103 @@
+package sim
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/verify/model"
+)
+
+// signIns is what the log says about rules and claims. S48 is checked against it, without the model's table.
+type signIns struct {
+	rules  map[string]map[string][]string // issuer → claim → roles
+	claims map[fsm.Binding][]string       // of the last login, if they have had a rule ever since
+}
+
+func newSignIns() signIns {
+	return signIns{make(map[string]map[string][]string), make(map[fsm.Binding][]string)}
+}
+
+func (s signIns) note(c *fsmpb.Command, outcome fsm.Outcome) {
+	switch login, issuer := c.GetLogin(), c.GetSetIssuer(); {
+	case login != nil && (outcome == fsm.Accepted || outcome == fsm.NotPermitted):
+		s.claims[fsm.Binding{Issuer: login.Issuer, Subject: login.Subject}] = slices.Clone(login.Claims)
+	case issuer != nil && outcome == fsm.Accepted:
+		s.rules[issuer.Name] = make(map[string][]string)
+		for _, rule := range issuer.Rules {
+			s.rules[issuer.Name][rule.Claim] = rule.Rights
+		}
+	case c.GetRemoveIssuer() != nil && outcome == fsm.Accepted:
+		delete(s.rules, c.GetRemoveIssuer().Name)
+	default:
+		return
+	}
+	for person, all := range s.claims {
+		s.claims[person] = slices.DeleteFunc(all, func(claim string) bool { return s.rules[person.Issuer][claim] == nil })
+	}
+}
+
+// checkRoles checks that an entry has left no role behind (S48).
+func (env *simEnv) checkRoles(commands []*fsmpb.Command, done *fsm.Applied) {
+	if !env.cfg.people || done.NotLeader {
+		return
+	}
+	for i, c := range commands {
+		env.signIns.note(c, done.Results[i].Outcome)
+	}
+	for t := range env.table.Tokens().All() {
+		rules := env.signIns.rules[t.Issuer]
+		var want []string
+		for _, claim := range env.signIns.claims[t.Binding] {
+			want = append(want, rules[claim]...)
+		}
+		switch {
+		case t.Issuer != "" && rules == nil:
+			failf("entry %d: token %s outlives its issuer %s (S48)", env.index, t.Name, t.Issuer)
+		case t.Person == nil:
+		case !model.SameRoles(t.Rights.Strings(), want):
+			failf("entry %d: %s has the roles %v, and the rules grant %v (S48)", env.index, t.Name, t.Rights.Strings(), want)
+		case len(want) == 0 && len(t.Secrets) > 0:
+			failf("entry %d: %s is signed in without a rule (S48)", env.index, t.Name)
+		}
+	}
+	for s := range env.table.Sessions() {
+		t := env.table.Tokens().Numbered(s.Token)
+		for _, q := range s.Queues {
+			if s.Token != 0 && s.Ending == fsm.CauseNone && (t == nil || !t.Rights.May(rights.Work, q.Queue)) {
+				failf("entry %d: session %d of %s outlives its role in queue %s (S48)", env.index, s.ID, s.Worker, q.Queue)
+			}
+		}
+	}
+}
+
+func (env *simEnv) compareIssuers() {
+	have, names := env.table.Tokens().Issuers(), env.model.Issuers()
+	if len(have) != len(names) {
+		failf("entry %d: %d issuers, the model has %v", env.index, len(have), names)
+	}
+	for i, issuer := range have {
+		if want := env.model.Issuer(names[i]); !proto.Equal(issuer, want) {
+			failf("entry %d: issuer %v, the model has %v", env.index, issuer, want)
+		}
+	}
+}
+
+// countPeople counts the effects of logins and of changes to issuers.
+func (env *simEnv) countPeople(e fsm.Event, c *fsmpb.Command) {
+	switch {
+	case e.Kind == fsm.TokenSet && c.GetSetIssuer() != nil:
+		env.cover["person changed by a rule"]++
+	case e.Kind == fsm.SessionClosed && c.GetSetIssuer() != nil:
+		env.cover["session ended by a rule"]++
+	case e.Kind == fsm.SessionClosed && c.GetLogin() != nil:
+		env.cover["session ended by a login"]++
+	case e.Kind == fsm.SessionClosed && c.GetRemoveIssuer() != nil:
+		env.cover["session ended with its issuer"]++
+	case e.Kind == fsm.ScheduleChanged && c.GetRemoveIssuer() != nil:
+		env.cover["schedule paused with its issuer"]++
+	}
+}
