@@ -16,6 +16,7 @@
 #   openapi     a virtual environment with tools/openapi/requirements.txt (Schemathesis)
 #   outbox      PostgreSQL, PgBouncer and MariaDB
 #   kubernetes  python, Node, and with micromamba kube-apiserver, kubectl and etcd, which issue workloads' JWTs
+#   keycloak    Chromium, Java, Maven, and Keycloak from Maven Central, at which people sign in
 #   release     the builders of the Python and npm packages
 #   peers       the servers of make bench-peers
 #   celery, bullmq  these libraries and Redis, for its comparisons of the SDKs
@@ -27,7 +28,7 @@
 # from conda-forge, if micromamba is installed. Without micromamba, the tests that need it are skipped.
 #
 # The script first prints its plan. On a terminal it then asks. INSTALL=yes skips the question, and
-# INSTALL=no makes it fail instead of installing anything from Debian, PyPI, conda-forge or npm.
+# INSTALL=no makes it fail instead of installing anything from Debian, PyPI, conda-forge, npm or Maven Central.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export PATH=$PWD/.tools/bin:$PATH
@@ -43,7 +44,7 @@ have go || die "Go is not installed: see https://go.dev/doc/install"
 [[ ${INSTALL:-yes} =~ ^(yes|no)$ ]] || die "INSTALL=$INSTALL: want yes or no"
 
 # The plan. These are strings, because bash 3.2 (macOS) rejects empty arrays under set -u.
-go_tools='' packages='' unpack='' venvs='' npm_sets='' conda_sets=''
+go_tools='' packages='' unpack='' venvs='' npm_sets='' conda_sets='' keycloak=''
 
 # add LIST WORD...: appends the words that the list does not have yet.
 add() {
@@ -148,6 +149,8 @@ npm_set() {
 	for set; do use_npm "$set" || add npm_sets "$set"; done
 }
 
+keycloak_artifact=org.keycloak:keycloak-quarkus-dist:26.7.3:tar.gz
+
 # The Go tools depend on their versions and on the compiler.
 go_pins() { go version && cat tools/go.mod tools/go.sum; }
 
@@ -228,6 +231,11 @@ plan() {
 		program jq jq
 		conda_set kubernetes
 		;;
+	keycloak)
+		program chromium chromium fonts-dejavu-core
+		program java default-jre-headless
+		use keycloak "$keycloak_artifact" || { keycloak=$keycloak_artifact && program mvn maven; }
+		;;
 	release)
 		venv venv
 		npm_set sdk-typescript
@@ -264,7 +272,8 @@ confirm() {
 		for set in $venvs; do echo "  from PyPI, for $set: $(grep -oE '^[^# ]+' "$(requirements "$set")" | xargs)"; done
 		for set in $venvs $conda_sets; do [[ -z $(conda_packages "$set") ]] || echo "  from conda-forge, for $set: $(conda_packages "$set")"; done
 		for set in $npm_sets; do echo "  from npm, for $set: $(npm_packages "$set")"; done
-		[[ -z $unpack$venvs$conda_sets$npm_sets ]] || echo "  Everything that is not system-wide goes into $tool_cache."
+		[[ -z $keycloak ]] || echo "  from Maven Central: $keycloak"
+		[[ -z $unpack$venvs$conda_sets$npm_sets$keycloak ]] || echo "  Everything that is not system-wide goes into $tool_cache."
 	} >&2
 	[[ ${INSTALL:-} != no ]] || die "nothing was installed, because INSTALL=no"
 	if [[ -z ${INSTALL:-} && -t 0 ]]; then
@@ -310,6 +319,14 @@ install_npm() {
 	SCARF_ANALYTICS=false npm install --loglevel=error --no-fund --no-audit --no-package-lock --prefix "$2" $(npm_packages "$1") >/dev/null
 }
 
+# Keycloak's build step runs here, because it would otherwise change the shared directory at every start.
+install_keycloak() {
+	mvn --batch-mode --quiet org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy -Dartifact="$keycloak_artifact" -DoutputDirectory="$2"
+	tar -xzf "$2"/*.tar.gz -C "$2" --strip-components 1 --no-same-owner
+	rm "$2"/*.tar.gz
+	"$2/bin/kc.sh" build --db dev-file >/dev/null
+}
+
 install_go() {
 	echo "install-tools: building $(go -C tools list "$3" | sed 's|.*/||' | xargs)"
 	GOGC=400 GOBIN=$2/bin go -C tools install "$3"
@@ -321,6 +338,7 @@ install_missing() {
 	local set
 	[[ -z $packages$unpack ]] || install_debian
 	for set in $conda_sets; do use "$set" "$(conda_packages "$set")" || provide "$set" "$(conda_packages "$set")" install_conda; done
+	[[ -z $keycloak ]] || use keycloak "$keycloak" || provide keycloak "$keycloak" install_keycloak
 
 	# The three installers run concurrently. A pipeline waits for all of them, fails if one does, and unlike
 	# background jobs stops on Ctrl-C.
@@ -339,8 +357,8 @@ install_missing() {
 [[ -L .tools/debian || ! -e .tools/debian ]] || rm -rf .tools/debian .tools/bin # unpacked by a commit without the cache
 mkdir -p .tools/bin
 for group; do plan "$group"; done
-[[ -z $packages$unpack$venvs$npm_sets$conda_sets ]] || confirm
-[[ -z $packages$unpack$venvs$npm_sets$conda_sets$go_tools ]] || with_cache_locked install_missing
+[[ -z $packages$unpack$venvs$npm_sets$conda_sets$keycloak ]] || confirm
+[[ -z $packages$unpack$venvs$npm_sets$conda_sets$keycloak$go_tools ]] || with_cache_locked install_missing
 
 # The compiler and the test libraries are kept with the other tools, not among the sources.
 modules=sdk/typescript/node_modules

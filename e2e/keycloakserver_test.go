@@ -1,0 +1,103 @@
+package e2e
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/oauth2"
+
+	"github.com/taskraft/taskraft/lab/localcluster"
+)
+
+// keycloak is a real Keycloak on loopback, with the realm of testdata/keycloak-realm.json.
+type keycloak struct {
+	*localcluster.Process
+	url, caFile, adminPassword string
+	client                     *http.Client
+}
+
+// needKeycloak returns the directory of the installation, or skips the test.
+func needKeycloak(t *testing.T) string {
+	t.Helper()
+	dir, err := filepath.EvalSymlinks(filepath.Join(repository, ".tools", "keycloak"))
+	if err != nil {
+		t.Skip("needs Keycloak: scripts/install-tools.sh keycloak")
+	}
+	return dir
+}
+
+// startKeycloak starts Keycloak with the TLS certificate of a test server, and waits until it serves the realm.
+func startKeycloak(t *testing.T, certified *httptest.Server, redirectURL, clientSecret string) *keycloak {
+	t.Helper()
+	home := t.TempDir()
+	must(t, os.Symlink(filepath.Join(needKeycloak(t), "lib"), filepath.Join(home, "lib")))
+	write := func(name string, content []byte) string {
+		file := filepath.Join(home, name)
+		must(t, os.MkdirAll(filepath.Dir(file), 0o700))
+		must(t, os.WriteFile(file, content, 0o600))
+		return file
+	}
+	key, err := x509.MarshalPKCS8PrivateKey(certified.TLS.Certificates[0].PrivateKey)
+	must(t, err)
+	address, err := localcluster.FreeAddress()
+	must(t, err)
+	host, port, _ := strings.Cut(address, ":")
+	k := &keycloak{url: "https://" + address, adminPassword: rand.Text(), client: certified.Client()}
+	k.caFile = write("ca.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certified.Certificate().Raw}))
+	write("data/import/shop-realm.json", []byte(read(t, "testdata/keycloak-realm.json")))
+
+	// Unlike kc.sh, this keeps the data out of the installation, and leaves no child process behind when it is killed.
+	k.Process, err = localcluster.Start(localcluster.Spec{
+		Name: "keycloak", Path: "java", Log: filepath.Join(home, "log"),
+		Args: []string{
+			"-Xmx768m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dkc.home.dir=" + home,
+			"-Djava.util.logging.manager=org.jboss.logmanager.LogManager",
+			"-Djava.util.concurrent.ForkJoinPool.common.threadFactory=io.quarkus.bootstrap.forkjoin.QuarkusForkJoinWorkerThreadFactory",
+			"-jar", filepath.Join(home, "lib", "quarkus-run.jar"), "start", "--optimized", "--import-realm", "--cache", "local",
+			"--http-host", host, "--https-port", port, "--hostname", k.url, "--https-certificate-file", k.caFile,
+			"--https-certificate-key-file", write("key.pem", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})),
+		},
+		Env: []string{
+			"KC_BOOTSTRAP_ADMIN_USERNAME=admin", "KC_BOOTSTRAP_ADMIN_PASSWORD=" + k.adminPassword,
+			"REDIRECT_URL=" + redirectURL, "CLIENT_SECRET=" + clientSecret,
+		},
+	})
+	must(t, err)
+	t.Cleanup(func() {
+		if must(t, k.Kill()); t.Failed() {
+			t.Log(k.LogTail(4 << 10))
+		}
+	})
+	must(t, localcluster.Poll(within(t, 10*time.Minute), time.Second, "Keycloak serves the realm", func() bool {
+		if !k.Running() {
+			t.Fatal("Keycloak has exited:", k.Exit())
+		}
+		resp, err := k.client.Get(k.url + "/realms/shop")
+		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
+	}))
+	return k
+}
+
+// rotateKey adds a key with a higher priority, with which the realm signs from now on.
+func (k *keycloak) rotateKey(t *testing.T) {
+	t.Helper()
+	ctx := context.WithValue(within(t, time.Minute), oauth2.HTTPClient, k.client)
+	admin := oauth2.Config{ClientID: "admin-cli", Endpoint: oauth2.Endpoint{TokenURL: k.url + "/realms/master/protocol/openid-connect/token"}}
+	token, err := admin.PasswordCredentialsToken(ctx, "admin", k.adminPassword)
+	must(t, err)
+	resp, err := admin.Client(ctx, token).Post(k.url+"/admin/realms/shop/components", "application/json", strings.NewReader(
+		`{"name": "next", "providerId": "rsa-generated", "providerType": "org.keycloak.keys.KeyProvider", "config": {"priority": ["200"]}}`))
+	must(t, err)
+	if must(t, resp.Body.Close()); resp.StatusCode != http.StatusCreated {
+		t.Fatal("add a key to the realm:", resp.Status)
+	}
+}
