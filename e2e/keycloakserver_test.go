@@ -1,19 +1,18 @@
 package e2e
 
 import (
-	"context"
 	"crypto/rand"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
-
-	"golang.org/x/oauth2"
 
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
@@ -90,12 +89,19 @@ func startKeycloak(t *testing.T, certified *httptest.Server, redirectURL, client
 // rotateKey adds a key with a higher priority, with which the realm signs from now on.
 func (k *keycloak) rotateKey(t *testing.T) {
 	t.Helper()
-	ctx := context.WithValue(within(t, time.Minute), oauth2.HTTPClient, k.client)
-	admin := oauth2.Config{ClientID: "admin-cli", Endpoint: oauth2.Endpoint{TokenURL: k.url + "/realms/master/protocol/openid-connect/token"}}
-	token, err := admin.PasswordCredentialsToken(ctx, "admin", k.adminPassword)
+	login, err := k.client.PostForm(k.url+"/realms/master/protocol/openid-connect/token",
+		url.Values{"grant_type": {"password"}, "client_id": {"admin-cli"}, "username": {"admin"}, "password": {k.adminPassword}})
 	must(t, err)
-	resp, err := admin.Client(ctx, token).Post(k.url+"/admin/realms/shop/components", "application/json", strings.NewReader(
+	defer login.Body.Close()
+	var token struct {
+		Access string `json:"access_token"`
+	}
+	must(t, json.NewDecoder(login.Body).Decode(&token))
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, k.url+"/admin/realms/shop/components", strings.NewReader(
 		`{"name": "next", "providerId": "rsa-generated", "providerType": "org.keycloak.keys.KeyProvider", "config": {"priority": ["200"]}}`))
+	must(t, err)
+	req.Header = http.Header{"Authorization": {"Bearer " + token.Access}, "Content-Type": {"application/json"}}
+	resp, err := k.client.Do(req)
 	must(t, err)
 	if must(t, resp.Body.Close()); resp.StatusCode != http.StatusCreated {
 		t.Fatal("add a key to the realm:", resp.Status)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
-	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/verify/model"
 )
 
@@ -67,7 +66,7 @@ func (env *simEnv) checkRoles(commands []*fsmpb.Command, done *fsm.Applied) {
 	for s := range env.table.Sessions() {
 		t := env.table.Tokens().Numbered(s.Token)
 		for _, q := range s.Queues {
-			if s.Token != 0 && s.Ending == fsm.CauseNone && (t == nil || !t.Rights.May(rights.Work, q.Queue)) {
+			if s.Token != 0 && s.Ending == fsm.CauseNone && (t == nil || !t.Rights.May("work", q.Queue)) {
 				failf("entry %d: session %d of %s outlives its role in queue %s (S48)", env.index, s.ID, s.Worker, q.Queue)
 			}
 		}
