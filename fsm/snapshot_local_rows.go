@@ -8,6 +8,9 @@ import "cmp"
 // rowsAhead is how many rows are read at a time.
 const rowsAhead = 512
 
+// blocksAhead is how many blocks are requested from the disk together.
+const blocksAhead = 32
+
 // readRow is a row with its item.
 type readRow[T any] struct {
 	id   uint64
@@ -15,10 +18,11 @@ type readRow[T any] struct {
 	item *T
 }
 
-// rowReader reads the items of a record of rows. It changes nothing but itself and its memory.
+// rowReader reads the items of a record of rows. It changes nothing that adding them uses.
 type rowReader[T any, F format[T]] struct {
 	store  *store[T, F]
 	reader *blockReader
+	loader *loader // only for prefetch
 	part   itemPart
 	rows   cursor
 	id     uint64
@@ -34,6 +38,7 @@ func (r *rowReader[T, F]) read(out []readRow[T], buffers []taskBuffer) []readRow
 			r.err = errInconsistent
 			break
 		}
+		r.loader.prefetch(blocks, int(number))
 		at := row{uint32(number), uint32(offset)}
 		r.reader.into = &buffers[len(out)]
 		item, err := r.store.unpack(r.reader, r.id, at, r.part)
@@ -46,6 +51,28 @@ func (r *rowReader[T, F]) read(out []readRow[T], buffers []taskBuffer) []readRow
 	return out
 }
 
+// prefetch requests the heads of a block and its successors, which mostly have the next ids. The kernel's own
+// read-ahead would also fetch the payloads between them, and wait for the disk much more often.
+func (l *loader) prefetch(blocks []*block, number int) {
+	if l.spill.Prefetch == nil || l.whole != nil || blocks[number] == l.lastBlock {
+		return
+	}
+	if l.lastBlock = blocks[number]; l.prefetched == nil {
+		l.prefetched = make(map[*block]bool)
+	}
+	for group := number / blocksAhead * blocksAhead; group <= number+blocksAhead && group < len(blocks); group += blocksAhead {
+		if l.prefetched[blocks[group]] {
+			continue
+		}
+		l.prefetched[blocks[group]] = true
+		for _, b := range blocks[group:min(group+blocksAhead, len(blocks))] {
+			if b != nil && b.piece != nil {
+				l.spill.Prefetch(b.piece, int64(b.headBytes))
+			}
+		}
+	}
+}
+
 // loadRows adds rows behind the last id to a store, and calls add with the item of each, which moves last on.
 func loadRows[T any, F format[T]](l *loader, s *store[T, F], rows []byte, last *uint64, add func(*T) error) error {
 	n, beside := rowsAhead, l.spill.Beside
@@ -55,7 +82,7 @@ func loadRows[T any, F format[T]](l *loader, s *store[T, F], rows []byte, last *
 	if l.buffers == nil {
 		l.buffers = make([]taskBuffer, 2*n)
 	}
-	r := rowReader[T, F]{store: s, reader: l.reader, part: l.whole != nil, rows: cursor{b: rows}}
+	r := rowReader[T, F]{store: s, reader: l.reader, loader: l, part: l.whole != nil, rows: cursor{b: rows}}
 	used, free := l.buffers[:n], l.buffers[n:]
 	var next []readRow[T]
 	var err error

@@ -35,12 +35,14 @@ type loader struct {
 	requests    []*request  // that still have to be sorted
 	lastRequest *request
 
-	version uint16
-	spill   *Spill
-	reader  *blockReader // of rows
-	buffers []taskBuffer // for their tasks
-	v2      *v2Loader    // nil: the snapshot has another version
-	whole   *wholeWriter // nil: the table is wanted
+	version    uint16
+	spill      *Spill
+	reader     *blockReader    // of rows
+	buffers    []taskBuffer    // for their tasks
+	lastBlock  *block          // of the last row
+	prefetched map[*block]bool // the first blocks of the groups that were requested
+	v2         *v2Loader       // nil: the snapshot has another version
+	whole      *wholeWriter    // nil: the table is wanted
 
 	// Every record is decoded into these messages. Nearly all records are tasks, and a new message
 	// for each would be most of what a restore allocates. The table keeps what the fields point

@@ -26,6 +26,8 @@ type Spill struct {
 	// Beside calls other in another goroutine and own in this one, and returns or panics only when both have ended.
 	// nil: a local snapshot is read on one core.
 	Beside func(other, own func())
+	// Prefetch starts to read the first bytes of a piece from the disk, and does not wait. It may be nil.
+	Prefetch func(piece io.ReaderAt, size int64)
 	// Lost is called when the table cannot read back what it needs, maybe in the middle of an entry. It
 	// should not return: the table panics then. Snapshots return the error instead. nil: the table panics.
 	Lost func(*SpillError)

@@ -173,7 +173,7 @@ func ReadTable(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 		return nil, err
 	}
 	defer files.Close()
-	s.Open, s.Beside = files.Open, beside
+	s.Open, s.Beside, s.Prefetch = files.Open, beside, spill.Prefetch
 	defer func() { s.Open = nil }()
 	m, err := ReadSnapshot(r, s)
 	if err == nil {
