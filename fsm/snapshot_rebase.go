@@ -148,7 +148,7 @@ func (m *Machine) rebaseTokens(own *Tokens, keep bool) {
 	}
 	owners := m.scheduleOwners()
 	for t := range m.allTokens.All() {
-		if t.Issuer != "" && owners[t.Number] && tokens.Numbered(t.Number) == nil { // as in removeIssuer
+		if m.atLevel(feature.RestoredRoles) && owners[t.Number] && tokens.Numbered(t.Number) == nil { // as in dropTokens
 			m.pauseSchedulesOf(t, false)
 		}
 	}
