@@ -125,7 +125,7 @@ LOAD   ?= $(shell getconf _NPROCESSORS_ONLN)
 flakes: ## repeat a stage, idle and beside a CPU load, and print failure rates (STAGE=e2e, or PACKAGES=./rpc; IDLE=5 LOADED=5)
 	@scripts/flakes.sh '$(STAGE)' '$(IDLE)' '$(LOADED)' '$(LOAD)'
 
-LONG_STAGES := python314 sdk-variants sdk-failover package-test cost cases mutants fuzz sim sim-released sim-cluster chaos-long
+LONG_STAGES := python314 sdk-variants sdk-failover sso-providers package-test cost cases mutants fuzz sim sim-released sim-cluster chaos-long
 
 # One installation for all stages, so that the only question comes at the start. -k continues after
 # a build that fails.
@@ -248,6 +248,12 @@ sdk-variants: test-build failover-build ## the workflow cases bundled with esbui
 .PHONY: sdk-failover
 sdk-failover: test-build failover-build ## no call fails in any SDK when masters with tokens restart or freeze
 	$(RUN) sdk-failover $(WITH_NODE) bin/failover -taskraft $(BIN) -tokens -faults restart,freeze -rounds 3
+
+.PHONY: sso-providers
+sso-providers: test-build ## single sign-on with real Keycloak, and workloads with a real Kubernetes API server (about 13 minutes)
+	$(TOOLS) gotestsum keycloak kubernetes
+	$(RUN) sso-providers env SLOW_TESTS= E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -v sso-providers -count=1 ./e2e \
+		-run 'TestKeycloakSignIn|TestKubernetesWorkloadIdentity' $(TESTARGS)
 
 .PHONY: package-test
 package-test: build ## install the packages of a release and run its images, in memory only (as root)

@@ -62,7 +62,8 @@ func (s SignIn) Issuers() []*fsmpb.Issuer {
 var errNoIssuer = rejected("single sign-on with this provider is not set up")
 
 // Begin returns the provider's URL for a browser to open. browser is a random value that only this browser has.
-func (s SignIn) Begin(issuerName, browser, to string) (string, error) {
+// With prompt, the provider asks for credentials even if it remembers the person.
+func (s SignIn) Begin(issuerName, browser, to string, prompt bool) (string, error) {
 	issuer := issuerNamed(s.Node, issuerName)
 	if s.Gate == nil || issuer.GetClientId() == "" {
 		return "", errNoIssuer
@@ -76,7 +77,11 @@ func (s SignIn) Begin(issuerName, browser, to string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return oauthClient(issuer, "").AuthCodeURL(state, oauth2.S256ChallengeOption(f.Verifier), oidc.Nonce(f.Nonce)), nil
+	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(f.Verifier), oidc.Nonce(f.Nonce)}
+	if prompt {
+		options = append(options, oauth2.SetAuthURLParam("prompt", "login"))
+	}
+	return oauthClient(issuer, "").AuthCodeURL(state, options...), nil
 }
 
 // Finish takes the query of the provider's callback from a browser at addr, and logs the person in. Errors are

@@ -17,7 +17,8 @@ import (
 func TestFlowExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := SignIn{Node: newNode(t), Gate: newGate()}
-		asked := must(url.Parse(must(s.Begin("corp", "browser", "/ui/")))).Query()
+		asked := must(url.Parse(must(s.Begin("corp", "browser", "/ui/", true)))).Query()
+		contains(t, asked, "prompt:[login]")
 		time.Sleep(FlowLife + time.Second)
 		_, err := s.Finish(t.Context(), asked, "browser", "")
 		contains(t, err, "ten minutes")

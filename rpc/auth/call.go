@@ -40,7 +40,7 @@ func (a *Callers) Begin(ctx context.Context, c *Caller) (context.Context, *Call,
 		return nil, nil, err
 	}
 	if !c.jwtUntil.IsZero() {
-		call.expiry = time.AfterFunc(time.Until(c.jwtUntil), call.review)
+		call.expiry = time.AfterFunc(time.Until(c.jwtUntil), func() { end(errJWTOutlived) })
 	}
 	return ctx, call, nil
 }
@@ -105,13 +105,6 @@ func (c *Call) Renew() error {
 	return nil
 }
 
-// review ends the call if it is no longer allowed.
-func (c *Call) review() {
-	if err := c.Renew(); err != nil {
-		c.end(err)
-	}
-}
-
 // follow ends calls whose tokens change, until ctx is done.
 func (a *Callers) follow(ctx context.Context) {
 	for {
@@ -123,7 +116,9 @@ func (a *Callers) follow(ctx context.Context) {
 		}
 		a.mu.Unlock()
 		for _, c := range open {
-			c.review()
+			if err := c.Renew(); err != nil {
+				c.end(err)
+			}
 		}
 		select {
 		case <-changed:

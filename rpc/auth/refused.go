@@ -21,9 +21,10 @@ type refusals struct {
 	closed bool
 }
 
-// Refused logs that a call was refused, unless this master only could not check its token yet.
+// Refused logs that a call was refused, unless this master only could not check its token yet, or the call
+// has merely outlasted a valid JWT.
 func (a *Callers) Refused(method, addr string, err error) {
-	if errors.Is(err, errCatchingUp) || errors.Is(err, errAwaitsRestore) || !a.refused.line() {
+	if errors.Is(err, errCatchingUp) || errors.Is(err, errAwaitsRestore) || errors.Is(err, errJWTOutlived) || !a.refused.line() {
 		return
 	}
 	log := a.cfg.Audit

@@ -22,6 +22,9 @@ type JWTs interface {
 var ErrUnknownKey = &Refusal{Reason: reason.TokenExpired, Message: "the JWT is not signed with a known key of its issuer: " +
 	"a new key is fetched within a minute, unless the keys were fixed with taskraft issuer set --keys"}
 
+// errJWTOutlived ends every long stream of a workload.
+var errJWTOutlived = &Refusal{Reason: reason.TokenExpired, Message: "the JWT expired during the call: continue with a new one"}
+
 var errJWTExposed = &Refusal{Reason: reason.TokenExposed, Message: "the JWT was sent in plaintext, and others could use it until it expires: send it over TLS only"}
 
 // byJWT returns the workload that has sent a JWT.

@@ -54,7 +54,7 @@ func (h *Handler) beginSignIn(w http.ResponseWriter, r *http.Request) {
 	if !h.readyForSignIn(w, r) {
 		return
 	}
-	provider, err := h.cfg.SignIn.Begin(r.URL.Query().Get("issuer"), browser, to)
+	provider, err := h.cfg.SignIn.Begin(r.URL.Query().Get("issuer"), browser, to, r.URL.Query().Has("prompt"))
 	if err != nil {
 		h.signInFailed(w, r, to, err)
 		return

@@ -314,7 +314,8 @@ func ofOther(v *events.Event, ev *fsm.Event, command *fsmpb.Command, result *fsm
 			v.Detail += " logged out"
 		}
 	case fsm.IssuerSet:
-		v.Type, v.Detail = events.IssuerSet, ev.Name
+		i := command.GetSetIssuer()
+		v.Type, v.Detail = events.IssuerSet, fmt.Sprintf("%s (rules: %d, keys: %d)", ev.Name, len(i.GetRules()), len(i.GetKeys()))
 	case fsm.IssuerRemoved:
 		v.Type, v.Detail = events.IssuerRemoved, ev.Name
 	case fsm.TokenRemoved:

@@ -75,8 +75,8 @@ const (
 	Replaced // a later submit with its unique key has made the waiting task another one
 	Updated  // an update or a retry has changed the task; Detail: the new values
 
-	IssuerSet     // Detail: its name
-	IssuerRemoved // the same
+	IssuerSet     // Detail: its name, and the numbers of its rules and keys
+	IssuerRemoved // Detail: its name
 
 	typeEnd
 )

@@ -33,7 +33,7 @@ of all matching rules. A new rule applies from the person's next sign-in, and a 
 rule applies immediately.
 
 The roles are:` + rolesHelp,
-		Example: "  taskraft issuer allow corp --claim groups=oncall --may operate\n  taskraft issuer allow corp --claim realm_access.roles=billing --may read:invoices",
+		Example: "  taskraft issuer allow corp --claim groups=oncall --may operate\n  taskraft issuer allow corp --claim groups=billing --may read:invoices",
 		Rows: slices.Concat(settings.Table{
 			claimRow(&claim), may,
 			{Flag: "only", Value: settings.Switch(&only), Doc: "replace the rule's roles with --may instead of adding to them"},

@@ -56,8 +56,8 @@ The client secret belongs in each master's --oidc-secret-file.
 For workloads, give --audience, and bind each subject with taskraft token create --issuer.`,
 		Example: `  taskraft issuer set corp --url https://login.example --client-id taskraft \
     --redirect-url https://tasks.example/ui/login/callback
-  taskraft issuer set k8s --url https://kubernetes.default.svc --audience taskraft \
-    --keys jwks.json`,
+  taskraft issuer set k8s --url https://kubernetes.default.svc \
+    --audience taskraft --keys jwks.json`,
 		Rows: slices.Concat(f.rows(), a.DataRows()), Args: issuerArgs("set"), Names: issuerNames(a),
 		Run: func(ctx context.Context, args []string) error {
 			req, err := f.request(a, args[0])
