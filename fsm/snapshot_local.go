@@ -99,8 +99,8 @@ type localWriter struct {
 	scratch []byte
 }
 
-// rowsAtOnce is how many bytes of rows fill a record.
-const rowsAtOnce = 32 << 10
+// rowsAtOnce is how many bytes of rows fill a record. A restart uses two cores only within a record.
+const rowsAtOnce = 512 << 10
 
 // writeStore writes the blocks of a store, and then its rows and records by id.
 func writeStore[T any, F format[T]](w *localWriter, s *store[T, F], kind recordKind, record func(*T) bool) {

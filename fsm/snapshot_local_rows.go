@@ -5,7 +5,8 @@ import "cmp"
 // Reading and decoding the heads of a local snapshot takes nearly as long as building the indexes from them. So the
 // next rows are read while the last ones are added.
 
-// rowsAhead is how many rows are read at a time.
+// rowsAhead is how many rows are read at a time, and up to eight times as many in a large record. Waking another
+// core can take as long as reading a few hundred.
 const rowsAhead = 512
 
 // blocksAhead is how many blocks are requested from the disk together.
@@ -75,15 +76,15 @@ func (l *loader) prefetch(blocks []*block, number int) {
 
 // loadRows adds rows behind the last id to a store, and calls add with the item of each, which moves last on.
 func loadRows[T any, F format[T]](l *loader, s *store[T, F], rows []byte, last *uint64, add func(*T) error) error {
-	n, beside := rowsAhead, l.spill.Beside
+	n, beside := rowsAhead*min(1+8*len(rows)/rowsAtOnce, 8), l.spill.Beside
 	if l.whole != nil || beside == nil { // payloads can be large
 		n, beside = 1, func(other, own func()) { own(); other() }
 	}
-	if l.buffers == nil {
+	if len(l.buffers) < 2*n {
 		l.buffers = make([]taskBuffer, 2*n)
 	}
 	r := rowReader[T, F]{store: s, reader: l.reader, loader: l, part: l.whole != nil, rows: cursor{b: rows}}
-	used, free := l.buffers[:n], l.buffers[n:]
+	used, free := l.buffers[:n], l.buffers[n:2*n]
 	var next []readRow[T]
 	var err error
 	ready := r.read(nil, used)
