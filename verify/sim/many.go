@@ -113,9 +113,10 @@ func (s *Sum) Print(w io.Writer, cover bool) {
 			}
 		}
 	}
+	reached := slices.DeleteFunc(slices.Concat(mustReach, leftToTicks), func(name string) bool { return s.Cover[name] == 0 })
 	fmt.Fprintf(w, "sim: %d seeds in %.1f s (%.1f seeds/s), %d entries, %.1f simulated hours, %d of %d situations reached\n",
 		s.Seeds, s.Took.Seconds(), float64(s.Seeds)/s.Took.Seconds(), s.Entries, s.Simulated.Hours(),
-		len(mustReach)+len(leftToTicks)-len(s.Missed()), len(mustReach)+len(leftToTicks))
+		len(reached), len(mustReach)+len(leftToTicks))
 	for _, r := range s.Failures {
 		fmt.Fprintf(w, "sim: FAILED seed %d: %v\n", r.Seed, r.Err)
 		fmt.Fprintf(w, "sim:   again: go run ./verify/sim/simulate -seed %d -trace\n", r.Seed)
