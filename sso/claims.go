@@ -98,12 +98,17 @@ func (p person) name(issuer *fsmpb.Issuer) string {
 		}
 		name = fmt.Sprintf("%.40s@%s", strings.ReplaceAll(lower(cmp.Or(name, p.subject)), "@", "_"), issuer.Name)
 	}
-	name = strings.Map(func(r rune) rune {
+	return TokenName(name)
+}
+
+// TokenName returns an address in the characters and the length that a token's name can have.
+func TokenName(address string) string {
+	name := strings.Map(func(r rune) rune {
 		if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' || strings.ContainsRune("@._-", r) {
 			return r
 		}
 		return '_'
-	}, name)
+	}, lower(address))
 	user, domain, _ := strings.Cut(name, "@")
 	name = fmt.Sprintf("%.40s@%s", cmp.Or(strings.TrimLeft(user, "-"), "_"), domain) // a leading - would be a flag
 	return name[:min(len(name), maxName)]
@@ -150,7 +155,7 @@ func (p person) mismatch(issuer *fsmpb.Issuer) string {
 	for _, name := range claimNames(issuer) {
 		switch value := p.lookup(name); {
 		case value == nil:
-			causes = append(causes, "the provider has not sent the claim "+name)
+			causes = append(causes, "the provider has not sent the claim "+name+", which may need a scope (taskraft issuer set --scopes)")
 		case name == "email" && p.email() == "":
 			causes = append(causes, "the email address is not verified")
 		default:

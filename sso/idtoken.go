@@ -34,7 +34,7 @@ func (s SignIn) identify(ctx context.Context, issuer *fsmpb.Issuer, f flow, code
 	ctx = oidc.ClientContext(ctx, clientFor(issuer))
 	tokens, err := oauthClient(issuer, secret).Exchange(ctx, code, oauth2.VerifierOption(f.Verifier))
 	if err != nil {
-		return person{}, exchangeFailure(err)
+		return person{}, exchangeFailure(err, secret != "")
 	}
 	raw, _ := tokens.Extra("id_token").(string)
 	if raw == "" {
@@ -102,7 +102,7 @@ func userInfo(ctx context.Context, issuer *fsmpb.Issuer, tokens *oauth2.Token, s
 }
 
 // exchangeFailure leaves out the response's body, which may repeat the request.
-func exchangeFailure(err error) error {
+func exchangeFailure(err error, hasSecret bool) error {
 	denied, ok := errors.AsType[*oauth2.RetrieveError](err)
 	switch {
 	case !ok:
@@ -110,6 +110,9 @@ func exchangeFailure(err error) error {
 	case denied.ErrorCode == "invalid_grant":
 		return rejected("this sign-in was already used, or has expired at the provider: sign in again")
 	case denied.ErrorCode == "invalid_client", denied.ErrorCode == "unauthorized_client":
+		if !hasSecret {
+			return providerFailed("the provider has rejected this master (%s), which has no secret for this issuer in --oidc-secret-file", denied.ErrorCode)
+		}
 		return providerFailed("the provider has rejected this master (%s): check the client id, and --oidc-secret-file on every master", denied.ErrorCode)
 	}
 	return providerFailed("the provider has answered with HTTP status %d: %.60s %.300s", denied.Response.StatusCode, denied.ErrorCode, denied.ErrorDescription)

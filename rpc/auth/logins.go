@@ -54,7 +54,7 @@ func NewLogins(c *Callers, master string) *Logins {
 
 var (
 	errNoLogins      = &Refusal{Reason: reason.NoTokens, Message: "the masters have no cluster key, so no login is needed"}
-	errBadCode       = &Refusal{Reason: reason.TokenRefused, Message: "unknown login code: it was already used, or is more than five minutes old. Get a new code with taskraft ui --code"}
+	errBadCode       = &Refusal{Reason: reason.TokenRefused, Message: "unknown login code: it was already used, is more than five minutes old, or is for another master. Get a new code with taskraft ui --code, or behind a load balancer use taskraft ui"}
 	errWorkloadLogin = &Refusal{Reason: reason.NoRight, Message: "a JWT cannot be exchanged for a browser session, which would outlast it: use taskraft ui without --code"}
 	errManyLogins    = &Refusal{Reason: reason.TokenRefused, Message: "too many browser sessions from other masters: log in with a code from taskraft ui --code"}
 )

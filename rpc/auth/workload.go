@@ -45,7 +45,7 @@ func (a *Callers) byJWT(jwt string, s Shown) (*Caller, error) {
 	t := known.BoundTo(b)
 	if t == nil || t.Person != nil { // a person's roles last only as long as a login
 		return nil, byTable{&Refusal{Reason: reason.TokenRefused, Message: fmt.Sprintf(
-			"no workload token is bound to the subject %q: create one with taskraft token create --issuer %s --subject", b.Subject, b.Issuer)}}
+			"no workload token is bound to the subject %q: taskraft token create NAME --may ROLE --issuer %s --subject SUBJECT", b.Subject, b.Issuer)}}
 	}
 	return admit(&Caller{Token: t, shown: s, outdated: outdated, jwtUntil: until})
 }

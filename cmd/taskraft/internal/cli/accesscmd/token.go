@@ -17,6 +17,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/sso"
 )
 
 // TokenCommand returns `taskraft token`.
@@ -29,7 +30,10 @@ func TokenCommand(a *app.App) *cobra.Command {
 func tokenArgs(verb string, flags ...string) func(*cobra.Command, []string) []settings.Problem {
 	check := app.NameArgs("NAME", "token", app.ShellCommand(append([]string{"token", verb, "builder"}, flags...)), "taskraft token list", 1)
 	return func(cmd *cobra.Command, args []string) []settings.Problem {
-		if len(args) == 1 && verb != "create" && settings.Match("a person", `[a-z0-9_.-]+@[a-z0-9_.@-]*`)(args[0]) == nil {
+		if len(args) == 1 && verb != "create" && strings.Contains(args[0], "@") {
+			if name := sso.TokenName(args[0]); name != args[0] && settings.Match("", `[a-z0-9_.@-]+`)(args[0]) != nil {
+				return []settings.Problem{{Where: "argument NAME", Problem: "not a valid token name", Got: phrase.Quoted(args[0]), Want: "the name in taskraft token list", Do: "did you mean " + name + "?"}}
+			}
 			return nil
 		}
 		return check(cmd, args)

@@ -91,6 +91,9 @@ unless you add --pause-schedules.`,
 				if err != nil {
 					return err
 				}
+				if token.GetLoginTime() != nil && !pause {
+					a.Warn("any schedules of this person continue without --pause-schedules")
+				}
 				if !sure && !a.Agreed("revoke token "+token.GetName()+"? its clients lose access immediately") {
 					return exit.With(exit.Error, "{same} --yes", "nothing was revoked")
 				}

@@ -171,6 +171,9 @@ func Untrusted(err error) *Failure {
 	if strings.Contains(err.Error(), trust.SpeaksPlain) {
 		try = "start the masters with --cluster-key-file, or connect without a key or token"
 	}
+	if strings.Contains(err.Error(), "login --sso") {
+		try = "taskraft login --sso URL"
+	}
 	return Advised(NotTrusted, err, try)
 }
 
