@@ -132,7 +132,7 @@ class Masters:
         while True:
             if time.monotonic() >= search.deadline:
                 raise search.timed_out()
-            if token := self._proof.look() if search.expired else self._proof.token():
+            if token := self._proof.token():
                 headers["Authorization"] = f"Bearer {token}"
             if number is not None:
                 headers.update(number.headers(search.maybe))
@@ -164,9 +164,10 @@ class Masters:
                 pool.give(connection)
             if answer.status < 300:
                 pool.answered(at, answer)
-                search.expired = None
+                search.expired, self._proof.accepted = None, token
                 return answer
-            if answer.status != 401 or self._proof.look() == token:  # else it has a new one
+            expired = b'"TOKEN_EXPIRED"' in answer.data
+            if answer.status != 401 or not self._proof.replace(token, expired):
                 await search.refused(answer, renewable=bool(self.settings.token_file))
 
 

@@ -26,6 +26,8 @@ class Proof:
         self._next = time.monotonic() + LOOK_EVERY
         self._why = ""  # what is in the files is of no use now
         self._content: list[bytes] = []
+        self.accepted = ""  # the token of the last successful request
+        self._fallback = ""  # sent instead of the file's token, until the next look
         self._read()
 
     def _read(self) -> bool:
@@ -43,11 +45,24 @@ class Proof:
         """Returns the token to send, or nothing."""
         if time.monotonic() >= self._next:
             self.look()
-        return self._token
+        return self._fallback or self._token
+
+    def replace(self, rejected: str, expired: bool) -> bool:
+        """Reports whether there is another token to try after a 401.
+
+        A new JWT gets TOKEN_EXPIRED until the masters have its signing key. The previous one is
+        usually valid for that long.
+        """
+        if rejected == self.accepted:
+            self.accepted = ""
+        if self.look() != rejected:
+            return True
+        self._fallback = previous = self.accepted if expired else ""
+        return bool(previous)
 
     def look(self) -> str:
         """Reads the files now, and returns the token to send."""
-        self._next = time.monotonic() + LOOK_EVERY
+        self._next, self._fallback = time.monotonic() + LOOK_EVERY, ""
         try:
             if self._read():
                 log.info("a new token, certificate or CA is used from now on")

@@ -9,6 +9,7 @@ the only root that is trusted. Only then is anything said.
 from __future__ import annotations
 
 import hashlib
+import json
 import re
 import ssl
 from collections.abc import Awaitable, Callable
@@ -35,8 +36,10 @@ class Trust:
         self._authorities: list[bytes] = []  # none, with a pin: they are yet to be fetched
         self._built: tuple[object, ssl.SSLContext] | None = None  # for what, and the context
         if settings.ca_file:
-            with open(settings.ca_file, encoding="ascii") as f:
-                authorities = [ssl.PEM_cert_to_DER_cert(pem) for pem in _PEM.findall(f.read())]
+            with open(settings.ca_file, "rb") as f:
+                data = f.read()
+            text = data.decode(json.detect_encoding(data), errors="replace")
+            authorities = [ssl.PEM_cert_to_DER_cert(pem) for pem in _PEM.findall(text)]
             if not authorities:
                 raise ValueError(f"{settings.ca_file} has no certificate")
             pins = [pin_of_ca(ca) for ca in authorities]  # two, while a cluster changes its key

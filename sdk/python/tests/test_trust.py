@@ -270,3 +270,23 @@ def test_ssl_is_patched_later(ours: Authority, with_file: bool, monkeypatch) -> 
         call.close()
         monkeypatch.setattr(ssl, "SSLContext", Patched)
         assert call.get("/") == DONE[1] and "wrap_socket" in wrapped
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_previous_jwt_bridges_a_new_key(ours: Authority, tmp_path: Path, encoding) -> None:
+    file, ca, valid = tmp_path / "token", tmp_path / "ca.pem", {f"Bearer {JWT}"}
+    file.write_text(JWT)
+    ca.write_text(Path(ours.file).read_text(), encoding=encoding, newline="\r\n")
+
+    def answer(server):
+        return DONE if server.requests[-1][2]["Authorization"] in valid else EXPIRED
+
+    with Mock(answer, ours.server()) as server:
+        call = masters(server, token_file=str(file), ca_file=str(ca))
+        call.get("/")
+        file.write_text(JWT + "new")
+        call._proof.look()
+        assert call.get("/") == DONE[1] and len(server.requests) == 3
+        valid.clear()
+        with pytest.raises(taskraft.Refused, match="TOKEN_EXPIRED"):
+            block(call.read("/", patience=0.1))

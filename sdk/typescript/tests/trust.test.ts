@@ -163,3 +163,17 @@ test("a master with a cluster key", async (t) => {
     await worker.stop();
   });
 });
+
+test("the previous JWT is used while the masters lack the key of a new one", () => {
+  const dir = mkdtempSync(join(tmpdir(), "taskraft-"));
+  const files = { tokenFile: join(dir, "token"), caFile: join(dir, "ca.pem") };
+  writeFileSync(files.tokenFile, `${JWT}new`);
+  writeFileSync(files.caFile, `\ufeff${readFileSync(ours.file, "utf8")}`, "utf16le");
+  const proof = new Proof({ masters: ["a:1"], ...files });
+  proof.accepted = JWT;
+  assert.ok(!proof.replace(`${JWT}new`, false));
+  assert.ok(proof.replace(`${JWT}new`, true));
+  assert.equal(proof.token(), JWT);
+  assert.ok(proof.replace(JWT, true));
+  assert.ok(!proof.replace(proof.token(), true));
+});

@@ -270,10 +270,11 @@ export class Masters {
       if (answer.status < 300) {
         answer.at = search.at;
         here.answered(answer);
+        this.#proof.accepted = token;
         return answer;
       }
-      if (answer.status === 401 && this.#proof.look() !== token) {
-        continue; // it has a new one
+      if (answer.status === 401 && this.#proof.replace(token, answer.data.includes('"TOKEN_EXPIRED"'))) {
+        continue;
       }
       await search.refused(answer);
     }

@@ -13,7 +13,10 @@ const LOOK_EVERY = 10; // seconds between two looks at the files
 export class Proof {
   /** undefined: plain text is spoken. */
   trust: Trust | undefined;
+  /** The token of the last successful request. */
+  accepted = "";
   #token = "";
+  #fallback = ""; // sent instead of the file's token, until the next look
   #content = ""; // what `trust` was made from: a new token alone keeps it, and so the connections
   #next = now() + LOOK_EVERY;
   #why = ""; // what is in the files is of no use now
@@ -24,12 +27,28 @@ export class Proof {
 
   /** Returns the token to send, or nothing. */
   token(): string {
-    return now() < this.#next ? this.#token : this.look();
+    return now() < this.#next ? this.#fallback || this.#token : this.look();
+  }
+
+  /**
+   * Tells whether there is another token to try after a 401. A new JWT gets TOKEN_EXPIRED until the masters have its
+   * signing key. The previous one is usually valid for that long.
+   */
+  replace(rejected: string, expired: boolean): boolean {
+    if (rejected === this.accepted) {
+      this.accepted = "";
+    }
+    if (this.look() !== rejected) {
+      return true;
+    }
+    this.#fallback = expired ? this.accepted : "";
+    return this.#fallback !== "";
   }
 
   /** Reads the files now, and returns the token to send. */
   look(): string {
     this.#next = now() + LOOK_EVERY;
+    this.#fallback = "";
     try {
       if (this.#read()) {
         log("a new token, certificate or CA is used from now on");

@@ -13,6 +13,7 @@ import { isIP } from "node:net";
 import { connect, type ConnectionOptions, type DetailedPeerCertificate } from "node:tls";
 
 import { NotTrusted } from "../core/errors.js";
+import { decodeText } from "../core/textfile.js";
 import { connected } from "./connected.js";
 import { type Address, pinOf, type Settings } from "./settings.js";
 import { toBase32 } from "./token.js";
@@ -32,7 +33,7 @@ export class Trust {
     this.#own = own ? { cert: own, key: own } : {};
     this.#pin = pinOf(settings);
     if (settings.caFile) {
-      const authorities = readFileSync(settings.caFile, "ascii").match(PEM);
+      const authorities = decodeText(readFileSync(settings.caFile)).match(PEM);
       if (!authorities) {
         throw new TypeError(`${settings.caFile} has no certificate`);
       }
