@@ -2,11 +2,16 @@ package web_test
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/sso/ssotest"
 )
 
@@ -93,4 +98,21 @@ func TestInvalidIssuers(t *testing.T) {
 		c.admin("PATCH", fmt.Sprint("/v1/issuers/k", n), fixed)
 	}
 	c.expect(429, "ISSUERS_FULL")(c.ask(c.root, c.masters[0], "", "PATCH", "/v1/issuers/ninth", fixed))
+}
+
+func TestAlarmForOldKeys(t *testing.T) {
+	c := startCompany(t, 1)
+	node := c.masters[0].node
+	known, _ := node.Tokens()
+	old := proto.CloneOf(known.Issuer("corp"))
+	old.KeysFetched -= int64(25 * time.Hour)
+	if _, _, err := node.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_SetIssuer{SetIssuer: old}}); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []bool{true, false} {
+		if got := node.Status().Alarms; slices.Contains(got, cluster.AlarmIssuerKeys) != want {
+			t.Errorf("got the alarms %v; want that for old keys: %v", got, want)
+		}
+		c.admin("PATCH", "/v1/issuers/corp", "{}")
+	}
 }
