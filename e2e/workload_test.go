@@ -38,7 +38,10 @@ func (p *pod) outliveJWTs(sign func(time.Duration) string, languages ...string) 
 		return p.running()
 	}))
 	must(p.t, localcluster.Poll(ctx, 100*time.Millisecond, "the workers log the expiry", func() bool {
-		return !slices.ContainsFunc(languages, func(l string) bool { return !strings.Contains(read(p.t, p.path(l+".log")), "expired at") })
+		return !slices.ContainsFunc(languages, func(l string) bool {
+			log := read(p.t, p.path(l+".log")) // Go logs only the first rejection of a minute, which may be a stream's end
+			return !strings.Contains(log, "expired at") && !strings.Contains(log, "the masters reject the JWT")
+		})
 	}))
 	p.project(sign(time.Hour))
 	p.finish()
