@@ -57,6 +57,8 @@ func TestWorkloads(t *testing.T) {
 
 	c.admin("DELETE", "/v1/tokens/mailer", "")
 	c.expect(401, "no workload token")(c.whoami(follower, c.idp.Sign(pod)))
+	c.admin("DELETE", "/v1/issuers/corp", "")
+	c.expect(401, "NO_CLUSTER_KEY", "no issuer")(c.whoami(follower, c.idp.Sign(pod)))
 }
 
 func TestJWTOfAProxyIsIgnoredWithoutAClusterKey(t *testing.T) {

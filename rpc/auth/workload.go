@@ -25,6 +25,10 @@ var ErrUnknownKey = &Refusal{Reason: reason.TokenExpired, Message: "the JWT is n
 // errJWTOutlived ends every long stream of a workload.
 var errJWTOutlived = &Refusal{Reason: reason.TokenExpired, Message: "the JWT expired during the call: continue with a new one"}
 
+// errNoIssuers has the reason of a call without credentials, because the JWT may be meant for a proxy.
+var errNoIssuers = &Refusal{Reason: reason.NoClusterKey, Message: "authentication required: the call has only a JWT, and this cluster has no issuer. " +
+	"Send a token from taskraft token create, or add an issuer with taskraft issuer set"}
+
 var errJWTExposed = &Refusal{Reason: reason.TokenExposed, Message: "the JWT was sent in plaintext, and others could use it until it expires: send it over TLS only"}
 
 // byJWT returns the workload that has sent a JWT.
@@ -35,6 +39,8 @@ func (a *Callers) byJWT(jwt string, s Shown) (*Caller, error) {
 		return stranger, nil
 	case a.cfg.JWTs == nil:
 		return nil, errNobody
+	case len(known.Issuers()) == 0:
+		return nil, byTable{errNoIssuers}
 	case !s.Secure:
 		return nil, errJWTExposed
 	}
