@@ -23,6 +23,7 @@ var parameters = strings.NewReplacer(
 	"tasks/{id}", "tasks/{task}", "broadcasts/{id}", "broadcasts/{task}", "rerun/{id}", "rerun/{task}", "batches/{id}", "batches/{batch}",
 	"sweeps/{id}", "sweeps/{sweep}", "workers/{id}", "workers/{worker}", "{worker_id}", "{worker}", "queues/{name}", "queues/{queue}",
 	"limits/{name}", "limits/{queue}", "schedules/{name}", "schedules/{schedule}", "backfill/{name}", "backfill/{schedule}",
+	"issuers/{name}", "issuers/corp",
 	"tokens/{name}", "tokens/{token}", "members/{name}", "members/{master}", "errors/{key}", "errors/{error}", "{id}/{fence}", "{output}", "{$}", "",
 )
 
@@ -247,8 +248,11 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 			}
 		}
 		// A route was played if it has answered a tenant, or is refused to all of them.
-		got := slices.Sorted(maps.Keys(statuses))
-		if len(got) == 0 || got[0] >= 300 && !slices.Equal(got, []int{403}) && !slices.Contains(got, 409) || slices.Contains(got, 500) {
+		got, refusal := slices.Sorted(maps.Keys(statuses)), http.StatusForbidden
+		if strings.HasPrefix(route, "GET /ui/login/") { // a sign-in ignores the caller's token
+			refusal = http.StatusUnauthorized
+		}
+		if len(got) == 0 || got[0] >= 300 && !slices.Equal(got, []int{refusal}) && !slices.Contains(got, 409) || slices.Contains(got, 500) {
 			t.Errorf("%s was not played: it needs a row in parameters, variants or targets: got %v %.300s", route, got, cmp.Or(statuses[400], statuses[500]))
 		}
 	}
