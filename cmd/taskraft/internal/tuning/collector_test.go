@@ -120,23 +120,20 @@ func TestCollectorFollowsTheHeap(t *testing.T) {
 	if got := GCPercent(); got != gcPercent {
 		t.Errorf("GOGC is %d, want %d", got, gcPercent)
 	}
+	// While the heap gets more address space, GOGC is far higher for one collection.
+	await := func(heap string, least, most int) {
+		deadline := time.Now().Add(10 * time.Second)
+		for got := GCPercent(); got < least || got > most; got = GCPercent() {
+			if time.Now().After(deadline) {
+				t.Fatalf("with %s GOGC is %d, want %d to %d", heap, got, least, most)
+			}
+			runtime.GC()
+		}
+	}
 	held := make([]byte, 512<<20)
-	deadline := time.Now().Add(10 * time.Second)
-	for got := GCPercent(); (got > 20 || got < 12) && time.Now().Before(deadline); got = GCPercent() {
-		runtime.GC() // the first may count a block of address space
-	}
-	if got := GCPercent(); got > 20 || got < 12 {
-		t.Errorf("with 512 MiB live without pointers GOGC is %d, want 12 to 20", got)
-	}
+	await("512 MiB live without pointers", 12, 20)
 	runtime.KeepAlive(held)
-	held = nil
-	deadline = time.Now().Add(10 * time.Second)
-	for GCPercent() < gcPercent && time.Now().Before(deadline) {
-		runtime.GC()
-	}
-	if got := GCPercent(); got != gcPercent {
-		t.Errorf("with little live GOGC is %d, want %d again", got, gcPercent)
-	}
+	await("little live", gcPercent, gcPercent)
 }
 
 // TestGrowingHeapIsNotCollectedForItsRoom fills the heap far beyond the address space
