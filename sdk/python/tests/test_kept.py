@@ -14,6 +14,7 @@ from workers import until
 import taskraft
 from taskraft.client import use
 from taskraft.testing import Master
+from taskraft.worker.requests import Requests
 from taskraft.workflow import idle
 
 LONG = 30  # waits. The masters advise keeping a handler from 20 on.
@@ -148,7 +149,12 @@ def test_a_branch_that_moves_on_wakes_its_task() -> None:
         assert did["effect"] == 2
 
 
-def test_a_shutdown_leaves_no_branch_waiting() -> None:
+def test_a_shutdown_leaves_no_branch_waiting(monkeypatch) -> None:
+    def slowly(self, ask=Requests._ask, /, **request):
+        self._interrupt.event.wait(0.3)
+        return ask(self, **request)
+
+    monkeypatch.setattr(Requests, "_ask", slowly)
     with working() as worker:
         task = beside_io.submit_sync("step")
         waits_for(task, "never")

@@ -76,7 +76,9 @@ class Link:
     def close(self, quiet: bool) -> None:
         """Waits for the masters to confirm the last reports, and says goodbye."""
         self.closed = True
-        if not self.table.wait_settled(SETTLE):
+        if self.table.wait_settled(SETTLE):
+            self.recorder.requests.settle(SETTLE)
+        else:
             log.warning("no master has confirmed the last reports")
         self.poller.close()
         self.recorder.close()

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import time
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from typing import Any
 from urllib.parse import urlencode
 
@@ -28,6 +28,7 @@ class Requests:
     def __init__(self, me: Identity, interrupt: Interrupt) -> None:
         self.level = 0  # the cluster's feature level when it was last asked for; it never falls
         self._recheck = 0.0
+        self._wakes: set[Future[str]] = set()  # unanswered requests to resume a handler
         self._me, self._interrupt = me, interrupt
 
     def has_level(self, level: int) -> bool | None:
@@ -38,8 +39,15 @@ class Requests:
         """Returns the answer as JSON. For an error, it has "refused" and "permanent"."""
         answer: Future[str] = Future()
         answer.set_running_or_notify_cancel()
+        if request.get("resume"):
+            self._wakes.add(answer)
+            answer.add_done_callback(self._wakes.discard)
         _threads.run(lambda: answer.set_result(json.dumps(self._answer(request))))
         return answer
+
+    def settle(self, timeout: float) -> None:
+        """Waits for the requests that wake tasks, which no handler waits for."""
+        wait(self._wakes.copy(), timeout)
 
     def _answer(self, request: dict[str, Any]) -> dict[str, Any]:
         while True:
