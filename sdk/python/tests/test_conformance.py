@@ -12,7 +12,7 @@ import jobs
 import pytest
 from cluster import NAMES, Cluster
 from invariants import invariant
-from mocks import Lossy
+from mocks import Lossy, NoUpgrade
 from places import CLUSTER, ROOT
 from workers import CONT, STOP, TERM, KILL, Workers, until
 
@@ -274,6 +274,34 @@ def test_12_frozen_worker(client: taskraft.Client, workers: Workers, tmp_path: P
     gate.touch()
     assert held.result_sync(timeout=30) == str(gate)
     assert len(workers.journal("done")) == 1
+
+
+def test_12_a_frozen_worker_keeps_what_nobody_took(client: taskraft.Client, workers: Workers, tmp_path: Path) -> None:
+    frozen = workers.start()
+    gate = tmp_path / "gate"
+    held = jobs.hold.submit_sync(str(gate))
+    workers.wait("begun", 1)
+    frozen.send_signal(STOP)
+    until(lambda: held.record_sync().state != "RUNNING", "the session expires")
+    frozen.send_signal(CONT)
+    until(lambda: held.record_sync().state == "RUNNING", "the worker is back")
+    gate.touch()
+    assert held.result_sync(timeout=30) == str(gate)
+    assert len(workers.journal("begun")) == 1
+
+
+def test_12_a_poller_is_frozen_during_its_shutdown(client: taskraft.Client, cluster: Cluster, tmp_path: Path) -> None:
+    with NoUpgrade(cluster.http[0]) as proxy, Workers([proxy.address], tmp_path) as workers:
+        frozen = workers.start("--drain-timeout", "100")
+        held = jobs.hold.submit_sync(str(tmp_path / "gate"))
+        workers.wait("begun", 1)
+        frozen.send_signal(TERM)
+        until(lambda: "stopping" in workers.log(), "the shutdown begins")
+        frozen.send_signal(STOP)
+        until(lambda: held.record_sync().state != "RUNNING", "the session expires")
+        held.cancel_sync()
+        frozen.send_signal(CONT)
+        workers.wait("lost", 1)
 
 
 def test_12_a_handler_that_holds_the_gil_is_no_frozen_worker(

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { after, before, beforeEach, test, type TestContext } from "node:test";
 
 import { call, Client, connect, Refused, signal, Submitted, TaskCancelled, TaskDead } from "taskraft";
@@ -272,6 +272,22 @@ test("12: a worker is frozen, and nobody else has taken its task", async (t) => 
   touch(gate);
   assert.equal(await held.result({ timeout: 30 }), gate);
   assert.equal(workers.journal("begun").length, 1);
+});
+
+test("12: a polling worker is frozen during its shutdown", async (t) => {
+  const proxy = await lossy(cluster.http[0]!, { has: () => true, add() {} });
+  t.after(() => proxy.close());
+  const workers = crew(t, [proxy.address]);
+  const frozen = workers.start("--drain-timeout", "100");
+  const held = await hold.submit(workers.file("gate"));
+  await workers.wait("begun");
+  frozen.kill("SIGTERM");
+  await until(() => readFileSync(workers.file("log"), "utf8").includes("stopping"), "the shutdown begins");
+  frozen.kill("SIGSTOP");
+  await until(async () => (await held.record()).state === "READY", "the task is free");
+  await held.cancel();
+  frozen.kill("SIGCONT");
+  await workers.wait("lost");
 });
 
 test("13: refusals have the reason of the API", async () => {

@@ -39,6 +39,7 @@ class Heart(threading.Thread):
         self._wake = threading.Event()
         self._lock = threading.Lock()  # one heartbeat at a time
         self._term = ""
+        self._sessionless = 0.0  # since when the masters say that the worker has no session
         self._refusal = ""  # that was logged
 
     def close(self) -> None:
@@ -85,8 +86,11 @@ class Heart(threading.Thread):
                     self._refusal = str(e)
                     return True
                 self.known.clear()
-                for attempt in attempts:  # the masters have given them to others
-                    attempt.stop("lost")
+                # The next session takes the attempts along, but a worker that asks for no tasks opens none.
+                self._sessionless = self._sessionless or time.monotonic()
+                if e.reason == "BOOT_REPLACED" or time.monotonic() - self._sessionless > self._me.ttl:
+                    for attempt in attempts:
+                        attempt.stop("lost")
         return False
 
     def _beat(self, attempts: list[Attempt]) -> None:
@@ -101,7 +105,7 @@ class Heart(threading.Thread):
         answer = self._me.ask(
             "heartbeat", body, patience=third, answer_time=third, interrupt=self._interrupt
         )
-        self.contact, self._refusal = sent, ""
+        self.contact, self._refusal, self._sessionless = sent, "", 0.0
         self._me.ttl = self._me.ttl_of(answer)
         for live, new in told:
             live.sent = new

@@ -28,6 +28,7 @@ export class Heart {
   readonly #wake = new Bell();
   #last: Promise<unknown> = Promise.resolve(); // one heartbeat at a time
   #term = "";
+  #sessionless = 0; // since when the masters say that the worker has no session
   #refusal = ""; // that was logged
 
   constructor(
@@ -100,16 +101,20 @@ export class Heart {
       } else if (e instanceof NotTrusted) {
         this.me.silence(e);
         return true; // soon would be no better
-      } else if (e instanceof Refused && e.reason === "BOOT_REPLACED") {
-        attempts.forEach((attempt) => attempt.stop("lost")); // the masters have given them to others
-      } else if (e instanceof Refused && e.reason !== "NO_SESSION") {
+      } else if (e instanceof Refused && (e.reason === "NO_SESSION" || e.reason === "BOOT_REPLACED")) {
+        // The next session takes the attempts along, but a worker that asks for no tasks opens none.
+        this.#sessionless ||= now();
+        if (e.reason === "BOOT_REPLACED" || now() - this.#sessionless > this.me.ttl) {
+          attempts.forEach((attempt) => attempt.stop("lost"));
+        }
+      } else if (e instanceof Refused) {
         if (e.message !== this.#refusal) {
           this.me.log(`the masters refuse heartbeats: ${e.message}`);
         }
         this.#refusal = e.message;
         return true;
       }
-      return false; // without a session, the next poll opens one, and takes the tasks along
+      return false;
     }
   }
 
@@ -125,6 +130,7 @@ export class Heart {
     const answer = await this.me.ask("heartbeat", body, { patience: third, answerTime: third, signal });
     this.#keeper.vitals.contact = sent;
     this.#refusal = "";
+    this.#sessionless = 0;
     told.forEach(([live, progress]) => (live.sent = progress));
     const running = this.table.running();
     const term: string = answer.position?.term ?? "";
