@@ -90,7 +90,7 @@ func TestRebaseKeepsAnIssuerWithoutTokens(t *testing.T) {
 	}
 }
 
-// A restore that drops a person's token must not restart the schedules for which the person had lost the role.
+// A restore that drops a token must not restart the schedules for which the token had lost the role.
 func TestRebaseKeepsForbiddenSchedulesStopped(t *testing.T) {
 	backup := tableWithIssuer(t, "stays/submit", "leaves/submit")
 	for _, name := range []string{"stays", "leaves"} {
@@ -98,6 +98,11 @@ func TestRebaseKeepsForbiddenSchedulesStopped(t *testing.T) {
 		backup.scheduleOf(name)
 	}
 	backup.do(issuerCmd(backup.m, "corp", "stays/submit"))
+	ci := &fsmpb.SetToken{Name: "ci", Rights: []string{"submit"}, Secrets: []*fsmpb.TokenSecret{secretOf("ci", 0)}}
+	backup.wantOutcome(Accepted, tokenCmd(ci))
+	backup.scheduleOf("ci")
+	ci.Revision, ci.Rights = backup.m.Tokens().Named("ci").Revision, []string{"watch"}
+	backup.wantOutcome(Accepted, tokenCmd(ci))
 	for _, keep := range []bool{false, true} {
 		m := rebasedOnto(backup, newTable(t), keep)
 		for s := range m.SchedulesAfter("") {
