@@ -35,6 +35,7 @@ type chunkWriter struct {
 }
 
 func (w chunkWriter) Write(p []byte) (int, error) {
+	callOf(w.stream.Context()).OutliveJWT()
 	n := 0
 	for len(p) > 0 {
 		part := p[:min(len(p), chunkSize)]

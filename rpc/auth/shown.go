@@ -19,6 +19,8 @@ type Shown struct {
 	// Forwarded means that another master has let the call in and passes it on, with the
 	// caller's own bearer if it has one.
 	Forwarded bool
+	// verified is the workload of a call whose JWT is not verified again; see Call.OutliveJWT.
+	verified *Caller
 }
 
 // StrangerHeader is in what a master passes on for a caller who has proved nothing. Nobody gets more

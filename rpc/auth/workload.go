@@ -44,7 +44,7 @@ func (a *Callers) byJWT(jwt string, s Shown) (*Caller, error) {
 	case !s.Secure:
 		return nil, errJWTExposed
 	}
-	b, until, err := a.cfg.JWTs.Verify(jwt, known)
+	b, until, err := a.subject(jwt, s, known)
 	if err != nil {
 		return nil, byTable{err}
 	}
@@ -54,6 +54,26 @@ func (a *Callers) byJWT(jwt string, s Shown) (*Caller, error) {
 			"no workload token is bound to the subject %q: taskraft token create NAME --may ROLE --issuer %s --subject SUBJECT", b.Subject, b.Issuer)}}
 	}
 	return admit(&Caller{Token: t, shown: s, outdated: outdated, jwtUntil: until})
+}
+
+func (a *Callers) subject(jwt string, s Shown, known *fsm.Tokens) (fsm.Binding, time.Time, error) {
+	if c := s.verified; c != nil {
+		return c.Token.Binding, c.jwtUntil, nil
+	}
+	return a.cfg.JWTs.Verify(jwt, known)
+}
+
+// OutliveJWT lets a call continue after its JWT has expired. It is for a download that cannot be resumed, once its
+// content is fixed. The call still ends with its token or its role. c may be nil.
+func (c *Call) OutliveJWT() {
+	if c == nil || c.expiry == nil || !c.expiry.Stop() {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next := *c.Caller()
+	next.shown.verified = c.Caller()
+	c.caller.Store(&next)
 }
 
 // fetchKeys waits up to limit for the key of a call's JWT.
