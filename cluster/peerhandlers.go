@@ -18,7 +18,7 @@ func (n *Node) register(p *transport.Port) {
 	transport.Handle(p, transport.Members, peers.MethodTerm, n.handleTerm)
 	transport.Handle(p, transport.Members, peers.MethodReadIndex, n.handleReadIndex)
 	transport.Handle(p, transport.Members, peers.MethodServing, n.handleServing)
-	transport.Handle(p, transport.Members, methodLeaderCall, n.handleLeaderCall)
+	transport.Handle(p, transport.Members, methodServiceCall, n.handleServiceCall)
 	failover.Register(p, n.failover, n.cfg.ObservedDeath)
 	n.members.Register(p)
 	n.divergence.Register(p)

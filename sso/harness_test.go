@@ -78,9 +78,11 @@ func (n *node) Leader() (leader.Leader, <-chan struct{}) {
 	return leader.Leader{Name: "n1", Self: true}, nil
 }
 
-func (n *node) CallLeader(ctx context.Context, b []byte) ([]byte, error) { return n.handler(ctx, b) }
+func (n *node) CallLeader(ctx context.Context, _ string, b []byte) ([]byte, error) {
+	return n.handler(ctx, b)
+}
 
-func (n *node) HandleLeaderCalls(h func(context.Context, []byte) ([]byte, error)) { n.handler = h }
+func (n *node) HandleCalls(_ string, h func(context.Context, []byte) ([]byte, error)) { n.handler = h }
 
 // verdict returns ISSUER/SUBJECT, or the reason and the message of a rejection.
 func (n *node) verdict(jwt string) string {

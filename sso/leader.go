@@ -15,13 +15,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
+const serviceName = "sso"
+
 // Node is a master; *cluster.Node implements it.
 type Node interface {
 	Tokens() (*fsm.Tokens, <-chan struct{})
 	Leader() (leader.Leader, <-chan struct{})
 	Propose(context.Context, *fsmpb.Command) (fsm.Result, leader.Position, error)
-	CallLeader(ctx context.Context, request []byte) ([]byte, error)
-	HandleLeaderCalls(func(ctx context.Context, request []byte) ([]byte, error))
+	CallLeader(ctx context.Context, service string, request []byte) ([]byte, error)
+	HandleCalls(service string, h func(ctx context.Context, request []byte) ([]byte, error))
 }
 
 // Service verifies the JWTs of workloads. On the leader it also fetches keys and proposes logins.
@@ -35,7 +37,7 @@ type Service struct {
 // New returns the service of a master. It fetches keys only during Run.
 func New(node Node, log *slog.Logger) *Service {
 	s := &Service{node: node, log: log, demands: make(chan demand)}
-	node.HandleLeaderCalls(s.answer)
+	node.HandleCalls(serviceName, s.answer)
 	return s
 }
 
@@ -51,7 +53,7 @@ func askLeader(ctx context.Context, node Node, r leaderRequest) (outcome fsm.Out
 	if err != nil {
 		return 0, err
 	}
-	reply, err := node.CallLeader(ctx, request)
+	reply, err := node.CallLeader(ctx, serviceName, request)
 	if err != nil {
 		return 0, &auth.Refusal{Reason: reason.NoLeader, Message: "the cluster has no working leader at the moment: try again"}
 	}

@@ -96,7 +96,7 @@ func TestLogin(t *testing.T) {
 	}
 }
 
-// What a code is good for: once, at one master, and for no more than its maker may do.
+// What a code is good for: once, at any master, and for no more than its maker may do.
 func TestCodes(t *testing.T) {
 	k := startKeyed(t, 3)
 	ada, mail := k.give("ada", "watch"), k.give("mail", "submit:mail")
@@ -104,14 +104,16 @@ func TestCodes(t *testing.T) {
 		k.follow(m)
 	}
 	here, other := k.browser(k.masters[0]), k.browser(k.masters[1])
-	code := k.code(here.at, ada)
+	code, moved := k.code(here.at, ada), k.code(here.at, ada)
 	for _, tt := range []struct {
 		name   string
 		b      *browser
 		code   string
 		status int
 	}{
-		{"at another master", other, code, http.StatusForbidden},
+		{"at another master", other, moved, http.StatusOK},
+		{"again at its own", k.browser(here.at), moved, http.StatusForbidden},
+		{"again at a third", k.browser(k.masters[2]), moved, http.StatusForbidden},
 		{"as people type it", here, " " + strings.ToUpper(strings.ReplaceAll(code, "-", " ")), http.StatusOK},
 		{"again", k.browser(here.at), code, http.StatusForbidden},
 		{"none", k.browser(here.at), "", http.StatusForbidden},

@@ -6,7 +6,7 @@
 //	catchup.go   no final refusal from a table that is behind the leader's
 //	caller.go    what a caller may do, in which queues
 //	session.go   logins of browsers, and callers that one master passes on to another
-//	logins.go    codes by which browsers log in
+//	logins*.go   codes by which browsers log in
 //	call.go      calls under way, which end when their token no longer allows them
 //	refusal.go   refusals in plain words; refused.go logs them
 //	audit.go     who did and read what

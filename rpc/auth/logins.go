@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
@@ -30,11 +31,13 @@ const (
 // Logins lets browsers in. People give them a code in place of a token, which a page that only
 // pretends to be a master's could keep.
 //
-// A code is known to one master alone. A ticket is what an open page has for another master, should
+// A code is on one master at a time. A ticket is what an open page has for another master, should
 // its own be lost: any master can make one without asking the other.
 type Logins struct {
 	callers *Callers
 	master  string
+	peers   Peers
+	fetches chan struct{} // a semaphore
 
 	mu    sync.Mutex
 	codes map[[sha256.Size]byte]waiting
@@ -48,18 +51,23 @@ type waiting struct {
 }
 
 // NewLogins returns the logins of a master.
-func NewLogins(c *Callers, master string) *Logins {
-	return &Logins{callers: c, master: master, codes: make(map[[sha256.Size]byte]waiting), used: make(map[[sha256.Size]byte]time.Time)}
+func NewLogins(c *Callers, master string, peers Peers) *Logins {
+	l := &Logins{
+		callers: c, master: master, peers: peers, fetches: make(chan struct{}, maxFetches),
+		codes: make(map[[sha256.Size]byte]waiting), used: make(map[[sha256.Size]byte]time.Time),
+	}
+	peers.HandleCalls(codeService, l.handOver)
+	return l
 }
 
 var (
 	errNoLogins      = &Refusal{Reason: reason.NoTokens, Message: "the masters have no cluster key, so no login is needed"}
-	errBadCode       = &Refusal{Reason: reason.TokenRefused, Message: "unknown login code: it was already used, is more than five minutes old, or is for another master. Get a new code with taskraft ui --code, or behind a load balancer use taskraft ui"}
+	errBadCode       = &Refusal{Reason: reason.TokenRefused, Message: "unknown login code: it was already used, is more than five minutes old, or is from a master that cannot be reached. Get a new code with taskraft ui --code"}
 	errWorkloadLogin = &Refusal{Reason: reason.NoRight, Message: "a JWT cannot be exchanged for a browser session, which would outlast it: use taskraft ui without --code"}
 	errManyLogins    = &Refusal{Reason: reason.TokenRefused, Message: "too many browser sessions from other masters: log in with a code from taskraft ui --code"}
 )
 
-// Code returns a code by which a browser becomes the caller, once and at this master.
+// Code returns a code by which a browser becomes the caller, once.
 func (l *Logins) Code(c *Caller) (string, error) {
 	if l.callers.cfg.Gate == nil {
 		return "", errNoLogins
@@ -143,10 +151,11 @@ func (l *Logins) Ticket(c *Caller, master string) string {
 
 // LogIn takes a code or a ticket from a browser at an address, and returns its session, who it is
 // now and until when. Errors are *Refusal.
-func (l *Logins) LogIn(code string, from net.Addr) (cookie string, c *Caller, end time.Time, err error) {
+func (l *Logins) LogIn(ctx context.Context, code string, from net.Addr) (cookie string, c *Caller, end time.Time, err error) {
 	if l.callers.cfg.Gate == nil {
 		return "", nil, end, errNoLogins
 	}
+	l.fetch(ctx, code)
 	s, putBack, err := l.take(code)
 	if err != nil {
 		return "", nil, end, err

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"testing"
@@ -19,6 +20,23 @@ type place struct {
 	ada trust.Pin
 }
 
+type noPeers struct{}
+
+func (noPeers) HandleCalls(string, func(context.Context, []byte) ([]byte, error)) {}
+
+func (noPeers) CallOthers(context.Context, string, []byte) []byte { return nil }
+
+// onePeer reaches another master.
+type onePeer struct {
+	noPeers
+	other *Logins
+}
+
+func (p onePeer) CallOthers(ctx context.Context, _ string, request []byte) []byte {
+	reply, _ := p.other.handOver(ctx, request)
+	return reply
+}
+
 func placeOf(t testing.TB, keys ...*trust.Key) *place {
 	t.Helper()
 	party, err := trust.NewParty(keys, trust.Master, "n1")
@@ -35,7 +53,7 @@ func placeOf(t testing.TB, keys ...*trust.Key) *place {
 		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return m.Tokens(), nil }, Age: func() time.Duration { return 0 },
 	})
 	t.Cleanup(p.Close)
-	p.Logins = NewLogins(p.Callers, "n1")
+	p.Logins = NewLogins(p.Callers, "n1", noPeers{})
 	return p
 }
 
@@ -64,7 +82,7 @@ func (p *place) logIn(t testing.TB, c *Caller) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cookie, in, _, err := p.LogIn(code, nil)
+	cookie, in, _, err := p.LogIn(t.Context(), code, nil)
 	if err != nil || in.Token != c.Token || !in.LoggedIn() {
 		t.Fatalf("logged in as %v, %v", in, err)
 	}
@@ -88,14 +106,14 @@ func TestSessionsEnd(t *testing.T) {
 		}
 		ticket := p.Ticket(c, "n1")
 		for _, way := range []string{code, ticket} {
-			if _, _, end, err := p.LogIn(way, nil); err != nil || time.Until(end) > time.Hour {
+			if _, _, end, err := p.LogIn(t.Context(), way, nil); err != nil || time.Until(end) > time.Hour {
 				t.Errorf("a login that the session has made: until %v, %v", end, err)
 			}
 		}
 		code, ticket = mustCode(t, p, c), p.Ticket(c, "n1")
 		time.Sleep(CodeLife + time.Second)
 		for _, way := range []string{code, ticket} {
-			if _, _, _, err := p.LogIn(way, nil); err == nil {
+			if _, _, _, err := p.LogIn(t.Context(), way, nil); err == nil {
 				t.Errorf("%s is good for more than %v", way, CodeLife)
 			}
 		}
@@ -166,7 +184,7 @@ func TestCodesOfOneTokenAreFew(t *testing.T) {
 	if len(p.codes) != maxCodes+1 {
 		t.Errorf("%d codes wait, want %d", len(p.codes), maxCodes+1)
 	}
-	if _, _, _, err := p.LogIn(first, nil); err != nil {
+	if _, _, _, err := p.LogIn(t.Context(), first, nil); err != nil {
 		t.Error(err)
 	}
 }
@@ -222,8 +240,23 @@ func FuzzSession(f *testing.F) {
 		case err == nil:
 			t.Errorf("%q lets %v in", cookie, c.Token)
 		}
-		if _, _, _, err := p.LogIn(cookie, nil); err == nil {
+		if _, _, _, err := p.LogIn(t.Context(), cookie, nil); err == nil {
 			t.Errorf("%q is good as a code", cookie)
+		}
+	})
+}
+
+func TestCodeExpiresAtAnotherMaster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		key := keyOf(t)
+		maker, other := placeOf(t, key), placeOf(t, key)
+		other.peers = onePeer{other: maker.Logins}
+		for age, want := range map[time.Duration]error{CodeLife - time.Second: nil, CodeLife + time.Second: errBadCode} {
+			code := mustCode(t, maker, maker.adaByTLS(t))
+			time.Sleep(age)
+			if _, _, _, err := other.LogIn(t.Context(), code, nil); !errors.Is(err, want) {
+				t.Errorf("after %v: got %v, want %v", age, err, want)
+			}
 		}
 	})
 }

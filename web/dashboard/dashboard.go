@@ -39,6 +39,7 @@ var files embed.FS
 // Node is what the pages show of a master.
 type Node interface {
 	stateview.Node
+	auth.Peers
 	ClusterID() string
 	Status() cluster.Status
 	Position() leader.Position
@@ -108,7 +109,7 @@ var (
 // New returns the dashboard of one master and begins to sample it.
 func New(cfg Config) *Handler {
 	h := &Handler{
-		cfg: cfg, mux: http.NewServeMux(), history: history.Open(cfg.History, cfg.Logger), traces: newTraces(), logins: auth.NewLogins(cfg.Callers, cfg.Name),
+		cfg: cfg, mux: http.NewServeMux(), history: history.Open(cfg.History, cfg.Logger), traces: newTraces(), logins: auth.NewLogins(cfg.Callers, cfg.Name, cfg.Node),
 		tasks: taskraftv1.NewTaskServiceClient(cfg.Conn), queues: taskraftv1.NewQueueServiceClient(cfg.Conn),
 		schedules: taskraftv1.NewScheduleServiceClient(cfg.Conn), dead: taskraftv1.NewDeadServiceClient(cfg.Conn),
 		clusters: taskraftv1.NewClusterServiceClient(cfg.Conn), watch: newWatch(),

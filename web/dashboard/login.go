@@ -85,7 +85,7 @@ func (h *Handler) logIn(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	to := ours(r.PostForm.Get("to")).String()
-	cookie, caller, end, err := h.logins.LogIn(r.PostForm.Get("code"), addrOf(r))
+	cookie, caller, end, err := h.logins.LogIn(r.Context(), r.PostForm.Get("code"), addrOf(r))
 	if err == nil {
 		err = h.cfg.Callers.Authorize(caller, rights.Watch, auth.Some)
 	}

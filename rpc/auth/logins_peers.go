@@ -1,0 +1,62 @@
+package auth
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"time"
+)
+
+const (
+	codeService = "login-code"
+	fetchWithin = 2 * time.Second
+	// maxFetches bounds the concurrent calls between masters that wrong codes can cause.
+	maxFetches = 4
+)
+
+// Peers reaches the other masters; *cluster.Node implements it.
+type Peers interface {
+	HandleCalls(service string, h func(ctx context.Context, request []byte) ([]byte, error))
+	CallOthers(ctx context.Context, service string, request []byte) []byte
+}
+
+// fetch moves a code here from the master that has made it, because a load balancer may send the browser to any. A
+// code is never on two masters, so it works once. This needs no leader.
+func (l *Logins) fetch(ctx context.Context, code string) {
+	code = plainCode(code)
+	sum := sha256.Sum256([]byte(code))
+	l.mu.Lock()
+	_, here := l.codes[sum]
+	l.mu.Unlock()
+	if here || len(code) != codeSize {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchWithin)
+	defer cancel()
+	select {
+	case l.fetches <- struct{}{}:
+		defer func() { <-l.fetches }()
+	case <-ctx.Done():
+		return
+	}
+	if b := l.peers.CallOthers(ctx, codeService, sum[:]); len(b) == sessionSize+8 {
+		left := time.Duration(binary.BigEndian.Uint64(b[sessionSize:]))
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.codes[sum] = waiting{parseSession(b[:sessionSize]), time.Now().Add(left)}
+	}
+}
+
+// handOver answers fetch with the session of a code and the time that it has left.
+func (l *Logins) handOver(_ context.Context, request []byte) ([]byte, error) {
+	var sum [sha256.Size]byte
+	copy(sum[:], request)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	w, here := l.codes[sum]
+	if !here {
+		return nil, nil
+	}
+	delete(l.codes, sum)
+	return binary.BigEndian.AppendUint64(w.append(nil), uint64(time.Until(w.until))), nil
+}
