@@ -64,7 +64,7 @@ func (s *Server) GetSchedule(ctx context.Context, req *taskraftv1.GetScheduleReq
 	if found == nil {
 		return nil, refusal(fsm.NoSchedule, map[string]string{"schedule": req.GetName()})
 	}
-	out := schedule(found, n)
+	out := s.ownedSchedule(found, n)
 	addRuns(out, found.History, active, total)
 	return &taskraftv1.GetScheduleResponse{Schedule: out, Position: s.position(pos)}, nil
 }
@@ -97,7 +97,7 @@ func (s *Server) ListSchedules(ctx context.Context, req *taskraftv1.ListSchedule
 	}
 	var bytes pageSize
 	for i, c := range page {
-		row := schedule(c, 1)
+		row := s.ownedSchedule(c, 1)
 		if !bytes.add(row) { // their payloads are large: the rest is for the next page
 			out.NextPageToken = base64.RawURLEncoding.EncodeToString([]byte(page[i-1].Name))
 			break
@@ -187,5 +187,20 @@ func (s *Server) changeSchedule(ctx context.Context, v violations, cmd *fsmpb.Co
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { after = m.Schedule(name) }); err != nil {
 		return res, nil, nil, s.statusOf(err)
 	}
-	return res, schedule(after, defaultNext), s.position(pos), nil
+	return res, s.ownedSchedule(after, defaultNext), s.position(pos), nil
+}
+
+// ownedSchedule is schedule with the name of the token that owns it.
+func (s *Server) ownedSchedule(c *fsm.Schedule, next int) *taskraftv1.Schedule {
+	out := schedule(c, next)
+	if c == nil || c.Maker == 0 {
+		return out
+	}
+	known, _ := s.node.Tokens()
+	if t := known.Numbered(c.Maker); t != nil {
+		out.Owner = t.Name
+	} else {
+		out.OwnerRemoved = true
+	}
+	return out
 }

@@ -1,6 +1,7 @@
 package web_test
 
 import (
+	"fmt"
 	"io"
 	"net/url"
 	"strings"
@@ -149,4 +150,25 @@ func TestPersonIsTheSubject(t *testing.T) {
 	c.expect(400, "come from the issuer")(c.ask(c.root, m, "", "PATCH", "/v1/tokens/ada@example.com", `{"may": ["admin"]}`))
 	c.expect(400, "no secret")(c.ask(c.root, m, "", "POST", "/v1/tokens/ada@example.com:renew", `{}`))
 	c.expect(401, "no workload token")(c.whoami(m, c.idp.Sign(adaClaims)))
+}
+
+func TestSchedulesNameTheirOwner(t *testing.T) {
+	c := startCompany(t, 1)
+	m := c.masters[0]
+	c.admin("POST", "/v1/issuers/corp:allow", `{"claim": "groups=mail", "may": ["submit:mail"]}`)
+	const create = `{"name": "%s", "spec": {"cron": "@yearly", "task": {"queue": "mail"}}}`
+	if _, body := c.ask(c.root, m, "", "POST", "/v1/schedules", fmt.Sprintf(create, "by-key")); strings.Contains(body, `"owner_removed":true`) {
+		t.Errorf("a schedule of the cluster key: %s", body)
+	}
+	c.ask(c.anybody, m, c.cliToken(), "POST", "/v1/schedules", fmt.Sprintf(create, "digest"))
+	shows := func(inJSON, onPage string) {
+		t.Helper()
+		for path, want := range map[string]string{"/v1/schedules": inJSON, "/v1/schedules/digest": inJSON, "/ui/schedules": onPage} {
+			c.expect(200, want)(c.ask(c.root, m, "", "GET", path, ""))
+		}
+	}
+	shows(`"owner":"ada@example.com"`, "<dd>ada@example.com")
+	c.admin("DELETE", "/v1/tokens/ada@example.com", "")
+	c.cliToken() // a new token of that name
+	shows(`"owner_removed":true`, "a token that was removed")
 }

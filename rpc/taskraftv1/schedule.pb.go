@@ -349,8 +349,11 @@ type Schedule struct {
 	// Set only by GetSchedule: the 20 most recent finished or skipped runs, newest first.
 	History []*ScheduleRun `protobuf:"bytes,16,rep,name=history,proto3" json:"history,omitempty"`
 	// Set only by GetSchedule: the 20 oldest unfinished runs, oldest first.
-	ActiveRuns    []*ScheduleRun `protobuf:"bytes,17,rep,name=active_runs,json=activeRuns,proto3" json:"active_runs,omitempty"`
-	ActiveCount   uint64         `protobuf:"varint,18,opt,name=active_count,json=activeCount,proto3" json:"active_count,omitempty"` // Set only by GetSchedule: the number of unfinished runs.
+	ActiveRuns  []*ScheduleRun `protobuf:"bytes,17,rep,name=active_runs,json=activeRuns,proto3" json:"active_runs,omitempty"`
+	ActiveCount uint64         `protobuf:"varint,18,opt,name=active_count,json=activeCount,proto3" json:"active_count,omitempty"` // Set only by GetSchedule: the number of unfinished runs.
+	// The token that created or last changed the schedule, whose roles its runs need. Empty if it had none, or is gone.
+	Owner         string `protobuf:"bytes,19,opt,name=owner,proto3" json:"owner,omitempty"`
+	OwnerRemoved  bool   `protobuf:"varint,20,opt,name=owner_removed,json=ownerRemoved,proto3" json:"owner_removed,omitempty"` // That token was revoked or has expired.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -509,6 +512,20 @@ func (x *Schedule) GetActiveCount() uint64 {
 		return x.ActiveCount
 	}
 	return 0
+}
+
+func (x *Schedule) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *Schedule) GetOwnerRemoved() bool {
+	if x != nil {
+		return x.OwnerRemoved
+	}
+	return false
 }
 
 type CreateScheduleRequest struct {
@@ -1478,7 +1495,7 @@ const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"finishTime\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x18\n" +
 	"\askipped\x18\x06 \x01(\tR\askipped\x12#\n" +
-	"\rskipped_count\x18\a \x01(\x04R\fskippedCount\"\x88\x06\n" +
+	"\rskipped_count\x18\a \x01(\x04R\fskippedCount\"\xc3\x06\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x04spec\x18\x02 \x01(\v2\x19.taskraft.v1.ScheduleSpecR\x04spec\x12\x16\n" +
@@ -1503,7 +1520,9 @@ const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"\ahistory\x18\x10 \x03(\v2\x18.taskraft.v1.ScheduleRunR\ahistory\x129\n" +
 	"\vactive_runs\x18\x11 \x03(\v2\x18.taskraft.v1.ScheduleRunR\n" +
 	"activeRuns\x12!\n" +
-	"\factive_count\x18\x12 \x01(\x04R\vactiveCount\"\xb3\x01\n" +
+	"\factive_count\x18\x12 \x01(\x04R\vactiveCount\x12\x14\n" +
+	"\x05owner\x18\x13 \x01(\tR\x05owner\x12#\n" +
+	"\rowner_removed\x18\x14 \x01(\bR\fownerRemoved\"\xb3\x01\n" +
 	"\x15CreateScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x04spec\x18\x02 \x01(\v2\x19.taskraft.v1.ScheduleSpecR\x04spec\x12\x18\n" +

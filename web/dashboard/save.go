@@ -53,7 +53,7 @@ var savedLists = map[string]saved{
 	}},
 	"schedules": {path: "/v1/schedules", rows: "schedules", columns: []string{
 		"name", "paused", "spec.cron", "spec.time_zone", "spec.task.queue", "spec.task.kind", "spec.misfire", "spec.overlap", "next_times", "last_time", "last_task",
-		"last_refusal", "fired_total", "misfires_total", "overlaps_total", "refused_total", "create_time", "update_time",
+		"last_refusal", "fired_total", "misfires_total", "overlaps_total", "refused_total", "create_time", "update_time", "owner", "owner_removed",
 	}},
 	"tokens": {path: "/v1/tokens", rows: "tokens", columns: []string{
 		"name", "may", "expire_time", "from", "rate", "create_time", "created_by", "renewed_until", "id", "cluster_keys",

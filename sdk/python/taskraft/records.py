@@ -615,6 +615,11 @@ class ScheduleRecord(Record):
     """Set only by GetSchedule: the 20 oldest unfinished runs, oldest first."""
     active_count: Field[int] = Field(int, 0)
     """Set only by GetSchedule: the number of unfinished runs."""
+    owner: Field[str] = Field(str, "")
+    """The token that created or last changed the schedule, whose roles its runs need. Empty if
+    it had none, or is gone."""
+    owner_removed: Field[bool] = Field(bool, False)
+    """That token was revoked or has expired."""
 
 
 class Event(Record):

@@ -688,6 +688,13 @@ export interface ScheduleRecord {
   activeRuns: Array<ScheduleRunRecord>;
   /** Set only by GetSchedule: the number of unfinished runs. */
   activeCount: number;
+  /**
+   * The token that created or last changed the schedule, whose roles its runs need. Empty if it had none, or is
+   * gone.
+   */
+  owner: string;
+  /** That token was revoked or has expired. */
+  ownerRemoved: boolean;
 }
 
 /** ScheduleSpec defines a schedule. */
@@ -1284,6 +1291,8 @@ export const FIELDS: Record<string, Record<string, string>> = {
     history: "ScheduleRun[]",
     active_runs: "ScheduleRun[]",
     active_count: "number",
+    owner: "string",
+    owner_removed: "boolean",
   },
   ScheduleSpec: {
     cron: "string",

@@ -92,7 +92,7 @@ unless you add --pause-schedules.`,
 					return err
 				}
 				if token.GetLoginTime() != nil && !pause {
-					a.Warn("any schedules of this person continue without --pause-schedules")
+					a.Warn("any schedules of this person continue without --pause-schedules: taskraft schedule list -o wide shows the owners")
 				}
 				if !sure && !a.Agreed("revoke token "+token.GetName()+"? its clients lose access immediately") {
 					return exit.With(exit.Error, "{same} --yes", "nothing was revoked")

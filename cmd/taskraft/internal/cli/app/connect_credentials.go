@@ -66,7 +66,7 @@ func tokenFailure(err error) error {
 	case errors.Is(err, trust.ErrNoCA):
 		return exit.With(exit.Usage, "set --ca-file or "+caVariable+" to that file", "%w", err)
 	case errors.Is(err, trust.ErrOtherKind):
-		return exit.With(exit.Usage, "provide only the token, without a variable name in front, as written by taskraft token create --out", "%w", err)
+		return exit.With(exit.Usage, "provide only the token or the JWT, without a variable name in front or JSON around it", "%w", err)
 	}
 	return exit.With(exit.Usage, "taskraft login", "%w", err)
 }

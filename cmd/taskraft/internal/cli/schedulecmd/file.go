@@ -32,7 +32,7 @@ var scheduleKeys = []string{"name", "cron", "every", "time_zone", "misfire", "ma
 
 // counters are keys that masters add when they show a schedule: one that was printed can be applied again.
 var counters = []string{
-	"version", "next_times", "last_time", "last_task", "last_refusal", "create_time", "update_time",
+	"version", "next_times", "last_time", "last_task", "last_refusal", "create_time", "update_time", "owner", "owner_removed",
 	"fired_total", "misfires_total", "overlaps_total", "refused_total", "last_run", "history", "active_runs", "active_count",
 }
 

@@ -60,7 +60,15 @@ func newScheduleList(ctx context.Context, a *app.App, c *client.Client) *show.Li
 		{Head: "FIRED", Drop: 3, Right: true, Cell: func(s S) string { return strconv.FormatUint(s.GetFiredTotal(), 10) }},
 		number("MISFIRES", S.GetMisfiresTotal), number("OVERLAPS", S.GetOverlapsTotal), number("REFUSED", S.GetRefusedTotal),
 		{Head: "QUEUE", Wide: true, Cell: func(s S) string { return s.GetSpec().GetTask().GetQueue() }},
+		{Head: "OWNER", Wide: true, Cell: ownerOf},
 	})
+}
+
+func ownerOf(s *taskraftv1.Schedule) string {
+	if s.GetOwnerRemoved() {
+		return "(removed)"
+	}
+	return s.GetOwner()
 }
 
 func orUTC(zone string) string {
@@ -204,6 +212,7 @@ func DescribeSchedule(w io.Writer, s *taskraftv1.Schedule) error {
 		"misfires", misfire,
 		"overlap", strings.ToLower(strings.TrimPrefix(spec.GetOverlap().String(), "OVERLAP_")),
 		"jitter", taskcmd.Lasting(spec.GetJitter()),
+		"owner", ownerOf(s),
 		"created", phrase.Stamp(s.GetCreateTime()),
 		"changed", fmt.Sprintf("%s, version %d", phrase.Stamp(s.GetUpdateTime()), s.GetVersion()),
 		"fired", fmt.Sprintf("%d, %d skipped for overlap, %d rejected, %s with skipped misfires", s.GetFiredTotal(), s.GetOverlapsTotal(), s.GetRefusedTotal(), phrase.Plural(int(s.GetMisfiresTotal()), "outage")),
