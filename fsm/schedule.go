@@ -85,7 +85,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 		s.Paused = old.Paused || s.Paused && c.GetReplace()
 	}
 	switch {
-	case exists && s.same(old):
+	case exists && s.same(old) && !(c.GetReplace() && m.callerAdopts(old)):
 		return Result{Outcome: Existing}
 	case exists && !(c.GetReplace() && m.callerControls(old)):
 		return Result{Outcome: ScheduleExists}

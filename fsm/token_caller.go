@@ -118,6 +118,11 @@ func roleToSubmit(kind string) rights.Role {
 	return rights.Submit
 }
 
+// callerAdopts reports whether a schedule has lost its token, and the caller may become its owner.
+func (m *Machine) callerAdopts(s *Schedule) bool {
+	return m.atLevel(feature.OrphanAdoption) && s.Maker != 0 && m.allTokens.Numbered(s.Maker) == nil && m.callerControls(s)
+}
+
 // makerMayFire reports whether a schedule's token may still submit its task and the follow-ups. For a
 // token that is gone, its removal has decided whether its schedules continue.
 func (m *Machine) makerMayFire(s *Schedule) bool {

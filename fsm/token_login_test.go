@@ -146,3 +146,24 @@ func TestRolesInManyQueues(t *testing.T) {
 	}
 	check(t, w.m)
 }
+
+func TestAdoptingASchedule(t *testing.T) {
+	w := tableWithIssuer(t, "dev/submit", "ops/admin")
+	for name, group := range map[string]string{"ada": "dev", "bob": "dev", "olga": "ops"} {
+		w.wantOutcome(Accepted, loginCmd("corp", name, name, group))
+	}
+	w.scheduleOf("ada")
+	same := func(by string, replace bool) *fsmpb.Command {
+		return w.as(scheduleCmd(&fsmpb.SetSchedule{Schedule: "ada", Task: new(fsmpb.TaskSpec), Replace: replace}), by, 0)
+	}
+	w.wantOutcome(Existing, same("olga", true))
+	w.wantOutcome(Accepted, removeTokenCmd("ada", true))
+	w.wantOutcome(Existing, same("bob", true))
+	w.wantOutcome(Existing, same("olga", false))
+	w.wantOutcome(Accepted, same("olga", true))
+	w.wantOutcome(Existing, same("olga", true))
+	if s := w.m.Schedule("ada"); s.Maker != w.m.Tokens().Named("olga").Number || !s.Paused {
+		t.Errorf("got %+v, want a paused schedule of olga", s)
+	}
+	check(t, w.m)
+}

@@ -65,6 +65,7 @@ func (m *Table) setSchedule(c *fsmpb.SetSchedule) Result {
 		set.Paused = s.set.GetPaused() || c.GetPaused() && c.GetReplace()
 	}
 	switch {
+	case s != nil && m.level >= 5 && c.GetReplace() && !m.guarded(s) && s.Maker != 0 && m.numbered(s.Maker) == nil: // it gets an owner again
 	case s != nil && proto.Equal(s.set, set):
 		return Result{Outcome: "EXISTING"}
 	case s != nil && (!c.GetReplace() || m.guarded(s)):

@@ -280,7 +280,7 @@ func compareSchedule(ctx context.Context, c *client.Client, s fileSchedule, spec
 	if err != nil {
 		return appliedSchedule{}, err
 	}
-	if proto.Equal(have.GetSpec(), spec) && (have.GetPaused() || !s.Paused) {
+	if proto.Equal(have.GetSpec(), spec) && (have.GetPaused() || !s.Paused) && !have.GetOwnerRemoved() {
 		return appliedRow(have, unchanged), nil
 	}
 	want.Paused = want.GetPaused() || have.GetPaused()
