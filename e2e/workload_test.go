@@ -91,6 +91,10 @@ echo '{"clusters": {"a": {"masters": ["` + p.cluster.Addrs()[0] + `"], "token_fi
 		{"", "task logs 1 --token-file expired --ca-file ca.pem --call-timeout 1s", 14, "expired at"},
 		{"TASKRAFT_TOKEN=" + sign(-time.Hour), "queue list --ca-file ca.pem --call-timeout 1h", 14, "expired at"},
 		{"TASKRAFT_TOKEN=" + sign(time.Hour), "whoami --ca-file ca.pem", 0, "mailer"},
+		{"", "schedule create digest --cron @yearly" + jwt + " -- true", 0, "digest"},
+		{"", "schedule list -o wide" + jwt, 0, "mailer"},
+		{"", "token remove mailer" + jwt, 1, "taskraft schedule pause digest"},
+		{"", "issuer remove k8s" + jwt, 1, "taskraft schedule pause digest"},
 		{"TASKRAFT_CA_FILE=missing", "whoami --token-file plain", 0, "plain"},
 		{"TASKRAFT_CA_FILE=", "whoami --token-file plain", 0, "plain"},
 	} {

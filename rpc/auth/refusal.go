@@ -74,7 +74,7 @@ func (a *Callers) unknown(was *fsm.RemovedToken, t *trust.Token, id trust.Pin) e
 	if known, _ := a.cfg.Tokens(); slices.ContainsFunc(known.Issuers(), func(i *fsmpb.Issuer) bool { return i.ClientId != "" }) {
 		return &Refusal{Reason: reason.TokenRefused, Message: "the login has ended, or this cluster has no token " + id.Short() + ": " + signInAgain}
 	}
-	return &Refusal{Reason: reason.TokenRefused, Message: "this cluster has no token " + id.Short() + ": it was rotated, or revoked long ago; create a new token with taskraft token create"}
+	return &Refusal{Reason: reason.TokenRefused, Message: "this cluster has no token " + id.Short() + ": it was rotated or revoked, or its login has ended; sign in again, or create a new token with taskraft token create"}
 }
 
 const signInAgain = "sign in again, on the dashboard or with taskraft login --sso URL"

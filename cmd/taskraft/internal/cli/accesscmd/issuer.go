@@ -135,10 +135,15 @@ does. Their tasks and schedules continue.`,
 		Rows:    slices.Concat(settings.Table{{Flag: "yes", Short: "y", Value: settings.Switch(&sure), Doc: "do not ask for confirmation"}}, a.Config.ClientRows()),
 		Args:    issuerArgs("remove"), Names: issuerNames(a),
 		Run: withIssuer(a, func(ctx context.Context, t *app.TokenCalls, i *taskraftv1.Issuer) error {
+			tokens, err := t.List(ctx)
+			if err != nil {
+				return err
+			}
+			warnOfSchedules(ctx, a, slices.DeleteFunc(tokens, func(token *taskraftv1.Token) bool { return token.GetIssuer() != i.GetName() })...)
 			if !sure && !a.Agreed("remove issuer "+i.GetName()+"? its people and workloads lose access immediately") {
 				return exit.With(exit.Error, "{same} --yes", "nothing was removed")
 			}
-			_, err := app.CallLeader(ctx, t, "remove issuer", func(ctx context.Context, c taskraftv1.TokenServiceClient) (any, error) {
+			_, err = app.CallLeader(ctx, t, "remove issuer", func(ctx context.Context, c taskraftv1.TokenServiceClient) (any, error) {
 				_, err := c.RemoveIssuer(ctx, &taskraftv1.RemoveIssuerRequest{Name: i.GetName()})
 				if status.Code(err) == codes.NotFound { // an earlier try has removed it
 					return nil, nil

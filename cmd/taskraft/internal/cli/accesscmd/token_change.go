@@ -3,9 +3,12 @@ package accesscmd
 import (
 	"context"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
@@ -91,8 +94,8 @@ unless you add --pause-schedules.`,
 				if err != nil {
 					return err
 				}
-				if token.GetLoginTime() != nil && !pause {
-					a.Warn("any schedules of this person continue without --pause-schedules: taskraft schedule list -o wide shows the owners")
+				if !pause {
+					warnOfSchedules(ctx, a, token)
 				}
 				if !sure && !a.Agreed("revoke token "+token.GetName()+"? its clients lose access immediately") {
 					return exit.With(exit.Error, "{same} --yes", "nothing was revoked")
@@ -108,4 +111,28 @@ unless you add --pause-schedules.`,
 			})
 		},
 	})
+}
+
+// warnOfSchedules names the active schedules of tokens before their removal, after which the owners have no names.
+func warnOfSchedules(ctx context.Context, a *app.App, owners ...*taskraftv1.Token) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a revocation may be urgent
+	defer cancel()
+	active := make(map[string][]string)
+	err := a.Connected(ctx, func(ctx context.Context, c *client.Client) error {
+		all, err := c.Schedules(ctx)
+		for _, s := range all {
+			if !s.GetPaused() {
+				active[s.GetOwner()] = append(active[s.GetOwner()], s.GetName())
+			}
+		}
+		return err
+	})
+	if err != nil {
+		a.Warn("cannot tell which schedules will continue: %v", err)
+	}
+	for _, t := range owners {
+		if names := active[t.GetName()]; len(names) > 0 {
+			a.Warn("the schedules of %s will continue; to stop them: taskraft schedule pause %s", t.GetName(), strings.Join(names, " "))
+		}
+	}
 }
