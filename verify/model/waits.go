@@ -97,6 +97,14 @@ func (m *Table) endTimers(t *Task) {
 	}
 }
 
+// NextTimer returns when the first timer of a parked task ends; 0: it has none.
+func (t *Task) NextTimer() int64 {
+	if w := t.firstTimer(); w != nil && t.parked {
+		return w.until
+	}
+	return 0
+}
+
 // catchUp comes before a step from outside: from level 4 on, times that have passed come first. It
 // returns how many steps there were.
 func (m *Table) catchUp(t *Task) int {

@@ -39,16 +39,18 @@ func (env *simEnv) changes(events []fsm.Event) func(command int, task uint64) (m
 }
 
 // changedSilently reports whether a task has had a change without an event that the model does not have yet: a
-// target has a new deadline, or a delayed task no longer waits for its parents.
+// target has a new deadline, a delayed task no longer waits for its parents, or a timer has not woken its workflow.
 func (env *simEnv) changedSilently(id uint64) bool {
 	t, _ := env.table.Task(id)
+	known, _ := env.model.Task(id)
+	timer := known.NextTimer()
 	switch {
 	case t == nil || t.Extras == nil:
+	case timer != 0 && t.Steps().Parked && !slices.ContainsFunc(t.Steps().Waits, func(w *fsm.Wait) bool { return w.Until == timer }):
+		return true
 	case t.Extras.Target != nil:
-		known, _ := env.model.Task(id)
 		return known.ID != 0 && t.Extras.Target.Until != known.Until
 	case t.State == fsm.Scheduled && len(t.Extras.After) > 0 && !t.Extras.Waiting:
-		known, _ := env.model.Task(id)
 		return known.Waiting
 	}
 	return false

@@ -37,6 +37,7 @@ func TestSeedsThatDisagreed(t *testing.T) {
 		"dependents that fill an entry after a limited tick":            1798696288817526650,
 		"a retry from a signal that is older than a restart":            1736729376,
 		"a deleted queue whose records keep each other":                 1798712462603277346,
+		"a timer of a kept handler in an entry that leaves work":        251967681,
 	} {
 		if r := Run(seed, nil); r.Err != nil {
 			t.Errorf("%s: seed %d after %d entries: %v", what, seed, r.Entries, r.Err)
