@@ -39,7 +39,7 @@ class Heart(threading.Thread):
         self._wake = threading.Event()
         self._lock = threading.Lock()  # one heartbeat at a time
         self._term = ""
-        self._sessionless = 0.0  # since when the masters say that the worker has no session
+        self._sessionless = 0.0  # since when it has attempts but no session
         self._refusal = ""  # that was logged
 
     def close(self) -> None:
@@ -86,6 +86,9 @@ class Heart(threading.Thread):
                     self._refusal = str(e)
                     return True
                 self.known.clear()
+                if not attempts:  # as before its first session
+                    self._sessionless = 0.0
+                    return False
                 # The next session takes the attempts along, but a worker that asks for no tasks opens none.
                 self._sessionless = self._sessionless or time.monotonic()
                 if e.reason == "BOOT_REPLACED" or time.monotonic() - self._sessionless > self._me.ttl:

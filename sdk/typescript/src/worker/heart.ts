@@ -28,7 +28,7 @@ export class Heart {
   readonly #wake = new Bell();
   #last: Promise<unknown> = Promise.resolve(); // one heartbeat at a time
   #term = "";
-  #sessionless = 0; // since when the masters say that the worker has no session
+  #sessionless = 0; // since when it has attempts but no session
   #refusal = ""; // that was logged
 
   constructor(
@@ -103,7 +103,7 @@ export class Heart {
         return true; // soon would be no better
       } else if (e instanceof Refused && (e.reason === "NO_SESSION" || e.reason === "BOOT_REPLACED")) {
         // The next session takes the attempts along, but a worker that asks for no tasks opens none.
-        this.#sessionless ||= now();
+        this.#sessionless = attempts.length > 0 ? this.#sessionless || now() : 0;
         if (e.reason === "BOOT_REPLACED" || now() - this.#sessionless > this.me.ttl) {
           attempts.forEach((attempt) => attempt.stop("lost"));
         }
