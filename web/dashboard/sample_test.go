@@ -370,3 +370,7 @@ func TestNewMastersCharts(t *testing.T) {
 		}
 	}
 }
+
+func (*table) HandleCalls(string, cluster.ServiceHandler) {}
+
+func (*table) CallOthers(context.Context, string, []byte) []byte { return nil }

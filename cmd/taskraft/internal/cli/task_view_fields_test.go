@@ -112,6 +112,7 @@ func TestGetShowsEveryField(t *testing.T) {
 		"summary":        "only lists have it; get shows the payload",
 		"parked_for":     "the first of waits",
 		"archived":       "payload_removed implies it",
+		"owner":          "shown unless it was removed",
 		"history":        "schedule history shows it",
 		"active_runs":    "schedule history shows them",
 		"skipped":        "the last run is a task",
