@@ -43,6 +43,7 @@ var steps = []struct {
 	{"restart", (*bench).waiting},
 	{"due", (*bench).due},
 	{"latency", (*bench).latency},
+	{"values", (*bench).values},
 	{"cloud", (*bench).cloud},
 }
 

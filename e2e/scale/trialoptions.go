@@ -37,6 +37,7 @@ type trialOptions struct {
 	arrivals                 []arrival
 	turns                    int
 	waitingPayload           int // bytes
+	value                    int // bytes
 	rate                     int // tasks per second
 	maxRSS                   int // MiB
 }
@@ -46,6 +47,7 @@ func (o *trialOptions) declare(flags *flag.FlagSet) {
 	flags.StringVar(&o.arrivalNames, "arrivals", "", "arrival patterns in those steps, by comma: batched (500 per call, 1 queue), single (1 per call, 128 clients, 100 queues), mixed (500 per call, 100 queues) (default batched,single; with -short batched)")
 	flags.IntVar(&o.turns, "turns", 1, "how often those steps repeat all their trials; figures are medians")
 	flags.IntVar(&o.waitingPayload, "payload", 1024, "bytes of each waiting task in the steps memory, search, restart and due")
+	flags.IntVar(&o.value, "value", 4<<20, "bytes of each large payload in the step values")
 	flags.IntVar(&o.rate, "rate", 1000, "tasks per second in the steps latency and cloud, and beside the due tasks")
 	flags.IntVar(&o.maxRSS, "max-rss", 4096, "MiB of a master's memory at which filling a backlog fails, to protect the machine")
 }
@@ -57,6 +59,9 @@ func (o *trialOptions) resolve(short bool) error {
 	}
 	if o.waitingPayload < 8 || o.waitingPayload > largestPayload {
 		return fmt.Errorf("payload must be from 8 to %d bytes", largestPayload)
+	}
+	if o.value < 8 {
+		return errors.New("value must be at least 8 bytes")
 	}
 	defaultShapes, defaultArrivals := strings.Join(shape.Names(), ","), "batched,single"
 	if short {

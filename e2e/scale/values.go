@@ -1,0 +1,115 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/clock/sleep"
+	"github.com/taskraft/taskraft/lab/localcluster"
+	"github.com/taskraft/taskraft/lab/shape"
+)
+
+const (
+	valueRate  = 20 << 20 // bytes per second
+	valueTotal = 1 << 30
+)
+
+// values measures what large payloads cost the masters' memory and the small tasks beside them.
+func (b *bench) values(ctx context.Context) error {
+	return b.compare(ctx, []shape.Shape{shape.Ordinary}, []arrival{singleArrival}, func(t *trial, ctx context.Context) error {
+		return errors.Join(t.onCluster(ctx, t.besideValues), t.onCluster(ctx, t.valueMemory))
+	})
+}
+
+// besideValues measures small tasks first alone, and then beside a steady flow of large payloads.
+func (t *trial) besideValues(ctx context.Context, c *localcluster.Cluster) error {
+	alone, err := t.smallTasks(ctx, c, "alone")
+	if err != nil {
+		return err
+	}
+	flowing, stop := context.WithCancel(ctx)
+	defer stop()
+	var sent int
+	began, ended := time.Now(), make(chan error, 1)
+	go func() {
+		var err error
+		sent, err = t.submitValues(flowing, c, math.MaxInt, valueRate)
+		ended <- err
+	}()
+	beside, err := t.smallTasks(ctx, c, "beside large values")
+	stop()
+	if err = errors.Join(err, <-ended); err != nil {
+		return err
+	}
+	t.record(metric{what: "large values", unit: "MiB/s"}, mib(int64(sent))/time.Since(began).Seconds())
+	t.record(metric{what: "p99 beside large values against alone", unit: "%", want: atMost(200)}, 100*beside/alone)
+	return nil
+}
+
+// smallTasks records the latency and the failover gap, and returns the p99.
+func (t *trial) smallTasks(ctx context.Context, c *localcluster.Cluster, how string) (float64, error) {
+	o, err := t.putAll(ctx, c, t.steady(c))
+	if err != nil {
+		return 0, err
+	}
+	p99 := millis(o.Starts.Quantile(0.99))
+	t.record(metric{what: "submit to start p50, " + how, unit: "ms"}, millis(o.Starts.Quantile(0.5)))
+	t.record(metric{what: "submit to start p99, " + how, unit: "ms"}, p99)
+	if t.kills == 0 {
+		return p99, nil
+	}
+	gaps, err := t.killed(ctx, c, t.beat(c), t.kills)
+	if err == nil {
+		slices.Sort(gaps)
+		t.record(metric{what: "median gap after kill -9 of the leader, " + how, unit: "ms"}, millis(gaps[len(gaps)/2]))
+	}
+	return p99, err
+}
+
+// valueMemory measures how much the largest master grows.
+func (t *trial) valueMemory(ctx context.Context, c *localcluster.Cluster) error {
+	total, before, began := valueTotal, usage(c), time.Now()
+	if t.short {
+		total /= 16
+	}
+	if _, err := t.submitValues(ctx, c, total, math.MaxInt); err != nil {
+		return err
+	}
+	t.record(metric{what: "one producer", unit: "MiB/s"}, mib(int64(total))/time.Since(began).Seconds())
+	if err := errors.Join(untilSnapshotsEnd(ctx, c), sleep.For(ctx, t.measure)); err != nil {
+		return err
+	}
+	what, after := fmt.Sprintf("%d MiB of values add to ", total>>20), usage(c)
+	t.record(metric{what: what + "the anonymous RSS", unit: "MiB", want: atMost(100)}, mib(after.AnonRSS-before.AnonRSS))
+	t.record(metric{what: what + "the peak RSS", unit: "MiB"}, mib(after.PeakRSS-before.PeakRSS))
+	return nil
+}
+
+// submitValues submits different payloads of -value bytes, which no worker takes, up to a total or until ctx ends.
+func (t *trial) submitValues(ctx context.Context, c *localcluster.Cluster, total, perSecond int) (sent int, err error) {
+	producer, err := client.New(client.Config{Masters: c.Addrs(), Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return 0, err
+	}
+	defer producer.Close()
+	value := make([]byte, t.value)
+	rand.Read(value)
+	for began := time.Now(); sent < total; sent += len(value) {
+		binary.BigEndian.PutUint64(value, uint64(sent))
+		_ = sleep.For(ctx, time.Duration(float64(sent)/float64(perSecond)*float64(time.Second))-time.Since(began))
+		if _, err := producer.Submit(ctx, client.Task{Queue: "values", Payload: value}); ctx.Err() != nil {
+			break
+		} else if err != nil {
+			return sent, err
+		}
+	}
+	return sent, nil
+}
