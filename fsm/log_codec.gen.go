@@ -377,6 +377,8 @@ func (d *Decoder) readTaskSpec(b []byte, m, last *fsmpb.TaskSpec) bool {
 			m.Deadline = int64(f.Number())
 		case 65:
 			m.CompleteOutput = f.Number() != 0
+		case 66:
+			m.PayloadBlob = f.Text(last.GetPayloadBlob())
 		default:
 			return false
 		}
@@ -396,7 +398,8 @@ func (e *encoder) writeTaskSpec(m *fsmpb.TaskSpec) bool {
 		len(m.OnSuccess) > 0 ||
 		len(m.OnDead) > 0 ||
 		m.Broadcast != nil ||
-		len(m.Needs) > 0 {
+		len(m.Needs) > 0 ||
+		len(m.Attachments) > 0 {
 		return false
 	}
 	e.Text(1, m.Queue)
@@ -444,6 +447,7 @@ func (e *encoder) writeTaskSpec(m *fsmpb.TaskSpec) bool {
 	e.Number(62, uint64(m.AtLatest))
 	e.Number(64, uint64(m.Deadline))
 	e.Bool(65, m.CompleteOutput)
+	e.Text(66, m.PayloadBlob)
 	return true
 }
 
@@ -457,7 +461,8 @@ func isFastTaskSpec(m *fsmpb.TaskSpec) bool {
 		len(m.OnSuccess) > 0 ||
 		len(m.OnDead) > 0 ||
 		m.Broadcast != nil ||
-		len(m.Needs) > 0 {
+		len(m.Needs) > 0 ||
+		len(m.Attachments) > 0 {
 		return false
 	}
 	for _, item := range m.Labels {
@@ -550,6 +555,9 @@ func sizeTaskSpec(m *fsmpb.TaskSpec) (n int) {
 	}
 	if m.CompleteOutput {
 		n += 2 + 1
+	}
+	if m.PayloadBlob != "" {
+		n += 2 + protowire.SizeBytes(len(m.PayloadBlob))
 	}
 	return n
 }
@@ -736,6 +744,8 @@ func (d *Decoder) readCompletion(b []byte, m, last *fsmpb.Completion) bool {
 			m.Result = f.Blob()
 		case 5:
 			m.ContentType = f.Text(last.GetContentType())
+		case 27:
+			m.ResultBlob = f.Text(last.GetResultBlob())
 		default:
 			return false
 		}
@@ -749,7 +759,8 @@ func (e *encoder) writeCompletion(m *fsmpb.Completion) bool {
 	if m == nil ||
 		protofast.HasUnknown(m) ||
 		len(m.FollowUp) > 0 ||
-		len(m.Signals) > 0 {
+		len(m.Signals) > 0 ||
+		len(m.Attachments) > 0 {
 		return false
 	}
 	e.Number(1, m.Task)
@@ -757,6 +768,7 @@ func (e *encoder) writeCompletion(m *fsmpb.Completion) bool {
 	e.Fixed(3, m.Digest)
 	e.Blob(4, m.Result)
 	e.Text(5, m.ContentType)
+	e.Text(27, m.ResultBlob)
 	return true
 }
 
@@ -765,7 +777,8 @@ func isFastCompletion(m *fsmpb.Completion) bool {
 	if m == nil ||
 		protofast.HasUnknown(m) ||
 		len(m.FollowUp) > 0 ||
-		len(m.Signals) > 0 {
+		len(m.Signals) > 0 ||
+		len(m.Attachments) > 0 {
 		return false
 	}
 	return true
@@ -787,6 +800,9 @@ func sizeCompletion(m *fsmpb.Completion) (n int) {
 	}
 	if m.ContentType != "" {
 		n += 1 + protowire.SizeBytes(len(m.ContentType))
+	}
+	if m.ResultBlob != "" {
+		n += 2 + protowire.SizeBytes(len(m.ResultBlob))
 	}
 	return n
 }

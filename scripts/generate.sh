@@ -12,7 +12,7 @@ mkdir -p "$out/fsm/fsmpb" "$out/rpc/taskraftv1" "$out/web/gateway" "$out/web/api
 protoc -I fsm/fsmpb --go_out="$out/fsm/fsmpb" --go_opt=paths=source_relative log.proto snapshot.proto
 
 api=()
-for name in task worker queue cluster batch dead schedule event token; do
+for name in task worker queue cluster batch dead schedule event token blob; do
 	api+=("taskraft/v1/$name.proto")
 done
 module=module=github.com/taskraft/taskraft

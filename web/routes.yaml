@@ -270,3 +270,16 @@ http:
       get: /v1/cluster/digest
     - selector: taskraft.v1.ClusterService.GetStateHash
       get: /v1/cluster/hash
+
+    # Blobs. web/api/blob.go serves the two streams as raw bytes.
+    - selector: taskraft.v1.BlobService.UploadBlob
+      post: /v1/blobs
+      body: "*"
+    - selector: taskraft.v1.BlobService.PrepareUpload
+      post: /v1/blobs:prepare
+      body: upload
+    - selector: taskraft.v1.BlobService.DownloadBlob
+      get: /v1/tasks/{id}/blobs/{blob}
+    - selector: taskraft.v1.BlobService.ReleaseAttachments
+      post: /v1/attachments:release
+      body: "*"

@@ -16,7 +16,7 @@ import (
 type limit struct{ least, most int64 }
 
 // unlimited are the strings that have a syntax instead of a size.
-var unlimited = []string{"queue", "cmd", "traceparent", "tracestate"}
+var unlimited = []string{"queue", "cmd", "payload_blob", "traceparent", "tracestate"}
 
 const quantity = `(a|-?\d+(?:,\d{3})*)(?: (ms|second|minute|hour|day|year|byte|KiB)s?)?`
 

@@ -76,5 +76,6 @@ const (
 	MarkedRows      = 5 // a packed task becomes ready by a mark in its row, which local snapshots keep
 	Issuers         = 5 // OpenID Connect issuers, logins of people, and tokens that are bound to a subject
 	OrphanAdoption  = 5 // replacing a schedule whose token is gone changes its owner, even if nothing else changes
+	Blobs           = 5 // large values that travel through the log in chunks
 	RestoredRoles   = 5 // a restore that drops a token pauses the schedules that it was no longer allowed to run
 )

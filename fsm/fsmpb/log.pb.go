@@ -129,6 +129,9 @@ type Command struct {
 	//	*Command_RemoveIssuer
 	//	*Command_Login
 	//	*Command_Logout
+	//	*Command_OpenBlob
+	//	*Command_WriteBlob
+	//	*Command_ReleaseAttachments
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -613,6 +616,33 @@ func (x *Command) GetLogout() *Logout {
 	return nil
 }
 
+func (x *Command) GetOpenBlob() *OpenBlob {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_OpenBlob); ok {
+			return x.OpenBlob
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetWriteBlob() *WriteBlob {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_WriteBlob); ok {
+			return x.WriteBlob
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReleaseAttachments() *ReleaseAttachments {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ReleaseAttachments); ok {
+			return x.ReleaseAttachments
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -801,6 +831,18 @@ type Command_Logout struct {
 	Logout *Logout `protobuf:"bytes,94,opt,name=logout,proto3,oneof"` // feature.Issuers
 }
 
+type Command_OpenBlob struct {
+	OpenBlob *OpenBlob `protobuf:"bytes,95,opt,name=open_blob,json=openBlob,proto3,oneof"` // feature.Blobs
+}
+
+type Command_WriteBlob struct {
+	WriteBlob *WriteBlob `protobuf:"bytes,96,opt,name=write_blob,json=writeBlob,proto3,oneof"` // feature.Blobs
+}
+
+type Command_ReleaseAttachments struct {
+	ReleaseAttachments *ReleaseAttachments `protobuf:"bytes,97,opt,name=release_attachments,json=releaseAttachments,proto3,oneof"` // feature.Blobs
+}
+
 func (*Command_Submit) isCommand_Kind() {}
 
 func (*Command_Assign) isCommand_Kind() {}
@@ -892,6 +934,12 @@ func (*Command_RemoveIssuer) isCommand_Kind() {}
 func (*Command_Login) isCommand_Kind() {}
 
 func (*Command_Logout) isCommand_Kind() {}
+
+func (*Command_OpenBlob) isCommand_Kind() {}
+
+func (*Command_WriteBlob) isCommand_Kind() {}
+
+func (*Command_ReleaseAttachments) isCommand_Kind() {}
 
 // Call identifies one call of one SDK client so that a repeat is answered with
 // the first outcome.
@@ -1155,6 +1203,8 @@ type TaskSpec struct {
 	Needs            []*Amount              `protobuf:"bytes,63,rep,name=needs,proto3" json:"needs,omitempty"`                                                  // feature.Resources: what it takes of its session's amounts while it runs
 	Deadline         int64                  `protobuf:"varint,64,opt,name=deadline,proto3" json:"deadline,omitempty"`                                           // feature.Workflows: counted from its submit, it is dead unless it has finished; 0: never
 	CompleteOutput   bool                   `protobuf:"varint,65,opt,name=complete_output,json=completeOutput,proto3" json:"complete_output,omitempty"`         // feature.Output: its workers are told to lose none of its output
+	PayloadBlob      string                 `protobuf:"bytes,66,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"`                   // feature.Blobs: see OpenBlob
+	Attachments      []string               `protobuf:"bytes,67,rep,name=attachments,proto3" json:"attachments,omitempty"`                                      // feature.Blobs
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1425,6 +1475,20 @@ func (x *TaskSpec) GetCompleteOutput() bool {
 		return x.CompleteOutput
 	}
 	return false
+}
+
+func (x *TaskSpec) GetPayloadBlob() string {
+	if x != nil {
+		return x.PayloadBlob
+	}
+	return ""
+}
+
+func (x *TaskSpec) GetAttachments() []string {
+	if x != nil {
+		return x.Attachments
+	}
+	return nil
 }
 
 // BatchSpec is what tasks of one batch have in common.
@@ -2104,8 +2168,10 @@ type Completion struct {
 	Digest        uint64                 `protobuf:"fixed64,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	Result        []byte                 `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`
 	ContentType   string                 `protobuf:"bytes,5,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	FollowUp      []*TaskSpec            `protobuf:"bytes,25,rep,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"` // submitted in the same entry, if the completion counts
-	Signals       []*ReceivedSignals     `protobuf:"bytes,26,rep,name=signals,proto3" json:"signals,omitempty"`                   // feature.PendingSignals
+	FollowUp      []*TaskSpec            `protobuf:"bytes,25,rep,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"`       // submitted in the same entry, if the completion counts
+	Signals       []*ReceivedSignals     `protobuf:"bytes,26,rep,name=signals,proto3" json:"signals,omitempty"`                         // feature.PendingSignals
+	ResultBlob    string                 `protobuf:"bytes,27,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // feature.Blobs
+	Attachments   []string               `protobuf:"bytes,28,rep,name=attachments,proto3" json:"attachments,omitempty"`                 // feature.Blobs: they are appended to the task's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2185,6 +2251,20 @@ func (x *Completion) GetFollowUp() []*TaskSpec {
 func (x *Completion) GetSignals() []*ReceivedSignals {
 	if x != nil {
 		return x.Signals
+	}
+	return nil
+}
+
+func (x *Completion) GetResultBlob() string {
+	if x != nil {
+		return x.ResultBlob
+	}
+	return ""
+}
+
+func (x *Completion) GetAttachments() []string {
+	if x != nil {
+		return x.Attachments
 	}
 	return nil
 }
@@ -2322,10 +2402,11 @@ type Failure struct {
 	Snooze        bool                   `protobuf:"varint,7,opt,name=snooze,proto3" json:"snooze,omitempty"`                           // retry_after without burning an attempt
 	Result        []byte                 `protobuf:"bytes,8,opt,name=result,proto3" json:"result,omitempty"`                            // what the attempt produced before it failed
 	ContentType   string                 `protobuf:"bytes,9,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	Park          *Park                  `protobuf:"bytes,10,opt,name=park,proto3" json:"park,omitempty"`            // feature.Steps: it waits, and has not failed; only the digest counts beside it
-	Suspend       *Suspend               `protobuf:"bytes,11,opt,name=suspend,proto3" json:"suspend,omitempty"`      // feature.Workflows: the same, for any number of waits
-	Restart       *Restart               `protobuf:"bytes,12,opt,name=restart,proto3" json:"restart,omitempty"`      // feature.Workflows: it runs again without its steps; only the digest counts beside it
-	Elsewhere     bool                   `protobuf:"varint,13,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"` // feature.Avoidance: the task avoids this session; if permanent, it is handed on where it can be
+	Park          *Park                  `protobuf:"bytes,10,opt,name=park,proto3" json:"park,omitempty"`                               // feature.Steps: it waits, and has not failed; only the digest counts beside it
+	Suspend       *Suspend               `protobuf:"bytes,11,opt,name=suspend,proto3" json:"suspend,omitempty"`                         // feature.Workflows: the same, for any number of waits
+	Restart       *Restart               `protobuf:"bytes,12,opt,name=restart,proto3" json:"restart,omitempty"`                         // feature.Workflows: it runs again without its steps; only the digest counts beside it
+	Elsewhere     bool                   `protobuf:"varint,13,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`                    // feature.Avoidance: the task avoids this session; if permanent, it is handed on where it can be
+	ResultBlob    string                 `protobuf:"bytes,14,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // feature.Blobs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2449,6 +2530,13 @@ func (x *Failure) GetElsewhere() bool {
 		return x.Elsewhere
 	}
 	return false
+}
+
+func (x *Failure) GetResultBlob() string {
+	if x != nil {
+		return x.ResultBlob
+	}
+	return ""
 }
 
 // Suspend ends an attempt until one of its task's waits ends.
@@ -2602,7 +2690,8 @@ type Restart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Payload       []byte                 `protobuf:"bytes,1,opt,name=payload,proto3" json:"payload,omitempty"`
 	ContentType   string                 `protobuf:"bytes,2,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	Received      []*Amount              `protobuf:"bytes,3,rep,name=received,proto3" json:"received,omitempty"` // signal name → the first index that stays
+	Received      []*Amount              `protobuf:"bytes,3,rep,name=received,proto3" json:"received,omitempty"`                          // signal name → the first index that stays
+	PayloadBlob   string                 `protobuf:"bytes,4,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"` // feature.Blobs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2656,6 +2745,13 @@ func (x *Restart) GetReceived() []*Amount {
 		return x.Received
 	}
 	return nil
+}
+
+func (x *Restart) GetPayloadBlob() string {
+	if x != nil {
+		return x.PayloadBlob
+	}
+	return ""
 }
 
 // Park is a wait for a step.
@@ -2842,6 +2938,7 @@ type StepDone struct {
 	ConcurrentFailures uint32    `protobuf:"varint,9,opt,name=concurrent_failures,json=concurrentFailures,proto3" json:"concurrent_failures,omitempty"` // feature.Workflows
 	Deferral           *Deferral `protobuf:"bytes,10,opt,name=deferral,proto3" json:"deferral,omitempty"`                                               // feature.Admission: with start, or in place of it
 	Resume             bool      `protobuf:"varint,11,opt,name=resume,proto3" json:"resume,omitempty"`                                                  // feature.KeptHandlers: instead of all that, the handler that the attempt keeps alive can continue
+	ResultBlob         string    `protobuf:"bytes,12,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"`                         // feature.Blobs
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -2951,6 +3048,13 @@ func (x *StepDone) GetResume() bool {
 		return x.Resume
 	}
 	return false
+}
+
+func (x *StepDone) GetResultBlob() string {
+	if x != nil {
+		return x.ResultBlob
+	}
+	return ""
 }
 
 // Signal gives a task something that it waits for, or will wait for.
@@ -3420,7 +3524,8 @@ type Change struct {
 	RunAt         int64                  `protobuf:"varint,6,opt,name=run_at,json=runAt,proto3" json:"run_at,omitempty"` // instead of delay
 	Payload       []byte                 `protobuf:"bytes,7,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
 	ContentType   *string                `protobuf:"bytes,8,opt,name=content_type,json=contentType,proto3,oneof" json:"content_type,omitempty"`
-	Program       string                 `protobuf:"bytes,9,opt,name=program,proto3" json:"program,omitempty"` // with payload: as in TaskSpec
+	Program       string                 `protobuf:"bytes,9,opt,name=program,proto3" json:"program,omitempty"`                             // with payload: as in TaskSpec
+	PayloadBlob   string                 `protobuf:"bytes,10,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"` // feature.Blobs: with payload, and only in a Retry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3514,6 +3619,13 @@ func (x *Change) GetContentType() string {
 func (x *Change) GetProgram() string {
 	if x != nil {
 		return x.Program
+	}
+	return ""
+}
+
+func (x *Change) GetPayloadBlob() string {
+	if x != nil {
+		return x.PayloadBlob
 	}
 	return ""
 }
@@ -3941,6 +4053,7 @@ type OpenSession struct {
 	Stuck         []uint64               `protobuf:"varint,62,rep,packed,name=stuck,proto3" json:"stuck,omitempty"` // feature.TaskMatching: fences, as StuckSlots has them
 	Steps         bool                   `protobuf:"varint,63,opt,name=steps,proto3" json:"steps,omitempty"`        // feature.Steps: it goes on with tasks that have recorded steps
 	Has           []*Amount              `protobuf:"bytes,64,rep,name=has,proto3" json:"has,omitempty"`             // feature.Resources: what its tasks share
+	Blobs         bool                   `protobuf:"varint,65,opt,name=blobs,proto3" json:"blobs,omitempty"`        // feature.Blobs: it can run tasks whose payload, attachments or steps have blobs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4099,6 +4212,13 @@ func (x *OpenSession) GetHas() []*Amount {
 		return x.Has
 	}
 	return nil
+}
+
+func (x *OpenSession) GetBlobs() bool {
+	if x != nil {
+		return x.Blobs
+	}
+	return false
 }
 
 // UpdateSession changes what is set: queues, labels and slots when not empty or
@@ -5283,7 +5403,8 @@ func (x *Finalize) GetLevel() uint32 {
 // SetRetention limits how many records of ended tasks are kept over all queues.
 type SetRetention struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"` // 0: the default
+	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`                                // 0: the default
+	BlobBytes     *uint64                `protobuf:"varint,2,opt,name=blob_bytes,json=blobBytes,proto3,oneof" json:"blob_bytes,omitempty"` // feature.Blobs: instead of count, the limit for all blobs; 0: 2 GiB
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5321,6 +5442,13 @@ func (*SetRetention) Descriptor() ([]byte, []int) {
 func (x *SetRetention) GetCount() uint64 {
 	if x != nil {
 		return x.Count
+	}
+	return 0
+}
+
+func (x *SetRetention) GetBlobBytes() uint64 {
+	if x != nil && x.BlobBytes != nil {
+		return *x.BlobBytes
 	}
 	return 0
 }
@@ -6453,13 +6581,247 @@ func (x *FireItem) GetSkip() bool {
 	return false
 }
 
+// OpenBlob begins the upload of a blob: a large value that tasks name by its reference, "SHA256-SIZE".
+//
+// The owners of a blob are the tasks and staged tasks that name it, and the attempts that have uploaded it, while their
+// task has their fence. After each command, a blob without owners is removed unless it has a deadline in the future.
+// A producer's upload sets that to 10 minutes from now. An ACCEPTED Submit, StageBatch or Retry that has needed the blob
+// clears it. When retention removes a task, the deadline of its result is at least a minute after the task finished.
+// When a task is deleted, its blobs lose their deadlines.
+//
+// A producer can name a blob that its token has uploaded, and any blob if it has no token. Otherwise the outcome is
+// NO_BLOB, but only if nothing else rejects the command. A spec whose request id is known needs no blob. A worker can name
+// what its attempt has uploaded. Otherwise a Checkpoint's item is NO_BLOB, and any other report is a retryable failure.
+// Blobs are ignored in callbacks, follow-ups, schedules and broadcasts.
+//
+// The first of these that applies is the outcome:
+//
+//	CONFLICT         the size is 0, or above 16 MiB + 1 KiB
+//	STALE_TIMED_OUT  a task is given that does not have this fence, or whose worker is not the caller's
+//	QUEUE_FULL       no task is given, and the size is above the queue's max_bytes
+//	EXISTING         the caller could name the blob as a producer. That counts as its upload
+//	BLOBS_FULL       there is no room
+//	ACCEPTED         IDs has the number of the upload, from 1. With a first chunk, the outcome is that of its WriteBlob
+//
+// Each blob and upload takes its size, and at least 16 KiB, of the limit. Attempts get a quarter more. To make room, the
+// ordinary finished records that have blobs are trimmed, by the time at which they finished and then by id. A record with a
+// result_blob counts as finished a minute later, and stays until then. So does a record whose retention is paused.
+type OpenBlob struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Size          uint32                 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
+	Blob          string                 `protobuf:"bytes,2,opt,name=blob,proto3" json:"blob,omitempty"` // the reference that it is expected to have; may be empty
+	Queue         string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	Task          uint64                 `protobuf:"varint,4,opt,name=task,proto3" json:"task,omitempty"`
+	Fence         uint64                 `protobuf:"varint,5,opt,name=fence,proto3" json:"fence,omitempty"`
+	Prepare       bool                   `protobuf:"varint,6,opt,name=prepare,proto3" json:"prepare,omitempty"` // only make room, and begin no upload
+	First         *WriteBlob             `protobuf:"bytes,7,opt,name=first,proto3" json:"first,omitempty"`      // without upload
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenBlob) Reset() {
+	*x = OpenBlob{}
+	mi := &file_log_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenBlob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenBlob) ProtoMessage() {}
+
+func (x *OpenBlob) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenBlob.ProtoReflect.Descriptor instead.
+func (*OpenBlob) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *OpenBlob) GetSize() uint32 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *OpenBlob) GetBlob() string {
+	if x != nil {
+		return x.Blob
+	}
+	return ""
+}
+
+func (x *OpenBlob) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *OpenBlob) GetTask() uint64 {
+	if x != nil {
+		return x.Task
+	}
+	return 0
+}
+
+func (x *OpenBlob) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *OpenBlob) GetPrepare() bool {
+	if x != nil {
+		return x.Prepare
+	}
+	return false
+}
+
+func (x *OpenBlob) GetFirst() *WriteBlob {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+// WriteBlob adds a chunk to an upload of the caller's token, or is NO_BLOB. A chunk has fsm.BlobChunk bytes, and the last
+// one has the rest. Any other chunk is a CONFLICT and ends the upload, which also ends after a minute without a chunk.
+// If the blob exists by the last chunk, only one copy is kept. If the attempt has ended by then, the upload ends with
+// STALE_TIMED_OUT.
+type WriteBlob struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Upload        uint64                 `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"`
+	Offset        uint32                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	Blob          string                 `protobuf:"bytes,4,opt,name=blob,proto3" json:"blob,omitempty"` // with the last chunk: the reference, which the leader has computed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteBlob) Reset() {
+	*x = WriteBlob{}
+	mi := &file_log_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteBlob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteBlob) ProtoMessage() {}
+
+func (x *WriteBlob) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteBlob.ProtoReflect.Descriptor instead.
+func (*WriteBlob) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *WriteBlob) GetUpload() uint64 {
+	if x != nil {
+		return x.Upload
+	}
+	return 0
+}
+
+func (x *WriteBlob) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *WriteBlob) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *WriteBlob) GetBlob() string {
+	if x != nil {
+		return x.Blob
+	}
+	return ""
+}
+
+// ReleaseAttachments removes the attachments of those tasks that have succeeded, and that the caller may cancel.
+type ReleaseAttachments struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tasks         []uint64               `protobuf:"varint,1,rep,packed,name=tasks,proto3" json:"tasks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseAttachments) Reset() {
+	*x = ReleaseAttachments{}
+	mi := &file_log_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseAttachments) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseAttachments) ProtoMessage() {}
+
+func (x *ReleaseAttachments) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseAttachments.ProtoReflect.Descriptor instead.
+func (*ReleaseAttachments) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *ReleaseAttachments) GetTasks() []uint64 {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
 var File_log_proto protoreflect.FileDescriptor
 
 const file_log_proto_rawDesc = "" +
 	"\n" +
 	"\tlog.proto\x12\ftaskraft.fsm\"=\n" +
 	"\bCommands\x121\n" +
-	"\bcommands\x18\x01 \x03(\v2\x15.taskraft.fsm.CommandR\bcommands\"\xe2\x15\n" +
+	"\bcommands\x18\x01 \x03(\v2\x15.taskraft.fsm.CommandR\bcommands\"\xa8\x17\n" +
 	"\aCommand\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12&\n" +
 	"\x04call\x18\x02 \x01(\v2\x12.taskraft.fsm.CallR\x04call\x12\x14\n" +
@@ -6518,7 +6880,11 @@ const file_log_proto_rawDesc = "" +
 	"set_issuer\x18[ \x01(\v2\x14.taskraft.fsm.IssuerH\x00R\tsetIssuer\x12A\n" +
 	"\rremove_issuer\x18\\ \x01(\v2\x1a.taskraft.fsm.RemoveIssuerH\x00R\fremoveIssuer\x12+\n" +
 	"\x05login\x18] \x01(\v2\x13.taskraft.fsm.LoginH\x00R\x05login\x12.\n" +
-	"\x06logout\x18^ \x01(\v2\x14.taskraft.fsm.LogoutH\x00R\x06logoutB\x06\n" +
+	"\x06logout\x18^ \x01(\v2\x14.taskraft.fsm.LogoutH\x00R\x06logout\x125\n" +
+	"\topen_blob\x18_ \x01(\v2\x16.taskraft.fsm.OpenBlobH\x00R\bopenBlob\x128\n" +
+	"\n" +
+	"write_blob\x18` \x01(\v2\x17.taskraft.fsm.WriteBlobH\x00R\twriteBlob\x12S\n" +
+	"\x13release_attachments\x18a \x01(\v2 .taskraft.fsm.ReleaseAttachmentsH\x00R\x12releaseAttachmentsB\x06\n" +
 	"\x04kind\"\x81\x01\n" +
 	"\x04Call\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\fR\x06client\x12\x10\n" +
@@ -6538,7 +6904,8 @@ const file_log_proto_rawDesc = "" +
 	"\vFanOutPlace\x12\x16\n" +
 	"\x06caller\x18\x01 \x01(\x04R\x06caller\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xf9\t\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xbe\n" +
+	"\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +
@@ -6582,7 +6949,9 @@ const file_log_proto_rawDesc = "" +
 	"\tat_latest\x18> \x01(\x03R\batLatest\x12*\n" +
 	"\x05needs\x18? \x03(\v2\x14.taskraft.fsm.AmountR\x05needs\x12\x1a\n" +
 	"\bdeadline\x18@ \x01(\x03R\bdeadline\x12'\n" +
-	"\x0fcomplete_output\x18A \x01(\bR\x0ecompleteOutputB\v\n" +
+	"\x0fcomplete_output\x18A \x01(\bR\x0ecompleteOutput\x12!\n" +
+	"\fpayload_blob\x18B \x01(\tR\vpayloadBlob\x12 \n" +
+	"\vattachments\x18C \x03(\tR\vattachmentsB\v\n" +
 	"\t_priorityB\n" +
 	"\n" +
 	"\b_timeoutB\x0f\n" +
@@ -6639,7 +7008,7 @@ const file_log_proto_rawDesc = "" +
 	"\bComplete\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12.\n" +
-	"\x05items\x18\x03 \x03(\v2\x18.taskraft.fsm.CompletionR\x05items\"\xf7\x01\n" +
+	"\x05items\x18\x03 \x03(\v2\x18.taskraft.fsm.CompletionR\x05items\"\xba\x02\n" +
 	"\n" +
 	"Completion\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -6648,7 +7017,10 @@ const file_log_proto_rawDesc = "" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12!\n" +
 	"\fcontent_type\x18\x05 \x01(\tR\vcontentType\x123\n" +
 	"\tfollow_up\x18\x19 \x03(\v2\x16.taskraft.fsm.TaskSpecR\bfollowUp\x127\n" +
-	"\asignals\x18\x1a \x03(\v2\x1d.taskraft.fsm.ReceivedSignalsR\asignals\"^\n" +
+	"\asignals\x18\x1a \x03(\v2\x1d.taskraft.fsm.ReceivedSignalsR\asignals\x12\x1f\n" +
+	"\vresult_blob\x18\x1b \x01(\tR\n" +
+	"resultBlob\x12 \n" +
+	"\vattachments\x18\x1c \x03(\tR\vattachments\"^\n" +
 	"\x0fReceivedSignals\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12!\n" +
@@ -6656,7 +7028,7 @@ const file_log_proto_rawDesc = "" +
 	"\x04Fail\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12+\n" +
-	"\x05items\x18\x03 \x03(\v2\x15.taskraft.fsm.FailureR\x05items\"\x9b\x03\n" +
+	"\x05items\x18\x03 \x03(\v2\x15.taskraft.fsm.FailureR\x05items\"\xbc\x03\n" +
 	"\aFailure\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x16\n" +
@@ -6672,7 +7044,9 @@ const file_log_proto_rawDesc = "" +
 	" \x01(\v2\x12.taskraft.fsm.ParkR\x04park\x12/\n" +
 	"\asuspend\x18\v \x01(\v2\x15.taskraft.fsm.SuspendR\asuspend\x12/\n" +
 	"\arestart\x18\f \x01(\v2\x15.taskraft.fsm.RestartR\arestart\x12\x1c\n" +
-	"\telsewhere\x18\r \x01(\bR\telsewhere\"\xa7\x01\n" +
+	"\telsewhere\x18\r \x01(\bR\telsewhere\x12\x1f\n" +
+	"\vresult_blob\x18\x0e \x01(\tR\n" +
+	"resultBlob\"\xa7\x01\n" +
 	"\aSuspend\x12(\n" +
 	"\x05start\x18\x01 \x03(\v2\x12.taskraft.fsm.ParkR\x05start\x12*\n" +
 	"\x06cancel\x18\x02 \x03(\v2\x12.taskraft.fsm.ParkR\x06cancel\x122\n" +
@@ -6683,11 +7057,12 @@ const file_log_proto_rawDesc = "" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x12\n" +
 	"\x04wait\x18\x04 \x01(\x03R\x04wait\x12\x14\n" +
-	"\x05calls\x18\x05 \x01(\x06R\x05calls\"x\n" +
+	"\x05calls\x18\x05 \x01(\x06R\x05calls\"\x9b\x01\n" +
 	"\aRestart\x12\x18\n" +
 	"\apayload\x18\x01 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x02 \x01(\tR\vcontentType\x120\n" +
-	"\breceived\x18\x03 \x03(\v2\x14.taskraft.fsm.AmountR\breceived\"\xfc\x01\n" +
+	"\breceived\x18\x03 \x03(\v2\x14.taskraft.fsm.AmountR\breceived\x12!\n" +
+	"\fpayload_blob\x18\x04 \x01(\tR\vpayloadBlob\"\xfc\x01\n" +
 	"\x04Park\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -6703,7 +7078,7 @@ const file_log_proto_rawDesc = "" +
 	"Checkpoint\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12,\n" +
-	"\x05items\x18\x03 \x03(\v2\x16.taskraft.fsm.StepDoneR\x05items\"\xd6\x02\n" +
+	"\x05items\x18\x03 \x03(\v2\x16.taskraft.fsm.StepDoneR\x05items\"\xf7\x02\n" +
 	"\bStepDone\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x12\n" +
@@ -6716,7 +7091,9 @@ const file_log_proto_rawDesc = "" +
 	"\x13concurrent_failures\x18\t \x01(\rR\x12concurrentFailures\x122\n" +
 	"\bdeferral\x18\n" +
 	" \x01(\v2\x16.taskraft.fsm.DeferralR\bdeferral\x12\x16\n" +
-	"\x06resume\x18\v \x01(\bR\x06resume\"\xab\x01\n" +
+	"\x06resume\x18\v \x01(\bR\x06resume\x12\x1f\n" +
+	"\vresult_blob\x18\f \x01(\tR\n" +
+	"resultBlob\"\xab\x01\n" +
 	"\x06Signal\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -6752,7 +7129,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06change\x18S \x01(\v2\x14.taskraft.fsm.ChangeR\x06change\"L\n" +
 	"\x06Update\x12\x14\n" +
 	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\x12,\n" +
-	"\x06change\x18\x02 \x01(\v2\x14.taskraft.fsm.ChangeR\x06change\"\xf9\x02\n" +
+	"\x06change\x18\x02 \x01(\v2\x14.taskraft.fsm.ChangeR\x06change\"\x9c\x03\n" +
 	"\x06Change\x12\x19\n" +
 	"\x05queue\x18\x01 \x01(\tH\x00R\x05queue\x88\x01\x01\x12\x1f\n" +
 	"\bpriority\x18\x02 \x01(\x11H\x01R\bpriority\x88\x01\x01\x12\x1d\n" +
@@ -6762,7 +7139,9 @@ const file_log_proto_rawDesc = "" +
 	"\x06run_at\x18\x06 \x01(\x03R\x05runAt\x12\x1d\n" +
 	"\apayload\x18\a \x01(\fH\x05R\apayload\x88\x01\x01\x12&\n" +
 	"\fcontent_type\x18\b \x01(\tH\x06R\vcontentType\x88\x01\x01\x12\x18\n" +
-	"\aprogram\x18\t \x01(\tR\aprogramB\b\n" +
+	"\aprogram\x18\t \x01(\tR\aprogram\x12!\n" +
+	"\fpayload_blob\x18\n" +
+	" \x01(\tR\vpayloadBlobB\b\n" +
 	"\x06_queueB\v\n" +
 	"\t_priorityB\n" +
 	"\n" +
@@ -6809,7 +7188,7 @@ const file_log_proto_rawDesc = "" +
 	"\x04runs\x18\r \x03(\x04R\x04runs\";\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06weight\x18\x02 \x01(\rR\x06weight\"\xac\x04\n" +
+	"\x06weight\x18\x02 \x01(\rR\x06weight\"\xc2\x04\n" +
 	"\vOpenSession\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x121\n" +
@@ -6829,7 +7208,8 @@ const file_log_proto_rawDesc = "" +
 	"\bprograms\x18= \x03(\tR\bprograms\x12\x14\n" +
 	"\x05stuck\x18> \x03(\x04R\x05stuck\x12\x14\n" +
 	"\x05steps\x18? \x01(\bR\x05steps\x12&\n" +
-	"\x03has\x18@ \x03(\v2\x14.taskraft.fsm.AmountR\x03has\x1a9\n" +
+	"\x03has\x18@ \x03(\v2\x14.taskraft.fsm.AmountR\x03has\x12\x14\n" +
+	"\x05blobs\x18A \x01(\bR\x05blobs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbb\x03\n" +
@@ -6970,9 +7350,12 @@ const file_log_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tserver_id\x18\x02 \x01(\tR\bserverId\" \n" +
 	"\bFinalize\x12\x14\n" +
-	"\x05level\x18\x01 \x01(\rR\x05level\"$\n" +
+	"\x05level\x18\x01 \x01(\rR\x05level\"W\n" +
 	"\fSetRetention\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count\"$\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\x12\"\n" +
+	"\n" +
+	"blob_bytes\x18\x02 \x01(\x04H\x00R\tblobBytes\x88\x01\x01B\r\n" +
+	"\v_blob_bytes\"$\n" +
 	"\n" +
 	"SetArchive\x12\x16\n" +
 	"\x06retain\x18\x01 \x01(\x03R\x06retain\"!\n" +
@@ -7058,7 +7441,22 @@ const file_log_proto_rawDesc = "" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12\x1b\n" +
 	"\tfire_time\x18\x03 \x01(\x03R\bfireTime\x12\x1b\n" +
 	"\tnext_fire\x18\x04 \x01(\x03R\bnextFire\x12\x12\n" +
-	"\x04skip\x18\x05 \x01(\bR\x04skipB(Z&github.com/taskraft/taskraft/fsm/fsmpbb\x06proto3"
+	"\x04skip\x18\x05 \x01(\bR\x04skip\"\xbb\x01\n" +
+	"\bOpenBlob\x12\x12\n" +
+	"\x04size\x18\x01 \x01(\rR\x04size\x12\x12\n" +
+	"\x04blob\x18\x02 \x01(\tR\x04blob\x12\x14\n" +
+	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04task\x18\x04 \x01(\x04R\x04task\x12\x14\n" +
+	"\x05fence\x18\x05 \x01(\x04R\x05fence\x12\x18\n" +
+	"\aprepare\x18\x06 \x01(\bR\aprepare\x12-\n" +
+	"\x05first\x18\a \x01(\v2\x17.taskraft.fsm.WriteBlobR\x05first\"c\n" +
+	"\tWriteBlob\x12\x16\n" +
+	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\rR\x06offset\x12\x12\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12\x12\n" +
+	"\x04blob\x18\x04 \x01(\tR\x04blob\"*\n" +
+	"\x12ReleaseAttachments\x12\x14\n" +
+	"\x05tasks\x18\x01 \x03(\x04R\x05tasksB(Z&github.com/taskraft/taskraft/fsm/fsmpbb\x06proto3"
 
 var (
 	file_log_proto_rawDescOnce sync.Once
@@ -7072,86 +7470,89 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_log_proto_goTypes = []any{
-	(*Commands)(nil),        // 0: taskraft.fsm.Commands
-	(*Command)(nil),         // 1: taskraft.fsm.Command
-	(*Call)(nil),            // 2: taskraft.fsm.Call
-	(*Submit)(nil),          // 3: taskraft.fsm.Submit
-	(*FanOutPlace)(nil),     // 4: taskraft.fsm.FanOutPlace
-	(*TaskSpec)(nil),        // 5: taskraft.fsm.TaskSpec
-	(*BatchSpec)(nil),       // 6: taskraft.fsm.BatchSpec
-	(*OpenBatch)(nil),       // 7: taskraft.fsm.OpenBatch
-	(*StageBatch)(nil),      // 8: taskraft.fsm.StageBatch
-	(*CommitBatch)(nil),     // 9: taskraft.fsm.CommitBatch
-	(*CancelBatch)(nil),     // 10: taskraft.fsm.CancelBatch
-	(*RetryDead)(nil),       // 11: taskraft.fsm.RetryDead
-	(*Label)(nil),           // 12: taskraft.fsm.Label
-	(*Amount)(nil),          // 13: taskraft.fsm.Amount
-	(*BroadcastSpec)(nil),   // 14: taskraft.fsm.BroadcastSpec
-	(*Assign)(nil),          // 15: taskraft.fsm.Assign
-	(*Complete)(nil),        // 16: taskraft.fsm.Complete
-	(*Completion)(nil),      // 17: taskraft.fsm.Completion
-	(*ReceivedSignals)(nil), // 18: taskraft.fsm.ReceivedSignals
-	(*Fail)(nil),            // 19: taskraft.fsm.Fail
-	(*Failure)(nil),         // 20: taskraft.fsm.Failure
-	(*Suspend)(nil),         // 21: taskraft.fsm.Suspend
-	(*Deferral)(nil),        // 22: taskraft.fsm.Deferral
-	(*Restart)(nil),         // 23: taskraft.fsm.Restart
-	(*Park)(nil),            // 24: taskraft.fsm.Park
-	(*Checkpoint)(nil),      // 25: taskraft.fsm.Checkpoint
-	(*StepDone)(nil),        // 26: taskraft.fsm.StepDone
-	(*Signal)(nil),          // 27: taskraft.fsm.Signal
-	(*Release)(nil),         // 28: taskraft.fsm.Release
-	(*Handback)(nil),        // 29: taskraft.fsm.Handback
-	(*Cancel)(nil),          // 30: taskraft.fsm.Cancel
-	(*Kill)(nil),            // 31: taskraft.fsm.Kill
-	(*Retry)(nil),           // 32: taskraft.fsm.Retry
-	(*Update)(nil),          // 33: taskraft.fsm.Update
-	(*Change)(nil),          // 34: taskraft.fsm.Change
-	(*Delete)(nil),          // 35: taskraft.fsm.Delete
-	(*ForgetRequests)(nil),  // 36: taskraft.fsm.ForgetRequests
-	(*Sweep)(nil),           // 37: taskraft.fsm.Sweep
-	(*TaskFilter)(nil),      // 38: taskraft.fsm.TaskFilter
-	(*QueueWeight)(nil),     // 39: taskraft.fsm.QueueWeight
-	(*OpenSession)(nil),     // 40: taskraft.fsm.OpenSession
-	(*UpdateSession)(nil),   // 41: taskraft.fsm.UpdateSession
-	(*StuckSlots)(nil),      // 42: taskraft.fsm.StuckSlots
-	(*PollHeld)(nil),        // 43: taskraft.fsm.PollHeld
-	(*CloseSession)(nil),    // 44: taskraft.fsm.CloseSession
-	(*ExpireSession)(nil),   // 45: taskraft.fsm.ExpireSession
-	(*Tick)(nil),            // 46: taskraft.fsm.Tick
-	(*SetQueue)(nil),        // 47: taskraft.fsm.SetQueue
-	(*DeleteQueue)(nil),     // 48: taskraft.fsm.DeleteQueue
-	(*QueueSettings)(nil),   // 49: taskraft.fsm.QueueSettings
-	(*RateLimit)(nil),       // 50: taskraft.fsm.RateLimit
-	(*DrainWorker)(nil),     // 51: taskraft.fsm.DrainWorker
-	(*RemoveWorker)(nil),    // 52: taskraft.fsm.RemoveWorker
-	(*SetPush)(nil),         // 53: taskraft.fsm.SetPush
-	(*SetMember)(nil),       // 54: taskraft.fsm.SetMember
-	(*RemoveMember)(nil),    // 55: taskraft.fsm.RemoveMember
-	(*Finalize)(nil),        // 56: taskraft.fsm.Finalize
-	(*SetRetention)(nil),    // 57: taskraft.fsm.SetRetention
-	(*SetArchive)(nil),      // 58: taskraft.fsm.SetArchive
-	(*SetLock)(nil),         // 59: taskraft.fsm.SetLock
-	(*SetToken)(nil),        // 60: taskraft.fsm.SetToken
-	(*TokenSecret)(nil),     // 61: taskraft.fsm.TokenSecret
-	(*RemoveToken)(nil),     // 62: taskraft.fsm.RemoveToken
-	(*Issuer)(nil),          // 63: taskraft.fsm.Issuer
-	(*IssuerRule)(nil),      // 64: taskraft.fsm.IssuerRule
-	(*RemoveIssuer)(nil),    // 65: taskraft.fsm.RemoveIssuer
-	(*Login)(nil),           // 66: taskraft.fsm.Login
-	(*Logout)(nil),          // 67: taskraft.fsm.Logout
-	(*SetSchedule)(nil),     // 68: taskraft.fsm.SetSchedule
-	(*PauseSchedule)(nil),   // 69: taskraft.fsm.PauseSchedule
-	(*DeleteSchedule)(nil),  // 70: taskraft.fsm.DeleteSchedule
-	(*TriggerSchedule)(nil), // 71: taskraft.fsm.TriggerSchedule
-	(*Fire)(nil),            // 72: taskraft.fsm.Fire
-	(*FireItem)(nil),        // 73: taskraft.fsm.FireItem
-	nil,                     // 74: taskraft.fsm.OpenSession.LabelsEntry
-	nil,                     // 75: taskraft.fsm.UpdateSession.LabelsEntry
-	nil,                     // 76: taskraft.fsm.QueueSettings.WeightsEntry
-	nil,                     // 77: taskraft.fsm.QueueSettings.KeyLimitsEntry
+	(*Commands)(nil),           // 0: taskraft.fsm.Commands
+	(*Command)(nil),            // 1: taskraft.fsm.Command
+	(*Call)(nil),               // 2: taskraft.fsm.Call
+	(*Submit)(nil),             // 3: taskraft.fsm.Submit
+	(*FanOutPlace)(nil),        // 4: taskraft.fsm.FanOutPlace
+	(*TaskSpec)(nil),           // 5: taskraft.fsm.TaskSpec
+	(*BatchSpec)(nil),          // 6: taskraft.fsm.BatchSpec
+	(*OpenBatch)(nil),          // 7: taskraft.fsm.OpenBatch
+	(*StageBatch)(nil),         // 8: taskraft.fsm.StageBatch
+	(*CommitBatch)(nil),        // 9: taskraft.fsm.CommitBatch
+	(*CancelBatch)(nil),        // 10: taskraft.fsm.CancelBatch
+	(*RetryDead)(nil),          // 11: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 12: taskraft.fsm.Label
+	(*Amount)(nil),             // 13: taskraft.fsm.Amount
+	(*BroadcastSpec)(nil),      // 14: taskraft.fsm.BroadcastSpec
+	(*Assign)(nil),             // 15: taskraft.fsm.Assign
+	(*Complete)(nil),           // 16: taskraft.fsm.Complete
+	(*Completion)(nil),         // 17: taskraft.fsm.Completion
+	(*ReceivedSignals)(nil),    // 18: taskraft.fsm.ReceivedSignals
+	(*Fail)(nil),               // 19: taskraft.fsm.Fail
+	(*Failure)(nil),            // 20: taskraft.fsm.Failure
+	(*Suspend)(nil),            // 21: taskraft.fsm.Suspend
+	(*Deferral)(nil),           // 22: taskraft.fsm.Deferral
+	(*Restart)(nil),            // 23: taskraft.fsm.Restart
+	(*Park)(nil),               // 24: taskraft.fsm.Park
+	(*Checkpoint)(nil),         // 25: taskraft.fsm.Checkpoint
+	(*StepDone)(nil),           // 26: taskraft.fsm.StepDone
+	(*Signal)(nil),             // 27: taskraft.fsm.Signal
+	(*Release)(nil),            // 28: taskraft.fsm.Release
+	(*Handback)(nil),           // 29: taskraft.fsm.Handback
+	(*Cancel)(nil),             // 30: taskraft.fsm.Cancel
+	(*Kill)(nil),               // 31: taskraft.fsm.Kill
+	(*Retry)(nil),              // 32: taskraft.fsm.Retry
+	(*Update)(nil),             // 33: taskraft.fsm.Update
+	(*Change)(nil),             // 34: taskraft.fsm.Change
+	(*Delete)(nil),             // 35: taskraft.fsm.Delete
+	(*ForgetRequests)(nil),     // 36: taskraft.fsm.ForgetRequests
+	(*Sweep)(nil),              // 37: taskraft.fsm.Sweep
+	(*TaskFilter)(nil),         // 38: taskraft.fsm.TaskFilter
+	(*QueueWeight)(nil),        // 39: taskraft.fsm.QueueWeight
+	(*OpenSession)(nil),        // 40: taskraft.fsm.OpenSession
+	(*UpdateSession)(nil),      // 41: taskraft.fsm.UpdateSession
+	(*StuckSlots)(nil),         // 42: taskraft.fsm.StuckSlots
+	(*PollHeld)(nil),           // 43: taskraft.fsm.PollHeld
+	(*CloseSession)(nil),       // 44: taskraft.fsm.CloseSession
+	(*ExpireSession)(nil),      // 45: taskraft.fsm.ExpireSession
+	(*Tick)(nil),               // 46: taskraft.fsm.Tick
+	(*SetQueue)(nil),           // 47: taskraft.fsm.SetQueue
+	(*DeleteQueue)(nil),        // 48: taskraft.fsm.DeleteQueue
+	(*QueueSettings)(nil),      // 49: taskraft.fsm.QueueSettings
+	(*RateLimit)(nil),          // 50: taskraft.fsm.RateLimit
+	(*DrainWorker)(nil),        // 51: taskraft.fsm.DrainWorker
+	(*RemoveWorker)(nil),       // 52: taskraft.fsm.RemoveWorker
+	(*SetPush)(nil),            // 53: taskraft.fsm.SetPush
+	(*SetMember)(nil),          // 54: taskraft.fsm.SetMember
+	(*RemoveMember)(nil),       // 55: taskraft.fsm.RemoveMember
+	(*Finalize)(nil),           // 56: taskraft.fsm.Finalize
+	(*SetRetention)(nil),       // 57: taskraft.fsm.SetRetention
+	(*SetArchive)(nil),         // 58: taskraft.fsm.SetArchive
+	(*SetLock)(nil),            // 59: taskraft.fsm.SetLock
+	(*SetToken)(nil),           // 60: taskraft.fsm.SetToken
+	(*TokenSecret)(nil),        // 61: taskraft.fsm.TokenSecret
+	(*RemoveToken)(nil),        // 62: taskraft.fsm.RemoveToken
+	(*Issuer)(nil),             // 63: taskraft.fsm.Issuer
+	(*IssuerRule)(nil),         // 64: taskraft.fsm.IssuerRule
+	(*RemoveIssuer)(nil),       // 65: taskraft.fsm.RemoveIssuer
+	(*Login)(nil),              // 66: taskraft.fsm.Login
+	(*Logout)(nil),             // 67: taskraft.fsm.Logout
+	(*SetSchedule)(nil),        // 68: taskraft.fsm.SetSchedule
+	(*PauseSchedule)(nil),      // 69: taskraft.fsm.PauseSchedule
+	(*DeleteSchedule)(nil),     // 70: taskraft.fsm.DeleteSchedule
+	(*TriggerSchedule)(nil),    // 71: taskraft.fsm.TriggerSchedule
+	(*Fire)(nil),               // 72: taskraft.fsm.Fire
+	(*FireItem)(nil),           // 73: taskraft.fsm.FireItem
+	(*OpenBlob)(nil),           // 74: taskraft.fsm.OpenBlob
+	(*WriteBlob)(nil),          // 75: taskraft.fsm.WriteBlob
+	(*ReleaseAttachments)(nil), // 76: taskraft.fsm.ReleaseAttachments
+	nil,                        // 77: taskraft.fsm.OpenSession.LabelsEntry
+	nil,                        // 78: taskraft.fsm.UpdateSession.LabelsEntry
+	nil,                        // 79: taskraft.fsm.QueueSettings.WeightsEntry
+	nil,                        // 80: taskraft.fsm.QueueSettings.KeyLimitsEntry
 }
 var file_log_proto_depIdxs = []int32{
 	1,   // 0: taskraft.fsm.Commands.commands:type_name -> taskraft.fsm.Command
@@ -7202,64 +7603,68 @@ var file_log_proto_depIdxs = []int32{
 	65,  // 45: taskraft.fsm.Command.remove_issuer:type_name -> taskraft.fsm.RemoveIssuer
 	66,  // 46: taskraft.fsm.Command.login:type_name -> taskraft.fsm.Login
 	67,  // 47: taskraft.fsm.Command.logout:type_name -> taskraft.fsm.Logout
-	5,   // 48: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
-	6,   // 49: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
-	4,   // 50: taskraft.fsm.Submit.fan_out:type_name -> taskraft.fsm.FanOutPlace
-	27,  // 51: taskraft.fsm.Submit.signal:type_name -> taskraft.fsm.Signal
-	12,  // 52: taskraft.fsm.TaskSpec.require:type_name -> taskraft.fsm.Label
-	12,  // 53: taskraft.fsm.TaskSpec.labels:type_name -> taskraft.fsm.Label
-	14,  // 54: taskraft.fsm.TaskSpec.broadcast:type_name -> taskraft.fsm.BroadcastSpec
-	5,   // 55: taskraft.fsm.TaskSpec.on_success:type_name -> taskraft.fsm.TaskSpec
-	5,   // 56: taskraft.fsm.TaskSpec.on_dead:type_name -> taskraft.fsm.TaskSpec
-	13,  // 57: taskraft.fsm.TaskSpec.needs:type_name -> taskraft.fsm.Amount
-	5,   // 58: taskraft.fsm.BatchSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
-	5,   // 59: taskraft.fsm.BatchSpec.on_success:type_name -> taskraft.fsm.TaskSpec
-	6,   // 60: taskraft.fsm.OpenBatch.batch:type_name -> taskraft.fsm.BatchSpec
-	5,   // 61: taskraft.fsm.StageBatch.tasks:type_name -> taskraft.fsm.TaskSpec
-	12,  // 62: taskraft.fsm.BroadcastSpec.selector:type_name -> taskraft.fsm.Label
-	17,  // 63: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
-	5,   // 64: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
-	18,  // 65: taskraft.fsm.Completion.signals:type_name -> taskraft.fsm.ReceivedSignals
-	20,  // 66: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
-	24,  // 67: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
-	21,  // 68: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
-	23,  // 69: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
-	24,  // 70: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
-	24,  // 71: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
-	22,  // 72: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
-	13,  // 73: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
-	5,   // 74: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
-	26,  // 75: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
-	24,  // 76: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
-	22,  // 77: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
-	29,  // 78: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
-	34,  // 79: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
-	34,  // 80: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
-	38,  // 81: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
-	34,  // 82: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
-	12,  // 83: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
-	39,  // 84: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
-	74,  // 85: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
-	13,  // 86: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
-	39,  // 87: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
-	75,  // 88: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
-	43,  // 89: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
-	42,  // 90: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
-	49,  // 91: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
-	50,  // 92: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
-	76,  // 93: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
-	50,  // 94: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
-	77,  // 95: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
-	61,  // 96: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
-	64,  // 97: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
-	61,  // 98: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
-	5,   // 99: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
-	73,  // 100: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
-	101, // [101:101] is the sub-list for method output_type
-	101, // [101:101] is the sub-list for method input_type
-	101, // [101:101] is the sub-list for extension type_name
-	101, // [101:101] is the sub-list for extension extendee
-	0,   // [0:101] is the sub-list for field type_name
+	74,  // 48: taskraft.fsm.Command.open_blob:type_name -> taskraft.fsm.OpenBlob
+	75,  // 49: taskraft.fsm.Command.write_blob:type_name -> taskraft.fsm.WriteBlob
+	76,  // 50: taskraft.fsm.Command.release_attachments:type_name -> taskraft.fsm.ReleaseAttachments
+	5,   // 51: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
+	6,   // 52: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
+	4,   // 53: taskraft.fsm.Submit.fan_out:type_name -> taskraft.fsm.FanOutPlace
+	27,  // 54: taskraft.fsm.Submit.signal:type_name -> taskraft.fsm.Signal
+	12,  // 55: taskraft.fsm.TaskSpec.require:type_name -> taskraft.fsm.Label
+	12,  // 56: taskraft.fsm.TaskSpec.labels:type_name -> taskraft.fsm.Label
+	14,  // 57: taskraft.fsm.TaskSpec.broadcast:type_name -> taskraft.fsm.BroadcastSpec
+	5,   // 58: taskraft.fsm.TaskSpec.on_success:type_name -> taskraft.fsm.TaskSpec
+	5,   // 59: taskraft.fsm.TaskSpec.on_dead:type_name -> taskraft.fsm.TaskSpec
+	13,  // 60: taskraft.fsm.TaskSpec.needs:type_name -> taskraft.fsm.Amount
+	5,   // 61: taskraft.fsm.BatchSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
+	5,   // 62: taskraft.fsm.BatchSpec.on_success:type_name -> taskraft.fsm.TaskSpec
+	6,   // 63: taskraft.fsm.OpenBatch.batch:type_name -> taskraft.fsm.BatchSpec
+	5,   // 64: taskraft.fsm.StageBatch.tasks:type_name -> taskraft.fsm.TaskSpec
+	12,  // 65: taskraft.fsm.BroadcastSpec.selector:type_name -> taskraft.fsm.Label
+	17,  // 66: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
+	5,   // 67: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
+	18,  // 68: taskraft.fsm.Completion.signals:type_name -> taskraft.fsm.ReceivedSignals
+	20,  // 69: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
+	24,  // 70: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
+	21,  // 71: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
+	23,  // 72: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
+	24,  // 73: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
+	24,  // 74: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
+	22,  // 75: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
+	13,  // 76: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
+	5,   // 77: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
+	26,  // 78: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
+	24,  // 79: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
+	22,  // 80: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
+	29,  // 81: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
+	34,  // 82: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
+	34,  // 83: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
+	38,  // 84: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
+	34,  // 85: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
+	12,  // 86: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
+	39,  // 87: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
+	77,  // 88: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
+	13,  // 89: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
+	39,  // 90: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
+	78,  // 91: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
+	43,  // 92: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
+	42,  // 93: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
+	49,  // 94: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
+	50,  // 95: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
+	79,  // 96: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
+	50,  // 97: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
+	80,  // 98: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
+	61,  // 99: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
+	64,  // 100: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
+	61,  // 101: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
+	5,   // 102: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
+	73,  // 103: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
+	75,  // 104: taskraft.fsm.OpenBlob.first:type_name -> taskraft.fsm.WriteBlob
+	105, // [105:105] is the sub-list for method output_type
+	105, // [105:105] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -7314,6 +7719,9 @@ func file_log_proto_init() {
 		(*Command_RemoveIssuer)(nil),
 		(*Command_Login)(nil),
 		(*Command_Logout)(nil),
+		(*Command_OpenBlob)(nil),
+		(*Command_WriteBlob)(nil),
+		(*Command_ReleaseAttachments)(nil),
 	}
 	file_log_proto_msgTypes[3].OneofWrappers = []any{}
 	file_log_proto_msgTypes[5].OneofWrappers = []any{}
@@ -7321,13 +7729,14 @@ func file_log_proto_init() {
 	file_log_proto_msgTypes[34].OneofWrappers = []any{}
 	file_log_proto_msgTypes[47].OneofWrappers = []any{}
 	file_log_proto_msgTypes[49].OneofWrappers = []any{}
+	file_log_proto_msgTypes[57].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   78,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -69,6 +69,9 @@ type Meta struct {
 	OldCallers    uint64          `protobuf:"varint,168,opt,name=old_callers,json=oldCallers,proto3" json:"old_callers,omitempty"`           // tasks up to this id may have children that lack their fan-out's limit
 	DeletedKeys   []uint64        `protobuf:"varint,169,rep,packed,name=deleted_keys,json=deletedKeys,proto3" json:"deleted_keys,omitempty"` // pairs of a key slot and its newest deleted task; by slot
 	Issuers       []*Issuer       `protobuf:"bytes,170,rep,name=issuers,proto3" json:"issuers,omitempty"`                                    // by name
+	LastUpload    uint64          `protobuf:"varint,171,opt,name=last_upload,json=lastUpload,proto3" json:"last_upload,omitempty"`
+	BlobLimit     uint64          `protobuf:"varint,172,opt,name=blob_limit,json=blobLimit,proto3" json:"blob_limit,omitempty"`             // SetRetention.blob_bytes
+	BlobsRejected uint64          `protobuf:"varint,173,opt,name=blobs_rejected,json=blobsRejected,proto3" json:"blobs_rejected,omitempty"` // uploads that had no room
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -374,6 +377,27 @@ func (x *Meta) GetIssuers() []*Issuer {
 		return x.Issuers
 	}
 	return nil
+}
+
+func (x *Meta) GetLastUpload() uint64 {
+	if x != nil {
+		return x.LastUpload
+	}
+	return 0
+}
+
+func (x *Meta) GetBlobLimit() uint64 {
+	if x != nil {
+		return x.BlobLimit
+	}
+	return 0
+}
+
+func (x *Meta) GetBlobsRejected() uint64 {
+	if x != nil {
+		return x.BlobsRejected
+	}
+	return 0
 }
 
 // QueueCeiling is the size up to which follow-ups may grow a queue during a shortage.
@@ -1516,7 +1540,8 @@ type TaskRecord struct {
 	Deferral      *DeferralRecord `protobuf:"bytes,47,opt,name=deferral,proto3" json:"deferral,omitempty"`
 	CancelSignal  string          `protobuf:"bytes,48,opt,name=cancel_signal,json=cancelSignal,proto3" json:"cancel_signal,omitempty"`
 	Avoids        []uint64        `protobuf:"varint,49,rep,packed,name=avoids,proto3" json:"avoids,omitempty"` // sessions, ascending
-	Next          bool            `protobuf:"varint,111,opt,name=next,proto3" json:"next,omitempty"`           // else as the record before, and with the next id
+	Blobs         *BlobsRecord    `protobuf:"bytes,102,opt,name=blobs,proto3" json:"blobs,omitempty"`
+	Next          bool            `protobuf:"varint,111,opt,name=next,proto3" json:"next,omitempty"` // else as the record before, and with the next id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2160,6 +2185,13 @@ func (x *TaskRecord) GetAvoids() []uint64 {
 	return nil
 }
 
+func (x *TaskRecord) GetBlobs() *BlobsRecord {
+	if x != nil {
+		return x.Blobs
+	}
+	return nil
+}
+
 func (x *TaskRecord) GetNext() bool {
 	if x != nil {
 		return x.Next
@@ -2185,6 +2217,7 @@ type StepRecord struct {
 	Omitted       bool        `protobuf:"varint,13,opt,name=omitted,proto3" json:"omitted,omitempty"`
 	Ends          *WaitRecord `protobuf:"bytes,14,opt,name=ends,proto3" json:"ends,omitempty"`
 	Unreceived    bool        `protobuf:"varint,15,opt,name=unreceived,proto3" json:"unreceived,omitempty"` // level 5
+	Blob          string      `protobuf:"bytes,16,opt,name=blob,proto3" json:"blob,omitempty"`              // level 5
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2322,6 +2355,13 @@ func (x *StepRecord) GetUnreceived() bool {
 		return x.Unreceived
 	}
 	return false
+}
+
+func (x *StepRecord) GetBlob() string {
+	if x != nil {
+		return x.Blob
+	}
+	return ""
 }
 
 // KeptRecord is fsm.keptHandler.
@@ -3411,6 +3451,7 @@ type SessionRecord struct {
 	MakesRoom      bool                `protobuf:"varint,73,opt,name=makes_room,json=makesRoom,proto3" json:"makes_room,omitempty"` // gets no tasks that need amounts, until a large one fits
 	StuckNeeds     []*StuckNeedsRecord `protobuf:"bytes,74,rep,name=stuck_needs,json=stuckNeeds,proto3" json:"stuck_needs,omitempty"`
 	RoomFor        uint64              `protobuf:"varint,75,opt,name=room_for,json=roomFor,proto3" json:"room_for,omitempty"` // level 4: the task that it is reserved for
+	Blobs          bool                `protobuf:"varint,90,opt,name=blobs,proto3" json:"blobs,omitempty"`                    // level 5
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3681,6 +3722,13 @@ func (x *SessionRecord) GetRoomFor() uint64 {
 		return x.RoomFor
 	}
 	return 0
+}
+
+func (x *SessionRecord) GetBlobs() bool {
+	if x != nil {
+		return x.Blobs
+	}
+	return false
 }
 
 // StuckNeedsRecord is what a handler keeps that does not return.
@@ -4669,6 +4717,8 @@ type Record struct {
 	//	*Record_Release
 	//	*Record_Schedule
 	//	*Record_Push
+	//	*Record_Blob
+	//	*Record_BlobChunk
 	//	*Record_Block
 	//	*Record_Rows
 	//	*Record_Spilled
@@ -4842,6 +4892,24 @@ func (x *Record) GetPush() *PushRecord {
 	return nil
 }
 
+func (x *Record) GetBlob() *BlobRecord {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_Blob); ok {
+			return x.Blob
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetBlobChunk() *BlobChunkRecord {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_BlobChunk); ok {
+			return x.BlobChunk
+		}
+	}
+	return nil
+}
+
 func (x *Record) GetBlock() *BlockRecord {
 	if x != nil {
 		if x, ok := x.Kind.(*Record_Block); ok {
@@ -4947,6 +5015,14 @@ type Record_Push struct {
 	Push *PushRecord `protobuf:"bytes,16,opt,name=push,proto3,oneof"`
 }
 
+type Record_Blob struct {
+	Blob *BlobRecord `protobuf:"bytes,17,opt,name=blob,proto3,oneof"`
+}
+
+type Record_BlobChunk struct {
+	BlobChunk *BlobChunkRecord `protobuf:"bytes,18,opt,name=blob_chunk,json=blobChunk,proto3,oneof"`
+}
+
 type Record_Block struct {
 	// Only in a local snapshot.
 	Block *BlockRecord `protobuf:"bytes,1004,opt,name=block,proto3,oneof"`
@@ -4997,6 +5073,10 @@ func (*Record_Schedule) isRecord_Kind() {}
 
 func (*Record_Push) isRecord_Kind() {}
 
+func (*Record_Blob) isRecord_Kind() {}
+
+func (*Record_BlobChunk) isRecord_Kind() {}
+
 func (*Record_Block) isRecord_Kind() {}
 
 func (*Record_Rows) isRecord_Kind() {}
@@ -5015,8 +5095,9 @@ type BlockRecord struct {
 	Items         uint32                 `protobuf:"varint,3,opt,name=items,proto3" json:"items,omitempty"`       // that it was written with
 	Heads         uint32                 `protobuf:"varint,4,opt,name=heads,proto3" json:"heads,omitempty"`       // bytes, at its beginning
 	Size          uint32                 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
-	Piece         []byte                 `protobuf:"bytes,6,opt,name=piece,proto3" json:"piece,omitempty"` // where it is
-	Bytes         []byte                 `protobuf:"bytes,7,opt,name=bytes,proto3" json:"bytes,omitempty"` // or the block
+	Piece         []byte                 `protobuf:"bytes,6,opt,name=piece,proto3" json:"piece,omitempty"`  // where it is
+	Bytes         []byte                 `protobuf:"bytes,7,opt,name=bytes,proto3" json:"bytes,omitempty"`  // or the block
+	Blobs         bool                   `protobuf:"varint,8,opt,name=blobs,proto3" json:"blobs,omitempty"` // it has chunks of blobs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5100,12 +5181,20 @@ func (x *BlockRecord) GetBytes() []byte {
 	return nil
 }
 
+func (x *BlockRecord) GetBlobs() bool {
+	if x != nil {
+		return x.Blobs
+	}
+	return false
+}
+
 // RowsRecord says where packed tasks or request ids are.
 type RowsRecord struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Requests bool                   `protobuf:"varint,1,opt,name=requests,proto3" json:"requests,omitempty"`
 	// Three varints for each: its id less the one before in this record, its block, and its offset there.
 	Rows          []byte `protobuf:"bytes,2,opt,name=rows,proto3" json:"rows,omitempty"`
+	Blobs         bool   `protobuf:"varint,3,opt,name=blobs,proto3" json:"blobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5152,6 +5241,13 @@ func (x *RowsRecord) GetRows() []byte {
 		return x.Rows
 	}
 	return nil
+}
+
+func (x *RowsRecord) GetBlobs() bool {
+	if x != nil {
+		return x.Blobs
+	}
+	return false
 }
 
 // SpilledRecord stands for tasks that wait and that a file of this master has.
@@ -5454,11 +5550,235 @@ func (x *GroupedRecord) GetAt() []byte {
 	return nil
 }
 
+// BlobsRecord is fsm.TaskBlobs.
+type BlobsRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Payload       string                 `protobuf:"bytes,1,opt,name=payload,proto3" json:"payload,omitempty"`
+	Result        string                 `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
+	Attachments   []string               `protobuf:"bytes,3,rep,name=attachments,proto3" json:"attachments,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlobsRecord) Reset() {
+	*x = BlobsRecord{}
+	mi := &file_snapshot_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlobsRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlobsRecord) ProtoMessage() {}
+
+func (x *BlobsRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlobsRecord.ProtoReflect.Descriptor instead.
+func (*BlobsRecord) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *BlobsRecord) GetPayload() string {
+	if x != nil {
+		return x.Payload
+	}
+	return ""
+}
+
+func (x *BlobsRecord) GetResult() string {
+	if x != nil {
+		return x.Result
+	}
+	return ""
+}
+
+func (x *BlobsRecord) GetAttachments() []string {
+	if x != nil {
+		return x.Attachments
+	}
+	return nil
+}
+
+// BlobRecord is a blob, or an upload in progress.
+type BlobRecord struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Upload   uint64                 `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"` // the number of the upload that has its chunks
+	Blob     string                 `protobuf:"bytes,2,opt,name=blob,proto3" json:"blob,omitempty"`      // its reference; empty during the upload
+	Size     uint32                 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
+	Written  uint32                 `protobuf:"varint,4,opt,name=written,proto3" json:"written,omitempty"`
+	Tokens   []uint64               `protobuf:"varint,5,rep,packed,name=tokens,proto3" json:"tokens,omitempty"` // that have uploaded it, ascending
+	Fences   []uint64               `protobuf:"varint,6,rep,packed,name=fences,proto3" json:"fences,omitempty"` // of the attempts that own it, ascending
+	Deadline int64                  `protobuf:"varint,7,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// Only during the upload of an attempt.
+	Task          uint64 `protobuf:"varint,8,opt,name=task,proto3" json:"task,omitempty"`
+	Fence         uint64 `protobuf:"varint,9,opt,name=fence,proto3" json:"fence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlobRecord) Reset() {
+	*x = BlobRecord{}
+	mi := &file_snapshot_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlobRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlobRecord) ProtoMessage() {}
+
+func (x *BlobRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
+func (*BlobRecord) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *BlobRecord) GetUpload() uint64 {
+	if x != nil {
+		return x.Upload
+	}
+	return 0
+}
+
+func (x *BlobRecord) GetBlob() string {
+	if x != nil {
+		return x.Blob
+	}
+	return ""
+}
+
+func (x *BlobRecord) GetSize() uint32 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *BlobRecord) GetWritten() uint32 {
+	if x != nil {
+		return x.Written
+	}
+	return 0
+}
+
+func (x *BlobRecord) GetTokens() []uint64 {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+func (x *BlobRecord) GetFences() []uint64 {
+	if x != nil {
+		return x.Fences
+	}
+	return nil
+}
+
+func (x *BlobRecord) GetDeadline() int64 {
+	if x != nil {
+		return x.Deadline
+	}
+	return 0
+}
+
+func (x *BlobRecord) GetTask() uint64 {
+	if x != nil {
+		return x.Task
+	}
+	return 0
+}
+
+func (x *BlobRecord) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+// BlobChunkRecord is a part of a blob. The chunks follow all blobs.
+type BlobChunkRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlobChunkRecord) Reset() {
+	*x = BlobChunkRecord{}
+	mi := &file_snapshot_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlobChunkRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlobChunkRecord) ProtoMessage() {}
+
+func (x *BlobChunkRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlobChunkRecord.ProtoReflect.Descriptor instead.
+func (*BlobChunkRecord) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *BlobChunkRecord) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *BlobChunkRecord) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 var File_snapshot_proto protoreflect.FileDescriptor
 
 const file_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\xd2\v\n" +
+	"\x0esnapshot.proto\x12\ftaskraft.fsm\x1a\tlog.proto\"\xbc\f\n" +
 	"\x04Meta\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x10\n" +
@@ -5508,7 +5828,12 @@ const file_snapshot_proto_rawDesc = "" +
 	"\vold_callers\x18\xa8\x01 \x01(\x04R\n" +
 	"oldCallers\x12\"\n" +
 	"\fdeleted_keys\x18\xa9\x01 \x03(\x04R\vdeletedKeys\x12/\n" +
-	"\aissuers\x18\xaa\x01 \x03(\v2\x14.taskraft.fsm.IssuerR\aissuers\"8\n" +
+	"\aissuers\x18\xaa\x01 \x03(\v2\x14.taskraft.fsm.IssuerR\aissuers\x12 \n" +
+	"\vlast_upload\x18\xab\x01 \x01(\x04R\n" +
+	"lastUpload\x12\x1e\n" +
+	"\n" +
+	"blob_limit\x18\xac\x01 \x01(\x04R\tblobLimit\x12&\n" +
+	"\x0eblobs_rejected\x18\xad\x01 \x01(\x04R\rblobsRejected\"8\n" +
 	"\fQueueCeiling\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x03R\x04size\"7\n" +
@@ -5597,7 +5922,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\rR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x03R\x02at\"\xcb\x16\n" +
+	"\x02at\x18\x06 \x01(\x03R\x02at\"\xfc\x16\n" +
 	"\n" +
 	"TaskRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
@@ -5710,8 +6035,9 @@ const file_snapshot_proto_rawDesc = "" +
 	"\rfan_out_limit\x18. \x01(\rR\vfanOutLimit\x128\n" +
 	"\bdeferral\x18/ \x01(\v2\x1c.taskraft.fsm.DeferralRecordR\bdeferral\x12#\n" +
 	"\rcancel_signal\x180 \x01(\tR\fcancelSignal\x12\x16\n" +
-	"\x06avoids\x181 \x03(\x04R\x06avoids\x12\x12\n" +
-	"\x04next\x18o \x01(\bR\x04next\"\x93\x03\n" +
+	"\x06avoids\x181 \x03(\x04R\x06avoids\x12/\n" +
+	"\x05blobs\x18f \x01(\v2\x19.taskraft.fsm.BlobsRecordR\x05blobs\x12\x12\n" +
+	"\x04next\x18o \x01(\bR\x04next\"\xa7\x03\n" +
 	"\n" +
 	"StepRecord\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
@@ -5733,7 +6059,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x04ends\x18\x0e \x01(\v2\x18.taskraft.fsm.WaitRecordR\x04ends\x12\x1e\n" +
 	"\n" +
 	"unreceived\x18\x0f \x01(\bR\n" +
-	"unreceived\"\xa9\x01\n" +
+	"unreceived\x12\x12\n" +
+	"\x04blob\x18\x10 \x01(\tR\x04blob\"\xa9\x01\n" +
 	"\n" +
 	"KeptRecord\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x18\n" +
@@ -5841,7 +6168,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05turns\x18\x03 \x03(\v2\x1b.taskraft.fsm.KeyTimeRecordR\x05turns\"1\n" +
 	"\rKeyTimeRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x0e\n" +
-	"\x02at\x18\x02 \x01(\x03R\x02at\"\xaf\b\n" +
+	"\x02at\x18\x02 \x01(\x03R\x02at\"\xc5\b\n" +
 	"\rSessionRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x12\n" +
@@ -5881,7 +6208,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"makes_room\x18I \x01(\bR\tmakesRoom\x12?\n" +
 	"\vstuck_needs\x18J \x03(\v2\x1e.taskraft.fsm.StuckNeedsRecordR\n" +
 	"stuckNeeds\x12\x19\n" +
-	"\broom_for\x18K \x01(\x04R\aroomFor\x1a9\n" +
+	"\broom_for\x18K \x01(\x04R\aroomFor\x12\x14\n" +
+	"\x05blobs\x18Z \x01(\bR\x05blobs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
@@ -5983,7 +6311,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"dependents\x18\f \x01(\bR\n" +
 	"dependents\x12\x14\n" +
 	"\x05mover\x18\r \x01(\x04R\x05mover\x12\x12\n" +
-	"\x04full\x18\x0e \x03(\tR\x04full\"\xfc\a\n" +
+	"\x04full\x18\x0e \x03(\tR\x04full\"\xec\b\n" +
 	"\x06Record\x12(\n" +
 	"\x04meta\x18\x01 \x01(\v2\x12.taskraft.fsm.MetaH\x00R\x04meta\x12.\n" +
 	"\x04task\x18\x02 \x01(\v2\x18.taskraft.fsm.TaskRecordH\x00R\x04task\x121\n" +
@@ -5998,13 +6326,16 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05chunk\x18\f \x01(\v2\x19.taskraft.fsm.ChunkRecordH\x00R\x05chunk\x127\n" +
 	"\arelease\x18\r \x01(\v2\x1b.taskraft.fsm.ReleaseRecordH\x00R\arelease\x12:\n" +
 	"\bschedule\x18\x0e \x01(\v2\x1c.taskraft.fsm.ScheduleRecordH\x00R\bschedule\x12.\n" +
-	"\x04push\x18\x10 \x01(\v2\x18.taskraft.fsm.PushRecordH\x00R\x04push\x122\n" +
+	"\x04push\x18\x10 \x01(\v2\x18.taskraft.fsm.PushRecordH\x00R\x04push\x12.\n" +
+	"\x04blob\x18\x11 \x01(\v2\x18.taskraft.fsm.BlobRecordH\x00R\x04blob\x12>\n" +
+	"\n" +
+	"blob_chunk\x18\x12 \x01(\v2\x1d.taskraft.fsm.BlobChunkRecordH\x00R\tblobChunk\x122\n" +
 	"\x05block\x18\xec\a \x01(\v2\x19.taskraft.fsm.BlockRecordH\x00R\x05block\x12/\n" +
 	"\x04rows\x18\xed\a \x01(\v2\x18.taskraft.fsm.RowsRecordH\x00R\x04rows\x128\n" +
 	"\aspilled\x18\xe9\a \x01(\v2\x1b.taskraft.fsm.SpilledRecordH\x00R\aspilled\x122\n" +
 	"\x05group\x18\xea\a \x01(\v2\x19.taskraft.fsm.GroupRecordH\x00R\x05group\x128\n" +
 	"\agrouped\x18\xeb\a \x01(\v2\x1b.taskraft.fsm.GroupedRecordH\x00R\agroupedB\x06\n" +
-	"\x04kind\"\xb1\x01\n" +
+	"\x04kind\"\xc7\x01\n" +
 	"\vBlockRecord\x12\x1a\n" +
 	"\brequests\x18\x01 \x01(\bR\brequests\x12\x1a\n" +
 	"\bfinished\x18\x02 \x01(\bR\bfinished\x12\x14\n" +
@@ -6012,11 +6343,13 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05heads\x18\x04 \x01(\rR\x05heads\x12\x12\n" +
 	"\x04size\x18\x05 \x01(\rR\x04size\x12\x14\n" +
 	"\x05piece\x18\x06 \x01(\fR\x05piece\x12\x14\n" +
-	"\x05bytes\x18\a \x01(\fR\x05bytes\"<\n" +
+	"\x05bytes\x18\a \x01(\fR\x05bytes\x12\x14\n" +
+	"\x05blobs\x18\b \x01(\bR\x05blobs\"R\n" +
 	"\n" +
 	"RowsRecord\x12\x1a\n" +
 	"\brequests\x18\x01 \x01(\bR\brequests\x12\x12\n" +
-	"\x04rows\x18\x02 \x01(\fR\x04rows\"\x9b\x01\n" +
+	"\x04rows\x18\x02 \x01(\fR\x04rows\x12\x14\n" +
+	"\x05blobs\x18\x03 \x01(\bR\x05blobs\"\x9b\x01\n" +
 	"\rSpilledRecord\x12,\n" +
 	"\x04like\x18\x01 \x01(\v2\x18.taskraft.fsm.TaskRecordR\x04like\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x14\n" +
@@ -6039,7 +6372,25 @@ const file_snapshot_proto_rawDesc = "" +
 	"\rGroupedRecord\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\rR\x06groups\x12\x0e\n" +
-	"\x02at\x18\x03 \x01(\fR\x02atB(Z&github.com/taskraft/taskraft/fsm/fsmpbb\x06proto3"
+	"\x02at\x18\x03 \x01(\fR\x02at\"a\n" +
+	"\vBlobsRecord\x12\x18\n" +
+	"\apayload\x18\x01 \x01(\tR\apayload\x12\x16\n" +
+	"\x06result\x18\x02 \x01(\tR\x06result\x12 \n" +
+	"\vattachments\x18\x03 \x03(\tR\vattachments\"\xdc\x01\n" +
+	"\n" +
+	"BlobRecord\x12\x16\n" +
+	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x12\n" +
+	"\x04blob\x18\x02 \x01(\tR\x04blob\x12\x12\n" +
+	"\x04size\x18\x03 \x01(\rR\x04size\x12\x18\n" +
+	"\awritten\x18\x04 \x01(\rR\awritten\x12\x16\n" +
+	"\x06tokens\x18\x05 \x03(\x04R\x06tokens\x12\x16\n" +
+	"\x06fences\x18\x06 \x03(\x04R\x06fences\x12\x1a\n" +
+	"\bdeadline\x18\a \x01(\x03R\bdeadline\x12\x12\n" +
+	"\x04task\x18\b \x01(\x04R\x04task\x12\x14\n" +
+	"\x05fence\x18\t \x01(\x04R\x05fence\"5\n" +
+	"\x0fBlobChunkRecord\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04data\x18\x02 \x01(\fR\x04dataB(Z&github.com/taskraft/taskraft/fsm/fsmpbb\x06proto3"
 
 var (
 	file_snapshot_proto_rawDescOnce sync.Once
@@ -6053,7 +6404,7 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_snapshot_proto_goTypes = []any{
 	(*Meta)(nil),               // 0: taskraft.fsm.Meta
 	(*QueueCeiling)(nil),       // 1: taskraft.fsm.QueueCeiling
@@ -6099,20 +6450,23 @@ var file_snapshot_proto_goTypes = []any{
 	(*GroupRecord)(nil),        // 41: taskraft.fsm.GroupRecord
 	(*Group)(nil),              // 42: taskraft.fsm.Group
 	(*GroupedRecord)(nil),      // 43: taskraft.fsm.GroupedRecord
-	nil,                        // 44: taskraft.fsm.SessionRecord.LabelsEntry
-	(*Issuer)(nil),             // 45: taskraft.fsm.Issuer
-	(*Deferral)(nil),           // 46: taskraft.fsm.Deferral
-	(*SetToken)(nil),           // 47: taskraft.fsm.SetToken
-	(*RetryDead)(nil),          // 48: taskraft.fsm.RetryDead
-	(*Label)(nil),              // 49: taskraft.fsm.Label
-	(*Amount)(nil),             // 50: taskraft.fsm.Amount
-	(*TaskSpec)(nil),           // 51: taskraft.fsm.TaskSpec
-	(*BroadcastSpec)(nil),      // 52: taskraft.fsm.BroadcastSpec
-	(*QueueSettings)(nil),      // 53: taskraft.fsm.QueueSettings
-	(*QueueWeight)(nil),        // 54: taskraft.fsm.QueueWeight
-	(*SetMember)(nil),          // 55: taskraft.fsm.SetMember
-	(*TaskFilter)(nil),         // 56: taskraft.fsm.TaskFilter
-	(*Change)(nil),             // 57: taskraft.fsm.Change
+	(*BlobsRecord)(nil),        // 44: taskraft.fsm.BlobsRecord
+	(*BlobRecord)(nil),         // 45: taskraft.fsm.BlobRecord
+	(*BlobChunkRecord)(nil),    // 46: taskraft.fsm.BlobChunkRecord
+	nil,                        // 47: taskraft.fsm.SessionRecord.LabelsEntry
+	(*Issuer)(nil),             // 48: taskraft.fsm.Issuer
+	(*Deferral)(nil),           // 49: taskraft.fsm.Deferral
+	(*SetToken)(nil),           // 50: taskraft.fsm.SetToken
+	(*RetryDead)(nil),          // 51: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 52: taskraft.fsm.Label
+	(*Amount)(nil),             // 53: taskraft.fsm.Amount
+	(*TaskSpec)(nil),           // 54: taskraft.fsm.TaskSpec
+	(*BroadcastSpec)(nil),      // 55: taskraft.fsm.BroadcastSpec
+	(*QueueSettings)(nil),      // 56: taskraft.fsm.QueueSettings
+	(*QueueWeight)(nil),        // 57: taskraft.fsm.QueueWeight
+	(*SetMember)(nil),          // 58: taskraft.fsm.SetMember
+	(*TaskFilter)(nil),         // 59: taskraft.fsm.TaskFilter
+	(*Change)(nil),             // 60: taskraft.fsm.Change
 }
 var file_snapshot_proto_depIdxs = []int32{
 	11, // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
@@ -6124,73 +6478,76 @@ var file_snapshot_proto_depIdxs = []int32{
 	1,  // 6: taskraft.fsm.Meta.ceilings:type_name -> taskraft.fsm.QueueCeiling
 	2,  // 7: taskraft.fsm.Meta.holds:type_name -> taskraft.fsm.QueueHold
 	3,  // 8: taskraft.fsm.Meta.room_review:type_name -> taskraft.fsm.RoomPlace
-	45, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
-	46, // 10: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
+	48, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
+	49, // 10: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
 	8,  // 11: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
-	47, // 12: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
-	48, // 13: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
+	50, // 12: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
+	51, // 13: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
 	12, // 14: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
 	13, // 15: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
-	49, // 16: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
-	49, // 17: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
-	50, // 18: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
+	52, // 16: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
+	52, // 17: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
+	53, // 18: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
 	21, // 19: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
 	22, // 20: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
-	51, // 21: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	51, // 22: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
+	54, // 21: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	54, // 22: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
 	15, // 23: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
 	17, // 24: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
 	17, // 25: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
 	16, // 26: taskraft.fsm.TaskRecord.kept:type_name -> taskraft.fsm.KeptRecord
 	5,  // 27: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
-	17, // 28: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
-	51, // 29: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	51, // 30: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	51, // 31: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
-	52, // 32: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
-	53, // 33: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
-	24, // 34: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
-	25, // 35: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
-	25, // 36: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
-	54, // 37: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
-	44, // 38: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
-	50, // 39: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
-	27, // 40: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
-	50, // 41: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
-	30, // 42: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
-	55, // 43: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
-	51, // 44: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
-	35, // 45: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
-	35, // 46: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
-	56, // 47: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
-	57, // 48: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
-	0,  // 49: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
-	14, // 50: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
-	23, // 51: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
-	26, // 52: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
-	28, // 53: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
-	29, // 54: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
-	31, // 55: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
-	33, // 56: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
-	36, // 57: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
-	18, // 58: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
-	19, // 59: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
-	20, // 60: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
-	34, // 61: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
-	32, // 62: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
-	38, // 63: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
-	39, // 64: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
-	40, // 65: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
-	41, // 66: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
-	43, // 67: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
-	14, // 68: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
-	14, // 69: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
-	14, // 70: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
-	71, // [71:71] is the sub-list for method output_type
-	71, // [71:71] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	44, // 28: taskraft.fsm.TaskRecord.blobs:type_name -> taskraft.fsm.BlobsRecord
+	17, // 29: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
+	54, // 30: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	54, // 31: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	54, // 32: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
+	55, // 33: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
+	56, // 34: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
+	24, // 35: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
+	25, // 36: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
+	25, // 37: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
+	57, // 38: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
+	47, // 39: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
+	53, // 40: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
+	27, // 41: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
+	53, // 42: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
+	30, // 43: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
+	58, // 44: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
+	54, // 45: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
+	35, // 46: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
+	35, // 47: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
+	59, // 48: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
+	60, // 49: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
+	0,  // 50: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
+	14, // 51: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
+	23, // 52: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
+	26, // 53: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
+	28, // 54: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
+	29, // 55: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
+	31, // 56: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
+	33, // 57: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
+	36, // 58: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
+	18, // 59: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
+	19, // 60: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
+	20, // 61: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
+	34, // 62: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
+	32, // 63: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
+	45, // 64: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
+	46, // 65: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
+	38, // 66: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
+	39, // 67: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
+	40, // 68: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
+	41, // 69: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
+	43, // 70: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
+	14, // 71: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
+	14, // 72: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
+	14, // 73: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
+	74, // [74:74] is the sub-list for method output_type
+	74, // [74:74] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -6214,6 +6571,8 @@ func file_snapshot_proto_init() {
 		(*Record_Release)(nil),
 		(*Record_Schedule)(nil),
 		(*Record_Push)(nil),
+		(*Record_Blob)(nil),
+		(*Record_BlobChunk)(nil),
 		(*Record_Block)(nil),
 		(*Record_Rows)(nil),
 		(*Record_Spilled)(nil),
@@ -6226,7 +6585,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   45,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -145,6 +145,9 @@ const (
 	// StagingFull: RESOURCE_EXHAUSTED. Too much data is staged in batches that are still being
 	// submitted. Retry later.
 	StagingFull = "STAGING_FULL"
+	// BlobsFull: RESOURCE_EXHAUSTED. Large values have reached `cluster retention --blob-bytes`. Retry when
+	// tasks have finished, delete dead letters, or raise the limit.
+	BlobsFull = "BLOBS_FULL"
 	// RetriesFull: RESOURCE_EXHAUSTED. The maximum number of bulk retries is in progress. Retry
 	// later.
 	RetriesFull = "RETRIES_FULL"
@@ -230,6 +233,17 @@ const (
 	// Outdated: FAILED_PRECONDITION. A debounced submit has replaced the task, and a retry would run the
 	// older payload after the newer one. `taskraft task get` names the newer task.
 	Outdated = "OUTDATED"
+	// NoBlob: FAILED_PRECONDITION. This token has not uploaded a blob that the call names, or the upload has
+	// expired. Nothing was done. Upload it, and make a new call.
+	NoBlob = "NO_BLOB"
+	// BlobGone: NOT_FOUND. The task does not have this blob. The archive keeps no blobs, so retention may
+	// have removed it.
+	BlobGone = "BLOB_GONE"
+	// LargeValue: FAILED_PRECONDITION. The task's payload or result is a blob, and the client has not sent
+	// the header `Taskraft-Blobs: 1`. Upgrade the SDK, or send the header and download the blob.
+	LargeValue = "LARGE_VALUE"
+	// AttemptEnded: FAILED_PRECONDITION. The fencing token of an upload is invalid, so the attempt must stop.
+	AttemptEnded = "ATTEMPT_ENDED"
 	// NotChangeable: FAILED_PRECONDITION. Only SCHEDULED and READY tasks can be updated. Broadcasts and
 	// their targets cannot be changed, a suspended workflow cannot get a new start time, and a task with
 	// an encrypted payload cannot move to another queue.

@@ -231,6 +231,7 @@ type GetStatusResponse struct {
 	Archive           *ArchiveStatus `protobuf:"bytes,150,opt,name=archive,proto3" json:"archive,omitempty"`                                              // This master's copy of the archive.
 	HistoryCopy       *HistoryCopy   `protobuf:"bytes,151,opt,name=history_copy,json=historyCopy,proto3" json:"history_copy,omitempty"`                   // Set while the master raises HISTORY_COPYING.
 	DifferingSettings []string       `protobuf:"bytes,152,rep,name=differing_settings,json=differingSettings,proto3" json:"differing_settings,omitempty"` // Flags that must be equal on all masters, and differ on another one.
+	Blobs             *BlobStatus    `protobuf:"bytes,160,opt,name=blobs,proto3" json:"blobs,omitempty"`                                                  // Unset below feature level 5.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -492,6 +493,13 @@ func (x *GetStatusResponse) GetHistoryCopy() *HistoryCopy {
 func (x *GetStatusResponse) GetDifferingSettings() []string {
 	if x != nil {
 		return x.DifferingSettings
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetBlobs() *BlobStatus {
+	if x != nil {
+		return x.Blobs
 	}
 	return nil
 }
@@ -1353,9 +1361,12 @@ func (*SetLockResponse) Descriptor() ([]byte, []int) {
 }
 
 type SetRetentionRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RetainCount   uint64                 `protobuf:"varint,1,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`      // 0 restores the default.
-	ValidateOnly  bool                   `protobuf:"varint,130,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // Only count the dead letters that this would delete, and change nothing.
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	RetainCount  uint64                 `protobuf:"varint,1,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`      // 0 restores the default.
+	ValidateOnly bool                   `protobuf:"varint,130,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"` // Only count the dead letters that this would delete, and change nothing.
+	// Set the limit for all blobs, and leave retain_count as it is. It is at least 32 MiB, and 0 restores the default of
+	// 2 GiB. Needs feature level 5.
+	BlobBytes     *uint64 `protobuf:"varint,2,opt,name=blob_bytes,json=blobBytes,proto3,oneof" json:"blob_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1404,10 +1415,18 @@ func (x *SetRetentionRequest) GetValidateOnly() bool {
 	return false
 }
 
+func (x *SetRetentionRequest) GetBlobBytes() uint64 {
+	if x != nil && x.BlobBytes != nil {
+		return *x.BlobBytes
+	}
+	return 0
+}
+
 type SetRetentionResponse struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	RetainCount        uint64                 `protobuf:"varint,1,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`                          // The limit now in effect.
 	DeadLettersDeleted uint64                 `protobuf:"varint,130,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"` // How many dead letters retention deletes because of the change.
+	BlobBytes          uint64                 `protobuf:"varint,2,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`                                // The limit for blobs that is now in effect.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1452,6 +1471,13 @@ func (x *SetRetentionResponse) GetRetainCount() uint64 {
 func (x *SetRetentionResponse) GetDeadLettersDeleted() uint64 {
 	if x != nil {
 		return x.DeadLettersDeleted
+	}
+	return 0
+}
+
+func (x *SetRetentionResponse) GetBlobBytes() uint64 {
+	if x != nil {
+		return x.BlobBytes
 	}
 	return 0
 }
@@ -2084,6 +2110,75 @@ func (x *GetStateDigestResponse) GetPosition() *Position {
 	return nil
 }
 
+// BlobStatus says which values have to be blobs, and how much room blobs have. All sizes are in bytes.
+type BlobStatus struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	MaxPayload    uint32                 `protobuf:"varint,1,opt,name=max_payload,json=maxPayload,proto3" json:"max_payload,omitempty"` // A larger payload has to be a blob.
+	MaxResult     uint32                 `protobuf:"varint,2,opt,name=max_result,json=maxResult,proto3" json:"max_result,omitempty"`    // A larger result has to be a blob.
+	Used          uint64                 `protobuf:"varint,3,opt,name=used,proto3" json:"used,omitempty"`                               // A blob counts as at least 16 KiB.
+	Limit         uint64                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlobStatus) Reset() {
+	*x = BlobStatus{}
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlobStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlobStatus) ProtoMessage() {}
+
+func (x *BlobStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_cluster_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlobStatus.ProtoReflect.Descriptor instead.
+func (*BlobStatus) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *BlobStatus) GetMaxPayload() uint32 {
+	if x != nil {
+		return x.MaxPayload
+	}
+	return 0
+}
+
+func (x *BlobStatus) GetMaxResult() uint32 {
+	if x != nil {
+		return x.MaxResult
+	}
+	return 0
+}
+
+func (x *BlobStatus) GetUsed() uint64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *BlobStatus) GetLimit() uint64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 var File_taskraft_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_taskraft_v1_cluster_proto_rawDesc = "" +
@@ -2103,8 +2198,7 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationR\vclockOffset\x12\x18\n" +
 	"\aversion\x18\v \x01(\tR\aversion\x12#\n" +
 	"\rfeature_level\x18\f \x01(\rR\ffeatureLevel\"\x12\n" +
-	"\x10GetStatusRequest\"\xeb\n" +
-	"\n" +
+	"\x10GetStatusRequest\"\x9b\v\n" +
 	"\x11GetStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -2145,7 +2239,8 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\fretain_count\x18o \x01(\x04R\vretainCount\x125\n" +
 	"\aarchive\x18\x96\x01 \x01(\v2\x1a.taskraft.v1.ArchiveStatusR\aarchive\x12<\n" +
 	"\fhistory_copy\x18\x97\x01 \x01(\v2\x18.taskraft.v1.HistoryCopyR\vhistoryCopy\x12.\n" +
-	"\x12differing_settings\x18\x98\x01 \x03(\tR\x11differingSettings\x1a;\n" +
+	"\x12differing_settings\x18\x98\x01 \x03(\tR\x11differingSettings\x12.\n" +
+	"\x05blobs\x18\xa0\x01 \x01(\v2\x17.taskraft.v1.BlobStatusR\x05blobs\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xb5\x01\n" +
@@ -2203,13 +2298,18 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\x0eSetLockRequest\x12\x16\n" +
 	"\x06locked\x18\x01 \x01(\bR\x06locked\x12#\n" +
 	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"\x11\n" +
-	"\x0fSetLockResponse\"^\n" +
+	"\x0fSetLockResponse\"\x91\x01\n" +
 	"\x13SetRetentionRequest\x12!\n" +
 	"\fretain_count\x18\x01 \x01(\x04R\vretainCount\x12$\n" +
-	"\rvalidate_only\x18\x82\x01 \x01(\bR\fvalidateOnly\"l\n" +
+	"\rvalidate_only\x18\x82\x01 \x01(\bR\fvalidateOnly\x12\"\n" +
+	"\n" +
+	"blob_bytes\x18\x02 \x01(\x04H\x00R\tblobBytes\x88\x01\x01B\r\n" +
+	"\v_blob_bytes\"\x8b\x01\n" +
 	"\x14SetRetentionResponse\x12!\n" +
 	"\fretain_count\x18\x01 \x01(\x04R\vretainCount\x121\n" +
-	"\x14dead_letters_deleted\x18\x82\x01 \x01(\x04R\x12deadLettersDeleted\"F\n" +
+	"\x14dead_letters_deleted\x18\x82\x01 \x01(\x04R\x12deadLettersDeleted\x12\x1d\n" +
+	"\n" +
+	"blob_bytes\x18\x02 \x01(\x04R\tblobBytes\"F\n" +
 	"\x11SetArchiveRequest\x121\n" +
 	"\x06retain\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06retain\"\x14\n" +
 	"\x12SetArchiveResponse\"\x10\n" +
@@ -2248,7 +2348,15 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\x16GetStateDigestResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\tR\x06sha256\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition2\xd1\t\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"v\n" +
+	"\n" +
+	"BlobStatus\x12\x1f\n" +
+	"\vmax_payload\x18\x01 \x01(\rR\n" +
+	"maxPayload\x12\x1d\n" +
+	"\n" +
+	"max_result\x18\x02 \x01(\rR\tmaxResult\x12\x12\n" +
+	"\x04used\x18\x03 \x01(\x04R\x04used\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\x04R\x05limit2\xd1\t\n" +
 	"\x0eClusterService\x12J\n" +
 	"\tGetStatus\x12\x1d.taskraft.v1.GetStatusRequest\x1a\x1e.taskraft.v1.GetStatusResponse\x12P\n" +
 	"\vListMembers\x12\x1f.taskraft.v1.ListMembersRequest\x1a .taskraft.v1.ListMembersResponse\x12e\n" +
@@ -2280,7 +2388,7 @@ func file_taskraft_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_cluster_proto_rawDescData
 }
 
-var file_taskraft_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_taskraft_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_taskraft_v1_cluster_proto_goTypes = []any{
 	(*Member)(nil),                     // 0: taskraft.v1.Member
 	(*GetStatusRequest)(nil),           // 1: taskraft.v1.GetStatusRequest
@@ -2314,71 +2422,73 @@ var file_taskraft_v1_cluster_proto_goTypes = []any{
 	(*GetStateHashResponse)(nil),       // 29: taskraft.v1.GetStateHashResponse
 	(*GetStateDigestRequest)(nil),      // 30: taskraft.v1.GetStateDigestRequest
 	(*GetStateDigestResponse)(nil),     // 31: taskraft.v1.GetStateDigestResponse
-	nil,                                // 32: taskraft.v1.GetStatusResponse.CountersEntry
-	(*durationpb.Duration)(nil),        // 33: google.protobuf.Duration
-	(*LeaderInfo)(nil),                 // 34: taskraft.v1.LeaderInfo
-	(*timestamppb.Timestamp)(nil),      // 35: google.protobuf.Timestamp
-	(*Position)(nil),                   // 36: taskraft.v1.Position
+	(*BlobStatus)(nil),                 // 32: taskraft.v1.BlobStatus
+	nil,                                // 33: taskraft.v1.GetStatusResponse.CountersEntry
+	(*durationpb.Duration)(nil),        // 34: google.protobuf.Duration
+	(*LeaderInfo)(nil),                 // 35: taskraft.v1.LeaderInfo
+	(*timestamppb.Timestamp)(nil),      // 36: google.protobuf.Timestamp
+	(*Position)(nil),                   // 37: taskraft.v1.Position
 }
 var file_taskraft_v1_cluster_proto_depIdxs = []int32{
-	33, // 0: taskraft.v1.Member.clock_offset:type_name -> google.protobuf.Duration
-	34, // 1: taskraft.v1.GetStatusResponse.leader:type_name -> taskraft.v1.LeaderInfo
-	33, // 2: taskraft.v1.GetStatusResponse.fsync_p50:type_name -> google.protobuf.Duration
-	33, // 3: taskraft.v1.GetStatusResponse.fsync_p99:type_name -> google.protobuf.Duration
-	35, // 4: taskraft.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
-	32, // 5: taskraft.v1.GetStatusResponse.counters:type_name -> taskraft.v1.GetStatusResponse.CountersEntry
-	36, // 6: taskraft.v1.GetStatusResponse.position:type_name -> taskraft.v1.Position
-	33, // 7: taskraft.v1.GetStatusResponse.cluster_time_offset:type_name -> google.protobuf.Duration
+	34, // 0: taskraft.v1.Member.clock_offset:type_name -> google.protobuf.Duration
+	35, // 1: taskraft.v1.GetStatusResponse.leader:type_name -> taskraft.v1.LeaderInfo
+	34, // 2: taskraft.v1.GetStatusResponse.fsync_p50:type_name -> google.protobuf.Duration
+	34, // 3: taskraft.v1.GetStatusResponse.fsync_p99:type_name -> google.protobuf.Duration
+	36, // 4: taskraft.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
+	33, // 5: taskraft.v1.GetStatusResponse.counters:type_name -> taskraft.v1.GetStatusResponse.CountersEntry
+	37, // 6: taskraft.v1.GetStatusResponse.position:type_name -> taskraft.v1.Position
+	34, // 7: taskraft.v1.GetStatusResponse.cluster_time_offset:type_name -> google.protobuf.Duration
 	5,  // 8: taskraft.v1.GetStatusResponse.plain_callers:type_name -> taskraft.v1.PlainCaller
 	4,  // 9: taskraft.v1.GetStatusResponse.archive:type_name -> taskraft.v1.ArchiveStatus
 	3,  // 10: taskraft.v1.GetStatusResponse.history_copy:type_name -> taskraft.v1.HistoryCopy
-	33, // 11: taskraft.v1.ArchiveStatus.retain:type_name -> google.protobuf.Duration
-	35, // 12: taskraft.v1.ArchiveStatus.oldest_succeeded:type_name -> google.protobuf.Timestamp
-	35, // 13: taskraft.v1.ArchiveStatus.oldest_failed:type_name -> google.protobuf.Timestamp
-	35, // 14: taskraft.v1.PlainCaller.last:type_name -> google.protobuf.Timestamp
-	0,  // 15: taskraft.v1.ListMembersResponse.members:type_name -> taskraft.v1.Member
-	36, // 16: taskraft.v1.ListMembersResponse.position:type_name -> taskraft.v1.Position
-	34, // 17: taskraft.v1.TransferLeadershipResponse.leader:type_name -> taskraft.v1.LeaderInfo
-	0,  // 18: taskraft.v1.AddMemberResponse.members:type_name -> taskraft.v1.Member
-	34, // 19: taskraft.v1.RemoveMemberResponse.leader:type_name -> taskraft.v1.LeaderInfo
-	33, // 20: taskraft.v1.SetArchiveRequest.retain:type_name -> google.protobuf.Duration
-	36, // 21: taskraft.v1.GetStateHashResponse.position:type_name -> taskraft.v1.Position
-	36, // 22: taskraft.v1.GetStateDigestResponse.position:type_name -> taskraft.v1.Position
-	1,  // 23: taskraft.v1.ClusterService.GetStatus:input_type -> taskraft.v1.GetStatusRequest
-	6,  // 24: taskraft.v1.ClusterService.ListMembers:input_type -> taskraft.v1.ListMembersRequest
-	8,  // 25: taskraft.v1.ClusterService.TransferLeadership:input_type -> taskraft.v1.TransferLeadershipRequest
-	10, // 26: taskraft.v1.ClusterService.AddMember:input_type -> taskraft.v1.AddMemberRequest
-	12, // 27: taskraft.v1.ClusterService.RemoveMember:input_type -> taskraft.v1.RemoveMemberRequest
-	14, // 28: taskraft.v1.ClusterService.Finalize:input_type -> taskraft.v1.FinalizeRequest
-	16, // 29: taskraft.v1.ClusterService.SetLock:input_type -> taskraft.v1.SetLockRequest
-	18, // 30: taskraft.v1.ClusterService.SetRetention:input_type -> taskraft.v1.SetRetentionRequest
-	20, // 31: taskraft.v1.ClusterService.SetArchive:input_type -> taskraft.v1.SetArchiveRequest
-	22, // 32: taskraft.v1.ClusterService.Compact:input_type -> taskraft.v1.CompactRequest
-	24, // 33: taskraft.v1.ClusterService.SaveSnapshot:input_type -> taskraft.v1.SaveSnapshotRequest
-	25, // 34: taskraft.v1.ClusterService.RestoreSnapshot:input_type -> taskraft.v1.SnapshotChunk
-	27, // 35: taskraft.v1.ClusterService.WatchLeader:input_type -> taskraft.v1.WatchLeaderRequest
-	30, // 36: taskraft.v1.ClusterService.GetStateDigest:input_type -> taskraft.v1.GetStateDigestRequest
-	28, // 37: taskraft.v1.ClusterService.GetStateHash:input_type -> taskraft.v1.GetStateHashRequest
-	2,  // 38: taskraft.v1.ClusterService.GetStatus:output_type -> taskraft.v1.GetStatusResponse
-	7,  // 39: taskraft.v1.ClusterService.ListMembers:output_type -> taskraft.v1.ListMembersResponse
-	9,  // 40: taskraft.v1.ClusterService.TransferLeadership:output_type -> taskraft.v1.TransferLeadershipResponse
-	11, // 41: taskraft.v1.ClusterService.AddMember:output_type -> taskraft.v1.AddMemberResponse
-	13, // 42: taskraft.v1.ClusterService.RemoveMember:output_type -> taskraft.v1.RemoveMemberResponse
-	15, // 43: taskraft.v1.ClusterService.Finalize:output_type -> taskraft.v1.FinalizeResponse
-	17, // 44: taskraft.v1.ClusterService.SetLock:output_type -> taskraft.v1.SetLockResponse
-	19, // 45: taskraft.v1.ClusterService.SetRetention:output_type -> taskraft.v1.SetRetentionResponse
-	21, // 46: taskraft.v1.ClusterService.SetArchive:output_type -> taskraft.v1.SetArchiveResponse
-	23, // 47: taskraft.v1.ClusterService.Compact:output_type -> taskraft.v1.CompactResponse
-	25, // 48: taskraft.v1.ClusterService.SaveSnapshot:output_type -> taskraft.v1.SnapshotChunk
-	26, // 49: taskraft.v1.ClusterService.RestoreSnapshot:output_type -> taskraft.v1.RestoreSnapshotResponse
-	34, // 50: taskraft.v1.ClusterService.WatchLeader:output_type -> taskraft.v1.LeaderInfo
-	31, // 51: taskraft.v1.ClusterService.GetStateDigest:output_type -> taskraft.v1.GetStateDigestResponse
-	29, // 52: taskraft.v1.ClusterService.GetStateHash:output_type -> taskraft.v1.GetStateHashResponse
-	38, // [38:53] is the sub-list for method output_type
-	23, // [23:38] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	32, // 11: taskraft.v1.GetStatusResponse.blobs:type_name -> taskraft.v1.BlobStatus
+	34, // 12: taskraft.v1.ArchiveStatus.retain:type_name -> google.protobuf.Duration
+	36, // 13: taskraft.v1.ArchiveStatus.oldest_succeeded:type_name -> google.protobuf.Timestamp
+	36, // 14: taskraft.v1.ArchiveStatus.oldest_failed:type_name -> google.protobuf.Timestamp
+	36, // 15: taskraft.v1.PlainCaller.last:type_name -> google.protobuf.Timestamp
+	0,  // 16: taskraft.v1.ListMembersResponse.members:type_name -> taskraft.v1.Member
+	37, // 17: taskraft.v1.ListMembersResponse.position:type_name -> taskraft.v1.Position
+	35, // 18: taskraft.v1.TransferLeadershipResponse.leader:type_name -> taskraft.v1.LeaderInfo
+	0,  // 19: taskraft.v1.AddMemberResponse.members:type_name -> taskraft.v1.Member
+	35, // 20: taskraft.v1.RemoveMemberResponse.leader:type_name -> taskraft.v1.LeaderInfo
+	34, // 21: taskraft.v1.SetArchiveRequest.retain:type_name -> google.protobuf.Duration
+	37, // 22: taskraft.v1.GetStateHashResponse.position:type_name -> taskraft.v1.Position
+	37, // 23: taskraft.v1.GetStateDigestResponse.position:type_name -> taskraft.v1.Position
+	1,  // 24: taskraft.v1.ClusterService.GetStatus:input_type -> taskraft.v1.GetStatusRequest
+	6,  // 25: taskraft.v1.ClusterService.ListMembers:input_type -> taskraft.v1.ListMembersRequest
+	8,  // 26: taskraft.v1.ClusterService.TransferLeadership:input_type -> taskraft.v1.TransferLeadershipRequest
+	10, // 27: taskraft.v1.ClusterService.AddMember:input_type -> taskraft.v1.AddMemberRequest
+	12, // 28: taskraft.v1.ClusterService.RemoveMember:input_type -> taskraft.v1.RemoveMemberRequest
+	14, // 29: taskraft.v1.ClusterService.Finalize:input_type -> taskraft.v1.FinalizeRequest
+	16, // 30: taskraft.v1.ClusterService.SetLock:input_type -> taskraft.v1.SetLockRequest
+	18, // 31: taskraft.v1.ClusterService.SetRetention:input_type -> taskraft.v1.SetRetentionRequest
+	20, // 32: taskraft.v1.ClusterService.SetArchive:input_type -> taskraft.v1.SetArchiveRequest
+	22, // 33: taskraft.v1.ClusterService.Compact:input_type -> taskraft.v1.CompactRequest
+	24, // 34: taskraft.v1.ClusterService.SaveSnapshot:input_type -> taskraft.v1.SaveSnapshotRequest
+	25, // 35: taskraft.v1.ClusterService.RestoreSnapshot:input_type -> taskraft.v1.SnapshotChunk
+	27, // 36: taskraft.v1.ClusterService.WatchLeader:input_type -> taskraft.v1.WatchLeaderRequest
+	30, // 37: taskraft.v1.ClusterService.GetStateDigest:input_type -> taskraft.v1.GetStateDigestRequest
+	28, // 38: taskraft.v1.ClusterService.GetStateHash:input_type -> taskraft.v1.GetStateHashRequest
+	2,  // 39: taskraft.v1.ClusterService.GetStatus:output_type -> taskraft.v1.GetStatusResponse
+	7,  // 40: taskraft.v1.ClusterService.ListMembers:output_type -> taskraft.v1.ListMembersResponse
+	9,  // 41: taskraft.v1.ClusterService.TransferLeadership:output_type -> taskraft.v1.TransferLeadershipResponse
+	11, // 42: taskraft.v1.ClusterService.AddMember:output_type -> taskraft.v1.AddMemberResponse
+	13, // 43: taskraft.v1.ClusterService.RemoveMember:output_type -> taskraft.v1.RemoveMemberResponse
+	15, // 44: taskraft.v1.ClusterService.Finalize:output_type -> taskraft.v1.FinalizeResponse
+	17, // 45: taskraft.v1.ClusterService.SetLock:output_type -> taskraft.v1.SetLockResponse
+	19, // 46: taskraft.v1.ClusterService.SetRetention:output_type -> taskraft.v1.SetRetentionResponse
+	21, // 47: taskraft.v1.ClusterService.SetArchive:output_type -> taskraft.v1.SetArchiveResponse
+	23, // 48: taskraft.v1.ClusterService.Compact:output_type -> taskraft.v1.CompactResponse
+	25, // 49: taskraft.v1.ClusterService.SaveSnapshot:output_type -> taskraft.v1.SnapshotChunk
+	26, // 50: taskraft.v1.ClusterService.RestoreSnapshot:output_type -> taskraft.v1.RestoreSnapshotResponse
+	35, // 51: taskraft.v1.ClusterService.WatchLeader:output_type -> taskraft.v1.LeaderInfo
+	31, // 52: taskraft.v1.ClusterService.GetStateDigest:output_type -> taskraft.v1.GetStateDigestResponse
+	29, // 53: taskraft.v1.ClusterService.GetStateHash:output_type -> taskraft.v1.GetStateHashResponse
+	39, // [39:54] is the sub-list for method output_type
+	24, // [24:39] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_cluster_proto_init() }
@@ -2388,13 +2498,14 @@ func file_taskraft_v1_cluster_proto_init() {
 	}
 	file_taskraft_v1_task_proto_init()
 	file_taskraft_v1_worker_proto_init()
+	file_taskraft_v1_cluster_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_cluster_proto_rawDesc), len(file_taskraft_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

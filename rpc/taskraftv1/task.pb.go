@@ -759,7 +759,8 @@ type TaskSpec struct {
 	// Default: empty.
 	// See docs/guides/submitting.md.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	// The handler's input, as opaque bytes. At most 64 KiB, or up to 1 MiB with `master --max-payload`.
+	// The handler's input, as opaque bytes. Above 64 KiB (`master --max-payload`) and up to 16 MiB, the SDKs
+	// and the CLI send it as a blob.
 	// Default: empty.
 	Payload []byte `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
 	// The media type of the payload, such as `application/json`. At most 128 bytes.
@@ -893,8 +894,17 @@ type TaskSpec struct {
 	// Default: false.
 	// See docs/guides/output.md.
 	CompleteOutput bool `protobuf:"varint,74,opt,name=complete_output,json=completeOutput,proto3" json:"complete_output,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The reference of an uploaded blob, instead of `payload`. Not allowed in a schedule, broadcast or callback.
+	// Default: none.
+	// See docs/guides/large-values.md.
+	PayloadBlob string `protobuf:"bytes,75,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"`
+	// The references of up to 256 more blobs that the task keeps, such as the files of a command. Not allowed in a
+	// schedule, broadcast or callback.
+	// Default: none.
+	// See docs/guides/large-values.md.
+	Attachments   []string `protobuf:"bytes,76,rep,name=attachments,proto3" json:"attachments,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskSpec) Reset() {
@@ -1160,6 +1170,20 @@ func (x *TaskSpec) GetCompleteOutput() bool {
 		return x.CompleteOutput
 	}
 	return false
+}
+
+func (x *TaskSpec) GetPayloadBlob() string {
+	if x != nil {
+		return x.PayloadBlob
+	}
+	return ""
+}
+
+func (x *TaskSpec) GetAttachments() []string {
+	if x != nil {
+		return x.Attachments
+	}
+	return nil
 }
 
 type isTaskSpec_Start interface {
@@ -1576,6 +1600,7 @@ type Task struct {
 	Summary        string `protobuf:"bytes,151,opt,name=summary,proto3" json:"summary,omitempty"`
 	Archived       bool   `protobuf:"varint,160,opt,name=archived,proto3" json:"archived,omitempty"`                                   // Retention has removed the task, and this record comes from the archive.
 	PayloadRemoved bool   `protobuf:"varint,161,opt,name=payload_removed,json=payloadRemoved,proto3" json:"payload_removed,omitempty"` // The task was archived without its payload, result and steps.
+	ResultBlob     string `protobuf:"bytes,170,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"`              // Instead of result: the reference of a blob.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1904,6 +1929,13 @@ func (x *Task) GetPayloadRemoved() bool {
 	return false
 }
 
+func (x *Task) GetResultBlob() string {
+	if x != nil {
+		return x.ResultBlob
+	}
+	return ""
+}
+
 // Step is a completed workflow step. Later attempts reuse its result instead of repeating it.
 type Step struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1919,8 +1951,9 @@ type Step struct {
 	Sender      string                 `protobuf:"bytes,10,opt,name=sender,proto3" json:"sender,omitempty"` // The name of the token that sent a signal; empty if the sender had none.
 	Since       *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=since,proto3" json:"since,omitempty"`   // When the wait began that this step ended, if there was one.
 	// The call's result or error did not fit into the steps. Read it with ListInputs.
-	Omitted       bool `protobuf:"varint,12,opt,name=omitted,proto3" json:"omitted,omitempty"`
-	Unreceived    bool `protobuf:"varint,13,opt,name=unreceived,proto3" json:"unreceived,omitempty"` // The task has succeeded without receiving this signal.
+	Omitted       bool   `protobuf:"varint,12,opt,name=omitted,proto3" json:"omitted,omitempty"`
+	Unreceived    bool   `protobuf:"varint,13,opt,name=unreceived,proto3" json:"unreceived,omitempty"`                  // The task has succeeded without receiving this signal.
+	ResultBlob    string `protobuf:"bytes,14,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2044,6 +2077,13 @@ func (x *Step) GetUnreceived() bool {
 		return x.Unreceived
 	}
 	return false
+}
+
+func (x *Step) GetResultBlob() string {
+	if x != nil {
+		return x.ResultBlob
+	}
+	return ""
 }
 
 // StepWait is a step that a task is waiting for.
@@ -2471,6 +2511,7 @@ type Target struct {
 	Reason            string                 `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
 	StartTime         *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"` // Start of the current attempt.
 	FinishTime        *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=finish_time,json=finishTime,proto3" json:"finish_time,omitempty"`
+	ResultBlob        string                 `protobuf:"bytes,13,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2587,6 +2628,13 @@ func (x *Target) GetFinishTime() *timestamppb.Timestamp {
 		return x.FinishTime
 	}
 	return nil
+}
+
+func (x *Target) GetResultBlob() string {
+	if x != nil {
+		return x.ResultBlob
+	}
+	return ""
 }
 
 type GetBroadcastRequest struct {
@@ -3575,7 +3623,7 @@ type Input struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Why the other fields are empty: "deleted", or "forbidden" if the token that submitted the later
-	// task may not read this one.
+	// task may not read this one. It is "too large" if the input has a blob, and the caller cannot download blobs.
 	Unavailable       string    `protobuf:"bytes,2,opt,name=unavailable,proto3" json:"unavailable,omitempty"`
 	State             TaskState `protobuf:"varint,3,opt,name=state,proto3,enum=taskraft.v1.TaskState" json:"state,omitempty"`
 	Queue             string    `protobuf:"bytes,4,opt,name=queue,proto3" json:"queue,omitempty"`
@@ -3585,7 +3633,9 @@ type Input struct {
 	Result            []byte    `protobuf:"bytes,8,opt,name=result,proto3" json:"result,omitempty"`
 	ResultContentType string    `protobuf:"bytes,9,opt,name=result_content_type,json=resultContentType,proto3" json:"result_content_type,omitempty"`
 	Error             string    `protobuf:"bytes,10,opt,name=error,proto3" json:"error,omitempty"`
-	Reason            string    `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"` // Why the task is DEAD or CANCELLED.
+	Reason            string    `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`                              // Why the task is DEAD or CANCELLED.
+	PayloadBlob       string    `protobuf:"bytes,12,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"` // Instead of payload: the reference of a blob.
+	ResultBlob        string    `protobuf:"bytes,13,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"`    // Instead of result: the reference of a blob.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -3693,6 +3743,20 @@ func (x *Input) GetError() string {
 func (x *Input) GetReason() string {
 	if x != nil {
 		return x.Reason
+	}
+	return ""
+}
+
+func (x *Input) GetPayloadBlob() string {
+	if x != nil {
+		return x.PayloadBlob
+	}
+	return ""
+}
+
+func (x *Input) GetResultBlob() string {
+	if x != nil {
+		return x.ResultBlob
 	}
 	return ""
 }
@@ -4313,6 +4377,7 @@ type RetryTaskRequest struct {
 	// A new payload. The caller must be allowed to submit such a task. Needs feature level 4.
 	Payload       []byte  `protobuf:"bytes,84,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
 	ContentType   *string `protobuf:"bytes,85,opt,name=content_type,json=contentType,proto3,oneof" json:"content_type,omitempty"` // The media type of the new payload. Unset keeps the old one.
+	PayloadBlob   string  `protobuf:"bytes,86,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"`       // Instead of payload: the reference of a blob.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4399,6 +4464,13 @@ func (x *RetryTaskRequest) GetPayload() []byte {
 func (x *RetryTaskRequest) GetContentType() string {
 	if x != nil && x.ContentType != nil {
 		return *x.ContentType
+	}
+	return ""
+}
+
+func (x *RetryTaskRequest) GetPayloadBlob() string {
+	if x != nil {
+		return x.PayloadBlob
 	}
 	return ""
 }
@@ -5343,11 +5415,12 @@ func (x *WatchTasksRequest) GetForget() []uint64 {
 }
 
 type WatchTasksResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ended         []*Task                `protobuf:"bytes,1,rep,name=ended,proto3" json:"ended,omitempty"`                 // Finished tasks, without their payloads.
-	Unknown       []uint64               `protobuf:"varint,2,rep,packed,name=unknown,proto3" json:"unknown,omitempty"`     // Ids that never belonged to a task.
-	Forgotten     []uint64               `protobuf:"varint,3,rep,packed,name=forgotten,proto3" json:"forgotten,omitempty"` // Finished tasks whose records retention has removed.
-	Position      *Position              `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Ended   []*Task                `protobuf:"bytes,1,rep,name=ended,proto3" json:"ended,omitempty"`             // Finished tasks, without their payloads.
+	Unknown []uint64               `protobuf:"varint,2,rep,packed,name=unknown,proto3" json:"unknown,omitempty"` // Ids that never belonged to a task.
+	// Finished tasks whose records retention has removed, or whose result is a blob that the caller cannot download.
+	Forgotten     []uint64  `protobuf:"varint,3,rep,packed,name=forgotten,proto3" json:"forgotten,omitempty"`
+	Position      *Position `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6089,7 +6162,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x05nonce\x18\x05 \x01(\x06R\x05nonce\"e\n" +
 	"\aBackoff\x12-\n" +
 	"\x04base\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x04base\x12+\n" +
-	"\x03max\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03max\"\xdb\f\n" +
+	"\x03max\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03max\"\xa0\r\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +
@@ -6131,7 +6204,9 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\tat_latest\x18G \x01(\v2\x19.google.protobuf.DurationR\batLatest\x126\n" +
 	"\x05needs\x18H \x03(\v2 .taskraft.v1.TaskSpec.NeedsEntryR\x05needs\x125\n" +
 	"\bdeadline\x18I \x01(\v2\x19.google.protobuf.DurationR\bdeadline\x12'\n" +
-	"\x0fcomplete_output\x18J \x01(\bR\x0ecompleteOutput\x1a:\n" +
+	"\x0fcomplete_output\x18J \x01(\bR\x0ecompleteOutput\x12!\n" +
+	"\fpayload_blob\x18K \x01(\tR\vpayloadBlob\x12 \n" +
+	"\vattachments\x18L \x03(\tR\vattachments\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -6176,7 +6251,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\tR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12.\n" +
-	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x90\r\n" +
+	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xb2\r\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
@@ -6231,7 +6306,9 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"full_queue\x18\x98\x01 \x01(\tR\tfullQueue\x12\x19\n" +
 	"\asummary\x18\x97\x01 \x01(\tR\asummary\x12\x1b\n" +
 	"\barchived\x18\xa0\x01 \x01(\bR\barchived\x12(\n" +
-	"\x0fpayload_removed\x18\xa1\x01 \x01(\bR\x0epayloadRemoved\"\x8a\x03\n" +
+	"\x0fpayload_removed\x18\xa1\x01 \x01(\bR\x0epayloadRemoved\x12 \n" +
+	"\vresult_blob\x18\xaa\x01 \x01(\tR\n" +
+	"resultBlob\"\xab\x03\n" +
 	"\x04Step\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -6248,7 +6325,9 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\aomitted\x18\f \x01(\bR\aomitted\x12\x1e\n" +
 	"\n" +
 	"unreceived\x18\r \x01(\bR\n" +
-	"unreceived\"\xd7\x01\n" +
+	"unreceived\x12\x1f\n" +
+	"\vresult_blob\x18\x0e \x01(\tR\n" +
+	"resultBlob\"\xd7\x01\n" +
 	"\bStepWait\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +
@@ -6281,7 +6360,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\bTargetOf\x12\x1c\n" +
 	"\tbroadcast\x18\x01 \x01(\x04R\tbroadcast\x12\x1b\n" +
 	"\tworker_id\x18\x02 \x01(\tR\bworkerId\x126\n" +
-	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xa5\x03\n" +
+	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xc6\x03\n" +
 	"\x06Target\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12.\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x18.taskraft.v1.TargetStateR\x05state\x12\x12\n" +
@@ -6297,7 +6376,9 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"start_time\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x12;\n" +
 	"\vfinish_time\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"finishTime\"\xba\x01\n" +
+	"finishTime\x12\x1f\n" +
+	"\vresult_blob\x18\r \x01(\tR\n" +
+	"resultBlob\"\xba\x01\n" +
 	"\x13GetBroadcastRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -6376,7 +6457,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x12ListInputsResponse\x12*\n" +
 	"\x06inputs\x18\x01 \x03(\v2\x12.taskraft.v1.InputR\x06inputs\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xc4\x02\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\x88\x03\n" +
 	"\x05Input\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12 \n" +
 	"\vunavailable\x18\x02 \x01(\tR\vunavailable\x12,\n" +
@@ -6389,7 +6470,10 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x13result_content_type\x18\t \x01(\tR\x11resultContentType\x12\x14\n" +
 	"\x05error\x18\n" +
 	" \x01(\tR\x05error\x12\x16\n" +
-	"\x06reason\x18\v \x01(\tR\x06reason\"b\n" +
+	"\x06reason\x18\v \x01(\tR\x06reason\x12!\n" +
+	"\fpayload_blob\x18\f \x01(\tR\vpayloadBlob\x12\x1f\n" +
+	"\vresult_blob\x18\r \x01(\tR\n" +
+	"resultBlob\"b\n" +
 	"\x11CancelTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12%\n" +
@@ -6435,7 +6519,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x10KillTaskResponse\x12.\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x14.taskraft.v1.OutcomeR\aoutcome\x12%\n" +
 	"\x04task\x18\x02 \x01(\v2\x11.taskraft.v1.TaskR\x04task\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xb7\x02\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xda\x02\n" +
 	"\x10RetryTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\x12\x1e\n" +
@@ -6446,7 +6530,8 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\tfrom_step\x18R \x01(\tR\bfromStep\x122\n" +
 	"\achanges\x18S \x01(\v2\x18.taskraft.v1.TaskChangesR\achanges\x12\x1d\n" +
 	"\apayload\x18T \x01(\fH\x00R\apayload\x88\x01\x01\x12&\n" +
-	"\fcontent_type\x18U \x01(\tH\x01R\vcontentType\x88\x01\x01B\n" +
+	"\fcontent_type\x18U \x01(\tH\x01R\vcontentType\x88\x01\x01\x12!\n" +
+	"\fpayload_blob\x18V \x01(\tR\vpayloadBlobB\n" +
 	"\n" +
 	"\b_payloadB\x0f\n" +
 	"\r_content_type\"m\n" +

@@ -33,6 +33,7 @@ const (
 	StepOutcome_STEP_OTHER               StepOutcome = 2 // A different result is already recorded under this name.
 	StepOutcome_STEP_VOID                StepOutcome = 3 // The attempt's fencing token is invalid, and the attempt must stop.
 	StepOutcome_STEP_FULL                StepOutcome = 4 // The task has reached its limit on the number or the size of steps.
+	StepOutcome_STEP_NO_BLOB             StepOutcome = 5 // This attempt has not uploaded one of the blobs. Nothing was done.
 )
 
 // Enum value maps for StepOutcome.
@@ -43,6 +44,7 @@ var (
 		2: "STEP_OTHER",
 		3: "STEP_VOID",
 		4: "STEP_FULL",
+		5: "STEP_NO_BLOB",
 	}
 	StepOutcome_value = map[string]int32{
 		"STEP_OUTCOME_UNSPECIFIED": 0,
@@ -50,6 +52,7 @@ var (
 		"STEP_OTHER":               2,
 		"STEP_VOID":                3,
 		"STEP_FULL":                4,
+		"STEP_NO_BLOB":             5,
 	}
 )
 
@@ -269,6 +272,7 @@ type Attach struct {
 	Withheld uint32 `protobuf:"varint,64,opt,name=withheld,proto3" json:"withheld,omitempty"` // As in WorkerMessage.
 	// The worker's resources by name, at most 8. A task waits until enough of them are free.
 	Has           map[string]uint64 `protobuf:"bytes,71,rep,name=has,proto3" json:"has,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Blobs         bool              `protobuf:"varint,72,opt,name=blobs,proto3" json:"blobs,omitempty"` // Like the header Taskraft-Blobs, for a worker that cannot send it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -422,6 +426,13 @@ func (x *Attach) GetHas() map[string]uint64 {
 	return nil
 }
 
+func (x *Attach) GetBlobs() bool {
+	if x != nil {
+		return x.Blobs
+	}
+	return false
+}
+
 // Completion reports a successful attempt.
 type Completion struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -434,6 +445,8 @@ type Completion struct {
 	FollowUp []*TaskSpec `protobuf:"bytes,25,rep,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"`
 	// One for each signal name in the history, and for each that must not be pending. Ignored below feature level 5.
 	Signals       []*ReceivedSignals `protobuf:"bytes,26,rep,name=signals,proto3" json:"signals,omitempty"`
+	ResultBlob    string             `protobuf:"bytes,27,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
+	Attachments   []string           `protobuf:"bytes,28,rep,name=attachments,proto3" json:"attachments,omitempty"`                 // At most 256 blobs that are added to the task's attachments.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -506,6 +519,20 @@ func (x *Completion) GetFollowUp() []*TaskSpec {
 func (x *Completion) GetSignals() []*ReceivedSignals {
 	if x != nil {
 		return x.Signals
+	}
+	return nil
+}
+
+func (x *Completion) GetResultBlob() string {
+	if x != nil {
+		return x.ResultBlob
+	}
+	return ""
+}
+
+func (x *Completion) GetAttachments() []string {
+	if x != nil {
+		return x.Attachments
 	}
 	return nil
 }
@@ -589,7 +616,8 @@ type Failure struct {
 	Restart *Restart `protobuf:"bytes,11,opt,name=restart,proto3" json:"restart,omitempty"` // Run the handler again without its steps. Needs feature level 4.
 	// The cause may be this worker, so the task avoids it while another one could run it. If there is such a worker, a
 	// permanent failure hands the task on to it without using an attempt. Ignored below feature level 5.
-	Elsewhere     bool `protobuf:"varint,12,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`
+	Elsewhere     bool   `protobuf:"varint,12,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`
+	ResultBlob    string `protobuf:"bytes,13,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -708,6 +736,13 @@ func (x *Failure) GetElsewhere() bool {
 	return false
 }
 
+func (x *Failure) GetResultBlob() string {
+	if x != nil {
+		return x.ResultBlob
+	}
+	return ""
+}
+
 // Suspend suspends a task until one of its waits ends: one of these, or one that was started
 // earlier. If one has ended since the attempt began, or none is left, the task is ready immediately.
 type Suspend struct {
@@ -780,6 +815,7 @@ type Restart struct {
 	Payload       []byte                 `protobuf:"bytes,1,opt,name=payload,proto3" json:"payload,omitempty"` // The handler's input from now on.
 	ContentType   string                 `protobuf:"bytes,2,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	Received      map[string]uint32      `protobuf:"bytes,3,rep,name=received,proto3" json:"received,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // By name: the signals with a lower index are dropped.
+	PayloadBlob   string                 `protobuf:"bytes,4,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"`                                                   // Instead of payload: the reference of a blob.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -833,6 +869,13 @@ func (x *Restart) GetReceived() map[string]uint32 {
 		return x.Received
 	}
 	return nil
+}
+
+func (x *Restart) GetPayloadBlob() string {
+	if x != nil {
+		return x.PayloadBlob
+	}
+	return ""
 }
 
 // Park is a wait for the step with this kind, name and index. Starting a wait that was started
@@ -1115,6 +1158,7 @@ type StepDone struct {
 	// How many failed tries of other steps this attempt recorded while the step was running. The step is no
 	// reaction to those, so a manual retry can still repeat them.
 	ConcurrentFailures uint32 `protobuf:"varint,8,opt,name=concurrent_failures,json=concurrentFailures,proto3" json:"concurrent_failures,omitempty"`
+	ResultBlob         string `protobuf:"bytes,9,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1203,6 +1247,13 @@ func (x *StepDone) GetConcurrentFailures() uint32 {
 		return x.ConcurrentFailures
 	}
 	return 0
+}
+
+func (x *StepDone) GetResultBlob() string {
+	if x != nil {
+		return x.ResultBlob
+	}
+	return ""
 }
 
 type RecordStepsRequest struct {
@@ -1832,7 +1883,8 @@ type Assignment struct {
 	Resumes uint64 `protobuf:"varint,71,opt,name=resumes,proto3" json:"resumes,omitempty"`
 	// For how long it pays to keep the handler alive when this attempt is suspended. Unset if a replay is cheap.
 	Keep          *durationpb.Duration `protobuf:"bytes,72,opt,name=keep,proto3" json:"keep,omitempty"`
-	NoKeep        bool                 `protobuf:"varint,73,opt,name=no_keep,json=noKeep,proto3" json:"no_keep,omitempty"` // This attempt must not be suspended with keep.
+	NoKeep        bool                 `protobuf:"varint,73,opt,name=no_keep,json=noKeep,proto3" json:"no_keep,omitempty"`               // This attempt must not be suspended with keep.
+	PayloadBlob   string               `protobuf:"bytes,74,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"` // Instead of payload: the reference of a blob.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2054,6 +2106,13 @@ func (x *Assignment) GetNoKeep() bool {
 		return x.NoKeep
 	}
 	return false
+}
+
+func (x *Assignment) GetPayloadBlob() string {
+	if x != nil {
+		return x.PayloadBlob
+	}
+	return ""
 }
 
 type OutcomeReply struct {
@@ -4163,7 +4222,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x18taskraft/v1/worker.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\";\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06weight\x18\x02 \x01(\rR\x06weight\"\x83\x05\n" +
+	"\x06weight\x18\x02 \x01(\rR\x06weight\"\x99\x05\n" +
 	"\x06Attach\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x120\n" +
@@ -4182,13 +4241,14 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x05stuck\x18> \x03(\x04R\x05stuck\x12\x14\n" +
 	"\x05steps\x18? \x01(\bR\x05steps\x12\x1a\n" +
 	"\bwithheld\x18@ \x01(\rR\bwithheld\x12.\n" +
-	"\x03has\x18G \x03(\v2\x1c.taskraft.v1.Attach.HasEntryR\x03has\x1a9\n" +
+	"\x03has\x18G \x03(\v2\x1c.taskraft.v1.Attach.HasEntryR\x03has\x12\x14\n" +
+	"\x05blobs\x18H \x01(\bR\x05blobs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a6\n" +
 	"\bHasEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xdd\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xa0\x02\n" +
 	"\n" +
 	"Completion\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -4196,11 +4256,14 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x06result\x18\x03 \x01(\fR\x06result\x12!\n" +
 	"\fcontent_type\x18\x04 \x01(\tR\vcontentType\x122\n" +
 	"\tfollow_up\x18\x19 \x03(\v2\x15.taskraft.v1.TaskSpecR\bfollowUp\x126\n" +
-	"\asignals\x18\x1a \x03(\v2\x1c.taskraft.v1.ReceivedSignalsR\asignals\"^\n" +
+	"\asignals\x18\x1a \x03(\v2\x1c.taskraft.v1.ReceivedSignalsR\asignals\x12\x1f\n" +
+	"\vresult_blob\x18\x1b \x01(\tR\n" +
+	"resultBlob\x12 \n" +
+	"\vattachments\x18\x1c \x03(\tR\vattachments\"^\n" +
 	"\x0fReceivedSignals\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12!\n" +
-	"\fnone_pending\x18\x03 \x01(\bR\vnonePending\"\x9b\x03\n" +
+	"\fnone_pending\x18\x03 \x01(\bR\vnonePending\"\xbc\x03\n" +
 	"\aFailure\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x14\n" +
@@ -4215,15 +4278,18 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\asuspend\x18\n" +
 	" \x01(\v2\x14.taskraft.v1.SuspendR\asuspend\x12.\n" +
 	"\arestart\x18\v \x01(\v2\x14.taskraft.v1.RestartR\arestart\x12\x1c\n" +
-	"\telsewhere\x18\f \x01(\bR\telsewhere\"\x8c\x01\n" +
+	"\telsewhere\x18\f \x01(\bR\telsewhere\x12\x1f\n" +
+	"\vresult_blob\x18\r \x01(\tR\n" +
+	"resultBlob\"\x8c\x01\n" +
 	"\aSuspend\x12'\n" +
 	"\x05start\x18\x01 \x03(\v2\x11.taskraft.v1.ParkR\x05start\x12)\n" +
 	"\x06cancel\x18\x02 \x03(\v2\x11.taskraft.v1.ParkR\x06cancel\x12-\n" +
-	"\x04keep\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04keep\"\xc3\x01\n" +
+	"\x04keep\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04keep\"\xe6\x01\n" +
 	"\aRestart\x12\x18\n" +
 	"\apayload\x18\x01 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x02 \x01(\tR\vcontentType\x12>\n" +
-	"\breceived\x18\x03 \x03(\v2\".taskraft.v1.Restart.ReceivedEntryR\breceived\x1a;\n" +
+	"\breceived\x18\x03 \x03(\v2\".taskraft.v1.Restart.ReceivedEntryR\breceived\x12!\n" +
+	"\fpayload_blob\x18\x04 \x01(\tR\vpayloadBlob\x1a;\n" +
 	"\rReceivedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xad\x02\n" +
@@ -4248,7 +4314,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x12StartWaitsResponse\x122\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x18.taskraft.v1.StepOutcomeR\aoutcome\x121\n" +
 	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
-	"\bdeferred\x18\x03 \x01(\bR\bdeferred\"\xe0\x01\n" +
+	"\bdeferred\x18\x03 \x01(\bR\bdeferred\"\x81\x02\n" +
 	"\bStepDone\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x12\n" +
@@ -4257,7 +4323,9 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\fcontent_type\x18\x05 \x01(\tR\vcontentType\x12\x14\n" +
 	"\x05error\x18\x06 \x01(\tR\x05error\x12\x14\n" +
 	"\x05index\x18\a \x01(\rR\x05index\x12/\n" +
-	"\x13concurrent_failures\x18\b \x01(\rR\x12concurrentFailures\"w\n" +
+	"\x13concurrent_failures\x18\b \x01(\rR\x12concurrentFailures\x12\x1f\n" +
+	"\vresult_blob\x18\t \x01(\tR\n" +
+	"resultBlob\"w\n" +
 	"\x12RecordStepsRequest\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12+\n" +
@@ -4300,7 +4368,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\t_withheld\"$\n" +
 	"\n" +
 	"StuckSlots\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xdb\a\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xfe\a\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -4334,7 +4402,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x06labels\x18\f \x03(\v2#.taskraft.v1.Assignment.LabelsEntryR\x06labels\x12\x18\n" +
 	"\aresumes\x18G \x01(\x04R\aresumes\x12-\n" +
 	"\x04keep\x18H \x01(\v2\x19.google.protobuf.DurationR\x04keep\x12\x17\n" +
-	"\ano_keep\x18I \x01(\bR\x06noKeep\x1a9\n" +
+	"\ano_keep\x18I \x01(\bR\x06noKeep\x12!\n" +
+	"\fpayload_blob\x18J \x01(\tR\vpayloadBlob\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
@@ -4523,14 +4592,15 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12%\n" +
 	"\x04call\x18\x03 \x01(\v2\x11.taskraft.v1.CallR\x04call\"I\n" +
 	"\x14RemoveWorkerResponse\x121\n" +
-	"\bposition\x18\x01 \x01(\v2\x15.taskraft.v1.PositionR\bposition*l\n" +
+	"\bposition\x18\x01 \x01(\v2\x15.taskraft.v1.PositionR\bposition*~\n" +
 	"\vStepOutcome\x12\x1c\n" +
 	"\x18STEP_OUTCOME_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSTEP_RECORDED\x10\x01\x12\x0e\n" +
 	"\n" +
 	"STEP_OTHER\x10\x02\x12\r\n" +
 	"\tSTEP_VOID\x10\x03\x12\r\n" +
-	"\tSTEP_FULL\x10\x04*M\n" +
+	"\tSTEP_FULL\x10\x04\x12\x10\n" +
+	"\fSTEP_NO_BLOB\x10\x05*M\n" +
 	"\x0eHandbackReason\x12\x1f\n" +
 	"\x1bHANDBACK_REASON_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +

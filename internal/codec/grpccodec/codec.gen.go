@@ -169,6 +169,8 @@ func (r *reader) readAssignment(b []byte, m, last *taskraftv1.Assignment) bool {
 			m.Keep = r.assignmentKeep.read(&f, duration)
 		case 73:
 			m.NoKeep = f.Number() != 0
+		case 74:
+			m.PayloadBlob = f.Text(last.GetPayloadBlob())
 		default:
 			return false
 		}
@@ -210,6 +212,7 @@ func (w *writer) writeAssignment(m *taskraftv1.Assignment) bool {
 	w.Number(71, m.Resumes)
 	w.duration(72, m.Keep)
 	w.Bool(73, m.NoKeep)
+	w.Text(74, m.PayloadBlob)
 	return true
 }
 
@@ -240,7 +243,8 @@ func maxSizeAssignment(m *taskraftv1.Assignment) (n int) {
 	n += len(m.Schedule)
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
-	return n + 259
+	n += len(m.PayloadBlob)
+	return n + 266
 }
 
 // readOutcomeReply decodes b into the empty m. If it returns false, protobuf must decode b.
@@ -391,6 +395,8 @@ func (r *reader) readCompletion(b []byte, m, last *taskraftv1.Completion) bool {
 			m.Result = f.Blob()
 		case 4:
 			m.ContentType = f.Text(last.GetContentType())
+		case 27:
+			m.ResultBlob = f.Text(last.GetResultBlob())
 		default:
 			return false
 		}
@@ -404,13 +410,15 @@ func (w *writer) writeCompletion(m *taskraftv1.Completion) bool {
 	if m == nil ||
 		protofast.HasUnknown(m) ||
 		len(m.FollowUp) > 0 ||
-		len(m.Signals) > 0 {
+		len(m.Signals) > 0 ||
+		len(m.Attachments) > 0 {
 		return false
 	}
 	w.Number(1, m.Task)
 	w.Number(2, m.Fence)
 	w.Blob(3, m.Result)
 	w.Text(4, m.ContentType)
+	w.Text(27, m.ResultBlob)
 	return true
 }
 
@@ -419,7 +427,8 @@ func isFastCompletion(m *taskraftv1.Completion) bool {
 	if m == nil ||
 		protofast.HasUnknown(m) ||
 		len(m.FollowUp) > 0 ||
-		len(m.Signals) > 0 {
+		len(m.Signals) > 0 ||
+		len(m.Attachments) > 0 {
 		return false
 	}
 	return true
@@ -432,7 +441,8 @@ func maxSizeCompletion(m *taskraftv1.Completion) (n int) {
 	}
 	n += len(m.Result)
 	n += len(m.ContentType)
-	return n + 34
+	n += len(m.ResultBlob)
+	return n + 41
 }
 
 // readSubmitTasksRequest decodes b into the empty m. If it returns false, protobuf must decode b.
@@ -570,6 +580,8 @@ func (r *reader) readTaskSpec(b []byte, m, last *taskraftv1.TaskSpec) bool {
 			m.Deadline = r.taskSpecDeadline.read(&f, duration)
 		case 74:
 			m.CompleteOutput = f.Number() != 0
+		case 75:
+			m.PayloadBlob = f.Text(last.GetPayloadBlob())
 		default:
 			return false
 		}
@@ -589,6 +601,7 @@ func (w *writer) writeTaskSpec(m *taskraftv1.TaskSpec) bool {
 		len(m.OnDead) > 0 ||
 		m.Broadcast != nil ||
 		len(m.Needs) > 0 ||
+		len(m.Attachments) > 0 ||
 		m.Start != nil {
 		return false
 	}
@@ -619,6 +632,7 @@ func (w *writer) writeTaskSpec(m *taskraftv1.TaskSpec) bool {
 	w.duration(71, m.AtLatest)
 	w.duration(73, m.Deadline)
 	w.Bool(74, m.CompleteOutput)
+	w.Text(75, m.PayloadBlob)
 	return true
 }
 
@@ -633,6 +647,7 @@ func isFastTaskSpec(m *taskraftv1.TaskSpec) bool {
 		len(m.OnDead) > 0 ||
 		m.Broadcast != nil ||
 		len(m.Needs) > 0 ||
+		len(m.Attachments) > 0 ||
 		m.Start != nil {
 		return false
 	}
@@ -660,7 +675,8 @@ func maxSizeTaskSpec(m *taskraftv1.TaskSpec) (n int) {
 	n += len(m.Cmd)
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
-	return n + 253
+	n += len(m.PayloadBlob)
+	return n + 260
 }
 
 // readCall decodes b into the empty m. If it returns false, protobuf must decode b.

@@ -222,6 +222,10 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"no_keep":`)
 		w.flag(m.NoKeep)
 	}
+	if m.PayloadBlob != "" {
+		w.key(`"payload_blob":`)
+		w.text(m.PayloadBlob)
+	}
 	w.close('}')
 }
 
@@ -280,6 +284,10 @@ func (w *writer) messageStep(m *taskraftv1.Step) {
 	if m.Unreceived {
 		w.key(`"unreceived":`)
 		w.flag(m.Unreceived)
+	}
+	if m.ResultBlob != "" {
+		w.key(`"result_blob":`)
+		w.text(m.ResultBlob)
 	}
 	w.close('}')
 }
@@ -659,6 +667,10 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 		w.key(`"payload_removed":`)
 		w.flag(m.PayloadRemoved)
 	}
+	if m.ResultBlob != "" {
+		w.key(`"result_blob":`)
+		w.text(m.ResultBlob)
+	}
 	w.close('}')
 }
 
@@ -793,6 +805,14 @@ func (w *writer) messageTaskSpec(m *taskraftv1.TaskSpec) {
 	if m.CompleteOutput {
 		w.key(`"complete_output":`)
 		w.flag(m.CompleteOutput)
+	}
+	if m.PayloadBlob != "" {
+		w.key(`"payload_blob":`)
+		w.text(m.PayloadBlob)
+	}
+	if len(m.Attachments) > 0 {
+		w.key(`"attachments":`)
+		writeList(w, m.Attachments, w.text)
 	}
 	w.close('}')
 }
@@ -1104,6 +1124,12 @@ func (r *reader) messageCompletion(m *taskraftv1.Completion) *taskraftv1.Complet
 		case "signals":
 			r.once(&seen, 5)
 			m.Signals = readMessages(r, r.messageReceivedSignals)
+		case "result_blob", "resultBlob":
+			r.once(&seen, 6)
+			m.ResultBlob = r.text()
+		case "attachments":
+			r.once(&seen, 7)
+			m.Attachments = readList(r, r.text)
 		default:
 			r.fail()
 		}
@@ -1208,6 +1234,12 @@ func (r *reader) messageTaskSpec(m *taskraftv1.TaskSpec) *taskraftv1.TaskSpec {
 		case "complete_output", "completeOutput":
 			r.once(&seen, 31)
 			m.CompleteOutput = r.flag()
+		case "payload_blob", "payloadBlob":
+			r.once(&seen, 32)
+			m.PayloadBlob = r.text()
+		case "attachments":
+			r.once(&seen, 33)
+			m.Attachments = readList(r, r.text)
 		default:
 			r.fail()
 		}
@@ -1315,6 +1347,9 @@ func (r *reader) messageFailure(m *taskraftv1.Failure) *taskraftv1.Failure {
 		case "elsewhere":
 			r.once(&seen, 11)
 			m.Elsewhere = r.flag()
+		case "result_blob", "resultBlob":
+			r.once(&seen, 12)
+			m.ResultBlob = r.text()
 		default:
 			r.fail()
 		}
@@ -1393,6 +1428,9 @@ func (r *reader) messageRestart(m *taskraftv1.Restart) *taskraftv1.Restart {
 		case "received":
 			r.once(&seen, 2)
 			m.Received = readMap(r, r.uint32)
+		case "payload_blob", "payloadBlob":
+			r.once(&seen, 3)
+			m.PayloadBlob = r.text()
 		default:
 			r.fail()
 		}
@@ -1652,6 +1690,9 @@ func (r *reader) messageAttach(m *taskraftv1.Attach) *taskraftv1.Attach {
 		case "has":
 			r.once(&seen, 16)
 			m.Has = readMap(r, r.uint64)
+		case "blobs":
+			r.once(&seen, 17)
+			m.Blobs = r.flag()
 		default:
 			r.fail()
 		}

@@ -105,6 +105,8 @@ class TaskSpec(Record):
     needs: Field[dict[str, int]] = mapping(int)
     deadline: Field[timedelta | None] = optional(read_duration)
     complete_output: Field[bool] = Field(bool, False)
+    payload_blob: Field[str] = Field(str, "")
+    attachments: Field[list[str]] = repeated(str)
 
 
 class AttemptRecord(Record):
@@ -206,6 +208,8 @@ class StepRecord(Record):
     """The call's result or error did not fit into the steps. Read it with ListInputs."""
     unreceived: Field[bool] = Field(bool, False)
     """The task has succeeded without receiving this signal."""
+    result_blob: Field[str] = Field(str, "")
+    """Instead of result: the reference of a blob."""
 
 
 class StepWait(Record):
@@ -306,6 +310,8 @@ class TaskRecord(Record):
     """Retention has removed the task, and this record comes from the archive."""
     payload_removed: Field[bool] = Field(bool, False)
     """The task was archived without its payload, result and steps."""
+    result_blob: Field[str] = Field(str, "")
+    """Instead of result: the reference of a blob."""
 
 
 class SweepRecord(Record):
@@ -817,6 +823,18 @@ class HistoryCopy(Record):
     """Why its last attempt failed. It keeps trying."""
 
 
+class BlobStatus(Record):
+    """The API's message BlobStatus."""
+
+    max_payload: Field[int] = Field(int, 0)
+    """A larger payload has to be a blob."""
+    max_result: Field[int] = Field(int, 0)
+    """A larger result has to be a blob."""
+    used: Field[int] = Field(int, 0)
+    """A blob counts as at least 16 KiB."""
+    limit: Field[int] = Field(int, 0)
+
+
 class MasterStatus(Record):
     """The API's message GetStatusResponse."""
 
@@ -870,6 +888,8 @@ class MasterStatus(Record):
     """Set while the master raises HISTORY_COPYING."""
     differing_settings: Field[list[str]] = repeated(str)
     """Flags that must be equal on all masters, and differ on another one."""
+    blobs: Field[BlobStatus | None] = optional(BlobStatus)
+    """Unset below feature level 5."""
 
 
 class Member(Record):
@@ -916,7 +936,8 @@ class InputRecord(Record):
     id: Field[int] = Field(int, 0)
     unavailable: Field[str] = Field(str, "")
     """Why the other fields are empty: `deleted`, or `forbidden` if the token that submitted the
-    later task may not read this one."""
+    later task may not read this one. It is `too large` if the input has a blob, and the
+    caller cannot download blobs."""
     state: Field[TaskState] = Field(unchanged, "TASK_STATE_UNSPECIFIED")
     queue: Field[str] = Field(str, "")
     kind: Field[str] = Field(str, "")
@@ -927,6 +948,10 @@ class InputRecord(Record):
     error: Field[str] = Field(str, "")
     reason: Field[str] = Field(str, "")
     """Why the task is DEAD or CANCELLED."""
+    payload_blob: Field[str] = Field(str, "")
+    """Instead of payload: the reference of a blob."""
+    result_blob: Field[str] = Field(str, "")
+    """Instead of result: the reference of a blob."""
 
 
 # END GENERATED

@@ -102,6 +102,8 @@ export interface TaskRecord {
   archived: boolean;
   /** The task was archived without its payload, result and steps. */
   payloadRemoved: boolean;
+  /** Instead of result: the reference of a blob. */
+  resultBlob: string;
 }
 
 /** TaskSpec is a task with its options, as a producer submits it. */
@@ -117,8 +119,8 @@ export interface TaskSpecRecord {
    */
   kind: string;
   /**
-   * The handler's input, as opaque bytes. At most 64 KiB, or up to 1 MiB with `master --max-payload`. Default:
-   * empty.
+   * The handler's input, as opaque bytes. Above 64 KiB (`master --max-payload`) and up to 16 MiB, the SDKs and the
+   * CLI send it as a blob. Default: empty.
    */
   payload: Uint8Array;
   /** The media type of the payload, such as `application/json`. At most 128 bytes. Default: empty. */
@@ -268,6 +270,16 @@ export interface TaskSpecRecord {
    * the content that `request_id` compares. Default: false. See docs/guides/output.md.
    */
   completeOutput: boolean;
+  /**
+   * The reference of an uploaded blob, instead of `payload`. Not allowed in a schedule, broadcast or callback.
+   * Default: none. See docs/guides/large-values.md.
+   */
+  payloadBlob: string;
+  /**
+   * The references of up to 256 more blobs that the task keeps, such as the files of a command. Not allowed in a
+   * schedule, broadcast or callback. Default: none. See docs/guides/large-values.md.
+   */
+  attachments: Array<string>;
 }
 
 /** Backoff configures the exponential backoff between attempts. */
@@ -381,6 +393,8 @@ export interface StepRecord {
   omitted: boolean;
   /** The task has succeeded without receiving this signal. */
   unreceived: boolean;
+  /** Instead of result: the reference of a blob. */
+  resultBlob: string;
 }
 
 /** StepWait is a step that a task is waiting for. */
@@ -923,6 +937,8 @@ export interface StatusRecord {
   historyCopy: HistoryCopyRecord | undefined;
   /** Flags that must be equal on all masters, and differ on another one. */
   differingSettings: Array<string>;
+  /** Unset below feature level 5. */
+  blobs: BlobStatusRecord | undefined;
 }
 
 /** LeaderInfo is the leader's name and addresses. */
@@ -993,6 +1009,17 @@ export interface HistoryCopyRecord {
   error: string;
 }
 
+/** BlobStatus says which values have to be blobs, and how much room blobs have. All sizes are in bytes. */
+export interface BlobStatusRecord {
+  /** A larger payload has to be a blob. */
+  maxPayload: number;
+  /** A larger result has to be a blob. */
+  maxResult: number;
+  /** A blob counts as at least 16 KiB. */
+  used: number;
+  limit: number;
+}
+
 /** @internal The fields of each record in the API's JSON, with their types. convert.ts explains the notation. */
 export const FIELDS: Record<string, Record<string, string>> = {
   Task: {
@@ -1038,6 +1065,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     summary: "string",
     archived: "boolean",
     payload_removed: "boolean",
+    result_blob: "string",
   },
   TaskSpec: {
     queue: "string",
@@ -1072,6 +1100,8 @@ export const FIELDS: Record<string, Record<string, string>> = {
     needs: "number{}",
     deadline: "duration?",
     complete_output: "boolean",
+    payload_blob: "string",
+    attachments: "string[]",
   },
   Backoff: {
     base: "duration?",
@@ -1142,6 +1172,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     since: "timestamp?",
     omitted: "boolean",
     unreceived: "boolean",
+    result_blob: "string",
   },
   StepWait: {
     kind: "string?",
@@ -1432,6 +1463,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     archive: "ArchiveStatus?",
     history_copy: "HistoryCopy?",
     differing_settings: "string[]",
+    blobs: "BlobStatus?",
   },
   LeaderInfo: {
     name: "string",
@@ -1470,5 +1502,11 @@ export const FIELDS: Record<string, Record<string, string>> = {
     event_entries: "number",
     backup_bytes: "number",
     error: "string",
+  },
+  BlobStatus: {
+    max_payload: "number",
+    max_result: "number",
+    used: "number",
+    limit: "number",
   },
 };
