@@ -37,7 +37,7 @@ func (t *Task) WithoutPayload() *Task {
 	}
 	if x := c.Extras; !x.Plain() && !x.isOrdinary() {
 		x = c.editExtras()
-		x.Steps, x.Superseded, x.OnSuccess, x.OnDead = nil, nil, nil, nil
+		x.Steps, x.Superseded, x.OnSuccess, x.OnDead, x.Blobs = nil, nil, nil, nil, nil
 	}
 	return &c
 }

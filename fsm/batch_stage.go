@@ -297,10 +297,10 @@ func (m *Machine) countSpec(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 		q.indexDeferred(id, spec.GetConcurrencyKey(), sign > 0)
 	}
 	q.deferred += sign
-	q.liveBytes += sign * int64(len(spec.GetPayload()))
+	q.liveBytes += sign * (int64(len(spec.GetPayload())) + inputBytes(blobsOf(spec)))
 }
 
-// countChunk adds a chunk to the counters, or removes it: its size, and the tasks that its tasks
+// countChunk adds a chunk to the counters, or removes it: its size, its blobs, and the tasks that its tasks
 // will wait for, which must not be deleted meanwhile, nor their queues.
 func (m *Machine) countChunk(b *batchState, c *chunk, sign int) {
 	m.staged.add(c, int64(sign))
@@ -308,6 +308,7 @@ func (m *Machine) countChunk(b *batchState, c *chunk, sign int) {
 		m.countUsers(name, sign*n)
 	}
 	for _, spec := range c.tasks {
+		m.blobs.own(refsIn(blobsOf(spec)), sign)
 		for _, parent := range spec.GetAfter() {
 			if m.parentRefs[parent] += sign; m.parentRefs[parent] == 0 {
 				delete(m.parentRefs, parent)

@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -300,9 +301,13 @@ func (m *Machine) succeed(q *queueState, old *Task, c *fsmpb.Completion) Outcome
 		return SignalPending
 	}
 	t := old.withAttemptEnded(EndedAttempt{Cause: CauseCompleted, Verb: VerbComplete, Digest: c.GetDigest(), At: m.now})
-	t.ResultFields = &noResultFields
+	fields := &noResultFields
 	if len(c.GetResult())+len(c.GetContentType()) > 0 {
-		t.ResultFields = &ResultFields{Result: c.GetResult(), ResultContentType: c.GetContentType()}
+		fields = &ResultFields{Result: c.GetResult(), ResultContentType: c.GetContentType()}
+	}
+	t.setResult(fields, c.GetResultBlob())
+	if len(c.GetAttachments()) > 0 {
+		t.setAttachments(q, slices.Concat(t.Blobs().GetAttachments(), c.Attachments))
 	}
 	if s := m.sessionStates[old.Session]; s != nil {
 		m.editSession(s).CompletedTotal++
@@ -325,6 +330,7 @@ type failure struct {
 	elsewhere   bool
 	retryAfter  int64
 	result      []byte
+	blob        string
 	contentType string
 }
 
@@ -344,7 +350,7 @@ func (m *Machine) fail(q *queueState, old *Task, f failure) {
 		m.editSession(s).FailedTotal++
 	}
 	t.endAttempt(EndedAttempt{Cause: cause, Verb: f.verb, Digest: f.digest, At: m.now, Error: f.err})
-	t.ResultFields = &ResultFields{Error: f.err, Result: f.result, ResultContentType: f.contentType}
+	t.setResult(&ResultFields{Error: f.err, Result: f.result, ResultContentType: f.contentType}, f.blob)
 	if cause == CauseSnoozed {
 		m.wait(q, old, &t, max(f.retryAfter, 0), cause)
 		return
@@ -612,7 +618,7 @@ func (t *Task) startGeneration(now int64) {
 	t.Generation++
 	t.State, t.EligibleAt, t.ExpiresAt, t.FinishedAt = Ready, now, 0, 0
 	t.Attempts, t.Failures, t.Crashes, t.SoloCrashes = 0, 0, 0, 0
-	t.ResultFields = &noResultFields
+	t.setResult(&noResultFields, "")
 	t.clearDeferral()
 	if t.Extras != nil && len(t.Extras.Avoids) > 0 {
 		t.editExtras().Avoids = nil

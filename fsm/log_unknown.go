@@ -145,6 +145,12 @@ func unknownInKind(c *fsmpb.Command) bool {
 		return hasUnknownFields(k.RemoveWorker)
 	case *fsmpb.Command_SetPush:
 		return hasUnknownFields(k.SetPush)
+	case *fsmpb.Command_OpenBlob:
+		return hasUnknownFields(k.OpenBlob) || k.OpenBlob.First != nil && hasUnknownFields(k.OpenBlob.First)
+	case *fsmpb.Command_WriteBlob:
+		return hasUnknownFields(k.WriteBlob)
+	case *fsmpb.Command_ReleaseAttachments:
+		return hasUnknownFields(k.ReleaseAttachments)
 	}
 	return unknownInNext(c)
 }

@@ -63,6 +63,7 @@ type Machine struct {
 	relistings     *btree.Map[string, *fsmpb.Relisting] // see queue_relist.go
 	sweeps         *btree.Map[uint64, *sweepRecord]
 	pushes         *btree.Map[string, *Push]
+	blobs          blobTable
 
 	// The indexes: Restore rebuilds them. Code looks up keys in the Go maps and never ranges over
 	// them.
@@ -157,6 +158,7 @@ func New() *Machine {
 		clients:          new(btree.Map[string, *client]),
 		members:          new(btree.Map[string, *fsmpb.SetMember]),
 		pushes:           new(btree.Map[string, *Push]),
+		blobs:            newBlobTable(),
 		queueStates:      make(map[string]*queueState),
 		queueUsers:       make(map[string]int),
 		idleQueues:       newDueNames(),
@@ -242,6 +244,9 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 		m.commandIndex = int32(i)
 		a.Results[i] = m.command(c)
 		m.settle()
+		if m.blobs.used > 0 {
+			m.settleBlobs(a.Results[i].Outcome)
+		}
 	}
 	if m.activeBroadcasts.Len() > 0 {
 		m.advanceBroadcasts()
@@ -409,6 +414,12 @@ func (m *Machine) execute(c *fsmpb.Command) Result {
 		return m.removeWorker(k.RemoveWorker)
 	case *fsmpb.Command_SetPush:
 		return m.setPush(k.SetPush)
+	case *fsmpb.Command_OpenBlob:
+		return m.openBlob(k.OpenBlob)
+	case *fsmpb.Command_WriteBlob:
+		return Result{Outcome: m.writeBlob(k.WriteBlob.GetUpload(), k.WriteBlob)}
+	case *fsmpb.Command_ReleaseAttachments:
+		return m.releaseAttachments(k.ReleaseAttachments)
 	default:
 		return m.applyNextLevel(c)
 	}

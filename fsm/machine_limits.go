@@ -86,6 +86,20 @@ const (
 	maxAgeingSteps = 100             // priorities beyond ±100 count as ±100 for ageing
 )
 
+// Limits of blobs.
+const (
+	MaxBlob          = 16<<20 + 1<<10   // with room for encryption
+	BlobChunk        = 128 << 10        // half of an ordinary entry, so that small commands need not wait for the next one
+	MaxStepBlobs     = 64 << 20         // of one task. Workers check it before they begin a step
+	stepBlobSlack    = 4 * MaxStepBlobs // for the steps that have begun meanwhile
+	DefaultBlobBytes = 2 << 30
+	leastBlobRoom    = 16 << 10 // bounds the number of blobs, whose records are in memory
+
+	KeepUpload     = Minute      // from its last chunk
+	KeepBlob       = 10 * Minute // that a producer has uploaded, and not used
+	KeepResultBlob = Minute      // from the end of its task, even if the record is gone
+)
+
 // Defaults of a task's options, where neither the submitter nor the queue sets them.
 const (
 	DefaultQueue       = "default"

@@ -95,7 +95,10 @@ const (
 	NoIssuer      // no such issuer
 	IssuerChanged // set issuer: the command was made from another revision of the issuer, or has another URL
 	IssuersFull   // set issuer: MaxIssuers reached
+
+	NoBlob    // the caller has not uploaded a blob that it names, or the upload has ended
+	BlobsFull // open blob: there is no room
 )
 
 // lastOutcome is the newest number that this binary knows.
-const lastOutcome = IssuersFull
+const lastOutcome = BlobsFull

@@ -204,6 +204,9 @@ func (m *Machine) NextDueSparing(before int64) int64 {
 	if it, ok := m.resultsDue.First(); ok {
 		next = earliest(next, it.At)
 	}
+	if it, ok := m.blobs.unowned.First(); ok {
+		next = earliest(next, it.At)
+	}
 	if at := m.allTokens.due; at != 0 && (next == 0 || at < next) {
 		next = at
 	}

@@ -12,9 +12,10 @@ import (
 type Class struct {
 	Kind, Program string
 	Steps         bool // it must know steps, since the task has recorded some
+	Blobs         bool // it must be able to download blobs
 }
 
-// String returns the kind, behind it the program, if there is one, and whether steps are needed.
+// String returns the kind, behind it the program, if there is one, and whether steps or blobs are needed.
 func (c Class) String() string {
 	s := c.Kind
 	if c.Program != "" {
@@ -22,6 +23,9 @@ func (c Class) String() string {
 	}
 	if c.Steps {
 		s += " with steps"
+	}
+	if c.Blobs {
+		s += " with large values"
 	}
 	return s
 }
@@ -41,7 +45,10 @@ func classIn(text string) Class {
 }
 
 // class returns what a session must be able to run for these tasks.
-func (o *Options) class() Class { return Class{o.Kind, o.Program, o.HasSteps} }
+func (o *Options) class() Class { return Class{o.Kind, o.Program, o.HasSteps, o.HasBlobs} }
+
+// changesClass reports whether a transition from old to t does.
+func changesClass(old, t *Task) bool { return old.HasSteps != t.HasSteps || old.HasBlobs != t.HasBlobs }
 
 // classes are the ready tasks of a pool, by class. Most queues have one class. With more, the first
 // task of each priority of each class is also in a merged list, so that a session that runs
@@ -63,7 +70,7 @@ type classPool struct {
 
 // of returns the tasks of the options' class, and creates the class if needed.
 func (s *classes) of(o *Options) *classPool {
-	if c := s.recent; c != nil && c.class.Kind == o.Kind && c.class.Program == o.Program && c.class.Steps == o.HasSteps {
+	if c := s.recent; c != nil && c.class.Kind == o.Kind && c.class.Program == o.Program && c.class.Steps == o.HasSteps && c.class.Blobs == o.HasBlobs {
 		return c
 	}
 	c := s.byClass[o.class()]

@@ -146,6 +146,9 @@ func (m *Machine) keep(q *queueState, class recordClass, t *Task) {
 	k.bytes += t.size()
 	if t.trimmable() {
 		k.order.Add(q.keptKey(class, t))
+		if key, ok := t.spareKey(class); ok {
+			m.blobs.spare.Add(key)
+		}
 	}
 }
 
@@ -160,6 +163,9 @@ func (m *Machine) unkeep(q *queueState, class recordClass, t *Task) {
 	k.bytes -= t.size()
 	if t.trimmable() {
 		k.order.Remove(q.keptKey(class, t))
+		if key, ok := t.spareKey(class); ok {
+			m.blobs.spare.Remove(key)
+		}
 	}
 }
 

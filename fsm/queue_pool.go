@@ -103,12 +103,12 @@ func (q *queueState) unindexReady(t *Task) {
 // reindexReady updates the ready list of a pool for a task without a concurrency key.
 func (q *queueState) reindexReady(p *pool, old, t *Task) {
 	was, is := old.State == Ready, t.State == Ready
-	if was && is && old.EligibleAt == t.EligibleAt && old.runsAlone() == t.runsAlone() && old.HasSteps == t.HasSteps {
+	if was && is && old.EligibleAt == t.EligibleAt && old.runsAlone() == t.runsAlone() && !changesClass(old, t) {
 		return
 	}
 	if was {
 		q.removeReady(p, old)
-		if old.HasSteps != t.HasSteps { // it changes its class
+		if changesClass(old, t) {
 			p.dropEmptyClass()
 		}
 	}
@@ -168,7 +168,7 @@ func (q *queueState) indexReadyExtras(old, t *Task, was, is bool) {
 		if was {
 			k.laneOf(p, p.listFor(old)).remove(q, k, readyAt(old))
 			p.countTask(-1)
-			if old.HasSteps != t.HasSteps {
+			if changesClass(old, t) {
 				p.dropEmptyClass()
 			}
 		}

@@ -14,7 +14,11 @@ import (
 // setRetention sets how many records are kept over all queues. What is too much goes with the next
 // tasks that end, and by ticks.
 func (m *Machine) setRetention(c *fsmpb.SetRetention) Result {
-	m.retainCount = c.GetCount()
+	if c != nil && c.BlobBytes != nil {
+		m.blobs.limit = *c.BlobBytes
+	} else {
+		m.retainCount = c.GetCount()
+	}
 	return Result{Outcome: Accepted, Count: m.RetainCount()}
 }
 

@@ -125,6 +125,9 @@ func (m *Machine) discard(q *queueState, t *Task, why TrimReason) {
 		rec.trimmedBy[why]++
 	}
 	m.drop(q, t)
+	if !t.Extras.Plain() {
+		m.discardBlobs(t, why)
+	}
 	if why == TrimDeleted {
 		m.recordDeleted(t)
 	}

@@ -47,8 +47,15 @@ const (
 	scheduleKind
 	sweepKind
 	pushKind
+	blobKind
+	blobChunkKind
 	recordKinds
+
+	// countedKinds have a place in the trailer. Later kinds count with the last of them.
+	countedKinds = pushKind + 1
 )
+
+func (k recordKind) counted() recordKind { return min(k, countedKinds-1) }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -73,6 +80,8 @@ type Snapshot struct {
 	schedules *btree.Map[string, *Schedule]
 	sweeps    *btree.Map[uint64, *sweepRecord]
 	pushes    *btree.Map[string, *Push]
+	blobs     *btree.Map[uint64, *fsmpb.BlobRecord]
+	chunks    chunkStore
 }
 
 // Snapshot returns a copy of the table in O(1). It needs the write lock: from now on the table
@@ -94,12 +103,13 @@ func (m *Machine) Snapshot() *Snapshot {
 			RestoreId: []byte(m.restoreID), Restores: m.restores, Archive: m.archive.record(),
 			Relistings: m.copyRelistings(), Shortage: uint32(m.shortage), AdmitAt: m.admitAt,
 			Headroom: m.growth.headroom, Ceilings: ceilings, Holds: holds, RoomReview: m.roomReview, OldCallers: m.oldCallers,
+			LastUpload: m.blobs.lastUpload, BlobLimit: m.blobs.limit, BlobsRejected: m.blobs.rejected,
 		},
 		members: m.members.Copy(), queues: m.queues.Copy(), workers: m.workers.Copy(), sessions: m.sessions.Copy(),
 		batches: m.batches.Copy(), releasing: m.endedParents.Copy(), retried: m.retriedParents.Copy(), lost: m.lostParents.Copy(),
 		tasks: m.tasks.Copy(), requests: m.requests.Copy(), clients: m.clients.Copy(),
 		schedules: m.schedules.Copy(), sweeps: m.sweeps.Copy(), pushes: m.pushes.Copy(), visits: m.visits.Copy(),
-		deleted: m.deletedKeys.Copy(),
+		deleted: m.deletedKeys.Copy(), blobs: m.blobs.records.Copy(), chunks: m.blobs.chunks.Copy(),
 	}
 }
 
@@ -122,10 +132,12 @@ func (s *Snapshot) WriteTo(w io.Writer) (n int64, err error) {
 		s.requests.Scan(func(_ uint64, r *request) bool { return sorter.add(r) })
 		sorter.flush()
 	})
+	s.chunks.Scan(func(_ uint64, c *blobChunk) bool { return b.blobChunk(c) })
+	b.trailer()
 	return b.n, b.Err
 }
 
-// write writes a snapshot, of which stores writes the records of tasks and request ids.
+// write writes a snapshot up to the chunks of blobs. stores writes the records of tasks and request ids.
 func (s *Snapshot) write(b *snapshotWriter, version uint16, stores func()) {
 	b.write(binary.BigEndian.AppendUint16([]byte(snapshotMagic), version))
 	meta := proto.CloneOf(s.meta)
@@ -180,7 +192,9 @@ func (s *Snapshot) write(b *snapshotWriter, version uint16, stores func()) {
 			Addr: addr, Worker: p.Worker, Fixed: p.Fixed, AddedAt: p.AddedAt, Token: p.Token,
 		}}})
 	})
-	b.trailer()
+	s.blobs.Scan(func(_ uint64, r *fsmpb.BlobRecord) bool {
+		return b.record(blobKind, &fsmpb.Record{Kind: &fsmpb.Record_Blob{Blob: r}})
+	})
 }
 
 // snapshotWriter collects records into checksummed blocks.
@@ -188,7 +202,7 @@ type snapshotWriter struct {
 	encoder
 	w        io.Writer
 	lastTask Task // the task written last
-	counts   [recordKinds]uint64
+	counts   [countedKinds]uint64
 	n        int64
 }
 
@@ -238,7 +252,7 @@ func (t *Task) asSubmitted() bool {
 
 func (b *snapshotWriter) end(k recordKind, start int) bool {
 	b.Close(start)
-	b.counts[k]++
+	b.counts[k.counted()]++
 	if len(b.Buf) >= frameSize {
 		b.flush()
 	}
@@ -261,7 +275,7 @@ func (b *snapshotWriter) frame(length uint32, payload []byte) {
 
 func (b *snapshotWriter) trailer() {
 	b.flush()
-	counts := make([]byte, 0, 8*recordKinds)
+	counts := make([]byte, 0, 8*countedKinds)
 	for _, n := range b.counts {
 		counts = binary.BigEndian.AppendUint64(counts, n)
 	}

@@ -52,6 +52,8 @@ func (s *Snapshot) WriteLocal(w io.Writer, l Local) (int64, error) {
 		writeStore(b, &s.tasks, taskKind, b.task)
 		writeStore(b, &s.requests, requestKind, b.request)
 	})
+	writeStore(b, &s.chunks, blobChunkKind, b.blobChunk)
+	b.trailer()
 	return b.n, b.Err
 }
 
@@ -74,7 +76,7 @@ func (s *Snapshot) Spilled(yield func(io.ReaderAt) bool) {
 }
 
 func (s *Snapshot) blocks(yield func(*block) bool) {
-	for _, b := range slices.Concat(s.tasks.blocks, s.requests.blocks) {
+	for _, b := range slices.Concat(s.tasks.blocks, s.requests.blocks, s.chunks.blocks) {
 		if b != nil && !yield(b) {
 			return
 		}
@@ -112,7 +114,7 @@ func writeStore[T any, F format[T]](w *localWriter, s *store[T, F], kind recordK
 			w.block(b, kind)
 		}
 	}
-	r, last := &fsmpb.RowsRecord{Requests: kind == requestKind}, uint64(0)
+	r, last := &fsmpb.RowsRecord{Requests: kind == requestKind, Blobs: kind == blobChunkKind}, uint64(0)
 	flush := func() bool {
 		if len(r.Rows) > 0 {
 			w.record(kind, &fsmpb.Record{Kind: &fsmpb.Record_Rows{Rows: r}})
@@ -136,7 +138,7 @@ func writeStore[T any, F format[T]](w *localWriter, s *store[T, F], kind recordK
 // block writes the record of a block. Without room on disk, that has its bytes.
 func (w *localWriter) block(b *block, kind recordKind) {
 	r := &fsmpb.BlockRecord{
-		Requests: kind == requestKind, Finished: b.class == finishedBlock, Items: uint32(b.items), Heads: b.headBytes, Size: b.size,
+		Requests: kind == requestKind, Blobs: kind == blobChunkKind, Finished: b.class == finishedBlock, Items: uint32(b.items), Heads: b.headBytes, Size: b.size,
 	}
 	piece := b.piece
 	if piece == nil {

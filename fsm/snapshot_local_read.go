@@ -43,21 +43,19 @@ func (l *loader) storedBlock(r *fsmpb.BlockRecord) (err error) {
 	default:
 		return errInconsistent
 	}
-	if r.Requests {
-		l.m.requests.addBlock(b)
-	} else {
-		l.m.tasks.addBlock(b)
-	}
+	l.m.stores()[storeOf(r)].addBlock(b)
 	return nil
 }
 
-// rows loads packed tasks or request ids.
+// rows loads the packed items of a store.
 func (l *loader) rows(r *fsmpb.RowsRecord) error {
 	switch {
 	case l.version != localVersion:
 		return errInconsistent
 	case r.Requests:
 		return loadRows(l, &l.m.requests.store, r.Rows, &l.m.requests.last, l.addRequest)
+	case r.Blobs:
+		return loadRows(l, &l.m.blobs.chunks, r.Rows, &l.lastChunk, l.addBlobChunk)
 	}
 	return loadRows(l, &l.m.tasks, r.Rows, &l.lastID, l.addPackedTask)
 }

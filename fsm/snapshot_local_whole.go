@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/binary"
 	"io"
+	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -27,7 +28,7 @@ type wholeWriter struct {
 
 // copy writes a record, of which raw are the bytes, or has the loader write the items that it stands for.
 func (w *wholeWriter) copy(l *loader, k recordKind, r *fsmpb.Record, raw []byte) error {
-	if k != taskKind && k != requestKind && k >= 0 {
+	if !slices.Contains(itemKinds[:], k) && k >= 0 {
 		start := w.Begin()
 		w.Buf = append(w.Buf, raw...)
 		if !w.end(k, start) || k != metaKind && k != queueKind {

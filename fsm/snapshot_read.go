@@ -20,7 +20,7 @@ import (
 type loader struct {
 	m        *Machine
 	last     recordKind // kind of the last record; -1 before the first
-	counts   [recordKinds]uint64
+	counts   [countedKinds]uint64
 	lastTask *Task    // of the last task record; its id is 0 before the first
 	lastID   uint64   // of the last task that was added
 	attempts []*Task  // those with an attempt: indexed last, in the order of their fences
@@ -28,12 +28,15 @@ type loader struct {
 
 	broadcasts []*Task
 
-	sum hash // of all tasks, from the snapshot
+	sum hash // of all tasks and blobs, from the snapshot
 
 	unfinished  index.IDSet // tasks with a request id that have not ended
 	replaceable index.IDSet // those of them with a unique key
 	requests    []*request  // that still have to be sorted
 	lastRequest *request
+
+	lastChunk    uint64
+	missingBytes int64 // of blobs, which later chunks must have
 
 	version    uint16
 	spill      *Spill
@@ -97,10 +100,10 @@ func (l *loader) block(b []byte) error {
 			err = fmt.Errorf("out of order: %w", ErrCorrupt)
 		}
 		if err != nil {
-			return fmt.Errorf("snapshot record %d of kind %d: %w", l.counts[k], k, err)
+			return fmt.Errorf("snapshot record %d of kind %d: %w", l.counts[k.counted()], k, err)
 		}
 		l.last = k
-		l.counts[k]++
+		l.counts[k.counted()]++
 	}
 	return nil
 }
@@ -146,11 +149,14 @@ func kindOf(r *fsmpb.Record) recordKind {
 		return taskKind
 	case *fsmpb.Record_Request:
 		return requestKind
-	case *fsmpb.Record_Block, *fsmpb.Record_Rows:
-		if r.GetBlock().GetRequests() || r.GetRows().GetRequests() {
-			return requestKind
-		}
-		return taskKind
+	case *fsmpb.Record_Block:
+		return itemKinds[storeOf(r.GetBlock())]
+	case *fsmpb.Record_Rows:
+		return itemKinds[storeOf(r.GetRows())]
+	case *fsmpb.Record_Blob:
+		return blobKind
+	case *fsmpb.Record_BlobChunk:
+		return blobChunkKind
 	case *fsmpb.Record_Client:
 		return clientKind
 	case *fsmpb.Record_Schedule:
@@ -195,6 +201,10 @@ func (l *loader) record(r *fsmpb.Record) error {
 		return l.sweep(k.Sweep)
 	case *fsmpb.Record_Push:
 		return l.push(k.Push)
+	case *fsmpb.Record_Blob:
+		return l.blob(k.Blob)
+	case *fsmpb.Record_BlobChunk:
+		return l.blobChunk(k.BlobChunk)
 	case *fsmpb.Record_Block:
 		return l.storedBlock(k.Block)
 	case *fsmpb.Record_Rows:
@@ -237,6 +247,7 @@ func (l *loader) meta(r *fsmpb.Meta) error {
 	}
 	m.shortage, m.admitAt = HoldReason(r.Shortage), r.AdmitAt
 	m.growth.load(r)
+	m.blobs.lastUpload, m.blobs.limit, m.blobs.rejected = r.LastUpload, r.BlobLimit, r.BlobsRejected
 	m.roomReview, m.oldCallers = r.RoomReview, r.OldCallers
 	m.chain, l.sum = hash(r.HashChain), hash(r.HashSum)
 	return consistentIf(r.Level > 0 && r.Now >= 0 && len(r.DeadRetries) <= MaxDeadRetries && l.restores(r.Restores) && l.tokens(r) && l.archive(r.Archive))
@@ -398,8 +409,12 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 	}
 	l.m.due.loading.mergeInto(&l.m.due.Sorted)
 	l.m.due.loading = nil
-	l.m.tasks.findSparse()
-	l.m.requests.findSparse()
+	for _, s := range l.m.stores() {
+		s.findSparse()
+	}
+	if l.missingBytes != 0 {
+		return fmt.Errorf("snapshot's blobs miss chunks: %w", ErrCorrupt) // S49
+	}
 	if l.m.sum != l.sum {
 		return fmt.Errorf("snapshot's tasks have hash %x, not %x: %w", l.m.sum, l.sum, ErrCorrupt)
 	}

@@ -67,7 +67,7 @@ func (e *encoder) task(t *Task) {
 	if t.Extras == nil || t.Extras.isOnlyKey() {
 		e.Text(41, t.concurrencyKey())
 	} else {
-		e.Message(t.Extras.record()) // 37 to 101
+		e.Message(t.Extras.record()) // 37 to 102
 	}
 	e.Bool(110, t.SelfFence)
 	e.laterOptions(t.Options)
@@ -142,7 +142,7 @@ func recordOfSession(s *sessionRecord) *fsmpb.SessionRecord {
 		CompletedTotal: s.CompletedTotal, FailedTotal: s.FailedTotal, Push: s.Push,
 		Ending: s.Ending != CauseNone, EndingCause: uint32(s.Ending),
 		Served: s.served, ServedAll: s.servedAll,
-		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Stuck: s.Stuck, Has: recordOfAmounts(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor,
+		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Blobs: s.Blobs, Stuck: s.Stuck, Has: recordOfAmounts(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor,
 	}
 	for _, k := range s.Keeps {
 		r.StuckNeeds = append(r.StuckNeeds, &fsmpb.StuckNeedsRecord{Fence: k.Fence, Needs: recordOfAmounts(k.Needs), Gpus: uint64(k.GPUs)})
@@ -164,7 +164,7 @@ func sessionOf(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
 		AssignedTotal: r.AssignedTotal, PollSeq: r.PollSeq, PollTasks: r.PollTasks,
 		CompletedTotal: r.CompletedTotal, FailedTotal: r.FailedTotal, Push: r.Push,
 		Ending: Cause(r.EndingCause), Queues: make([]QueueWeight, len(r.Queues)),
-		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Stuck: r.Stuck, Has: amountsOf(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor,
+		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Blobs: r.Blobs, Stuck: r.Stuck, Has: amountsOf(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor,
 	}}
 	for _, k := range r.StuckNeeds {
 		s.Keeps = append(s.Keeps, StuckNeeds{k.Fence, amountsOf(k.Needs), GPUs(k.Gpus)})

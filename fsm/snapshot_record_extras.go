@@ -15,7 +15,7 @@ func (x *TaskExtras) record() *fsmpb.TaskRecord {
 		OnSuccess: x.OnSuccess, OnDead: x.OnDead, Needs: recordOfAmounts(x.Needs), Gpus: uint64(x.GPUs),
 		TimeLimit: x.TimeLimit, TimeLimitAt: x.TimeLimitAt, BatchFirst: x.BatchFirst, BatchTotal: x.BatchTotal,
 		FollowUpBytes: x.FollowUpBytes, Called: x.Called, ReadsInputs: x.ReadsInputs, Nested: x.Nested, ReplacedBy: x.ReplacedBy,
-		Revision: x.Revision, Depth: x.Depth, Deferral: x.Deferral, CancelSignal: x.CancelSignal, Avoids: x.Avoids,
+		Revision: x.Revision, Depth: x.Depth, Deferral: x.Deferral, CancelSignal: x.CancelSignal, Avoids: x.Avoids, Blobs: x.Blobs,
 	}
 	if f := x.FanOut; f != nil {
 		r.FanOut, r.FanOutLimit = f.Group, f.Limit
@@ -68,7 +68,7 @@ func (q *queueState) extrasOf(r *fsmpb.TaskRecord) *TaskExtras {
 // isPlain reports whether a record has no rare extras. Those that it does not look at come only with others.
 func isPlain(r *fsmpb.TaskRecord) bool {
 	return r.Batch|r.Follows|r.FollowsBatch == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil &&
-		r.TimeLimit == 0 && r.FollowUpBytes == 0 && r.Revision == 0 && r.Deferral == nil && !hasSteps(r) &&
+		r.TimeLimit == 0 && r.FollowUpBytes == 0 && r.Revision == 0 && r.Deferral == nil && r.Blobs == nil && !hasSteps(r) &&
 		len(r.Avoids)+len(r.Require)+len(r.Needs)+len(r.After)+len(r.OnSuccess)+len(r.OnDead)+len(r.Superseded) == 0
 }
 
@@ -80,7 +80,7 @@ func extrasIn(r *fsmpb.TaskRecord) *TaskExtras {
 		Schedule: r.Schedule, FireTime: r.FireTime,
 		Batch: r.Batch, AfterRun: r.AfterRun, Waiting: r.Waiting, Follows: r.Follows, FollowsBatch: r.FollowsBatch,
 		OnSuccess: r.OnSuccess, OnDead: r.OnDead, Broadcast: broadcastIn(r.Broadcast), Target: targetIn(r.Target),
-		Steps:     stepsOf(r),
+		Steps: stepsOf(r), Blobs: r.Blobs,
 		TimeLimit: r.TimeLimit, TimeLimitAt: r.TimeLimitAt, BatchFirst: r.BatchFirst, BatchTotal: r.BatchTotal,
 		FollowUpBytes: r.FollowUpBytes, Called: r.Called, ReadsInputs: r.ReadsInputs, Nested: r.Nested, ReplacedBy: r.ReplacedBy,
 		Revision: r.Revision, Depth: r.Depth, FanOut: fanOutOf(r.FanOut, r.FanOutLimit), Deferral: r.Deferral, CancelSignal: r.CancelSignal, Avoids: slices.Clone(r.Avoids),

@@ -81,7 +81,7 @@ func readBlock(r io.Reader, b *bytes.Buffer) (payload []byte, end bool, err erro
 	n, sum := binary.BigEndian.Uint32(head[:]), binary.BigEndian.Uint32(head[4:])
 	end = n == 0
 	if end {
-		n = 8 * uint32(recordKinds)
+		n = 8 * uint32(countedKinds)
 	}
 	if n > maxFrame {
 		return nil, false, fmt.Errorf("snapshot block of %d bytes: %w", n, ErrCorrupt)

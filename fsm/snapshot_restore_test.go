@@ -81,7 +81,7 @@ func snapshotOf(tb reporter, records []*fsmpb.Record) []byte {
 		"session": sessionKind, "batch": batchKind, "chunk": chunkKind, "release": releaseKind, "task": taskKind, "request": requestKind, "client": clientKind,
 		"schedule": scheduleKind, "sweep": sweepKind, "push": pushKind,
 	}
-	counts := make([]byte, 8*recordKinds)
+	counts := make([]byte, 8*countedKinds)
 	for _, r := range records {
 		raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(r)
 		if err != nil {

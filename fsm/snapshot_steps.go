@@ -13,7 +13,7 @@ func (s *Steps) record() *fsmpb.TaskRecord {
 		d := &s.Done[i]
 		r.Steps = append(r.Steps, &fsmpb.StepRecord{
 			Kind: uint32(d.Kind), Name: d.Name, Result: d.Result, ContentType: d.ContentType, Error: d.Error,
-			At: d.At, Fence: d.Fence, Task: d.Task,
+			At: d.At, Fence: d.Fence, Task: d.Task, Blob: d.Blob,
 			Index: d.Index, LastFence: d.LastFence, Sender: d.Sender, RequestId: d.RequestID, Omitted: d.Omitted, Ends: d.Ends.record(), Unreceived: d.Unreceived,
 		})
 	}
@@ -51,7 +51,7 @@ func stepsOf(r *fsmpb.TaskRecord) *Steps {
 	for _, d := range r.Steps {
 		s.add(Step{
 			StepKey: StepKey{StepKind(d.Kind), d.Index, d.Name}, Result: d.Result, ContentType: d.ContentType, Error: d.Error,
-			At: d.At, Fence: d.Fence, Task: d.Task,
+			At: d.At, Fence: d.Fence, Task: d.Task, Blob: d.Blob,
 			LastFence: d.LastFence, Sender: d.Sender, RequestID: d.RequestId, Omitted: d.Omitted, Ends: waitOf(d.Ends), Unreceived: d.Unreceived,
 		})
 	}

@@ -139,6 +139,10 @@ func unknownInRecord(r *fsmpb.Record) bool {
 		return hasUnknownFields(k.Sweep) || k.Sweep.Action > uint32(SweepRetry) || unknownInChange(k.Sweep.Change)
 	case *fsmpb.Record_Push:
 		return hasUnknownFields(k.Push)
+	case *fsmpb.Record_Blob:
+		return hasUnknownFields(k.Blob)
+	case *fsmpb.Record_BlobChunk:
+		return hasUnknownFields(k.BlobChunk)
 	case *fsmpb.Record_Block:
 		return hasUnknownFields(k.Block)
 	case *fsmpb.Record_Rows:
@@ -163,6 +167,7 @@ func unknownInTokens(r *fsmpb.Meta) bool {
 // unknownInExtras checks the fields that few tasks have.
 func unknownInExtras(r *fsmpb.TaskRecord) bool {
 	return anyHasUnknownFields(r.Require) || anyHasUnknownFields(r.Needs) || unknownInSteps(r) || r.Target != nil && hasUnknownFields(r.Target) ||
+		r.Blobs != nil && hasUnknownFields(r.Blobs) ||
 		r.Deferral != nil && (hasUnknownFields(r.Deferral) || unknownInDeferral(r.Deferral.What)) ||
 		r.Broadcast != nil && (hasUnknownFields(r.Broadcast) || r.Broadcast.Spec != nil && unknownInBroadcast(r.Broadcast.Spec))
 }

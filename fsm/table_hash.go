@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/binary"
 	"math/bits"
+	"strings"
 )
 
 // The state hash (C1): masters that have applied the same entries have the same hash at the same
@@ -124,6 +125,9 @@ func (t *Task) hashChanging() hash {
 		if x.Steps != nil {
 			h = x.Steps.handler.addTo(h)
 		}
+		if b := x.Blobs; b != nil {
+			h = h.text(b.Payload).text(b.Result).text(strings.Join(b.Attachments, ""))
+		}
 		if x.CancelSignal != "" {
 			h = h.text(x.CancelSignal)
 		}
@@ -216,6 +220,9 @@ func (m *Machine) Hash() uint64 {
 	}
 	if n := m.visits.Len() + m.relistings.Len(); n > 0 || m.shortage != NotHeld {
 		h = h.word(uint64(n)).word(uint64(m.shortage))
+	}
+	if x := &m.blobs; x.lastUpload|x.limit != 0 {
+		h = h.word(x.lastUpload).word(x.limit)
 	}
 	if m.retainCount != 0 {
 		h = h.word(m.retainCount)

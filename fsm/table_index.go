@@ -25,6 +25,9 @@ func (m *Machine) changed(q *queueState, old, t *Task) {
 	}
 	m.rehash(old, t)
 	m.reindex(q, old, t)
+	if len(m.blobs.attempts) > 0 && old != nil && old.Fence != t.Fence {
+		m.releaseUploads(old.Fence)
+	}
 }
 
 // bytesPerTransition makes the budget of an entry worth 16 MiB of payloads and results.
@@ -60,6 +63,7 @@ func (m *Machine) exchange(old, t *Task) {
 	m.searchIndex.drop(from, old)
 	m.searchIndex.update(q, &absent, t)
 	m.reindexLabels(old, t)
+	m.indexBlobs(old, t)
 }
 
 // drop removes the record of an ended task.
@@ -87,6 +91,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 		m.indexPins(t, &absent)
 		m.indexNeededParents(t, &absent)
 		m.dropDeferred(t)
+		m.indexBlobs(t, &absent)
 	}
 	if t.State != Succeeded {
 		m.loseParent(t.ID)
@@ -154,6 +159,7 @@ func (m *Machine) indexExtras(old, t *Task) {
 	m.indexDeferral(old, t)
 	m.indexReserved(old, t)
 	m.indexPins(old, t)
+	m.indexBlobs(old, t)
 	m.indexNeededParents(old, t)
 	m.indexDependent(old.cancelledWithParent(), t.cancelledWithParent(), t)
 	if old.waiting() && !t.waiting() {

@@ -10,25 +10,24 @@ import (
 
 // StaleBlock names a block that is worth repacking. It does not keep the block.
 type StaleBlock struct {
-	number   uint32
-	requests bool
-	live     int // the percentage of its items that are still in it
+	number uint32
+	store  storeKind
+	live   int // the percentage of its items that are still in it
 }
 
 // StaleBlocks returns the blocks that items have left, emptiest first. The blocks in memory follow if there are too
 // many of them, because the disk had no room.
 func (m *Machine) StaleBlocks() []StaleBlock {
-	list := m.requests.appendStale(m.tasks.appendStale(nil, false), true)
-	slices.SortStableFunc(list, func(a, b StaleBlock) int { return cmp.Compare(a.live, b.live) })
-	return list
-}
-
-func (s *store[T, F]) appendStale(list []StaleBlock, requests bool) []StaleBlock {
-	for number, b := range s.blocks {
-		if s.packer.stale(b) {
-			list = append(list, StaleBlock{uint32(number), requests, 100 * int(b.live) / int(b.items)})
+	var list []StaleBlock
+	for kind, s := range m.stores() {
+		k, blocks := s.parts()
+		for number, b := range blocks {
+			if k.stale(b) {
+				list = append(list, StaleBlock{uint32(number), storeKind(kind), 100 * int(b.live) / int(b.items)})
+			}
 		}
 	}
+	slices.SortStableFunc(list, func(a, b StaleBlock) int { return cmp.Compare(a.live, b.live) })
 	return list
 }
 
@@ -42,22 +41,15 @@ func (m *Machine) Repack(blocks []StaleBlock) (err error) {
 	m.holdStores(true)
 	defer m.holdStores(false)
 	for _, b := range blocks {
-		if b.requests {
-			err = cmp.Or(m.requests.repack(b.number), err)
-		} else {
-			err = cmp.Or(m.tasks.repack(b.number), err)
+		s := m.stores()[b.store]
+		if k, all := s.parts(); int(b.number) < len(all) && k.stale(all[b.number]) {
+			err = cmp.Or(s.compact(b.number), err)
 		}
 	}
 	for class := range blockClasses {
-		m.tasks.packDownTo(class, 0)
-		m.requests.packDownTo(class, 0)
+		for _, s := range m.stores() {
+			s.packDownTo(class, 0)
+		}
 	}
 	return err
-}
-
-func (s *store[T, F]) repack(number uint32) error {
-	if int(number) >= len(s.blocks) || !s.packer.stale(s.blocks[number]) {
-		return nil
-	}
-	return s.compact(number)
 }

@@ -23,25 +23,29 @@ import (
 type Wanted struct {
 	Format int      // of packed items
 	Tasks  []uint64 `json:",omitempty"`
+	Chunks []uint64 `json:",omitempty"` // of blobs
 	// Keys has the earliest and the latest time at which each idempotency key can have been created. The
 	// key itself is lost, and its number means nothing to another table.
 	Keys [][2]int64 `json:",omitempty"`
 }
 
-// Len returns how many tasks and ranges of keys are wanted.
-func (w *Wanted) Len() int { return len(w.Tasks) + len(w.Keys) }
+// Len returns how many tasks, chunks and ranges of keys are wanted.
+func (w *Wanted) Len() int { return len(w.Tasks) + len(w.Chunks) + len(w.Keys) }
 
 // Salvage turns the intact items of a block into records, and returns the others. It needs the write lock.
 func (m *Machine) Salvage(d DiskBlock) *Wanted {
 	w := &Wanted{Format: localVersion}
-	if !d.requests {
+	switch d.store {
+	case storeOfTasks:
 		w.Tasks = m.tasks.salvage(d)
-		return w
+	case storeOfChunks:
+		w.Chunks = m.blobs.chunks.salvage(d)
+	default:
+		for _, number := range m.requests.salvage(d) {
+			w.Keys = append(w.Keys, m.requests.createdAround(number, m.now))
+		}
+		w.Keys = slices.Compact(w.Keys)
 	}
-	for _, number := range m.requests.salvage(d) {
-		w.Keys = append(w.Keys, m.requests.createdAround(number, m.now))
-	}
-	w.Keys = slices.Compact(w.Keys)
 	return w
 }
 
@@ -115,15 +119,7 @@ func (m *Machine) Supply(w *Wanted) ([]byte, error) {
 	if w.Format != localVersion {
 		return nil, fmt.Errorf("packed items of format %d are wanted, this version has format %d", w.Format, localVersion)
 	}
-	var out []byte
-	for _, id := range w.Tasks {
-		m.tasks.intact(id, func(found uint64, t *Task) bool {
-			if found == id {
-				out = m.tasks.appendAlone(out, id, t)
-			}
-			return false
-		})
-	}
+	out := m.blobs.chunks.supply(m.tasks.supply(nil, w.Tasks), w.Chunks)
 	x := &m.requests
 	for _, span := range w.Keys {
 		first := sort.Search(int(x.last)+1, func(n int) bool { return x.createdFrom(uint64(n), m.now) >= span[0] })
@@ -135,6 +131,19 @@ func (m *Machine) Supply(w *Wanted) ([]byte, error) {
 		})
 	}
 	return out, nil
+}
+
+// supply appends those of the items that it can read.
+func (s *store[T, F]) supply(out []byte, ids []uint64) []byte {
+	for _, id := range ids {
+		s.intact(id, func(found uint64, item *T) bool {
+			if found == id {
+				out = s.appendAlone(out, id, item)
+			}
+			return false
+		})
+	}
+	return out
 }
 
 // appendAlone appends an item, unless it cannot be packed. Then it has changed since it was.
@@ -172,20 +181,29 @@ func (s *store[T, F]) supplied(items []byte, f func(id uint64, item *T)) {
 // whether the block is gone. This table must have applied every entry that the other one had. It needs the
 // write lock.
 func (m *Machine) Repair(d DiskBlock, items []byte) bool {
-	if d.requests {
-		m.requests.repair(d, items)
-		return len(m.requests.rowsIn(d)) == 0
+	switch d.store {
+	case storeOfTasks:
+		return m.tasks.repairByID(d, items)
+	case storeOfChunks:
+		return m.blobs.chunks.repairByID(d, items)
 	}
-	lost := m.tasks.rowsIn(d)
-	m.tasks.supplied(items, func(id uint64, t *Task) {
+	m.requests.repair(d, items)
+	return len(m.requests.rowsIn(d)) == 0
+}
+
+// repairByID is Repair for a store whose ids are the same on every master.
+func (s *store[T, F]) repairByID(d DiskBlock, items []byte) bool {
+	var f F
+	lost := s.rowsIn(d)
+	s.supplied(items, func(id uint64, item *T) {
 		if i := slices.IndexFunc(lost, func(it blockItem) bool { return it.id == id }); i >= 0 {
 			if (row{at: lost[i].at}).marked() {
-				taskFormat{}.marked(t)
+				f.marked(item)
 			}
-			m.tasks.Set(id, t)
+			s.Set(id, item)
 		}
 	})
-	return len(m.tasks.rowsIn(d)) == 0
+	return len(s.rowsIn(d)) == 0
 }
 
 // repair recognizes a lost request by the part of its hash that the index has. If two match, it takes neither.

@@ -13,21 +13,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// DiskBlock is a block of packed tasks or idempotency keys that is on disk. It can be checked without the
+// DiskBlock is a block of packed tasks, idempotency keys or blobs that is on disk. It can be checked without the
 // table's lock, and keeps its file for as long as it is referenced.
 type DiskBlock struct {
 	*block
-	number   uint32
-	requests bool
+	number uint32
+	store  storeKind
 }
 
 // NextDiskBlock returns the first block on disk from a position on, and the position after it. The first
 // position is 0. A caller that continues from there sees every block that the table has all that time.
 func (m *Machine) NextDiskBlock(from int) (b DiskBlock, next int, ok bool) {
-	stores := [...][]*block{m.tasks.blocks, m.requests.blocks}
-	for i := from; i/2 < max(len(stores[0]), len(stores[1])); i++ {
-		if blocks := stores[i%2]; i/2 < len(blocks) && blocks[i/2] != nil && blocks[i/2].piece != nil {
-			return DiskBlock{blocks[i/2], uint32(i / 2), i%2 == 1}, i + 1, true
+	const n = int(storeKinds)
+	stores := m.stores()
+	for i := from; i/n < max(len(m.tasks.blocks), len(m.requests.blocks), len(m.blobs.chunks.blocks)); i++ {
+		if _, blocks := stores[i%n].parts(); i/n < len(blocks) && blocks[i/n] != nil && blocks[i/n].piece != nil {
+			return DiskBlock{blocks[i/n], uint32(i / n), storeKind(i % n)}, i + 1, true
 		}
 	}
 	return DiskBlock{}, 0, false
@@ -35,7 +36,8 @@ func (m *Machine) NextDiskBlock(from int) (b DiskBlock, next int, ok bool) {
 
 // PackedBytes returns the size of all blocks, in memory and on disk. That is most of a large table.
 func (m *Machine) PackedBytes() (n int64) {
-	for _, blocks := range [...][]*block{m.tasks.blocks, m.requests.blocks} {
+	for _, s := range m.stores() {
+		_, blocks := s.parts()
 		for _, b := range blocks {
 			if b != nil {
 				n += int64(b.size)

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// Spill keeps blocks of packed tasks and idempotency keys outside of memory. Only this master sees it:
+// Spill keeps blocks of packed tasks, idempotency keys and blobs outside of memory. Only this master sees it:
 // neither hashes nor whole snapshots differ.
 type Spill struct {
 	// Above is how many bytes of packed waiting tasks stay in memory before more are spilled. Finished
@@ -34,7 +34,12 @@ type Spill struct {
 }
 
 // Spill has the table spill from now on.
-func (m *Machine) Spill(s *Spill) { m.tasks.packer.spill, m.requests.packer.spill = s, s }
+func (m *Machine) Spill(s *Spill) {
+	for _, one := range m.stores() {
+		k, _ := one.parts()
+		k.spill = s
+	}
+}
 
 // holdStores says whether the caller has the table to itself, so that reads may share buffers.
 func (m *Machine) holdStores(exclusive bool) {
@@ -52,6 +57,7 @@ func (m *Machine) tidyStores() {
 	}
 	m.tasks.tidy()
 	m.requests.tidy()
+	m.blobs.chunks.tidy()
 }
 
 // SpillError is what the table panics with when it cannot read back what was spilled, since it cannot

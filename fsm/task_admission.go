@@ -80,7 +80,7 @@ func (e *admission) admitsAgain(spec, earlier *fsmpb.TaskSpec, holder uint64) (O
 		if !e.m.callerOperates(t) {
 			return KeyTaken, 0
 		}
-		queue, frees = t.Queue, queueLength{1, int64(len(t.Payload)) + int64(t.Extras.FollowUpBytes)}
+		queue, frees = t.Queue, queueLength{1, int64(len(t.Payload)) + int64(t.Extras.FollowUpBytes) + inputBytes(t.Blobs())}
 		if t.mustFinish() {
 			frees = queueLength{}
 		}
@@ -97,7 +97,7 @@ func (e *admission) admitsAgain(spec, earlier *fsmpb.TaskSpec, holder uint64) (O
 
 // sizeOf is what a task counts towards its queue's max_bytes.
 func (m *Machine) sizeOf(spec *fsmpb.TaskSpec) int64 {
-	return int64(len(spec.GetPayload())) + m.followUpBytes(spec)
+	return int64(len(spec.GetPayload())) + m.followUpBytes(spec) + inputBytes(blobsOf(spec))
 }
 
 // note keeps what the task of a unique key becomes.

@@ -28,6 +28,9 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 		r := attemptReport{c.GetWorker(), c.GetBoot(), it.GetTask(), it.GetFence(), VerbComplete, it.GetDigest()}
 		t, o := m.checkFence(r)
 		switch {
+		case o == Accepted && !(m.attemptOwns(t, it.GetResultBlob()) && m.attemptOwns(t, it.GetAttachments()...)):
+			m.failForBlob(t, r.digest)
+			o = Conflict
 		case o == Accepted:
 			o = m.succeed(m.queueNamed(t.Queue), t, it)
 		case o == SignalPending:
@@ -54,6 +57,8 @@ func (m *Machine) failed(c *fsmpb.Fail) Result {
 		r := attemptReport{c.GetWorker(), c.GetBoot(), it.GetTask(), it.GetFence(), VerbFail, it.GetDigest()}
 		t, o := m.checkFence(r)
 		switch {
+		case o == Accepted && !m.attemptOwns(t, it.GetResultBlob(), it.GetRestart().GetPayloadBlob()):
+			m.failForBlob(t, r.digest)
 		case o == Accepted && it.GetRestart() != nil && m.atLevel(feature.Workflows):
 			m.restart(m.queueStates[t.Queue], t, r.digest, it.GetRestart())
 		case o == Accepted && it.GetSuspend() != nil && m.atLevel(feature.Workflows):
@@ -64,7 +69,7 @@ func (m *Machine) failed(c *fsmpb.Fail) Result {
 			m.fail(m.queueStates[t.Queue], t, failure{
 				verb: VerbFail, digest: r.digest, err: Clip(it.GetError(), MaxError),
 				permanent: it.GetPermanent(), snooze: it.GetSnooze(), elsewhere: it.GetElsewhere(), retryAfter: it.GetRetryAfter(),
-				result: it.GetResult(), contentType: it.GetContentType(),
+				result: it.GetResult(), blob: it.GetResultBlob(), contentType: it.GetContentType(),
 			})
 		case t != nil:
 			m.recordRefusedReport(t, r, o, it.GetResult())

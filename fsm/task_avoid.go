@@ -23,7 +23,7 @@ type avoidance struct {
 
 func (t *Task) avoidance() avoidance {
 	class := t.class()
-	class.Steps = true
+	class.Steps, class.Blobs = true, false
 	return avoidance{t.Extras.Avoids, class}
 }
 
@@ -54,15 +54,16 @@ func (m *Machine) avoid(q *queueState, t *Task) bool {
 		return false
 	}
 	x.Avoids = slices.Insert(slices.Clone(x.Avoids), i, t.Session)
-	return q.hasOtherSession(t.avoidance(), x.Require, x.Needs)
+	return q.hasOtherSession(m.sessionStates[t.Session], t.avoidance(), x.Require, x.Needs)
 }
 
 // passesOver reports whether tasks wait for another session than s.
 func (q *queueState) passesOver(s *sessionState, a avoidance, require []Label, needs []Amount) bool {
-	return slices.Contains(a.sessions, s.rec.ID) && q.hasOtherSession(a, require, needs) && !mutated("S47")
+	return slices.Contains(a.sessions, s.rec.ID) && q.hasOtherSession(s, a, require, needs) && !mutated("S47")
 }
 
-func (q *queueState) hasOtherSession(a avoidance, require []Label, needs []Amount) bool {
+func (q *queueState) hasOtherSession(avoided *sessionState, a avoidance, require []Label, needs []Amount) bool {
+	a.class.Blobs = avoided.rec.Blobs      // a ready task can gain those, too
 	for id, s := range q.m.sessionStates { // order-free: any will do
 		if s.takesTasks() && !slices.Contains(a.sessions, id) && s.couldRun(a.class, require, needs) &&
 			slices.ContainsFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == q.rec.name }) {

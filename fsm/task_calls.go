@@ -151,6 +151,8 @@ func (m *Machine) endCall(s *Steps, w *Wait, called *Task) {
 		if m.atLevel(feature.Workflows) && len(step.Error) > omittedError && s.bytes+len(step.Error) > copiedBytes {
 			step.Error, step.Omitted = Clip(step.Error, omittedError), true
 		}
+	case called.Blobs().GetResult() != "":
+		step.Blob, step.Omitted = called.Blobs().Result, true
 	case s.bytes+len(called.Result) <= copiedBytes:
 		step.Result, step.ContentType = called.Result, called.ResultContentType
 	case m.atLevel(feature.Workflows):

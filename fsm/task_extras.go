@@ -70,6 +70,7 @@ type RareExtras struct {
 	Deferral     *fsmpb.DeferralRecord // see task_deferral.go
 	CancelSignal string                // it gets this signal when its caller abandons it, instead of being cancelled
 	Avoids       []uint64              // sessions, ascending; see task_avoid.go
+	Blobs        *fsmpb.BlobsRecord    // see task_blobs.go
 }
 
 // noRareExtras are shared by all plain extras. They are never written to.
@@ -175,7 +176,8 @@ func (o *origin) parent(item uint32) uint64 {
 // newExtras returns the extras of a new task: nil for most. It changes nothing.
 func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *TaskExtras {
 	parents := len(spec.GetAfter()) + len(spec.GetAfterItems())
-	plain := from.batch|from.follows == 0 && from.followsBatch == nil && from.schedule == "" &&
+	blobs := blobsOf(spec)
+	plain := blobs == nil && from.batch|from.follows == 0 && from.followsBatch == nil && from.schedule == "" &&
 		spec.GetDeadline() <= 0 && spec.GetUniqueKey() == "" && spec.GetBroadcast() == nil &&
 		parents+len(spec.GetOnSuccess())+len(spec.GetOnDead())+len(spec.GetRequire())+len(spec.GetNeeds()) == 0
 	if plain && len(spec.GetLabels())+len(spec.GetTraceparent()) == 0 {
@@ -191,7 +193,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *
 		Require: labelsOf(spec.GetRequire()), Needs: amountsOf(spec.GetNeeds()),
 		UniqueKey: spec.GetUniqueKey(), UntilStart: spec.GetUniqueKey() != "" && spec.GetUniqueUntilStart(),
 		Batch: from.batch, Follows: from.follows, Called: from.called, Nested: from.nested, Waiting: from.held,
-		Depth: from.depth, FanOut: from.fanOut, CancelSignal: from.cancelSignal,
+		Depth: from.depth, FanOut: from.fanOut, CancelSignal: from.cancelSignal, Blobs: blobs,
 		Schedule: from.schedule, FireTime: from.fireTime,
 		OnSuccess: spec.GetOnSuccess(), OnDead: spec.GetOnDead(),
 		Broadcast: broadcastOf(spec.GetBroadcast()),

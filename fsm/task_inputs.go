@@ -124,9 +124,7 @@ func (m *Machine) indexPins(old, t *Task) {
 	gone, added := a.kept, b.kept
 	goneCalls, addedCalls := a.Calls, b.Calls
 	if was == is { // few of them differ
-		if len(gone) <= len(added) && (len(gone) == 0 || &gone[0] == &added[0]) {
-			gone, added = nil, added[len(gone):]
-		}
+		gone, added = sinceAppend(gone, added)
 		goneCalls, addedCalls = withoutCommon(goneCalls, addedCalls)
 	}
 	m.repinCalled(added, addedCalls, noPin, is)
@@ -142,6 +140,14 @@ func (m *Machine) repinCalled(ended []uint64, open []*Wait, was, is pin) {
 			m.repinTask(w.Task, was, is)
 		}
 	}
+}
+
+// sinceAppend returns only the new items if b was made by appending to a in place, and otherwise both lists.
+func sinceAppend[E any](a, b []E) (gone, added []E) {
+	if len(a) <= len(b) && (len(a) == 0 || &a[0] == &b[0]) {
+		return nil, b[len(a):]
+	}
+	return a, b
 }
 
 // withoutCommon returns two lists without what both begin and end with.

@@ -27,7 +27,8 @@ type Options struct {
 	Program     string // of the kind "command"; empty: not known
 	Maker       uint64 // the number of the token with which it was submitted; 0: none
 	QueueRetain bool   // its submitter named no Retain: as a dead letter it is kept as long as its queue says; never before level 3
-	HasSteps    bool   // other than signals; the only option that a transition changes
+	HasSteps    bool   // other than signals
+	HasBlobs    bool   // that its worker needs. Transitions change no other options than these two
 
 	CompleteOutput bool // its workers are told to lose none of its output; never before level 4
 }
@@ -47,6 +48,7 @@ func (m *Machine) optionsOf(spec *fsmpb.TaskSpec, q *queueRecord, maker uint64) 
 		QueueRetain: spec.Retain == nil && m.atLevel(feature.DeadRetention),
 		Program:     spec.GetProgram(),
 		Maker:       maker,
+		HasBlobs:    inputBytes(blobsOf(spec)) > 0,
 
 		CompleteOutput: spec.GetCompleteOutput(),
 	}
@@ -92,6 +94,7 @@ func recordedOptions(r *fsmpb.TaskRecord, queue string) Options {
 		Timeout: r.Timeout, MaxAttempts: r.MaxAttempts, BackoffBase: r.BackoffBase, BackoffMax: r.BackoffMax,
 		Retain: r.Retain, QueueRetain: r.QueueRetain, Program: r.Program, Maker: r.Maker, CompleteOutput: r.CompleteOutput,
 		HasSteps: slices.ContainsFunc(r.Steps, func(s *fsmpb.StepRecord) bool { return StepKind(s.Kind) != StepSignal }),
+		HasBlobs: inputBytes(r.Blobs) > 0 || slices.ContainsFunc(r.Steps, func(s *fsmpb.StepRecord) bool { return s.Blob != "" }),
 	}
 }
 
@@ -112,6 +115,7 @@ func (o *Options) append(b []byte) []byte {
 	w.Bool(12, o.QueueRetain)
 	w.Bool(13, o.HasSteps)
 	w.Bool(15, o.CompleteOutput)
+	w.Bool(16, o.HasBlobs)
 	return w.Buf
 }
 
@@ -148,6 +152,8 @@ func optionsIn(b []byte) *Options {
 			o.HasSteps = f.Number() != 0
 		case 15:
 			o.CompleteOutput = f.Number() != 0
+		case 16:
+			o.HasBlobs = f.Number() != 0
 		default:
 			f.Fail()
 		}

@@ -13,7 +13,7 @@ import (
 func (m *Machine) reentryOutcome(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 	name, size := destination(t, c), m.reentrySize(t)
 	if c != nil && c.Payload != nil {
-		size += int64(len(c.Payload) - len(t.Payload))
+		size += int64(len(c.Payload)-len(t.Payload)) + blobSize(c.PayloadBlob) - blobSize(t.Blobs().GetPayload())
 	}
 	if o := m.TrustOutcome(t, name, mover); o != Accepted && m.atLevel(feature.TrustedMoves) && !mutated("S38") {
 		return o

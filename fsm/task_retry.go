@@ -55,6 +55,9 @@ func (m *Machine) retryOne(t *Task, how retrying) Outcome {
 	if o := m.retryOutcomeWith(t, how); o != Accepted && !(mutated("W3") && o == UniqueKeyTaken) {
 		return o
 	}
+	if !m.callerMayName(newBlobs(how.change.GetPayloadBlob(), "", nil)) {
+		return NoBlob
+	}
 	how.atOnce = how.atOnce && !m.followsOlderVersion(t)
 	m.retryTask(m.queueStates[t.Queue], t, how)
 	if how.change != nil {

@@ -57,11 +57,12 @@ type Step struct {
 	RequestID string // of a signal; of a restart: the receipts of the signals that earlier rounds received
 	Omitted   bool   // the call's result or error is in the called task's record only
 
-	Unreceived bool // level 5: the task has succeeded without this signal
+	Unreceived bool   // level 5: the task has succeeded without this signal
+	Blob       string // level 5: instead of Result. For a call, which is then Omitted, the called task owns it
 }
 
 func (s *Step) size() int {
-	return len(s.Name) + len(s.Result) + len(s.ContentType) + len(s.Error) + len(s.Sender) + len(s.RequestID)
+	return len(s.Name) + len(s.Result) + len(s.Blob) + len(s.ContentType) + len(s.Error) + len(s.Sender) + len(s.RequestID)
 }
 
 // Steps are the steps and the open waits of one task. Like the task they are frozen.
@@ -80,6 +81,10 @@ type Steps struct {
 	bytes    int
 	hash     hash // of Done: no other change of the task hashes it anew
 	openHash hash // of Waits and Calls
+
+	blobs      []string // that steps own
+	blobBytes  int64
+	namesBlobs bool // also those of called tasks
 }
 
 var noSteps Steps
@@ -131,10 +136,10 @@ func (t *Task) Input() (payload []byte, contentType string) {
 }
 
 // setInput gives t, a copy that is not parked, the input that a retry has set as its payload.
-func (t *Task) setInput(payload []byte, contentType *string) {
+func (t *Task) setInput(c *fsmpb.Change) {
 	if s := t.Steps(); t.HasRestarted() {
 		done := slices.Clone(s.Done)
-		done[0].Result, done[0].ContentType = payload, firstSet(contentType, nil, t.ContentType)
+		done[0].Result, done[0].Blob, done[0].ContentType = c.Payload, c.PayloadBlob, firstSet(c.ContentType, nil, t.ContentType)
 		t.rewrite(done, slices.Collect(s.Open()))
 	}
 }
@@ -180,6 +185,12 @@ func (s *Steps) add(step Step) {
 	if step.LastFence != 0 || step.Index != 0 || step.Sender != "" || step.RequestID != "" {
 		s.hash = s.hash.word(step.LastFence).word(uint64(step.Index) | bit(step.Omitted)<<32).text(step.Sender).text(step.RequestID)
 	}
+	if step.Blob != "" {
+		s.hash, s.namesBlobs = s.hash.text(step.Blob), true
+		if !step.Omitted {
+			s.blobs, s.blobBytes = append(s.blobs, step.Blob), s.blobBytes+blobSize(step.Blob)
+		}
+	}
 	if step.Unreceived {
 		s.hash = s.hash.word(1)
 	}
@@ -203,11 +214,12 @@ func (t *Task) rewrite(done []Step, open []*Wait) *Steps {
 }
 
 // classSteps notes for whom the steps of t, a copy, are. Only sessions that know steps get a task that
-// has some: others would do them again. A signal alone may have been meant for another task.
+// has some: others would do them again. A signal alone may have been meant for another task. Likewise, only sessions that
+// know blobs get a task that needs some.
 func (t *Task) classSteps(q *queueState) {
-	if has := len(t.Steps().Done) > t.Steps().signals; has != t.HasSteps {
+	if has := len(t.Steps().Done) > t.Steps().signals; has != t.HasSteps || t.needsBlobs() != t.HasBlobs {
 		o := *t.Options
-		o.HasSteps = has
+		o.HasSteps, o.HasBlobs = has, t.needsBlobs()
 		t.Options = q.internOptions(o)
 	}
 }
@@ -222,10 +234,13 @@ func (m *Machine) endSteps(q *queueState, t *Task) {
 		done := slices.Clone(s.Done)
 		for i := range done {
 			if !done[i].Unreceived && !q.rec.settings.GetKeepSteps() {
-				done[i].Result, done[i].ContentType = nil, ""
+				done[i].Result, done[i].Blob, done[i].ContentType = nil, "", ""
 			}
 		}
 		t.rewrite(done, nil)
+		if t.HasBlobs {
+			t.classSteps(q)
+		}
 	case len(s.Waits)+len(s.Calls) == 0 && !s.Parked && s.handler == keptHandler{}:
 	case m.atLevel(feature.Workflows):
 		t.rewrite(s.Done, s.Calls)
@@ -247,7 +262,7 @@ func (t *Task) extraBytes() int64 {
 	if t.Extras == nil {
 		return 0
 	}
-	return int64(t.Steps().bytes) + int64(t.Extras.FollowUpBytes)
+	return int64(t.Steps().bytes) + int64(t.Extras.FollowUpBytes) + t.Steps().blobBytes + inputBytes(t.Extras.Blobs)
 }
 
 // checkpoint records the steps that attempts have done, and starts their waits. Their fences are
@@ -279,7 +294,7 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 
 // recordStep records a step of a task's present attempt.
 func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
-	s := Step{StepKey: StepKey{Kind: StepRun, Name: c.GetName()}, Result: c.GetResult(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence()}
+	s := Step{StepKey: StepKey{Kind: StepRun, Name: c.GetName()}, Result: c.GetResult(), Blob: c.GetResultBlob(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence()}
 	if c.GetError() != "" && m.atLevel(feature.Workflows) {
 		s.Kind, s.Index, s.Error = StepFailure, c.GetIndex(), Clip(c.GetError(), MaxError)
 	}
@@ -288,6 +303,12 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 		return o
 	}
 	if m.atLevel(feature.Workflows) && (steps.Len() >= MaxSteps+stepSlack || steps.bytes > MaxStepBytes+stepByteSlack) || !m.atLevel(feature.Workflows) && !m.hasRoomForStep(steps, s.size()) {
+		return StepsFull
+	}
+	switch {
+	case !m.attemptOwns(old, s.Blob):
+		return NoBlob
+	case steps.blobBytes > MaxStepBlobs+stepBlobSlack:
 		return StepsFull
 	}
 	if m.atLevel(feature.Workflows) {
@@ -312,7 +333,7 @@ func (s *Steps) compare(step *Step) Outcome {
 	switch done := s.find(step.StepKey); {
 	case done == nil:
 		return Accepted
-	case done.Error == step.Error && done.ContentType == step.ContentType && bytes.Equal(done.Result, step.Result):
+	case done.Error == step.Error && done.ContentType == step.ContentType && done.Blob == step.Blob && bytes.Equal(done.Result, step.Result):
 		return Duplicate
 	}
 	return Conflict

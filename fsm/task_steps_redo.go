@@ -240,7 +240,7 @@ func (m *Machine) restart(q *queueState, old *Task, digest uint64, c *fsmpb.Rest
 	for _, r := range c.GetReceived() {
 		received[r.GetName()] = r.GetAmount()
 	}
-	done := []Step{{StepKey: StepKey{Kind: StepRestart}, Result: c.GetPayload(), ContentType: c.GetContentType(), At: m.now, Fence: old.Fence}}
+	done := []Step{{StepKey: StepKey{Kind: StepRestart}, Result: c.GetPayload(), Blob: c.GetPayloadBlob(), ContentType: c.GetContentType(), At: m.now, Fence: old.Fence}}
 	var receipts []byte
 	for _, d := range old.Steps().Done {
 		switch {
@@ -259,7 +259,7 @@ func (m *Machine) restart(q *queueState, old *Task, digest uint64, c *fsmpb.Rest
 	m.abandon(old.Steps().Calls)
 	t := *old
 	t.endAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
-	t.ResultFields = &noResultFields
+	t.setResult(&noResultFields, "")
 	t.Failures, t.Crashes, t.SoloCrashes = 0, 0, 0
 	t.rewrite(done, nil).Round++
 	t.classSteps(q)

@@ -128,7 +128,7 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 // in is nil, unique keys and lengths are checked later.
 func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, in *admission) Outcome {
 	whole := Accepted
-	ids := 0
+	ids, noBlob := 0, false
 	var newQueues map[string]bool
 	var newIDs map[string]uint64 // request id → content digest, within this batch
 	for n := range specs {
@@ -179,6 +179,12 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 		if o, holder := in.admits(spec); o != Accepted {
 			r.Outcomes[i], r.IDs[i], whole = o, holder, o
 		}
+		if b := blobsOf(spec); b != nil && !m.callerMayName(b) {
+			noBlob = true
+		}
+	}
+	if noBlob && whole == Accepted { // last, so that a client uploads nothing for a call that fails anyway
+		return NoBlob
 	}
 	return whole
 }

@@ -86,13 +86,16 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 	}
 	o.MaxAttempts = max(firstSet(c.MaxAttempts, nil, o.MaxAttempts), t.Failures+uint32(bit(t.unfinished())), 1)
 	if c.Payload != nil {
-		if input, _ := t.Input(); m.atLevel(feature.Revisions) && !bytes.Equal(input, c.Payload) {
+		if input, _ := t.Input(); m.atLevel(feature.Revisions) && (!bytes.Equal(input, c.Payload) || t.InputBlob() != c.PayloadBlob) {
 			t.editExtras().Revision++
 		}
 		if m.atLevel(feature.RestartPayloads) && !t.Steps().Parked {
-			t.setInput(c.Payload, c.ContentType)
+			t.setInput(c)
 		}
-		t.Payload = c.Payload
+		if b := t.Blobs(); b.GetPayload() != c.PayloadBlob {
+			t.editExtras().Blobs = newBlobs(c.PayloadBlob, b.GetResult(), b.GetAttachments())
+		}
+		t.Payload, o.HasBlobs = c.Payload, t.needsBlobs()
 		o.ContentType, o.Program = firstSet(c.ContentType, nil, o.ContentType), c.Program
 	}
 	t.Options = q.internOptions(o)

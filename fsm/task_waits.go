@@ -340,6 +340,9 @@ func (m *Machine) startWaitsBeside(old *Task, c *fsmpb.StepDone) Outcome {
 	if !m.hasRoomForWaits(old.Steps(), fresh) {
 		return StepsFull
 	}
+	if !m.attemptOwnsCalls(old, fresh) {
+		return NoBlob
+	}
 	q, t := m.queueStates[old.Queue], *old
 	began := m.callsBegan(old, fresh, c.GetDeferral())
 	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), began)
@@ -359,6 +362,12 @@ func (m *Machine) startWaitsBeside(old *Task, c *fsmpb.StepDone) Outcome {
 // park ends an attempt that waits. That is no failure. If something that it waits for has arrived
 // meanwhile, the task is ready again at once.
 func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend) {
+	if !m.attemptOwnsCalls(old, c.GetStart()) {
+		if fresh, _ := m.newWaits(old.Steps(), c.GetStart()); !m.attemptOwnsCalls(old, fresh) {
+			m.failForBlob(old, digest)
+			return
+		}
+	}
 	t := *old
 	s := t.editSteps()
 	m.cancelWaits(s, old.Fence, c.GetCancel()) // first: a wait that is cancelled and started gets a new timer
@@ -371,7 +380,7 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), began)
 	arrived = m.keepHandler(old, s, c.GetKeep()) || arrived || deferred && asksAgain(old, s)
 	t.endAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
-	t.ResultFields = &noResultFields
+	t.setResult(&noResultFields, "")
 	waits := m.startWaits(&t, old.Fence, fresh, began)
 	if !deferred {
 		t.clearDeferral()

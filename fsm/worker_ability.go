@@ -16,6 +16,7 @@ const KindCommand = "command"
 type Ability struct {
 	kinds, programs []string // sorted; none: all
 	steps           bool     // it goes on with tasks that have recorded steps
+	blobs           bool
 	refused         map[Class]bool
 	classes         []Class // all that it runs, except what is refused; nil: there is no such list
 	key             string
@@ -23,10 +24,10 @@ type Ability struct {
 
 // abilityOf returns the ability that a session's record describes, nil if it runs everything.
 func abilityOf(rec *sessionRecord) *Ability {
-	if len(rec.Kinds)+len(rec.Programs)+len(rec.Refused) == 0 && rec.Steps {
+	if len(rec.Kinds)+len(rec.Programs)+len(rec.Refused) == 0 && rec.Steps && rec.Blobs {
 		return nil
 	}
-	a := &Ability{kinds: rec.Kinds, programs: rec.Programs, steps: rec.Steps}
+	a := &Ability{kinds: rec.Kinds, programs: rec.Programs, steps: rec.Steps, blobs: rec.Blobs}
 	refused := make([]string, 0, len(rec.Refused))
 	for _, class := range rec.Refused {
 		if a.refused == nil {
@@ -36,11 +37,17 @@ func abilityOf(rec *sessionRecord) *Ability {
 		refused = append(refused, class.record())
 	}
 	slices.Sort(refused)
-	a.key = fmt.Sprintf("%q %q %q %t", rec.Kinds, rec.Programs, refused, rec.Steps) // quoted: a kind may be empty
+	a.key = fmt.Sprintf("%q %q %q %t %t", rec.Kinds, rec.Programs, refused, rec.Steps, rec.Blobs) // quoted: a kind may be empty
 	a.classes = classesOf(rec.Kinds, rec.Programs)
 	if a.steps {
 		for _, c := range a.classes {
 			c.Steps = true
+			a.classes = append(a.classes, c)
+		}
+	}
+	if a.blobs {
+		for _, c := range a.classes {
+			c.Blobs = true
 			a.classes = append(a.classes, c)
 		}
 	}
@@ -75,7 +82,7 @@ func (a *Ability) Key() string {
 // Runs reports whether tasks of this class can be run. A task whose program is not known goes to
 // every session that runs commands.
 func (a *Ability) Runs(c Class) bool {
-	return a == nil || (a.steps || !c.Steps) && contains(a.kinds, c.Kind) &&
+	return a == nil || (a.steps || !c.Steps) && (a.blobs || !c.Blobs) && contains(a.kinds, c.Kind) &&
 		(c.Program == "" || contains(a.programs, c.Program)) && !a.refused[Class{Kind: c.Kind, Program: c.Program}]
 }
 
@@ -93,7 +100,7 @@ func contains(sorted []string, name string) bool {
 func (m *Machine) setAbility(s *sessionState, c *fsmpb.OpenSession) {
 	rec := m.editSession(s)
 	rec.Kinds, rec.Programs, rec.Refused = sortedNames(c.GetKinds()), sortedNames(c.GetPrograms()), nil
-	rec.Steps = c.GetSteps()
+	rec.Steps, rec.Blobs = c.GetSteps(), c.GetBlobs()
 	s.ability = abilityOf(rec)
 }
 
@@ -113,7 +120,7 @@ func sortedNames(names []string) []string {
 
 // refuse makes a session get no more tasks of a class, until its process attaches again.
 func (m *Machine) refuse(s *sessionState, class Class) {
-	if class.Steps = false; s.ability.Runs(class) {
+	if class.Steps, class.Blobs = false, false; s.ability.Runs(class) {
 		rec := m.editSession(s)
 		rec.Refused = appendFrozen(rec.Refused, class, MaxRefused)
 		s.ability = abilityOf(rec)

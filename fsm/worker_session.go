@@ -35,6 +35,7 @@ type Session struct {
 	Kinds    []string // that its process has handlers for; sorted; none: all
 	Programs []string // that it runs for tasks of the kind "command"; sorted; none: all
 	Steps    bool     // it goes on with tasks that have recorded steps
+	Blobs    bool     // it can download blobs
 	Refused  []Class  // what it has handed back as not runnable; oldest first, at most MaxRefused
 	Stuck    []uint64 // void fences whose handlers do not return: each that it no longer holds keeps a slot
 	Has      []Amount // what its tasks share; sorted by name

@@ -66,7 +66,7 @@ func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d demand) (*
 		l.admitReports(cmd.Token, cmd.GetComplete().GetItems(), cmd.GetFail().GetItems())
 		return l.admitCheckpoint(cmd), nil
 	}
-	if _, short := l.e.shortage(); short != nil && !l.isAwaited(cmp.Or(cmd.GetSignal(), cmd.GetSubmit().GetSignal())) {
+	if low, short := l.e.shortage(); short != nil && (low == fsm.HeldByDisk || !d.onDisk) && !l.isAwaited(cmp.Or(cmd.GetSignal(), cmd.GetSubmit().GetSignal())) {
 		if repeats, err := l.repeatsCall(ctx, cmd); !repeats {
 			return nil, cmp.Or(err, short)
 		}

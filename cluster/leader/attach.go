@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
@@ -26,6 +27,7 @@ type Hello struct {
 
 	Kinds, Programs []string // that it runs; none: all
 	Steps           bool     // it goes on with tasks that have recorded steps
+	Blobs           bool     // it can download blobs
 	Has             []*fsmpb.Amount
 	Stuck           []uint64 // void fences whose handlers do not return
 	Withheld        int      // of the slots, those that it has for other clusters at the moment
@@ -57,14 +59,20 @@ func (l *leadership) openCommand(ctx context.Context, h Hello, takeover, pull bo
 	}
 	if l.featureLevel() >= feature.TaskMatching {
 		open.Kinds, open.Programs, open.Steps, open.Stuck = h.Kinds, h.Programs, h.Steps, h.Stuck
-		open.Has = h.Has
+		open.Has, open.Blobs = h.Has, h.Blobs && l.featureLevel() >= feature.Blobs
 	}
 	return &fsmpb.Command{Principal: TokenOf(ctx).Principal("worker:" + h.Worker), Kind: &fsmpb.Command_OpenSession{OpenSession: open}}
 }
 
-// describes reports whether the table has what the process says that it can run, and that it has.
-func (h *Hello) describes(rec *fsm.Session) bool {
-	return rec.Names(h.Kinds, h.Programs, h.Steps) && rec.HasAmounts(h.Has)
+// outdatedFrom returns the feature level from which the table could know more of what the process runs and has.
+func (h *Hello) outdatedFrom(rec *fsm.Session) uint16 {
+	switch {
+	case !rec.Names(h.Kinds, h.Programs, h.Steps) || !rec.HasAmounts(h.Has):
+		return feature.TaskMatching
+	case rec.Blobs != h.Blobs:
+		return feature.Blobs
+	}
+	return math.MaxUint16
 }
 
 // featureLevel is the table's level. It never goes down, so what is written by it may be a
@@ -153,7 +161,7 @@ func (l *leadership) registerStream(m *fsm.Machine, at *attach, res *fsm.Result)
 	s.consumer = consumer{session: rec.ID, stream: s, slots: max(rec.Slots-at.hello.Withheld, 0), hadTask: rec.AssignedTotal > 0}
 	at.stream, sess.stream, sess.detached = s, s, false
 	s.drained, s.stuck = rec.Drained, at.hello.Stuck
-	s.unrecorded = !at.hello.describes(rec)
+	s.outdatedFrom = at.hello.outdatedFrom(rec)
 	s.updateBlocked()
 	s.resend(m, at.hello, res.Aborts)
 	s.countSlots()

@@ -20,10 +20,11 @@ const (
 
 // demand is what a command asks of the cluster.
 type demand struct {
-	class workClass
-	tasks int  // that count towards its token's rate limit
-	begun bool // it continues a call that the rate limit has admitted
-	bulk  bool // only its result tells the number of tasks
+	class  workClass
+	tasks  int  // that count towards its token's rate limit
+	begun  bool // it continues a call that the rate limit has admitted
+	bulk   bool // only its result tells the number of tasks
+	onDisk bool // it takes hardly any memory
 }
 
 func demandOf(cmd *fsmpb.Command) demand {
@@ -44,6 +45,14 @@ func demandOf(cmd *fsmpb.Command) demand {
 		return demand{class: newWork, tasks: len(k.Retry.GetTasks())}
 	case *fsmpb.Command_Update:
 		return demand{class: newWork, tasks: len(k.Update.GetTasks())}
+	case *fsmpb.Command_OpenBlob: // also a worker's: the disk's reserve is too small for blobs
+		ofAttempt := k.OpenBlob.GetTask() != 0
+		return demand{class: newWork, begun: ofAttempt, onDisk: ofAttempt}
+	case *fsmpb.Command_WriteBlob:
+		if len(k.WriteBlob.GetData()) == 0 { // it ends the upload
+			return demand{class: upkeep}
+		}
+		return demand{class: newWork, begun: true, onDisk: true}
 	case *fsmpb.Command_RetryDead:
 		return demand{class: newWork, bulk: true}
 	case *fsmpb.Command_Sweep:
@@ -55,7 +64,7 @@ func demandOf(cmd *fsmpb.Command) demand {
 		return demand{class: acceptedWork}
 	case *fsmpb.Command_CommitBatch, // its tasks are stored already, and cannot finish without it
 		*fsmpb.Command_Cancel, *fsmpb.Command_CancelBatch, *fsmpb.Command_Kill, *fsmpb.Command_Delete, *fsmpb.Command_ForgetRequests,
-		*fsmpb.Command_Assign, *fsmpb.Command_Tick,
+		*fsmpb.Command_Assign, *fsmpb.Command_Tick, *fsmpb.Command_ReleaseAttachments,
 		*fsmpb.Command_OpenSession, *fsmpb.Command_UpdateSession, *fsmpb.Command_CloseSession, *fsmpb.Command_ExpireSession,
 		*fsmpb.Command_DrainWorker, *fsmpb.Command_RemoveWorker, *fsmpb.Command_SetPush,
 		*fsmpb.Command_SetQueue, *fsmpb.Command_DeleteQueue, *fsmpb.Command_SetRetention, *fsmpb.Command_SetArchive,

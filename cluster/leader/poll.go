@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -133,7 +132,7 @@ func (l *leadership) pollSession(ctx context.Context, p Poll) (*fsm.Session, err
 			return nil, err
 		}
 		cmd = l.openCommand(ctx, h, takeover, true)
-	case !h.describes(rec) && l.featureLevel() >= feature.TaskMatching, token.Number != 0 && token.Number != rec.Token:
+	case l.featureLevel() >= uint32(h.outdatedFrom(rec)), token.Number != 0 && token.Number != rec.Token:
 		cmd = l.openCommand(ctx, h, false, true)
 	case rec.Slots != h.Slots || !slices.Equal(rec.Queues, h.Queues) || (len(h.Labels) > 0 && !maps.Equal(rec.Labels, h.Labels)):
 		cmd = updateCommand(ctx, h.Worker, &fsmpb.UpdateSession{

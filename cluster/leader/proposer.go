@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"github.com/taskraft/taskraft/fsm"
@@ -92,6 +93,8 @@ func weightOf(cmd *fsmpb.Command) int {
 		return transitionsAFire * len(k.Fire.GetItems())
 	case *fsmpb.Command_Delete:
 		return len(k.Delete.GetTasks())
+	case *fsmpb.Command_ReleaseAttachments:
+		return len(k.ReleaseAttachments.GetTasks())
 	case *fsmpb.Command_UpdateSession:
 		return 1 + int(min(k.UpdateSession.GetPollMax(), fsm.MaxSlots))
 	default:
@@ -172,6 +175,8 @@ func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, t onApply)
 	switch {
 	case d.bulk:
 		l.takeRate(cmd.Token, int(res.Count), true)
+	case res.Outcome == fsm.NoBlob, slices.Contains(res.Outcomes, fsm.NoBlob): // the caller uploads it, and calls again
+		l.takeRate(cmd.Token, -d.tasks, true)
 	case admitted != cmd && len(res.Outcomes) == 1: // see snooze
 		res.Outcomes = []fsm.Outcome{fsm.StaleTimedOut}
 	}

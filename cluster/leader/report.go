@@ -7,7 +7,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/mutant"
 	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -85,7 +84,10 @@ func (l *leadership) takeReports(d *draft, s *Stream, bytes, transitions int) bo
 	n := s.session.worker
 	frame := len(s.principal) + len(n) + len(s.session.boot) + 48
 	done := prefix(p.done, func(c *fsmpb.Completion) bool {
-		size := itemBytes + len(c.GetResult()) + len(c.GetContentType())
+		size := itemBytes + len(c.GetResult()) + len(c.GetContentType()) + len(c.GetResultBlob())
+		for _, ref := range c.GetAttachments() {
+			size += len(ref) + 4
+		}
 		for _, spec := range c.GetFollowUp() {
 			size += proto.Size(spec) + 4
 		}
@@ -105,7 +107,7 @@ func (l *leadership) takeReports(d *draft, s *Stream, bytes, transitions int) bo
 		}})
 	}
 	failed := prefix(p.failed, func(f *fsmpb.Failure) bool {
-		size := itemBytes + len(f.GetResult()) + len(f.GetContentType()) + len(f.GetError())
+		size := itemBytes + len(f.GetResult()) + len(f.GetContentType()) + len(f.GetError()) + len(f.GetResultBlob())
 		if f.Park != nil || f.Suspend != nil || f.Restart != nil {
 			size = itemBytes + proto.Size(f)
 		}
@@ -257,7 +259,7 @@ func (s *Stream) Heartbeat(seq uint64, count int, hash uint64) {
 		s.outbox.again = true
 		l.e.count.mismatches.Add(1)
 	}
-	if s.unrecorded && l.level >= feature.TaskMatching { // the level was raised since it attached
+	if l.level >= s.outdatedFrom { // the level was raised since it attached
 		s.outbox.again = true
 	}
 	switch {

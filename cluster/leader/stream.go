@@ -39,12 +39,12 @@ type Stream struct {
 	toldNoMoreTasks bool   // NoMoreTasks
 	heartbeatOwed   bool   // in sessions.heartbeatsOwed
 
-	draining    bool          // its process ends
-	drained     bool          // an operator keeps tasks from its worker
-	stuck       []uint64      // void fences whose handlers do not return: each keeps a slot
-	unrecorded  bool          // the table does not have the kinds and programs that the worker named
-	failedAt    time.Duration // session time when an entry of it failed; 0: none
-	unreadSince time.Duration // session time since when the outbox has waited to be read; 0: empty
+	draining     bool          // its process ends
+	drained      bool          // an operator keeps tasks from its worker
+	stuck        []uint64      // void fences whose handlers do not return: each keeps a slot
+	outdatedFrom uint16        // see Hello.outdatedFrom
+	failedAt     time.Duration // session time when an entry of it failed; 0: none
+	unreadSince  time.Duration // session time since when the outbox has waited to be read; 0: empty
 
 	reports    unproposedReports
 	dirty      bool // in entryBuilder.dirty

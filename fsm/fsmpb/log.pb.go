@@ -6592,7 +6592,7 @@ func (x *FireItem) GetSkip() bool {
 // A producer can name a blob that its token has uploaded, and any blob if it has no token. Otherwise the outcome is
 // NO_BLOB, but only if nothing else rejects the command. A spec whose request id is known needs no blob. A worker can name
 // what its attempt has uploaded. Otherwise a Checkpoint's item is NO_BLOB, and any other report is a retryable failure.
-// Blobs are ignored in callbacks, follow-ups, schedules and broadcasts.
+// The outcome of such a completion is CONFLICT. No leader proposes a blob in a callback, follow-up, schedule or broadcast.
 //
 // The first of these that applies is the outcome:
 //
@@ -6605,7 +6605,8 @@ func (x *FireItem) GetSkip() bool {
 //
 // Each blob and upload takes its size, and at least 16 KiB, of the limit. Attempts get a quarter more. To make room, the
 // ordinary finished records that have blobs are trimmed, by the time at which they finished and then by id. A record with a
-// result_blob counts as finished a minute later, and stays until then. So does a record whose retention is paused.
+// result_blob counts as finished a minute later, and stays until then. So does a record whose retention is paused, or
+// whose queue is being deleted.
 type OpenBlob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Size          uint32                 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`

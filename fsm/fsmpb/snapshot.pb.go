@@ -5550,7 +5550,7 @@ func (x *GroupedRecord) GetAt() []byte {
 	return nil
 }
 
-// BlobsRecord is fsm.TaskBlobs.
+// BlobsRecord has the references of a task outside its steps.
 type BlobsRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Payload       string                 `protobuf:"bytes,1,opt,name=payload,proto3" json:"payload,omitempty"`

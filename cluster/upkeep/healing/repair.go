@@ -94,7 +94,7 @@ func (h *Healer) repairBlock(ctx context.Context, b fsm.DiskBlock) error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("copy the tasks %v and %d idempotency keys: %w", wanted.Tasks, len(wanted.Keys), err)
+		return fmt.Errorf("copy the tasks %v, %d idempotency keys and %d chunks of blobs: %w", wanted.Tasks, len(wanted.Keys), len(wanted.Chunks), err)
 	}
 	return nil
 }

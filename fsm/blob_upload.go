@@ -1,0 +1,132 @@
+package fsm
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/index"
+)
+
+// openBlob reserves room for a blob, and begins its upload.
+func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
+	limit, fence := m.BlobUsage().Limit, uint64(0)
+	if c.GetTask() != 0 { // accepted work must be able to finish when producers have filled the cluster
+		limit, fence = limit+limit/4, c.GetFence()
+	}
+	switch q := m.queueStates[queueName(c.GetQueue())]; {
+	case c.GetSize() == 0 || c.GetSize() > MaxBlob:
+		return Result{Outcome: Conflict}
+	case c.Task != 0 && !m.callerRuns(c.Task, fence):
+		return Result{Outcome: StaleTimedOut}
+	case c.Task == 0 && q != nil && !q.allows(queueLength{bytes: int64(c.Size)}):
+		return Result{Outcome: QueueFull}
+	case m.callerHasBlob(c.Blob):
+		m.noteUpload(c.Blob, fence)
+		return Result{Outcome: Existing}
+	case !m.trimBlobsTo(limit - roomFor(c.Size)):
+		m.blobs.rejected++
+		return Result{Outcome: BlobsFull}
+	case c.Prepare:
+		return Result{Outcome: Accepted}
+	}
+	m.blobs.lastUpload++
+	b := &fsmpb.BlobRecord{
+		Upload: m.blobs.lastUpload, Size: c.Size, Tokens: []uint64{m.maker()}, Task: c.Task, Fence: fence, Deadline: addTime(m.now, KeepUpload),
+	}
+	m.putBlob(nil, b)
+	r := Result{Outcome: Accepted, IDs: []uint64{b.Upload}}
+	if c.First != nil {
+		r.Outcome = m.writeBlob(b.Upload, c.First)
+	}
+	return r
+}
+
+// writeBlob adds a chunk to an upload. The last one makes it a blob.
+func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
+	old, _ := m.blobs.records.Get(upload)
+	if old == nil || old.Blob != "" || old.Tokens[0] != m.maker() {
+		return NoBlob
+	}
+	n := min(old.Size-old.Written, BlobChunk)
+	last := old.Written+n == old.Size
+	switch {
+	case c.Offset != old.Written || len(c.Data) != int(n) || last && blobSize(c.Blob) != int64(old.Size):
+		m.dropBlob(old)
+		return Conflict
+	case last && old.Task != 0 && !m.callerRuns(old.Task, old.Fence):
+		m.dropBlob(old)
+		return StaleTimedOut
+	case last && m.blobs.byRef[c.Blob] != nil:
+		m.dropBlob(old)
+	default:
+		id, b := chunkID(upload, c.Offset), proto.CloneOf(old)
+		m.blobs.chunks.Set(id, &blobChunk{id, c.Data})
+		if b.Written, b.Deadline = b.Written+n, addTime(m.now, KeepUpload); last {
+			b.Blob, b.Deadline, b.Task, b.Fence = c.Blob, 0, 0, 0
+		}
+		m.putBlob(old, b)
+	}
+	if last {
+		m.noteUpload(c.Blob, old.Fence)
+	}
+	return Accepted
+}
+
+// noteUpload lets the caller name a blob, and keeps it for the attempt with this fence or, without one, for a producer.
+func (m *Machine) noteUpload(ref string, fence uint64) {
+	m.editBlob(ref, func(b *fsmpb.BlobRecord) {
+		if i, known := slices.BinarySearch(b.Tokens, m.maker()); !known {
+			b.Tokens = slices.Insert(b.Tokens, i, m.maker())
+		}
+		if i, known := slices.BinarySearch(b.Fences, fence); fence == 0 {
+			b.Deadline = addTime(m.now, KeepBlob)
+		} else if !known {
+			b.Fences = slices.Insert(b.Fences, i, fence)
+			m.blobs.attempts[fence] = append(m.blobs.attempts[fence], ref)
+		}
+	})
+}
+
+// releaseUploads ends an attempt's ownership of what it has uploaded.
+func (m *Machine) releaseUploads(fence uint64) {
+	for _, ref := range m.blobs.attempts[fence] {
+		m.editBlob(ref, func(b *fsmpb.BlobRecord) {
+			b.Fences = slices.DeleteFunc(b.Fences, func(f uint64) bool { return f == fence })
+		})
+	}
+	delete(m.blobs.attempts, fence)
+}
+
+// callerRuns reports whether an attempt is its task's present one, and on a worker of the caller.
+func (m *Machine) callerRuns(task, fence uint64) bool {
+	t := m.tasks.Head(task)
+	return t != nil && fence != 0 && t.Fence == fence && !m.isForeign(t.Worker)
+}
+
+// callerHasBlob reports whether the caller has shown the bytes of a blob. Knowing its digest grants nothing.
+func (m *Machine) callerHasBlob(ref string) bool {
+	b := m.blobs.byRef[ref]
+	return b != nil && (m.caller == nil || slices.Contains(b.Tokens, m.caller.Number))
+}
+
+// trimBlobsTo trims spare records, within the entry's budget, and reports whether blobs then take at most so much room.
+func (m *Machine) trimBlobsTo(most int64) bool {
+	x := &m.blobs
+	for from := (index.Key{}); x.used > most; m.budget-- {
+		it, ok := x.spare.Next(from)
+		if !ok || it.At > m.now || m.budget <= 0 || m.relistings.Len() > 0 { // see retain
+			return false
+		}
+		t, _ := m.tasks.Get(it.ID)
+		if q := m.queueStates[t.Queue]; q.rec.retentionPaused || q.rec.deleting {
+			from = index.Key{At: it.At, ID: it.ID + 1}
+		} else {
+			m.discard(q, t, TrimBytes)
+			m.setTrimDue(q)
+			m.dropUnownedBlobs()
+		}
+	}
+	return true
+}

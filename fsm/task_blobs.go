@@ -1,0 +1,151 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/index"
+)
+
+// errorNoBlob is the error of an attempt whose report names a blob that it does not own.
+const errorNoBlob = "the worker has reported a blob that this attempt has not uploaded"
+
+// Blobs returns the references that t has outside its steps, or nil. The caller must not change them.
+func (t *Task) Blobs() *fsmpb.BlobsRecord {
+	if t.Extras == nil {
+		return nil
+	}
+	return t.Extras.Blobs
+}
+
+// OwnedBlobs returns all references that keep a blob for t.
+func (t *Task) OwnedBlobs() []string { return append(refsIn(t.Blobs()), t.Steps().blobs...) }
+
+// InputBlob returns the reference that stands for the payload of Input, if there is one.
+func (t *Task) InputBlob() string {
+	if t.HasRestarted() {
+		return t.Steps().Done[0].Blob
+	}
+	return t.Blobs().GetPayload()
+}
+
+// newBlobs returns nil if there are no references.
+func newBlobs(payload, result string, attachments []string) *fsmpb.BlobsRecord {
+	if len(payload)+len(result)+len(attachments) == 0 {
+		return nil
+	}
+	return &fsmpb.BlobsRecord{Payload: payload, Result: result, Attachments: attachments}
+}
+
+func blobsOf(spec *fsmpb.TaskSpec) *fsmpb.BlobsRecord {
+	return newBlobs(spec.GetPayloadBlob(), "", spec.GetAttachments())
+}
+
+func refsIn(b *fsmpb.BlobsRecord) []string {
+	if b == nil {
+		return nil
+	}
+	return slices.DeleteFunc(append([]string{b.Payload, b.Result}, b.Attachments...), func(ref string) bool { return ref == "" })
+}
+
+// inputBytes is the size of the payload and the attachments, which count towards a queue's max_bytes.
+func inputBytes(b *fsmpb.BlobsRecord) (n int64) {
+	if b == nil {
+		return 0
+	}
+	for _, ref := range b.Attachments {
+		n += blobSize(ref)
+	}
+	return n + blobSize(b.Payload)
+}
+
+// setResult gives t, a copy, a result. ref is its blob, if it has one.
+func (t *Task) setResult(f *ResultFields, ref string) {
+	t.ResultFields = f
+	if b := t.Blobs(); b.GetResult() != ref {
+		t.editExtras().Blobs = newBlobs(b.GetPayload(), ref, b.GetAttachments())
+	}
+}
+
+// setAttachments replaces the attachments of t, a copy.
+func (t *Task) setAttachments(q *queueState, refs []string) {
+	b := t.Blobs()
+	t.editExtras().Blobs = newBlobs(b.GetPayload(), b.GetResult(), refs)
+	t.classSteps(q)
+}
+
+// needsBlobs reports whether a worker must be able to download blobs to run t.
+func (t *Task) needsBlobs() bool { return inputBytes(t.Blobs()) > 0 || t.Steps().namesBlobs }
+
+// callerMayName reports whether a producer has uploaded these blobs, and notes that its command needs them.
+func (m *Machine) callerMayName(b *fsmpb.BlobsRecord) bool {
+	for _, ref := range refsIn(b) {
+		if !m.callerHasBlob(ref) {
+			return false
+		}
+		m.blobs.needed = append(m.blobs.needed, ref)
+	}
+	return true
+}
+
+// attemptOwns reports whether t's attempt has uploaded these blobs. References may be empty.
+func (m *Machine) attemptOwns(t *Task, refs ...string) bool {
+	for _, ref := range refs {
+		if ref != "" && !slices.Contains(m.blobs.byRef[ref].GetFences(), t.Fence) {
+			return false
+		}
+	}
+	return true
+}
+
+// attemptOwnsCalls is attemptOwns for the blobs of child tasks.
+func (m *Machine) attemptOwnsCalls(t *Task, waits []*fsmpb.Park) bool {
+	return !slices.ContainsFunc(waits, func(p *fsmpb.Park) bool { return !m.attemptOwns(t, refsIn(blobsOf(p.GetCall()))...) })
+}
+
+func (m *Machine) failForBlob(t *Task, digest uint64) {
+	m.fail(m.queueStates[t.Queue], t, failure{verb: VerbFail, digest: digest, err: errorNoBlob})
+}
+
+// indexBlobs updates the owners of blobs from old to t; either may be absent.
+func (m *Machine) indexBlobs(old, t *Task) {
+	if was, is := old.Blobs(), t.Blobs(); was != is {
+		m.blobs.own(refsIn(is), 1)
+		m.blobs.own(refsIn(was), -1)
+	}
+	gone, added := sinceAppend(old.Steps().blobs, t.Steps().blobs)
+	m.blobs.own(added, 1)
+	m.blobs.own(gone, -1)
+}
+
+// spareKey returns the place of a finished task's record among those that make room for blobs, if it has one.
+func (t *Task) spareKey(class recordClass) (_ index.Key, ok bool) {
+	if t.Extras.Plain() || class != ordinaryRecord || t.Blobs() == nil && len(t.Steps().blobs) == 0 {
+		return index.Key{}, false
+	}
+	return index.Key{At: addTime(t.FinishedAt, KeepResultBlob*int64(bit(t.Blobs().GetResult() != ""))), ID: t.ID}, true
+}
+
+// discardBlobs sets the deadlines of the blobs of a record that is removed. A client that has waited for the task
+// still has to download its result.
+func (m *Machine) discardBlobs(t *Task, why TrimReason) {
+	if why != TrimDeleted {
+		m.editBlob(t.Blobs().GetResult(), func(b *fsmpb.BlobRecord) { b.Deadline = max(b.Deadline, addTime(t.FinishedAt, KeepResultBlob)) })
+		return
+	}
+	for _, ref := range t.OwnedBlobs() {
+		m.clearBlobDeadline(ref)
+	}
+}
+
+// releaseAttachments frees the files of tasks whose client has collected them.
+func (m *Machine) releaseAttachments(c *fsmpb.ReleaseAttachments) Result {
+	for _, id := range c.GetTasks() {
+		if old, ok := m.tasks.Get(id); ok && old.State == Succeeded && len(old.Blobs().GetAttachments()) > 0 && m.callerOperates(old) {
+			q, t := m.queueStates[old.Queue], *old
+			t.setAttachments(q, nil)
+			m.put(q, old, &t)
+		}
+	}
+	return Result{Outcome: Accepted}
+}
