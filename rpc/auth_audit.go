@@ -58,6 +58,9 @@ func about(req any) (out []any) {
 	case *taskraftv1.SetLockRequest:
 		out = append(out, "locked", m.GetLocked())
 	case *taskraftv1.SetRetentionRequest:
+		if m.BlobBytes != nil {
+			return append(out, "blob_bytes", *m.BlobBytes)
+		}
 		out = append(out, "retain_count", m.GetRetainCount())
 	case *taskraftv1.SetArchiveRequest:
 		out = append(out, "retain", m.GetRetain().AsDuration())
@@ -88,7 +91,7 @@ func (s *Server) auditRead(ctx context.Context, c *auth.Caller, answer any) {
 func contentOf(answer any) (queues []string) {
 	task := func(x *taskraftv1.Task) {
 		left := func(s *taskraftv1.Step) bool { return len(s.GetResult()) > 0 }
-		if len(x.GetSpec().GetPayload())+len(x.GetResult()) > 0 || slices.ContainsFunc(x.GetSteps(), left) {
+		if len(x.GetSpec().GetPayload())+len(x.GetResult())+len(x.GetSpec().GetPayloadBlob())+len(x.GetResultBlob()) > 0 || slices.ContainsFunc(x.GetSteps(), left) {
 			queues = append(queues, x.GetSpec().GetQueue())
 		}
 	}

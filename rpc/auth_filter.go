@@ -62,7 +62,7 @@ func (s *Server) trim(ctx context.Context, call *auth.Call, answer any) {
 	case *taskraftv1.GetBroadcastResponse:
 		if t.task(m.GetTask()); !t.reads(m.GetTask()) {
 			for _, x := range m.GetTargets() {
-				x.Result, x.Error = nil, ""
+				x.Result, x.ResultBlob, x.Error = nil, "", ""
 			}
 		}
 	case *taskraftv1.FollowTaskResponse:
@@ -130,7 +130,7 @@ func (t *trimmer) taskOf(x *taskraftv1.Task, made func() bool) {
 }
 
 func trimTask(x *taskraftv1.Task) {
-	x.Result, x.Error, x.Superseded, x.Summary = nil, "", nil, ""
+	x.Result, x.ResultBlob, x.Error, x.Superseded, x.Summary = nil, "", "", nil, ""
 	trimSteps(x.Steps)
 	for _, e := range x.Ended {
 		e.Error = ""

@@ -29,7 +29,7 @@ func (t *trimmer) spec(spec *taskraftv1.TaskSpec, made func() bool) (reads bool)
 	if hidden(spec) {
 		role = rights.Watch
 		for _, s := range all {
-			s.Payload = nil
+			s.Payload, s.PayloadBlob, s.Attachments = nil, "", nil
 		}
 	}
 	for _, callback := range all[1:] {

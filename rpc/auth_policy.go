@@ -44,6 +44,11 @@ var needs = map[string]need{
 	"/taskraft.v1.TaskService/ListInputs":   {role: rights.Read, in: ofTaskOrWorker},
 	"/taskraft.v1.TaskService/GetBroadcast": {role: rights.Watch, in: ofTaskOrMaker},
 
+	"/taskraft.v1.BlobService/UploadBlob":         {role: rights.Submit, in: uploaded},
+	"/taskraft.v1.BlobService/PrepareUpload":      {role: rights.Submit, in: uploaded},
+	"/taskraft.v1.BlobService/DownloadBlob":       {role: rights.Read, in: validToken},      // the handler checks it, by the value
+	"/taskraft.v1.BlobService/ReleaseAttachments": {role: rights.Operate, in: listedOrMade}, // of which tasks, the table decides
+
 	"/taskraft.v1.BatchService/SubmitBatch": {role: rights.Submit, in: submitted},
 	"/taskraft.v1.BatchService/GetBatch":    {role: rights.Watch, in: everywhereOrMaker},
 	"/taskraft.v1.BatchService/ListBatches": {role: rights.Watch, in: everywhere},

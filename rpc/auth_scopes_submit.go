@@ -36,6 +36,18 @@ func submitted(a *asking) error {
 	return err
 }
 
+// uploaded is for blobs. The table checks that an attempt is the caller's.
+func uploaded(a *asking) error {
+	switch u := a.message.(interface{ GetUpload() *taskraftv1.Upload }).GetUpload(); {
+	case u == nil: // a later message, or the handler rejects it
+		return nil
+	case u.GetTask() != 0:
+		return a.call.Want(rights.Work, auth.Some)
+	default:
+		return a.call.Want(a.role, queueOf(u.GetQueue()))
+	}
+}
+
 // maySubmit checks the queues of tasks and of all that follows them.
 func (a *asking) maySubmit(specs ...*taskraftv1.TaskSpec) error { return maySubmit(a.call, specs) }
 

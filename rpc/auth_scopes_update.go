@@ -22,7 +22,7 @@ func changed(a *asking) error {
 	}
 	to := a.message.(changing).GetChanges().GetQueue()
 	retry, _ := a.message.(*taskraftv1.RetryTaskRequest)
-	edited := retry != nil && retry.Payload != nil
+	edited := retry != nil && (retry.Payload != nil || retry.PayloadBlob != "")
 	if to == "" && !edited {
 		return nil
 	}

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"fmt"
 
 	"google.golang.org/grpc/codes"
 
@@ -9,18 +10,33 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// SetRetention limits how many records of ended tasks are kept over all queues.
+// leastBlobBytes has room for the largest payload and its result.
+const leastBlobBytes = 2 * blobref.MaxSize
+
+// SetRetention limits how many records of ended tasks are kept over all queues, or the size of all blobs.
 func (s *Server) SetRetention(ctx context.Context, req *taskraftv1.SetRetentionRequest) (*taskraftv1.SetRetentionResponse, error) {
 	if !s.atLevel(ctx, feature.ClusterRetention) {
 		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "cluster-wide retention requires feature level 2: see taskraft cluster finalize", nil)
 	}
-	set, out := &fsmpb.SetRetention{Count: req.GetRetainCount()}, new(taskraftv1.SetRetentionResponse)
+	switch n := req.GetBlobBytes(); {
+	case req.BlobBytes == nil:
+	case req.GetRetainCount() != 0:
+		return nil, violated("blob_bytes", "cannot be combined with retain_count")
+	case n != 0 && n < leastBlobBytes:
+		return nil, violated("blob_bytes", fmt.Sprintf("got %d, want at least %d (32 MiB)", n, leastBlobBytes))
+	case !s.atLevel(ctx, feature.Blobs):
+		return nil, tooEarly(feature.Blobs, "a limit for large values")
+	}
+	set, out := &fsmpb.SetRetention{Count: req.GetRetainCount(), BlobBytes: req.BlobBytes}, new(taskraftv1.SetRetentionResponse)
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
-		out.RetainCount, out.DeadLettersDeleted = m.RetainCount(), m.DeadLossOfRetention(set)
+		if out.RetainCount, out.BlobBytes = m.RetainCount(), uint64(m.BlobUsage().Limit); set.BlobBytes == nil {
+			out.DeadLettersDeleted = m.DeadLossOfRetention(set)
+		}
 	}); err != nil {
 		return nil, s.statusOf(err)
 	}
@@ -33,6 +49,6 @@ func (s *Server) SetRetention(ctx context.Context, req *taskraftv1.SetRetentionR
 	if err != nil {
 		return nil, s.statusOf(err)
 	}
-	out.RetainCount = res.Count
+	out.RetainCount, out.BlobBytes = res.Count, uint64(s.node.Status().Blobs.Limit)
 	return out, nil
 }

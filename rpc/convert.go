@@ -117,6 +117,9 @@ func task(t *fsm.Task, whole bool) *taskraftv1.Task {
 		return out
 	}
 	out.Spec.Payload, out.Result = t.Payload, t.Result
+	if b := t.Blobs(); b != nil {
+		out.Spec.PayloadBlob, out.ResultBlob, out.Spec.Attachments = b.Payload, b.Result, b.Attachments
+	}
 	for _, r := range t.Superseded() {
 		out.Superseded = append(out.Superseded, &taskraftv1.Superseded{
 			Fence: r.Fence, WorkerId: r.Worker, Outcome: outcome(r.Outcome).String(),
@@ -206,6 +209,7 @@ func (s *Server) assignments(all []taskraftv1.Assignment, tasks []*fsm.Task, now
 		if x := t.Extras; x != nil {
 			a.Schedule, a.FireTime, a.Gpus, a.Revision = x.Schedule, timestamp(x.FireTime), x.GPUs.Numbers(), x.Revision
 			a.Traceparent, a.Tracestate = s.cfg.Tracing.attempt(t)
+			a.PayloadBlob = t.InputBlob()
 			if x.Steps != nil {
 				a.Resumes = t.Resumes()
 				a.Steps, a.Waits, a.Round = steps(t, a.Resumes, true), openWaits(t, true), x.Steps.Round

@@ -66,3 +66,15 @@ func refuseEarlyOptions(level uint32, specs []*fsmpb.TaskSpec) error {
 	}
 	return nil
 }
+
+// refuseEarlyReport rejects any other part of a push worker's report that the log cannot have yet.
+func refuseEarlyReport(level uint32, r leader.PushReport) error {
+	cmd := &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Items: []*fsmpb.Completion{r.Done}}}}
+	if r.Failed != nil {
+		cmd.Kind = &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Items: []*fsmpb.Failure{r.Failed}}}
+	}
+	if needs, exceeds := fsm.Exceeds(cmd, uint16(level)); exceeds {
+		return tooEarly(needs.Level, needs.What)
+	}
+	return nil
+}

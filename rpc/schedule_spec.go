@@ -67,7 +67,7 @@ func (s *Server) scheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *fsmpb
 	}
 	if in.GetTask() == nil {
 		v.add("spec.task", "missing")
-	} else {
+	} else if s.withoutBlobs(v, "spec.task.", "a schedule", in.GetTask()) {
 		out.Task = s.spec(v, "spec.task.", in.GetTask())
 	}
 	if _, err := cron.TypedZone(out.TimeZone); err != nil {

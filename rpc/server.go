@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health"
@@ -53,7 +54,7 @@ const (
 
 // Config is what the edge needs besides its node.
 type Config struct {
-	// MaxPayload and MaxResult bound a task's payload and result in bytes. They
+	// MaxPayload and MaxResult bound a task's payload and result in bytes, unless it is a blob. They
 	// may be raised up to fsm.MaxPayload and fsm.MaxResult; every master of a
 	// cluster should have the same.
 	MaxPayload, MaxResult int
@@ -86,11 +87,13 @@ type Server struct {
 	taskraftv1.UnimplementedEventServiceServer
 	taskraftv1.UnimplementedClusterServiceServer
 	taskraftv1.UnimplementedTokenServiceServer
+	taskraftv1.UnimplementedBlobServiceServer
 
 	node    *cluster.Node
 	cfg     Config
 	limiter *connLimiter
 	in      incoming
+	uploads uploads
 	callers *auth.Callers
 	sso     SSO // may be nil
 	grpc    *grpc.Server
@@ -104,6 +107,7 @@ type Server struct {
 // NewServer returns a server for node; Serve starts it.
 func NewServer(node *cluster.Node, cfg Config) *Server {
 	s := &Server{node: node, cfg: cfg, limiter: newConnLimiter(cfg.Gate, cfg.Owner), health: health.NewServer(), roster: leader.NewSignal("")}
+	s.uploads.inLog = semaphore.NewWeighted(chunkBytesInLog)
 	if cfg.SSO != nil && cfg.Gate != nil {
 		s.sso = cfg.SSO(node)
 	}
@@ -164,6 +168,7 @@ func (s *Server) register(r grpc.ServiceRegistrar) {
 	taskraftv1.RegisterEventServiceServer(r, s)
 	taskraftv1.RegisterClusterServiceServer(r, s)
 	taskraftv1.RegisterTokenServiceServer(r, s)
+	taskraftv1.RegisterBlobServiceServer(r, s)
 }
 
 // Callers tells who calls this master, for code that serves the same API in another form.
@@ -231,7 +236,10 @@ func (s *Server) recoverUnary(ctx context.Context, req any, info *grpc.UnaryServ
 	if err := s.awaitRestore(info.FullMethod); err != nil {
 		return nil, err
 	}
-	return s.admitUnary(withCallDigest(ctx, req), req, info, next)
+	if resp, err = s.admitUnary(withCallDigest(ctx, req), req, info, next); err != nil {
+		return nil, err
+	}
+	return resp, withholdBlobs(ctx, resp)
 }
 
 func (s *Server) recoverStream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
@@ -246,7 +254,7 @@ func (s *Server) recoverStream(srv any, stream grpc.ServerStream, info *grpc.Str
 	}
 	stream, end := s.in.judgeStream(stream)
 	defer end()
-	return s.admitStream(srv, stream, info, next)
+	return s.admitStream(srv, withholdingStream{stream}, info, next)
 }
 
 // panicked logs a handler's panic under an id and answers with the id only: no

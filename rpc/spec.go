@@ -52,8 +52,10 @@ func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpe
 	if in.GetCmd() != "" {
 		v.commandLine("cmd", in, out)
 	}
-	if len(out.Payload) > s.cfg.MaxPayload {
-		v.add("payload", "got %d bytes, want at most %d", len(out.Payload), s.cfg.MaxPayload)
+	out.PayloadBlob, out.Attachments = in.GetPayloadBlob(), in.GetAttachments()
+	if in.GetBroadcast() == nil || s.withoutBlobs(v, "", "a broadcast", in) {
+		s.value(v, "payload", out.Payload, out.PayloadBlob, s.cfg.MaxPayload)
+		s.references(v, "attachments", out.Attachments...)
 	}
 	v.unique(in, out)
 	out.Require = v.labels("require", in.GetRequire())
@@ -142,7 +144,7 @@ func (s *Server) followUps(v *violations, field string, in []*taskraftv1.TaskSpe
 			v.add(at+"after", "a follow-up cannot have dependencies")
 		case len(spec.GetOnSuccess())+len(spec.GetOnDead()) > 0:
 			v.add(at+"on_success", "a follow-up cannot have follow-ups of its own")
-		default:
+		case s.withoutBlobs(v, at, "a follow-up", spec):
 			size += proto.Size(spec)
 			out[i] = s.spec(v, at, spec)
 		}

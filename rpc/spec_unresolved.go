@@ -12,6 +12,7 @@ func givenSpec(t *fsmpb.TaskSpec) *taskraftv1.TaskSpec {
 	out := &taskraftv1.TaskSpec{
 		Queue: t.GetQueue(), Payload: t.GetPayload(), Priority: t.Priority, Backoff: backoff(t.BackoffBase, t.BackoffMax),
 		Require: labels(t.GetRequire()), Labels: labels(t.GetLabels()), Needs: givenAmounts(t.GetNeeds()),
+		PayloadBlob: t.GetPayloadBlob(), Attachments: t.GetAttachments(),
 	}
 	givenOptions(t, out)
 	if t.GetDelay() != 0 {

@@ -190,6 +190,7 @@ var refusals = map[fsm.Outcome]refusalStatus{
 	fsm.NoBatch:           {codes.NotFound, reason.BatchNotFound, "no such batch"},
 	fsm.BatchFull:         {codes.ResourceExhausted, reason.BatchTooLarge, "too many tasks for one batch"},
 	fsm.BatchesFull:       {codes.ResourceExhausted, reason.BatchesFull, "too many batches are unfinished, or wait with a callback for the retry of their dead tasks: retry later, or retry or delete those tasks"},
+	fsm.NoBlob:            {codes.FailedPrecondition, reason.NoBlob, "this token has not uploaded one of the blobs, or the upload has expired: upload it, and call again"},
 	fsm.StagingFull:       {codes.ResourceExhausted, reason.StagingFull, "too much data is staged in open batches: retry later"},
 	fsm.RetriesFull:       {codes.ResourceExhausted, reason.RetriesFull, "too many bulk retries are in progress: retry later"},
 	fsm.NoWorker:          {codes.NotFound, reason.WorkerNotFound, "no such worker"},

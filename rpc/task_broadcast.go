@@ -85,7 +85,7 @@ func target(m *fsm.Machine, t *fsm.Task) *taskraftv1.Target {
 	x := t.Extras.Target
 	out := &taskraftv1.Target{
 		WorkerId: x.Worker, State: targetState(m, t), Task: t.ID, Attempts: t.Attempts, Failures: t.Failures, Fence: t.Fence,
-		Result: t.Result, ResultContentType: t.ResultContentType, Error: t.Error, Reason: t.Reason,
+		Result: t.Result, ResultBlob: t.Blobs().GetResult(), ResultContentType: t.ResultContentType, Error: t.Error, Reason: t.Reason,
 		StartTime: timestamp(t.StartedAt), FinishTime: timestamp(t.FinishedAt),
 	}
 	if n := len(t.Ended); out.Fence == 0 && n > 0 {

@@ -49,7 +49,7 @@ func (s *Server) FollowTask(req *taskraftv1.FollowTaskRequest, stream grpc.Serve
 			m.Task = s.liveTask(u.Task, true)
 		}
 		if m.Progress, m.Done = progress(u.Progress), u.Done; m.Task != nil {
-			m.Task.Spec.Payload = nil
+			m.Task.Spec.Payload, m.Task.Spec.PayloadBlob = nil, ""
 		}
 		if req.GetNoOutput() {
 			err = stream.Send(m)

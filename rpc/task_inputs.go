@@ -64,6 +64,7 @@ func (s *Server) ListInputs(ctx context.Context, req *taskraftv1.ListInputsReque
 const (
 	inputDeleted   = "deleted"
 	inputForbidden = "forbidden"
+	inputTooLarge  = "too large"
 )
 
 // input converts an input of t.
@@ -76,7 +77,7 @@ func input(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 		return &taskraftv1.Input{Id: id, Unavailable: inputForbidden}
 	}
 	out := outcomeOf(in)
-	out.Payload, out.ContentType = in.Payload, in.ContentType
+	out.Payload, out.PayloadBlob, out.ContentType = in.Payload, in.Blobs().GetPayload(), in.ContentType
 	return out
 }
 
@@ -93,11 +94,23 @@ func childInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	return outcomeOf(child)
 }
 
+// inputOrChild converts a task as ListInputs shows it to t.
+func inputOrChild(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
+	for next := range t.Inputs(id - 1) {
+		if next == id {
+			return input(m, t, id)
+		} else if next > id {
+			break
+		}
+	}
+	return childInput(m, t, id)
+}
+
 // outcomeOf converts how a task has finished. One that has been retried since shows its last error.
 func outcomeOf(t *fsm.Task) *taskraftv1.Input {
 	out := &taskraftv1.Input{
 		Id: t.ID, State: taskraftv1.TaskState(t.State), Queue: t.Queue, Kind: t.Kind,
-		Result: t.Result, ResultContentType: t.ResultContentType, Error: t.Error, Reason: t.Reason,
+		Result: t.Result, ResultBlob: t.Blobs().GetResult(), ResultContentType: t.ResultContentType, Error: t.Error, Reason: t.Reason,
 	}
 	for i := len(t.Ended) - 1; i >= 0 && out.Error == "" && !t.State.Terminal(); i-- {
 		out.Error = t.Ended[i].Error

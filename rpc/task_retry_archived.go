@@ -131,7 +131,9 @@ func copyable(req *taskraftv1.RetryTaskRequest, r archive.Record) error {
 		why = "is a broadcast or one of its targets: submit it again"
 	case x.ReplacedBy != 0:
 		why = fmt.Sprintf("was replaced by task %d, whose newer payload must be the last to run", x.ReplacedBy)
-	case r.WithoutPayload && req.Payload == nil:
+	case len(r.Blobs().GetAttachments()) > 0:
+		why = "its files were not kept: submit it again"
+	case (r.WithoutPayload || r.Blobs().GetPayload() != "") && req.Payload == nil:
 		why = "its payload was not kept: give one with the retry"
 	case r.ContentType == fsm.SealedType && req.Payload == nil && to != "" && to != r.Queue:
 		why = "has an encrypted payload, which cannot be decrypted in another queue: submit it again there"
@@ -162,7 +164,7 @@ func copyOf(req *taskraftv1.RetryTaskRequest, r archive.Record) *taskraftv1.Task
 		labels[retryOfLabel], spec.Labels = strconv.FormatUint(r.ID, 10), labels
 	}
 	if req.Payload != nil {
-		spec.Payload = req.Payload
+		spec.Payload, spec.PayloadBlob = req.Payload, req.PayloadBlob
 	}
 	if req.ContentType != nil {
 		spec.ContentType = req.GetContentType()

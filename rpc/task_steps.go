@@ -29,16 +29,14 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 	for i, step := range req.GetSteps() {
 		at := "steps[" + strconv.Itoa(i) + "]."
 		v.stepName(at+"name", step.GetName())
-		if n := len(step.GetResult()); n > maxStepResult {
-			v.add(at+"result", "got %d bytes, want at most %d", n, maxStepResult)
-		}
+		s.value(&v, at+"result", step.GetResult(), step.GetResultBlob(), maxStepResult)
 		v.text(at+"content_type", step.GetContentType(), tasklimit.MaxContentType)
 		if step.GetIndex() != 0 && step.GetError() == "" {
 			v.add(at+"index", "given without an error")
 		}
 		failures = failures || step.GetError() != "" || step.GetConcurrentFailures() > 0
 		c.Items = append(c.Items, &fsmpb.StepDone{
-			Task: step.GetTask(), Fence: step.GetFence(), Name: step.GetName(), Result: step.GetResult(), ContentType: step.GetContentType(),
+			Task: step.GetTask(), Fence: step.GetFence(), Name: step.GetName(), Result: step.GetResult(), ResultBlob: step.GetResultBlob(), ContentType: step.GetContentType(),
 			Error: fsm.Clip(step.GetError(), fsm.MaxError), Index: step.GetIndex(), ConcurrentFailures: step.GetConcurrentFailures(),
 		})
 	}
@@ -84,6 +82,8 @@ func stepOutcome(o fsm.Outcome) taskraftv1.StepOutcome {
 		return taskraftv1.StepOutcome_STEP_OTHER
 	case fsm.StepsFull:
 		return taskraftv1.StepOutcome_STEP_FULL
+	case fsm.NoBlob:
+		return taskraftv1.StepOutcome_STEP_NO_BLOB
 	}
 	return taskraftv1.StepOutcome_STEP_VOID
 }
@@ -114,7 +114,7 @@ func steps(t *fsm.Task, since uint64, whole bool) (out []*taskraftv1.Step) {
 			step.Since = timestamp(d.Ends.Since)
 		}
 		if whole {
-			step.Result = d.Result
+			step.Result, step.ResultBlob = d.Result, d.Blob
 		}
 		out = append(out, step)
 	}
@@ -147,6 +147,6 @@ func stepWait(w *fsm.Wait) *taskraftv1.StepWait {
 // trimSteps takes out what handlers have recorded and others have sent.
 func trimSteps(all []*taskraftv1.Step) {
 	for _, s := range all {
-		s.Result, s.Error = nil, ""
+		s.Result, s.ResultBlob, s.Error = nil, "", ""
 	}
 }

@@ -135,20 +135,21 @@ func (s *Server) someChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.C
 // retryChanges is changes with the new payload of a retry.
 func (s *Server) retryChanges(v *violations, req *taskraftv1.RetryTaskRequest) *fsmpb.Change {
 	out := s.changes(v, req.GetChanges())
+	if req.Payload == nil && req.PayloadBlob != "" {
+		req.Payload = []byte{} // from here on, its presence stands for both
+	}
 	if req.Payload == nil {
 		if req.ContentType != nil {
 			v.add("content_type", "given without a payload")
 		}
 		return out
 	}
-	if len(req.Payload) > s.cfg.MaxPayload {
-		v.add("payload", "got %d bytes, want at most %d", len(req.Payload), s.cfg.MaxPayload)
-	}
+	s.value(v, "payload", req.Payload, req.PayloadBlob, s.cfg.MaxPayload)
 	v.text("content_type", req.GetContentType(), tasklimit.MaxContentType)
 	if out == nil {
 		out = new(fsmpb.Change)
 	}
-	out.Payload, out.ContentType = req.Payload, req.ContentType
+	out.Payload, out.PayloadBlob, out.ContentType = req.Payload, req.PayloadBlob, req.ContentType
 	return out
 }
 
@@ -167,7 +168,7 @@ func (s *Server) checkPayload(ctx context.Context, id uint64, c *fsmpb.Change) e
 		if c.ContentType != nil {
 			spec.ContentType = *c.ContentType
 		}
-		if t.Kind == fsm.KindCommand && spec.ContentType != fsm.SealedType {
+		if t.Kind == fsm.KindCommand && spec.ContentType != fsm.SealedType && c.PayloadBlob == "" {
 			if _, err := cmdpayload.Parse(c.Payload); err != nil {
 				return violated("payload", fmt.Sprintf(`task %d runs a command, so want JSON such as {"argv": ["echo", "hi"]}, or the command after -- on the command line (%v)`, id, err))
 			}

@@ -235,15 +235,13 @@ func (v *violations) givenUp(in []*taskraftv1.Park) []*fsmpb.Park {
 
 // restart checks the new input of a handler.
 func (s *Server) restart(v *violations, in *taskraftv1.Restart) *fsmpb.Restart {
-	if n := len(in.GetPayload()); n > s.cfg.MaxPayload {
-		v.add("restart.payload", "got %d bytes, want at most %d", n, s.cfg.MaxPayload)
-	}
+	s.value(v, "restart.payload", in.GetPayload(), in.GetPayloadBlob(), s.cfg.MaxPayload)
 	v.text("restart.content_type", in.GetContentType(), tasklimit.MaxContentType)
 	if n := len(in.GetReceived()); n > fsm.MaxSteps {
 		v.add("restart.received", "got %d names, want at most %d", n, fsm.MaxSteps)
 		return nil
 	}
-	out := &fsmpb.Restart{Payload: in.GetPayload(), ContentType: in.GetContentType()}
+	out := &fsmpb.Restart{Payload: in.GetPayload(), PayloadBlob: in.GetPayloadBlob(), ContentType: in.GetContentType()}
 	for _, name := range slices.Sorted(maps.Keys(in.GetReceived())) {
 		v.stepName("restart.received", name)
 		out.Received = append(out.Received, &fsmpb.Amount{Name: name, Amount: uint64(in.GetReceived()[name])})

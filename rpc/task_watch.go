@@ -156,7 +156,7 @@ func (s *Server) ends(ended []leader.Ended, pos leader.Position) (m *taskraftv1.
 		switch {
 		case e.Task != nil:
 			t := task(e.Task, true)
-			t.Spec.Payload = nil
+			t.Spec.Payload, t.Spec.PayloadBlob = nil, ""
 			if !page.add(t) {
 				return m, i
 			}

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -40,7 +41,7 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 	}
 	poll := leader.Poll{
 		Hello: leader.Hello{
-			Kinds: v.names("kinds", req.GetKinds(), tasklimit.MaxKind), Programs: v.names("programs", req.GetPrograms(), maxProgram), Steps: req.GetSteps(),
+			Kinds: v.names("kinds", req.GetKinds(), tasklimit.MaxKind), Programs: v.names("programs", req.GetPrograms(), maxProgram), Steps: req.GetSteps(), Blobs: knowsBlobs(ctx),
 			Worker: req.GetWorkerId(), Boot: req.GetBootId(), Queues: v.queueWeights(req.GetQueues()),
 			Labels: req.GetLabels(), Slots: int(min(req.GetSlots(), fsm.MaxSlots)), Held: req.GetHeld(), Host: remote(ctx),
 			TTL: time.Duration(v.duration("ttl", req.GetTtl(), minTTL, maxTTL)), Has: v.amounts("has", req.GetHas()),
@@ -188,6 +189,15 @@ func (s *Server) completion(level func() uint32, out *fsmpb.Completion, c *taskr
 	if len(c.GetResult())+len(c.GetContentType()) > 0 {
 		out.Digest = digest(c.GetResult(), []byte(c.GetContentType()))
 	}
+	if len(c.GetResultBlob())+len(c.GetAttachments()) > 0 {
+		var v violations
+		s.value(&v, "completion.result", c.GetResult(), c.GetResultBlob(), s.cfg.MaxResult)
+		if s.references(&v, "completion.attachments", c.GetAttachments()...); v.err() != nil {
+			return followUpError{v.err()}
+		}
+		out.ResultBlob, out.Attachments = c.GetResultBlob(), c.GetAttachments()
+		out.Digest ^= digest([]byte(out.ResultBlob), []byte(strings.Join(out.Attachments, " ")))
+	}
 	if len(c.GetSignals()) > 0 && level() >= feature.PendingSignals {
 		var v violations
 		if out.Signals = v.receivedSignals(c.GetSignals()); v.err() != nil {
@@ -215,6 +225,7 @@ func (s *Server) failure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 		return nil, err
 	}
 	var v violations
+	s.value(&v, "failure.result", f.GetResult(), f.GetResultBlob(), s.cfg.MaxResult)
 	after := v.duration("failure.retry_after", f.GetRetryAfter(), 0, year)
 	if f.GetSnooze() && after == 0 {
 		v.add("failure.retry_after", "missing: a snooze needs a duration")
@@ -238,8 +249,8 @@ func (s *Server) failure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	text := fsm.Clip(f.GetError(), fsm.MaxError)
 	return &fsmpb.Failure{
 		Task: f.GetTask(), Fence: f.GetFence(), Error: text, Permanent: f.GetPermanent(), RetryAfter: after,
-		Snooze: f.GetSnooze(), Result: f.GetResult(), ContentType: f.GetContentType(),
-		Digest: digest([]byte(text), flags, f.GetResult(), []byte(f.GetContentType())),
+		Snooze: f.GetSnooze(), Result: f.GetResult(), ResultBlob: f.GetResultBlob(), ContentType: f.GetContentType(),
+		Digest: digest([]byte(text), append(flags, f.GetResultBlob()...), f.GetResult(), []byte(f.GetContentType())),
 	}, nil
 }
 

@@ -151,6 +151,9 @@ func (w *pushWorker) report(level uint32, t *fsm.Task, resp *taskraftv1.DoTaskRe
 		end, err = w.edge.handedBack(level, t, resp.GetRelease())
 	}
 	r.Failed, r.Back = end.failed, end.back
+	if err == nil {
+		err = refuseEarlyReport(level, r)
+	}
 	if err != nil {
 		r.Failed, err = w.edge.failure(&taskraftv1.Failure{
 			Error: fsm.Clip("the master refused the report: "+status.Convert(err).Message(), fsm.MaxError), Permanent: true,

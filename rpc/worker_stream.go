@@ -37,6 +37,7 @@ func (s *Server) Work(stream workStream) error {
 	if err != nil {
 		return err
 	}
+	hello.Blobs = hello.Blobs || knowsBlobs(stream.Context())
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
 	ws, err := again(ctx, func() (*leader.Stream, error) {
@@ -80,7 +81,7 @@ func helloOf(a *taskraftv1.Attach) (leader.Hello, error) {
 		v.add("slots", "got %d, want 1 to %d", n, fsm.MaxSlots)
 	}
 	h := leader.Hello{
-		Kinds: v.names("kinds", a.GetKinds(), tasklimit.MaxKind), Programs: v.names("programs", a.GetPrograms(), maxProgram), Stuck: a.GetStuck(), Steps: a.GetSteps(),
+		Kinds: v.names("kinds", a.GetKinds(), tasklimit.MaxKind), Programs: v.names("programs", a.GetPrograms(), maxProgram), Stuck: a.GetStuck(), Steps: a.GetSteps(), Blobs: a.GetBlobs(),
 		Worker: a.GetWorkerId(), Boot: a.GetBootId(), Queues: v.queueWeights(a.GetQueues()),
 		Labels: a.GetLabels(), Slots: int(a.GetSlots()), TTL: time.Duration(v.duration("ttl", a.GetTtl(), minTTL, maxTTL)),
 		Has: v.amounts("has", a.GetHas()), Withheld: int(min(a.GetWithheld(), fsm.MaxSlots)),

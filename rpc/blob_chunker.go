@@ -1,0 +1,77 @@
+package rpc
+
+import (
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// uploadSilence is how long an upload may send nothing.
+const uploadSilence = 30 * time.Second
+
+var errUploadStalled = statusError(codes.Unavailable, reason.SlowRequest, "the upload has stalled: send it again", nil)
+
+// chunker cuts the messages of an upload into chunks.
+type chunker struct {
+	stream     uploadStream
+	rest       []byte // of the last message
+	read, size int
+	sum        hash.Hash
+	ref        string // the expected reference, if there is one, and in the end the real one
+}
+
+// next returns the next chunk. The last one has the reference.
+func (c *chunker) next(upload uint64) (*fsmpb.WriteBlob, error) {
+	chunk := &fsmpb.WriteBlob{Upload: upload, Offset: uint32(c.read), Data: make([]byte, min(c.size-c.read, fsm.BlobChunk))}
+	for free := chunk.Data; len(free) > 0; {
+		if err := c.fill(); errors.Is(err, io.EOF) {
+			return nil, violated("data", fmt.Sprintf("got %d bytes, want the size of %d", c.read, c.size))
+		} else if err != nil {
+			return nil, err
+		}
+		n := copy(free, c.rest)
+		free, c.rest, c.read = free[n:], c.rest[n:], c.read+n
+	}
+	if c.sum.Write(chunk.Data); c.read < c.size {
+		return chunk, nil
+	}
+	chunk.Blob = blobref.New(c.sum.Sum(nil), c.size)
+	switch err := c.fill(); {
+	case err == nil:
+		return nil, violated("data", fmt.Sprintf("got more than the size of %d bytes", c.size))
+	case !errors.Is(err, io.EOF):
+		return nil, err
+	case c.ref != "" && c.ref != chunk.Blob:
+		return nil, violated("sha256", fmt.Sprintf("the data has the digest %x", c.sum.Sum(nil)))
+	}
+	c.ref = chunk.Blob
+	return chunk, nil
+}
+
+// fill waits until there are unread bytes.
+func (c *chunker) fill() error {
+	for silence := time.After(uploadSilence); len(c.rest) == 0; {
+		m, received := new(taskraftv1.UploadBlobRequest), make(chan error, 1)
+		go func() { received <- c.stream.RecvMsg(m) }() // ends with the stream at the latest
+		select {
+		case err := <-received:
+			if err != nil {
+				return err
+			}
+			c.rest = m.GetData()
+		case <-silence:
+			return errUploadStalled
+		}
+	}
+	return nil
+}

@@ -1,0 +1,111 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// DownloadBlob sends a blob chunk by chunk, and holds the table's lock for one at a time.
+func (s *Server) DownloadBlob(req *taskraftv1.DownloadBlobRequest, stream grpc.ServerStreamingServer[taskraftv1.DownloadBlobResponse]) error {
+	ctx := stream.Context()
+	ref, err := s.findBlob(ctx, req)
+	if err != nil {
+		return err
+	}
+	for offset, size := 0, blobref.Size(ref); offset < size; {
+		m := new(taskraftv1.DownloadBlobResponse)
+		if offset == 0 {
+			m.Blob = ref
+		}
+		if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(t *fsm.Machine) { m.Data = t.ReadBlob(ref, offset) }); err != nil {
+			return s.statusOf(err)
+		}
+		if m.Data == nil {
+			return blobGone(req.GetId(), "has been removed, and its large values with it")
+		}
+		offset += len(m.Data)
+		if err := stream.Send(m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// findBlob returns the reference that a request names, if the caller may read that value of the task.
+func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobRequest) (string, error) {
+	var v violations
+	if v.id(req.GetId()); req.GetBlob() != "payload" && req.GetBlob() != "result" {
+		v.reference("blob", req.GetBlob())
+	}
+	if err := v.err(); err != nil {
+		return "", err
+	}
+	var t *fsm.Task
+	var known bool
+	var in *taskraftv1.Input
+	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
+		if t, known = m.Task(req.GetId()); t != nil && req.GetInput() != 0 {
+			in = inputOrChild(m, t, req.GetInput())
+		}
+	}); err != nil {
+		return "", s.statusOf(err)
+	}
+	removed := t == nil
+	if removed {
+		if t = s.node.Trimmed(req.GetId()); t == nil {
+			r, err := s.fromArchive(ctx, req.GetId(), known)
+			if err != nil {
+				return "", err
+			}
+			t = r.Task
+		}
+	}
+	payload, result, all := t.Blobs().GetPayload(), t.Blobs().GetResult(), t.OwnedBlobs()
+	if req.GetInput() != 0 {
+		payload, result, all = in.GetPayloadBlob(), in.GetResultBlob(), []string{in.GetPayloadBlob(), in.GetResultBlob()}
+	}
+	ref := cmp.Or(map[string]string{"payload": payload, "result": result}[req.GetBlob()], req.GetBlob())
+	if err := s.mayDownload(ctx, t, in != nil || !t.State.Terminal() && req.GetBlob() != "result"); err != nil {
+		return "", err
+	}
+	switch {
+	case !slices.Contains(all, ref):
+		return "", blobGone(cmp.Or(req.GetInput(), t.ID), "has no blob "+quoted(ref))
+	case removed && (ref != result || s.node.Now() > t.FinishedAt+fsm.KeepResultBlob): // even if another task has the same bytes
+		return "", blobGone(t.ID, "has been removed by retention, and the archive keeps no large values")
+	}
+	return ref, nil
+}
+
+// mayDownload checks the caller's role. The workers of a task's queue may read what they need to run it.
+func (s *Server) mayDownload(ctx context.Context, t *fsm.Task, neededToRun bool) error {
+	call := callOf(ctx)
+	switch {
+	case call == nil || call.Caller().Made(t.Maker):
+		return nil
+	case neededToRun && call.Caller().May(rights.Work, t.Queue):
+		return call.Want(rights.Work, t.Queue)
+	}
+	err := call.WantFound(rights.Read, t.Queue)
+	if err == nil {
+		s.callers.Read(call.Caller(), remote(ctx), t.Queue)
+	}
+	return err
+}
+
+func blobGone(id uint64, why string) error {
+	return statusError(codes.NotFound, reason.BlobGone, fmt.Sprintf("task %d %s", id, why), map[string]string{"id": strconv.FormatUint(id, 10)})
+}

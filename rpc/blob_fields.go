@@ -1,0 +1,66 @@
+package rpc
+
+import (
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// asBlob is the advice for a value that is too large for its message.
+const asBlob = ": upload up to 16 MiB as a blob (POST /v1/blobs), as current SDKs do automatically"
+
+func (v *violations) reference(field, ref string) {
+	if blobref.Size(ref) == 0 {
+		v.add(field, "got %s, want the reference that an upload has returned", quoted(ref))
+	}
+}
+
+// value checks a payload or a result, which is either in its message or a blob.
+func (s *Server) value(v *violations, field string, inline []byte, ref string, most int) {
+	switch {
+	case len(inline) > most:
+		v.add(field, "got %d bytes, want at most %d"+asBlob, len(inline), most)
+	case ref == "":
+	case len(inline) > 0:
+		v.add(field+"_blob", "cannot be combined with %s", field)
+	default:
+		s.references(v, field+"_blob", ref)
+	}
+}
+
+func (s *Server) references(v *violations, field string, refs ...string) {
+	switch {
+	case len(refs) > blobref.MaxAttachments:
+		v.add(field, "got %d, want at most %d", len(refs), blobref.MaxAttachments)
+	case len(refs) > 0 && s.belowLevel(v, feature.Blobs):
+		v.add(field, "%s", earlyText(feature.Blobs, "a large value"))
+	default:
+		for _, ref := range refs {
+			v.reference(field, ref)
+		}
+	}
+}
+
+// withoutBlobs checks a task that is stored for later or copied, which no blob can belong to. It reports whether it has none.
+func (s *Server) withoutBlobs(v *violations, prefix, where string, in *taskraftv1.TaskSpec) bool {
+	switch {
+	case in.GetPayloadBlob() != "":
+		v.add(prefix+"payload_blob", "not allowed in %s, whose payload has at most %d bytes", where, s.cfg.MaxPayload)
+	case len(in.GetAttachments()) > 0:
+		v.add(prefix+"attachments", "not allowed in %s", where)
+	case len(in.GetPayload()) > s.cfg.MaxPayload:
+		v.add(prefix+"payload", "got %d bytes, want at most %d in %s", len(in.GetPayload()), s.cfg.MaxPayload, where)
+	default:
+		return true
+	}
+	return false
+}
+
+// blobStatus is nil while the cluster's feature level has no blobs.
+func (s *Server) blobStatus(u fsm.BlobUsage) *taskraftv1.BlobStatus {
+	if s.node.FeatureLevel() < feature.Blobs {
+		return nil
+	}
+	return &taskraftv1.BlobStatus{MaxPayload: uint32(s.cfg.MaxPayload), MaxResult: uint32(s.cfg.MaxResult), Used: uint64(u.Used), Limit: uint64(u.Limit)}
+}

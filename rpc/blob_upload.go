@@ -1,0 +1,163 @@
+package rpc
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+type uploadStream = grpc.ClientStreamingServer[taskraftv1.UploadBlobRequest, taskraftv1.UploadBlobResponse]
+
+// uploads bounds what the uploads in progress take from other calls.
+type uploads struct {
+	memory incoming
+	// inLog counts the bytes of chunks that are proposed and not applied. A small command waits behind no more.
+	inLog *semaphore.Weighted
+}
+
+const chunkBytesInLog = 2 * fsm.BlobChunk
+
+// PrepareUpload makes room for a blob, or says why there is none.
+func (s *Server) PrepareUpload(ctx context.Context, req *taskraftv1.PrepareUploadRequest) (*taskraftv1.PrepareUploadResponse, error) {
+	open, err := s.openBlob(ctx, req.GetUpload())
+	if err != nil {
+		return nil, err
+	}
+	open.Prepare = true
+	res, pos, err := s.proposeBlob(ctx, open, nil)
+	if err != nil {
+		return nil, err
+	}
+	out := &taskraftv1.PrepareUploadResponse{Position: s.position(pos)}
+	if res.Outcome == fsm.Existing {
+		out.Blob = open.Blob
+	}
+	return out, nil
+}
+
+// UploadBlob proposes a blob chunk by chunk, as it arrives.
+func (s *Server) UploadBlob(stream uploadStream) (err error) {
+	ctx := stream.Context()
+	first, err := stream.Recv()
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	open, err := s.openBlob(ctx, first.GetUpload())
+	if err != nil {
+		return err
+	}
+	memory := &incomingCall{in: &s.uploads.memory}
+	defer memory.end()
+	if err := memory.count(min(int(open.Size), streamWindow)); err != nil {
+		return err
+	}
+	chunks := &chunker{stream: stream, rest: first.GetData(), size: int(open.Size), ref: open.Blob, sum: sha256.New()}
+	if open.Size <= fsm.BlobChunk { // one commit is enough
+		if open.First, err = chunks.next(0); err != nil {
+			return err
+		}
+	}
+	res, pos, err := s.proposeBlob(ctx, open, nil)
+	for err == nil && res.Outcome == fsm.Accepted && chunks.read < chunks.size {
+		var chunk *fsmpb.WriteBlob
+		if chunk, err = chunks.next(res.IDs[0]); err == nil {
+			_, pos, err = s.proposeBlob(ctx, nil, chunk)
+		}
+		if err != nil {
+			s.abortUpload(ctx, res.IDs[0])
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return stream.SendAndClose(&taskraftv1.UploadBlobResponse{Blob: chunks.ref, Position: s.position(pos)})
+}
+
+// abortUpload frees the room of an upload. If that fails, its deadline does.
+func (s *Server) abortUpload(ctx context.Context, upload uint64) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	_, _, _ = s.proposeBlob(ctx, nil, &fsmpb.WriteBlob{Upload: upload})
+}
+
+// openBlob checks the description of an upload.
+func (s *Server) openBlob(ctx context.Context, u *taskraftv1.Upload) (*fsmpb.OpenBlob, error) {
+	var v violations
+	open := &fsmpb.OpenBlob{Size: u.GetSize(), Queue: queueOf(u.GetQueue()), Task: u.GetTask(), Fence: u.GetFence()}
+	if err := blobref.CheckSize(int(open.Size), u.GetSealed()); err != nil {
+		v.add("size", "%v", err)
+	} else if open.Size == 0 {
+		v.add("size", "missing, want the number of bytes")
+	}
+	if sum, err := hex.DecodeString(u.GetSha256()); err == nil && len(sum) == sha256.Size {
+		open.Blob = blobref.New(sum, int(open.Size))
+	} else if u.GetSha256() != "" {
+		v.add("sha256", "got %s, want 64 hexadecimal digits", quoted(u.GetSha256()))
+	}
+	if v.queue("queue", open.Queue); (open.Task == 0) != (open.Fence == 0) {
+		v.add("fence", "want both task and fence, or neither")
+	}
+	if err := v.err(); err != nil {
+		return nil, err
+	}
+	if !s.atLevel(ctx, feature.Blobs) {
+		return nil, tooEarly(feature.Blobs, "a large value")
+	}
+	return open, nil
+}
+
+// proposeBlob proposes one of the two commands of an upload.
+func (s *Server) proposeBlob(ctx context.Context, open *fsmpb.OpenBlob, chunk *fsmpb.WriteBlob) (fsm.Result, leader.Position, error) {
+	bytes := int64(len(open.GetFirst().GetData()) + len(chunk.GetData()))
+	if err := s.uploads.inLog.Acquire(ctx, bytes); err != nil {
+		return fsm.Result{}, leader.Position{}, s.statusOf(err)
+	}
+	defer s.uploads.inLog.Release(bytes)
+	return proposeAgain(ctx, func() (fsm.Result, leader.Position, error) {
+		cmd := command(ctx, nil, nil)
+		if cmd.Kind = (&fsmpb.Command_OpenBlob{OpenBlob: open}); open == nil {
+			cmd.Kind = &fsmpb.Command_WriteBlob{WriteBlob: chunk}
+		}
+		res, pos, err := s.node.Propose(ctx, cmd)
+		if err != nil {
+			return res, pos, s.statusOf(err)
+		}
+		return res, pos, s.uploadRefusal(res.Outcome, open)
+	})
+}
+
+// uploadRefusal returns why a command of an upload was rejected, or nil.
+func (s *Server) uploadRefusal(o fsm.Outcome, open *fsmpb.OpenBlob) error {
+	switch o {
+	case fsm.Accepted, fsm.Existing:
+		return nil
+	case fsm.StaleTimedOut:
+		return statusError(codes.FailedPrecondition, reason.AttemptEnded, "the attempt has ended, or runs on another token's worker", nil)
+	case fsm.NoBlob:
+		return errUploadStalled
+	case fsm.QueueFull:
+		return statusError(codes.ResourceExhausted, reason.QueueFull,
+			fmt.Sprintf("a value of %d bytes exceeds the --max-bytes of the queue %s", open.GetSize(), open.GetQueue()), map[string]string{"queue": open.GetQueue()})
+	case fsm.BlobsFull:
+		return statusError(codes.ResourceExhausted, reason.BlobsFull, fmt.Sprintf(
+			"no room for %d bytes within the cluster's %d MiB for large values: retry when tasks have finished, or raise taskraft cluster retention --blob-bytes",
+			open.GetSize(), s.node.Status().Blobs.Limit>>20), nil)
+	}
+	return refusal(o, nil)
+}
