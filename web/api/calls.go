@@ -29,12 +29,12 @@ func (c calls) Invoke(ctx context.Context, method string, args, reply any, opts 
 	}
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
-	return c.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
+	return c.ClientConnInterface.Invoke(announceBlobs(ctx), method, args, reply, opts...)
 }
 
 // NewStream implements grpc.ClientConnInterface.
 func (c calls) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	s, err := c.ClientConnInterface.NewStream(ctx, d, method, opts...)
+	s, err := c.ClientConnInterface.NewStream(announceBlobs(ctx), d, method, opts...)
 	if err != nil {
 		return nil, err
 	}

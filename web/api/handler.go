@@ -76,7 +76,7 @@ func New(cfg Config) *Handler {
 		runtime.WithForwardResponseOption(answer),
 		runtime.WithIncomingHeaderMatcher(traced),
 		runtime.WithOutgoingHeaderMatcher(none),
-		runtime.WithMiddlewares(answerQuestions, h.serveSockets),
+		runtime.WithMiddlewares(answerQuestions, h.serveSockets, h.serveBlobs),
 		runtime.WithDisablePathLengthFallback(),
 		runtime.WithDisableHTTPMethodOverride(),
 		runtime.WithUnescapingMode(runtime.UnescapingModeAllExceptReserved),
@@ -90,6 +90,7 @@ func New(cfg Config) *Handler {
 		service(gateway.RegisterScheduleServiceHandlerClient, taskraftv1.NewScheduleServiceClient),
 		service(gateway.RegisterClusterServiceHandlerClient, taskraftv1.NewClusterServiceClient),
 		service(gateway.RegisterTokenServiceHandlerClient, taskraftv1.NewTokenServiceClient),
+		service(gateway.RegisterBlobServiceHandlerClient, taskraftv1.NewBlobServiceClient),
 		// The gateway tries the routes in reverse order, and these are called most.
 		service(gateway.RegisterWorkerServiceHandlerClient, taskraftv1.NewWorkerServiceClient),
 		service(gateway.RegisterTaskServiceHandlerClient, taskraftv1.NewTaskServiceClient),

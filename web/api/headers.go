@@ -22,6 +22,7 @@ type headers struct {
 	accept string        // the media type of the answer; empty: JSON
 	head   bool          // only the headers of the answer are wanted
 	socket bool          // the request is the handshake of a WebSocket
+	blobs  bool          // the client can download blobs
 }
 
 type headersKey struct{}
@@ -56,6 +57,7 @@ func (req *request) readHeaders() *problem.Problem {
 	if req.headers.socket = asksForSocket(req.Request); !req.headers.socket {
 		req.headers.accept = accepted(req.Header.Values("Accept"))
 	}
+	req.headers.blobs = req.Header.Get("Taskraft-Blobs") != ""
 	req.headers.head = req.Method == http.MethodHead
 	req.headers.last = req.Header.Get("Last-Event-ID")
 	if req.headers.last != "" && strings.HasSuffix(req.URL.Path, ":follow") {

@@ -202,7 +202,7 @@ func (h *Handler) stream(w http.ResponseWriter, req *request) {
 	case h.forward.send(w, req, leader) != nil:
 		problem.Write(w, problem.Problem{
 			Status: http.StatusServiceUnavailable, Reason: reason.NoLeader, RetryAfter: time.Second,
-			Detail: leader.Name + " is not responding as leader: no part of the batch was created; send it again",
+			Detail: leader.Name + " is not responding as leader: nothing was created; send it again",
 		})
 	}
 	if err != nil {

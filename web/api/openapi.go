@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -96,6 +97,17 @@ func complement(path, method string, op, definitions object) {
 	case e.socket():
 		parameters = nil // the generator takes the fields of the messages for parameters
 		op["description"] = "A WebSocket with one JSON message in each text message. The response schema describes the master's messages."
+	case path == blobsPath:
+		op["consumes"] = []string{mimeBytes}
+		parameters = []any{object{"name": "body", "in": "body", "required": true, "schema": rawBytes}}
+		fields := fieldsOf(definitions, "Upload")
+		for _, name := range slices.Sorted(maps.Keys(fields)) {
+			p := object{"name": name, "in": "query", "required": false}
+			maps.Copy(p, fields[name].(object))
+			parameters = append(parameters, p)
+		}
+	case e.downloads():
+		op["produces"] = []string{mimeBytes, mimeProblem}
 	case e.streams():
 		op["produces"] = []string{mimeLines, mimeEvents, mimeProblem}
 	case method == "patch":
@@ -131,6 +143,10 @@ func (e endpoint) streams() bool {
 	return !e.socket() && (strings.HasSuffix(e.path, ":watch") || strings.HasSuffix(e.path, ":follow"))
 }
 
+func (e endpoint) downloads() bool { return strings.HasSuffix(e.path, "/{blob}") }
+
+var rawBytes = object{"type": "string", "format": "binary"}
+
 // parameters returns the parameters that are not fields of the request message.
 func (e endpoint) parameters() (all []any) {
 	if e.takesKey() {
@@ -143,6 +159,9 @@ func (e endpoint) parameters() (all []any) {
 		all = append(all,
 			header(callHeader, "CLIENT NUMBER UNANSWERED: a random client id of 32 hexadecimal digits, the number of this call, and the lowest call number that has no response yet. This makes the request safe to retry. Append the word again in a retry."),
 			header(nonceHeader, "16 random hexadecimal digits, the same in all retries of a call. It tells identical calls of forked processes apart."))
+	}
+	if e.submitsTask() || strings.HasSuffix(e.path, ":poll") || e.method == "get" && (strings.Contains(e.path, "/tasks") || strings.Contains(e.path, "/broadcasts")) {
+		all = append(all, header("Taskraft-Blobs", "1 if the client can download large values, which responses then name in payload_blob and result_blob."))
 	}
 	switch e.path {
 	case "/v1/events:watch":

@@ -98,6 +98,9 @@ func (e endpoint) responses(generated, definitions object) object {
 	case e.socket():
 		schema, headers = schema["properties"].(object)["result"].(object), []string{leaderHeader}
 		add("101", "The WebSocket is open.")
+	case e.downloads():
+		schema, headers = rawBytes, []string{leaderHeader}
+		add("200", "The bytes of the blob. ETag has its reference.")
 	case e.streams():
 		maps.Copy(schema["properties"].(object), streamError)
 		add("200", "A stream of JSON lines, each with this schema, or of server-sent events if Accept prefers them.")

@@ -61,7 +61,7 @@ func (h *Handler) read(w http.ResponseWriter, r *http.Request) (*request, *probl
 	}
 	media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch {
-	case err == nil && media == mimeLines && r.URL.Path == batchesPath:
+	case err == nil && media == mimeLines && r.URL.Path == batchesPath, r.URL.Path == blobsPath:
 		req.streamed = true
 		return req, nil
 	case err == nil && media == mimePatch && r.Method == http.MethodPatch:

@@ -83,7 +83,7 @@ func (h *Handler) serveSocket(w http.ResponseWriter, r *http.Request, method soc
 		return // Accept has answered
 	}
 	s := newSocket(ctx, conn, method.clientFirst)
-	s.close(h.cfg.Conn.Serve(ctx, method.name, s))
+	s.close(h.cfg.Conn.Serve(announceBlobs(ctx), method.name, s))
 }
 
 // upgrading is the response writer of a WebSocket's handshake. The HTTP server forgets a connection that

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/taskraft/taskraft/internal/calls/httprecord"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
 )
 
 // call makes a request to the API, which finds the leader.
@@ -26,6 +27,7 @@ func (h *Handler) ask(from *http.Request, method, path string, body map[string]a
 		return &httprecord.Response{Status: http.StatusBadRequest}
 	}
 	r.Host, r.RemoteAddr = from.Host, from.RemoteAddr
+	r.Header.Set(blobref.Header, "1")
 	if body != nil {
 		r.Header.Set("Content-Type", "application/json")
 	}

@@ -110,7 +110,7 @@ var (
 func New(cfg Config) *Handler {
 	h := &Handler{
 		cfg: cfg, mux: http.NewServeMux(), history: history.Open(cfg.History, cfg.Logger), traces: newTraces(), logins: auth.NewLogins(cfg.Callers, cfg.Name, cfg.Node),
-		tasks: taskraftv1.NewTaskServiceClient(cfg.Conn), queues: taskraftv1.NewQueueServiceClient(cfg.Conn),
+		tasks: taskraftv1.NewTaskServiceClient(withBlobs{cfg.Conn}), queues: taskraftv1.NewQueueServiceClient(cfg.Conn),
 		schedules: taskraftv1.NewScheduleServiceClient(cfg.Conn), dead: taskraftv1.NewDeadServiceClient(cfg.Conn),
 		clusters: taskraftv1.NewClusterServiceClient(cfg.Conn), watch: newWatch(),
 		batches: taskraftv1.NewBatchServiceClient(cfg.Conn), workers: taskraftv1.NewWorkerServiceClient(cfg.Conn),

@@ -24,7 +24,7 @@ func typedTask(t *taskraftv1.TaskSpec) map[string]string {
 
 // opaque reports whether a payload is none that a text area can hold.
 func opaque(t *taskraftv1.TaskSpec) bool {
-	return !utf8.Valid(t.GetPayload()) || bytes.ContainsAny(t.GetPayload(), "\x00\r")
+	return t.GetPayloadBlob() != "" || !utf8.Valid(t.GetPayload()) || bytes.ContainsAny(t.GetPayload(), "\x00\r")
 }
 
 // A browser changes a value even if nobody edits it: a text area turns carriage returns into line

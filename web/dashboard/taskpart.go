@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/web/problem"
 )
@@ -22,6 +23,10 @@ func (h *Handler) taskPart(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	part := r.PathValue("part")
+	if blobref.Size(part) > 0 {
+		h.downloadBlob(w, r, part)
+		return
+	}
 	data := partOf(t, part)
 	if part == "output" {
 		if stored, _ := h.outputOf(r, t).page(lastFence(t), 0, 1, ""); len(stored.GetOutput()) > 0 { // it may not fit in memory

@@ -105,9 +105,13 @@ func stepsOf(t *taskraftv1.Task, steps []*taskraftv1.Step, now time.Time) (out [
 			l.Class = "good"
 		}
 		if len(s.GetResult()) > 0 && i >= len(steps)-stepsTold {
-			part := fmt.Sprintf("step-%d", i)
-			l.Text = newText(s.GetName(), part, s.GetResult(), false)
-			l.Text.To = fmt.Sprintf("ui/tasks/%d/%s", t.GetId(), part)
+			l.Text = newText(s.GetName(), fmt.Sprintf("step-%d", i), s.GetResult(), false)
+		} else if s.GetResultBlob() != "" && !s.GetOmitted() {
+			l.Text = blobText(s.GetName(), s.GetResultBlob(), "")
+			l.Text.Gone = t.GetArchived()
+		}
+		if l.Text != nil {
+			l.Text.To = fmt.Sprintf("ui/tasks/%d/%s", t.GetId(), l.Text.Part)
 		}
 		out = append(out, l)
 	}

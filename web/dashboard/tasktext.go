@@ -26,6 +26,7 @@ type text struct {
 	Lines, Size int
 	FromEnd     bool // the end stands open: that is where a program says why it failed
 	Cut         bool // there is more than is shown
+	Blob, Gone  bool // it can only be downloaded; not even that
 }
 
 // newText prepares a text for people.
@@ -138,5 +139,5 @@ func textsOf(t *taskraftv1.Task, output []byte, stored bool) []*text {
 		x.Note = visible(t.GetSpec().GetContentType())
 		out = append(out, x)
 	}
-	return out
+	return append(out, blobTexts(t)...)
 }

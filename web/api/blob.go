@@ -1,0 +1,123 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"github.com/grpc-ecosystem/grpc-gateway/v2/utilities"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+const (
+	blobsPath = "/v1/blobs"
+	mimeBytes = "application/octet-stream"
+)
+
+// announceBlobs passes the header Taskraft-Blobs on to a call.
+func announceBlobs(ctx context.Context) context.Context {
+	if !headersOf(ctx).blobs {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, blobref.Header, "1")
+}
+
+// serveBlobs is the gateway's middleware that serves the two streams of blobs as raw bytes.
+func (h *Handler) serveBlobs(next runtime.HandlerFunc) runtime.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request, parameters map[string]string) {
+		transfer := h.upload
+		if _, downloads := parameters["blob"]; downloads {
+			transfer = h.download
+		} else if r.URL.Path != blobsPath {
+			next(w, r, parameters)
+			return
+		}
+		ctx, cancel := context.WithCancel(r.Context())
+		defer cancel()
+		fields := r.URL.Query()
+		fields.Del(redirectParam)
+		for name, value := range parameters {
+			fields.Set(name, value)
+		}
+		if err := transfer(w, r.WithContext(ctx), fields); err != nil {
+			refuse(ctx, h.mux, plain, w, r, err)
+		}
+	}
+}
+
+func parseFields(m proto.Message, fields url.Values) error {
+	if err := (query{}).Parse(m, fields, utilities.NewDoubleArray(nil)); err != nil {
+		return malformed(err.Error())
+	}
+	return nil
+}
+
+func (h *Handler) upload(w http.ResponseWriter, r *http.Request, fields url.Values) error {
+	upload := &taskraftv1.Upload{Size: uint32(min(max(r.ContentLength, 0), math.MaxUint32))}
+	if err := parseFields(upload, fields); err != nil {
+		return err
+	}
+	blobs := taskraftv1.NewBlobServiceClient(h.cfg.Conn)
+	if r.Header.Get("Expect") != "" { // the client sends the body when it is first read
+		if _, err := blobs.PrepareUpload(r.Context(), &taskraftv1.PrepareUploadRequest{Upload: upload}); err != nil {
+			return err
+		}
+	}
+	stream, err := blobs.UploadBlob(r.Context())
+	if err != nil {
+		return err
+	}
+	// After an early answer the body is still read, or most clients would report a broken connection instead.
+	_ = stream.Send(&taskraftv1.UploadBlobRequest{Upload: upload}) // CloseAndRecv has the error
+	for buf, body := make([]byte, 64<<10), io.LimitReader(r.Body, 2*blobref.MaxSize); err == nil; {
+		var n int
+		n, err = body.Read(buf)
+		_ = stream.Send(&taskraftv1.UploadBlobRequest{Data: buf[:n]})
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return statusError(codes.Unavailable, reason.SlowRequest, "the upload has stalled: send it again")
+	}
+	resp, err := stream.CloseAndRecv()
+	if err == nil {
+		runtime.ForwardResponseMessage(runtime.NewServerMetadataContext(r.Context(), runtime.ServerMetadata{}), h.mux, plain, w, r, resp, answer)
+	}
+	return err
+}
+
+func (h *Handler) download(w http.ResponseWriter, r *http.Request, fields url.Values) error {
+	req := new(taskraftv1.DownloadBlobRequest)
+	if err := parseFields(req, fields); err != nil {
+		return err
+	}
+	stream, err := taskraftv1.NewBlobServiceClient(h.cfg.Conn).DownloadBlob(r.Context(), req)
+	if err != nil {
+		return err
+	}
+	m, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", mimeBytes) // whatever it is, no browser may take it for a page
+	w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="task-%d-%.8s"`, req.GetId(), req.GetBlob()))
+	w.Header().Set("Content-Length", strconv.Itoa(blobref.Size(m.GetBlob()))) // which also reveals a download that breaks off
+	w.Header().Set("ETag", strconv.Quote(m.GetBlob()))
+	for err == nil && !headersOf(r.Context()).head {
+		if _, err = w.Write(m.GetData()); err == nil {
+			m, err = stream.Recv()
+		}
+	}
+	return nil
+}

@@ -1,0 +1,51 @@
+package dashboard
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// withBlobs is a connection whose answers have references in place of large values.
+type withBlobs struct{ grpc.ClientConnInterface }
+
+// Invoke implements grpc.ClientConnInterface.
+func (c withBlobs) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	return c.ClientConnInterface.Invoke(metadata.AppendToOutgoingContext(ctx, blobref.Header, "1"), method, args, reply, opts...)
+}
+
+// blobText offers a large value as a download.
+func blobText(title, ref, contentType string) *text {
+	return &text{Title: title, Part: ref, Note: visible(contentType), Size: blobref.Size(ref), Blob: true}
+}
+
+// blobTexts returns the large values of a task outside its steps.
+func blobTexts(t *taskraftv1.Task) (out []*text) {
+	if ref := t.GetResultBlob(); ref != "" {
+		out = append(out, blobText("Result", ref, t.GetResultContentType()))
+	}
+	if ref := t.GetSpec().GetPayloadBlob(); ref != "" {
+		out = append(out, blobText("Payload", ref, t.GetSpec().GetContentType()))
+	}
+	for i, ref := range t.GetSpec().GetAttachments() {
+		out = append(out, blobText(fmt.Sprint("Attachment ", i+1), ref, ""))
+	}
+	for _, x := range out {
+		x.Gone = t.GetArchived()
+	}
+	return out
+}
+
+// downloadBlob streams a blob through the API, which checks the viewer's permissions and finds the leader.
+func (h *Handler) downloadBlob(w http.ResponseWriter, from *http.Request, ref string) {
+	r := from.Clone(from.Context())
+	r.URL, r.Header = &url.URL{Path: fmt.Sprintf("/v1/tasks/%d/blobs/%s", taskID(from), ref)}, http.Header{}
+	h.cfg.API.ServeHTTP(w, r)
+}
