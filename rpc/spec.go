@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -124,6 +125,16 @@ func (v *violations) relations(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 // followUps checks tasks that are submitted with the end of something. What could
 // refuse one of them then is refused now.
 func (s *Server) followUps(v *violations, field string, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
+	for i, spec := range in {
+		if !s.withoutBlobs(v, field+"["+strconv.Itoa(i)+"].", "a follow-up", spec) {
+			return nil
+		}
+	}
+	return s.spawned(v, field, in)
+}
+
+// spawned checks the rules that follow-ups share with child tasks.
+func (s *Server) spawned(v *violations, field string, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
 	if len(in) == 0 {
 		return nil
 	}
@@ -144,7 +155,7 @@ func (s *Server) followUps(v *violations, field string, in []*taskraftv1.TaskSpe
 			v.add(at+"after", "a follow-up cannot have dependencies")
 		case len(spec.GetOnSuccess())+len(spec.GetOnDead()) > 0:
 			v.add(at+"on_success", "a follow-up cannot have follow-ups of its own")
-		case s.withoutBlobs(v, at, "a follow-up", spec):
+		default:
 			size += proto.Size(spec)
 			out[i] = s.spec(v, at, spec)
 		}

@@ -213,7 +213,7 @@ func (s *Server) called(v *violations, field string, in *taskraftv1.TaskSpec) *f
 		v.add(field, "a child task cannot have a unique_key or a request_id: its name in the workflow already ensures that it is submitted once")
 		return nil
 	}
-	out := s.followUps(v, field, []*taskraftv1.TaskSpec{in})
+	out := s.spawned(v, field, []*taskraftv1.TaskSpec{in})
 	if out[0] != nil {
 		follow([]*taskraftv1.TaskSpec{in}, out, traceContext{})
 	}

@@ -35,6 +35,7 @@ func TestContract(t *testing.T) {
 	callEvents(m)
 	callCluster(m)
 	callTokens(m)
+	callBlobs(m)
 
 	for op := range doc.paths {
 		if !doc.called[op] {

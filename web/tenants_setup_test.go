@@ -137,6 +137,10 @@ func (w *tenants) populate(us, them string) {
 		spec(them, "later"), spec(us, "later"), running))
 	w.add("{sweep}", create(us, `POST /v1/tasks:update {"filter": "queue=$us.later", "changes": {"priority": 1}}`))
 
+	// A large payload.
+	blob := find(`"blob":"([^"]+)"`, do(us, `POST /v1/blobs?queue=$us.later $us-secret`))[0]
+	w.add("{large}", create(us, `POST /v1/tasks {"queue": "$us.later", "payload_blob": %q}`, blob)+"/blobs/payload")
+
 	w.add("{attempt}", attempt)
 	w.add("{output}", strings.Join(find(`(\d+)`, attempt), "/"))
 	w.add("{queue}", us+".main", us+".old")

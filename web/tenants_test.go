@@ -20,6 +20,7 @@ import (
 
 // parameters turns the parameters in a route's path into placeholders.
 var parameters = strings.NewReplacer(
+	"tasks/{id}/blobs/{blob}", "tasks/{large}",
 	"tasks/{id}", "tasks/{task}", "broadcasts/{id}", "broadcasts/{task}", "rerun/{id}", "rerun/{task}", "batches/{id}", "batches/{batch}",
 	"sweeps/{id}", "sweeps/{sweep}", "workers/{id}", "workers/{worker}", "{worker_id}", "{worker}", "queues/{name}", "queues/{queue}",
 	"limits/{name}", "limits/{queue}", "schedules/{name}", "schedules/{schedule}", "backfill/{name}", "backfill/{schedule}",
@@ -53,6 +54,9 @@ var variants = map[string][]string{
 	"POST /v1/tasks/{id}:signal":         {` {"name": "go"}`},
 	"PATCH /v1/tasks/{id}":               {` {"priority": 3}`},
 	"PATCH /v1/queues/{name}":            {` {"max_running": 9}`},
+	"POST /v1/blobs":                     {"?queue={queue} bytes"},
+	"POST /v1/blobs:prepare":             {` {"queue": "{queue}", "size": 5}`},
+	"POST /v1/attachments:release":       {` {"ids": [{task}]}`},
 	"POST /v1/requests:forget":           {` {"request_ids": ["{key}"]}`},
 	"POST /v1/dead:retry":                {` {"filter": {"queue": "{queue}"}}`},
 	"POST /v1/schedules":                 {` {"name": "{schedule}", "spec": {"cron": "@yearly", "task": {"queue": "{queue}"}}}`, ` {"name": "{schedule}", "replace": true, "spec": {"cron": "@yearly", "task": {"queue": "acme.main"}}}`},

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,8 +81,10 @@ func (h *Handler) upload(w http.ResponseWriter, r *http.Request, fields url.Valu
 	if err != nil {
 		return err
 	}
+	resp, answered := new(taskraftv1.UploadBlobResponse), make(chan error, 1)
+	go func() { answered <- stream.RecvMsg(resp) }() // ends with the request at the latest
 	// After an early answer the body is still read, or most clients would report a broken connection instead.
-	_ = stream.Send(&taskraftv1.UploadBlobRequest{Upload: upload}) // CloseAndRecv has the error
+	_ = stream.Send(&taskraftv1.UploadBlobRequest{Upload: upload}) // the answer has the error
 	for buf, body := make([]byte, 64<<10), io.LimitReader(r.Body, 2*blobref.MaxSize); err == nil; {
 		var n int
 		n, err = body.Read(buf)
@@ -90,8 +93,7 @@ func (h *Handler) upload(w http.ResponseWriter, r *http.Request, fields url.Valu
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return statusError(codes.Unavailable, reason.SlowRequest, "the upload has stalled: send it again")
 	}
-	resp, err := stream.CloseAndRecv()
-	if err == nil {
+	if err = cmp.Or(stream.CloseSend(), <-answered); err == nil {
 		runtime.ForwardResponseMessage(runtime.NewServerMetadataContext(r.Context(), runtime.ServerMetadata{}), h.mux, plain, w, r, resp, answer)
 	}
 	return err

@@ -118,9 +118,6 @@ func (c *collector) raft(s sink, st *cluster.Status) {
 	for _, a := range cluster.AllAlarms() {
 		s.gauge("alarm", "1 while the alarm is active (node).", truth(slices.Contains(st.Alarms, a)), "alarm", strings.ToLower(a))
 	}
-	s.gauge("blob_bytes", "Room that large values take, including those of finished tasks (table).", float64(st.Blobs.Used))
-	s.gauge("blob_limit_bytes", "The limit for large values (table).", float64(st.Blobs.Limit))
-	s.counter("blob_uploads_rejected_total", "Uploads of large values that were rejected with BLOBS_FULL (table).", float64(st.Blobs.Rejected))
 	s.gauge("disk_free_bytes", "Free space on the data directory's file system (node).", float64(st.DiskFree))
 	s.gauge("feature_level", "The cluster's feature level, which taskraft cluster finalize raises (node).", float64(st.Level))
 	for name, n := range st.Counters {

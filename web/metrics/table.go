@@ -11,6 +11,7 @@ import (
 // table collects what this master's table holds.
 func (c *collector) table(s sink) {
 	var tasks, sessions, count, schedules, requests int
+	var blobs fsm.BlobUsage
 	slots, held := 0, 0
 	now := c.node.Now()
 	// A stale read of a running node cannot fail; of a stopped one there is nothing.
@@ -23,11 +24,14 @@ func (c *collector) table(s sink) {
 		for range m.SchedulesAfter("") {
 			schedules++
 		}
-		requests = m.RequestIDs()
+		requests, blobs = m.RequestIDs(), m.BlobUsage()
 		_, _, at := m.Position()
 		now = max(now, at)
 	})
 	s.gauge("tasks", "Number of task records, finished and unfinished (table).", float64(tasks))
+	s.gauge("blob_bytes", "Room that large values take, including those of finished tasks (table).", float64(blobs.Used))
+	s.gauge("blob_limit_bytes", "The limit for large values (table).", float64(blobs.Limit))
+	s.counter("blob_uploads_rejected_total", "Uploads of large values that were rejected with BLOBS_FULL (table).", float64(blobs.Rejected))
 	s.gauge("queues", "Number of queues (table).", float64(count))
 	s.gauge("sessions", "Number of worker sessions (table).", float64(sessions))
 	s.gauge("schedules", "Number of schedules (table).", float64(schedules))
