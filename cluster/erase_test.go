@@ -33,6 +33,8 @@ func TestDeletedTasksAreErased(t *testing.T) {
 	c := newTestCluster(t, 1, onDisk)
 	c.startAll()
 	c.spilled()
+	large := []byte("<a large value>")
+	c.submitBlob(large)
 	c.snapshot(0)
 	remove := func(id uint64) (mark []byte) {
 		c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{id}}}})
@@ -50,6 +52,8 @@ func TestDeletedTasksAreErased(t *testing.T) {
 	})
 
 	marks, copies := [][]byte{first, remove(900), remove(2048)}, t.TempDir()
+	remove(2049)
+	marks = append(marks, large)
 	for _, path := range pieces(t, c.snapshot(0)) {
 		if err := os.Link(path, filepath.Join(copies, filepath.Base(path))); err != nil {
 			t.Fatal(err)

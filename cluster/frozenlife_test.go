@@ -7,6 +7,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
 )
 
 // The two halves of a frozen master's life; a snapshot is taken in between. Its times
@@ -84,6 +85,7 @@ func (b *busyLife) second() {
 	b.do(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{}}})
 	b.ofLevel2()
 	b.issuers()
+	b.blobs()
 	b.submit(&fsmpb.TaskSpec{Queue: "mail", Payload: []byte("the last one")})
 }
 
@@ -113,6 +115,16 @@ func (b *busyLife) ofLevel2() {
 	b.do(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: &fsmpb.SetRetention{Count: 1000}}})
 	b.do(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: fsm.DefaultArchiveFor}}})
 	b.tenants()
+}
+
+// blobs leaves a task whose payload and attachment are one blob.
+func (b *busyLife) blobs() {
+	data := []byte("a large value")
+	ref := blobref.Of(data)
+	upload := b.do(&fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: &fsmpb.OpenBlob{Size: uint32(len(data))}}}).IDs[0]
+	b.do(&fsmpb.Command{Kind: &fsmpb.Command_WriteBlob{WriteBlob: &fsmpb.WriteBlob{Upload: upload, Data: data, Blob: ref}}})
+	ids := b.submit(&fsmpb.TaskSpec{Queue: "documents", PayloadBlob: ref, Attachments: []string{ref}})
+	b.do(&fsmpb.Command{Kind: &fsmpb.Command_ReleaseAttachments{ReleaseAttachments: &fsmpb.ReleaseAttachments{Tasks: ids}}})
 }
 
 // issuers leaves one issuer of two, with a workload and a person who has ended one login of two.

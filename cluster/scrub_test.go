@@ -18,6 +18,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/healing"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
 )
 
 // onDisk has a master keep nearly all tasks in files, which it scrubs only when it is asked to.
@@ -45,6 +46,15 @@ func (c *testCluster) spilled() {
 		}
 		c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: s}})
 	}
+	c.sameDigest()
+}
+
+// submitBlob submits a task whose payload is a blob, and waits until every master has it.
+func (c *testCluster) submitBlob(data []byte) {
+	c.t.Helper()
+	ref := blobref.Of(data)
+	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: &fsmpb.OpenBlob{Size: uint32(len(data)), First: &fsmpb.WriteBlob{Data: data, Blob: ref}}}})
+	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "bulk", PayloadBlob: ref}}}}})
 	c.sameDigest()
 }
 
@@ -95,7 +105,12 @@ func TestScrubRepairsEveryMasterFromTheOthers(t *testing.T) {
 	c.startAll()
 	c.spilled()
 	for i := range c.nodes {
-		flipAt(t, filepath.Join(c.snapshot(i), "tasks-*"), spilledMark(100+300*i))
+		c.submitBlob(spilledMark(-1 - i))
+	}
+	for i := range c.nodes {
+		files := filepath.Join(c.snapshot(i), "tasks-*")
+		flipAt(t, files, spilledMark(100+300*i))
+		flipAt(t, files, spilledMark(-1-i))
 	}
 	if _, err := c.nodes[c.leader()].Backup(t.Context(), 0, io.Discard); err == nil {
 		t.Fatal("a backup of damaged tasks has succeeded")

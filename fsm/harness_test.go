@@ -412,12 +412,12 @@ func recount(tb reporter, m *Machine) {
 		}
 		last = t.ID
 		if !t.State.Terminal() {
-			live[t.Queue] += int64(len(t.Payload))
+			live[t.Queue] += int64(len(t.Payload)) + inputBytes(t.Blobs()) + t.Steps().blobBytes
 			if has := slices.ContainsFunc(t.Steps().Done, func(s Step) bool { return s.Kind != StepSignal }); has != t.HasSteps {
 				tb.Fatalf("task %d: workers that know no steps get it: %v, want %v", t.ID, !t.HasSteps, !has)
 			}
 			for _, d := range t.Steps().Done {
-				live[t.Queue] += int64(len(d.Name) + len(d.Result) + len(d.ContentType) + len(d.Error) + len(d.Sender) + len(d.RequestID))
+				live[t.Queue] += int64(len(d.Name) + len(d.Result) + len(d.Blob) + len(d.ContentType) + len(d.Error) + len(d.Sender) + len(d.RequestID))
 			}
 			for w := range t.Steps().Open() {
 				if w.Fence != 0 {
@@ -448,6 +448,7 @@ func recount(tb reporter, m *Machine) {
 		}
 	}
 	checkSearches(tb, m)
+	checkBlobs(tb, m)
 	checkAmounts(tb, m)
 	for s := range m.Sweeps() {
 		if s.Matched != s.Cancelled+s.Ended+s.Left || (s.FinishedAt != 0) && s.Left > 0 {

@@ -13,6 +13,8 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/testing/protocmp"
 
@@ -115,13 +117,16 @@ func everyCommand() map[string]*fsmpb.Command {
 			Audience: "a", ClientId: "c", RedirectUrl: "r", Scopes: []string{"email"}, Ca: "pem", AuthorizationUrl: "au", TokenUrl: "tu",
 			UserinfoUrl: "uu", Keys: []string{"{}"}, KeysFetched: epochStart,
 		}}},
-		"remove_issuer": removeIssuerCmd("corp"),
-		"login":         loginCmd("corp", "ada", "a login", "dev"),
-		"logout":        logoutCmd("a login"),
-		"remove_token":  removeTokenCmd("ci", true),
-		"drain_worker":  drainCmd("w01", true),
-		"remove_worker": removeCmd("w01", true),
-		"set_push":      pushCmd(&fsmpb.SetPush{Addr: "127.0.0.1:7500", Remove: true, Fixed: true}),
+		"remove_issuer":       removeIssuerCmd("corp"),
+		"login":               loginCmd("corp", "ada", "a login", "dev"),
+		"logout":              logoutCmd("a login"),
+		"open_blob":           openBlobCmd(&fsmpb.OpenBlob{Size: 1, Blob: "a-1", Queue: "q", Task: 2, Fence: 3, Prepare: true, First: &fsmpb.WriteBlob{Upload: 4, Offset: 5, Data: []byte("a"), Blob: "a-1"}}),
+		"write_blob":          writeBlobCmd(&fsmpb.WriteBlob{Upload: 4, Offset: 5, Data: []byte("a"), Blob: "a-1"}),
+		"release_attachments": releaseAttachmentsCmd(1, 2),
+		"remove_token":        removeTokenCmd("ci", true),
+		"drain_worker":        drainCmd("w01", true),
+		"remove_worker":       removeCmd("w01", true),
+		"set_push":            pushCmd(&fsmpb.SetPush{Addr: "127.0.0.1:7500", Remove: true, Fixed: true}),
 	}
 	all["login"].GetLogin().Name = "ada@example.com"
 	all["submit"].GetSubmit().Until = epochStart + Minute
@@ -275,6 +280,31 @@ func TestLevel4Golden(t *testing.T) {
 
 func setLevel5Fields(c *fsmpb.Command) {
 	deferral := &fsmpb.Deferral{Reason: uint32(HeldByLength), Queue: "q", Bytes: 2, Wait: 3, Calls: 4}
+	_ = protorange.Range(c.ProtoReflect(), func(p protopath.Values) error {
+		m, ok := p.Index(-1).Value.Interface().(protoreflect.Message)
+		if !ok {
+			return nil
+		}
+		switch m := m.Interface().(type) {
+		case *fsmpb.TaskSpec:
+			m.PayloadBlob, m.Attachments = "a-1", []string{"b-2"}
+		case *fsmpb.Completion:
+			m.ResultBlob, m.Attachments = "a-1", []string{"b-2"}
+		case *fsmpb.Failure:
+			m.ResultBlob = "a-1"
+		case *fsmpb.StepDone:
+			m.ResultBlob = "a-1"
+		case *fsmpb.Restart:
+			m.PayloadBlob = "a-1"
+		case *fsmpb.Change:
+			m.PayloadBlob = "a-1"
+		case *fsmpb.OpenSession:
+			m.Blobs = true
+		case *fsmpb.SetRetention:
+			m.BlobBytes = new(uint64(8))
+		}
+		return nil
+	})
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_Submit:
 		k.Submit.Maker, k.Submit.FanOut = new(uint64(4)), &fsmpb.FanOutPlace{Caller: 1, Group: "g", Limit: 2}
@@ -300,7 +330,7 @@ func setLevel5Fields(c *fsmpb.Command) {
 }
 
 func TestLevel5Golden(t *testing.T) {
-	for _, name := range []string{"submit", "fail", "checkpoint", "tick", "delete", "complete", "set_queue", "set_token"} {
+	for _, name := range []string{"submit", "fail", "checkpoint", "tick", "delete", "complete", "set_queue", "set_token", "retry", "open_session", "set_retention"} {
 		c := proto.CloneOf(everyCommand()[name])
 		setLaterFields(c)
 		setLevel5Fields(c)

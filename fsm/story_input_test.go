@@ -281,6 +281,12 @@ func (s *story) verb(verb string, o options) *fsmpb.Command {
 		return removeIssuerCmd(o.rest[0])
 	case "login":
 		return o.login()
+	case "upload":
+		return openBlobCmd(&fsmpb.OpenBlob{Size: uint32(o.num("size")), Blob: o.set["blob"], Task: o.num("task"), Fence: o.num("fence"), Prepare: o.flag("prepare")})
+	case "chunk":
+		return writeBlobCmd(&fsmpb.WriteBlob{Upload: s.number(o.rest[0]), Data: []byte(o.set["data"]), Blob: o.set["blob"]})
+	case "detach":
+		return releaseAttachmentsCmd(o.numbers("tasks")...)
 	case "logout":
 		return logoutCmd(o.rest[0])
 	case "retention":
@@ -329,7 +335,7 @@ func (o options) open() *fsmpb.OpenSession {
 		Worker: worker, Boot: boot, Queues: o.queues(), Slots: uint32(o.num("slots")),
 		Labels: o.labels("labels"), Held: o.numbers("held"), Takeover: o.flag("takeover"), Pull: o.flag("pull"), Push: o.set["push"],
 		Kinds: o.names("kinds"), Programs: o.names("programs"), Stuck: o.numbers("stuck"), Steps: o.flag("steps"),
-		Has: o.amounts("has"),
+		Has: o.amounts("has"), Blobs: o.flag("blobs"),
 	}
 }
 
@@ -498,7 +504,8 @@ func (o options) fire() *fsmpb.FireItem {
 // id, and with "links=1>0,2>1" item 1 waits for item 0 and item 2 for item 1.
 func (o options) specs() []*fsmpb.TaskSpec {
 	spec := &fsmpb.TaskSpec{
-		Queue: o.set["queue"], Kind: o.set["kind"], Payload: []byte(o.set["payload"]), ContentType: o.set["type"], Priority: o.optPriority(),
+		Queue: o.set["queue"], Kind: o.set["kind"], Payload: []byte(o.set["payload"]), PayloadBlob: o.set["blob"], Attachments: o.names("attach"),
+		ContentType: o.set["type"], Priority: o.optPriority(),
 		Delay: o.dur("delay"), Timeout: o.optDur("timeout"), MaxAttempts: o.optNum("attempts"),
 		BackoffBase: o.optDur("backoff"), BackoffMax: o.optDur("backoff_max"), ExpiresIn: o.dur("expires_in"),
 		RequestId: o.set["request"], ContentDigest: o.num("content"), Retain: o.optDur("retain"),

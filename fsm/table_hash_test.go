@@ -23,6 +23,7 @@ var unhashed = map[string]bool{
 	"Extras.Steps":   true, // see TestHashSeesSteps
 	// From this follows which sessions get the task, and it follows from its steps.
 	"Options.HasSteps": true,
+	"Options.HasBlobs": true,
 	// What a broadcast was asked for decides its counters.
 	"Broadcast.Selector": true, "Broadcast.Require": true, "Broadcast.Patience": true, "Broadcast.Late": true,
 }

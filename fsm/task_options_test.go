@@ -23,7 +23,7 @@ func TestEveryOptionIsKept(t *testing.T) {
 		if got := optionsIn(o.append(nil)); got == nil || *got != o {
 			t.Errorf("%s is lost when a task is packed", field.Name)
 		}
-		if o.HasSteps { // it follows from the steps
+		if o.HasSteps || o.HasBlobs { // they follow from the rest of the task
 			continue
 		}
 		task := &Task{Options: &o, Attempt: &noAttempt, ResultFields: &noResultFields}

@@ -457,6 +457,23 @@ func TestDiskLowRefusesSubmitsOnly(t *testing.T) {
 	}
 }
 
+func TestUploadsDuringAShortage(t *testing.T) {
+	r := newRig(t, nil)
+	defer r.close()
+	open := func(task uint64) error {
+		_, _, err := r.e.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: &fsmpb.OpenBlob{Size: 1, Task: task, Fence: task}}})
+		return err
+	}
+	r.e.RefuseForMemory(true)
+	if producer, worker := open(0), open(1); !errors.Is(producer, ErrMemoryLow) || worker != nil {
+		t.Errorf("with low memory a producer gets %v, and a worker %v", producer, worker)
+	}
+	r.e.RefuseForDisk(true)
+	if producer, worker := open(0), open(1); !errors.Is(producer, ErrDiskLow) || !errors.Is(worker, ErrDiskLow) {
+		t.Errorf("with a low disk a producer gets %v, and a worker %v", producer, worker)
+	}
+}
+
 func TestResultsComeInLogOrderWithTheirPositions(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()

@@ -1,0 +1,237 @@
+package fsm
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+func openBlobCmd(c *fsmpb.OpenBlob) *fsmpb.Command {
+	return &fsmpb.Command{Principal: "client:c", Kind: &fsmpb.Command_OpenBlob{OpenBlob: c}}
+}
+
+func writeBlobCmd(c *fsmpb.WriteBlob) *fsmpb.Command {
+	return &fsmpb.Command{Principal: "client:c", Kind: &fsmpb.Command_WriteBlob{WriteBlob: c}}
+}
+
+func releaseAttachmentsCmd(ids ...uint64) *fsmpb.Command {
+	return &fsmpb.Command{Principal: "client:c", Kind: &fsmpb.Command_ReleaseAttachments{ReleaseAttachments: &fsmpb.ReleaseAttachments{Tasks: ids}}}
+}
+
+// checkBlobs recounts the owners of blobs.
+func checkBlobs(tb reporter, m *Machine) {
+	owners, fences := map[string]int{}, map[uint64]bool{}
+	m.tasks.Scan(func(_ uint64, t *Task) bool {
+		if fences[t.Fence] = true; t.HasBlobs != t.needsBlobs() {
+			tb.Fatalf("task %d: HasBlobs is %v", t.ID, t.HasBlobs)
+		}
+		for _, ref := range t.OwnedBlobs() {
+			owners[ref]++
+		}
+		return true
+	})
+	for _, b := range m.batches.Values() {
+		for _, c := range b.chunks {
+			for _, spec := range c.tasks {
+				for _, ref := range refsIn(blobsOf(spec)) {
+					owners[ref]++
+				}
+			}
+		}
+	}
+	if !maps.Equal(owners, m.blobs.owners) {
+		tb.Fatalf("S49: owners %v, recount %v", m.blobs.owners, owners)
+	}
+	for b := range m.Blobs {
+		if slices.ContainsFunc(b.Fences, func(f uint64) bool { return !fences[f] }) {
+			tb.Fatalf("S49: an attempt that has ended owns %v", b)
+		}
+	}
+}
+
+// blobTest is a table on a disk, with a worker that knows blobs.
+type blobTest struct {
+	*table
+	disk   fakeDisk
+	values map[string][]byte
+}
+
+func newBlobTest(t *testing.T) *blobTest {
+	w := &blobTest{table: newTable(t), values: map[string][]byte{}}
+	w.m.Spill(w.disk.spill(1 << 20))
+	w.raise()
+	w.open("w", true)
+	return w
+}
+
+func (w *blobTest) open(worker string, blobs bool) uint64 {
+	return w.do(openCmd(&fsmpb.OpenSession{
+		Worker: worker, Boot: "b", Slots: 8, Queues: []*fsmpb.QueueWeight{{Queue: DefaultQueue, Weight: 1}}, Steps: true, Blobs: blobs,
+	})).Session.ID
+}
+
+func (w *blobTest) want(o Outcome, c *fsmpb.Command) Result {
+	w.Helper()
+	r := w.do(c)
+	if got := r.Outcome; got != o && !slices.Equal(r.Outcomes, []Outcome{o}) || o == Accepted && slices.Contains(r.Outcomes, NoBlob) {
+		w.Fatalf("%T: %v %v, want %v", c.Kind, got, r.Outcomes, o)
+	}
+	return r
+}
+
+const testBlobSize = 2*BlobChunk + 1
+
+// upload stores a new value, for an attempt or, with nil, for a producer.
+func (w *blobTest) upload(attempt *Task) string {
+	w.Helper()
+	data := bytes.Repeat([]byte{byte(len(w.values)), 1, 2}, testBlobSize)[:testBlobSize]
+	ref, open := fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data)), &fsmpb.OpenBlob{Size: testBlobSize}
+	if w.values[ref] = data; attempt != nil {
+		open.Task, open.Fence = attempt.ID, attempt.Fence
+	}
+	id := w.want(Accepted, openBlobCmd(open)).IDs[0]
+	for at := 0; at < len(data); at += BlobChunk {
+		w.want(Accepted, writeBlobCmd(&fsmpb.WriteBlob{Upload: id, Offset: uint32(at), Data: data[at:min(at+BlobChunk, len(data))], Blob: ref}))
+	}
+	return ref
+}
+
+func (w *blobTest) start(spec *fsmpb.TaskSpec) *Task {
+	w.Helper()
+	w.want(Accepted, submitCmd(spec))
+	return w.do(assignCmd(1, 1)).Tasks[0]
+}
+
+func (w *blobTest) finish(t *Task, result string) {
+	w.want(Accepted, completeCmd("w/b", &fsmpb.Completion{Task: t.ID, Fence: t.Fence, ResultBlob: result}))
+}
+
+// has restarts the table from a local snapshot, and checks that it has exactly these blobs.
+func (w *blobTest) has(want ...string) {
+	w.Helper()
+	check(w, w.m)
+	var whole bytes.Buffer
+	if err := w.disk.spill(0).Whole(bytes.NewReader(w.disk.local(w, w.m)), &whole); err != nil || !bytes.Equal(whole.Bytes(), snapshotBytes(w, w.m)) {
+		w.Fatalf("the local snapshot differs from the whole one: %v", err)
+	}
+	w.m = w.disk.restore(w, w.m, 1<<20)
+	var got []string
+	for b := range w.m.Blobs {
+		got = append(got, b.Blob)
+		if data := slices.Concat(w.m.ReadBlob(b.Blob, 0), w.m.ReadBlob(b.Blob, BlobChunk), w.m.ReadBlob(b.Blob, 2*BlobChunk)); !bytes.Equal(data, w.values[b.Blob]) {
+			w.Fatalf("S49: blob %s has other bytes", b.Blob)
+		}
+	}
+	if !slices.Equal(got, want) || w.m.BlobUsage().Used != int64(len(want))*testBlobSize {
+		w.Fatalf("S49: blobs %q of %d bytes, want %q", got, w.m.BlobUsage().Used, want)
+	}
+}
+
+func TestBlobsGoWithTheirLastOwner(t *testing.T) {
+	w := newBlobTest(t)
+	shared, unused := w.upload(nil), w.upload(nil)
+	if n := w.m.blobs.chunks.packer.inMemory[waitingBlock]; n > 0 || w.m.blobs.chunks.packed() != 6 {
+		t.Errorf("%d bytes of chunks are in memory", n)
+	}
+	w.want(Accepted, submitCmd(&fsmpb.TaskSpec{PayloadBlob: shared}))
+	w.want(Accepted, submitBatchCmd(&fsmpb.BatchSpec{}, &fsmpb.TaskSpec{Attachments: []string{shared}}))
+	w.want(Accepted, openBlobCmd(&fsmpb.OpenBlob{Size: testBlobSize, First: &fsmpb.WriteBlob{Data: make([]byte, BlobChunk)}}))
+	w.has(shared, unused, "")
+	w.advance(KeepUpload)
+	w.has(shared, unused)
+	w.advance(KeepBlob)
+	w.want(NoBlob, submitCmd(&fsmpb.TaskSpec{PayloadBlob: unused}))
+	w.apply(cancelCmd("", 1, 2), deleteCmd(1))
+	w.has(shared)
+	w.want(Existing, openBlobCmd(&fsmpb.OpenBlob{Size: testBlobSize, Blob: shared})) // its deadline must not delay the erasure
+	w.do(deleteCmd(2))
+	w.has()
+}
+
+func TestAnAttemptOwnsItsUploads(t *testing.T) {
+	w := newBlobTest(t)
+	foreign := w.upload(nil)
+	task := w.start(&fsmpb.TaskSpec{Timeout: new(int64(Hour)), Retain: new(int64(0))})
+	step, unused, result := w.upload(task), w.upload(task), w.upload(task)
+	w.want(NoBlob, stepCmd("w/b", &fsmpb.StepDone{Task: 1, Fence: 1, Name: "s", ResultBlob: foreign}))
+	w.advance(2 * KeepBlob)
+	w.want(Accepted, stepCmd("w/b", &fsmpb.StepDone{Task: 1, Fence: 1, Name: "s", ResultBlob: step}))
+	w.want(Conflict, stepCmd("w/b", &fsmpb.StepDone{Task: 1, Fence: 1, Name: "s", ResultBlob: unused}))
+	w.has(step, unused, result)
+	w.finish(task, result)
+	w.want(StaleTimedOut, openBlobCmd(&fsmpb.OpenBlob{Size: 1, Task: 1, Fence: 1}))
+	w.advance(KeepResultBlob - 1)
+	w.has(result) // without its record
+	w.advance(1)
+	w.has()
+}
+
+func TestOlderWorkersGetNoBlobs(t *testing.T) {
+	w := newBlobTest(t)
+	older := w.open("older", false)
+	onlyNewer := func() *Task {
+		t.Helper()
+		w.m = restored(t, snapshotBytes(t, w.m))
+		if got := w.do(assignCmd(older, 1)).Tasks; len(got) > 0 {
+			t.Fatalf("the older worker gets task %d", got[0].ID)
+		}
+		return w.do(assignCmd(1, 1)).Tasks[0]
+	}
+	parent := w.start(&fsmpb.TaskSpec{})
+	w.do(parkCmd("w/b", 1, 1, &fsmpb.Park{Kind: uint32(StepCall), Name: "c", Call: &fsmpb.TaskSpec{PayloadBlob: w.upload(parent)}}))
+	child := onlyNewer()
+	w.finish(child, w.upload(child))
+	if step := onlyNewer().Steps().Done[0]; !step.Omitted {
+		t.Errorf("the parent has the step %+v", step)
+	}
+}
+
+func TestRoomForBlobs(t *testing.T) {
+	w := newBlobTest(t)
+	w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: &fsmpb.SetRetention{BlobBytes: new(uint64(4 * testBlobSize))}}})
+	dead, done, running, waiting := w.upload(nil), w.upload(nil), w.upload(nil), w.upload(nil)
+	w.apply(submitCmd(&fsmpb.TaskSpec{PayloadBlob: dead}), killCmd("", 1))
+	w.finish(w.start(&fsmpb.TaskSpec{PayloadBlob: done}), "")
+	task := w.start(&fsmpb.TaskSpec{PayloadBlob: running})
+	w.has(dead, done, running, waiting)
+	next := w.upload(nil)
+	w.want(BlobsFull, openBlobCmd(&fsmpb.OpenBlob{Size: 1}))
+	result := w.upload(task)
+	w.want(BlobsFull, openBlobCmd(&fsmpb.OpenBlob{Size: 1, Task: task.ID, Fence: task.Fence}))
+	w.finish(task, result)
+	w.want(BlobsFull, openBlobCmd(&fsmpb.OpenBlob{Size: 1}))
+	w.has(dead, running, waiting, next, result)
+	w.advance(KeepResultBlob)
+	w.has(dead, waiting, next, w.upload(nil))
+}
+
+func TestAFullQueueRejectsBeforeTheUpload(t *testing.T) {
+	w := newBlobTest(t)
+	w.do(queueCmd(&fsmpb.SetQueue{Queue: DefaultQueue, Settings: &fsmpb.QueueSettings{MaxBytes: new(uint64(testBlobSize))}}))
+	w.want(QueueFull, openBlobCmd(&fsmpb.OpenBlob{Size: testBlobSize + 1}))
+	task := w.start(&fsmpb.TaskSpec{Attachments: []string{w.upload(nil)}})
+	w.want(QueueFull, submitCmd(&fsmpb.TaskSpec{PayloadBlob: "a-1"}))
+	w.do(releaseAttachmentsCmd(1))
+	w.has(task.OwnedBlobs()...)
+	w.finish(task, "")
+	w.want(NoBlob, submitCmd(&fsmpb.TaskSpec{PayloadBlob: "a-1"}))
+	w.do(releaseAttachmentsCmd(1))
+	w.has()
+}
+
+func TestADamagedChunkIsRepaired(t *testing.T) {
+	s, peer := newExposedTable(0), newExposedTable(0)
+	for _, x := range []*exposedTable{s, peer} {
+		x.apply(openBlobCmd(&fsmpb.OpenBlob{Size: 5, First: &fsmpb.WriteBlob{Data: []byte("bytes"), Blob: "b-5"}}))
+	}
+	s.pieces[0][len(s.pieces[0])-1] ^= 1
+	block := s.damaged()[0]
+	if items, err := peer.Supply(s.Salvage(block)); err != nil || !s.Repair(block, items) || string(s.ReadBlob("b-5", 0)) != "bytes" {
+		t.Errorf("not repaired: %v", err)
+	}
+}
