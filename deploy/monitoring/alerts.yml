@@ -83,6 +83,13 @@ groups:
         annotations:
           summary: "A Taskraft master has high fsync latency"
           description: "{{ $labels.instance }}: p99 is {{ $value | humanizeDuration }}. Every submit waits for the disks of a quorum."
+      - alert: TaskraftBlobsFull
+        expr: max by (cluster, namespace) (increase(taskraft_blob_uploads_rejected_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Taskraft has no room for large values"
+          description: "Uploads are rejected. Add workers, delete dead letters, or raise taskraft cluster retention --blob-bytes."
       - alert: TaskraftQueueWaits
         expr: |
           max by (cluster, namespace, queue) (taskraft_queue_oldest_ready_seconds) > 300
