@@ -10,7 +10,7 @@
 #               with micromamba also rclone, as an S3-compatible server
 #   chaos       ip, which partitions networks
 #   python      a virtual environment with tools/requirements.txt
-#   frameworks  Django, FastAPI, their servers and PostgreSQL; with micromamba also uWSGI
+#   frameworks  Django, FastAPI, their servers, Pydantic AI and PostgreSQL; with micromamba also uWSGI
 #   python314   with micromamba, Python 3.14
 #   typescript  the SDK's compiler and test libraries, Deno, Bun, and the frameworks of its recipes
 #   openapi     a virtual environment with tools/openapi/requirements.txt (Schemathesis)

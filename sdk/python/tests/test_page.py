@@ -25,6 +25,7 @@ PAGE = DOCS / "sdks" / "python.md"
 # The code of webhooks.md needs no SDK, and worker/post tests it.
 GUIDES = [p for p in sorted(DOCS.glob("guides/*.md")) if "```python" in p.read_text()]
 GUIDES.remove(DOCS / "guides" / "webhooks.md")
+GUIDES.remove(DOCS / "guides" / "agents.md")  # see frameworks/test_agents.py
 FILE = re.compile(r"<!-- file: (\S+) -->\n```python\n(.*?)```", re.S)
 BLOCK = re.compile(r"(?:<!-- (from|not run): ([^\n]+) -->\n)?```python\n(.*?)```", re.S)
 DEFINITIONS = (ast.Import, ast.ImportFrom, ast.FunctionDef, ast.AsyncFunctionDef)

@@ -54,7 +54,7 @@ class Steps:
     error: BaseException | None = None  # with which the attempt fails instead
     undo_error: Exception | None = None  # of a compensation: the attempt fails with it, whatever the handler does
     running = 0  # steps whose functions run
-    catching_up = 0  # branches that wait for a suspension that takes no time
+    catching_up = 0  # branches inside suspending_promptly
     keepable = False  # the handler could continue after a suspension as a replay would
     thread = 0  # of the handler
     receipts: list[Json] | None = None  # of signals, for the completion
@@ -252,6 +252,18 @@ class Steps:
                 self.running -= 1
                 self.unconfirmed.pop(name, None)
             self.notify()
+
+    @contextlib.contextmanager
+    def suspending_promptly(self) -> Iterator[None]:
+        """Surrounds a wait that surely ends, so that its suspension need not wait for the I/O of other branches."""
+        _ = self.history  # which creates the lock
+        with self.lock:
+            self.catching_up += 1
+        try:
+            yield
+        finally:
+            with self.lock:
+                self.catching_up -= 1
 
     def record(self, step: Json) -> tuple[Json, Future[str]]:
         """Has the masters record a step. Returns it with its position, and their answer."""

@@ -105,12 +105,8 @@ async def catch_up(steps: Steps, name: str, note: str, blocking: bool) -> None:
     """Suspends the task for a moment: the masters get its cancels, and it gets the waits that have ended."""
     with steps.lock:
         key = steps.history.fresh_marker(SLEEP, name, note)
-        steps.catching_up += 1
-    try:
+    with steps.suspending_promptly():
         await wait(steps, name, [park_of(key) | {"patience": "0s"}], blocking)
-    finally:
-        with steps.lock:
-            steps.catching_up -= 1
 
 
 async def apply_cancels(steps: Steps, name: str, blocking: bool) -> bool:
