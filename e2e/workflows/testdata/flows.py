@@ -314,4 +314,4 @@ async def years(n: int, /) -> None:
 @task
 async def full() -> None:
     for i in range(100):
-        await taskraft.step(str(i), lambda name: effect(name) + "x" * 60_000, str(i))
+        await taskraft.step(str(i), lambda name: effect(name) + "x" * 4_000_000, str(i))

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar, cast
 
-from . import timeouts
+from . import blobs, timeouts
 from .background import may_block
 from .call import Call
 from .durations import Duration
@@ -47,8 +47,17 @@ def ended(place: int, task: Submitted[R], end: End) -> Ended[R]:
         return Ended(place, task.id, error=end)
     try:
         return Ended(place, task.id, value=task.read(end))
-    except (TaskFailed, ValueError) as e:
+    except (TaskFailed, Refused, ValueError) as e:
         return Ended(place, task.id, error=e)
+
+
+async def with_result(masters: Masters, end: End, limit: float) -> End:
+    """Returns a copy of a record with its large result, so that only one is in memory at a time."""
+    if not isinstance(end, Exception) and "result_blob" in end:
+        end = dict(end)
+        with timeouts.until(limit):
+            await blobs.fill(masters, end["id"], end, "result")
+    return end
 
 
 async def end_of(masters: Masters, id: int) -> End:
@@ -90,7 +99,7 @@ class Batch(Generic[R]):
                     continue
                 for id, end in ends.items():
                     if id in left:
-                        yield ended(*left.pop(id), end)
+                        yield ended(*left.pop(id), await with_result(self._masters, end, limit))
             watch.release()
         finally:
             watch.close()

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from . import timeouts
+from . import blobs, timeouts
 from .durations import Duration, duration
 from .masters import Masters
 from .pages import listed
@@ -41,7 +41,7 @@ class Broadcast(Generic[R]):
         """Returns the workers that it goes to, with their answers so far."""
         path = f"/v1/broadcasts/{self.id}"
         with timeouts.timeout(timeout):
-            return [t async for t in listed(self._masters, path, "targets", self._target, None)]
+            return [t async for t in listed(self._masters, path, "targets", self._target, None, self._fill)]
 
     async def answers(self, *, timeout: Duration | None = None) -> list[Target[R]]:
         """Waits for its end. Raises TaskDead if too few workers have acknowledged it."""
@@ -51,6 +51,9 @@ class Broadcast(Generic[R]):
 
     targets_sync = blocking(targets)
     answers_sync = blocking(answers)
+
+    async def _fill(self, target: dict[str, Any]) -> None:
+        await blobs.fill(self._masters, target.get("task", 0), target, "result")
 
     def _target(self, t: dict[str, Any]) -> Target[R]:
         value = None

@@ -34,12 +34,17 @@ class Call(Generic[R]):
     tracestate: str = ""
     # The names of the options that come from the task's definition, and not from the caller.
     declared: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
+    # Set by the client, if it sends this reference instead of the payload.
+    payload_blob: str = field(default="", compare=False, repr=False)
 
     def spec(self) -> dict[str, Any]:
         """Returns the task as the API's JSON has it."""
         spec = to_spec(self.options)
         spec["kind"] = self.kind
-        spec["payload"] = base64.b64encode(self.payload).decode()
+        if self.payload_blob:
+            spec["payload_blob"] = self.payload_blob
+        else:
+            spec["payload"] = base64.b64encode(self.payload).decode()
         spec["content_type"] = self.content_type
         if self.traceparent:
             spec["traceparent"], spec["tracestate"] = self.traceparent, self.tracestate

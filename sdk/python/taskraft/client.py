@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import copy
+import functools
 import threading
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Any, TypeVar
 
-from . import bulk, submits, timeouts
+from . import bulk, payloads, submits, timeouts
 from .batch import Batch, Ended
 from .broadcast import Broadcast
 from .broadcast import to_spec as broadcast_spec
@@ -17,6 +18,7 @@ from .clusters import Clusters
 from .durations import Duration, Time, duration
 from .errors import Refused, TaskraftError
 from .feature import KEPT_HANDLERS, lacks
+from .limits import DEFAULT_SIZE, check_inline
 from .manage import Management
 from .masters import Masters, encode
 from .numbers import unique_hex
@@ -137,7 +139,12 @@ class Client(Management):
     async def _submit(self, call: Call[R]) -> Submitted[R]:
         masters = self._of(call)
         alone = bool(call.options.get("after_items"))  # they would name the tasks of others
-        id, there, new = await submits.submit(masters, call.encoded(), alone)
+        if len(call.payload) <= DEFAULT_SIZE:
+            id, there, new = await submits.submit(masters, call.encoded(), alone)
+        else:
+            (call,) = await payloads.refer(masters, [call])
+            request = functools.partial(submits.submit, masters, call.encoded(), alone or bool(call.payload_blob))
+            id, there, new = await payloads.supply(masters, [call], request)
         return Submitted(masters, id, call.read, there, new)
 
     async def submit_many(
@@ -155,12 +162,13 @@ class Client(Management):
 
         async def send(calls: Sequence[Call[R]]) -> list[Submitted[R]]:
             masters = self._of(*calls)
+            calls = await payloads.refer(masters, calls)
             tasks: list[Submitted[R]] = []
             ids: list[int] = []
             try:
                 for part in bulk.divide(calls):
-                    specs = part.request(calls, ids)
-                    for id, there, new in await submits.submit_together(masters, specs, until):
+                    request = functools.partial(submits.submit_together, masters, part.request(calls, ids), until)
+                    for id, there, new in await payloads.supply(masters, calls[part.first : part.first + len(part.specs)], request):
                         tasks.append(Submitted(masters, id, calls[len(ids)].read, there, new))
                         ids.append(id)
             except TaskraftError as e:
@@ -204,19 +212,20 @@ class Client(Management):
         head = {
             "name": name,
             "request_id": request_id or unique_hex(16),  # it may have to be sent again
-            "on_success": [c.spec() for c in on_success],
-            "follow_up": [c.spec() for c in follow_up],
+            "on_success": [check_inline(c.spec(), "a callback") for c in on_success],
+            "follow_up": [check_inline(c.spec(), "a callback") for c in follow_up],
         }
         if keep_results is not None:
             head["keep_results"] = duration(keep_results)
 
         async def send(calls: Sequence[Call[R]]) -> list[Submitted[R]]:
             nonlocal batch
+            calls = await payloads.refer(masters, calls)
+            await payloads.upload(masters, calls)
             lines = map(submits.message, submits.parts(call.encoded() for call in calls))
             body = b"\n".join([encode({"batch": head}), *lines])
-            answer = (
-                await masters.request("POST", "/v1/batches", body, content_type=_LINES)
-            ).json()
+            request = functools.partial(masters.request, "POST", "/v1/batches", body, content_type=_LINES)
+            answer = (await payloads.supply(masters, calls, request)).json()
             index = "oldest" if answer.get("existing") else answer["position"]["index"]
             first = int(answer.get("first_task", 0))
             batch = Batch(masters, int(answer["id"]), first, calls, index)
@@ -244,7 +253,7 @@ class Client(Management):
         masters, to_all = self._of(call), broadcast_spec(workers, acks, deadline, late_joiners)
 
         async def send(calls: Sequence[Call[R]]) -> list[Submitted[R]]:
-            spec = encode({**calls[0].spec(), "broadcast": to_all})
+            spec = encode({**check_inline(calls[0].spec(), "a broadcast"), "broadcast": to_all})
             return [Submitted(masters, (await submits.submit(masters, spec, alone=True))[0])]
 
         with timeouts.timeout(timeout):
@@ -272,7 +281,7 @@ class Client(Management):
         rule = {
             "cron": cron,
             "time_zone": time_zone,
-            "task": call.spec(),
+            "task": check_inline(call.spec(), "a schedule"),
             "misfire": f"MISFIRE_{misfire.upper()}",
             "max_misfires": max_misfires,
             "overlap": f"OVERLAP_{overlap.upper()}",
@@ -319,9 +328,10 @@ class Client(Management):
 
     async def _signal_with_start(self, call: Call[R], signal: dict[str, str]) -> Submitted[R]:
         masters = self._of(call)
+        (call,) = await payloads.refer(masters, [call])
         body = {**signal, "unique_key": call.options["unique_key"], "start": call.spec()}
         try:
-            answer = await masters.write("POST", "/v1/tasks:signal", body)
+            answer = await payloads.supply(masters, [call], lambda: masters.write("POST", "/v1/tasks:signal", body))
         except Refused as e:
             if e.reason == "MALFORMED_REQUEST" and '"start"' in str(e):  # masters of earlier versions
                 raise TaskraftError(lacks("signal_with_start", KEPT_HANDLERS)) from e

@@ -4,6 +4,7 @@ from typing import Final
 
 WORKFLOWS: Final = 4  # several waits, retry policies of steps, repeated signals, inputs and restarts
 KEPT_HANDLERS: Final = 5  # also pending signals, signal-with-start and cancel signals
+BLOBS: Final = 5
 
 
 def lacks(feature: str, level: int) -> str:

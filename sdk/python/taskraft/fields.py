@@ -29,7 +29,7 @@ class Field(Generic[T]):
         self._read, self._zero = read, zero
 
     def __set_name__(self, owner: type, name: str) -> None:
-        self._name = name
+        self._name, self._blob = name, name + "_blob"
 
     @overload
     def __get__(self, record: None, owner: type) -> Field[T]: ...
@@ -38,7 +38,11 @@ class Field(Generic[T]):
     def __get__(self, record: Record, owner: type) -> T: ...
 
     def __get__(self, record: Record | None, owner: type) -> Field[T] | T:
-        return self if record is None else self._read(record.get(self._name, self._zero))
+        if record is None:
+            return self
+        if self._blob in record and self._name not in record:
+            raise LookupError(f"the {self._name} is a blob that this record lacks: use record(), unless retention has removed it")
+        return self._read(record.get(self._name, self._zero))
 
     def __set__(self, record: Record, value: NoReturn) -> None:
         raise AttributeError(f"{self._name} is read-only: a record is a copy of the masters' state")

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any
 
+from . import blobs
 from .background import may_block
 from .durations import Duration
 from .masters import Masters
@@ -44,6 +45,8 @@ async def follow(
             if message is None:
                 continue
             news, place["resumed"] = message.get("result", {}), True
+            with until(end):
+                await blobs.fill(masters, id, news.get("task", {}), "result")
             update = Update(
                 TaskRecord(news["task"]) if "task" in news else None,
                 [read_chunk(chunk, place) for chunk in news.get("output", ())],

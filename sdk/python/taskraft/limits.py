@@ -1,6 +1,6 @@
-"""Finds out whether a large payload or result fits the masters' limits, before it is too late.
+"""The size limits of payloads and results, and checks that find a violation before it is too late.
 
-The limits are settings of the masters, which have no call that returns them. So a value above the
+Masters without blobs have no call that returns their limits. So a value above the
 default is sent in a request that has another, deliberate error: it changes nothing, and its
 rejection tells whether the size is an error too.
 """
@@ -13,20 +13,63 @@ from typing import Any
 
 from .errors import Refused, TaskraftError
 from .masters import Masters
+from .twins import block
 
 DEFAULT_SIZE = 64 << 10  # of --max-payload and --max-result
 MAX_SIZE = 1 << 20  # that they can be raised to
+MAX_BLOB = 16 << 20
+SEALED = "application/vnd.taskraft.sealed"  # the module sealed needs an optional package
 
 
-def too_large(size: int, most: int) -> Refused:
-    """Returns the error with which masters reject a payload."""
-    text = f"got {size} bytes, want at most {most}"
-    fields = [{"field": "payload", "description": text}]
-    return Refused(400, {"reason": "INVALID_FIELD", "detail": f"payload: {text}", "fields": fields})
+def too_large(size: int, most: int, field: str = "payload", note: str = "") -> Refused:
+    """Returns the error with which masters reject a value."""
+    text = f"got {size} bytes, want at most {most}" + (note and f"; {note}")
+    fields = [{"field": field, "description": text}]
+    return Refused(400, {"reason": "INVALID_FIELD", "detail": f"{field}: {text}", "fields": fields})
+
+
+def largest(content_type: str) -> int:
+    """Returns how many bytes a value can have, with room for its encryption."""
+    return MAX_BLOB + 1024 * (content_type == SEALED)
+
+
+def decoded_size(text: str) -> int:
+    """Returns the bytes of a value in base64."""
+    return len(text) * 3 // 4 - text[-2:].count("=")
+
+
+def check_size(size: int, content_type: str, field: str = "payload") -> None:
+    """Raises Refused for a value that no cluster takes."""
+    if size > largest(content_type):
+        raise too_large(size, largest(content_type), field, "above 16 MiB, store it elsewhere and pass its location")
+
+
+def check_inline(message: dict[str, Any], what: str) -> dict[str, Any]:
+    """Returns a message whose payload cannot be a blob, or raises Refused if no setting allows its size."""
+    if (size := decoded_size(message["payload"])) > MAX_SIZE:
+        raise too_large(size, DEFAULT_SIZE, note=f"that is the default limit of {what}, whose payload cannot be a blob")
+    return message
+
+
+async def blob_status(masters: Masters, patience: float | None = None) -> dict[str, Any] | None:
+    """Returns the API's BlobStatus, or None if the cluster has no blobs yet."""
+    if masters.blobs is None:
+        masters.blobs = (await masters.read("/v1/cluster/status", patience=patience)).get("blobs")
+    return masters.blobs
+
+
+def has_blobs(masters: Masters) -> bool:
+    """Reports whether the cluster has blobs. Without an answer it may have them, and the real request decides."""
+    try:
+        return block(blob_status(masters, patience=3.0)) is not None
+    except TaskraftError:
+        return True
 
 
 def check_payload(masters: Masters, size: int) -> None:
-    """Raises Refused if the masters say that a payload of this size is too large."""
+    """Raises Refused if masters without blobs say that a payload of this size is too large."""
+    if has_blobs(masters):
+        return
     spec = {"kind": "size-check", "payload": _filler(size), "priority": 1 << 30}
     refused = _rejection(lambda: masters.call("POST", "/v1/tasks", spec, patience=3.0))
     if refused and refused.reason == "BODY_TOO_LARGE":

@@ -79,7 +79,7 @@ class Liveness:
             master.waiting.add(connection)
 
         def waiting() -> float:
-            left = max(began, master.heard) + limit - time.monotonic()
+            left = max(began, master.heard, connection.moved) + limit - time.monotonic()
             if left > 0:
                 return left
             self._start_probe(at)
@@ -160,4 +160,5 @@ class Liveness:
         self.preferred = other
         with self._lock:
             for connection in master.waiting:
-                connection.abort()
+                if time.monotonic() - connection.moved > QUIET_WAITING:  # a transfer can delay probes by filling the link
+                    connection.abort()

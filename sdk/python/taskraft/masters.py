@@ -39,6 +39,7 @@ class Masters:
         self.cluster = cluster  # its name in the map of clusters
         self.addresses = settings.addresses()
         self.patience = patience
+        self.blobs: dict[str, Any] | None = None  # see limits.blob_status
         self._proof = Proof(settings)
         addresses, proof = self.addresses, self._proof
         self._pool = PerProcess(lambda: Pool(addresses, proof))
@@ -124,7 +125,7 @@ class Masters:
         the headers of a request whose answer keeps its connection.
         """
         data = body if body is None or isinstance(body, bytes) else encode(body)
-        headers = {"Content-Type": content_type or "application/json", "Accept": "application/json"}
+        headers = {"Content-Type": content_type or "application/json", "Accept": "application/json", "Taskraft-Blobs": "1"}
         if stream:
             headers.update(stream)
         search = search or self.search(patience, interrupt, timeout)

@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Any, TypedDict, Union
 
 # Released programs may import these names from here.
 from .durations import Duration as Duration, Time as Time, duration as duration, rfc3339 as rfc3339
+from .limits import check_inline
 from .durations import seconds as seconds, to_seconds as to_seconds
+from .limits import check_inline
 
 if TYPE_CHECKING:
     from .call import Call
@@ -173,7 +175,7 @@ def _write(name: str, value: Any) -> Any:
     if name == "backoff":
         return {"base": duration(value[0]), "max": duration(value[1])}
     if name in ("on_success", "on_dead"):
-        return [call.spec() for call in value]
+        return [check_inline(call.spec(), "a callback") for call in value]
     if name == "after":
         return [str(getattr(task, "id", task)) for task in value]
     if name in ("labels", "require"):

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, TypeVar
 from urllib.parse import quote, urlencode
 
+from . import timeouts
 from .durations import Duration
 from .masters import Masters
 
@@ -31,11 +32,12 @@ async def listed(
     key: str,
     read: Callable[[Any], T],
     timeout: Duration | None,
+    fill: Callable[[dict[str, Any]], Awaitable[object]] | None = None,
     **fields: Any,
 ) -> AsyncIterator[T]:
     """Yields the items of all pages, with every change that was acknowledged before the call.
 
-    timeout is for each page.
+    timeout is for each page, and for each call of fill, which downloads the large values of an item.
     """
     fields = {"page_size": 200, "consistency": "LINEARIZABLE", **fields}
     first = query(**fields)
@@ -45,7 +47,12 @@ async def listed(
         page = await masters.read(path + first + rest, timeout=timeout)
         if page.get("warning"):
             warnings.warn(page["warning"], stacklevel=2)
-        for item in page.get(key, ()):
+        items = page.pop(key, [])[::-1]
+        while items:
+            item = items.pop()  # so that the page does not keep large values in memory
+            if fill is not None:
+                with timeouts.timeout(timeout):
+                    await fill(item)
             yield read(item)
         if not page.get("next_page_token"):
             return

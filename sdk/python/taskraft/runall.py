@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from typing import Protocol, TypeVar
 
 from .background import may_block
-from .batch import Ended, end_of, ended
+from .batch import Ended, end_of, ended, with_result
 from .call import Call
 from .durations import Duration
 from .errors import Refused
@@ -67,7 +67,7 @@ async def run_all(
                 watch.forget(id)
                 for place, task in running.pop(id, ()):
                     count -= 1
-                    yield ended(place, task, end)
+                    yield ended(place, task, await with_result(masters, end, limit))
     finally:
         watch.close()
 
@@ -82,7 +82,7 @@ async def _submit(client: Submitter, calls: Sequence[Call[R]]) -> Sequence[Submi
                 raise
             return [e]
     # Half of the limit leaves room for what middleware adds.
-    if sum(len(call.encoded()) for call in calls) < MAX_BYTES // 2:
+    if sum(len(call.payload) for call in calls) < MAX_BYTES and sum(len(call.encoded()) for call in calls) < MAX_BYTES // 2:
         try:
             return await client.submit_many(calls)
         except Refused as e:

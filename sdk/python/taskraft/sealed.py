@@ -95,7 +95,7 @@ class Keys:
         """Seals a result with the key of the payload, which the submitter has."""
         if not self.seals_results_of(attempt):
             return data, content_type
-        name = attempt.payload[:_PREFIX]
+        name = base64.b64decode(attempt.assignment["payload"][:8])[:_PREFIX]  # without decoding a large payload
         sealed = self._seal(name, "result", attempt.queue, attempt.kind, data, content_type)
         return sealed, CONTENT_TYPE
 

@@ -53,8 +53,8 @@ async def step(name: str, do: Callable[..., Any], /, *args: Any, **kwargs: Any) 
     exception is not recorded: see StepPolicy for retries of one step. A plain function runs on a
     thread.
 
-    A name can succeed only once in an attempt. A task records at most 20,000 steps, with 64 KiB for
-    each and 2 MiB in total: see restart.
+    A name can succeed only once in an attempt. A task records at most 20,000 steps, with 16 MiB for
+    each and 64 MiB in total: see restart.
     """
     return await execute.run(name, functools.partial(do, *args, **kwargs), None, blocking=False)
 

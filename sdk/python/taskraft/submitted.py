@@ -5,16 +5,17 @@ from __future__ import annotations
 import base64
 import datetime
 from collections.abc import AsyncIterator, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
-from . import results, timeouts, values
+from . import blobs, payloads, results, timeouts, values
 from .background import may_block
 from .call import Call
 from .changes import Changes, to_changes, with_options_of
 from .durations import Duration, to_seconds
 from .errors import CallTimeout, Refused, TaskCancelled, TaskDead
 from .follow import Update, follow
+from .limits import SEALED, check_inline
 from .output import Output, read_output
 from .pages import listed
 from .records import InputRecord, TaskRecord
@@ -26,8 +27,6 @@ if TYPE_CHECKING:
     from .masters import Masters
 
 R = TypeVar("R")
-
-_SEALED = "application/vnd.taskraft.sealed"  # the module sealed needs an optional package
 
 
 @dataclass(frozen=True)
@@ -82,10 +81,13 @@ class Submitted(Generic[R]):
         may_block("await run(…) or await result()", if_blocking=True)
         try:
             with timeouts.timeout(timeout):
-                return TaskRecord(await results.finished(self._masters, int(self.id)))
+                record = TaskRecord(await results.finished(self._masters, int(self.id)))
         except CallTimeout as e:
             limit = "the timeout" if timeout is None else f"{to_seconds(timeout):g} s"
             raise CallTimeout(f"task {self.id}: not within {limit}: {e}") from None
+        if "result_blob" in record:  # outside the timeout, or a short one would never get it
+            await blobs.fill(self._masters, self.id, record, "result")
+        return record
 
     def read(self, record: dict[str, Any]) -> R:
         """Returns the result out of the record of the task, which has ended."""
@@ -93,16 +95,20 @@ class Submitted(Generic[R]):
             raise TaskDead(record)
         if record["state"] == "CANCELLED":
             raise TaskCancelled(record)
-        data, content_type = record.get("result", ""), record.get("result_content_type", "")
+        data, content_type = blobs.inline(record, "result"), record.get("result_content_type", "")
         return cast(R, values.read_result(data, content_type, self._read))
 
     async def record(self, *, timeout: Duration | None = None) -> TaskRecord:
-        """Returns all that the masters know of the task."""
+        """Returns all that the masters know of the task. It downloads the task's large values."""
+        with timeouts.timeout(timeout):
+            return TaskRecord(await blobs.fill_task(self._masters, await self._bare_record()))
+
+    async def _bare_record(self, timeout: Duration | None = None) -> TaskRecord:
         return TaskRecord(await self._masters.read(f"/v1/tasks/{self.id}", timeout=timeout))
 
     async def parked_for(self, *, timeout: Duration | None = None) -> ParkedFor | None:
         """Returns what the task's handler waits for without a worker; None: it does not wait."""
-        found = (await self.record(timeout=timeout)).parked_for
+        found = (await self._bare_record(timeout)).parked_for
         if found is None or found.since is None:
             return None
         kind = found.kind.removeprefix("STEP_").lower()
@@ -152,18 +158,19 @@ class Submitted(Generic[R]):
         options = {"dependents": dependents, "at_once": at_once, "from_step": from_step}
         given: dict[str, Any] = {**options, "changes": changed}
         body = {name: value for name, value in given.items() if value}  # older masters lack some
+        calls: list[Call[Any]] = []
         with timeouts.timeout(timeout):
             if payload is not None:
-                spec = (await self.record()).spec
+                spec = (await self._bare_record()).spec
                 if spec.kind != payload.kind:
                     raise ValueError(f"task {self.id} has the kind {spec.kind!r}, not {payload.kind!r}")
                 queue = changed.get("queue", spec.queue)
-                if payload.content_type == _SEALED and queue != (payload.options.get("queue") or "default"):
+                if payload.content_type == SEALED and queue != (payload.options.get("queue") or "default"):
                     raise ValueError(f"the payload is encrypted for another queue: add using(queue={queue!r})")
-                body["payload"] = base64.b64encode(payload.payload).decode()
-                body["content_type"] = payload.content_type
+                calls = await payloads.refer(self._masters, [replace(payload, options={"queue": queue})])
+                body |= {name: value for name, value in calls[0].spec().items() if name in ("payload", "payload_blob", "content_type")}
             path = f"/v1/tasks/{self.id}:retry"
-            return TaskRecord(await self._masters.write("POST", path, body, timeout=timeout))
+            return TaskRecord(await payloads.supply(self._masters, calls, lambda: self._masters.write("POST", path, body)))
 
     async def update(self, *, timeout: Duration | None = None, **changes: Unpack[Changes]) -> TaskRecord:
         """Changes a SCHEDULED or READY task. `delay=0` runs it now. Needs feature level 4."""
@@ -174,7 +181,12 @@ class Submitted(Generic[R]):
     def inputs(self, *, timeout: Duration | None = None) -> AsyncIterator[InputRecord]:
         """Yields the tasks that came before this one: its dependencies, or what it follows."""
         path = f"/v1/tasks/{self.id}/inputs"
-        return listed(self._masters, path, "inputs", InputRecord, timeout, consistency="")
+
+        async def fill(one: dict[str, Any]) -> None:
+            for field in ("payload", "result"):
+                await blobs.fill(self._masters, self.id, one, field, one["id"])
+
+        return listed(self._masters, path, "inputs", InputRecord, timeout, fill, consistency="")
 
     async def delete(self, *, timeout: Duration | None = None) -> None:
         """Deletes the record of a finished task, and frees its idempotency key."""
@@ -233,4 +245,5 @@ def signal_body(name: str, value: Any, request_id: str) -> dict[str, str]:
         "payload": base64.b64encode(values.encode(value)).decode(),
         "content_type": values.CONTENT_TYPE,
     }
+    check_inline(body, "a signal")
     return {**body, "request_id": request_id} if request_id else body

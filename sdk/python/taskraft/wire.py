@@ -66,6 +66,7 @@ class Connection:
         self.used = False  # it has had an answer before
         self.sent = False  # the master may have the present request
         self.cut = False  # nobody waits for its answer any more
+        self.moved = -math.inf  # when a long body last made progress
         self.waiting: Callable[[], float] | None = None
         self.step_time = CONNECT_TIME  # seconds for each wait
         self.end = math.inf  # the deadline of all waits
@@ -130,7 +131,7 @@ class Connection:
         """Sends a request and reads the answer. Of a stream that opens it reads only the head."""
         if _NOT_IN_PATH.search(path):
             raise ValueError(f"{path!r} is no path of a URL")
-        self.sent = False
+        self.sent, self.moved = False, -math.inf
         if self.sock is None:
             self.step_time = min(timeout, CONNECT_TIME)
             self.buffer.clear()
@@ -141,7 +142,8 @@ class Connection:
         if body is not None or method != "GET":
             lines.append(f"Content-Length: {len(body or b'')}")
         self.sent = True
-        await self.send("\r\n".join([*lines, "\r\n"]).encode() + (body or b""))
+        with contextlib.suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):  # a rejection may have come first
+            await self.send("\r\n".join([*lines, "\r\n"]).encode() + (body or b""))
         answer, keep = await self._head()
         if stream and answer.status < 300:
             answer.connection = self
@@ -149,8 +151,9 @@ class Connection:
         parts = []
         while part := await self.body_part():
             parts.append(part)
+            self.moved = time.monotonic()
         answer.data, self.used = b"".join(parts), True
-        if not keep or self.buffer:
+        if not keep or self.buffer or self._unsent:
             self.close()
         return answer
 
@@ -245,7 +248,7 @@ class Connection:
                 await self._wait(self._open(), True, time.monotonic() + self.step_time)
             finally:
                 self._flushing.release()
-            done = self.post()
+            done, self.moved = self.post(), time.monotonic()
 
     def _open(self) -> socket.socket:
         if (sock := self.sock) is None:

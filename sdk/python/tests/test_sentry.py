@@ -44,7 +44,7 @@ def dies(): os._exit(7)
 def exits(): sys.exit(3)
 
 @taskraft.task(process=True)
-def too_large(): return "x" * 100_000
+def too_large(): return "x" * (16 << 20)
 
 @taskraft.task
 def overruns():

@@ -44,7 +44,7 @@ async def exit_in_a_subtask() -> None:
 
 @mine
 def bad_report() -> str:
-    return "x" * 100_000
+    return "x" * (16 << 20)
 
 
 @pytest.fixture(autouse=True)
@@ -80,7 +80,7 @@ def test_a_stopped_worker_hands_its_task_back(single):
 
 
 def test_no_end_of_a_handler_costs_the_slot(single):
-    for task, error in ((exit_in_a_subtask, "SystemExit: 3"), (bad_report, "refused the report")):
+    for task, error in ((exit_in_a_subtask, "SystemExit: 3"), (bad_report, "cannot be sent")):
         with pytest.raises(taskraft.TaskDead, match=error):
             task.submit_sync().result_sync(60)
     for task in taskraft.client().submit_many_sync([nap.using(timeout=0.001).call(600)] * 3):

@@ -125,7 +125,7 @@ async def wrong(how: str) -> None:
     if how == "two lines":
         await taskraft.step("a\nb", once)
     if how == "large":
-        await taskraft.step("a", lambda: "x" * 65536)
+        await taskraft.step("a", lambda: "x" * (16 << 20))
     if how == "no JSON":
         await taskraft.step("a", object)
     if how == "other type":
@@ -157,7 +157,7 @@ def not_as_annotated() -> int:
         ("twice", "'a' is used twice in one attempt"),
         ("no name", "has 1 to 128 bytes, got 0"),
         ("two lines", "no control characters"),
-        ("large", "returns 65538 bytes, want at most 65536"),
+        ("large", "returns 16777218 bytes, want at most 16777216"),
         ("no JSON", "object has no form in JSON"),
         ("other type", "cannot be recorded: got str, want int"),
         ("inside", "'nap' waits inside of step 'a'"),

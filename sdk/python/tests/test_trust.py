@@ -198,6 +198,26 @@ async def over_tls(n: int) -> int:
     return n + 1
 
 
+@taskraft.task(queue="tls")
+async def large_over_tls(text: str, child: bool = False) -> str:
+    text = await taskraft.step("grow", lambda: text + "+")
+    return text if child else await large_over_tls.step("child", text, child=True)
+
+
+def test_large_values_with_a_token(secure: tuple[Master, Path]) -> None:
+    master, directory = secure
+    client = taskraft.Client(taskraft.Settings((master.http,), token_file=str(directory / "builder.token")))
+    for size in (1 << 20, 5_000_000):  # without and with a request before the upload
+        with pytest.raises(taskraft.Refused, match="not to other"):
+            client.batch_sync([taskraft.call("a", "x" * (size - 2), queue="other")])
+    worker = taskraft.Worker(large_over_tls, client=client, max_kept=0)
+    worker.start()
+    try:
+        assert client.submit_sync(large_over_tls.call("x" * 2_000_000)).result_sync(60)[1_999_999:] == "x++"
+    finally:
+        worker.stop()
+
+
 @pytest.mark.parametrize("by", ["certificate", "token"])
 def test_worker_over_tls(secure: tuple[Master, Path], by: str) -> None:
     master, directory = secure

@@ -30,7 +30,7 @@ def on_thread(what: str) -> str:
     if what == "exit":
         sys.exit(3)
     if what == "huge":
-        return "x" * 100_000
+        return "x" * (16 << 20)
     if what == "unsendable":
         return object()  # type: ignore[return-value]
     return threading.current_thread().name
@@ -132,7 +132,7 @@ def test_where_handlers_run(taskraft_master: Master) -> None:
         ("fail", "max_attempts", "ValueError: as was asked\n\n.*test_worker.py"),
         ("permanent", "permanent", "no such mailbox"),
         ("exit", "max_attempts", "SystemExit: 3"),
-        ("huge", "permanent", "refused the report.*at most 65536"),
+        ("huge", "permanent", "cannot be sent.*at most 16777216"),
         ("unsendable", "permanent", "object has no form in JSON"),
     ],
 )

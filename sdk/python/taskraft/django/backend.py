@@ -17,6 +17,7 @@ from django.tasks.exceptions import InvalidTask, InvalidTaskBackend, TaskResultD
 from django.tasks.signals import task_enqueued
 from django.utils import timezone
 
+from ..blobs import absent
 from ..call import Call
 from ..client import Client, client, in_test_mode
 from ..errors import Refused, TaskraftError
@@ -137,6 +138,8 @@ class TaskraftBackend(BaseTaskBackend):
                 f"task {result_id} is {record['state']}, but its queue archives "
                 "neither arguments nor return values"
             )
+        if absent(record["spec"], "payload") or absent(record, "result"):
+            raise TaskResultDoesNotExist(f"task {result_id} is {record['state']}, but retention has removed its large values")
         return results.from_record(handlers.declared[record["spec"]["kind"]], record)
 
     def get_task(self, result_id: str) -> Submitted[Any]:

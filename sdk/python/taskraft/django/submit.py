@@ -39,10 +39,10 @@ def after_commit(
         return
     call.encoded()
     size = len(call.payload)
+    if not may_change_calls():
+        limits.check_size(size, call.content_type)
     if isinstance(to, LocalClient):
         robust = False  # a test wants to see the failure of an inline task
-        if size > to.max_payload and not may_change_calls():
-            raise limits.too_large(size, to.max_payload)
     elif size > limits.DEFAULT_SIZE and not may_change_calls():
         masters, _ = to.for_queues({call.options.get("queue") or "default": 1})[0]
         limits.check_payload(masters, size)
@@ -59,8 +59,7 @@ def submit_to_outbox(call: Call[Any], using: str | None = None) -> None:
         return submit_on_commit(call, using)
 
     async def insert(calls: Sequence[Call[Any]]) -> list[Submitted[Any]]:
-        if (size := len(calls[0].payload)) > limits.MAX_SIZE:
-            raise limits.too_large(size, limits.MAX_SIZE)
+        limits.check_size(len(calls[0].payload), calls[0].content_type)
         outbox.insert(calls[0].spec(), using)
         return [_InOutbox()]
 

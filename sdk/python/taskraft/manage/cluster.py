@@ -108,6 +108,11 @@ class ClusterCalls(Calls):
         answer = await self._change("POST", "/v1/cluster:retention", body, timeout)
         return Retention(int(answer.get("retain_count", 0)), int(answer.get("dead_letters_deleted", 0)))
 
+    async def set_blob_bytes(self, limit: int, *, timeout: Duration | None = None) -> int:
+        """Limits the bytes of all large values, and returns the limit in effect. 0 is the default. Needs feature level 5."""
+        answer = await self._change("POST", "/v1/cluster:retention", {"blob_bytes": limit}, timeout)
+        return int(answer["blob_bytes"])
+
     async def set_archive(self, retain: Duration, *, timeout: Duration | None = None) -> None:
         """Sets how long the archive keeps finished tasks. 0 turns it off, and deletes it."""
         await self._change("POST", "/v1/cluster:archive", {"retain": duration(retain)}, timeout)
@@ -128,4 +133,5 @@ class ClusterCalls(Calls):
     finalize_sync = blocking(finalize)
     set_lock_sync = blocking(set_lock)
     set_retention_sync = blocking(set_retention)
+    set_blob_bytes_sync = blocking(set_blob_bytes)
     set_archive_sync = blocking(set_archive)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import datetime
+import functools
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, overload
 
-from .. import timeouts
+from .. import blobs, timeouts
 from ..batch import Batch
 from ..broadcast import Broadcast
 from ..call import Call
@@ -187,7 +188,8 @@ class TaskCalls(Calls):
         They have their payloads and results only with full.
         """
         terms = _terms(filter, fields)
-        return listed(self.masters, "/v1/tasks", "tasks", TaskRecord, timeout, filter=terms, full=full)
+        fill = functools.partial(blobs.fill_task, self.masters) if full else None
+        return listed(self.masters, "/v1/tasks", "tasks", TaskRecord, timeout, fill, filter=terms, full=full)
 
     async def tasks_page(
         self,
@@ -214,7 +216,7 @@ class TaskCalls(Calls):
         **fields: Unpack[TaskFilter],
     ) -> AsyncIterator[OutputLine]:
         """Yields the lines of stored output that contain a text, from the tasks that match, newest first."""
-        search = {"text": contains, "filter": _terms(filter, fields), "ignore_case": ignore_case}
+        search: dict[str, Any] = {"text": contains, "filter": _terms(filter, fields), "ignore_case": ignore_case}
         return listed(self.masters, "/v1/output:search", "lines", read_line, timeout, **search)
 
     async def cancel_all(

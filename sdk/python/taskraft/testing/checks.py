@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import datetime
 import re
 from collections.abc import Iterator
@@ -10,6 +9,7 @@ from typing import Any
 
 from ..durations import seconds
 from ..errors import Refused
+from ..limits import decoded_size, largest
 
 _YEAR = 365 * 86400
 
@@ -38,19 +38,20 @@ _TEXTS = {
 _NOT_IN_CALLBACKS = ("request_id", "unique_key", "after", "after_items", "on_success", "on_dead")
 
 
-def check_spec(spec: dict[str, Any], max_payload: int) -> None:
+def check_spec(spec: dict[str, Any], max_payload: int, is_callback: bool = False) -> None:
     """Raises Refused for a task, as the API's JSON has it, that a master would reject."""
-    if found := list(_violations(spec, max_payload)):
+    if found := list(_violations(spec, max_payload, is_callback)):
         fields = [{"field": name, "description": why} for name, why in found]
         raise Refused(400, {"reason": "INVALID_FIELD", "detail": ": ".join(found[0]), "fields": fields})
 
 
-def _violations(spec: dict[str, Any], max_payload: int) -> Iterator[tuple[str, str]]:
+def _violations(spec: dict[str, Any], max_payload: int, is_callback: bool) -> Iterator[tuple[str, str]]:
     for name, value in spec.items():
         if want := _wanted(name, value):
             yield name, f"got {value!r:.120}, want {want}"
-    if (size := len(base64.b64decode(spec["payload"]))) > max_payload:
-        yield "payload", f"got {size} bytes, want at most {max_payload}"
+    most = max_payload if is_callback else largest(spec["content_type"])
+    if (size := decoded_size(spec["payload"])) > most:
+        yield "payload", f"got {size} bytes, want at most {most}"
     if "run_at" in spec and "delay" in spec:
         yield "run_at", "cannot be combined with delay"
     if spec.get("unique_until") and not spec.get("unique_key"):
@@ -60,7 +61,7 @@ def _violations(spec: dict[str, Any], max_payload: int) -> Iterator[tuple[str, s
     for name in ("on_success", "on_dead"):
         for i, callback in enumerate(spec.get(name, ())):
             found = [(key, "not allowed in a callback") for key in _NOT_IN_CALLBACKS if callback.get(key)]
-            for field, why in [*found, *_violations(callback, max_payload)]:
+            for field, why in [*found, *_violations(callback, max_payload, is_callback=True)]:
                 yield f"{name}[{i}].{field}", why
 
 

@@ -181,6 +181,9 @@ class LocalTask(Submitted[R]):
         attempts = len(self._record["ended"])
         return TaskRecord({**self._record, "state": self.state, "attempts": attempts})
 
+    async def _bare_record(self, timeout: Duration | None = None) -> TaskRecord:
+        return await self.record()
+
     async def wait(self, timeout: Duration | None = None) -> TaskRecord:
         """Returns the record of the finished task. It never waits, because nothing else runs it."""
         if self.state not in FINISHED:

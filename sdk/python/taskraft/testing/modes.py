@@ -33,7 +33,7 @@ def inline(raise_errors: bool = True, max_payload: int = DEFAULT_SIZE) -> Iterat
     """Runs each task in this process before its submit returns.
 
     With raise_errors, the submit of a task that fails raises TaskDead. max_payload is the masters'
-    --max-payload, in bytes.
+    --max-payload, in bytes, which limits the payloads of callbacks.
     """
     with _using(LocalClient(True, raise_errors, max_payload)) as client:
         yield client
@@ -139,7 +139,7 @@ class LocalClient(Client):
     ) -> Batch[R]:
         """Records the tasks of a batch, and its callbacks when the tasks have finished."""
         for call in (*on_success, *follow_up):
-            check_spec(call.spec(), self.max_payload)
+            check_spec(call.spec(), self.max_payload, is_callback=True)
         tasks = await around_submit(calls, self._accept)
         members = [task for task in tasks if isinstance(task, LocalTask)]
         unfinished = set(members)

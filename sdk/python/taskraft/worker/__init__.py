@@ -8,6 +8,7 @@ Each thread has one thing to do, and all share one table of attempts:
     kept.py       handlers that stay alive while their tasks are suspended
     recorder.py   records the steps of handlers, all at once
     requests.py   the other requests of workflows
+    transfers.py  downloads and uploads the large values of attempts
     reporter.py   sends what has ended, all at once
     heart.py      tells what is held, and learns what has to stop
     standby.py    takes over the heartbeats while a handler holds the GIL

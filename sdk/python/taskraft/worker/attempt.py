@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from .. import limits
 from ..durations import seconds
 from ..errors import Stopped
+from ..feature import BLOBS, lacks
 from ..workflow.context import of_attempt
 from ..workflow.state import Steps
 from .buffer import OutputBuffer
@@ -55,6 +56,8 @@ class Host(Protocol):
 
     @property
     def kept(self) -> Keeper: ...
+    def record(self, attempt: Attempt, step: dict[str, Any]) -> Future[str]: ...
+
     def open_output(self, attempt: Attempt) -> OutputBuffer: ...
 
 
@@ -72,6 +75,7 @@ class Attempt:
     inline = False  # true in a test mode, which has no worker
     _entering = float("inf")  # since when middleware has kept the handler from starting
     _advanced = False  # it has recorded a step or started a wait
+    _uploading: Future[str] | None = None  # the answer to its latest step that had to wait for an upload
 
     def __init__(self, assignment: dict[str, Any]) -> None:
         self.assignment = assignment  # as the API's JSON has it
@@ -119,6 +123,8 @@ class Attempt:
     def _follow(self, assignment: dict[str, Any]) -> None:
         """Becomes the attempt that continues a kept handler."""
         new = Attempt(assignment)
+        if "payload_blob" in assignment:
+            assignment["payload"] = self.assignment["payload"]
         self.assignment, self.fence, self.number = assignment, new.fence, new.number
         self.queue, self.deadline, self._advanced = new.queue, new.deadline, False
         if self.live is not None:
@@ -231,11 +237,14 @@ class Attempt:
         """Has the masters record a step. Their answer is a StepOutcome, or why they refuse it."""
         assert self.link is not None  # the worker sets it before the handler begins
         a = self.assignment
-        return self.link.recorder.record({"task": a["task"], "fence": a["fence"], **step})
+        return self.link.record(self, {"task": a["task"], "fence": a["fence"], **step})
 
     def result_problem(self, size: int) -> str:
         """Asks the masters why they would reject a result of this many bytes. "": they would not."""
-        return limits.result_problem(self.link.me.ask, self.task, size) if self.link else ""
+        if self.link is None or limits.has_blobs(self.link.me.masters):
+            return ""
+        why = limits.result_problem(self.link.me.ask, self.task, size)
+        return why and f"{why}; {lacks('a larger value', BLOBS)}"
 
     def log_fields(self) -> dict[str, Any]:
         """Returns the attributes that log records get while the handler runs."""

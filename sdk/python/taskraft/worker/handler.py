@@ -7,14 +7,13 @@ attempt without a report would keep its slot forever.
 from __future__ import annotations
 
 import asyncio
-import base64
 import logging
 import time
 from typing import Any
 
 from ..chain import Chain, layers
 from ..errors import Parked, Permanent, RetryAfter, Snooze, Stopped
-from ..limits import DEFAULT_SIZE
+from ..limits import DEFAULT_SIZE, decoded_size, largest
 from ..task import Task
 from ..tracebacks import headline
 from ..twins import finish
@@ -141,7 +140,9 @@ def _completion(task: Task[Any, Any], attempt: Attempt, chain: Chain) -> Report 
 def _check_size(attempt: Attempt, report: Report, chain: Chain) -> None:
     """Gives the chain an error if the masters would reject the result."""
     try:
-        size = len(base64.b64decode(report.body.get("result", "")))
+        size = decoded_size(report.body.get("result", ""))
+        if size > (most := largest(report.body.get("content_type", ""))):
+            raise Permanent(f"the result cannot be sent: got {size} bytes, want at most {most}")
         if size > DEFAULT_SIZE and (why := attempt.result_problem(size)):
             raise Permanent(f"the masters refused the report: {why}")
     except BaseException as e:

@@ -15,9 +15,8 @@ from ..durations import seconds
 from .attempt import Attempt
 from .heart import Heart
 from .identity import Identity
-from .report import released, suspended
+from .report import Report, released, suspended
 from .table import Table
-from .uploader import Uploader
 
 MAX_THREADS = 256  # of kept `def` handlers
 GRACE = 10.0  # seconds for which a handler waits for an assignment that is due
@@ -38,8 +37,8 @@ class Kept:
     takes the place of the attempt that resumes it.
     """
 
-    def __init__(self, me: Identity, table: Table, heart: Heart, uploader: Callable[[Attempt], Uploader], most: int) -> None:
-        self._me, self._table, self._heart, self._uploader, self._most = me, table, heart, uploader, most
+    def __init__(self, me: Identity, table: Table, heart: Heart, finish: Callable[[Attempt, Report], None], most: int) -> None:
+        self._me, self._table, self._heart, self._finish, self._most = me, table, heart, finish, most
         self._changed = threading.Condition()
         self._entries: dict[int, _Entry] = {}  # by task
         self._threads = 0
@@ -70,7 +69,7 @@ class Kept:
             self._detached.add(attempt)
         if entry.on_thread:
             leave_pool()
-        self._uploader(ended).finish(ended, suspended(ended, suspend))
+        self._finish(ended, suspended(ended, suspend))
         return True
 
     def resume(self, attempts: list[Attempt]) -> list[Attempt]:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import functools
 import logging
 from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any
 
 from ..errors import TaskraftError
 from .attempt import Attempt
@@ -18,6 +21,7 @@ from .report import released
 from .reporter import Reporter
 from .session import Session
 from .table import Slots, Table
+from .transfers import Transfers
 from .uploader import Uploader
 
 log = logging.getLogger("taskraft")
@@ -44,9 +48,11 @@ class Link:
         self.table = table = Table(slots)
         self.heart = Heart(me, table)
         self.recorder = Recorder(me)
-        self.kept = Kept(me, table, self.heart, self.uploader, max_kept)
+        self.transfers = Transfers(me.masters, table, self.recorder, lambda a, report: self.uploader(a).finish(a, report))
+        self.kept = Kept(me, table, self.heart, self.transfers.finish, max_kept)
         session = Session(me, table)
-        self.poller = Poller(me, table, lambda some: begin(self, self.kept.resume(some)), ended, self.heart, session)
+        start = functools.partial(self.transfers.fetch, begin=lambda some: begin(self, self.kept.resume(some)))
+        self.poller = Poller(me, table, start, ended, self.heart, session)
         self._clock = Clock(me, table, self.heart, session, self.kept)
         self._reporter = Reporter(me, table, self.heart, session)
         self._uploaders = Uploader(me, table, complete=False), Uploader(me, table, complete=True)
@@ -54,6 +60,10 @@ class Link:
     def uploader(self, attempt: Attempt) -> Uploader:
         """Returns the thread that sends the output of an attempt."""
         return self._uploaders[bool(attempt.assignment.get("complete_output"))]
+
+    def record(self, attempt: Attempt, step: dict[str, Any]) -> Future[str]:
+        """Sends a step or another request of a workflow."""
+        return self.transfers.record(attempt, step)
 
     def open_output(self, attempt: Attempt) -> OutputBuffer:
         """Returns a buffer that is sent to the masters."""

@@ -63,7 +63,7 @@ class Recorder(threading.Thread):
             self._came.wait_for(lambda: self._waiting or self._interrupt.event.is_set())
             size = count = 0
             for step, _ in self._waiting[:MAX_REPORTS]:
-                size += len(step["result"]) + len(step.get("error", ""))
+                size += len(step.get("result", "")) + len(step.get("error", ""))
                 if count and size > MAX_BYTES:
                     break
                 count += 1

@@ -1,7 +1,7 @@
 """What a workflow asks the masters besides recording steps.
 
 These requests travel through Attempt.record like steps, so they work from every kind of pool. Each
-is a dict whose "ask" is "level", "waits" or "inputs".
+is a dict whose "ask" is "level", "waits", "inputs" or "blob".
 """
 
 from __future__ import annotations
@@ -12,14 +12,17 @@ from concurrent.futures import Future, wait
 from typing import Any
 from urllib.parse import urlencode
 
+from .. import blobs
 from ..background import Threads
 from ..errors import NoMaster, NotTrusted, Refused
+from ..twins import block
 from ..wire import Interrupt
 from .identity import Identity
 
 RECHECK = 5.0  # seconds for which a feature level that was too low is believed
 
 _threads = Threads("taskraft-request", 16)
+_downloads = Threads("taskraft-download", 8)  # which must not hold up the other requests
 
 
 class Requests:
@@ -42,7 +45,8 @@ class Requests:
         if request.get("resume"):
             self._wakes.add(answer)
             answer.add_done_callback(self._wakes.discard)
-        _threads.run(lambda: answer.set_result(json.dumps(self._answer(request))))
+        threads = _downloads if request["ask"] == "blob" else _threads
+        threads.run(lambda: answer.set_result(json.dumps(self._answer(request))))
         return answer
 
     def settle(self, timeout: float) -> None:
@@ -74,6 +78,9 @@ class Requests:
         if ask == "inputs":
             query = urlencode({"page_size": 1000, **more}, doseq=True)
             return self._me.read(f"/v1/tasks/{task}/inputs?{query}", self._interrupt)
+        if ask == "blob":
+            block(blobs.fill(self._me.masters, task, more, "result", more["input"]))
+            return more
         if self.level < more["want"]:
             self.level = self._me.read("/v1/cluster/status", self._interrupt).get("feature_level", 1)
             self._recheck = time.monotonic() + RECHECK

@@ -340,7 +340,7 @@ class Worker:
         elif report.body.get("reason") == "UNWELL":
             for one in self._links:  # they are on the same machine
                 one.poller.unwell()
-        link.uploader(attempt).finish(attempt, report)
+        link.transfers.finish(attempt, report)
 
     def _ended(self, error: Exception | None) -> None:
         """The worker gets no more tasks from a cluster. It ends: who starts it should know why."""

@@ -6,7 +6,7 @@ import itertools
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
-from .. import values
+from .. import blobs, values
 from ..background import may_block
 from ..errors import TaskCancelled, TaskDead, TaskFailed
 from ..feature import KEPT_HANDLERS, WORKFLOWS
@@ -61,6 +61,8 @@ async def call_all(name: str, calls: Mapping[str, Child[R]], options: Json, bloc
     for one in done:
         if one.get("omitted"):
             await fetch_omitted(steps, one, blocking)
+        if one.get("result_blob") and not one.get("error") and not await fetch_blob(steps, one["task"], one, "result", blocking):
+            one["error"] = "its result is not available: the task is deleted"
     return done
 
 
@@ -84,6 +86,13 @@ async def list_inputs(steps: Steps, children: Sequence[str], token: str, blockin
     return said.get("inputs", []), said.get("next_page_token", "")
 
 
+async def fetch_blob(steps: Steps, of_input: str, holder: Json, field: str, blocking: bool) -> bool:
+    """Downloads a value of an input or a child, if it is a blob. False: it is gone."""
+    if blob := blobs.absent(holder, field):
+        holder[field] = (await steps.ask({"ask": "blob", "result_blob": blob, "input": of_input}, blocking)).get("result", "")
+    return not blobs.absent(holder, field)
+
+
 async def fetch_omitted(steps: Steps, done: Json, blocking: bool) -> None:
     """Completes the step of a call whose result did not fit, and the next such steps with it."""
     with steps.lock:
@@ -101,5 +110,6 @@ async def fetch_omitted(steps: Steps, done: Json, blocking: bool) -> None:
                 omitted=False,
                 error="" if child.get("state") == "SUCCEEDED" else error,
                 result=child.get("result", ""),
+                result_blob=child.get("result_blob", ""),
                 content_type=child.get("result_content_type", ""),
             )

@@ -22,6 +22,7 @@ from ..background import Threads, in_background, may_block
 from ..durations import Duration, duration, to_seconds
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, TaskraftError, Unwell
 from ..feature import WORKFLOWS
+from ..limits import largest
 from ..tracebacks import MAX_ERROR, cut, describe, text_of
 from ..twins import finish
 from . import idle, resources, waits
@@ -35,7 +36,7 @@ log = logging.getLogger("taskraft")
 P = ParamSpec("P")
 R = TypeVar("R")
 
-MAX_RESULT = 64 << 10  # bytes
+MAX_RESULT = 64 << 10  # bytes of an inline result; released programs may import it
 MAX_TRACED = 256 << 10  # bytes of history from which on failed tries have no stack traces
 TRACE = "\n\nStack trace:\n"  # separates the error of a failed try from its trace
 YEAR = 365 * 86400.0
@@ -370,8 +371,8 @@ class _Step:
             data, content_type = keys.seal_result(attempt, data, content_type)
         if content_type == values.CONTENT_TYPE:  # a sealed one takes no further parameter
             content_type += self._nested
-        if len(data) > MAX_RESULT:
-            raise Permanent(f"step {name!r} returns {len(data)} bytes, want at most {MAX_RESULT}")
+        if len(data) > largest(content_type):
+            raise Permanent(f"step {name!r} returns {len(data)} bytes, want at most {largest(content_type)}")
         return {"name": name, "result": base64.b64encode(data).decode(), "content_type": content_type}
 
     def read(self, step: Json) -> Any:

@@ -17,11 +17,13 @@ from typing import Any
 
 from ..durations import duration
 from ..errors import Permanent
+from ..limits import decoded_size
 
 RUN, SLEEP, SIGNAL, CALL = "STEP_RUN", "STEP_SLEEP", "STEP_SIGNAL", "STEP_CALL"
 FAILURE, BACKOFF = "STEP_FAILURE", "STEP_BACKOFF"
 
 MAX_NAME = 128  # bytes
+_REFERENCE = 73  # bytes of the longest reference of a blob
 
 # Ends the content type of a step inside another step, which a replay of the outer one does not ask for.
 NESTED = "; nested=1"
@@ -117,7 +119,7 @@ class History:
         self._signals: dict[str, int] = {}  # by name: the index of the last one that was sent, or -1
         self._sent: dict[Key, Json] = {}  # the waits that this attempt has tried to start
         self._cursor = 0  # no earlier step holds up the replay
-        self._bytes = 0  # of steps
+        self._bytes = self._blob_bytes = 0  # of steps
         self.extend(assignment)
         waits = (w for w in (*self.steps, *self.open.values()) if "since" in w and w["kind"] not in (RUN, FAILURE) and _is_replayed(w))
         self._begun = sorted(((_sortable(w["since"]), key_of(w)) for w in waits), reverse=True)  # by earlier runs
@@ -133,7 +135,7 @@ class History:
         self.starts, self._sent = deferred | self.starts, {}
         self.cancels = {key: None for key in self.cancels if key in self.open}
         self.count = len(self.steps) + len(self.open) + len(self.starts)  # with running steps
-        self.size = self._bytes  # with the steps of this attempt
+        self.size, self.blob_size = self._bytes, self._blob_bytes  # with the steps of this attempt
         self.recorded = 0  # by this attempt
         self.began = time.monotonic()
 
@@ -142,6 +144,7 @@ class History:
         self.steps.append(step)
         self.positions[key] = len(self.steps) - 1
         self._bytes += size_of(step)
+        self._blob_bytes += blob_size_of(step)
         if kind == RUN and "since" not in step and (FAILURE, name, 0) not in self.positions:
             self._acted = self.positions[key]
         elif kind == SIGNAL:
@@ -333,10 +336,17 @@ def _readable(wait: SignalWait, step: Json) -> bool:
 
 def size_of(step: Json) -> int:
     """Returns the bytes that a step counts towards the limit."""
-    result: str = step.get("result", "")
+    result = _REFERENCE if "result_blob" in step else decoded_size(step.get("result", ""))
     error = "" if step.get("omitted") else step.get("error", "")
     text: str = step.get("name", "") + step.get("content_type", "") + error
-    return len(text.encode()) + len(result) * 3 // 4 - result[-2:].count("=")
+    return len(text.encode()) + result
+
+
+def blob_size_of(step: Json) -> int:
+    """Returns the bytes that a step counts towards the limit of blobs. A child's result does not count."""
+    if "result_blob" not in step or step.get("kind") == CALL:
+        return 0
+    return int(step["result_blob"].partition("-")[2] or decoded_size(step["result"]))
 
 
 def _sortable(text: str) -> str:

@@ -6,13 +6,13 @@ import base64
 from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
-from .. import values
+from .. import blobs, values
 from ..background import may_block
 from ..errors import Permanent, TaskCancelled, TaskDead
 from ..feature import WORKFLOWS
 from ..twins import finish
 from .children import PAGE as PAGE, fetch_omitted as fetch_omitted  # for released programs
-from .children import list_inputs
+from .children import fetch_blob, list_inputs
 from .history import Json
 from .needs import Sealing
 from .state import current
@@ -55,10 +55,17 @@ class Input(Generic[R]):
         result: R = self._decode("result", "result_content_type", read)
         return result
 
+    async def _downloaded(self, blocking: bool) -> Input[R]:
+        """Returns a copy with its large values, so that a page does not keep them all in memory."""
+        record = dict(self._record)
+        for field in ("payload", "result"):
+            await fetch_blob(current(), record["id"], record, field, blocking)
+        return Input(record, self._task, self._keys)
+
     def _decode(self, field: str, type_field: str, read: values.Reader | None) -> Any:
         if self.unavailable:
             raise Permanent(f"input task {self.id} is {self.unavailable}")
-        data, content_type = base64.b64decode(self._record.get(field, "")), self._record.get(type_field, "")
+        data, content_type = base64.b64decode(blobs.inline(self._record, field)), self._record.get(type_field, "")
         if self._keys is not None:
             data, content_type = self._keys.open(field, self.queue, self.kind, data, content_type)
         try:
@@ -86,7 +93,7 @@ async def inputs(task: Task[Any, Any] | None = None) -> AsyncIterator[Input[Any]
     while token != "":
         page, token = await _page(task, token, blocking=False)
         for one in page:
-            yield one
+            yield await one._downloaded(blocking=False)
 
 
 @overload
@@ -103,7 +110,8 @@ def inputs_sync(task: Task[Any, Any] | None = None) -> Iterator[Input[Any]]:
     token = None
     while token != "":
         page, token = finish(_page(task, token, blocking=True))
-        yield from page
+        for one in page:
+            yield finish(one._downloaded(blocking=True))
 
 
 async def _page(task: Task[Any, Any] | None, token: str | None, blocking: bool) -> tuple[list[Input[Any]], str]:

@@ -18,10 +18,11 @@ from concurrent.futures import Future, wait
 from typing import Any, NoReturn
 
 from ..errors import Parked, Permanent, Stopped, TaskraftError
-from ..feature import KEPT_HANDLERS, WORKFLOWS, lacks
+from ..feature import BLOBS, KEPT_HANDLERS, WORKFLOWS, lacks
+from ..limits import DEFAULT_SIZE, decoded_size
 from ..twins import finish
 from .context import inside, of_attempt
-from .history import MAX_NAME, RUN, History, Json, Match, size_of
+from .history import MAX_NAME, RUN, History, Json, Match, blob_size_of, size_of
 from .idle import Task
 from .needs import Running, Sealing
 from .replay import Replay
@@ -31,6 +32,9 @@ from .suspension import Suspension
 log = logging.getLogger("taskraft")
 
 MAX_STEPS = {False: (1000, 1 << 20), True: (20_000, 2 << 20)}  # and bytes, by whether the cluster has WORKFLOWS
+MAX_BLOB_BYTES = 64 << 20  # of all steps
+LONG_HISTORY, SMALL_RESULT = 1 << 20, 1 << 10  # bytes; a long history keeps only small results inline
+REJECTED = "rejected: "  # begins the worker's answer to a step whose result can never be uploaded
 STALE = 1.0  # seconds. Each look at the waits costs a suspension, so quick steps share one.
 
 
@@ -232,8 +236,13 @@ class Steps:
         most, most_bytes = MAX_STEPS[False]
         if history.count + count > most or history.size >= most_bytes:
             most, most_bytes = MAX_STEPS[await self.has_level(WORKFLOWS, blocking)]
+        size = history.size
+        if history.blob_size >= MAX_BLOB_BYTES:
+            size, most_bytes = history.blob_size, MAX_BLOB_BYTES
+        elif history.blob_size and size >= LONG_HISTORY and not await self.has_level(BLOBS, blocking):
+            size += history.blob_size  # the worker has sent them inline
         with self.lock:
-            if history.count + count > most or history.size >= most_bytes:
+            if history.count + count > most or size >= most_bytes:
                 limit = f"a task can have {most} steps and {most_bytes >> 20} MiB of results"
                 raise Permanent(f"step {name!r} was not started: {limit}; continue with a restart")
             history.count += count
@@ -271,6 +280,9 @@ class Steps:
             history = self.history
             history.recorded += 1
             position = self.unconfirmed[step["name"]] = len(history.steps) + history.recorded
+            if decoded_size(step["result"]) > (SMALL_RESULT if history.size > LONG_HISTORY else DEFAULT_SIZE):
+                step = {**step, "result_blob": ""}  # the worker uploads the result, and sets the reference
+                history.blob_size += blob_size_of(step)
             history.size += size_of(step)
             if concurrent := history.failed - history.failed_before.pop(step["name"], history.failed):
                 step = {**step, "concurrent_failures": concurrent}
@@ -296,6 +308,8 @@ class Steps:
             raise Permanent("the task has reached its limit on the number or size of steps")
         if answer == "STEP_OTHER":
             raise Permanent(f"step {name!r} is recorded with another result")
+        if answer.startswith(REJECTED):
+            raise Permanent(f"step {name!r} was {answer}")
         if answer != "STEP_RECORDED":
             raise TaskraftError(f"step {name!r} is not recorded: {answer}")
         self.attempt._advanced = True

@@ -1,7 +1,6 @@
 """The agent of docs/guides/agents.md with a scripted model: ten rounds of five parallel tool calls."""
 
 import asyncio
-import os
 from pathlib import Path
 
 import research
@@ -20,7 +19,7 @@ async def enter(call):
 
 
 def text_of(page):
-    return f"{page:02}" * (int(os.environ["PAGE_SIZE"]) // 2)
+    return f"{page:02}" * (25_000 if page % 5 else 100_000)
 
 
 async def fetch(page: int) -> str:

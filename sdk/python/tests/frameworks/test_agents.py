@@ -139,7 +139,7 @@ def guide(directory, masters):
     page = (ROOT.parent.parent / "docs/guides/agents.md").read_text()
     for name, code in re.findall(r"<!-- file: (\S+) -->\n```python\n(.*?)```", page, re.S):
         (directory / name).write_text(code)
-    env = {"TASKRAFT_HTTP": ",".join(masters), "MODEL": "test", "PAGE_SIZE": "100"}
+    env = {"TASKRAFT_HTTP": ",".join(masters), "MODEL": "test"}
 
     def listens():
         with socket.socket() as probe:

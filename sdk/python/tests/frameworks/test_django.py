@@ -115,9 +115,9 @@ def test_outbox_needs_no_client_and_rejects_what_no_master_takes(sql, monkeypatc
     monkeypatch.setenv("TASKRAFT_HTTP", "nowhere")
     before = use(None)
     try:
-        submit_to_outbox(taskraft.call("fits", "x" * 100_000))
-        with pytest.raises(taskraft.Refused, match="at most 1048576"):
-            submit_to_outbox(taskraft.call("too_large", "x" * 5_000_000))
+        submit_to_outbox(taskraft.call("fits", "x" * 5_000_000))
+        with pytest.raises(taskraft.Refused, match="at most 16777216"):
+            submit_to_outbox(taskraft.call("too_large", "x" * (16 << 20)))
     finally:
         use(before)
     assert sql("SELECT count(*) FROM taskraft_outbox") == [(1,)]

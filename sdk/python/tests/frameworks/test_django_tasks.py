@@ -111,7 +111,7 @@ def test_failure_signal_has_the_exception(backend, announced):
 
 def test_failures_after_the_handler_are_announced(taskraft_master, announced):
     results = [task.enqueue() for task in (tasks.returns_late, tasks.returns_when_cancelled, tasks.dies)]
-    results += [task.enqueue(size) for task in (tasks.returns_text, tasks.returns_text_async) for size in (100_000, 2_000_000)]
+    results += [task.enqueue(16 << 20) for task in (tasks.returns_text, tasks.returns_text_async)]
     assert {finished(result).status for result in results} == {"FAILED"}
     ends = sorted((id, status) for name, id, status, _ in announced if name == "task_finished")
     assert ends == sorted((result.id, "FAILED") for result in results)
@@ -222,9 +222,8 @@ def test_rejected_task_does_not_lose_the_others(master, caplog):
     task = tasks.echo.using(backend="on_commit")
     too_late = task.using(run_after=timezone.now() + timedelta(days=999))
     with transaction.atomic():
-        for size in (100_000, 2_000_000):
-            with pytest.raises(taskraft.Refused, match="65536|larger than"):
-                task.enqueue("x" * size)
+        with pytest.raises(taskraft.Refused, match="at most 16777216"):
+            task.enqueue("x" * (16 << 20))
         too_late.enqueue()
         kept = task.enqueue()
     kept.refresh()
@@ -233,26 +232,27 @@ def test_rejected_task_does_not_lose_the_others(master, caplog):
         too_late.enqueue()
 
 
-def test_raised_limits_apply():
+@pytest.mark.parametrize("size", [100_000, 2_000_000])
+def test_large_values(size):
     with taskraft.testing.Master(flags=["--raft-timing", "lan", "--max-payload", "200KiB", "--max-result", "200KiB"]) as master:
         before, worker = use(master.client), taskraft.Worker()
         worker.start()
         try:
             with transaction.atomic():
-                result = tasks.echo.using(backend="on_commit").enqueue("x" * 100_000)
+                result = tasks.echo.using(backend="on_commit").enqueue("x" * size)
             assert finished(result).status == "SUCCESSFUL" and len(list(master.client.tasks_sync())) == 1
+            assert "x" * size in str(result.return_value)
         finally:
             worker.stop()
             use(before)
 
 
 def test_test_modes_limit_payloads(taskraft_recorder):
-    with pytest.raises(taskraft.Refused, match="at most 65536"):
-        tasks.echo.enqueue("x" * 100_000)
-    with transaction.atomic(), pytest.raises(taskraft.Refused, match="at most 65536"):
-        tasks.echo.using(backend="on_commit").enqueue("x" * 100_000)
-    with taskraft.testing.record(max_payload=200_000):
-        tasks.echo.enqueue("x" * 100_000)
+    with pytest.raises(taskraft.Refused, match="at most 16777216"):
+        tasks.echo.enqueue("x" * (16 << 20))
+    with transaction.atomic(), pytest.raises(taskraft.Refused, match="at most 16777216"):
+        tasks.echo.using(backend="on_commit").enqueue("x" * (16 << 20))
+    assert tasks.echo.enqueue("x" * 100_000).status == "READY"
 
 
 def test_outbox(sql, taskraft_master, tmp_path):

@@ -1,0 +1,91 @@
+"""Large values, which travel as blobs: the rule that chooses them, and their transfer.
+
+A message names a blob by its reference, in the field "payload_blob" or "result_blob". A download
+adds the plain field, so the rest of the package reads every value alike.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+from typing import Any
+
+from .errors import Refused, TaskraftError
+from .feature import BLOBS, lacks
+from .limits import MAX_SIZE, SEALED, blob_status, check_size, too_large
+from .masters import Masters
+from .pages import query
+
+Json = dict[str, Any]
+
+_ANSWER_TIME = 60.0  # seconds, in which the buffers on the way drain and a majority stores the blob
+
+
+async def is_needed(masters: Masters, field: str, size: int, content_type: str) -> bool:
+    """Reports whether a "payload" or "result" above 64 KiB has to be a blob. Raises Refused if it cannot be sent."""
+    check_size(size, content_type, field)
+    if status := await blob_status(masters):
+        return size > int(status.get(f"max_{field}", 0))
+    if size > MAX_SIZE:
+        raise too_large(size, MAX_SIZE, field, lacks("a larger value", BLOBS))
+    return False
+
+
+def reference(data: bytes) -> str:
+    """Returns the name of a blob."""
+    return f"{hashlib.sha256(data).hexdigest()}-{len(data)}"
+
+
+async def upload(masters: Masters, blob: str, data: bytes, content_type: str, owner: Json, **options: Any) -> None:
+    """Stores a blob. owner has a queue, or the task and fence of an attempt."""
+    about = {**owner, "sha256": blob.partition("-")[0], "sealed": content_type == SEALED}
+    if len(data) > MAX_SIZE:  # a rejection then costs no transfer
+        prepared = await masters.request("POST", "/v1/blobs:prepare", {**about, "size": len(data)}, **options)
+        if prepared.json().get("blob"):
+            return
+    path = f"/v1/blobs?{query(**about)}"
+    await masters.request("POST", path, data, content_type="application/octet-stream", answer_time=_ANSWER_TIME, **options)
+
+
+async def download(masters: Masters, task: int | str, blob: str, of_input: str = "", **options: Any) -> str:
+    """Returns a blob of a task, or of one of its inputs or children, in base64."""
+    data = (await masters.request("GET", f"/v1/tasks/{task}/blobs/{blob}?{query(input=of_input)}", **options)).data
+    if reference(data) != blob:
+        raise TaskraftError(f"download blob {blob} of task {task}: got {len(data)} bytes with another digest")
+    return base64.b64encode(data).decode()
+
+
+def absent(holder: Json, field: str) -> str:
+    """Returns the reference of a value that has not been downloaded, or ""."""
+    return "" if holder.get(field) else str(holder.get(field + "_blob", ""))
+
+
+def inline(holder: Json, field: str) -> str:
+    """Returns a value in base64 after fill, or raises Refused if the masters no longer had it."""
+    if absent(holder, field):
+        raise Refused(404, {"reason": "BLOB_GONE", "detail": f"the {field} was a blob, and retention has removed it"})
+    return str(holder.get(field, ""))
+
+
+async def fill(masters: Masters, task: int | str, holder: Json, field: str, of_input: str = "") -> None:
+    """Downloads a value if it is a blob. One that is gone stays absent, so that the record can still be read."""
+    if blob := absent(holder, field):
+        try:
+            holder[field] = await download(masters, task, blob, of_input)
+        except Refused as e:
+            if e.status != 404:
+                raise
+
+
+async def fill_task(masters: Masters, record: Json) -> Json:
+    """Adds its payload, its result and the results of its own steps to a task's record."""
+    id = record.get("id", 0)
+    await fill(masters, id, record.get("spec", {}), "payload")
+    for holder in (record, *own_steps(record)):
+        await fill(masters, id, holder, "result")
+    return record
+
+
+def own_steps(holder: Json) -> list[Json]:
+    """Returns the steps of a task or an assignment whose results are its own blobs, unlike those of its children."""
+    return [step for step in holder.get("steps", ()) if "result_blob" in step and step["kind"] == "STEP_RUN"]

@@ -1,0 +1,72 @@
+"""Large values when the leader dies, the cluster is full, bytes are damaged, or the masters have no blobs."""
+
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from cluster import Cluster
+from invariants import invariant
+from large import MIB, collect, digest, effects, produce, shout, text, working
+from mocks import Mock
+from places import CLUSTER, ROOT
+from workers import until
+
+import taskraft
+from taskraft.testing import Master
+
+
+def test_transfers_survive_the_leader(tmp_path):
+    with Cluster(CLUSTER, tmp_path) as cluster, working(client := cluster.client()), ThreadPoolExecutor(2) as threads:
+        flow = collect.submit_sync(6, 8 * MIB)
+        results = threads.map(lambda i: digest(shout.submit_sync(text(8 * MIB, i)).result_sync(120)), range(4))
+        for step in (1, 4):
+            leader = cluster.leader()
+            until(lambda step=step: step in effects, "a step's upload begins", 120)
+            cluster.kill(leader)
+            cluster.start(leader)
+        assert list(results) == [digest(text(8 * MIB, i).upper()) for i in range(4)]
+        assert flow.result_sync(120) and effects == list(range(6))
+        count = len(list(client.tasks_sync()))
+        with invariant("S1"):
+            assert count == 5
+
+
+def test_a_full_cluster_rejects_producers_and_delays_workers(caplog):
+    with Master(flags=["--raft-timing", "lan"]) as master, working(client := master.client):
+        assert client.set_blob_bytes_sync(32 * MIB) == 32 * MIB
+        client.submit_many_sync([taskraft.call("idle", text(16 * MIB, i)) for i in range(2)])
+        for size in (MIB, 5 * MIB):
+            with pytest.raises(taskraft.Refused, match="BLOBS_FULL"):
+                shout.submit_sync(text(size))
+        tasks = [collect.submit_sync(1, 9 * MIB), produce.submit_sync(9 * MIB), produce.submit_sync(9 * MIB, "cancelled")]
+        until(lambda: caplog.text.count("BLOBS_FULL") == 3, "the workers wait")
+        tasks[2].cancel_sync()
+        assert tasks[2].wait_sync(60).state == "CANCELLED" and shout.run_sync("small") == "SMALL"
+        client.set_blob_bytes_sync(0)
+        assert tasks[0].result_sync(60) and len(tasks[1].result_sync(60)) == 9 * MIB - 2
+        assert len(effects) == caplog.text.count("BLOBS_FULL") == 3
+
+
+@pytest.mark.parametrize(("download", "error"), [((200, {}), "another digest"), ((404, {"reason": "BLOB_GONE"}), "retention")])
+def test_a_damaged_or_removed_blob_is_no_result(download, error):
+    record = {"id": "1", "state": "SUCCEEDED", "result_blob": "0" * 64 + "-2"}
+    with Mock(lambda mock: download if "/blobs/" in mock.requests[-1][1] else (200, record)) as mock:
+        with pytest.raises(taskraft.TaskraftError, match=error):
+            taskraft.Client(taskraft.Settings((mock.address,))).task(1).result_sync(60)
+
+
+def test_a_released_master():
+    binary = ROOT.parent.parent / "bin/taskraft-1c673be"  # the last without blobs
+    subprocess.run([ROOT.parent.parent / "scripts/released.sh", binary, "1c673be"], check=True)
+    if not binary.exists():
+        pytest.skip("this clone lacks the release")
+    with Master(str(binary), flags=["--max-payload", "200KiB", "--max-result", "200KiB"]) as master, working(master.client):
+        assert digest(shout.run_sync(text(100_000))) == digest(text(100_000).upper())
+        with pytest.raises(taskraft.Refused, match="at most 1048576.*feature level 5"):
+            shout.submit_sync(text(5 * MIB))
+        for call in (produce.call(300_000), produce.call(5 * MIB), collect.call(1, 100_000)):
+            with pytest.raises(taskraft.TaskDead, match="feature level 5"):
+                master.client.submit_sync(call).result_sync(60)
+        assert collect.submit_sync(30, 50_000).result_sync(60)
+        with pytest.raises(taskraft.TaskDead, match="'42' was not started.*2 MiB"):
+            collect.submit_sync(50, 50_000).result_sync(60)
