@@ -278,7 +278,7 @@ define("years", (n, { sleep }) => sleep("keep", n * 365 * 86400));
 
 define("full", async (_, a) => {
   for (let i = 0; i < 100; i++) {
-    await a.step(String(i), () => effect(a, String(i)) + "x".repeat(60_000));
+    await a.step(String(i), () => effect(a, String(i)) + "x".repeat(4_000_000));
   }
 });
 

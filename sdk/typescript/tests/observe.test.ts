@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 
-import { connect, type Middleware, Permanent, Refused, Snooze, task, TaskDead, traceWith, Unwell, Worker } from "taskraft";
+import { connect, type Middleware, Permanent, Snooze, task, TaskDead, traceWith, Unwell, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
 import { until } from "./mocks.js";
 import { MASTER, TASKRAFT } from "./places.js";
@@ -93,29 +93,23 @@ test("a result that is too large is a failure", async (t) => {
   const large = task("large", { queue: "large" }, (bytes: number) => "x".repeat(bytes - 2));
   const worker = new Worker([large], { log })
     .on("completed", () => told.push("completed"))
-    .on("failed", ({ error, permanent }) => told.push(`${/want at most 65536/.test(String(error))} ${permanent}`));
+    .on("failed", ({ error, permanent }) => told.push(`${/want at most 16777216/.test(String(error))} ${permanent}`));
   t.after(() => worker.stop());
-  await large.run(65_536);
-  for (const bytes of [65_537, 65_537, 3_000_000]) {
-    await assert.rejects(large.run(bytes), TaskDead);
-  }
-  assert.deepEqual(told, ["completed", "true true", "true true", "true true"]);
+  await large.run(65_537);
+  await assert.rejects(large.run((16 << 20) + 1), TaskDead);
+  assert.deepEqual(told, ["completed", "true true"]);
 });
 
-test("a large result that the masters allow is checked once, and completes", async (t) => {
+test("a large result that the masters allow stays inline", async (t) => {
   const binary = join(project(t, {}), "taskraft");
   writeFileSync(binary, `#!/bin/sh\nexec "${TASKRAFT}" "$@" --max-result 256KiB\n`, { mode: 0o755 });
   const own = await Master.open({ program: binary, port: MASTER + 10 });
   const large = task("large", { queue: "large" }, () => "x".repeat(100_000));
-  const calls = t.mock.method(own.client.masters, "call");
   const worker = new Worker([large], { log, client: own.client });
   t.after(() => worker.stop().finally(() => own.close()));
-  for (let i = 0; i < 2; i++) {
-    assert.equal((await (await own.client.submit(large.call())).result()).length, 100_000);
-  }
-  const checks = calls.mock.calls.filter(({ arguments: [, , body] }) => (body as any)?.completions?.[0]?.content_type?.startsWith("xx"));
-  const answers = await Promise.all(checks.map(({ result }) => result!.catch((e) => e)));
-  assert.equal(answers.filter((answer) => answer instanceof Refused).length, 1);
+  const sent = await own.client.submit(large.call());
+  assert.equal((await sent.result()).length, 100_000);
+  assert.equal((await sent.get()).resultBlob, "");
 });
 
 test("one trace leads from a request through a submit to the handler and its own submit", async (t) => {

@@ -55,7 +55,7 @@ const misuses: Record<string, [act: (attempt: Attempt) => Promise<unknown>, why:
   twice: [async ({ step }) => [await step("a", () => 1), await step("a", () => 1)], /"a" is used twice in one attempt/],
   "no name": [({ sleep }) => sleep("", 1), /has 1 to 128 bytes, got 0/],
   "two lines": [({ step }) => step("a\nb", () => 1), /no control characters/],
-  large: [({ step }) => step("a", () => "x".repeat(65536)), /returns 65538 bytes, want at most 65536/],
+  large: [({ step }) => step("a", () => "x".repeat(16 << 20)), /returns 16777218 bytes, want at most 16777216/],
   "no JSON": [({ step }) => step("a", () => 1n as unknown), /cannot be recorded: .*BigInt/],
   inside: [({ step, sleep }) => step("a", () => sleep("nap", 1)), /"nap" waits inside of step "a"/],
   "bad call": [({ callTask }) => callTask("a", label.using({ priority: 300 }).call("")), /priority: got 300, want -100 to 100/],

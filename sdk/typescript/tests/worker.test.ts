@@ -34,7 +34,7 @@ const fail = task("fail", { queue: "t", maxAttempts: 1 }, (how: string): unknown
     case "text":
       throw "only text";
     case "huge":
-      return "x".repeat(100_000);
+      return "x".repeat(16 << 20);
     case "unsendable":
       return 1n;
     default:
@@ -87,7 +87,7 @@ const failures: [how: string, reason: string, error: RegExp][] = [
   ["error", "max_attempts", /^RangeError: as was asked\n\n.*worker\.test/s],
   ["text", "max_attempts", /^only text$/],
   ["permanent", "permanent", /^no such mailbox$/],
-  ["huge", "permanent", /refused the report.*at most 65536/],
+  ["huge", "permanent", /cannot be sent.*at most 16777216/],
   ["unsendable", "permanent", /result cannot be sent: .*BigInt/],
 ];
 for (const [how, reason, error] of failures) {

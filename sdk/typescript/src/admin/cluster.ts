@@ -79,6 +79,12 @@ export class Admin {
     return { retainCount: Number(answer.retain_count ?? 0), deadLettersDeleted: Number(answer.dead_letters_deleted ?? 0) };
   }
 
+  /** Limits the bytes of all large values, and returns the limit in effect. 0 is the default. Needs feature level 5. */
+  async setBlobBytes(limit: number, options: RequestOptions = {}): Promise<number> {
+    const request = checked("admin.setBlobBytes()", options);
+    return Number((await this.#change("POST", "/v1/cluster:retention", { blobBytes: String(limit) }, request)).blob_bytes);
+  }
+
   /** Sets how long the archive keeps finished tasks, such as "30d". "off" deletes the archive. */
   async setArchive(retain: Duration | "off", options: RequestOptions = {}): Promise<void> {
     const request = checked("admin.setArchive()", options);

@@ -8,6 +8,7 @@ import { type Changes, changesRule, toChanges } from "../tasks/changes.js";
 import { type TaskInfo, toInfo } from "../tasks/info.js";
 import { type OutputLine, toLine } from "../tasks/output.js";
 import { checked, list, type ListOptions, toId } from "../transport/api.js";
+import { fillTask } from "../transport/blobs.js";
 import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
 
@@ -40,7 +41,7 @@ export class Tasks {
   list(filter = "", options: ListOptions & { full?: boolean } = {}): AsyncGenerator<TaskInfo, void, void> {
     const parameters = { filter: filterOf(filter), full: options.full ? "true" : undefined };
     const what = { where: "tasks.list()", path: "/v1/tasks", field: "tasks", convert: toInfo, parameters, more: { full: boolean } };
-    return list(this.#masters, what, options);
+    return list(this.#masters, { ...what, fill: options.full ? fillTask : undefined }, options);
   }
 
   /** Counts the tasks that `list` yields, with a request for every 1,000. `queues.get` has counters that cost less. */

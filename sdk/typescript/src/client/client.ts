@@ -15,6 +15,7 @@ import { warn } from "../core/log.js";
 import { now } from "../core/pause.js";
 import type { EventRecord } from "../core/records.js";
 import { shared } from "../core/shared.js";
+import { checkInline, isLarge } from "../core/sizes.js";
 import type { Json, Sent } from "../core/values.js";
 import { Batch } from "../tasks/batch.js";
 import { BROADCAST, Broadcast, type BroadcastOptions, toBroadcast } from "../tasks/broadcast.js";
@@ -25,6 +26,7 @@ import { checked, named, query, toId } from "../transport/api.js";
 import { bounds, REQUEST, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
 import { uniqueHex } from "../transport/numbers.js";
+import { Payloads } from "../transport/payloads.js";
 import { fromEnvironment, SETTINGS, type Settings } from "../transport/settings.js";
 import * as bulk from "./bulk.js";
 import { type ClustersFile, Places } from "./places.js";
@@ -155,10 +157,10 @@ export class Client {
     }
     const span = shared.tracing?.submit({ "taskraft.queue": spec.queue || "default", "taskraft.kind": spec.kind });
     try {
-      const text = JSON.stringify(span ? { ...span.fields, ...spec } : spec);
-      // Positions would refer to the tasks of other callers.
-      const alone = spec.afterItems || spec.after_items;
-      const sending = alone ? masters.change("POST", "/v1/tasks", text, { limit }) : masters.submitter.submit(text, limit);
+      const task = span ? { ...span.fields, ...spec } : spec;
+      // Positions would refer to the tasks of other callers, and an upload would hold them up.
+      const alone = spec.afterItems || spec.after_items || isLarge(spec.payload);
+      const sending = alone ? new Payloads(masters, limit).post("/v1/tasks", task) : masters.submitter.submit(JSON.stringify(task), limit);
       const { id, existing, replaced } = await sending;
       span?.end({ "taskraft.task": Number(id) });
       return new Submitted<Result>(masters, Number(id), existing, replaced).withKeys(call.keys);
@@ -181,11 +183,12 @@ export class Client {
     const limit = masters.limit(submitBounds(options));
     return traced(calls, async (trace) => {
       const accepted: Submitted<Result>[] = [];
-      const all = parts(calls, trace);
+      const payloads = new Payloads(masters, limit);
+      const all = bulk.divide(await payloads.refer(specsOf(calls, trace)));
       bulk.checkPositions(all, calls.length);
       for (const part of all) {
-        const { ids, existing = [], replaced = [] } = await masters
-          .change("POST", "/v1/tasks:batch", bulk.request(part, accepted), { limit })
+        const { ids, existing = [], replaced = [] } = await payloads
+          .supply(part.specs, () => masters.change("POST", "/v1/tasks:batch", bulk.request(part, accepted), { limit }))
           .catch((e: unknown) => Promise.reject(bulk.partialFailure(e, accepted)));
         limit.renew(now());
         (ids as string[]).forEach((id, i) => {
@@ -209,13 +212,16 @@ export class Client {
     const batch = {
       name,
       requestId: uniqueHex(16), // it may have to be sent again
-      onSuccess: onSuccess.map((c) => c.spec()),
-      followUp: followUp.map((c) => c.spec()),
+      onSuccess: onSuccess.map((c) => checkInline(c.spec(), "a callback")),
+      followUp: followUp.map((c) => checkInline(c.spec(), "a callback")),
       keepResults: keepResults === undefined ? undefined : duration(keepResults),
     };
     const answer = await traced(calls, async (trace) => {
-      const body = [JSON.stringify({ batch }), ...parts(calls, trace).map(({ texts }) => bulk.message(texts))].join("\n");
-      return (await masters.call("POST", "/v1/batches", body, { contentType: "application/x-ndjson", limit })).json();
+      const payloads = new Payloads(masters, limit);
+      const specs = await payloads.refer(specsOf(calls, trace));
+      await payloads.upload(specs);
+      const body = [JSON.stringify({ batch }), ...bulk.divide(specs).map(({ texts }) => bulk.message(texts))].join("\n");
+      return (await payloads.supply(specs, () => masters.call("POST", "/v1/batches", body, { contentType: "application/x-ndjson", limit }))).json();
     });
     const made = new Batch<Result>(masters, Number(answer.id), Number(answer.first_task ?? 0), calls.length);
     made.tasks.forEach((task, i) => task.withKeys(calls[i]!.keys));
@@ -227,7 +233,7 @@ export class Client {
     const request = bounds("broadcast()", options, BROADCAST);
     await checkInputs([call]);
     const masters = this.#of([call]);
-    const spec = { ...call.spec(), broadcast: toBroadcast(options) };
+    const spec = { ...checkInline(call.spec(), "a broadcast"), broadcast: toBroadcast(options) };
     const { id } = await traced([call], (trace) => masters.change("POST", "/v1/tasks", { ...trace, ...spec }, request));
     return new Broadcast<Result>(masters, Number(id)).withKeys(call.keys);
   }
@@ -241,7 +247,7 @@ export class Client {
     const { timeZone = "UTC", misfire = "last", maxMisfires, overlap = "allow", paused = false, replace = true } = options;
     await checkInputs([call]);
     const jitter = options.jitter ? duration(options.jitter) : undefined;
-    const spec = { cron, timeZone, task: call.spec(), misfire, maxMisfires, overlap, jitter };
+    const spec = { cron, timeZone, task: checkInline(call.spec(), "a schedule"), misfire, maxMisfires, overlap, jitter };
     const { schedule, warning } = await this.#of([call]).change("POST", "/v1/schedules", { name, spec, replace, paused }, request);
     if (warning) {
       warn(`schedule "${name}": ${warning}`);
@@ -280,8 +286,10 @@ export class Client {
     const uniqueKey = keyOf(call.options.uniqueKey);
     const masters = this.#of([call]);
     const [body, request] = toSignal(name, value, options);
-    const send = (trace: Json | undefined): Promise<Json> =>
-      masters.change("POST", "/v1/tasks:signal", { ...body, uniqueKey, start: { ...trace, ...call.spec() } }, request);
+    const send = (trace: Json | undefined): Promise<Json> => {
+      const start = { ...trace, ...call.spec() };
+      return new Payloads(masters, masters.limit(request)).post("/v1/tasks:signal", start, () => ({ ...body, uniqueKey, start }));
+    };
     const { id, started } = await traced([call], send);
     return new Submitted<Result>(masters, Number(id), !started).withKeys(call.keys);
   }
@@ -387,8 +395,8 @@ async function traced<T>(calls: readonly unknown[], send: (trace: Json | undefin
   }
 }
 
-function parts(calls: readonly Call<unknown>[], trace: Json | undefined): bulk.Part[] {
-  return bulk.divide(calls.map((call) => (trace ? { ...trace, ...call.spec() } : call.spec())));
+function specsOf(calls: readonly Call<unknown>[], trace: Json | undefined): Json[] {
+  return calls.map((call) => (trace ? { ...trace, ...call.spec() } : call.spec()));
 }
 
 /** @internal */

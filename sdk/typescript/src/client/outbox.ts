@@ -29,7 +29,7 @@ export async function outboxInsert(dialect: Dialect, call: Call<unknown>): Promi
     throw new TypeError("outboxInsert(): a task in the outbox cannot have a requestId or afterItems");
   }
   const spec = call.spec();
-  checkSpecs({ "": JSON.parse(JSON.stringify(spec)) }, Infinity); // only the masters know their limit on payloads
+  checkSpecs({ "": JSON.parse(JSON.stringify(spec)) }, Infinity); // only the masters know their limit for callbacks
   const span = shared.tracing?.submit({ "taskraft.queue": spec.queue || "default", "taskraft.kind": spec.kind });
   span?.end();
   const sql = `INSERT INTO taskraft_outbox (task) VALUES (${PLACEHOLDERS[dialect]})`;

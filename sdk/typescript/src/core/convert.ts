@@ -8,6 +8,7 @@
 import { isObject, show } from "./checks.js";
 import { type Duration, duration, seconds } from "./durations.js";
 import { FIELDS } from "./records.js";
+import { guard } from "./sizes.js";
 import type { Json } from "./values.js";
 
 const READERS: Record<string, (value: any) => unknown> = {
@@ -25,6 +26,9 @@ export function toRecord<Record>(name: string, json: Json): Record {
   const record: Json = {};
   for (const [field, type] of Object.entries(FIELDS[name]!)) {
     record[camelCase(field)] = read(type, json[field]);
+    if (type === "bytes") {
+      guard(record, camelCase(field), json, field);
+    }
   }
   return Object.defineProperty(record, "toJSON", { value: toJSON }) as Record;
 }

@@ -4,6 +4,7 @@ import { show } from "./checks.js";
 import { parseSeconds } from "./durations.js";
 import { Refused } from "./errors.js";
 import { FIELDS } from "./records.js";
+import { decodedSize, largest } from "./sizes.js";
 import type { Json } from "./values.js";
 
 const YEAR = 365 * 86400;
@@ -57,7 +58,7 @@ const CHECKS: Record<string, Check> = {
   require: labels,
 };
 
-/** @internal Throws Refused for tasks that a master would reject. The keys are the prefixes of their fields in errors. */
+/** @internal Throws Refused for tasks that a master would reject. The keys are the prefixes of their fields in errors. `maxPayload` is for callbacks. */
 export function checkSpecs(specs: Record<string, Json>, maxPayload: number): void {
   const fields = Object.entries(specs).flatMap(([prefix, spec]) => violations(prefix, spec, maxPayload));
   if (fields.length > 0) {
@@ -65,7 +66,7 @@ export function checkSpecs(specs: Record<string, Json>, maxPayload: number): voi
   }
 }
 
-function violations(prefix: string, given: Json, maxPayload: number): { field: string; description: string }[] {
+function violations(prefix: string, given: Json, maxPayload: number, isCallback = false): { field: string; description: string }[] {
   const found: { field: string; description: string }[] = [];
   const add = (name: string, description: string | false | undefined): unknown => description && found.push({ field: prefix + name, description });
   const spec: Json = {};
@@ -78,12 +79,12 @@ function violations(prefix: string, given: Json, maxPayload: number): { field: s
       add(name, CHECKS[name]?.(value));
     }
   }
-  const bytes = Buffer.byteLength(spec.payload ?? "", "base64");
-  add("payload", bytes > maxPayload && `got ${bytes} bytes, want at most ${maxPayload}`);
+  const [bytes, most] = [decodedSize(spec.payload), isCallback ? maxPayload : largest(spec.content_type)];
+  add("payload", bytes > most && `got ${bytes} bytes, want at most ${most}`);
   add("run_at", spec.run_at && spec.delay && "cannot be combined with delay");
   add("unique_until", spec.unique_until && !spec.unique_key && "given without a unique_key");
   for (const name of ["on_success", "on_dead"]) {
-    (spec[name] ?? []).forEach((callback: Json, i: number) => found.push(...violations(`${prefix}${name}[${i}].`, callback, maxPayload)));
+    (spec[name] ?? []).forEach((callback: Json, i: number) => found.push(...violations(`${prefix}${name}[${i}].`, callback, maxPayload, true)));
   }
   return found;
 }

@@ -3,11 +3,9 @@
 import { resolve } from "node:path";
 
 import { CannotDecrypt } from "../core/errors.js";
+import { SEALED } from "../core/sizes.js";
 import { type Keyring, readKeyring } from "./keyfile.js";
 import type { Siv } from "./siv.js";
-
-/** @internal The content type of all encrypted data. The original one is inside. */
-export const SEALED = "application/vnd.taskraft.sealed";
 
 const PREFIX = 5; // bytes: a 1 and the key's id
 

@@ -1,8 +1,10 @@
 /** One task for every worker that matches. */
 
 import * as is from "../core/checks.js";
+import { inline } from "../core/sizes.js";
 import { decode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
+import { fill } from "../transport/blobs.js";
 import { bounds, REQUEST, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
 import { type Duration, duration } from "./options.js";
@@ -62,7 +64,10 @@ export class Broadcast<Result> {
     do {
       const query = new URLSearchParams({ page_size: "1000", page_token: token });
       const page = await this.#masters.get(`/v1/broadcasts/${this.id}?${query}`, { limit });
-      found.push(...((page.targets ?? []) as Json[]).map((t) => toTarget<Result>(t, page.task?.spec ?? {}, this.#keys)));
+      for (const target of page.targets ?? []) {
+        await fill(this.#masters, target.task, target, "result", { limit });
+        found.push(toTarget<Result>(target, page.task?.spec ?? {}, this.#keys));
+      }
       token = page.next_page_token ?? "";
     } while (token);
     return found;
@@ -77,7 +82,7 @@ export class Broadcast<Result> {
 
 function toTarget<Result>(t: Json, spec: Json, keys: Keys | undefined): Target<Result> {
   const acked = t.state === "TARGET_ACKED";
-  const result = { data: t.result, type: t.result_content_type };
+  const result = { data: acked ? inline(t, "result") : undefined, type: t.result_content_type };
   const { data, type } = acked && keys ? keys.open("result", spec, result) : result;
   const value = acked ? (decode(data, type) as Result) : undefined;
   return { worker: t.worker_id, state: t.state, value, error: t.error ?? "" };

@@ -3,6 +3,7 @@
 import { type Shape, warnOfOptions } from "../core/checks.js";
 import { InvalidInput } from "../core/errors.js";
 import { type Checked, describeIssues, isPending, type StandardSchema } from "../core/schema.js";
+import { checkInline } from "../core/sizes.js";
 import { CONTENT_TYPE, decode, encode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { KEYS, OPTIONS, type Options, toSpec } from "./options.js";
@@ -49,7 +50,7 @@ export class Call<Result> {
 
   /** @internal Encrypts with these keys, and the callbacks that have none of their own too. `key` is one's id. */
   specWith(keys: Keys | undefined, key?: number): Json {
-    const spec = toSpec(this.options, (callback) => (keys && !callback.keys ? callback.specWith(keys) : callback.spec()));
+    const spec = toSpec(this.options, (callback) => checkInline(keys && !callback.keys ? callback.specWith(keys) : callback.spec(), "a callback"));
     spec.kind = this.kind;
     const plain = { data: this.#payload, type: this.#payload && CONTENT_TYPE, key };
     const { data, type } = keys ? keys.seal("payload", spec, plain) : plain;

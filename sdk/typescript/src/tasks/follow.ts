@@ -9,6 +9,7 @@ import { onAbort, pause } from "../core/pause.js";
 import type { ProgressRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
+import { fill } from "../transport/blobs.js";
 import { REQUEST, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
 import { type TaskInfo, toInfo } from "./info.js";
@@ -65,6 +66,9 @@ export async function* follow<Result>(
         }
         [resumed, silent] = [true, 0];
         const { task, progress, done = false } = result;
+        if (task?.result_blob) {
+          await fill(masters, id, task, "result", { timeout, signal });
+        }
         const pieces = ((result.output ?? []) as Json[]).map((chunk) => place.pass(chunk));
         yield { task: task && toInfo(task, keys), output: pieces, progress: progress && toRecord("Progress", progress), done };
         if (done) {

@@ -3,6 +3,7 @@
 import { toRecord } from "../core/convert.js";
 import { TaskCancelled, TaskDead } from "../core/errors.js";
 import type { TaskRecord, TaskSpecRecord } from "../core/records.js";
+import { guard, inline } from "../core/sizes.js";
 import { decode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 
@@ -29,12 +30,15 @@ export function toInfo<Result>(json: Json, keys?: Keys): TaskInfo<Result> {
       return undefined; // any bytes may be a payload
     }
   };
-  return Object.assign(toRecord<TaskInfo<Result>>("Task", { ...json, spec }), {
+  const info = Object.assign(toRecord<TaskInfo<Result>>("Task", { ...json, spec }), {
     queue: spec.queue ?? "",
     kind: spec.kind ?? "",
     input: read("payload", spec.payload, spec.content_type),
     value: read("result", json.result, json.result_content_type),
   });
+  guard(info, "input", spec, "payload");
+  guard(info, "value", json, "result");
+  return info;
 }
 
 /** @internal Returns the result out of the record of a task that has ended, or throws why there is none. */
@@ -45,7 +49,7 @@ export function resultOf(record: Json, keys?: Keys): unknown {
   if (record.state === "CANCELLED") {
     throw new TaskCancelled(record);
   }
-  const result = { data: record.result, type: record.result_content_type };
+  const result = { data: inline(record, "result"), type: record.result_content_type };
   const { data, type } = keys && !record.broadcast ? keys.open("result", record.spec ?? {}, result) : result;
   return decode(data, type);
 }

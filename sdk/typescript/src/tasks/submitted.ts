@@ -3,10 +3,13 @@
 import { boolean, reasonOf, requireOptions, rule, type Shape, strict, text } from "../core/checks.js";
 import { type Duration, toSeconds } from "../core/durations.js";
 import { Refused } from "../core/errors.js";
+import { checkInline } from "../core/sizes.js";
 import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
+import { fill, fillTask } from "../transport/blobs.js";
 import { bounds, REQUEST, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+import { Payloads } from "../transport/payloads.js";
 import { type Call, checkInputs } from "./call.js";
 import { type Changes, changesRule, toChanges, withOptionsOf } from "./changes.js";
 import { follow, type FollowOptions, type Update } from "./follow.js";
@@ -57,7 +60,7 @@ const SEND_SIGNAL: Shape<SendSignalOptions> = { ...REQUEST, requestId: strict(te
 export function toSignal(name: string, value: unknown, options: SendSignalOptions | undefined): [Json, RequestOptions] {
   const payload = encode(value, `the signal ${name}`) ?? "";
   const body = { name, payload, contentType: payload ? CONTENT_TYPE : "", requestId: options?.requestId };
-  return [body, bounds("signal()", options, SEND_SIGNAL)];
+  return [checkInline(body, "a signal"), bounds("signal()", options, SEND_SIGNAL)];
 }
 
 /** What a task waits for without a worker. */
@@ -104,18 +107,23 @@ export class Submitted<Result> {
    */
   async result(options?: Waiting): Promise<Result> {
     const { timeout = Infinity, signal } = bounds("result()", options);
-    return resultOf(await this.#masters.watcher.wait(Number(this.id), toSeconds(timeout), signal), this.#keys) as Result;
+    const record = await this.#masters.watcher.wait(Number(this.id), toSeconds(timeout), signal);
+    if (record.result_blob) {
+      await fill(this.#masters, this.id, record, "result", { signal }); // outside the timeout, or a short one would never get it
+    }
+    return resultOf(record, this.#keys) as Result;
   }
 
-  /** Returns the task's state, attempts, input and result. */
+  /** Returns the task's state, attempts, input and result. It downloads the task's large values. */
   async get(options: RequestOptions = {}): Promise<TaskInfo<Result>> {
     requireOptions("get()", options, REQUEST);
     return toInfo(await this.record(options), this.#keys);
   }
 
   /** Returns the same as `get`, but as the JSON of GET /v1/tasks/{id}. */
-  record(options?: RequestOptions): Promise<Json> {
-    return this.#masters.get(`/v1/tasks/${this.id}`, bounds("record()", options));
+  async record(options?: RequestOptions): Promise<Json> {
+    const limit = this.#masters.limit(bounds("record()", options));
+    return fillTask(this.#masters, await this.#masters.get(`/v1/tasks/${this.id}`, { limit }), { limit });
   }
 
   /** Yields the task's state changes, progress and live output until it finishes. */
@@ -130,7 +138,7 @@ export class Submitted<Result> {
 
   /** Returns what the task's handler waits for without a worker; undefined: it does not wait. */
   async parkedFor(options?: RequestOptions): Promise<ParkedFor | undefined> {
-    const { parked_for: found } = await this.record(options);
+    const { parked_for: found } = await this.#masters.get(`/v1/tasks/${this.id}`, bounds("parkedFor()", options));
     return found && {
       kind: found.kind.replace("STEP_", "").toLowerCase(),
       name: found.name,
@@ -177,7 +185,9 @@ export class Submitted<Result> {
       if (payload.keys && target !== (spec.queue || "default")) {
         throw new TypeError(`retry(): the payload is encrypted for another queue: add using({ queue: "${target}" })`);
       }
-      Object.assign(body, { payload: spec.payload ?? "", contentType: spec.contentType ?? "" });
+      const given = { payload: spec.payload ?? "", contentType: spec.contentType ?? "", queue: target };
+      const payloads = new Payloads(this.#masters, this.#masters.limit({ timeout, signal }));
+      return toInfo(await payloads.post(`/v1/tasks/${this.id}:retry`, given, () => ({ ...body, ...given, queue: undefined })), this.#keys);
     }
     return toInfo(await this.#masters.change("POST", `/v1/tasks/${this.id}:retry`, body, { timeout, signal }), this.#keys);
   }

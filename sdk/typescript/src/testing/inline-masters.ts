@@ -24,6 +24,9 @@ export class InlineMasters {
   }
 
   async get(path: string): Promise<Json> {
+    if (path === "/v1/cluster/status") {
+      return { blobs: { max_payload: Infinity } }; // so that no payload is uploaded
+    }
     const [, id] = /^\/v1\/tasks\/(\d+)$/.exec(path) ?? unsupported(path);
     return this.inline.record(Number(id));
   }

@@ -17,7 +17,7 @@ import { InlineMasters } from "./inline-masters.js";
 export interface InlineOptions {
   /** As a worker's. */
   middleware?: readonly Middleware[];
-  /** The largest payload in bytes, as the masters' --max-payload. Default: 64 KiB. */
+  /** The largest payload of a callback in bytes, as the masters' --max-payload. Default: 64 KiB. */
   maxPayload?: number;
 }
 

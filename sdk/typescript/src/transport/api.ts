@@ -55,6 +55,8 @@ export interface Listing<Item> {
   /** The field of a page that has its items. */
   field: string;
   convert(json: Json): Item;
+  /** Downloads the large values of an item. */
+  fill?: ((masters: Masters, json: Json, options: RequestOptions) => Promise<Json>) | undefined;
   parameters?: Json;
   /** Options besides ListOptions. */
   more?: Record<string, Rule>;
@@ -72,8 +74,11 @@ export async function* list<Item>(masters: Masters, what: Listing<Item>, options
       warn(`${what.where}: ${page.warning}`);
     }
     const items: Json[] = page[what.field] ?? [];
-    yield* items.map((item) => what.convert(item));
     token = page.next_page_token;
     left = token ? left - items.length : 0;
+    // The page must not keep large values in memory.
+    for (let item; (item = items.shift()); ) {
+      yield what.convert(what.fill ? await what.fill(masters, item, request) : item);
+    }
   }
 }

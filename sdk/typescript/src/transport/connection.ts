@@ -21,6 +21,8 @@ export class Connection {
   /** It has carried a request before. */
   reused = false;
   closed = false;
+  /** The bytes of an upload that the socket has yet to get. */
+  unsent = 0;
 
   private constructor(
     readonly socket: net.Socket,

@@ -28,6 +28,8 @@ export interface CallOptions extends RequestOptions {
   headers?: Record<string, string>;
   /** @internal As in Exchange. */
   streams?: boolean;
+  /** @internal `answerTime` and the default timeout count from the last progress of a body. */
+  transfers?: boolean;
 }
 
 /** @internal */

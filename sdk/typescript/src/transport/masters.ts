@@ -19,6 +19,8 @@ import { type Answer, Lost, type Wire } from "./wire.js";
 
 const ANSWER_TIME = 10; // seconds for an answer, besides what the call itself waits
 const MOST_CALLS = 64; // at once; and as many that wait for the end of something
+const MOST_TRANSFERS = 8; // of blobs at once
+const TRANSFER_TIME = 60; // seconds, in which the buffers on the way drain and a majority stores a blob
 const MAX_RENEWALS = 3; // of the client id, for one call
 
 // Seconds that a master waits before it says that nothing has changed.
@@ -37,6 +39,7 @@ export class Masters {
   readonly #addresses: Address[];
   #local: Local;
   readonly #calls = new Turns(MOST_CALLS, (limit) => this.late(limit));
+  readonly #transfers = new Turns(MOST_TRANSFERS, (limit) => this.late(limit));
   readonly #waits = new Turns(MOST_CALLS, (limit) => this.late(limit));
   readonly #firstWaits = new Turns(MOST_CALLS, (limit) => this.late(limit));
   /** @internal */
@@ -166,6 +169,13 @@ export class Masters {
     });
   }
 
+  /** @internal Uploads a blob, or downloads one if there is no `data`. */
+  async transfer(path: string, data: Buffer | undefined, options: CallOptions): Promise<Buffer> {
+    const limit = this.limit(options);
+    const how = { ...options, transfers: true, answerTime: TRANSFER_TIME, contentType: "application/octet-stream" };
+    return (await this.#transfers.take(limit, () => this.#send(data ? "POST" : "GET", path, data, how, limit))).data;
+  }
+
   /** @internal Opens a stream, at the leader if possible. undefined: the master, or a proxy before it, has none. */
   async socket(path: string, options: CallOptions): Promise<WebSocket | undefined> {
     const key = randomBytes(16).toString("base64");
@@ -232,8 +242,8 @@ export class Masters {
   ): Promise<Answer> {
     const { wait = 0, answerTime = ANSWER_TIME, contentType = "application/json", streams, outcome = { maybe: false } } = options;
     const { signal } = limit;
-    const headers: Record<string, string> = { "Content-Type": contentType, Accept: "application/json", ...options.headers };
-    let text = body === undefined || typeof body === "string" ? body : JSON.stringify(body);
+    const headers: Record<string, string> = { "Content-Type": contentType, Accept: "application/json", "Taskraft-Blobs": "1", ...options.headers };
+    let text = body === undefined || typeof body === "string" || (options.transfers && Buffer.isBuffer(body)) ? body : JSON.stringify(body);
     const here = this.#here;
     // A stated timeout takes the place of the client's patience.
     const patience = options.patience ?? (limit.seconds < Infinity ? Infinity : this.patience);
@@ -253,10 +263,16 @@ export class Masters {
       Object.assign(headers, number?.headers(search.maybe));
       const waiting = here.liveness.begin(search.at, wait > 0);
       const seconds = Math.min(wait + answerTime, limit.end - now());
+      const moved = (): number => {
+        waiting?.heard();
+        limit.renew(now());
+        search.end = limit.seconds < Infinity ? limit.end : search.end;
+        return Math.min(answerTime, limit.end - now());
+      };
       let answer: Answer;
       outcome.maybe = true; // while it is under way
       try {
-        const what = { method, path, headers, body: text, seconds, signal, left: waiting?.left, streams };
+        const what = { method, path, headers, body: text, seconds, signal, left: waiting?.left, streams, moved: options.transfers ? moved : undefined };
         answer = await here.wires[search.at]!.exchange(what);
         waiting?.end(true);
       } catch (e) {

@@ -8,7 +8,7 @@ import type { IncomingHttpHeaders } from "node:http";
 import { PassThrough, type Readable } from "node:stream";
 import { setImmediate } from "node:timers";
 
-import { after, onAbort, type Signal } from "../core/pause.js";
+import { after, now, onAbort, type Signal } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { Connection } from "./connection.js";
 import type { Proof } from "./proof.js";
@@ -16,6 +16,8 @@ import { ResponseParser } from "./response.js";
 import type { Address } from "./settings.js";
 
 const MAX_IDLE = 64; // connections that are kept for later requests
+const SLICE = 64 << 10; // bytes of a blob that are written at once
+const MOVING = 1; // seconds after its last progress for which a transfer stays at its master
 
 /** What a master has said. */
 export class Answer {
@@ -72,13 +74,15 @@ export interface Exchange {
   method: string;
   path: string;
   headers: Record<string, string>;
-  body: string | undefined;
+  body: string | Buffer | undefined;
   seconds: number;
   signal: Signal | undefined;
   /** Fires when the master was found silent: the request is then Lost. */
   left?: Signal | undefined;
   /** A response with the status 200 is returned as soon as it begins, with `stream`. */
   streams?: boolean | undefined;
+  /** Is called when a part of either body has passed, and returns the seconds for the next. */
+  moved?: (() => number) | undefined;
 }
 
 /** @internal The connections to one master. */
@@ -125,20 +129,32 @@ export class Wire {
           reject(signal?.aborted ? signal.reason : new Lost(e, connection !== undefined, stale));
         }
       };
+      // After the event loop was blocked, timers run before the answer that has arrived meanwhile is read.
+      const arm = (time: number): (() => void) => after(time, () => setImmediate(() => fail(new Error(`no answer within ${time.toFixed(1)} s`), true)));
+      let movedAt = -Infinity;
+      const moved = (): void => {
+        if (what.moved && !over) {
+          undo[0]!();
+          undo[0] = arm(what.moved());
+          movedAt = now();
+        }
+      };
       const undo = [
-        // After the event loop was blocked, timers run before the answer that has arrived meanwhile is read.
-        after(seconds, () => setImmediate(() => fail(new Error(`no answer within ${seconds.toFixed(1)} s`), true))),
-        onAbort(left, () => fail(new Error("does not answer"), true)),
+        arm(seconds),
+        onAbort(left, () => now() - movedAt > MOVING && fail(new Error("does not answer"), true)), // a transfer can delay probes
         onAbort(signal, () => fail(new Error("nobody waits for the answer"))),
       ];
       const send = (open: Connection): void => {
         connection = open;
-        this.#receive(open, what, fail, (answer) => {
+        this.#receive(open, what, fail, moved, (answer) => {
           end();
           resolve(answer);
         });
         open.socket.ref();
         open.socket.write(request);
+        if (typeof what.body === "object") {
+          writeSlices(open, what.body, moved);
+        }
       };
       if (connection) {
         send(connection);
@@ -160,10 +176,10 @@ export class Wire {
     if (body !== undefined || method !== "GET") {
       text += `Content-Length: ${Buffer.byteLength(body ?? "")}\r\n`;
     }
-    return `${text}\r\n${body ?? ""}`;
+    return `${text}\r\n${typeof body === "string" ? body : ""}`;
   }
 
-  #receive(connection: Connection, what: Exchange, fail: (e: Error) => void, answered: (answer: Answer) => void): void {
+  #receive(connection: Connection, what: Exchange, fail: (e: Error) => void, moved: () => void, answered: (answer: Answer) => void): void {
     const parts: Buffer[] = [];
     let status = 0;
     let headers: Record<string, string> = {};
@@ -178,6 +194,7 @@ export class Wire {
     const body = (data: Buffer): void => {
       if (!stream) {
         parts.push(data);
+        moved();
       } else if (!stream.write(data)) {
         connection.socket.pause();
       }
@@ -191,7 +208,7 @@ export class Wire {
         connection.socket.pause(); // until its next user is there
         answered(Object.assign(new Answer(status, headers, rest), { upgraded: connection }));
       } else {
-        this.#release(connection, reusable);
+        this.#release(connection, reusable && connection.unsent === 0); // an upload can be answered early
         answered(new Answer(status, headers, parts.length === 1 ? parts[0]! : Buffer.concat(parts)));
       }
     };
@@ -212,4 +229,15 @@ export class Wire {
       connection.close();
     }
   }
+}
+
+/** Writes a body in parts, so that its progress shows. */
+function writeSlices(connection: Connection, rest: Buffer, moved: () => void): void {
+  connection.unsent = Math.max(rest.length - SLICE, 0);
+  connection.socket.write(rest.subarray(0, SLICE), () => {
+    if (rest.length > SLICE && !connection.closed) {
+      moved();
+      writeSlices(connection, rest.subarray(SLICE), moved);
+    }
+  });
 }

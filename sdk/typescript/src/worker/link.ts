@@ -13,10 +13,10 @@ import type { Kept } from "./kept.js";
 import { Poller } from "./poller.js";
 import { Recorder } from "./recorder.js";
 import { GONE, Reporter } from "./reporter.js";
-import { ResultLimit } from "./result-limit.js";
 import type { Slots } from "./slots.js";
 import { Stream } from "./stream.js";
 import { Table } from "./table.js";
+import { Transfers } from "./transfers.js";
 import { Uploader } from "./uploader.js";
 
 const SETTLE = 5; // seconds for the masters to confirm the last reports
@@ -34,7 +34,7 @@ export class Link implements Host {
   readonly heart: Heart;
   readonly clock: Clock;
   readonly intake: Intake;
-  readonly resultLimit: ResultLimit;
+  readonly transfers: Transfers;
   /** Ends when the cluster gives no more tasks. */
   readonly done: Promise<void>;
   readonly #stream: Stream | undefined;
@@ -56,8 +56,8 @@ export class Link implements Host {
     this.clock = new Clock(table, heart, () => this.#stream?.update());
     this.#stream = streams ? new Stream(me, table, heart, intake, exitWhenDone) : undefined;
     this.#poller = new Poller(me, table, heart, intake, exitWhenDone);
-    this.resultLimit = new ResultLimit(me);
     this.#recorder = new Recorder(me);
+    this.transfers = new Transfers(me, table, this.#recorder);
     this.#reporter = new Reporter(me, table, heart, this.#stream);
     this.#uploaders = [new Uploader(me, table, false), new Uploader(me, table, true)];
     this.#uploaders.forEach((uploader) => void uploader.run());
@@ -72,7 +72,7 @@ export class Link implements Host {
   }
 
   record(step: Json): Promise<string> {
-    return this.#recorder.record(step);
+    return this.transfers.record(step);
   }
 
   keep(attempt: Attempt, request: Json): Promise<Json> {
@@ -129,6 +129,7 @@ export class Link implements Host {
     }
     this.#reporter.close();
     this.#recorder.close();
+    this.transfers.close();
     this.clock.close();
     this.heart.close();
     await this.#stream?.close();

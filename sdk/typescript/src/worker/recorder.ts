@@ -59,7 +59,7 @@ export class Recorder {
     let size = 0;
     let count = 0;
     for (const { step } of this.#waiting.slice(0, MAX_REPORTS)) {
-      size += step.result.length + (step.error?.length ?? 0);
+      size += (step.result?.length ?? 0) + (step.error?.length ?? 0);
       if (count > 0 && size > MAX_BYTES) {
         break;
       }

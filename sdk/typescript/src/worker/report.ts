@@ -3,6 +3,7 @@
 import { cut, describe, explain, isError } from "../core/describe.js";
 import { duration, parseSeconds } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, Stopped, Unwell } from "../core/errors.js";
+import { decodedSize, largest } from "../core/sizes.js";
 import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
 
@@ -22,6 +23,9 @@ export function returned(attempt: Attempt, value: unknown): Report {
     result = encode(value, `the result of ${attempt.kind}`);
   } catch (e) {
     return failed(attempt, `the result cannot be sent: ${(e as Error).message}`, { permanent: true });
+  }
+  if (decodedSize(result) > largest()) {
+    return failed(attempt, `the result cannot be sent: got ${decodedSize(result)} bytes, want at most ${largest()}`, { permanent: true });
   }
   const { task, fence } = attempt.assignment;
   const body = { task, fence, result, content_type: result && CONTENT_TYPE, signals: attempt.signals };

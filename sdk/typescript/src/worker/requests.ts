@@ -1,11 +1,12 @@
 /**
  * What a workflow asks the masters besides recording steps. These requests travel through Host.record like steps, so
- * they work from threads and processes. The `ask` of each is "level", "waits" or "inputs".
+ * they work from threads and processes. The `ask` of each is "level", "waits", "inputs" or "blob".
  */
 
 import { NoMaster, NotTrusted, Refused } from "../core/errors.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
+import { fill } from "../transport/blobs.js";
 import type { Identity } from "./identity.js";
 import { GONE } from "./reporter.js";
 
@@ -43,7 +44,7 @@ export class Requests {
     }
   }
 
-  async #ask({ ask, task, fence, start, resume, children, token, level, optional }: Json): Promise<Json> {
+  async #ask({ ask, task, fence, start, resume, children, token, level, optional, blob, input }: Json): Promise<Json> {
     const { me, signal } = this;
     if (ask === "waits") {
       const foreign = me.checkChildren(start ?? []);
@@ -52,6 +53,9 @@ export class Requests {
     if (ask === "inputs") {
       const query = new URLSearchParams([["page_size", "1000"], ["page_token", token], ...children.map((id: string) => ["children", id])]);
       return me.masters.get(`/v1/tasks/${task}/inputs?${query}`, { signal });
+    }
+    if (ask === "blob") {
+      return fill(me.masters, task, { result_blob: blob }, "result", { signal }, input);
     }
     if (this.#level < level && !(optional && now() < this.#asked + RECHECK)) {
       this.#level = (await me.masters.get("/v1/cluster/status", { signal })).feature_level ?? 1;

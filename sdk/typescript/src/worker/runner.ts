@@ -10,8 +10,8 @@ import { type AnyTask, execute, inputOf } from "../handler/execute.js";
 import type { Emitter } from "./events.js";
 import type { Isolates } from "./isolates.js";
 import { type Middleware, wrap } from "./middleware.js";
-import { failed, parked, type Report, returned, threw } from "./report.js";
-import type { ResultLimit } from "./result-limit.js";
+import { parked, type Report, returned, threw } from "./report.js";
+import type { Transfers } from "./transfers.js";
 
 /** @internal Runs the attempts of a worker. */
 export class Runner {
@@ -26,7 +26,7 @@ export class Runner {
    * Never throws. The handler has begun when it returns, unless a schema or a middleware has awaited something. A run
    * that ends while its task is suspended has no report.
    */
-  async run(task: AnyTask, attempt: Attempt, worker: string, limit?: ResultLimit): Promise<Report | undefined> {
+  async run(task: AnyTask, attempt: Attempt, worker: string, transfers?: Transfers): Promise<Report | undefined> {
     attempt.began = now();
     const span = shared.tracing?.run(attempt.assignment, attributesOf(attempt, worker));
     let result: unknown;
@@ -49,10 +49,12 @@ export class Runner {
       report = parked(attempt, attempt.park); // also if a middleware has caught what ended the handler
     }
     const seconds = now() - attempt.began;
-    const checking = report.to === "completions" && limit?.check(report.body.task, report.body.result ?? "");
-    const tooLarge = checking && (await checking);
-    if (tooLarge) {
-      report = failed(attempt, tooLarge, { permanent: true });
+    const uploading = transfers?.shrink(attempt, report);
+    if (uploading) {
+      report = await uploading;
+    }
+    if (report.body.error && uploading) {
+      attempt.park = error = undefined;
     }
     // A late result is still sent, because the masters decide. But they have normally ended the attempt by now.
     const late = report.to === "completions" ? lateness(attempt) : undefined;

@@ -137,7 +137,7 @@ export class Worker {
         events: this.#events,
         // Middleware may hold a lock that a child task needs, and releases it only when the handler is dropped.
         admits: (attempt, _busy, unbounded) => !(unbounded && middleware.length > 0) && this.#mayKeep(attempt, maxKept, slots),
-        report: (attempt, report) => this.#finish(link, attempt, report),
+        report: (attempt, report) => link.transfers.shrink(attempt, report)?.then((small) => this.#finish(link, attempt, small)) ?? this.#finish(link, attempt, report),
       });
       const link: Link = new Link(me, kept, room, (to, attempts) => this.#start(to, attempts), { exitWhenDone, streams: places.length === 1 });
       return link;
@@ -228,13 +228,18 @@ export class Worker {
       link.table.finish(attempt, released(attempt)); // it has waited for too long, or was given away too long ago
       return;
     }
+    const downloading = link.transfers.fetch(attempt);
+    if (downloading) {
+      void downloading.then((failure) => (failure ? this.#finish(link, attempt, failure) : this.#run(link, attempt)));
+      return;
+    }
     const resumed = link.kept.resume(attempt.assignment);
     if (resumed) {
       link.table.replace(resumed);
     } else if (attempt.assignment.resumes) {
       link.table.finish(attempt, released(attempt)); // the next assignment has the whole history
     } else if (task) {
-      void this.#runner.run(task, attempt, link.me.id, link.resultLimit).then((report) => report && this.#finish(link, attempt, report));
+      void this.#runner.run(task, attempt, link.me.id, link.transfers).then((report) => report && this.#finish(link, attempt, report));
     } else {
       const why = `worker ${this.id} has no handler for kind "${attempt.kind}"`;
       this.#finish(link, attempt, released(attempt, "CANNOT_RUN", why)); // masters of earlier versions do not know

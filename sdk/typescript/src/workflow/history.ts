@@ -3,10 +3,15 @@
  * the first run did.
  */
 
+import { decodedSize, DEFAULT_SIZE } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
 
 export const SIGNAL = "STEP_SIGNAL";
 export const MAX_NAME = 128; // bytes
+const REFERENCE = 73; // bytes of the longest reference of a blob
+// Bytes. A long history keeps only small results inline.
+const LONG_HISTORY = 1 << 20;
+const SMALL_RESULT = 1 << 10;
 
 /** The result of the failed try after which a step gave up. All SDKs write it alike. */
 export const FINAL = Buffer.from('{"final":true}').toString("base64");
@@ -42,6 +47,7 @@ export class History {
   /** Towards the limits, with running steps and unsent waits. */
   count = 0;
   size = 0;
+  blobSize = 0;
   /** How many steps this attempt has recorded. They join `steps` in the next one. */
   recorded = 0;
   /** Not sent yet. */
@@ -56,6 +62,7 @@ export class History {
   /** The position of the last step that succeeded at its first try. */
   #acted = -1;
   #stepsSize = 0;
+  #stepsBlobSize = 0;
 
   /** Takes the steps and waits of a new attempt's assignment. */
   extend({ steps = [], waits = [] }: Json): void {
@@ -70,6 +77,7 @@ export class History {
     }
     this.count = this.steps.length + this.open.size + this.starts.size;
     this.size = this.#stepsSize;
+    this.blobSize = this.#stepsBlobSize;
     this.recorded = 0;
   }
 
@@ -78,12 +86,23 @@ export class History {
     const { kind, name, index = 0 } = step;
     this.positions.set(keyOf(step), position);
     this.#stepsSize += sizeOf(step);
+    this.#stepsBlobSize += blobSizeOf(step);
     if (kind === "STEP_RUN" && !this.positions.has(keyOf({ kind: "STEP_FAILURE", name }))) {
       this.#acted = step.since ? this.#acted : position; // with `since`, it began before a failure
       this.compensates ||= name.includes(" (compensating");
     } else if (isSignal(step) && !step.error) {
       this.sent.set(name, Math.max(this.sent.get(name) ?? 0, index + 1));
     }
+  }
+
+  /** Counts the bytes of a new step, and returns it. An empty `result_blob` has the worker upload the result. */
+  weigh(step: Json): Json {
+    if (decodedSize(step.result) > (this.size > LONG_HISTORY ? SMALL_RESULT : DEFAULT_SIZE)) {
+      step = { ...step, result_blob: "" };
+    }
+    this.size += sizeOf(step);
+    this.blobSize += blobSizeOf(step);
+    return step;
   }
 
   /** Reports whether a step is recorded, or a wait has been started. */
@@ -127,8 +146,13 @@ export class History {
 }
 
 /** Returns the bytes that a step counts towards the limit. */
-export function sizeOf({ name = "", result = "", content_type = "", error = "", omitted }: Json): number {
-  return Buffer.byteLength(name + content_type + (omitted ? "" : error)) + Buffer.byteLength(result, "base64");
+function sizeOf({ name = "", result, result_blob, content_type = "", error = "", omitted }: Json): number {
+  return Buffer.byteLength(name + content_type + (omitted ? "" : error)) + (result_blob === undefined ? decodedSize(result) : REFERENCE);
+}
+
+/** Returns the bytes that a step counts towards the limit of blobs. A child's result does not count. */
+function blobSizeOf({ kind, result, result_blob }: Json): number {
+  return result_blob === undefined || kind === "STEP_CALL" ? 0 : Number(result_blob.split("-")[1] ?? decodedSize(result));
 }
 
 /** Makes a shorter fraction of a second sort first. */

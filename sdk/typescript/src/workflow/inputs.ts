@@ -1,6 +1,7 @@
 /** Reading the tasks that came before the running one, and child results that its history omits. */
 
 import { Permanent, TaskCancelled, TaskDead } from "../core/errors.js";
+import { absent, inline } from "../core/sizes.js";
 import { decode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { keyOf } from "./history.js";
@@ -53,7 +54,7 @@ export class Input<Payload = unknown, Result = unknown> {
     if (this.unavailable) {
       throw new Permanent(`input task ${this.id} is ${this.unavailable}`);
     }
-    const given = { data: this.#record[field], type: contentType };
+    const given = { data: inline(this.#record, field), type: contentType };
     const { data, type } = this.#keys?.open(field, this, given) ?? given;
     try {
       return decode(data, type);
@@ -70,6 +71,17 @@ export async function listInputs(session: Session, token: string, children: stri
   return { records: inputs, next: next_page_token };
 }
 
+/** @internal Downloads those values of an input or a child that are blobs. One that is gone stays absent. */
+export async function fetchBlobs(session: Session, input: string, holder: Json): Promise<Json> {
+  for (const field of ["payload", "result"]) {
+    const blob = absent(holder, field);
+    if (blob) {
+      holder[field] = (await session.ask({ ask: "blob", blob, input })).result;
+    }
+  }
+  return holder;
+}
+
 /** @internal Completes the step of a call whose result did not fit, and such steps around it. */
 export async function fetchOmitted(session: Session, done: Json): Promise<void> {
   const { steps, positions } = session.history;
@@ -79,9 +91,9 @@ export async function fetchOmitted(session: Session, done: Json): Promise<void> 
   let token = "";
   do {
     const { records, next } = await listInputs(session, token, [...batch.keys()]);
-    for (const { id, state, error, reason = "", unavailable, result, result_content_type } of records) {
+    for (const { id, state, error, reason = "", unavailable, result, result_blob, result_content_type } of records) {
       const why = unavailable ? `its result is not available: the task is ${unavailable}` : `${state}: ${error || reason}`;
-      Object.assign(batch.get(id)!, { omitted: false, error: state === "SUCCEEDED" ? "" : why, result, content_type: result_content_type });
+      Object.assign(batch.get(id)!, { omitted: false, error: state === "SUCCEEDED" ? "" : why, result, result_blob, content_type: result_content_type });
     }
     token = next;
   } while (token);

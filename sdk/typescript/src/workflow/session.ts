@@ -2,7 +2,7 @@
 
 import { duration } from "../core/durations.js";
 import { Permanent, Stopped, TaskraftError } from "../core/errors.js";
-import { KEPT_HANDLERS, WORKFLOWS } from "../core/feature.js";
+import { BLOBS, KEPT_HANDLERS, WORKFLOWS } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { History, keyOf } from "./history.js";
@@ -11,7 +11,11 @@ import type { Owner } from "./needs.js";
 const MAX_STARTS = 1000; // waits in one request
 const MAX_START_BYTES = 768 << 10;
 const MAX_REPORTED_BYTES = 192 << 10; // of the waits in a report, which shares its request with others
+const MAX_BLOB_BYTES = 64 << 20; // of all steps
 const YEAR = 365 * 86400;
+
+/** Begins the worker's answer to a step whose result can never be uploaded. */
+export const REJECTED = "rejected: ";
 
 /** By host: the feature level that its cluster is known to have. A level is never lowered. */
 const levels = new WeakMap<object, number>();
@@ -84,10 +88,12 @@ export class Session {
   /** Makes room for more steps or waits, before any of them has an effect. */
   async reserve(name: string, count: number): Promise<void> {
     const { history } = this;
-    const fits = (steps: number, mebibytes: number): boolean => history.count + count <= steps && history.size < mebibytes << 20;
-    if (count > 0 && !fits(1000, 1)) {
-      const [steps, mebibytes] = (await this.has()) ? [20_000, 2] : [1000, 1];
-      if (!fits(steps, mebibytes)) {
+    const fits = (steps: number, mebibytes: number, size: number): boolean => history.count + count <= steps && size < mebibytes << 20;
+    if (count > 0 && !fits(1000, 1, history.size + history.blobSize)) {
+      const [steps, inline] = (await this.has()) ? [20_000, 2] : [1000, 1];
+      const sentInline = history.blobSize > 0 && !(await this.has(BLOBS, true)) ? history.blobSize : 0;
+      const [mebibytes, size] = history.blobSize >= MAX_BLOB_BYTES ? [MAX_BLOB_BYTES >> 20, history.blobSize] : [inline, history.size + sentInline];
+      if (!fits(steps, mebibytes, size)) {
         throw new Permanent(`step "${name}" was not started: a task can have ${steps} steps and ${mebibytes} MiB of results; continue with a restart`);
       }
     }
@@ -107,7 +113,7 @@ export class Session {
       case "STEP_OTHER":
         throw new Permanent(`step "${name}" is recorded with another result`);
       default:
-        throw new TaskraftError(`step "${name}" is not recorded: ${answer}`);
+        throw answer.startsWith(REJECTED) ? new Permanent(`step "${name}" was ${answer}`) : new TaskraftError(`step "${name}" is not recorded: ${answer}`);
     }
   }
 

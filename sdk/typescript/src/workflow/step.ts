@@ -5,14 +5,14 @@ import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, Unwell } from "../core/errors.js";
 import { pause } from "../core/pause.js";
+import { largest } from "../core/sizes.js";
 import { CONTENT_TYPE, decode, encode, type Json } from "../core/values.js";
 import { describeTry, textOfTry } from "./failure.js";
-import { FINAL, keyOf, NESTED, sizeOf } from "./history.js";
+import { FINAL, keyOf, NESTED } from "./history.js";
 import { insideStep, runningStep } from "./place.js";
 import { type Durable, never } from "./wait.js";
 import type { Workflow } from "./workflow.js";
 
-const MAX_RESULT = 64 << 10; // bytes
 
 /**
  * The retry policy and the timeout of one step. Failed tries are recorded, and do not count as failed attempts of the
@@ -266,8 +266,8 @@ export class Step {
       throw new Permanent(`what step "${name}" returns cannot be recorded: ${(e as Error).message}`);
     }
     const size = Buffer.byteLength(result, "base64");
-    if (size > MAX_RESULT) {
-      throw new Permanent(`step "${name}" returns ${size} bytes, want at most ${MAX_RESULT}`);
+    if (size > largest()) {
+      throw new Permanent(`step "${name}" returns ${size} bytes, want at most ${largest()}`);
     }
     return { name, result, content_type: this.#nested ? NESTED : result && CONTENT_TYPE };
   }
@@ -300,11 +300,10 @@ export async function record(flow: Workflow, step: Json): Promise<{ turn: Promis
   const { attempt, history } = session;
   const position = history.steps.length + history.recorded++;
   history.asked.add(keyOfOwn(step));
-  history.size += sizeOf(step);
   flow.failed += step.error ? 1 : 0;
   replay.unconfirmed.add(position);
   try {
-    session.confirm(step.name, await attempt.request(step.error ? step : (attempt.sealer?.seal(step) ?? step)));
+    session.confirm(step.name, await attempt.request(history.weigh(step.error ? step : (attempt.sealer?.seal(step) ?? step))));
     return { turn: replay.turn(position) };
   } finally {
     replay.unconfirmed.delete(position);

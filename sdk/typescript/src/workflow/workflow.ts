@@ -8,7 +8,7 @@ import { type Checked, isPending, listIssues, type StandardSchema } from "../cor
 import { decode, type Json } from "../core/values.js";
 import { Call, type Definition } from "../tasks/call.js";
 import { keyOf, MAX_NAME, SIGNAL } from "./history.js";
-import { fetchOmitted, Input, listInputs } from "./inputs.js";
+import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
 import { Leftovers } from "./leftovers.js";
 import { Markers } from "./markers.js";
 import type { Owner } from "./needs.js";
@@ -230,6 +230,9 @@ export class Workflow {
       if (done.omitted) {
         await replay.preparing(fetchOmitted(session, done));
       }
+      if (done.result_blob && !done.error && !(await replay.preparing(fetchBlobs(session, done.task, done))).result) {
+        done.error = "its result is not available: the task is deleted";
+      }
     }
     return steps;
   }
@@ -370,7 +373,10 @@ export class Workflow {
     let token = "";
     do {
       const { records, next } = await unobserved(() => this.replay.running(() => listInputs(this.session, token)));
-      yield* records.filter(({ kind = "", unavailable }) => !task || unavailable || kind === task.kind).map((one) => new Input(one, keys));
+      for (const one of records.filter(({ kind = "", unavailable }) => !task || unavailable || kind === task.kind)) {
+        const download = (): Promise<Json> => fetchBlobs(this.session, one.id, { ...one }); // the page must not keep it in memory
+        yield new Input(one.payload_blob || one.result_blob ? await unobserved(() => this.replay.running(download)) : one, keys);
+      }
       token = next;
     } while (token);
   }

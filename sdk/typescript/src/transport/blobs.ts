@@ -1,0 +1,110 @@
+/**
+ * Large values, which travel as blobs: the rule that chooses them, and their transfer.
+ *
+ * A message names a blob by its reference, in the field `payload_blob` or `result_blob`. A download adds the plain field,
+ * so the rest of the package reads every value alike.
+ */
+
+import { webcrypto } from "node:crypto";
+
+import { Refused, TaskraftError } from "../core/errors.js";
+import { BLOBS } from "../core/feature.js";
+import { absent, decodedSize, DEFAULT_SIZE, largest, MAX_INLINE, SEALED, tooLarge } from "../core/sizes.js";
+import type { Json } from "../core/values.js";
+import { query } from "./api.js";
+import type { CallOptions } from "./limit.js";
+import type { Masters } from "./masters.js";
+
+export const NO_BLOBS = `a larger value needs feature level ${BLOBS}: upgrade the masters and run taskraft cluster finalize`;
+
+/** A value that has to be uploaded. */
+export interface Blob {
+  reference: string;
+  data: Buffer;
+  sealed: boolean;
+}
+
+const statuses = new WeakMap<Masters, Json | undefined>();
+
+/** Returns the API's BlobStatus, or undefined if the cluster has no blobs yet. */
+export async function blobStatus(masters: Masters, options: CallOptions): Promise<Json | undefined> {
+  if (!statuses.get(masters)) {
+    statuses.set(masters, (await masters.get("/v1/cluster/status", options)).blobs);
+  }
+  return statuses.get(masters);
+}
+
+/** Returns the blob for a large value in base64, or undefined if it stays inline. Throws Refused if it cannot be sent. */
+export async function toBlob(
+  masters: Masters,
+  role: "payload" | "result" | "step",
+  value: string,
+  contentType: string | undefined,
+  options: CallOptions,
+): Promise<Blob | undefined> {
+  const size = decodedSize(value);
+  if (size > largest(contentType)) {
+    throw tooLarge(role, size, largest(contentType), "above 16 MiB, store it elsewhere and pass its location");
+  }
+  const status = await blobStatus(masters, options);
+  const most = role === "step" ? DEFAULT_SIZE : MAX_INLINE;
+  if (!status && size > most) {
+    throw tooLarge(role, size, most, NO_BLOBS);
+  }
+  if (!status || (role !== "step" && size <= status[`max_${role}`])) {
+    return undefined;
+  }
+  const data = Buffer.from(value, "base64");
+  return { reference: await referenceOf(data), data, sealed: contentType === SEALED };
+}
+
+/** Computes the digest off the event loop. */
+async function referenceOf(data: Buffer): Promise<string> {
+  return `${Buffer.from(await webcrypto.subtle.digest("SHA-256", data)).toString("hex")}-${data.length}`;
+}
+
+/** Stores a blob. `owner` has a queue, or the task and fence of an attempt. */
+export async function upload(masters: Masters, { reference, data, sealed }: Blob, owner: Json, options: CallOptions): Promise<void> {
+  const about = { ...owner, sha256: reference.split("-")[0], sealed: sealed || undefined };
+  // A rejection then costs no transfer.
+  const prepared = data.length > MAX_INLINE && (await masters.call("POST", "/v1/blobs:prepare", { ...about, size: data.length }, options));
+  if (!prepared || !prepared.json().blob) {
+    await masters.transfer(`/v1/blobs?${query(about)}`, data, options);
+  }
+}
+
+/** Returns a blob of a task, or of one of its inputs or children, in base64. */
+export async function download(masters: Masters, task: number | string, blob: string, options: CallOptions, input?: string): Promise<string> {
+  const data = await masters.transfer(`/v1/tasks/${task}/blobs/${blob}?${query({ input })}`, undefined, options);
+  if ((await referenceOf(data)) !== blob) {
+    throw new TaskraftError(`download blob ${blob} of task ${task}: got ${data.length} bytes with another digest`);
+  }
+  return data.toString("base64");
+}
+
+/** Downloads a value if it is a blob. One that is gone stays absent, so that the record can still be read. */
+export async function fill(masters: Masters, task: number | string, holder: Json, field: string, options: CallOptions, input?: string): Promise<Json> {
+  const blob = absent(holder, field);
+  try {
+    return blob ? Object.assign(holder, { [field]: await download(masters, task, blob, options, input) }) : holder;
+  } catch (e) {
+    if (e instanceof Refused && e.status === 404) {
+      return holder;
+    }
+    throw e;
+  }
+}
+
+/** Adds its payload, its result and the results of its own steps to a task's record. */
+export async function fillTask(masters: Masters, record: Json, options: CallOptions): Promise<Json> {
+  await fill(masters, record.id, record.spec ?? {}, "payload", options);
+  for (const holder of [record, ...ownSteps(record)]) {
+    await fill(masters, record.id, holder, "result", options);
+  }
+  return record;
+}
+
+/** Returns the steps of a task or an assignment whose results are its own blobs, unlike those of its children. */
+export function ownSteps({ steps = [] }: Json): Json[] {
+  return steps.filter((step: Json) => step.result_blob && step.kind === "STEP_RUN");
+}

@@ -1,0 +1,102 @@
+/** Large values when the leader dies, limits are reached, a token lacks rights, or the masters have no blobs. */
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { test, type TestContext } from "node:test";
+
+import { call, type Client, connect, type Settings } from "taskraft";
+import { Master } from "taskraft/testing";
+import { Cluster } from "./cluster.js";
+import { appenders, collect, effects, logged, MIB, produce, range, same, shout, text, upper, working } from "./large.js";
+import { all, until } from "./mocks.js";
+import { MASTER, REPOSITORY, SECURE, TASKRAFT } from "./places.js";
+import { SecureMaster } from "./secure.js";
+
+/** Connects with a worker, which stops before the servers do. */
+function use(t: TestContext, servers: { close(): Promise<void> }, settings: Settings): Client {
+  const client = connect(settings);
+  working(t, appenders);
+  t.after(() => servers.close());
+  return client;
+}
+
+async function single(t: TestContext, program = TASKRAFT): Promise<Client> {
+  const master = await Master.open({ program, port: MASTER });
+  return use(t, master, { masters: [master.http] });
+}
+
+test("transfers survive the leader", async (t) => {
+  const cluster = await Cluster.open();
+  const client = use(t, cluster, { masters: cluster.http });
+  const values = range(4).map((i) => text(8 * MIB, i));
+  const results = Promise.all([collect.run({ count: 6, size: 8 * MIB }), ...values.map((value) => shout.run(value))]);
+  for (const step of [0, 4]) {
+    const leader = await cluster.leader();
+    await until(() => effects.includes(step), "a step's upload begins", 120);
+    await cluster.kill(leader);
+    await cluster.start(leader);
+  }
+  same(await results, [true, ...values.map(upper)]);
+  assert.deepEqual([effects, (await all(client.tasks.list())).length], [range(6), 5]);
+});
+
+test("a full cluster rejects producers and delays workers", async (t) => {
+  const client = await single(t);
+  assert.equal(await client.admin.setBlobBytes(32 * MIB), 32 * MIB);
+  await client.submitMany(range(2).map((i) => call("idle", text(16 * MIB, i))));
+  for (const size of [MIB, 5 * MIB]) {
+    await assert.rejects(shout.submit(text(size)), { reason: "BLOBS_FULL" });
+  }
+  const results = Promise.all([collect.run({ count: 1, size: 9 * MIB }), produce.run(9 * MIB)]);
+  const cancelled = await produce.submit(10 * MIB);
+  const waits = (): number => logged.filter((line) => line.includes("BLOBS_FULL")).length;
+  await until(() => waits() === 3, "the workers wait");
+  await cancelled.cancel();
+  await assert.rejects(cancelled.result(), /CANCELLED/);
+  assert.equal(await shout.run("small"), "SMALL");
+  await client.admin.setBlobBytes(0);
+  same(await results, [true, text(9 * MIB)]);
+  assert.deepEqual([effects.length, waits()], [3, 3]);
+});
+
+test("the limit of a workflow", async (t) => {
+  await single(t);
+  await assert.rejects(collect.run({ count: 5, size: 16 * MIB }), /"4" was not started.*64 MiB/);
+  assert.deepEqual(effects, range(4));
+});
+
+test("a token transfers the values of its queue only", async (t) => {
+  const secure = await SecureMaster.open(SECURE);
+  const client = use(t, secure, { masters: [secure.address], token: secure.token("app", "submit:large", "work:large") });
+  const value = text(2 * MIB);
+  const first = await shout.submit(value);
+  same(await appenders[0]!.using({ after: [first.id] }).run({ value, again: true }), upper(value).repeat(3));
+  for (const size of [MIB, 5 * MIB]) {
+    await assert.rejects(client.batch([call("idle", text(size), { queue: "other" })]), { status: 403 });
+  }
+});
+
+test("damaged bytes are no result", async (t) => {
+  const client = await single(t);
+  const sent = await produce.submit(100_000);
+  await sent.result();
+  t.mock.method(client.masters as any, "transfer", async () => Buffer.from(JSON.stringify(text(100_000, "b"))));
+  await assert.rejects(sent.result(), /another digest/);
+});
+
+test("a released master", async (t) => {
+  const binary = `${REPOSITORY}bin/taskraft-1c673be`; // the last without blobs
+  execFileSync(`${REPOSITORY}scripts/released.sh`, [binary, "1c673be"]);
+  if (!existsSync(binary)) {
+    return t.skip("this clone lacks the release");
+  }
+  await single(t, binary);
+  await assert.rejects(shout.submit(text(100_000)), /at most 65536/);
+  await assert.rejects(shout.submit(text(5 * MIB)), /at most 1048576.*feature level 5/);
+  for (const run of [() => produce.run(100_000), () => produce.run(5 * MIB), () => collect.run({ count: 1, size: 100_000 })]) {
+    await assert.rejects(run(), /DEAD.*feature level 5/);
+  }
+  assert.ok(await collect.run({ count: 30, size: 50_000 }));
+  await assert.rejects(collect.run({ count: 50, size: 50_000 }), /"42" was not started.*2 MiB/);
+});
