@@ -13,14 +13,14 @@ before it, even for annotations. tests/test_layers.py reads this table and check
     values        values/ errors records fields durations timeouts feature version tracebacks
                   twins waiting process
     transport     settings token trust proof wire websocket liveness numbers pool failover background
-                  masters streams pages limits submits watch results
+                  masters streams pages limits blobs submits watch results
     engine        workflow/
-    tasks         call options changes submitted output follow batch broadcast sealed
+    tasks         call payloads options changes submitted output follow batch broadcast sealed
     client        client task manage/ chain bulk runall clusters stand_in
     workflows     steps workflow/combine workflow/inputs workflow/saga
     worker        worker/ middleware hooks frameworks __main__
     testing       testing/
-    integrations  django/ sqlalchemy sentry otel periodic pytest_plugin
+    integrations  django/ sqlalchemy pydantic_ai sentry otel periodic pytest_plugin
 
 The workflow engine is below the tasks, because Call.step runs it. Administration (manage/) is a base
 class of Client. frameworks loads the integrations as plugins, for the libraries that are in use.
