@@ -64,9 +64,17 @@ func (c *Client) SubmitBatch(ctx context.Context, b Batch) (BatchReceipt, error)
 		return BatchReceipt{}, invalid(op, bad...)
 	}
 	ctx = needing(ctx, b.level())
+	tasks := specs(b.Tasks)
+	large, err := c.extractLarge(ctx, op, "tasks[].payload", tasks...)
+	if err == nil {
+		err = c.upload(ctx, op, large.uploads)
+	}
+	if err != nil {
+		return BatchReceipt{}, err
+	}
 	ctx, span := c.callSpan(ctx)
-	requests := b.requests()
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, _ *taskraftv1.Call) (*taskraftv1.SubmitBatchResponse, error) {
+	requests := b.requests(tasks)
+	resp, err := changeWith(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, _ *taskraftv1.Call) (*taskraftv1.SubmitBatchResponse, error) {
 		return sendBatch(ctx, conn, requests)
 	})
 	if span != nil {
@@ -82,7 +90,7 @@ func (c *Client) SubmitBatch(ctx context.Context, b Batch) (BatchReceipt, error)
 }
 
 // requests cuts the batch into messages, the same each time.
-func (b *Batch) requests() []*taskraftv1.SubmitBatchRequest {
+func (b *Batch) requests(tasks []*taskraftv1.TaskSpec) []*taskraftv1.SubmitBatchRequest {
 	id := b.RequestID
 	if id == "" {
 		id = rand.Text()
@@ -92,7 +100,7 @@ func (b *Batch) requests() []*taskraftv1.SubmitBatchRequest {
 	}}
 	all := []*taskraftv1.SubmitBatchRequest{at}
 	size := proto.Size(at)
-	for _, spec := range specs(b.Tasks) {
+	for _, spec := range tasks {
 		n := proto.Size(spec) + 8
 		if len(at.Tasks) == maxBatch || len(at.Tasks) > 0 && size+n > chunkBytes {
 			at, size = &taskraftv1.SubmitBatchRequest{}, 0

@@ -66,6 +66,14 @@ func (c *Client) Targets(ctx context.Context, id uint64, opts ...ReadOption) (*t
 		if err != nil {
 			return nil, nil, err
 		}
+		for _, t := range resp.GetTargets() {
+			if c.keepReferences {
+				break
+			}
+			if err := unlessGone(c.resolve(ctx, t.GetTask(), 0, &t.ResultBlob, &t.Result)); err != nil {
+				return nil, nil, err
+			}
+		}
 		task, all = resp.GetTask(), append(all, resp.GetTargets()...)
 		if token = resp.GetNextPageToken(); token == "" {
 			return task, all, nil

@@ -3,6 +3,8 @@ package client
 import (
 	"fmt"
 	"unicode/utf8"
+
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
 )
 
 // The masters check every field. Checked here is only what cannot reach them:
@@ -19,6 +21,9 @@ func (t *Task) check(prefix string) []Field {
 	if t.Delay != 0 && !t.RunAt.IsZero() {
 		bad = append(bad, field(prefix+"run_at", "got both delay and run_at, want one"))
 	}
+	if len(t.Payload) > blobcall.Small {
+		bad = t.checkLarge(bad, prefix)
+	}
 	if t.Broadcast != nil || len(t.OnSuccess)+len(t.OnDead)+len(t.Require)+len(t.Labels)+len(t.Needs) > 0 {
 		bad = t.checkParts(bad, prefix)
 	}
@@ -26,6 +31,26 @@ func (t *Task) check(prefix string) []Field {
 		return bad
 	}
 	return checkText(bad, prefix+"queue", t.Queue, prefix+"traceparent", t.Traceparent, prefix+"tracestate", t.Tracestate)
+}
+
+func (t *Task) checkLarge(bad []Field, prefix string) []Field {
+	switch err := blobcall.CheckSize(t.Payload, t.ContentType); {
+	case t.Broadcast != nil:
+		return checkInline(bad, prefix+"payload", "broadcast", t.Payload)
+	case err != nil:
+		return append(bad, field(prefix+"payload", "%v", err))
+	case t.PayloadBlob != "":
+		return append(bad, field(prefix+"payload_blob", "got both payload and payload_blob, want one"))
+	}
+	return bad
+}
+
+// checkInline rejects a value that cannot be a blob, and may be too large to reach the masters' own check.
+func checkInline(bad []Field, name, of string, data []byte) []Field {
+	if len(data) <= blobcall.MaxInline {
+		return bad
+	}
+	return append(bad, field(name, "got %d bytes, want at most %d with the masters' defaults: a %s cannot have a large payload", len(data), blobcall.Small, of))
 }
 
 // isText reports whether s is UTF-8. Most of a task's strings are empty, and then it makes no call.
@@ -48,11 +73,13 @@ func (t *Task) checkParts(bad []Field, prefix string) []Field {
 	return bad
 }
 
-// checkItems checks the tasks of a list.
+// checkItems checks a list of callbacks.
 func checkItems(name string, tasks []Task) []Field {
 	var bad []Field
 	for i := range tasks {
-		if tasks[i].check("") != nil {
+		if payload := tasks[i].Payload; len(payload) > blobcall.MaxInline {
+			bad = checkInline(bad, fmt.Sprintf("%s[%d].payload", name, i), "callback", payload)
+		} else if tasks[i].check("") != nil {
 			bad = append(bad, tasks[i].check(fmt.Sprintf("%s[%d].", name, i))...)
 		}
 	}

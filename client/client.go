@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -38,6 +39,9 @@ type Client struct {
 	reuse  bool                 // of sent messages: no DialOptions, whose code may keep them
 	place  *place               // nil: there is no map of clusters
 
+	blobs          *blobcall.Caller
+	keepReferences bool // Config.KeepReferences
+
 	life    context.Context // ends with Close
 	end     context.CancelFunc
 	batcher submitBatcher
@@ -55,10 +59,10 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start client: %w", err)
 	}
-	c := &Client{follow: f, tracer: cfg.TracerProvider, reuse: len(cfg.DialOptions) == 0}
+	c := &Client{follow: f, tracer: cfg.TracerProvider, reuse: len(cfg.DialOptions) == 0, blobs: blobcall.New(f), keepReferences: cfg.KeepReferences}
 	c.calls.Store(newCalls())
 	c.life, c.end = context.WithCancel(context.Background())
-	c.batcher.c = c
+	c.batcher.c, c.batcher.turns = c, make(chan struct{}, blobcall.Parallel)
 	c.watches.init(c)
 	return c, nil
 }
@@ -122,7 +126,7 @@ func read[Resp positioned](ctx context.Context, c *Client, op string, o readOpti
 	var resp Resp
 	seen := c.follow.Position()
 	try := func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		r, err := call(ctx, conn)
+		r, err := call(blobcall.Announce(ctx), conn)
 		if err != nil {
 			return err
 		}

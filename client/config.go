@@ -34,6 +34,9 @@ type Config struct {
 	ClusterKeyFile string
 	// DialOptions are added to the gRPC options of every connection.
 	DialOptions []grpc.DialOption
+	// KeepReferences turns off the automatic download of large payloads and results. Records then have
+	// PayloadBlob and ResultBlob in their place, until you call [Client.Load].
+	KeepReferences bool
 	// TracerProvider creates a span for every submit. If it is nil, a submit gets a span only if
 	// its context has one, from that span's provider. In both cases the task and its execution join
 	// the caller's trace.

@@ -69,6 +69,11 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
+func hasReason(err error, why string) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Reason == why
+}
+
 // invalid is an Error of this side: the call is not made.
 func invalid(op string, fields ...Field) error {
 	e := &Error{Op: op, Code: codes.InvalidArgument, Reason: reason.InvalidField, Fields: fields}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -56,7 +57,13 @@ func WithoutWaiting() FollowOption {
 // CompleteOutput.
 func (c *Client) Follow(ctx context.Context, id uint64, opts ...FollowOption) iter.Seq2[Update, error] {
 	return func(yield func(Update, error) bool) {
-		f := following{c: c, yield: yield, req: &taskraftv1.FollowTaskRequest{Id: id}}
+		f := following{c: c, req: &taskraftv1.FollowTaskRequest{Id: id}}
+		f.yield = func(u Update, err error) bool {
+			if u.Done {
+				u.Task, err = c.withResult(ctx, u.Task)
+			}
+			return yield(u, err)
+		}
 		for _, opt := range opts {
 			opt(f.req)
 		}
@@ -79,7 +86,7 @@ func (f *following) stream(ctx context.Context, conn grpc.ClientConnInterface) e
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	seen := f.c.follow.Position()
-	s, err := taskraftv1.NewTaskServiceClient(conn).FollowTask(ctx, f.req)
+	s, err := taskraftv1.NewTaskServiceClient(conn).FollowTask(blobcall.Announce(ctx), f.req)
 	for err == nil {
 		var m *taskraftv1.FollowTaskResponse
 		if m, err = s.Recv(); err != nil {

@@ -60,12 +60,16 @@ func (c *Client) begin(ctx context.Context, h *Handle) {
 		h.finish(nil, context.Cause(ctx))
 		return
 	}
-	payload := len(h.task.Payload)
+	payload, alone := len(h.task.Payload), h.task.mayHaveBlobs()
 	if _, span := c.span(ctx); span != nil {
 		h.span = span
 		h.task.trace(span)
 	}
-	if c.bind(ctx, h) {
+	switch {
+	case !c.bind(ctx, h):
+	case alone:
+		c.batcher.submitAlone(h)
+	default:
 		c.batcher.submit(h, payload)
 	}
 }

@@ -1,11 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/grpc"
 
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -58,10 +60,25 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 	if o.FromStep != "" || changes != nil || payload != nil { // an older master would ignore them
 		ctx = needing(ctx, feature.Updates)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTaskResponse, error) {
+	next := &taskraftv1.TaskSpec{Payload: payload}
+	if len(payload) > blobcall.Small { // its upload needs the queue
+		old, err := read(ctx, c, op, readOptions{}, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
+			return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id, Consistency: taskraftv1.Consistency_LINEARIZABLE})
+		})
+		if err != nil {
+			return nil, err
+		}
+		spec := old.GetTask().GetSpec()
+		next.Queue, next.ContentType = cmp.Or(o.Changes.Queue, spec.GetQueue()), cmp.Or(o.Payload.ContentType, spec.GetContentType())
+	}
+	large, err := c.extractLarge(ctx, op, "payload", next)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := changeWith(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).RetryTask(ctx, &taskraftv1.RetryTaskRequest{
 			Id: id, Dependents: o.Dependents, AtOnce: o.AtOnce, FromStep: o.FromStep, Call: call,
-			Changes: changes, Payload: payload, ContentType: contentType,
+			Changes: changes, Payload: next.GetPayload(), PayloadBlob: next.GetPayloadBlob(), ContentType: contentType,
 		})
 	})
 	return resp.GetTask(), err

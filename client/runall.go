@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -113,7 +114,11 @@ func (c *Client) runAll(ctx context.Context, opts []RunOption, start func(*run))
 			defer func() { r.read <- r.begun }()
 			start(r)
 		})
-		r.collect(yield)
+		r.collect(func(e Ended, err error) bool {
+			var unread error
+			e.Task, unread = c.withResult(ctx, e.Task)
+			return yield(e, cmp.Or(err, unread))
+		})
 	}
 }
 

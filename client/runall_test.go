@@ -101,7 +101,7 @@ func TestRunAllErrors(t *testing.T) {
 		}},
 		{task: client.Task{Payload: []byte("b")}},
 		{task: client.Task{Kind: "\xff"}, want: invalidField("kind")},
-		{task: client.Task{Payload: make([]byte, 65537)}, want: invalidField("payload")},
+		{task: client.Task{Payload: make([]byte, 16<<20+1)}, want: invalidField("payload")},
 		{task: client.Task{Payload: []byte("other"), RequestID: "r"}, want: func(err error) bool {
 			e, ok := errors.AsType[*client.Error](err)
 			return ok && e.Reason == reason.RequestIDConflict

@@ -54,7 +54,7 @@ type ScheduleReceipt struct {
 func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceipt, error) {
 	const op = "create schedule"
 	bad := checkText(c.check(&s.Task, "spec.task."), "name", s.Name, "spec.cron", s.Cron, "spec.time_zone", s.TimeZone)
-	if bad != nil {
+	if bad = checkInline(bad, "spec.task.payload", "schedule", s.Task.Payload); bad != nil {
 		return ScheduleReceipt{}, invalid(op, bad...)
 	}
 	ctx = needing(ctx, s.Task.level())

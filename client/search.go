@@ -14,7 +14,7 @@ type Search struct {
 	Filter string // see [TaskFilter]
 	Size   int    // at most 1,000; 0 means 100
 	Token  string // of the page; empty for the first
-	Full   bool   // include payloads, results and steps
+	Full   bool   // include payloads, results and steps; large ones are references, see [Client.Load]
 }
 
 // Search is like [Client.ListPage], and returns the whole response. That also says how far a long search

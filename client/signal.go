@@ -51,9 +51,13 @@ func (c *Client) SendSignal(ctx context.Context, s Signal) (uint64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", op, err)
 	}
+	if bad := checkInline(nil, "payload", "signal", data); bad != nil {
+		return 0, invalid(op, bad...)
+	}
 	if s.UniqueKey+s.RequestID != "" {
 		ctx = needing(ctx, feature.Workflows)
 	}
+	var large largePayloads
 	var start *taskraftv1.TaskSpec
 	if s.Start != nil {
 		t := *s.Start
@@ -63,8 +67,11 @@ func (c *Client) SendSignal(ctx context.Context, s Signal) (uint64, error) {
 			defer func() { endSpan(span, err) }()
 		}
 		ctx, start = needing(ctx, feature.PendingSignals), t.Spec()
+		if large, err = c.extractLarge(ctx, op, "start.payload", start); err != nil {
+			return 0, err
+		}
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SignalTaskResponse, error) {
+	resp, err := changeWith(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SignalTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).SignalTask(ctx, &taskraftv1.SignalTaskRequest{
 			Id: s.Task, UniqueKey: s.UniqueKey, Name: s.Name, Payload: data, ContentType: "application/json", RequestId: s.RequestID, Start: start, Call: call,
 		})

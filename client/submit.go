@@ -27,6 +27,9 @@ func (c *Client) Submit(ctx context.Context, t Task) (Receipt, error) {
 
 // submit makes a call for a task, or lets it share one with others.
 func (c *Client) submit(ctx context.Context, t *Task) (Receipt, error) {
+	if t.mayHaveBlobs() {
+		return c.submitOne(ctx, t)
+	}
 	if c.batcher.beginDirect() {
 		defer c.batcher.endDirect()
 		return c.submitOne(ctx, t)

@@ -50,7 +50,8 @@ func (s *sentSubmits) reset() {
 // submitBatcher sends many submits in few calls. A call takes the submits that arrived while earlier
 // calls were under way and their callers woke up, so a lone submit never waits.
 type submitBatcher struct {
-	c *Client
+	c     *Client
+	turns chan struct{} // holds a token for each call of submitAlone
 
 	mu       sync.Mutex
 	queue    []queuedSubmit
@@ -67,6 +68,23 @@ func (b *submitBatcher) submit(s submitter, payload int) {
 	if !b.enqueue(queuedSubmit{s, payload + taskOverhead}) {
 		s.refuse(errClosed)
 	}
+}
+
+// submitAlone sends a task in a call of its own, beside the shared calls.
+func (b *submitBatcher) submitAlone(s submitter) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed {
+		s.refuse(errClosed)
+		return
+	}
+	b.wg.Go(func() {
+		b.turns <- struct{}{}
+		defer func() { <-b.turns }()
+		if t, wanted := s.sending(); wanted {
+			b.send([]submitter{s}, []Task{t})
+		}
+	})
 }
 
 // mayCall reports whether another call may be made beside those under way. While calls

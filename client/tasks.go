@@ -28,7 +28,7 @@ const (
 type Task struct {
 	Queue       string // default "default"
 	Kind        string // selects the worker's handler
-	Payload     []byte // at most 64 KiB unless the masters allow more
+	Payload     []byte // at most 16 MiB; in a schedule, broadcast or callback 64 KiB by default
 	ContentType string
 	Priority    *int32 // −100…100, higher first
 
@@ -95,6 +95,11 @@ type Task struct {
 	// Traceparent and Tracestate set the task's trace, in W3C Trace Context format. If they are
 	// empty, the task joins the trace of the submit's context, if there is one.
 	Traceparent, Tracestate string
+
+	// PayloadBlob is a reference from [Client.Upload], instead of Payload.
+	PayloadBlob string
+	// Attachments are up to 256 references from [Client.Upload], whose blobs the task keeps. They are not sealed.
+	Attachments []string
 }
 
 // Receipt confirms that a task is stored durably on a quorum.
@@ -121,6 +126,7 @@ func (t *Task) fill(s *taskraftv1.TaskSpec) {
 	s.OnSuccess, s.OnDead = specs(t.OnSuccess), specs(t.OnDead)
 	s.Require, s.Labels, s.Needs = t.Require, t.Labels, t.Needs
 	s.Traceparent, s.Tracestate = t.Traceparent, t.Tracestate
+	s.PayloadBlob, s.Attachments = t.PayloadBlob, t.Attachments
 	t.fillOnExisting(s)
 	if t.AfterRun {
 		s.AfterPolicy = taskraftv1.AfterPolicy_AFTER_RUN
@@ -192,7 +198,11 @@ func (c *Client) submitOne(ctx context.Context, t *Task) (Receipt, error) {
 	const op = "submit"
 	ctx = needing(ctx, t.level())
 	req := taskraftv1.SubmitTaskRequest{Task: t.Spec()}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SubmitTaskResponse, error) {
+	large, err := c.extractLarge(ctx, op, "payload", req.Task)
+	if err != nil {
+		return Receipt{}, err
+	}
+	resp, err := changeWith(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SubmitTaskResponse, error) {
 		req.Call = call
 		if call.GetRepeat() && leaderconn.Mutated("M24") { // S3
 			req.Call, req.Task.RequestId = nil, ""
@@ -207,8 +217,8 @@ func (c *Client) submitOne(ctx context.Context, t *Task) (Receipt, error) {
 	}, nil
 }
 
-// SubmitMany submits 1 to 1,000 tasks with a total size of up to 1 MiB. The call is atomic: either
-// all tasks are accepted or none is. The receipts are in the order of the tasks.
+// SubmitMany submits 1 to 1,000 tasks with a total size of up to 1 MiB, not counting payloads that become blobs.
+// The call is atomic: either all tasks are accepted or none is. The receipts are in the order of the tasks.
 func (c *Client) SubmitMany(ctx context.Context, tasks []Task) ([]Receipt, error) {
 	return c.submitMany(ctx, tasks, nil)
 }
@@ -224,8 +234,12 @@ func (c *Client) submitMany(ctx context.Context, tasks []Task, until *timestampp
 	ctx = needing(ctx, levelOfTasks(tasks))
 	draft := drafts.Get().(*slab.Slab[taskraftv1.TaskSpec])
 	req := taskraftv1.SubmitTasksRequest{Tasks: fill(draft.Take(len(tasks)), tasks), Until: until}
+	large, err := c.extractLarge(ctx, op, "tasks[].payload", req.Tasks...)
+	if err != nil {
+		return nil, err
+	}
 	ctx, span := c.callSpan(ctx)
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SubmitTasksResponse, error) {
+	resp, err := changeWith(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SubmitTasksResponse, error) {
 		req.Call = call
 		return taskraftv1.NewTaskServiceClient(conn).SubmitTasks(ctx, &req)
 	})
@@ -252,13 +266,13 @@ func (c *Client) submitMany(ctx context.Context, tasks []Task, until *timestampp
 	return receipts, nil
 }
 
-// Get returns a task's record. It is a linearizable read by default.
+// Get returns a task's record, with its large values (see [Client.Load]). It is a linearizable read by default.
 func (c *Client) Get(ctx context.Context, id uint64, opts ...ReadOption) (*taskraftv1.Task, error) {
 	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
 	resp, err := read(ctx, c, "get task", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id, Consistency: o.consistency, MinIndex: o.minIndex})
 	})
-	return resp.GetTask(), err
+	return c.loaded(ctx, resp.GetTask(), err)
 }
 
 // Find is like [Client.Get], for the unfinished task that holds a unique key. If there is none, it
@@ -275,7 +289,7 @@ func (c *Client) Find(ctx context.Context, uniqueKey string, opts ...ReadOption)
 	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{UniqueKey: uniqueKey, Consistency: o.consistency, MinIndex: o.minIndex})
 	})
-	return resp.GetTask(), err
+	return c.loaded(ctx, resp.GetTask(), err)
 }
 
 // List iterates over the tasks that match filter (see [TaskFilter]), newest id first, without
@@ -308,7 +322,8 @@ func (c *Client) ListPage(ctx context.Context, filter string, size int, token st
 	return page.GetTasks(), page.GetNextPageToken(), err
 }
 
-// Wait waits until the task has finished, and returns its record.
+// Wait waits until the task has finished, and returns its record. It downloads a large result like
+// [Client.LoadResult], and leaves a large payload as a reference.
 func (c *Client) Wait(ctx context.Context, id uint64) (*taskraftv1.Task, error) {
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
 	req := &taskraftv1.WaitTaskRequest{Id: id, Timeout: durationpb.New(waitRound)}
@@ -316,8 +331,11 @@ func (c *Client) Wait(ctx context.Context, id uint64) (*taskraftv1.Task, error) 
 		resp, err := read(ctx, c, "wait for task", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.WaitTaskResponse, error) {
 			return taskraftv1.NewTaskServiceClient(conn).WaitTask(ctx, req)
 		})
-		if err != nil || resp.GetDone() {
-			return resp.GetTask(), err
+		if err != nil {
+			return nil, err
+		}
+		if resp.GetDone() {
+			return c.withResult(ctx, resp.GetTask())
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -135,7 +136,7 @@ func (w *watches) run() {
 func (w *watches) stream(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s, err := taskraftv1.NewTaskServiceClient(conn).WatchTasks(ctx)
+	s, err := taskraftv1.NewTaskServiceClient(conn).WatchTasks(blobcall.Announce(ctx))
 	if err != nil {
 		return err
 	}
@@ -236,7 +237,11 @@ func (w *watches) request() *taskraftv1.WatchTasksRequest {
 func (w *watches) take(m *taskraftv1.WatchTasksResponse) {
 	for _, t := range m.GetEnded() {
 		for _, h := range w.remove(t.GetId()) {
-			h.finish(t, nil)
+			if t.GetResultBlob() == "" || h.ended != nil { // RunAll downloads one result at a time
+				h.finish(t, nil)
+			} else {
+				w.wg.Go(func() { h.finish(w.c.withResult(w.c.life, t)) })
+			}
 		}
 	}
 	for _, id := range m.GetForgotten() {

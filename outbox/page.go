@@ -17,9 +17,10 @@ import (
 const (
 	// most is the number of rows in a page.
 	most = 200
-	// pageBytes limits the tasks that are read at once, and so the size of a row. It is twice the
-	// largest request that a master accepts, which leaves room for base64.
+	// pageBytes limits the tasks that are read at once, unless the first alone is larger.
 	pageBytes = 8 << 20
+	// rowBytes is twice the largest payload, which leaves room for base64.
+	rowBytes = 32 << 20
 )
 
 // row is one task of the outbox, or what is left of submitted ones.
@@ -55,9 +56,9 @@ func (t *table) page(ctx context.Context, limit int, skipped []string) (page []r
 		size := 0
 		err := tx.query(find+" ORDER BY seq LIMIT "+strconv.Itoa(limit), []any{&r.seq, &r.size, &r.holder, &held, &r.ids}, func() {
 			r.held, r.invalid = time.Duration(held)*time.Millisecond, nil
-			if r.size > pageBytes {
-				r.invalid = fmt.Errorf("task: got %d bytes of JSON, want at most %d", r.size, pageBytes)
-			} else if size += r.size; size > pageBytes {
+			if r.size > rowBytes {
+				r.invalid = fmt.Errorf("task: got %d bytes of JSON, want at most %d", r.size, rowBytes)
+			} else if size += r.size; size > pageBytes && len(page) > 0 {
 				cut = true
 			}
 			if !cut {

@@ -21,6 +21,9 @@ const (
 	sending = 5 * time.Second
 	// callBytes is how much one call carries, as far as that is up to the relay.
 	callBytes = 512 << 10
+	// slowUpload, in bytes per second, extends the limit for large payloads. If the hold runs out meanwhile, the
+	// submit is too late, and the next one finds the upload.
+	slowUpload = 128 << 10
 )
 
 func requestID(row string) string { return "outbox-" + row }
@@ -114,12 +117,13 @@ func (d *delivery) send(ctx, recording context.Context, rows []row) {
 }
 
 func (d *delivery) submit(ctx context.Context, rows []row) error {
-	tasks := make([]client.Task, len(rows))
+	tasks, timeout := make([]client.Task, len(rows)), sending
 	for i, r := range rows {
 		tasks[i] = r.task
 		tasks[i].RequestID = requestID(r.id)
+		timeout += time.Duration(len(r.task.Payload)/slowUpload) * time.Second
 	}
-	ctx, cancel := context.WithTimeout(ctx, sending)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if d.claim.until == forever {
 		_, err := d.Client.SubmitMany(ctx, tasks)

@@ -53,6 +53,8 @@ func checkAlone(t client.Task) error {
 	switch {
 	case t.RequestID != "":
 		return errors.New("request_id: the outbox gives each task its own")
+	case t.PayloadBlob != "" || len(t.Attachments) > 0:
+		return errors.New("payload_blob, attachments: an upload can expire before its row is sent; use payload")
 	case len(t.AfterItems) > 0:
 		return errors.New("after_items: a row cannot depend on other rows; use on_success")
 	}

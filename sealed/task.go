@@ -64,6 +64,9 @@ func (k *Keys) Open(record *taskraftv1.Task) (*taskraftv1.Task, error) {
 	if record == nil {
 		return nil, nil
 	}
+	if record.GetResultBlob() != "" {
+		return nil, fmt.Errorf("task %d: the result is a large value that retention has removed, or that Client.Load has not downloaded", record.GetId())
+	}
 	open := proto.CloneOf(record)
 	spec := open.GetSpec()
 	if len(spec.GetPayload()) > 0 {

@@ -73,6 +73,9 @@ func (d *Definition[In, Out]) Result(t *taskraftv1.Task) (Out, error) {
 	if err := client.Success(t); err != nil {
 		return out, err
 	}
+	if t.GetResultBlob() != "" {
+		return out, fmt.Errorf("read the result of task %d: it is a large value that retention has removed, or that Client.Load has not downloaded", t.GetId())
+	}
 	if err := decode(d.codec, t.GetResultContentType(), t.GetResult(), &out); err != nil {
 		return out, fmt.Errorf("read the result of task %d: %w", t.GetId(), err)
 	}

@@ -30,8 +30,8 @@ type Config struct {
 	Dir string
 	// Logger receives the logs of the master and its workers. If it is nil, they are discarded.
 	Logger *slog.Logger
-	// MaxPayload and MaxResult are the master's size limits, at most 1 MiB. Zero means the default
-	// of 64 KiB.
+	// MaxPayload and MaxResult are the sizes above which values travel as blobs, at most 1 MiB.
+	// Zero means the default of 64 KiB.
 	MaxPayload, MaxResult int
 }
 

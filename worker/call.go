@@ -112,11 +112,12 @@ func (h *history) prepareCall(ctx context.Context, p *taskraftv1.Park) (err erro
 	if p.Call == nil {
 		p.Call = new(taskraftv1.TaskSpec)
 	}
-	if p.Call, err = sealerOf(ctx).SealCall(p.GetCall()); err == nil {
-		err = checkFollowUp([]*taskraftv1.TaskSpec{p.GetCall()})
+	name := "call " + strconv.Quote(p.GetName())
+	if p.Call, err = sealerOf(ctx).SealCall(p.GetCall()); err != nil {
+		return Permanent(fmt.Errorf("%s: %w", name, err))
 	}
-	if err != nil {
-		return Permanent(fmt.Errorf("call %q: %w", p.GetName(), err))
+	if _, err := checkCall(ctx, name, p.GetCall()); err != nil {
+		return err
 	}
 	if done, err := h.take(idOf(p)); err != nil || done != nil {
 		return err
@@ -145,7 +146,8 @@ func (h *history) childResult(ctx context.Context, done *taskraftv1.Step) (Resul
 		}
 		return Result{}, &CallError{Task: done.GetTask(), Text: child.GetState().String() + ": " + why}
 	}
-	return Result{Data: child.GetResult(), ContentType: child.GetResultContentType()}, nil
+	data, err := valueOf(ctx, child.GetId(), child.GetResult(), child.GetResultBlob())
+	return Result{Data: data, ContentType: child.GetResultContentType()}, err
 }
 
 // fetchOmitted reads a child task whose result did not fit into the history, together with the next

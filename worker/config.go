@@ -115,8 +115,9 @@ type Config struct {
 	// after it has seen at least one task.
 	ExitWhenDone bool
 
-	// MaxResult must match the masters' size limit for results, at most 1 MiB. Zero means their
-	// default of 64 KiB. A larger result makes its task DEAD.
+	// MaxResult is the masters' --max-result, at most 1 MiB. Zero means their default of 64 KiB.
+	// Below feature level 5, a larger result makes its task DEAD. From that level on, results
+	// have up to 16 MiB, and you need to set it only if the masters have less than the default.
 	MaxResult int
 
 	// OnOutcome is called, one call at a time, for every report that a master has responded to. It

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
 )
 
 // execute runs one attempt.
@@ -40,6 +42,9 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 		err := CannotRun(fmt.Errorf("no handler for kind %q at worker %s", t.Kind, w.cfg.ID))
 		return w.consider(a, reportOf(a, Result{}, err, w.cfg.MaxResult))
 	}
+	if err := a.load(ctx); err != nil {
+		return reportOf(a, Result{}, err, w.cfg.MaxResult)
+	}
 	res, err := h(ctx, t)
 	a, valid := a.last()
 	if !valid {
@@ -62,7 +67,11 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 	if a.trace || w.tracer != nil {
 		res.FollowUp = propagateTrace(ctx, res.FollowUp)
 	}
-	r = reportOf(a, res, err, w.cfg.MaxResult)
+	if len(res.Data) > min(w.cfg.MaxResult, blobcall.Small) {
+		r = w.reportLarge(ctx, a, res, err)
+	} else {
+		r = reportOf(a, res, err, w.cfg.MaxResult)
+	}
 	if steps := a.steps.Load(); steps != nil && r.complete != nil {
 		steps.reportSignals(ctx, r.complete)
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -20,6 +21,7 @@ const (
 	maxBasicStepBytes = 1 << 20
 	maxSteps          = 20_000
 	maxStepBytes      = 2 << 20
+	maxStepBlobBytes  = 64 << 20
 )
 
 var errNoHandler = errors.New("steps, waits and inputs require a handler's context")
@@ -49,11 +51,12 @@ type history struct {
 	keep    time.Duration // as the latest assignment advises
 	resumes uint64        // the attempt whose history this one continues; 0: it is whole
 
-	indexed   sync.Once
-	position  map[stepID]int    // in steps
-	sent      map[string]uint32 // by name: the index after the last signal in steps
-	omitted   []uint64          // called tasks whose results are not in steps, and have not been read
-	stepBytes int
+	indexed       sync.Once
+	position      map[stepID]int    // in steps
+	sent          map[string]uint32 // by name: the index after the last signal in steps
+	omitted       []uint64          // called tasks whose results are not in steps, and have not been read
+	stepBytes     int
+	stepBlobBytes int
 
 	fetching sync.Mutex // held while omitted results are read
 	fetched  map[uint64]*taskraftv1.Input
@@ -61,6 +64,7 @@ type history struct {
 	mu           sync.Mutex
 	used         map[stepID]bool
 	count, bytes int               // towards the limits, with open waits and running steps
+	blobBytes    int               // of large results, which bytes does not count
 	running      int               // steps whose functions run
 	seen         time.Time         // when the latest step that the handler has got was recorded
 	tries        map[string]uint32 // by step: the index of its next failure
@@ -118,7 +122,10 @@ func (h *history) add(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) {
 		if id.kind == taskraftv1.StepKind_STEP_SIGNAL && s.GetError() == "" {
 			put(&h.sent, id.name, id.index+1)
 		}
-		h.stepBytes += len(s.GetName()) + len(s.GetResult()) + len(s.GetContentType())
+		h.stepBytes += len(s.GetName()) + len(s.GetContentType()) + cmp.Or(len(s.GetResultBlob()), len(s.GetResult()))
+		if s.GetResultBlob() != "" && !s.GetOmitted() {
+			h.stepBlobBytes += blobref.Size(s.GetResultBlob())
+		}
 		if s.GetOmitted() {
 			h.omitted = append(h.omitted, s.GetTask())
 		} else {
@@ -126,6 +133,7 @@ func (h *history) add(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) {
 		}
 	}
 	h.waits, h.open, h.count, h.bytes = waits, nil, len(h.steps)+len(waits), h.stepBytes
+	h.blobBytes = h.stepBlobBytes
 	for _, w := range waits {
 		put(&h.open, stepID{w.GetKind(), w.GetName(), w.GetIndex()}, w)
 	}
@@ -218,6 +226,10 @@ func (h *history) giveBack(id stepID) {
 // reserve makes room for n more steps or waits, before any of them has an effect.
 func (h *history) reserve(ctx context.Context, name string, n int) error {
 	h.mu.Lock()
+	if h.blobBytes >= maxStepBlobBytes {
+		h.mu.Unlock()
+		return Permanent(fmt.Errorf("step %q was not started: a task can have %d MiB of large results; continue with a restart", name, maxStepBlobBytes>>20))
+	}
 	h.count += n
 	count, bytes := h.count, h.bytes
 	h.mu.Unlock()

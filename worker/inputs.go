@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -38,7 +39,14 @@ func Inputs(ctx context.Context) iter.Seq2[Input, error] {
 		for raw, err := range listInputs(ctx, nil) {
 			var in Input
 			if err == nil {
+				raw.Payload, err = valueOf(ctx, raw.GetId(), raw.GetPayload(), raw.GetPayloadBlob())
+			}
+			if err == nil {
+				raw.Result, err = valueOf(ctx, raw.GetId(), raw.GetResult(), raw.GetResultBlob())
+			}
+			if err == nil {
 				in, err = openInput(sealerOf(ctx), raw)
+				raw.Reset() // the page must not keep the downloads
 			}
 			if !yield(in, err) || err != nil {
 				return
@@ -71,7 +79,7 @@ func listInputs(ctx context.Context, children []uint64) iter.Seq2[*taskraftv1.In
 		for {
 			var page *taskraftv1.ListInputsResponse
 			err := recorderOf(ctx).ask(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-				page, err = taskraftv1.NewTaskServiceClient(conn).ListInputs(ctx, req)
+				page, err = taskraftv1.NewTaskServiceClient(conn).ListInputs(blobcall.Announce(ctx), req)
 				return err
 			})
 			if err != nil {

@@ -124,6 +124,8 @@ func stepError(name string, o taskraftv1.StepOutcome) error {
 		return nil
 	case taskraftv1.StepOutcome_STEP_VOID:
 		return fmt.Errorf("record a step: %w", ErrLost)
+	case taskraftv1.StepOutcome_STEP_NO_BLOB:
+		return errors.New("record a step: it refers to a blob that this attempt has not uploaded")
 	case taskraftv1.StepOutcome_STEP_FULL:
 		return Permanent(errors.New("the task has reached its limit on the number or size of steps"))
 	}

@@ -58,6 +58,9 @@ func (r *report) size() int {
 	for _, spec := range r.complete.GetFollowUp() {
 		n += proto.Size(spec)
 	}
+	for _, ref := range r.complete.GetAttachments() {
+		n += len(ref)
+	}
 	for _, s := range r.complete.GetSignals() {
 		n += proto.Size(s)
 	}

@@ -22,15 +22,16 @@ func Restart(ctx context.Context, payload []byte, contentType string) error {
 	}
 	t := TaskOf(ctx)
 	next, err := sealerOf(ctx).SealCall(&taskraftv1.TaskSpec{Queue: t.Queue, Kind: t.Kind, Payload: payload, ContentType: contentType})
-	if err == nil {
-		err = checkFollowUp([]*taskraftv1.TaskSpec{next})
-	}
 	if err != nil {
 		return Permanent(fmt.Errorf("restart: %w", err))
 	}
+	large, err := checkCall(ctx, "restart", next)
+	if err != nil {
+		return err
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return &parkError{name: "restart", restart: &taskraftv1.Restart{
+	return &parkError{name: "restart", large: large, restart: &taskraftv1.Restart{
 		Payload: next.GetPayload(), ContentType: next.GetContentType(), Received: maps.Clone(h.received),
 	}}
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/internal/calls/tracing"
 	"github.com/taskraft/taskraft/internal/security/trust"
@@ -35,6 +36,7 @@ type worker struct {
 	boot   string
 	host   string
 	follow *leaderconn.Follower
+	blobs  *blobcall.Caller
 	party  *trust.Party // nil: plain text
 	table  *table
 	kept   keptSet
@@ -96,7 +98,7 @@ func (w *worker) run(ctx context.Context) error {
 		return fmt.Errorf("start worker: %w", err)
 	}
 	defer f.Close()
-	w.log, w.follow, w.party = cfg.Logger, f, party
+	w.log, w.follow, w.party, w.blobs = cfg.Logger, f, party, blobcall.New(f)
 	w.leave, w.done = make(chan struct{}), make(chan struct{})
 	w.host, _ = os.Hostname() // only shown to operators
 	if p := cfg.TracerProvider; p != nil {

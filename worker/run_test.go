@@ -78,7 +78,7 @@ func TestWhatHandlersReturn(t *testing.T) {
 		{"nil permanent", func(context.Context, *Task) (Result, error) { return Result{}, Permanent(nil) }, sentReport{Verb: VerbComplete}},
 		{"bad UTF-8", func(context.Context, *Task) (Result, error) { return Result{}, errors.New("a\xffb") }, sentReport{Verb: VerbFail, Text: "a�b"}},
 		{"long error", func(context.Context, *Task) (Result, error) { return Result{}, errors.New(strings.Repeat("é", 9000)) }, sentReport{Verb: VerbFail, Text: strings.Repeat("é", maxError/2)}},
-		{"too large", func(context.Context, *Task) (Result, error) { return Result{Data: make([]byte, 65537)}, nil }, sentReport{Verb: VerbFail, Text: "result of 65537 bytes, want at most 65536", Hints: "permanent"}},
+		{"too large", func(context.Context, *Task) (Result, error) { return Result{Data: make([]byte, 16<<20+1)}, nil }, sentReport{Verb: VerbFail, Text: "result: got 16777217 bytes, want at most 16777216 (16 MiB): store the data elsewhere, and pass its location", Hints: "permanent"}},
 		{"bad content type", func(context.Context, *Task) (Result, error) { return Result{ContentType: "a\n"}, nil }, sentReport{Verb: VerbFail, Text: `content type "a\n" of the result: want at most 128 bytes of printable UTF-8`, Hints: "permanent"}},
 		{"goexit", func(context.Context, *Task) (Result, error) { runtime.Goexit(); return Result{}, nil }, sentReport{Verb: VerbFail, Text: "the handler exited its goroutine"}},
 		{"no handler", nil, sentReport{Verb: VerbRelease, Text: `no handler for kind "no handler" at worker w1`, Hints: "CANNOT_RUN"}},

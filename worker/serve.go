@@ -48,6 +48,7 @@ type executor struct {
 	rejected string    // the last other cluster that called
 	term     uint64    // the latest of that cluster
 	heard    time.Time // when a leader last called
+	blobs    bool      // as the last Describe has announced
 	told     slotState // since the last Describe
 
 	outcomes sync.Mutex // OnOutcome is called once at a time
@@ -135,8 +136,12 @@ func (x *executor) Describe(_ context.Context, req *taskraftv1.DescribeRequest) 
 	}
 	x.mu.Lock()
 	x.told = slotState{stuck: x.w.table.slotState().stuck}
+	blobs := x.w.reachesMasters()
+	x.blobs = blobs
 	x.mu.Unlock()
-	return &taskraftv1.DescribeResponse{Worker: x.w.attachMessage(0)}, nil
+	attach := x.w.attachMessage(0)
+	attach.Blobs = blobs
+	return &taskraftv1.DescribeResponse{Worker: attach}, nil
 }
 
 // DoTask starts an execution, unless it runs or has run already, and waits for its
@@ -204,7 +209,7 @@ func (x *executor) Check(ctx context.Context, req *taskraftv1.CheckRequest) (*ta
 		return &taskraftv1.CheckResponse{Draining: x.w.table.slotState().refusing, Goodbye: x.leaving()}, nil
 	}
 	x.mu.Lock()
-	told := x.told
+	told, blobs := x.told, x.blobs
 	x.mu.Unlock()
 	var now slotState
 	wait, cancel := context.WithTimeout(ctx, min(req.GetWait().AsDuration(), defaultBeat))
@@ -219,6 +224,8 @@ func (x *executor) Check(ctx context.Context, req *taskraftv1.CheckRequest) (*ta
 	case x.leaving():
 		x.once.Do(func() { close(x.left) })
 		return &taskraftv1.CheckResponse{Draining: true, Goodbye: true}, nil
+	case blobs != x.w.reachesMasters():
+		return nil, status.Error(codes.Aborted, "the worker can now download blobs: attach again")
 	case now.stuck != told.stuck || !now.refusing && (told.refusing || now.repairs != told.repairs):
 		return nil, status.Error(codes.Aborted, "the state of the slots has changed: attach again")
 	}

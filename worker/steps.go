@@ -19,8 +19,8 @@ import (
 // calls it. [StepWith] gives a step its own retry policy, and records its failure: use it if the
 // handler falls back to another step.
 //
-// A name can succeed only once in an attempt. A task can record up to 20,000 steps, with 64 KiB for
-// each and 2 MiB in total; see [Restart]. Step results count towards the queue's byte limit, and
+// A name can succeed only once in an attempt. A task can record up to 20,000 steps, with 16 MiB for
+// each and 64 MiB in total; see [Restart]. Step results count towards the queue's byte limit, and
 // are deleted when the task succeeds.
 func Step[T any](ctx context.Context, name string, do func(context.Context) (T, error)) (T, error) {
 	return step(ctx, name, nil, do)
@@ -142,10 +142,13 @@ func (h *history) record(ctx context.Context, step *taskraftv1.StepDone) error {
 	if err := h.kept.pin(); err != nil {
 		return err
 	}
+	if err := h.storeStep(ctx, step); err != nil {
+		return err
+	}
 	t := TaskOf(ctx)
 	step.Task, step.Fence = t.ID, t.Fence
 	h.mu.Lock()
-	h.bytes += len(step.GetName()) + len(step.GetResult()) + len(step.GetContentType()) + len(step.GetError())
+	h.bytes += len(step.GetName()) + len(step.GetContentType()) + len(step.GetError())
 	if before, ran := h.failedBefore[step.GetName()]; ran {
 		step.ConcurrentFailures = h.failed - before
 		delete(h.failedBefore, step.GetName())
@@ -165,9 +168,6 @@ func (h *history) recordResult(ctx context.Context, name string, data []byte) er
 	left, err := sealerOf(ctx).SealStep(Result{Data: data, ContentType: "application/json"})
 	if err != nil {
 		return Permanent(fmt.Errorf("step %q: %w", name, err))
-	}
-	if len(left.Data) > maxStepResult {
-		return Permanent(fmt.Errorf("step %q returns %d bytes, want at most %d", name, len(left.Data), maxStepResult))
 	}
 	return h.record(ctx, &taskraftv1.StepDone{Name: name, Result: left.Data, ContentType: left.ContentType})
 }

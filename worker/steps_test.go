@@ -156,7 +156,7 @@ func TestStepsThatCannotBe(t *testing.T) {
 			return worker.CallTask(ctx, "a", &taskraftv1.TaskSpec{Kind: "M\xfcller"})
 		},
 		"large": func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
-			_, err := worker.Step(ctx, "a", func(context.Context) (string, error) { return strings.Repeat("x", 64<<10), nil })
+			_, err := worker.Step(ctx, "a", func(context.Context) (string, error) { return strings.Repeat("x", 16<<20), nil })
 			return worker.Result{}, err
 		},
 		"other type": func(ctx context.Context, t *worker.Task) (worker.Result, error) {
@@ -174,7 +174,7 @@ func TestStepsThatCannotBe(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for kind, want := range map[string]string{
-		"twice": "used twice", "no name": "1 to 128 bytes", "bad name": "control characters", "bad call": "UTF-8", "large": "at most 65536", "other type": "read the saved result of step",
+		"twice": "used twice", "no name": "1 to 128 bytes", "bad name": "control characters", "bad call": "UTF-8", "large": "at most 16777216", "other type": "read the saved result of step",
 	} {
 		r, err := m.Client().Submit(ctx, client.Task{Kind: kind})
 		if err != nil {

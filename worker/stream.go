@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -54,7 +55,7 @@ type stream struct {
 func (w *worker) stream(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	gs, err := taskraftv1.NewWorkerServiceClient(conn).Work(ctx)
+	gs, err := taskraftv1.NewWorkerServiceClient(conn).Work(blobcall.Announce(ctx))
 	if err != nil {
 		return err
 	}

@@ -33,6 +33,7 @@ const (
 type parkError struct {
 	name    string              // of a wait
 	restart *taskraftv1.Restart // instead of waiting
+	large   bool                // the restart's payload has to be a blob
 }
 
 func (e *parkError) Error() string { return ErrParked.Error() + ": " + e.name }
@@ -178,13 +179,14 @@ func (h *history) flush(ctx context.Context) error {
 	defer h.flushing.Unlock()
 	for {
 		req := &taskraftv1.StartWaitsRequest{WorkerId: r.w.cfg.ID, BootId: r.w.boot, Task: t.ID, Fence: t.Fence}
-		if req.Start = h.nextBatch(); len(req.GetStart()) == 0 {
+		start := h.nextBatch()
+		if req.Start = start; len(start) == 0 {
 			return nil
 		}
 		if err := h.startWaits(ctx, r, req); err != nil {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			h.starts = append(req.GetStart(), h.starts...)
+			h.starts = append(start, h.starts...)
 			return err
 		}
 	}
@@ -215,13 +217,16 @@ func fitting(parks []*taskraftv1.Park, bytes int) int {
 	return len(parks)
 }
 
-func (h *history) startWaits(ctx context.Context, r *recorder, req *taskraftv1.StartWaitsRequest) error {
+func (h *history) startWaits(ctx context.Context, r *recorder, req *taskraftv1.StartWaitsRequest) (err error) {
 	if err := h.checkCalls(ctx, req.GetStart(), claimWait); err != nil {
+		return err
+	}
+	if req.Start, err = storeCalls(ctx, req.GetStart()); err != nil {
 		return err
 	}
 	var resp *taskraftv1.StartWaitsResponse
 	var code codes.Code
-	err := r.ask(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+	err = r.ask(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		resp, err = taskraftv1.NewWorkerServiceClient(conn).StartWaits(ctx, req)
 		code = status.Code(err)
 		return err
@@ -245,6 +250,13 @@ func (h *history) startWaits(ctx context.Context, r *recorder, req *taskraftv1.S
 func suspension(ctx context.Context, e *parkError) (*taskraftv1.Failure, error) {
 	t := TaskOf(ctx)
 	f := &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Restart: e.restart}
+	if e.large {
+		ref, err := uploadBlob(ctx, e.restart.GetPayload(), 0)
+		if err != nil {
+			return nil, err
+		}
+		f.Restart = &taskraftv1.Restart{PayloadBlob: ref, ContentType: e.restart.GetContentType(), Received: e.restart.GetReceived()}
+	}
 	if e.restart != nil {
 		return f, nil
 	}
@@ -301,7 +313,9 @@ func (h *history) pendingWaits(ctx context.Context) (*taskraftv1.Suspend, error)
 	s := &taskraftv1.Suspend{Start: h.starts, Cancel: h.cancels}
 	h.starts, h.cancels, h.signals = nil, nil, nil
 	h.mu.Unlock()
-	return s, nil
+	var err error
+	s.Start, err = storeCalls(ctx, s.GetStart())
+	return s, err
 }
 
 // plainPark reports whether masters below feature.Workflows know a wait.

@@ -28,6 +28,7 @@ const (
 type attempt struct {
 	task           Task
 	ctx            taskContext
+	payloadBlob    string // see load
 	revision       uint32 // of the payload
 	stage          stage
 	trace          bool        // ctx names a trace
@@ -36,7 +37,8 @@ type attempt struct {
 	watched        bool        // its fence is void: see watch
 	stuck          atomic.Bool // it is in table.stuck
 	report
-	success taskraftv1.Completion // the report of most: one piece of memory with the rest
+	success   taskraftv1.Completion // the report of most: one piece of memory with the rest
+	attaching sync.Mutex            // guards its attachments while the handler runs
 
 	steps       atomic.Pointer[history] // nil: none is recorded, and the handler has asked for none
 	buffer      *outputBuffer
@@ -130,6 +132,7 @@ func (t *table) assign(in []*taskraftv1.Assignment) {
 			SubmitTime: as.GetSubmitTime().AsTime(), Broadcast: as.GetBroadcast(), Cluster: t.cluster,
 			Labels: as.GetLabels(), Failures: int(as.GetFailures()), MaxAttempts: int(as.GetMaxAttempts()),
 		}}
+		a.payloadBlob = as.GetPayloadBlob()
 		if as.GetSchedule() != "" {
 			a.task.Schedule = as.GetSchedule()
 			if at := as.GetFireTime(); at != nil {

@@ -52,8 +52,8 @@ func IsLastAttempt(ctx context.Context) bool {
 	return a.task.Failures+1 >= a.task.MaxAttempts
 }
 
-// Result is a handler's return value. It is limited to 64 KiB by default, and the masters can allow
-// up to 1 MiB. It is stored for failed attempts too.
+// Result is a handler's return value. It has up to 16 MiB (see [HasLargeValues]).
+// It is stored for failed attempts too.
 type Result struct {
 	Data        []byte
 	ContentType string

@@ -105,9 +105,10 @@ func Overlay(t client.Task, spec *taskraftv1.TaskSpec) client.Task {
 	if len(spec.GetLabels()) > 0 {
 		t.Labels = spec.GetLabels()
 	}
-	if len(spec.GetPayload()) > 0 {
-		t.Payload = spec.GetPayload()
+	if len(spec.GetPayload()) > 0 || spec.GetPayloadBlob() != "" {
+		t.Payload, t.PayloadBlob = spec.GetPayload(), spec.GetPayloadBlob()
 	}
+	t.Attachments = spec.GetAttachments()
 	if spec.Priority != nil {
 		t.Priority = spec.Priority
 	}

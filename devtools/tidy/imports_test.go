@@ -88,11 +88,11 @@ var layers = []layer{
 	{dir: "web/history", mine: []string{"cluster"}, foreign: []string{}, why: "it keeps what it is given"},
 	{dir: "web/health", mine: []string{"cluster", "cluster/leader"}, foreign: []string{}, why: "it looks at the node, not at tasks"},
 	{
-		dir: "client", mine: []string{"internal/calls/clustermap", "internal/command/commandresult", "internal/calls/leaderconn", "internal/codec/slab", "internal/calls/tracing", "internal/security/trust", "rpc/taskraftv1", "rpc/reason"},
+		dir: "client", mine: []string{"internal/calls/blobcall", "internal/codec/blobref", "internal/calls/clustermap", "internal/command/commandresult", "internal/calls/leaderconn", "internal/codec/slab", "internal/calls/tracing", "internal/security/trust", "rpc/taskraftv1", "rpc/reason"},
 		foreign: slices.Concat(grpcModules, openTelemetry), why: grpcOnly,
 	},
 	{
-		dir: "worker", mine: []string{"fsm/rights", "internal/calls/clustermap", "internal/command/commandresult", "internal/codec/grpccodec", "internal/calls/leaderconn", "internal/calls/tracing", "internal/security/trust", "rpc/taskraftv1", "rpc/reason", "worker"},
+		dir: "worker", mine: []string{"internal/calls/blobcall", "internal/codec/blobref", "fsm/rights", "internal/calls/clustermap", "internal/command/commandresult", "internal/codec/grpccodec", "internal/calls/leaderconn", "internal/calls/tracing", "internal/security/trust", "rpc/taskraftv1", "rpc/reason", "worker"},
 		foreign: slices.Concat(grpcModules, openTelemetry), why: grpcOnly,
 	},
 	{
@@ -100,12 +100,12 @@ var layers = []layer{
 		why: "every import would be initialised before each sandboxed command",
 	},
 	{
-		dir: "worker/command", mine: []string{"internal/command/cmdpayload", "internal/command/stepport", "internal/calls/tracing", "worker", "worker/command/internal/stub"},
+		dir: "worker/command", mine: []string{"internal/codec/blobref", "internal/command/cmdpayload", "internal/command/stepport", "internal/calls/tracing", "worker", "worker/command/internal/stub"},
 		foreign: slices.Concat(openTelemetry, []string{"github.com/elastic/go-seccomp-bpf", "golang.org/x/net/bpf", "golang.org/x/sys/unix"}),
 		why:     "it starts programs and asks the kernel to confine them",
 	},
 	{
-		dir: "worker/post", mine: []string{"internal/calls/tracing", "internal/security/trust", "worker"}, foreign: slices.Concat(openTelemetry, []string{"golang.org/x/net/http"}),
+		dir: "worker/post", mine: []string{"internal/codec/blobref", "internal/calls/tracing", "internal/security/trust", "worker"}, foreign: slices.Concat(openTelemetry, []string{"golang.org/x/net/http"}),
 		why: "it makes HTTP requests, and knows nothing of the masters",
 	},
 	{dir: "task", mine: []string{"client", "worker", "rpc/taskraftv1"}, foreign: []string{}, why: grpcOnly},
@@ -146,6 +146,7 @@ var layers = []layer{
 	{dir: "internal/clock/aligned", mine: []string{}, foreign: []string{}, why: "it tells a time"},
 	{dir: "internal/explain/tasklife", mine: []string{"rpc/taskraftv1"}, foreign: grpcModules, why: "it tells what it is given, to pages and to terminals"},
 	{dir: "internal/logqueue", mine: []string{}, foreign: []string{}, why: "it passes lines on"},
+	{dir: "internal/calls/blobcall", mine: []string{"internal/calls/leaderconn", "internal/codec/blobref", "rpc/taskraftv1"}, foreign: grpcModules, why: grpcOnly},
 	{dir: "internal/calls/callpool", mine: []string{"rpc/taskraftv1"}, foreign: []string{}, why: "it numbers calls, and makes none"},
 	{dir: "internal/calls/httprecord", mine: []string{}, foreign: []string{}, why: "it stores what a handler writes"},
 	{dir: "internal/testing/invariant", mine: []string{}, foreign: []string{}, why: "the tests of every package may import it"},

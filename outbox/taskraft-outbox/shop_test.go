@@ -118,18 +118,23 @@ func (s *shop) testOrder(t *testing.T) {
 func (s *shop) testUnstorableRows(t *testing.T) {
 	query, _, err := s.dialect.Insert(client.Task{Kind: "k"})
 	must(t, err)
-	rows := []string{`{"kind": "` + strings.Repeat("x", 9<<20) + `"}`, `{"😀\u0000": 1}`, `{"kind": "k", "after_items": [0]}`}
-	rows = append(rows, fmt.Sprintf(`{"queue": "%s-large", "kind": "k", "payload": "%s"}`, s.name, strings.Repeat("x", 5<<20)))
+	unreadable, payload := 33<<20, 16<<20
+	if s.dialect == outbox.MySQL { // within the default of max_allowed_packet
+		unreadable, payload = 9<<20, 5<<20
+	}
+	rows := []string{`{"kind": "` + strings.Repeat("x", unreadable) + `"}`, `{"😀\u0000": 1}`, `{"kind": "k", "after_items": [0]}`}
+	rows = append(rows, fmt.Sprintf(`{"queue": "%s-large", "kind": "%s"}`, s.name, strings.Repeat("x", 5<<20)))
 	for i := range 4 {
 		rows = append(rows, fmt.Sprintf(`{"queue": "%s-large", "kind": "%d"%s}`, s.name, i, strings.Repeat(" ", 3<<20)))
 	}
+	rows = append(rows, fmt.Sprintf(`{"queue": "%s-large", "kind": "4", "payload": "%s"}`, s.name, strings.Repeat("xxxx", payload/3)))
 	inTransaction(t, s.db, true, func(tx *sql.Tx) {
 		for _, row := range rows {
 			_, err := tx.ExecContext(t.Context(), query, row)
 			must(t, err)
 		}
 	})
-	s.wantInOrder(t, "large", 4)
+	s.wantInOrder(t, "large", 5)
 	s.await(t, "refused IS NOT NULL", 4)
 	_, err = s.db.ExecContext(t.Context(), "DELETE FROM taskraft_outbox WHERE refused IS NOT NULL")
 	must(t, err)

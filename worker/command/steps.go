@@ -81,7 +81,7 @@ func (p *stepPort) serve(conn net.Conn) {
 	did := false
 	left, err := worker.Step(p.ctx, ask.Step, func(ctx context.Context) (left stepport.Left, err error) {
 		did = true
-		if err = out.Encode(stepport.Answer{Do: true, Key: worker.StepKey(ctx)}); err == nil {
+		if err = out.Encode(stepport.Answer{Do: true, Key: worker.StepKey(ctx), Large: worker.HasLargeValues(ctx)}); err == nil {
 			err = in.Decode(&left)
 		}
 		return left, err

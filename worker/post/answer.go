@@ -14,6 +14,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/worker"
 )
 
@@ -43,11 +44,15 @@ func (p *target) read(ctx context.Context, resp *http.Response, end func()) (wor
 	if resp.StatusCode/100 == 2 {
 		// Closing a body that was not read to its end closes the connection: the rest is never fetched.
 		var err error
-		res.Data, err = io.ReadAll(io.LimitReader(resp.Body, int64(p.most)+1))
+		most := cmp.Or(p.most, blobref.MaxSize)
+		res.Data, err = io.ReadAll(io.LimitReader(resp.Body, int64(most)+1))
+		if p.most == 0 && len(res.Data) > smallResult && !worker.HasLargeValues(ctx) {
+			most = smallResult
+		}
 		switch {
-		case len(res.Data) > p.most: // the work is done, and a part of the body would pass for all of it
-			note := fmt.Appendf(nil, "%s: the response is larger than %d bytes, and was not kept", statusOf(resp), p.most)
-			return worker.Result{Data: note[:min(len(note), p.most)], ContentType: "text/plain"}, nil
+		case len(res.Data) > most: // the work is done, and a part of the body would pass for all of it
+			note := fmt.Appendf(nil, "%s: the response is larger than %d bytes, and was not kept", statusOf(resp), most)
+			return worker.Result{Data: note[:min(len(note), most)], ContentType: "text/plain"}, nil
 		case err != nil:
 			f.verdict = p.unanswered(ctx, fmt.Errorf("read the response: %w", err))
 			return worker.Result{}, f

@@ -92,7 +92,7 @@ func TestBadServers(t *testing.T) {
 		}
 		record := run(t, m, client.Task{Kind: tt.kind, Timeout: limit, MaxAttempts: 1})
 		if tt.kind == "gigabyte" { // the work is done
-			if record.GetState() != taskraftv1.TaskState_SUCCEEDED || !strings.Contains(string(record.GetResult()), "larger than 65536 bytes") {
+			if record.GetState() != taskraftv1.TaskState_SUCCEEDED || !strings.Contains(string(record.GetResult()), "larger than 16777216 bytes") {
 				t.Errorf("%s: %v with the result %.100q", tt.kind, record.GetState(), record.GetResult())
 			}
 		} else if record.GetState() != taskraftv1.TaskState_DEAD || !strings.Contains(record.GetError(), tt.want) {

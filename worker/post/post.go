@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/worker"
 )
 
@@ -21,14 +22,15 @@ type Config struct {
 	// Requests are signed with every key, so that the application can rotate keys. If it is empty,
 	// requests are not signed.
 	SignKeyFile string
-	// MaxResult is the size in bytes of the largest response that is kept as a result, up to 1 MiB.
-	// The default is 64 KiB. A task with a larger response still succeeds.
+	// MaxResult is the size in bytes of the largest response that is kept as a result, up to 16 MiB.
+	// That is the default, or 64 KiB without worker.HasLargeValues. A task with a larger response still succeeds.
 	MaxResult int
 	// Logger receives a warning while the endpoint accepts no task. The default is slog.Default().
 	Logger *slog.Logger
 }
 
-const defaultMaxResult = 64 << 10
+// smallResult is the size of a result that every cluster takes by default.
+const smallResult = 64 << 10
 
 // target is where one handler sends its tasks.
 type target struct {
@@ -47,11 +49,8 @@ func Handler(cfg Config) (worker.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.MaxResult == 0 {
-		cfg.MaxResult = defaultMaxResult
-	}
-	if cfg.MaxResult < 1 || cfg.MaxResult > 1<<20 {
-		return nil, fmt.Errorf("max result: got %d bytes, want 1 to %d", cfg.MaxResult, 1<<20)
+	if cfg.MaxResult < 0 || cfg.MaxResult > blobref.MaxSize {
+		return nil, fmt.Errorf("max result: got %d bytes, want 1 to %d", cfg.MaxResult, blobref.MaxSize)
 	}
 	t := &target{url: u, most: cfg.MaxResult, route: newTransport(), log: cmp.Or(cfg.Logger, slog.Default())}
 	if cfg.SignKeyFile != "" {

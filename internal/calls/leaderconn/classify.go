@@ -105,6 +105,9 @@ func classify(err error) errorClass {
 // Maybe reports whether a try that failed with err may have taken effect.
 func Maybe(err error) bool { return classify(err).maybe }
 
+// Transient reports whether Do would retry after err.
+func Transient(err error) bool { return classify(err).again }
+
 // Reason returns the reason of package reason that err carries, or "".
 func Reason(err error) string {
 	st, ok := status.FromError(err)

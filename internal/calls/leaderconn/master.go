@@ -59,6 +59,7 @@ type master struct {
 	conn atomic.Pointer[grpc.ClientConn]
 	ctx  context.Context // ends when the address is dropped
 	stop context.CancelFunc
+	bulk bulkConn
 
 	contact                         // who answers there
 	accepted atomic.Int64           // when the last dial was accepted, ns since Follower.began; 0: it was not
@@ -176,6 +177,7 @@ func uri(addr string) string {
 func (m *master) close() {
 	m.stop()
 	m.conn.Load().Close()
+	m.bulk.close()
 }
 
 // cancelCalls and cancelLeaderCalls are called with Follower.mu held.
@@ -241,8 +243,12 @@ func (m *master) Invoke(ctx context.Context, method string, args, reply any, opt
 // NewStream opens a stream. Until it is answered by a first message it counts as a
 // call; from then on its user has to watch its liveness, and must receive.
 func (m *master) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	conn, err := m.connFor(method)
+	if err != nil {
+		return nil, err
+	}
 	m.begin()
-	s, err := m.conn.Load().NewStream(ctx, desc, method, opts...)
+	s, err := conn.NewStream(ctx, desc, method, opts...)
 	if err != nil {
 		m.waiting.Add(-1)
 		return nil, err

@@ -13,8 +13,8 @@ const Variable = "TASKRAFT_STEPS"
 // KeyVariable is the step's idempotency key in the environment of what does it.
 const KeyVariable = "TASKRAFT_STEP_KEY"
 
-// MaxOutput is what of a step's standard output is kept, in bytes: it must fit into the step.
-const MaxOutput = 45 << 10
+// How many bytes of a step's standard output are kept, without and with large values. They must fit into the step as base64.
+const maxOutput, maxLargeOutput = 45 << 10, 12_000_000
 
 // Ask names a step.
 type Ask struct {
@@ -22,7 +22,7 @@ type Ask struct {
 	Inputs bool   `json:"inputs,omitempty"` // instead of a step
 }
 
-// Left is what a step has written to its standard output. Of more than MaxOutput bytes only their
+// Left is what a step has written to its standard output. Of more than Call.MaxOutput bytes only their
 // number is kept.
 type Left struct {
 	Output  []byte `json:"output,omitempty"`
@@ -32,7 +32,8 @@ type Left struct {
 // Answer is the worker's.
 type Answer struct {
 	Do    bool            `json:"do,omitempty"`
-	Key   string          `json:"key,omitempty"` // with Do
+	Key   string          `json:"key,omitempty"`   // with Do
+	Large bool            `json:"large,omitempty"` // with Do: the cluster has large values
 	Done  bool            `json:"done,omitempty"`
 	Left  *Left           `json:"left,omitempty"` // with Done, of a step that was done before
 	Error string          `json:"error,omitempty"`
@@ -45,6 +46,8 @@ type Call struct {
 	in   *json.Decoder
 	Key  string // for who does it
 	Left *Left  // nil: it is to be done
+
+	MaxOutput int64 // bytes that can be recorded
 }
 
 // Begin asks the worker at a socket for a step.
@@ -60,6 +63,9 @@ func Begin(socket, name string) (*Call, error) {
 	}
 	if c.Key, c.Left = answer.Key, answer.Left; !answer.Do && c.Left == nil {
 		return nil, errors.Join(errors.New("the worker's answer is of another version"), conn.Close())
+	}
+	if c.MaxOutput = maxOutput; answer.Large {
+		c.MaxOutput = maxLargeOutput
 	}
 	return c, nil
 }

@@ -30,8 +30,9 @@ succeeded is not run again. Its saved standard output is printed instead.
 The command receives ` + stepport.KeyVariable + `, which is the same in every attempt. Pass it to external systems as an idempotency key,
 because the worker can crash after the command succeeds but before the step is recorded.
 
-Up to 45 KiB of output is saved. If the command writes more, the step fails in later
-attempts instead of silently losing output. Use --no-output if you do not need the output.`,
+Up to 12 MB of output is saved (45 KiB below feature level 5). If the command
+writes more, the step fails in later attempts instead of silently losing output.
+Use --no-output if you do not need the output.`,
 		Example: "  receipt=$(taskraft step pay -- ./pay.sh 17) || exit\n  taskraft step ship -- ./ship.sh \"$receipt\"",
 		Args: func(cmd *cobra.Command, args []string) []settings.Problem {
 			switch {
@@ -69,7 +70,7 @@ func step(a *app.App, name string, argv []string, noOutput bool) error {
 	}
 	// Who asks the task to stop asks the command, too, which may finish what it does.
 	signal.Notify(make(chan os.Signal, 1), app.StopSignals...)
-	out := &keptStart{to: a.Out}
+	out := &keptStart{to: a.Out, most: call.MaxOutput}
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.In, out, a.Err
 	cmd.Env = append(os.Environ(), stepport.KeyVariable+"="+call.Key)
@@ -91,13 +92,13 @@ func step(a *app.App, name string, argv []string, noOutput bool) error {
 
 // keptStart passes output on, and keeps as much as a step can have.
 type keptStart struct {
-	to   io.Writer
-	kept []byte
-	n    int64
+	to      io.Writer
+	kept    []byte
+	n, most int64
 }
 
 func (k *keptStart) Write(b []byte) (int, error) {
-	if k.n += int64(len(b)); k.n <= stepport.MaxOutput {
+	if k.n += int64(len(b)); k.n <= k.most {
 		k.kept = append(k.kept, b...)
 	}
 	return k.to.Write(b)
@@ -105,7 +106,7 @@ func (k *keptStart) Write(b []byte) (int, error) {
 
 // left is all of the output, or how much there was.
 func (k *keptStart) left() stepport.Left {
-	if k.n > stepport.MaxOutput {
+	if k.n > k.most {
 		return stepport.Left{Dropped: k.n}
 	}
 	return stepport.Left{Output: k.kept}

@@ -1,0 +1,93 @@
+package client
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// Download returns a blob of a task: an attachment, or a payload or result that a record has only as a reference.
+// If retention has removed it, the call fails with reason.BlobGone.
+func (c *Client) Download(ctx context.Context, id uint64, ref string) ([]byte, error) {
+	var data []byte
+	err := c.resolve(ctx, id, 0, &ref, &data)
+	return data, err
+}
+
+// Load returns a record with its large payload, result and step results in place of their references. A value that
+// retention has removed keeps its reference, in PayloadBlob or ResultBlob. t is not changed.
+func (c *Client) Load(ctx context.Context, t *taskraftv1.Task) (*taskraftv1.Task, error) {
+	isLarge := func(s *taskraftv1.Step) bool { return s.GetResultBlob() != "" && !s.GetOmitted() }
+	if t.GetSpec().GetPayloadBlob() == "" && t.GetResultBlob() == "" && !slices.ContainsFunc(t.GetSteps(), isLarge) {
+		return t, nil
+	}
+	type value struct {
+		ref  *string
+		data *[]byte
+	}
+	t = proto.CloneOf(t)
+	values := []value{{&t.ResultBlob, &t.Result}}
+	if s := t.GetSpec(); s != nil {
+		values = append(values, value{&s.PayloadBlob, &s.Payload})
+	}
+	for _, s := range t.GetSteps() {
+		if isLarge(s) {
+			values = append(values, value{&s.ResultBlob, &s.Result})
+		}
+	}
+	return t, blobcall.Each(values, func(v value) error { return unlessGone(c.resolve(ctx, t.GetId(), 0, v.ref, v.data)) })
+}
+
+// LoadResult is like [Client.Load] for the result alone, and fails with reason.BlobGone if retention has removed it.
+// It returns the record also with an error.
+func (c *Client) LoadResult(ctx context.Context, t *taskraftv1.Task) (*taskraftv1.Task, error) {
+	if t.GetResultBlob() == "" {
+		return t, nil
+	}
+	t = proto.CloneOf(t)
+	return t, c.resolve(ctx, t.GetId(), 0, &t.ResultBlob, &t.Result)
+}
+
+// loaded completes a read of a whole record.
+func (c *Client) loaded(ctx context.Context, t *taskraftv1.Task, err error) (*taskraftv1.Task, error) {
+	if err != nil || c.keepReferences {
+		return t, err
+	}
+	return c.Load(ctx, t)
+}
+
+// withResult completes the record of a finished task. The result of a failure may be gone: its error says enough.
+func (c *Client) withResult(ctx context.Context, t *taskraftv1.Task) (*taskraftv1.Task, error) {
+	if c.keepReferences {
+		return t, nil
+	}
+	t, err := c.LoadResult(ctx, t)
+	if t.GetState() != taskraftv1.TaskState_SUCCEEDED {
+		err = unlessGone(err)
+	}
+	return t, err
+}
+
+// resolve replaces a reference, if there is one, with its bytes.
+func (c *Client) resolve(ctx context.Context, id, input uint64, ref *string, data *[]byte) (err error) {
+	if *ref == "" {
+		return nil
+	}
+	if *data, err = c.blobs.Download(ctx, id, input, *ref); err != nil {
+		return wrap("download", err, false)
+	}
+	*ref = ""
+	return nil
+}
+
+func unlessGone(err error) error {
+	if hasReason(err, reason.BlobGone) || hasReason(err, reason.Forgotten) {
+		return nil
+	}
+	return err
+}

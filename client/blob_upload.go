@@ -1,0 +1,113 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
+	"github.com/taskraft/taskraft/internal/calls/leaderconn"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// maxUploadRounds is how often one call uploads its blobs. Uploads expire, and a concurrent submit can use them up.
+const maxUploadRounds = 50
+
+// Upload stores 1 byte to 16 MiB for tasks of a queue, and returns the reference for [Task.Attachments] or
+// [Task.PayloadBlob]. Submit them within 10 minutes, and upload again if that fails with reason.NoBlob. A large
+// Payload is uploaded automatically. It requires feature level 5.
+func (c *Client) Upload(ctx context.Context, queue string, data []byte) (string, error) {
+	const op = "upload"
+	if len(data) == 0 {
+		return "", invalid(op, field("data", "missing"))
+	}
+	if err := blobcall.CheckSize(data, ""); err != nil {
+		return "", invalid(op, field("data", "%v", err))
+	}
+	ref := blobref.Of(data)
+	if err := c.upload(ctx, op, []upload{{queue, ref, data}}); err != nil {
+		return "", err
+	}
+	return ref, nil
+}
+
+type upload struct {
+	queue, ref string
+	data       []byte
+}
+
+func (c *Client) upload(ctx context.Context, op string, all []upload) error {
+	return wrap(op, blobcall.Each(all, func(u upload) error {
+		return c.blobs.Upload(ctx, blobcall.Owner{Queue: cmp.Or(u.queue, "default")}, u.ref, u.data)
+	}), false)
+}
+
+// largePayloads are the payloads that a call sends as blobs.
+type largePayloads struct {
+	uploads []upload
+	foreign bool // the call also has references whose bytes the Client lacks
+}
+
+// extractLarge replaces the payloads that have to be blobs with references. name is their field in errors, where
+// [] gets the index.
+func (c *Client) extractLarge(ctx context.Context, op, name string, specs ...*taskraftv1.TaskSpec) (large largePayloads, _ error) {
+	var seen map[[2]string]bool
+	for i, s := range specs {
+		large.foreign = large.foreign || s.PayloadBlob != "" || len(s.Attachments) > 0
+		if len(s.Payload) <= blobcall.Small || s.Broadcast != nil {
+			continue
+		}
+		limits, err := c.blobs.Limits(ctx)
+		if err != nil {
+			return large, wrap(op, err, false)
+		}
+		if err = blobcall.CheckSize(s.Payload, s.ContentType); err == nil && limits == nil {
+			err = blobcall.CheckInline(s.Payload, blobcall.MaxInline)
+		}
+		if err != nil {
+			return large, invalid(op, field(strings.Replace(name, "[]", fmt.Sprintf("[%d]", i), 1), "%v", err))
+		}
+		if limits == nil || len(s.Payload) <= int(limits.GetMaxPayload()) {
+			continue
+		}
+		if seen == nil {
+			seen = make(map[[2]string]bool)
+		}
+		u := upload{s.Queue, blobref.Of(s.Payload), s.Payload}
+		if key := [2]string{u.queue, u.ref}; !seen[key] {
+			seen[key], large.uploads = true, append(large.uploads, u)
+		}
+		s.Payload, s.PayloadBlob = nil, u.ref
+	}
+	return large, nil
+}
+
+// changeWith is change for a call that may have large payloads. It uploads them when the masters ask for them, so
+// that rejections and duplicates cost no upload.
+func changeWith[Resp positioned](ctx context.Context, c *Client, op string, large largePayloads, call mutation[Resp]) (Resp, error) {
+	if large.foreign || large.uploads != nil {
+		ctx = needing(ctx, feature.Blobs)
+	}
+	var pause leaderconn.Pause
+	for round := 0; ; round++ {
+		resp, err := change(ctx, c, op, call)
+		if large.uploads == nil || !hasReason(err, reason.NoBlob) || round == maxUploadRounds || large.foreign && round > 0 {
+			return resp, err
+		}
+		if round > 0 {
+			pause.Wait(ctx, nil)
+		}
+		if err := c.upload(ctx, op, large.uploads); err != nil {
+			return resp, err
+		}
+	}
+}
+
+// mayHaveBlobs reports whether a task needs a call of its own, so that no other task waits for its upload.
+func (t *Task) mayHaveBlobs() bool {
+	return len(t.Payload) > blobcall.Small || t.PayloadBlob != "" || len(t.Attachments) > 0
+}

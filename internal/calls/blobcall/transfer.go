@@ -1,0 +1,133 @@
+package blobcall
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/taskraft/taskraft/internal/calls/leaderconn"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+const (
+	chunkSize    = 256 << 10
+	prepareAbove = 1 << 20
+	// Parallel is how many transfers a Caller makes concurrently in each direction.
+	Parallel = 4
+)
+
+// Caller transfers the blobs of one cluster. Its methods retry like leaderconn.Follower.Do, and return its errors.
+type Caller struct {
+	follow             *leaderconn.Follower
+	status             atomic.Pointer[knownStatus]
+	uploads, downloads chan struct{} // hold a token for each transfer
+}
+
+// New returns a Caller that uses the connections of f.
+func New(f *leaderconn.Follower) *Caller {
+	return &Caller{follow: f, uploads: make(chan struct{}, Parallel), downloads: make(chan struct{}, Parallel)}
+}
+
+// Announce returns a context whose calls tell the masters that the caller can download blobs.
+func Announce(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, blobref.Header, "1")
+}
+
+// Owner is the queue of a producer's task, or the attempt of a worker.
+type Owner struct {
+	Queue       string
+	Task, Fence uint64
+}
+
+// Upload stores data, whose reference is ref.
+func (c *Caller) Upload(ctx context.Context, o Owner, ref string, data []byte) error {
+	digest, _, _ := blobref.Parse(ref)
+	u := &taskraftv1.Upload{
+		Size: uint32(len(data)), Sha256: digest, Queue: o.Queue, Task: o.Task, Fence: o.Fence,
+		Sealed: len(data) > blobref.MaxSize, // CheckSize has seen the content type
+	}
+	return c.transfer(ctx, c.uploads, func(ctx context.Context, service taskraftv1.BlobServiceClient) error {
+		if len(data) > prepareAbove {
+			if resp, err := service.PrepareUpload(ctx, &taskraftv1.PrepareUploadRequest{Upload: u}); err != nil || resp.GetBlob() != "" {
+				return err
+			}
+		}
+		stream, err := service.UploadBlob(ctx)
+		if err != nil {
+			return err
+		}
+		first := u
+		for chunk := range slices.Chunk(data, chunkSize) {
+			if stream.Send(&taskraftv1.UploadBlobRequest{Upload: first, Data: chunk}) != nil {
+				break // the response has the reason
+			}
+			first = nil
+		}
+		_, err = stream.CloseAndRecv()
+		return err
+	})
+}
+
+// Download returns a blob of a task, or of its input or child if that is not 0. It verifies the digest.
+func (c *Caller) Download(ctx context.Context, task, input uint64, ref string) ([]byte, error) {
+	var data []byte
+	size := blobref.Size(ref)
+	err := c.transfer(ctx, c.downloads, func(ctx context.Context, service taskraftv1.BlobServiceClient) error {
+		stream, err := service.DownloadBlob(ctx, &taskraftv1.DownloadBlobRequest{Id: task, Input: input, Blob: ref})
+		for data = slices.Grow(data[:0], size); err == nil && len(data) <= size; {
+			var m *taskraftv1.DownloadBlobResponse
+			m, err = stream.Recv()
+			data = append(data, m.GetData()...)
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if got := blobref.Of(data); got != ref {
+		return nil, fmt.Errorf("the download is damaged: got blob %s, want %s", got, ref)
+	}
+	return data, nil
+}
+
+func (c *Caller) transfer(ctx context.Context, turns chan struct{}, try func(context.Context, taskraftv1.BlobServiceClient) error) error {
+	select {
+	case turns <- struct{}{}:
+		defer func() { <-turns }()
+	case <-ctx.Done(): // Do reports it
+	}
+	return c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		return try(ctx, taskraftv1.NewBlobServiceClient(conn))
+	})
+}
+
+// Each calls transfer for the items, a few at a time. It starts no further call after an error, and returns the first.
+func Each[T any](items []T, transfer func(T) error) error {
+	var next atomic.Int64
+	var failure atomic.Pointer[error]
+	var wg sync.WaitGroup
+	for range min(Parallel, len(items)) {
+		wg.Go(func() {
+			for i := next.Add(1); i <= int64(len(items)) && failure.Load() == nil; i = next.Add(1) {
+				if err := transfer(items[i-1]); err != nil {
+					failure.CompareAndSwap(nil, &err)
+				}
+			}
+		})
+	}
+	if wg.Wait(); failure.Load() != nil {
+		return *failure.Load()
+	}
+	return nil
+}

@@ -1,0 +1,58 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
+	"github.com/taskraft/taskraft/internal/calls/leaderconn"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// download returns a blob of the running task, or of its input or child. It retries until the attempt ends.
+func download(ctx context.Context, input uint64, ref string) ([]byte, error) {
+	life := lifeOf(ctx)
+	data, err := recorderOf(ctx).w.blobs.Download(life, TaskOf(ctx).ID, input, ref)
+	switch {
+	case err == nil:
+		return data, nil
+	case life.Err() != nil:
+		return nil, context.Cause(life)
+	case status.Code(err) == codes.NotFound:
+		return nil, Permanent(fmt.Errorf("download a large value: %s", status.Convert(err).Message()))
+	}
+	return nil, fmt.Errorf("download a large value: %w", leaderconn.Refused(err))
+}
+
+// valueOf returns a value that is either inline or a blob.
+func valueOf(ctx context.Context, input uint64, inline []byte, ref string) ([]byte, error) {
+	if ref == "" {
+		return inline, nil
+	}
+	return download(ctx, input, ref)
+}
+
+// load downloads the payload and the step results before the handler starts, so that the order of a replay does not
+// depend on downloads.
+func (a *attempt) load(ctx context.Context) (err error) {
+	if a.payloadBlob != "" {
+		a.task.Payload, err = download(ctx, 0, a.payloadBlob)
+	}
+	h := a.steps.Load()
+	if h == nil || err != nil {
+		return err
+	}
+	var large []*taskraftv1.Step
+	for _, s := range h.steps {
+		if s.GetKind() == taskraftv1.StepKind_STEP_RUN && s.GetResultBlob() != "" {
+			large = append(large, s)
+		}
+	}
+	return blobcall.Each(large, func(s *taskraftv1.Step) (err error) {
+		s.Result, err = download(ctx, 0, s.GetResultBlob())
+		return err
+	})
+}

@@ -1,0 +1,92 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
+	"github.com/taskraft/taskraft/internal/calls/leaderconn"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+var errNoRoom = errors.New("the cluster has no room for a large value")
+
+// HasLargeValues reports whether the handler of ctx can return results and step results of up to 16 MiB. That needs
+// feature level 5, and a push worker must be able to reach the masters.
+func HasLargeValues(ctx context.Context) bool {
+	if attemptOf(ctx) == nil {
+		return false
+	}
+	limits, _ := blobLimits(ctx) // it fails when the attempt is over
+	return limits != nil
+}
+
+func (w *worker) reachesMasters() bool {
+	return w.cfg.Push == nil || w.follow.Leader().GetClusterId() != ""
+}
+
+// blobLimits returns nil if the worker cannot use blobs.
+func blobLimits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
+	w := recorderOf(ctx).w
+	if !w.reachesMasters() {
+		return nil, nil
+	}
+	life, stop := despiteDraining(ctx)
+	defer stop()
+	limits, err := w.blobs.Limits(life)
+	if err != nil {
+		return nil, cmp.Or(context.Cause(life), fmt.Errorf("read the limits for large values: %w", leaderconn.Refused(err)))
+	}
+	return limits, nil
+}
+
+// despiteDraining returns a context that ends with the attempt, except in a graceful shutdown: finished work is
+// delivered for as long as the worker runs.
+func despiteDraining(ctx context.Context) (context.Context, func()) {
+	attempt := lifeOf(ctx)
+	out, cancel := context.WithCancelCause(recorderOf(ctx).life)
+	stop := context.AfterFunc(attempt, func() {
+		if why := context.Cause(attempt); !errors.Is(why, ErrDraining) {
+			cancel(why)
+		}
+	})
+	return out, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+// uploadBlob stores a value for the current attempt, which must also send the reference. It waits for room until the
+// attempt ends, or returns errNoRoom after a timeout that is not 0.
+func uploadBlob(ctx context.Context, data []byte, timeout time.Duration) (string, error) {
+	w, t, ref := recorderOf(ctx).w, TaskOf(ctx), blobref.Of(data)
+	life, stop := despiteDraining(ctx)
+	defer stop()
+	var pause leaderconn.Pause
+	for since := (time.Time{}); ; pause.Wait(life, nil) {
+		err := w.blobs.Upload(life, blobcall.Owner{Task: t.ID, Fence: t.Fence}, ref, data)
+		switch code := status.Code(err); {
+		case err == nil:
+			return ref, nil
+		case life.Err() != nil:
+			return "", fmt.Errorf("upload a large value: %w", context.Cause(life))
+		case leaderconn.Reason(err) == reason.AttemptEnded:
+			return "", fmt.Errorf("upload a large value: %w", ErrLost)
+		case code != codes.ResourceExhausted && code != codes.Unavailable && code != codes.Aborted && code != codes.Internal:
+			return "", fmt.Errorf("upload a large value: %w", leaderconn.Refused(err))
+		case since.IsZero():
+			since = time.Now()
+			w.log.Warn("waiting to upload a large value", "worker", w.cfg.ID, "task", t.ID, "err", status.Convert(err).Message())
+		case timeout > 0 && time.Since(since) > timeout:
+			return "", errNoRoom
+		}
+	}
+}

@@ -1,0 +1,119 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// Once a history has crowdedBytes inline, step results above crowdedResult are blobs too.
+const crowdedBytes, crowdedResult = 1 << 20, 1 << 10
+
+// reportLarge is reportOf for a result that may have to be a blob.
+func (w *worker) reportLarge(ctx context.Context, a *attempt, res Result, failure error) report {
+	r := reportOf(a, res, failure, len(res.Data))
+	if len(r.complete.GetResult())+len(r.fail.GetResult()) == 0 {
+		return r
+	}
+	switch ref, err := w.storeResult(ctx, res); {
+	case err != nil:
+		return reportOf(a, Result{}, cmp.Or(failure, err), 0)
+	case ref == "":
+	case r.complete != nil:
+		r.complete.Result, r.complete.ResultBlob = nil, ref
+	default:
+		r.fail.Result, r.fail.ResultBlob = nil, ref
+	}
+	return r
+}
+
+// storeResult returns the reference of a result, or "" if it is sent inline.
+func (w *worker) storeResult(ctx context.Context, res Result) (string, error) {
+	limits, err := checkValue(ctx, "result", res, w.cfg.MaxResult)
+	if limits == nil || len(res.Data) <= int(limits.GetMaxResult()) {
+		return "", err
+	}
+	return uploadBlob(ctx, res.Data, 0)
+}
+
+// checkValue returns the cluster's limits if a value can be a blob. Otherwise it may have up to inline bytes.
+func checkValue(ctx context.Context, name string, v Result, inline int) (limits *taskraftv1.BlobStatus, err error) {
+	if err = blobcall.CheckSize(v.Data, v.ContentType); err == nil {
+		if limits, err = blobLimits(ctx); limits != nil || err != nil {
+			return limits, err
+		}
+		err = blobcall.CheckInline(v.Data, inline)
+	}
+	if err != nil {
+		return nil, Permanent(fmt.Errorf("%s: %w", name, err))
+	}
+	return nil, nil
+}
+
+// storeStep counts a step's result towards the limits, and replaces it with a reference if it is large.
+func (h *history) storeStep(ctx context.Context, step *taskraftv1.StepDone) error {
+	size := len(step.GetResult())
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if size > maxStepResult || size > crowdedResult && h.bytes > crowdedBytes {
+		h.mu.Unlock()
+		name := fmt.Sprintf("result of step %q", step.GetName())
+		limits, err := checkValue(ctx, name, Result{Data: step.GetResult(), ContentType: step.GetContentType()}, maxStepResult)
+		if limits != nil {
+			step.ResultBlob, err = uploadBlob(ctx, step.GetResult(), 0)
+			step.Result = nil
+		}
+		if h.mu.Lock(); err != nil {
+			return err
+		}
+		h.blobBytes += blobref.Size(step.GetResultBlob())
+	}
+	h.bytes += len(step.GetResult()) + len(step.GetResultBlob())
+	return nil
+}
+
+// checkCall checks a child task or a restart, and reports whether its payload has to be a blob.
+func checkCall(ctx context.Context, name string, t *taskraftv1.TaskSpec) (large bool, _ error) {
+	if size := len(t.GetPayload()); size > blobcall.Small && t.GetBroadcast() == nil {
+		limits, err := checkValue(ctx, name+": payload", Result{Data: t.GetPayload(), ContentType: t.GetContentType()}, maxFollowUpBytes)
+		if err != nil {
+			return false, err
+		}
+		if large = limits != nil && (size > int(limits.GetMaxPayload()) || proto.Size(t) > maxFollowUpBytes); large {
+			t = proto.CloneOf(t)
+			t.Payload = nil
+		}
+	}
+	if err := checkFollowUp([]*taskraftv1.TaskSpec{t}); err != nil {
+		return false, Permanent(fmt.Errorf("%s: %w", name, err))
+	}
+	return large, nil
+}
+
+// storeCalls returns waits as the current attempt sends them, with references for large payloads. The originals keep
+// their bytes, because a later attempt of a kept handler may have to send them.
+func storeCalls(ctx context.Context, parks []*taskraftv1.Park) ([]*taskraftv1.Park, error) {
+	parks = slices.Clone(parks)
+	for i, p := range parks {
+		if len(p.GetCall().GetPayload()) <= blobcall.Small {
+			continue
+		}
+		large, err := checkCall(ctx, p.GetName(), p.GetCall())
+		if large {
+			parks[i] = proto.CloneOf(p)
+			parks[i].Call.Payload = nil
+			parks[i].Call.PayloadBlob, err = uploadBlob(ctx, p.GetCall().GetPayload(), 0)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return parks, nil
+}
