@@ -77,7 +77,7 @@ func Lines(in io.Reader, name string, columns *regexp.Regexp) Source {
 // NulSeparated is like Lines for items that end with a NUL byte, as find -print0 writes them.
 func NulSeparated(in io.Reader, name string, columns *regexp.Regexp) Source {
 	return func(yield func(Input, error) bool) {
-		items := bufio.NewReaderSize(in, records.MaxRecord)
+		items := bufio.NewReaderSize(in, 4<<20)
 		for blanks := 0; ; {
 			item, err := items.ReadSlice(0)
 			if errors.Is(err, bufio.ErrBufferFull) {

@@ -8,8 +8,9 @@ import (
 	"iter"
 )
 
-// MaxRecord is the largest record in bytes of text. A YAML document counts as one record.
-const MaxRecord = 4 << 20
+// MaxRecord is the largest record in bytes of text. A YAML document counts as one record. It has room for the
+// largest payload in base64.
+const MaxRecord = 24 << 20
 
 // ErrNone: the input is empty.
 var ErrNone = errors.New("the input is empty")

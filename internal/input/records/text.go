@@ -17,7 +17,7 @@ const headSize = 64 << 10
 var (
 	errEncoding = errors.New("not UTF-8, perhaps Latin-1 or Windows-1252: save the file as UTF-8, " +
 		"or convert it with iconv -f WINDOWS-1252 -t UTF-8")
-	errTooLong = errors.New("a record or YAML document is larger than 4 MiB: split it, for example into JSON lines")
+	errTooLong = errors.New("a record or YAML document is larger than 24 MiB: split it, for example into JSON lines")
 )
 
 // text hands out a file as UTF-8 without byte order marks, with \n at the end of each line, and never more than

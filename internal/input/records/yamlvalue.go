@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	maxExpansion = 2 * MaxRecord  // bytes that the aliases of one record may stand for,
-	maxDocument  = 64 * MaxRecord // and those of all records of a document together
-	nodeBytes    = 32             // counted for a value besides its text
+	maxExpansion = 8 << 20   // bytes that the aliases of one record may stand for,
+	maxDocument  = 256 << 20 // and those of all records of a document together
+	nodeBytes    = 32        // counted for a value besides its text
 	maxDepth     = 1000
 )
 

@@ -113,7 +113,6 @@ func TestRunReportsDifferences(t *testing.T) {
 		{"", []string{"--each-row", table, "x", "{id}", "{mass (kg)}"}, "{mass (kg)} is not a column"},
 		{"", []string{"--each-row", table, "awk", "{print $1}", "{id}"}, ""},
 		{"", []string{"-n2", "x", "--ids={}", ":::", "a", "b"}, "one argument"},
-		{"", []string{"-n20000", "--range", "1-20000", "x"}, "too long to submit"},
 	} {
 		r := runIn(t, []string{c.env}, "", append([]string{"run", "--dry-run", "-o", "jsonl"}, c.args...)...)
 		if r.code != exit.OK || !strings.Contains(r.errOut, c.want) || c.want == "" && r.errOut != "" || strings.Contains(r.out+r.errOut, "hidden") {

@@ -28,12 +28,14 @@ func TestSubmitHasEveryOption(t *testing.T) {
 		"broadcast":    "--broadcast a=b",
 	}
 	noFlag := map[string]string{
-		"after_items": "it refers to other tasks of a file",
-		"on_success":  "a whole task needs a file",
-		"on_dead":     "a whole task needs a file",
-		"cmd":         "the words after -- are the command",
-		"traceparent": "it comes from the environment",
-		"tracestate":  "it comes from the environment",
+		"after_items":  "it refers to other tasks of a file",
+		"payload_blob": "a large payload becomes one automatically",
+		"attachments":  "run makes them of its files",
+		"on_success":   "a whole task needs a file",
+		"on_dead":      "a whole task needs a file",
+		"cmd":          "the words after -- are the command",
+		"traceparent":  "it comes from the environment",
+		"tracestate":   "it comes from the environment",
 	}
 	options := new(taskraftv1.TaskSpec).ProtoReflect().Descriptor().Fields()
 	for i := range options.Len() {

@@ -8,6 +8,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
 )
 
 // waitsAfter is when a command that no master answers says that it waits.
@@ -49,6 +50,7 @@ func (a *App) Connected(ctx context.Context, f func(context.Context, *client.Cli
 		return err
 	}
 	cfg.TracerProvider = traces.Tracer()
+	cfg.KeepReferences = true // commands download only the values that they print
 	c, err := a.newClient(cfg)
 	if err != nil {
 		return err
@@ -76,4 +78,25 @@ func (a *App) WithCall(ctx context.Context, f func(context.Context, *client.Clie
 // Call bounds one call by --call-timeout.
 func (a *App) Call(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, a.Config.CallTimeout)
+}
+
+// Transfer is Call with additional time for so many bytes on a slow link.
+func (a *App) Transfer(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
+	const bytesPerSecond = 128 << 10
+	return context.WithTimeout(ctx, a.Config.CallTimeout+time.Duration(bytes/bytesPerSecond)*time.Second)
+}
+
+// Sending is Transfer for a call that submits tasks.
+func (a *App) Sending(ctx context.Context, tasks ...client.Task) (context.Context, context.CancelFunc) {
+	return a.Transfer(ctx, LargeBytes(tasks))
+}
+
+// LargeBytes returns the size of the payloads that may need an upload.
+func LargeBytes(tasks []client.Task) (bytes int) {
+	for i := range tasks {
+		if size := len(tasks[i].Payload); size > blobcall.Small {
+			bytes += size
+		}
+	}
+	return bytes
 }

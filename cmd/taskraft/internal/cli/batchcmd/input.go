@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -28,6 +29,7 @@ func (p *taskPrinter) inputOf(ctx context.Context, t *taskraftv1.Task) string {
 		return label
 	}
 	whole, _ := p.client.Get(ctx, t.GetId()) // without its payload, the warning follows
+	whole, _ = taskcmd.Load(ctx, p.app, p.client, whole)
 	if command, err := cmdpayload.Parse(whole.GetSpec().GetPayload()); err == nil {
 		var at, size uint32
 		args := strings.Join(command.Argv, " ")

@@ -14,8 +14,10 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
+	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -108,7 +110,12 @@ func (p *taskPrinter) copy(ctx context.Context, t *taskraftv1.Task, stdout, stde
 	case t.GetState() == taskraftv1.TaskState_CANCELLED: // it was cut off at any point
 		return nil
 	case t.GetSpec().GetKind() != taskcmd.ProgramKind:
-		_, err := stdout.Write(t.GetResult())
+		t, err := taskcmd.LoadResult(ctx, p.app, p.client, t)
+		if exit.HasReason(err, reason.BlobGone) {
+			return fmt.Errorf("%w: %w", client.ErrOutputIncomplete, err)
+		} else if err == nil {
+			_, err = stdout.Write(t.GetResult())
+		}
 		return err
 	}
 	err := p.client.CopyOutput(ctx, t, stdout, stderr)

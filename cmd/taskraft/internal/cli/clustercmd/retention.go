@@ -23,6 +23,9 @@ type retentionView struct {
 	Ended   *uint64 `json:"ended_tasks,omitempty"` // records; nil: the limit has just changed
 	Retain  uint64  `json:"retain_count"`
 	Archive int64   `json:"archive_seconds"` // 0: it is off
+
+	BlobLimit uint64 `json:"blob_bytes,omitempty"` // 0 below feature level 5
+	BlobsUsed uint64 `json:"blob_bytes_used"`
 }
 
 // retentionFlags are the changes that `cluster retention` makes.
@@ -30,6 +33,7 @@ type retentionFlags struct {
 	count      uint64
 	countGiven bool
 	archive    archiveValue
+	blobBytes  int64 // 0: unchanged
 	app.DeadLossFlags
 }
 
@@ -63,11 +67,16 @@ regardless of each queue's own limit (taskraft queue set --retain-count). Dead l
 and the records that their retries need, are counted separately against the same limit.
 
 Records that retention removes go to the archive. Shortening --archive deletes the archived
-tasks that are older, so it asks for confirmation, or needs --yes.`,
+tasks that are older, so it asks for confirmation, or needs --yes.
+
+--blob-bytes limits large payloads, large results and the files of runs. At the
+limit, the oldest SUCCEEDED records that have any are removed. If that makes no
+room, producers get BLOBS_FULL.`,
 		Example: "  taskraft cluster retention\n  taskraft cluster retention --count 5000000\n  taskraft cluster retention --archive 90d",
 		Rows: slices.Concat(a.DataRows(), settings.Table{
 			{Flag: "count", Arg: "N", Value: settings.Int(&f.count, 0, 1<<40, &f.countGiven), Doc: "keep at most N records; 0 for the default, which is 1,000,000 or the largest queue limit if that is higher"},
 			{Flag: "archive", Arg: "DURATION|off", Value: &f.archive, Doc: "keep tasks in the archive for this long after they finish; a new cluster has 30d, and an upgraded one off", Example: "30d"},
+			{Flag: "blob-bytes", Arg: "SIZE", Value: settings.Size(&f.blobBytes, 32<<20, 1<<50), Doc: "total size of the large values and files that each master stores; a new cluster has 2GiB", Example: "8GiB"},
 		}, f.Rows()),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -103,7 +112,11 @@ func retention(ctx context.Context, a *app.App, c *client.Client, f *retentionFl
 	ctx, cancel := a.Call(ctx)
 	defer cancel()
 	v := &retentionView{Ended: new(status.GetEndedTasks()), Retain: status.GetRetainCount()}
-	if f.archive.given {
+	v.BlobLimit, v.BlobsUsed = status.GetBlobs().GetLimit(), status.GetBlobs().GetUsed()
+	if f.blobBytes != 0 {
+		v.BlobLimit, err = c.SetBlobBytes(ctx, uint64(f.blobBytes))
+	}
+	if f.archive.given && err == nil {
 		retain, err = f.archive.retain, c.SetArchive(ctx, f.archive.retain)
 	}
 	if v.Archive = int64(retain / time.Second); f.countGiven && err == nil {
@@ -130,5 +143,8 @@ func (v *retentionView) describe(w io.Writer) error {
 		}
 	}
 	_, err := fmt.Fprintf(w, "at most %d are kept across all queues\n%s\n", v.Retain, phrase.ArchiveRetention(time.Duration(v.Archive)*time.Second))
+	if err == nil && v.BlobLimit > 0 {
+		_, err = fmt.Fprintf(w, "large values use %s of %s\n", phrase.Mebibytes(int64(v.BlobsUsed)), settings.FormatSize(int64(v.BlobLimit)))
+	}
 	return err
 }

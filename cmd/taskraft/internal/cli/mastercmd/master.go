@@ -188,11 +188,11 @@ func (m *masterConfig) tuningRows() settings.Table {
 		}),
 		app.Setting("master.max_payload", settings.Row{
 			Flag: "max-payload", Arg: "SIZE", Default: "64KiB", Value: settings.Size(&m.maxPayload, 1<<10, 1<<20),
-			Doc: "maximum payload size; must be the same on every master",
+			Doc: "largest payload that travels inline instead of as a blob; must be the same on every master",
 		}),
 		app.Setting("master.max_result", settings.Row{
 			Flag: "max-result", Arg: "SIZE", Default: "64KiB", Value: settings.Size(&m.maxResult, 1<<10, 1<<20),
-			Doc: "maximum result size; must be the same on every master",
+			Doc: "largest result that travels inline instead of as a blob; must be the same on every master",
 		}),
 		app.Setting("master.insecure", settings.Row{
 			Flag: "insecure", Value: settings.Switch(&m.insecure),

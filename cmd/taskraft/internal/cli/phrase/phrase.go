@@ -81,3 +81,6 @@ func LabelText(labels map[string]string) string {
 	}
 	return strings.Join(out, ",")
 }
+
+// Mebibytes returns a size with one decimal place.
+func Mebibytes(bytes int64) string { return fmt.Sprintf("%.1fMiB", float64(bytes)/(1<<20)) }

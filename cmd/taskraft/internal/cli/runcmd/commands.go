@@ -203,12 +203,11 @@ func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 	}
 	p := b.payload(t.typed, joinAsOpened)
 	b.adapt(p, t)
-	const instead = "lower -n, or pass the data in a file"
 	switch t.payload, err = encodeWithInput(p, input); {
+	case len(t.payload) > maxCommand && b.stdin == "":
+		return fmt.Errorf("the command is too long: it has %d bytes, and the limit is 1 MiB: lower -n, or pass the data in a file", len(t.payload))
 	case len(t.payload) > taskcmd.MaxPayload:
-		return fmt.Errorf("the command is too long: it has %d bytes, and no cluster accepts more than 1 MiB: %s", len(t.payload), instead)
-	case len(t.payload) > defaultMaxPayload && b.flags.dryRun:
-		b.warnOnce("a command is too long to submit, unless the masters have a --max-payload above the default of 64 KiB: %s", instead)
+		return fmt.Errorf("the command and its standard input have %d bytes as JSON, and the limit is 16 MiB", len(t.payload))
 	}
 	return err
 }

@@ -5,12 +5,12 @@ import (
 	"strings"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
-	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 )
 
-// defaultMaxPayload is the masters' limit without --max-payload.
-const defaultMaxPayload = 64 << 10
+// maxCommand is about as much as operating systems accept as arguments.
+const maxCommand = 1 << 20
 
 // encodeWithInput encodes a payload, with a long input unless that makes it too large.
 func encodeWithInput(p *cmdpayload.Payload, input string) ([]byte, error) {
@@ -18,11 +18,11 @@ func encodeWithInput(p *cmdpayload.Payload, input string) ([]byte, error) {
 	if err != nil || len(input) <= batchcmd.MaxLabel {
 		return plain, err
 	}
-	room := defaultMaxPayload
+	room := blobcall.Small
 	if at := strings.Index(strings.Join(p.Argv, " "), input); at < 0 {
 		p.Env[batchcmd.InputVariable] = input
 	} else if p.Env[batchcmd.InputPlaceVariable] = fmt.Sprint(at, len(input)); len(plain) > room {
-		room = taskcmd.MaxPayload
+		room = maxCommand
 	}
 	if data, err := p.Encode(); err != nil || len(data) <= room {
 		return data, err

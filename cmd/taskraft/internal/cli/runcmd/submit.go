@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
@@ -131,7 +132,7 @@ func (r *runner) submitPart(ctx context.Context) (b *taskraftv1.Batch, found par
 	if r.locksInputs {
 		r.lockInputs(batch.Tasks)
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.app.Config.CallTimeout+time.Duration(len(batch.Tasks))*time.Millisecond)
+	ctx, cancel := r.app.Transfer(context.WithoutCancel(ctx), 128*len(batch.Tasks)+app.LargeBytes(batch.Tasks))
 	defer cancel()
 	for {
 		receipt, err := r.client.SubmitBatch(ctx, batch)

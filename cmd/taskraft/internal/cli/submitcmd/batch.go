@@ -39,7 +39,7 @@ func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) er
 		return err
 	}
 	b.Tasks = tasks
-	callCtx, cancel := a.Call(ctx)
+	callCtx, cancel := a.Sending(ctx, tasks...)
 	r, err := c.SubmitBatch(callCtx, b)
 	if b.KeepResults != f.keepResults && exit.NeedsUpgrade(err) {
 		b.KeepResults = 0

@@ -1,6 +1,7 @@
 package submitcmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -126,15 +127,32 @@ func BroadcastCommand(a *app.App) *cobra.Command {
 				return taskcmd.IDArgs(&ids, "taskraft broadcast get 1042")(cmd, args)
 			},
 			Run: func(ctx context.Context, _ []string) error {
-				return a.WithCall(ctx, func(ctx context.Context, c *client.Client) error {
-					t, targets, err := c.Targets(ctx, ids[0])
+				return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+					callCtx, cancel := a.Call(ctx)
+					defer cancel()
+					t, targets, err := c.Targets(callCtx, ids[0])
 					if err != nil {
 						return err
 					}
-					return printBroadcast(a, t, targets)
+					return errors.Join(loadTargets(ctx, a, c, targets), printBroadcast(a, t, targets))
 				})
 			},
 		}))
+}
+
+// loadTargets downloads large results, unless the output is for people.
+func loadTargets(ctx context.Context, a *app.App, c *client.Client, targets []*taskraftv1.Target) error {
+	for _, x := range targets {
+		if x.GetResultBlob() == "" || a.Printer().People() {
+			continue
+		}
+		t, err := taskcmd.Load(ctx, a, c, &taskraftv1.Task{Id: x.GetTask(), ResultBlob: x.GetResultBlob()})
+		if err != nil {
+			return err
+		}
+		x.Result, x.ResultBlob = t.GetResult(), t.GetResultBlob()
+	}
+	return nil
 }
 
 // printBroadcast prints a broadcast and its targets.
@@ -225,7 +243,7 @@ func targetAnswer(x *taskraftv1.Target) string {
 		return strings.TrimSpace(r.Stdout)
 	}
 	if len(x.GetResult()) == 0 {
-		return x.GetReason()
+		return cmp.Or(taskcmd.DescribeBlobs(x.GetResultBlob()), x.GetReason())
 	}
 	return strings.TrimSpace(taskcmd.DescribeBytes(x.GetResult(), x.GetResultContentType()))
 }
@@ -257,7 +275,7 @@ func waitBroadcast(ctx context.Context, a *app.App, c *client.Client, id uint64)
 				return err
 			}
 			if t.GetFinishTime() != nil {
-				return board.end(t, targets)
+				return cmp.Or(loadTargets(ctx, a, c, targets), board.end(t, targets))
 			}
 			if pause = min(2*pause, latestLook); changed {
 				pause = soonestLook

@@ -3,13 +3,17 @@ package submitcmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"runtime/debug"
 	"slices"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // parsingGCPercent is the GOGC of `submit -f`. Parsing makes kilobytes of garbage for each task and keeps
@@ -97,7 +101,7 @@ func (files *taskFiles) parse(in *input) iter.Seq2[fileTask, error] {
 				err = t.at.Refuse(errors.New("after_items: tasks in a file can depend on each other only with --batch"), submitHelp)
 			}
 			if err == nil {
-				if bad := rpc.CheckTask(t.Spec()); bad != nil {
+				if bad := checkTask(t.Spec()); bad != nil {
 					err = t.at.Refuse(bad, submitHelp)
 				}
 			}
@@ -106,6 +110,17 @@ func (files *taskFiles) parse(in *input) iter.Seq2[fileTask, error] {
 			}
 		}
 	}
+}
+
+// checkTask returns what every master rejects in a task, whose payload may become a blob.
+func checkTask(spec *taskraftv1.TaskSpec) error {
+	if len(spec.GetPayload()) > blobcall.MaxInline && spec.GetBroadcast() == nil {
+		if err := blobcall.CheckSize(spec.GetPayload(), spec.GetContentType()); err != nil {
+			return fmt.Errorf("payload: %w", err)
+		}
+		spec.Payload, spec.PayloadBlob = nil, blobref.Of(spec.GetPayload())
+	}
+	return rpc.CheckTask(spec)
 }
 
 // submitFiles submits what files describe, after all of it was checked.

@@ -62,7 +62,7 @@ func newSubmitter(a *app.App, c *client.Client, f *Flags) *submitter {
 
 // one submits a single task by itself.
 func (s *submitter) one(ctx context.Context, t client.Task) error {
-	ctx, cancel := s.app.Call(ctx)
+	ctx, cancel := s.app.Sending(ctx, t)
 	defer cancel()
 	r, err := s.client.Submit(ctx, t)
 	if err != nil {
@@ -91,7 +91,7 @@ func (s *submitter) flush(ctx context.Context) error {
 	if len(s.batch) == 0 {
 		return nil
 	}
-	ctx, cancel := s.app.Call(ctx)
+	ctx, cancel := s.app.Sending(ctx, s.batch...)
 	defer cancel()
 	batch, places := s.batch, s.places
 	s.batch, s.bytes, s.places = s.batch[:0], 0, s.places[:0]

@@ -41,7 +41,8 @@ each line. That includes the tasks that are not archived yet, unless you give --
 
 The objects have the fields of taskraft task get -o json. The fields payload and result are
 JSON values if the data is JSON, and strings if it is other text. Binary data is in
-payload_base64 and result_base64.
+payload_base64 and result_base64. The archive keeps only the references of
+large values, in spec.payload_blob and result_blob.
 
 If a part of the archive is damaged or out of reach, the command writes the rest and exits
 with status 1.`,
@@ -59,8 +60,12 @@ with status 1.`,
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				bare := make(map[string]bool) // queues with a task that has no payload
 				_, incomplete, err := searchTasks(ctx, a, c, client.Search{Filter: f.String(), Full: true}, 0, func(t *taskraftv1.Task) error {
-					if len(t.GetSpec().GetPayload()) == 0 {
+					if len(t.GetSpec().GetPayload()) == 0 && t.GetSpec().GetPayloadBlob() == "" {
 						bare[t.GetSpec().GetQueue()] = true
+					}
+					t, err := Load(ctx, a, c, t)
+					if err != nil {
+						return err
 					}
 					return write(t)
 				})

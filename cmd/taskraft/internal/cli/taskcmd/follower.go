@@ -152,8 +152,11 @@ func (f *follower) finish(ctx context.Context, c *client.Client, opts ...client.
 	if err := f.checkEnds(ctx, c, opts...); err != nil {
 		return err
 	}
-	t := f.task
-	if t.GetSpec().GetKind() == ProgramKind {
+	t, err := LoadResult(ctx, f.app, c, f.task)
+	if err != nil {
+		return err
+	}
+	if f.task = t; t.GetSpec().GetKind() == ProgramKind {
 		return f.finishCommand()
 	}
 	f.reportCut()

@@ -116,7 +116,7 @@ func showLogs(ctx context.Context, a *app.App, c *client.Client, id uint64, flag
 	if err != nil {
 		return err
 	}
-	if !f.shown && KeptOutput(f.task) == nil && len(f.task.GetResult()) == 0 {
+	if !f.shown && KeptOutput(f.task) == nil && len(f.task.GetResult()) == 0 && f.task.GetResultBlob() == "" {
 		a.Info("taskraft: task %d has no output; it is %s", id, f.task.GetState())
 		if e := f.task.GetError(); e != "" {
 			a.Info("  error: %s", show.Clean(e))

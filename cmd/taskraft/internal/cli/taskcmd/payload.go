@@ -10,12 +10,13 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/worker/command"
 )
 
 // MaxPayload is the hard limit of every cluster.
-const MaxPayload = 1 << 20
+const MaxPayload = blobref.MaxSize
 
 // ReadPayload returns the content of a file, or given if no file is named.
 func ReadPayload(a *app.App, given []byte, file string) ([]byte, error) {

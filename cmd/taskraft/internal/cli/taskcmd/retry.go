@@ -1,6 +1,7 @@
 package taskcmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -71,7 +72,12 @@ func newPayload(ctx context.Context, a *app.App, c *client.Client, id uint64, f 
 		data, err := ReadPayload(a, []byte(f.text), f.file)
 		return &client.Payload{Data: data, ContentType: f.contentType}, err
 	}
-	old, err := c.Get(ctx, id)
+	callCtx, cancel := a.Call(ctx)
+	defer cancel()
+	old, err := c.Get(callCtx, id)
+	if err == nil {
+		old, err = Load(ctx, a, c, old)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -155,11 +161,11 @@ func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOpti
 	slices.Sort(ids) // parents first, which may bring back the others
 	retried, checked := false, make(map[string]bool)
 	return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (t *taskraftv1.Task, err error) {
-		ctx, cancel := a.Call(ctx)
-		defer cancel()
 		if o.Payload, err = newPayload(ctx, a, c, id, payload); err != nil {
 			return nil, err
 		}
+		ctx, cancel := a.Transfer(ctx, len(cmp.Or(o.Payload, new(client.Payload)).Data))
+		defer cancel()
 		warnOfMove(ctx, a, c, id, o.Changes.Queue, checked)
 		t, err = c.RetryWith(ctx, id, o)
 		if refused, ok := errors.AsType[*client.Error](err); ok && refused.Reason == reason.NotTerminal && retried {

@@ -92,7 +92,7 @@ func describeSteps(w io.Writer, steps []*taskraftv1.Step) error {
 		if s.GetOmitted() && failure == fsm.ErrorTooLarge {
 			failure = ""
 		}
-		for _, left := range []string{DescribeBytes(s.GetResult(), s.GetContentType()), show.Clean(failure)} {
+		for _, left := range []string{DescribeBytes(s.GetResult(), s.GetContentType()), DescribeBlobs(s.GetResultBlob()), show.Clean(failure)} {
 			if left != "" {
 				what += ": " + left
 			}

@@ -97,12 +97,19 @@ func taskGetCommand(a *app.App) *cobra.Command {
 				if stale {
 					opts = append(opts, client.WithStale())
 				}
-				ctx, cancel := a.Call(ctx)
+				callCtx, cancel := a.Call(ctx)
 				defer cancel()
+				var t *taskraftv1.Task
+				var err error
 				if id == 0 {
-					return c.Find(ctx, key, opts...)
+					t, err = c.Find(callCtx, key, opts...)
+				} else {
+					t, err = c.Get(callCtx, id, opts...)
 				}
-				return c.Get(ctx, id, opts...)
+				if err != nil {
+					return nil, err
+				}
+				return loadForScripts(ctx, a, c, t)
 			})
 		},
 	})

@@ -72,7 +72,8 @@ func SpecFields(spec *taskraftv1.TaskSpec) []string {
 	}
 	return append(fields,
 		"content type", show.Clean(spec.GetContentType()),
-		"payload", DescribeBytes(spec.GetPayload(), spec.GetContentType()),
+		"payload", DescribeBytes(spec.GetPayload(), spec.GetContentType())+DescribeBlobs(spec.GetPayloadBlob()),
+		"attachments", DescribeBlobs(spec.GetAttachments()...),
 	)
 }
 

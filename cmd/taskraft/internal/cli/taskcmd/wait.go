@@ -45,6 +45,13 @@ func WaitOne(ctx context.Context, a *app.App, c *client.Client, id uint64) error
 
 // printResult prints what a task has left: its program's output, or the result of its handler.
 func printResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) error {
+	t, err := LoadResult(ctx, a, c, t)
+	if err == nil {
+		t, err = loadForScripts(ctx, a, c, t)
+	}
+	if err != nil {
+		return err
+	}
 	if !a.Printer().People() {
 		return printTask(a, t)
 	}
@@ -77,6 +84,9 @@ func WaitMany(ctx context.Context, a *app.App, c *client.Client, ids []uint64) e
 	code := exit.OK
 	for i, id := range ids {
 		t, err := await(ctx, a, c, id)
+		if err == nil {
+			t, err = loadForScripts(ctx, a, c, t)
+		}
 		if err != nil {
 			a.Info("%d of %s finished", i, phrase.Plural(len(ids), "task"))
 			return errors.Join(list.Close(), WaitFailure(ctx, err, id))

@@ -1,0 +1,69 @@
+package taskcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// LoadResult downloads a task's result if it is a blob.
+func LoadResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
+	if t.GetResultBlob() == "" {
+		return t, nil
+	}
+	ctx, cancel := a.Transfer(ctx, blobref.Size(t.GetResultBlob()))
+	defer cancel()
+	return c.LoadResult(ctx, t)
+}
+
+// Load downloads all large values of a task, and warns of those that are gone.
+func Load(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
+	size := blobBytes(t)
+	if size == 0 {
+		return t, nil
+	}
+	ctx, cancel := a.Transfer(ctx, size)
+	defer cancel()
+	t, err := c.Load(ctx, t)
+	if err == nil && blobBytes(t) > 0 {
+		a.Warn("task %d: retention has removed a large value, and only its reference is left", t.GetId())
+	}
+	return t, err
+}
+
+// loadForScripts is Load for the output formats that have whole values.
+func loadForScripts(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
+	if p := a.Printer(); p.People() || p.Format == show.Name {
+		return t, nil
+	}
+	return Load(ctx, a, c, t)
+}
+
+func blobBytes(t *taskraftv1.Task) int {
+	size := blobref.Size(t.GetSpec().GetPayloadBlob()) + blobref.Size(t.GetResultBlob())
+	for _, s := range t.GetSteps() {
+		if !s.GetOmitted() {
+			size += blobref.Size(s.GetResultBlob())
+		}
+	}
+	return size
+}
+
+// DescribeBlobs returns the sizes and digests of blobs, or "" if there are none.
+func DescribeBlobs(refs ...string) string {
+	var texts []string
+	for _, ref := range refs {
+		if digest, size, ok := blobref.Parse(ref); ok {
+			texts = append(texts, fmt.Sprintf("%d bytes (blob %.12s)", size, digest))
+		} else if ref != "" {
+			texts = append(texts, show.Clean(ref))
+		}
+	}
+	return strings.Join(texts, ", ")
+}
