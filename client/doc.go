@@ -52,6 +52,9 @@
 //	runall.go         many tasks, one iteration over their results
 //	watch.go          one stream for the ends of many tasks
 //	follow.go         one task's states, progress and output
+//	blob_upload.go    large payloads
+//	blob_download.go  large values of records
+//	blob_room.go      the cluster's room for them
 //	events.go         the event log
 //	errors.go         what callers see of errors
 //	ended.go          tasks that ended without success

@@ -84,6 +84,10 @@
 //	keptset.go        all of them
 //	restart.go        continuing with an empty history
 //	inputs.go         the tasks that came before
+//	blob_values.go    which results and payloads become blobs
+//	blob_upload.go    their uploads, which wait for room
+//	blob_download.go  downloads for a handler
+//	attachments.go    further blobs of a task
 //	level.go          whether the cluster has these features
 //	sealer.go         steps that masters cannot read
 //	recorder.go       how they are recorded
