@@ -133,7 +133,7 @@ var layers = []layer{
 	{dir: "internal/codec/protofast", mine: []string{}, foreign: []string{"google.golang.org/protobuf"}, why: "the state machine and the SDKs import it"},
 	{dir: "internal/command/stepport", mine: []string{}, foreign: []string{}, why: "both ends of a socket speak it"},
 	{dir: "internal/input/nearest", mine: []string{}, foreign: []string{}, std: []string{"iter"}, why: "it compares words"},
-	{dir: "internal/command/cmdpayload", mine: []string{}, foreign: []string{}, why: "masters and workers read commands alike"},
+	{dir: "internal/command/cmdpayload", mine: []string{"internal/codec/blobref"}, foreign: []string{}, why: "masters and workers read commands alike"},
 	{dir: "internal/input/textfile", mine: []string{}, foreign: []string{}, why: "SDKs read their token and key files with it"},
 	{dir: "internal/input/syntaxhint", mine: []string{}, foreign: []string{}, why: "it explains errors, and parses nothing"},
 	{dir: "internal/input/records", mine: []string{"internal/input/syntaxhint"}, why: "it reads files, and knows nothing of tasks"},

@@ -77,6 +77,9 @@ func (a allowed) path(ctx context.Context, name string) (string, error) {
 	return path, nil
 }
 
+// anyCode reports whether tasks can run whatever they like, directly or through a shell.
+func (a allowed) anyCode() bool { return a.all || a.programs["sh"] != "" || a.programs["bash"] != "" }
+
 // names returns how tasks may name the programs; nil: all.
 func (a allowed) names() []string {
 	if a.all {

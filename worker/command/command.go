@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -84,6 +85,7 @@ type runner struct {
 	output  int           // bytes of each stream, as JSON
 	env     []string
 	devices []string // see listedDevices
+	cache   fileCache
 	limits  Limits
 	log     *slog.Logger
 
@@ -108,6 +110,7 @@ func New(cfg Config) (worker.Handler, error) {
 		return nil, err
 	}
 	startThreads()
+	removeAbandoned(r.log)
 	ours.log.Store(r.log)
 	if err := r.try(); err != nil {
 		return nil, err
@@ -165,8 +168,10 @@ func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, err
 	}
 	mark := ours.begin()
 	defer ours.end(mark)
-	stdout, stderr := newCapped(r.output), newCapped(r.output)
-	where, err := r.newPlace(mark)
+	where, err := r.newPlace(ctx, mark, p)
+	if err != nil && p.HasFiles() && !isAny(err, unwell) { // no fault of the program
+		return worker.Result{}, fmt.Errorf("start %s: %w", p.Argv[0], err)
+	}
 	if err != nil {
 		return worker.Result{}, startError(p, err)
 	}
@@ -175,10 +180,20 @@ func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, err
 			r.log.Warn("a program has left files behind", "task", t.ID, "err", err)
 		}
 	}()
+	if p.TransfersProgram() {
+		path = filepath.Join(where.workDir(), path)
+	}
+	return r.execute(ctx, t, p, path, where)
+}
+
+// execute runs the program at path in a place that is ready.
+func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path string, where place) (worker.Result, error) {
+	mark, room := where.mark, max(r.output-listSize(p.Return)/2, 1<<10)
+	stdout, stderr := newCapped(room), newCapped(room)
 	steps := r.openSteps(ctx, mark)
 	defer steps.close()
 	cmd := &exec.Cmd{
-		Path: path, Args: p.Argv, Dir: cmp.Or(p.Dir, where.dir), Env: slices.Concat(r.environ(ctx, p, t, where), steps.environ(), []string{markName + mark}),
+		Path: path, Args: p.Argv, Dir: cmp.Or(p.Dir, where.workDir()), Env: slices.Concat(r.environ(ctx, p, t, where), steps.environ(), []string{markName + mark}),
 		Stdout:    io.MultiWriter(stdout, worker.Output(ctx, worker.Stdout)),
 		Stderr:    io.MultiWriter(stderr, worker.Output(ctx, worker.Stderr)),
 		WaitDelay: pipeDelay,
@@ -189,6 +204,9 @@ func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, err
 	began := time.Now()
 	end, err := r.supervise(ctx, cmd, t, where)
 	ran := time.Since(began)
+	if p.TransfersProgram() && isAny(err, notHere) { // the next task may bring another file of this name
+		return worker.Result{}, worker.Elsewhere(fmt.Errorf("start %s: %s", p.Argv[0], cmp.Or(transferredFault(where.work, p.Argv[0]), err.Error())))
+	}
 	if r.as != nil && p.Dir != "" && errors.Is(err, fs.ErrPermission) { // the program may be good: the task chose the directory
 		return worker.Result{}, fmt.Errorf("start %s: %w (does %s have access to dir, %s?)", p.Argv[0], err, r.as.name, p.Dir)
 	}
@@ -214,13 +232,17 @@ func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, err
 	if isRun(t) && end.cause == nil {
 		err = retryElsewhere(err, ran)
 	}
+	if err == nil && len(p.Return) > 0 {
+		res.Files, err = r.sendBack(ctx, p.Return, where.work)
+		kept = res.encode(2*r.output + resultOverhead)
+	}
 	return kept, err
 }
 
 // environ returns the child's environment: later values win.
 func (r *runner) environ(ctx context.Context, p *payload, t *worker.Task, where place) []string {
 	env := append(slices.Clone(r.env), r.environAt(where)...)
-	if dir := cmp.Or(p.Dir, where.dir); dir != "" { // Makefiles read it, and only a shell would set it
+	if dir := cmp.Or(p.Dir, where.workDir()); dir != "" { // Makefiles read it, and only a shell would set it
 		env = append(env, "PWD="+dir)
 	}
 	if parent, state := tracing.Format(trace.SpanContextFromContext(ctx)); parent != "" {

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -80,7 +81,7 @@ func (r *runner) tryIsolation() error {
 func (r *runner) tryStart() error {
 	mark := ours.begin()
 	defer ours.end(mark)
-	p, err := r.newPlace(mark)
+	p, err := r.newPlace(context.Background(), mark, new(payload))
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,12 @@
 // stderr_bytes hold the exact bytes in base64. While the command runs, its output is streamed as by
 // worker.Output, which slows the command down if its task asks for complete output.
 //
+// # Files
+//
+// With "files": [{"name": "in/a.txt", "mode": 420, "blob": "REFERENCE"}] or "return": ["a.pdf"], the
+// command runs in a temporary directory. The blobs are attachments of the task. After a success, the
+// returned files are attachments too, and the result lists them in "files".
+//
 // # Arguments and environment
 //
 // No shell is involved, so argv reaches the command byte for byte. The allowed commands are fixed
@@ -73,6 +79,9 @@
 //	stub_linux.go   starting a program through package internal/stub
 //	batch.go        arguments of batch files on Windows
 //	place.go        the directory and the control group of one program
+//	files.go        the files that travel with a task
+//	filecache.go    those that many tasks share
+//	abandoned.go    removing them after a crash
 //	confine.go      what is configured of what programs may do, and a first try
 //	confine_linux.go which files they get at, and which rights of root
 //	confinecalls_linux.go which calls they may make

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"unicode/utf8"
 
+	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/worker"
 )
 
@@ -91,6 +92,8 @@ type result struct {
 	StdoutBytes     []byte `json:"stdout_bytes,omitempty"` // Stdout as it was, if that is not UTF-8 and there is room
 	StderrBytes     []byte `json:"stderr_bytes,omitempty"`
 	DurationMS      int64  `json:"duration_ms"`
+
+	Files []cmdpayload.File `json:"files,omitempty"` // returned
 }
 
 func outcome(state *os.ProcessState) result {

@@ -27,7 +27,7 @@ func (r *runner) parse(data []byte) (*payload, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(r.checkVariables(p.Env), checkDirectory(p.Dir)); err != nil {
+	if err := cmp.Or(r.checkVariables(p.Env), r.checkFiles(p), checkDirectory(p.Dir)); err != nil {
 		return nil, worker.Elsewhere(fmt.Errorf("command payload: %w", err))
 	}
 	return p, nil
@@ -64,9 +64,16 @@ func checkDirectory(dir string) error {
 	return nil
 }
 
-// program returns the absolute path of a task's program. A task's own PATH takes the place of the worker's.
+// program returns the absolute path of a task's program. A task's own PATH takes the place of the worker's. The path
+// of a transferred program is relative to the working directory.
 func (r *runner) program(ctx context.Context, p *payload) (string, error) {
 	name := p.Argv[0]
+	if p.TransfersProgram() {
+		if !r.allow.all {
+			return "", worker.CannotRun(fmt.Errorf("program %.64q is a transferred file, and this worker allows only some commands", name))
+		}
+		return name, nil
+	}
 	list, own := p.Env["PATH"]
 	if !own || strings.ContainsAny(name, separators) {
 		return r.allow.path(ctx, name)

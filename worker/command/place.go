@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +17,10 @@ type place struct {
 	// directory, if its task names none, and its TMPDIR. "": it has the worker's.
 	dir   string
 	group *os.File // the directory of its control group; nil: it is in the worker's
+
+	// A task with files always has a dir, and these.
+	work *os.Root // its working directory
+	lock *os.File
 }
 
 // directoryOf returns the name of the directory of the program with a mark.
@@ -28,24 +33,44 @@ func directoryOf(mark string) string {
 }
 
 // newPlace makes what a program needs before it starts.
-func (r *runner) newPlace(mark string) (place, error) {
-	p := place{mark: mark}
-	if r.alone() {
-		p.dir = directoryOf(mark)
-		if err := os.Mkdir(p.dir, 0o700); err != nil {
-			return place{}, fmt.Errorf("create its directory: %w", err)
-		}
-		if err := r.as.own(p.dir); err != nil {
-			return place{}, errors.Join(fmt.Errorf("create its directory: %w", err), os.Remove(p.dir))
+func (r *runner) newPlace(ctx context.Context, mark string, task *payload) (p place, err error) {
+	p.mark = mark
+	if r.alone() || task.HasFiles() {
+		if err = r.makeDirectory(ctx, task, &p); err != nil {
+			err = fmt.Errorf("create its directory: %w", err)
 		}
 	}
-	if r.grouped {
-		var err error
-		if p.group, err = ours.beginGroup(mark, r.limits); err != nil {
-			return place{}, errors.Join(err, removeTree(p.dir))
-		}
+	if r.grouped && err == nil {
+		p.group, err = ours.beginGroup(mark, r.limits)
+	}
+	if err != nil {
+		return place{}, errors.Join(err, p.close())
 	}
 	return p, nil
+}
+
+func (r *runner) makeDirectory(ctx context.Context, task *payload, p *place) (err error) {
+	dir := directoryOf(p.mark)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	if p.dir = dir; task.HasFiles() {
+		if p.lock, err = lockDirectory(dir); err != nil {
+			return err
+		}
+		if err := r.receive(ctx, task, p); err != nil {
+			return err
+		}
+	}
+	return r.as.own(dir)
+}
+
+// workDir returns the working directory of a task that names none; "": the worker's.
+func (p place) workDir() string {
+	if p.work != nil {
+		return p.work.Name()
+	}
+	return p.dir
 }
 
 // close removes the place, with all that the program has left there.
@@ -54,7 +79,14 @@ func (p place) close() error {
 		_ = p.group.Close() // it was only read
 		ours.endGroup(p.mark)
 	}
-	if err := removeTree(p.dir); err != nil {
+	if p.work != nil {
+		_ = p.work.Close() // a directory has nothing to flush
+	}
+	err := removeTree(p.dir)
+	if p.lock != nil {
+		err = errors.Join(err, p.lock.Close(), os.RemoveAll(p.lock.Name()))
+	}
+	if err != nil {
 		return fmt.Errorf("remove the directory of a program: %w", err)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/worker"
 )
 
@@ -51,6 +52,19 @@ func scriptFault(path string) string {
 	}
 	defer f.Close()
 	head, _ := io.ReadAll(io.LimitReader(f, 256)) // what could be read is enough
+	return headFault(head)
+}
+
+// transferredFault is scriptFault for a file of a task, which other commands of its user could replace with a link.
+func transferredFault(work *os.Root, name string) string {
+	data, _, err := cmdpayload.ReadFile(work.OpenFile, name)
+	if err != nil || !hasModes {
+		return ""
+	}
+	return headFault(data[:min(len(data), 256)])
+}
+
+func headFault(head []byte) string {
 	first, _, _ := bytes.Cut(head, []byte("\n"))
 	line, isScript := strings.CutPrefix(string(first), "#!")
 	switch words := strings.Fields(line); {

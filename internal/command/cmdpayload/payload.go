@@ -1,4 +1,3 @@
-// Package cmdpayload reads and writes the payload of a task of the kind "command".
 package cmdpayload
 
 import (
@@ -24,6 +23,10 @@ type Payload struct {
 	Env   Env      `json:"env,omitempty"`
 	Dir   string   `json:"dir,omitempty"`
 	Stdin string   `json:"stdin,omitempty"`
+
+	// A task with these fields needs an attachment, which keeps it from older workers.
+	Files  []File   `json:"files,omitempty"`  // are written before the command starts
+	Return []string `json:"return,omitempty"` // are attached to its success, and listed in the field files of its result
 }
 
 // Env is a JSON object whose names are unique.
@@ -114,6 +117,9 @@ func (p *Payload) check() error {
 	}
 	if p.Dir != "" && !filepath.IsAbs(p.Dir) {
 		return fmt.Errorf("dir: %.64q: want an absolute path", p.Dir)
+	}
+	if p.HasFiles() {
+		return p.checkFiles()
 	}
 	return nil
 }

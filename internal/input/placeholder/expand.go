@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -125,4 +126,21 @@ func trimPath(value, part string) string {
 		return "."
 	}
 	return value[:max(len(strings.TrimRight(value[:slash], "/")), 1)]
+}
+
+// ExpandNames returns the file names that a text stands for. If the input is a group, a text such as {.}.png gives a name
+// for each of its values.
+func ExpandNames(text, replace string, in argsource.Input, number int, group bool) (names []string, _ error) {
+	w := parseWord(text, replace, in.Names, false)
+	if !group || slices.ContainsFunc(w, func(p piece) bool { return p.number != 0 || p.name != "" }) {
+		return w.expand(in, number)
+	}
+	for value := range slices.Chunk(in.Values, 1) {
+		name, err := w.text(argsource.Input{Values: value}, number)
+		if err != nil {
+			return nil, err
+		}
+		names = append(names, name)
+	}
+	return names, nil
 }

@@ -62,6 +62,8 @@ var flagAliases = []flagAlias{
 	{names: "--array", target: "--range"},
 	{names: "--workdir --wd --chdir", target: "--dir"},
 	{names: "--lb --linebuffer", target: "--line-buffer"},
+	{names: "--bf", target: "--basefile"},
+	{names: "--tf", target: "--transferfile"},
 	{names: "--dryrun", target: "--dry-run"},
 	{names: "--rate-limit", target: "--rate"},
 	{names: "--idempotency-key", target: "--request-id"},

@@ -65,6 +65,9 @@ var foreignRunFlags = map[string]string{
 	"--joblog":                           "use -o jsonl for a record of each task",
 	"--header":                           "use --each-row FILE for a table with a header",
 	"-S --sshlogin --sshloginfile":       "start a worker on each host, and select workers with --require",
+	"--transfer":                         "use --transferfile {}",
+	"--trc":                              "use --transferfile {} --return FILE",
+	"--cleanup":                          "omit it: transferred files are always removed from the workers",
 	"--cpus --gres --mem --resource":     "use --needs NAME=AMOUNT",
 }
 

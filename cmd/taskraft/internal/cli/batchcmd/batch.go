@@ -120,7 +120,7 @@ func oneID(ids *[]uint64, verb string) func(*cobra.Command, []string) []settings
 func PrintBatch(a *app.App, b *taskraftv1.Batch) error {
 	return a.Printer().Object(b, BatchName(b), func(w io.Writer) error {
 		tasks := ""
-		if partCount(b) > 1 { // other tasks may lie between its parts
+		if hasParts(b) { // other tasks may lie between its parts
 			tasks = fmt.Sprintf("%d in all parts, from id %d", b.GetTotal(), b.GetFirstTask())
 		} else if b.GetFirstTask() != 0 {
 			tasks = fmt.Sprintf("%d, ids %d to %d", b.GetTotal(), b.GetFirstTask(), b.GetFirstTask()+b.GetTotal()-1)
@@ -169,7 +169,7 @@ func WaitBatch(ctx context.Context, a *app.App, c *client.Client, id uint64) err
 	if err != nil {
 		return batchWaitFailure(ctx, err, id)
 	}
-	_, stop := showProgress(ctx, a, c, parts, !a.Printer().People(), nil)
+	_, stop := showProgress(ctx, a, c, closedFeed(parts), !a.Printer().People(), nil)
 	defer stop()
 	for i, b := range parts {
 		if parts[i], err = c.WaitBatch(ctx, b.GetId()); err != nil {

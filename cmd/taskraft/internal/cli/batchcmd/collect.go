@@ -77,6 +77,11 @@ func PrepareResults(a *app.App, f CollectFlags, tasks uint64) error {
 // Collect waits for the tasks of a batch, prints the output of each, and then a summary. reported is true if it
 // got that far. The error then has the batch's exit code.
 func Collect(ctx context.Context, a *app.App, c *client.Client, parts Parts, how CollectFlags) (reported bool, err error) {
+	return CollectFeed(ctx, a, c, closedFeed(parts), how)
+}
+
+// CollectFeed is [Collect] for a run that is still being submitted.
+func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, how CollectFlags) (reported bool, err error) {
 	outer := ctx
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
@@ -89,31 +94,35 @@ func Collect(ctx context.Context, a *app.App, c *client.Client, parts Parts, how
 	var halted atomic.Bool
 	halt := func(failed uint64) {
 		if how.MaxFailures > 0 && failed >= uint64(how.MaxFailures) && !halted.Swap(true) {
-			halted.Store(halt(ctx, a, c, parts, how) == nil) // the next poll tries again
+			halted.Store(Halt(ctx, a, c, feed.current(), how) == nil) // the next poll tries again
 		}
 	}
-	progress, stop := showProgress(ctx, a, c, parts, how.Quiet, func(all *taskraftv1.Batch) { halt(all.GetDead()) })
+	progress, stop := showProgress(ctx, a, c, feed, how.Quiet, func(all *taskraftv1.Batch) { halt(all.GetDead()) })
 	defer stop()
 	opts := []client.RunOption{client.WithInFlight(collectWindow)}
 	if how.Ordered {
 		opts = append(opts, client.WithOrder())
 	}
 	began := time.Now()
-	out := newTaskPrinter(a, c, parts, how)
+	out := newTaskPrinter(a, c, feed, how)
 	var live *liveOutput
 	if how.Live && out.list == nil {
 		live = out.followLive(ctx, progress.above, abort)
 		defer live.close()
 	}
-	sum := summary{parts: parts}
-	for ended, err := range c.WaitAll(ctx, parts.tasks(), opts...) {
+	sum := summary{batch: feed.current()[0].GetId(), total: feed.total, files: HasFiles(feed.current()[0])}
+	for ended, err := range c.WaitAll(ctx, feed.tasks(ctx), opts...) {
 		if ended.Task != nil {
 			sum.add(ended.Task)
 			halt(sum.dead)
+			missing, stopped := feed.awaitFiles(ctx, ended.Task)
+			if stopped != nil {
+				return false, cmp.Or(aborted(), stopped)
+			}
 			live.finish(ctx, ended.Task.GetId(), func(printed printedOutput) {
 				progress.above(func() {
 					sum.nameBrokenWorkers(a, ended.Task)
-					err = out.print(ctx, ended.Task, printed)
+					err = cmp.Or(out.print(ctx, ended.Task, printed), missing)
 				})
 			})
 		}
@@ -122,10 +131,11 @@ func Collect(ctx context.Context, a *app.App, c *client.Client, parts Parts, how
 				progress.above(func() { a.Info("taskraft: input %d: %v", ended.Place+1, err) })
 			}
 		} else if err != nil {
+			abort(err) // WaitAll waits for feed.tasks
 			return false, cmp.Or(aborted(), err)
 		}
 	}
-	if err := cmp.Or(aborted(), ctx.Err(), out.close()); err != nil {
+	if err := cmp.Or(aborted(), ctx.Err(), out.close(), feed.end(ctx)); err != nil {
 		return false, err
 	}
 	stop()
@@ -133,13 +143,13 @@ func Collect(ctx context.Context, a *app.App, c *client.Client, parts Parts, how
 		a.Info("taskraft: stopped early: --max-failures is %d", how.MaxFailures)
 	}
 	if !how.Quiet && sum.dead+sum.cancelled+sum.incomplete == 0 {
-		a.Info("batch %d: %s succeeded in %s", parts[0].GetId(), phrase.Plural(int(sum.succeeded), "task"), show.Duration(time.Since(began)))
+		a.Info("batch %d: %s succeeded in %s", sum.batch, phrase.Plural(int(sum.succeeded), "task"), show.Duration(time.Since(began)))
 	}
 	return true, sum.report(a)
 }
 
-// halt cancels the remaining tasks after too many failures.
-func halt(ctx context.Context, a *app.App, c *client.Client, parts Parts, how CollectFlags) error {
+// Halt cancels the remaining tasks after too many failures.
+func Halt(ctx context.Context, a *app.App, c *client.Client, parts Parts, how CollectFlags) error {
 	const why = "too many failures"
 	if !how.Drain {
 		_, err := CancelParts(ctx, a, c, parts, why)
@@ -156,8 +166,9 @@ func halt(ctx context.Context, a *app.App, c *client.Client, parts Parts, how Co
 
 // summary counts how the tasks of a batch have finished.
 type summary struct {
-	parts                                  Parts
+	batch, total                           uint64
 	succeeded, dead, cancelled, incomplete uint64
+	files                                  bool               // the run has some
 	failed                                 []*taskraftv1.Task // some of the dead
 	named                                  []string           // workers
 }
@@ -193,9 +204,12 @@ func (s *summary) add(t *taskraftv1.Task) {
 
 // report lists the failed tasks, and returns the error with the exit code.
 func (s *summary) report(a *app.App) error {
-	id, total := s.parts[0].GetId(), phrase.Plural(int(s.parts.Sum().GetTotal()), "task")
+	id, total := s.batch, phrase.Plural(int(s.total), "task")
 	listFailures(a, s.failed, s.dead)
 	retry := fmt.Sprintf("taskraft batch retry %d", id)
+	if s.files { // only run moves them
+		retry = "the same taskraft run command runs what has not succeeded"
+	}
 	switch {
 	case s.dead > 0:
 		text := fmt.Sprintf("batch %d: %d of %s failed", id, s.dead, total)
@@ -205,7 +219,7 @@ func (s *summary) report(a *app.App) error {
 		if slices.ContainsFunc(s.failed, func(t *taskraftv1.Task) bool {
 			return strings.Contains(t.GetError(), "no such directory on this worker")
 		}) {
-			return exit.With(exit.Dead, "files are not transferred: mount the directory on the workers, or choose one with --dir or --worker-dir", "%s", text)
+			return exit.With(exit.Dead, "send files with --transferfile, mount the directory on the workers, or choose one with --dir or --worker-dir", "%s", text)
 		}
 		return exit.With(exit.Dead, fmt.Sprintf("taskraft batch logs %d --failed\n%s", id, retry), "%s", text)
 	case s.cancelled > 0:

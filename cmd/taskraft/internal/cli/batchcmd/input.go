@@ -40,6 +40,6 @@ func (p *taskPrinter) inputOf(ctx context.Context, t *taskraftv1.Task) string {
 			return input
 		}
 	}
-	p.app.Warn("input %d is truncated to %d bytes in the results", p.parts.number(t.GetId()), MaxLabel)
+	p.app.Warn("input %d is truncated to %d bytes in the results", p.feed.current().number(t.GetId()), MaxLabel)
 	return label
 }

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"iter"
+	"sync"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -20,12 +20,15 @@ const (
 // liveOutput prints whole lines of tasks while they run. What it has not printed when a task finishes is printed from the
 // stored output, so a stream that breaks loses nothing.
 type liveOutput struct {
-	printer  *taskPrinter
-	above    func(print func())
-	fail     func(error)
-	next     func() (uint64, bool)
-	stopNext func()
-	tasks    map[uint64]*liveTask // nil for a task that has finished before its turn
+	printer *taskPrinter
+	above   func(print func())
+	fail    func(error)
+	stop    func() // ends the search for new parts
+
+	mu    sync.Mutex
+	next  uint64               // the place of the next task to follow, from 0
+	free  int                  // how many more can be followed
+	tasks map[uint64]*liveTask // nil for a task that has finished before its turn
 }
 
 // liveTask is a task that is followed.
@@ -43,17 +46,25 @@ type printedOutput struct {
 // followLive begins to follow the tasks. fail gets the error of a write.
 func (p *taskPrinter) followLive(ctx context.Context, above func(func()), fail func(error)) *liveOutput {
 	l := &liveOutput{printer: p, above: above, fail: fail, tasks: make(map[uint64]*liveTask)}
-	l.next, l.stopNext = iter.Pull(p.parts.tasks())
-	for range followedTasks {
-		if l.followNext(ctx); p.how.Ordered {
-			break
-		}
+	if l.free = followedTasks; p.how.Ordered {
+		l.free = 1
 	}
+	l.followMore(ctx)
+	l.stop = taskcmd.Every(ctx, progressPoll, func(context.Context) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.followMore(ctx)
+	})
 	return l
 }
 
-func (l *liveOutput) followNext(ctx context.Context) {
-	for id, more := l.next(); more; id, more = l.next() {
+// followMore is called with mu held.
+func (l *liveOutput) followMore(ctx context.Context) {
+	for parts := l.printer.feed.current(); l.free > 0; l.next++ {
+		id := parts.TaskAt(l.next)
+		if id == 0 {
+			return
+		}
 		if _, finished := l.tasks[id]; finished {
 			delete(l.tasks, id)
 			continue
@@ -66,7 +77,7 @@ func (l *liveOutput) followNext(ctx context.Context) {
 			defer close(done)
 			l.follow(ctx, id, &t.printed)
 		}()
-		return
+		l.free--
 	}
 }
 
@@ -113,9 +124,13 @@ func (l *liveOutput) follow(ctx context.Context, id uint64, printed *printedOutp
 
 // finish stops following a task, calls print for the rest of its output, and then follows another one. l may be nil.
 func (l *liveOutput) finish(ctx context.Context, id uint64, print func(printedOutput)) {
-	switch {
-	case l == nil:
+	if l == nil {
 		print(printedOutput{})
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
 	case l.tasks[id] == nil:
 		l.tasks[id] = nil
 		print(printedOutput{})
@@ -123,12 +138,13 @@ func (l *liveOutput) finish(ctx context.Context, id uint64, print func(printedOu
 		l.tasks[id].stop()
 		print(l.tasks[id].printed)
 		delete(l.tasks, id)
-		l.followNext(ctx)
+		l.free++
+		l.followMore(ctx)
 	}
 }
 
 func (l *liveOutput) close() {
-	l.stopNext()
+	l.stop()
 	for _, t := range l.tasks {
 		if t != nil {
 			t.stop()

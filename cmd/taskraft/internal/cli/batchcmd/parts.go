@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 
@@ -25,12 +24,26 @@ type Parts []*taskraftv1.Batch
 // PartSuffix ends the names of a large run's batches.
 const PartSuffix = " (part %d of %d)"
 
+// FedSuffix takes its place in a run with files, whose parts depend on the room in the cluster.
+const FedSuffix = " (part %d; tasks with files: %d)"
+
+// fedTotal returns the number of tasks in the run with files that begins with this batch, or 0.
+func fedTotal(b *taskraftv1.Batch) uint64 { return uint64(countIn(b, FedSuffix)) }
+
+// HasFiles reports whether a run with files begins with this batch.
+func HasFiles(b *taskraftv1.Batch) bool { return fedTotal(b) > 0 }
+
+func hasParts(b *taskraftv1.Batch) bool { return partCount(b) > 1 || fedTotal(b) > b.GetTotal() }
+
 // partCount returns how many batches begin with this one.
-func partCount(b *taskraftv1.Batch) int {
+func partCount(b *taskraftv1.Batch) int { return max(countIn(b, PartSuffix), 1) }
+
+// countIn returns the second number in the suffix of a first part, or 0.
+func countIn(b *taskraftv1.Batch, suffix string) int {
 	var number, count int
 	at := max(strings.LastIndex(b.GetName(), " (part "), 0)
-	if _, err := fmt.Sscanf(b.GetName()[at:], PartSuffix, &number, &count); err != nil || number != 1 {
-		return 1
+	if _, err := fmt.Sscanf(b.GetName()[at:], suffix, &number, &count); err != nil || number != 1 {
+		return 0
 	}
 	return count
 }
@@ -49,7 +62,7 @@ func findParts(ctx context.Context, a *app.App, c *client.Client, id uint64) (Pa
 // PartsOf returns a batch with those of its further parts that exist.
 func PartsOf(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) (Parts, error) {
 	parts := Parts{first}
-	if partCount(first) == 1 {
+	if !hasParts(first) {
 		return parts, nil
 	}
 	ctx, cancel := a.Call(ctx)
@@ -72,6 +85,9 @@ func PartsOf(ctx context.Context, a *app.App, c *client.Client, first *taskraftv
 
 // missing is the error for a run of which some batches do not exist, or nil.
 func (p Parts) missing() error {
+	if got, want := p.Sum().GetTotal(), fedTotal(p[0]); got < want && strings.HasPrefix(p[0].GetRequestId(), RunKeyPrefix) {
+		return exit.With(exit.Error, "the same taskraft run command submits the rest while it is attached", "only %d of the %d tasks of batch %d were submitted", got, want, p[0].GetId())
+	}
 	if want := partCount(p[0]); len(p) < want && strings.HasPrefix(p[0].GetRequestId(), RunKeyPrefix) {
 		return exit.With(exit.Error, "run the same taskraft run command again to submit the rest", "only %d of the %d parts of batch %d were submitted", len(p), want, p[0].GetId())
 	}
@@ -101,17 +117,15 @@ func (p Parts) Sum() *taskraftv1.Batch {
 
 func finishedIn(b *taskraftv1.Batch) uint64 { return b.GetSucceeded() + b.GetDead() + b.GetCancelled() }
 
-// tasks yields the ids of all tasks.
-func (p Parts) tasks() iter.Seq[uint64] {
-	return func(yield func(uint64) bool) {
-		for _, b := range p {
-			for i := range b.GetTotal() {
-				if !yield(b.GetFirstTask() + i) {
-					return
-				}
-			}
+// TaskAt returns the id of the task at a place, from 0, or 0 if there is none.
+func (p Parts) TaskAt(place uint64) uint64 {
+	for _, b := range p {
+		if place < b.GetTotal() {
+			return b.GetFirstTask() + place
 		}
+		place -= b.GetTotal()
 	}
+	return 0
 }
 
 // number returns the place of a task among all tasks, from 1.

@@ -25,7 +25,7 @@ import (
 type taskPrinter struct {
 	app     *app.App
 	client  *client.Client
-	parts   Parts
+	feed    *Feed
 	how     CollectFlags
 	splicer outputSplicer           // through which list prints
 	list    *show.List[*taskResult] // nil: the format is for people
@@ -47,8 +47,8 @@ type taskResult struct {
 	StderrBase64 string  `json:"stderr_base64,omitempty"`
 }
 
-func newTaskPrinter(a *app.App, c *client.Client, parts Parts, how CollectFlags) *taskPrinter {
-	p := &taskPrinter{app: a, client: c, parts: parts, how: how}
+func newTaskPrinter(a *app.App, c *client.Client, feed *Feed, how CollectFlags) *taskPrinter {
+	p := &taskPrinter{app: a, client: c, feed: feed, how: how}
 	if printer := a.Printer(); !printer.People() && !how.logs {
 		p.splicer = outputSplicer{to: printer.Out, enabled: printer.Format == show.JSON || printer.Format == show.JSONL}
 		printer.Out = &p.splicer
@@ -83,7 +83,7 @@ func (p *taskPrinter) print(ctx context.Context, t *taskraftv1.Task, printed pri
 	}
 	ran, _ := taskcmd.RunTime(t, time.Now())
 	r := &taskResult{
-		Number: p.parts.number(t.GetId()), Input: p.inputOf(ctx, t), Task: taskcmd.TaskName(t), State: t.GetState().String(),
+		Number: p.feed.current().number(t.GetId()), Input: p.inputOf(ctx, t), Task: taskcmd.TaskName(t), State: t.GetState().String(),
 		ExitCode: exitCodeOf(t), Error: cmp.Or(t.GetError(), t.GetReason()), Worker: taskcmd.LastWorker(t), Seconds: ran.Seconds(),
 	}
 	var unread [2]error
@@ -136,7 +136,7 @@ func (p *taskPrinter) streams(t *taskraftv1.Task) [2]*lineWriter {
 }
 
 func (p *taskPrinter) noteRestart(id uint64) {
-	p.app.Warn("input %d has started again, so its output begins again", p.parts.number(id))
+	p.app.Warn("input %d has started again, so its output begins again", p.feed.current().number(id))
 }
 
 // show prints the rest of a task's output where the command would have written it.
@@ -160,7 +160,7 @@ func (p *taskPrinter) show(ctx context.Context, t *taskraftv1.Task, printed prin
 
 // save writes the files of a task. status comes last, so a directory that has it is complete.
 func (p *taskPrinter) save(ctx context.Context, t *taskraftv1.Task) error {
-	dir := filepath.Join(p.how.Results, strconv.FormatUint(p.parts.number(t.GetId()), 10))
+	dir := filepath.Join(p.how.Results, strconv.FormatUint(p.feed.current().number(t.GetId()), 10))
 	if err := os.MkdirAll(dir, 0o777); err != nil {
 		return err
 	}

@@ -28,6 +28,7 @@ const (
 type batchProgress struct {
 	app    *app.App
 	client *client.Client
+	feed   *Feed
 	parts  Parts // its own
 	quiet  bool  // only problems are shown
 	seen   func(all *taskraftv1.Batch)
@@ -47,10 +48,10 @@ type batchProgress struct {
 }
 
 // showProgress begins to show the progress. seen, which may be nil, gets the counters of each poll.
-func showProgress(ctx context.Context, a *app.App, c *client.Client, parts Parts, quiet bool, seen func(*taskraftv1.Batch)) (p *batchProgress, stop func()) {
-	now := time.Now()
+func showProgress(ctx context.Context, a *app.App, c *client.Client, feed *Feed, quiet bool, seen func(*taskraftv1.Batch)) (p *batchProgress, stop func()) {
+	now, parts := time.Now(), feed.current()
 	p = &batchProgress{
-		app: a, client: c, parts: slices.Clone(parts), quiet: quiet, seen: seen, explainer: taskcmd.Explainer{App: a, Began: now},
+		app: a, client: c, feed: feed, parts: slices.Clone(parts), quiet: quiet, seen: seen, explainer: taskcmd.Explainer{App: a, Began: now},
 		askedAt: now, since: now, before: finishedIn(parts.Sum()), explained: finishedIn(parts.Sum()), printedAt: now,
 	}
 	if a.Animated() && !quiet {
@@ -76,6 +77,7 @@ func (p *batchProgress) above(print func()) {
 }
 
 func (p *batchProgress) poll(ctx context.Context) {
+	p.parts = append(p.parts, p.feed.current()[len(p.parts):]...)
 	err := Refresh(ctx, p.app, p.client, p.parts)
 	was := p.lost
 	if p.lost = errors.Is(err, client.ErrNoLeader) && ctx.Err() == nil; p.lost && !was {
@@ -87,7 +89,7 @@ func (p *batchProgress) poll(ctx context.Context) {
 		return // whatever lasts also ends the wait
 	}
 	all, now := p.parts.Sum(), time.Now()
-	if p.seen != nil {
+	if all.Total = max(all.GetTotal(), p.feed.total); p.seen != nil {
 		p.seen(all)
 	}
 	if all.GetRunning() == 0 && finishedIn(all) == p.before {

@@ -16,6 +16,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -53,13 +54,17 @@ otherwise 4 if any is CANCELLED, and 1 if output is missing.`,
 				if err := errors.Join(committed(parts), parts.missing(), PrepareResults(a, how, parts.Sum().GetTotal())); err != nil {
 					return err
 				}
+				returns := returnsFiles(ctx, a, c, parts[0])
+				if returns {
+					a.Warn("batch %d returns files: run its taskraft run command again, without --detach, to collect them", ids[0])
+				}
 				reported, err := Collect(ctx, a, c, parts, how)
 				if !reported {
 					return batchWaitFailure(ctx, err, ids[0])
 				}
 				// A cancelled run can still be resumed, and releasing one needs the permission to submit.
-				if all := parts.Sum(); strings.HasPrefix(all.GetRequestId(), RunKeyPrefix) && (err == nil || !WasCancelled(all)) {
-					if released := CloseRun(ctx, a, c, parts, false); !errors.Is(released, client.ErrNotAllowed) {
+				if all := parts.Sum(); !returns && strings.HasPrefix(all.GetRequestId(), RunKeyPrefix) && (err == nil || !WasCancelled(all)) {
+					if released := CloseRun(ctx, a, c, parts, err == nil && HasFiles(all)); !errors.Is(released, client.ErrNotAllowed) {
 						return errors.Join(err, released)
 					}
 				}
@@ -67,6 +72,18 @@ otherwise 4 if any is CANCELLED, and 1 if output is missing.`,
 			})
 		},
 	})
+}
+
+// returnsFiles reports whether a run may have files that its own command line has yet to collect.
+func returnsFiles(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) bool {
+	if !HasFiles(first) || first.GetRequestId() == "" {
+		return false
+	}
+	ctx, cancel := a.Call(ctx)
+	defer cancel()
+	t, _ := c.Get(ctx, first.GetFirstTask()) // without a payload, it may
+	p, err := cmdpayload.Parse(t.GetSpec().GetPayload())
+	return err != nil || len(p.Return) > 0
 }
 
 // committed is the error for a batch that is still being uploaded, or nil.
@@ -114,7 +131,7 @@ it has none. Only -f waits for more, and Ctrl-C then leaves the batch running.`,
 }
 
 func showBatchLogs(ctx context.Context, a *app.App, c *client.Client, parts Parts, states []string) error {
-	out := &taskPrinter{app: a, client: c, parts: parts, how: CollectFlags{Tag: true, logs: true}}
+	out := &taskPrinter{app: a, client: c, feed: closedFeed(parts), how: CollectFlags{Tag: true, logs: true}}
 	incomplete := 0
 	for _, b := range parts {
 		var ids []uint64

@@ -32,6 +32,9 @@ type runTask struct {
 	// the same bytes, or it would not find the runs of the others.
 	identity   []byte
 	background bool // its script may leave processes running
+
+	files    []cmdpayload.File
+	returned []string
 }
 
 // template returns the command with its placeholders.
@@ -55,7 +58,7 @@ func template(a *app.App, f *runFlags) (*placeholder.Template, error) {
 // inputsOf returns the inputs of a run. A command that runs once has one input without values.
 func inputsOf(a *app.App, s *sources, t *placeholder.Template) (argsource.Source, error) {
 	f := &s.flags.inputs
-	switch wanted := len(s.flags.command) == 0 || t.NeedsInput() || f.null || f.colsep != "" || f.maxArgs > 0; {
+	switch wanted := len(s.flags.command) == 0 || t.NeedsInput() || s.flags.files.template(s.flags.replace).NeedsInput() || f.null || f.colsep != "" || f.maxArgs > 0; {
 	case f.given():
 	case wanted && app.IsTerminal(a.In):
 		return nil, errors.New("there are no inputs: add ::: VALUE…, --each-line FILE, --each-row FILE or --range 1-N, or pipe them in")
@@ -95,7 +98,7 @@ func eachCommand(a *app.App, f *runFlags, do func(runTask) error) error {
 	if err != nil {
 		return misuse(err)
 	}
-	s := &sources{app: a, flags: f, columns: t.Names()}
+	s := &sources{app: a, flags: f, columns: append(t.Names(), f.files.template(f.replace).Names()...)}
 	defer s.close()
 	typo := f.mistypedSeparator() // before standard input becomes a source
 	inputs, err := inputsOf(a, s, t)
@@ -109,6 +112,9 @@ func eachCommand(a *app.App, f *runFlags, do func(runTask) error) error {
 	}
 	if b.cwd, err = os.Getwd(); err != nil {
 		return fmt.Errorf("find the current directory: %w", err)
+	}
+	if f.files.given() {
+		b.files = newFileLister(f, b.cwd)
 	}
 	for in, err := range inputs {
 		var task runTask
@@ -133,6 +139,7 @@ type commandBuilder struct {
 	app        *app.App
 	flags      *runFlags
 	template   *placeholder.Template
+	files      *fileLister // nil: the run has none
 	cwd, stdin string
 	count      int
 	bash       bool
@@ -175,7 +182,10 @@ func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
 		b.warnOnce("blank lines among the inputs are skipped")
 	}
 	text := strings.Join(in.Values, " ")
-	if t.typed, err = b.template.Expand(in, b.count); err == nil {
+	if t.typed, err = b.template.Expand(in, b.count); err == nil && b.files != nil {
+		t.files, t.returned, err = b.files.list(in, b.count)
+	}
+	if err == nil {
 		if len(b.flags.command) == 0 {
 			t.typed.Argv = []string{placeholder.ShellFor(text), "-c", text}
 		}
@@ -198,10 +208,15 @@ func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 			t.typed.Env[variable] = b.app.Getenv(variable)
 		}
 	}
-	if t.identity, err = b.payload(t.typed, func(dir, path string) string { return filepath.Join(dir, path) }).Encode(); err != nil {
+	if t.identity, err = b.payload(t, func(dir, path string) string { return filepath.Join(dir, path) }).Encode(); err != nil {
 		return err
 	}
-	p := b.payload(t.typed, joinAsOpened)
+	p := b.payload(t, joinAsOpened)
+	if b.files != nil {
+		if err := checkTransferred(p); err != nil {
+			return err
+		}
+	}
 	b.adapt(p, t)
 	switch t.payload, err = encodeWithInput(p, input); {
 	case len(t.payload) > maxCommand && b.stdin == "":
@@ -213,8 +228,13 @@ func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 }
 
 // payload returns a copy of a command with absolute paths, because others mean nothing on a worker.
-func (b *commandBuilder) payload(c placeholder.Command, join func(dir, path string) string) *cmdpayload.Payload {
+func (b *commandBuilder) payload(t *runTask, join func(dir, path string) string) *cmdpayload.Payload {
+	c := t.typed
 	p := &cmdpayload.Payload{Argv: slices.Clone(c.Argv), Env: maps.Clone(c.Env), Dir: cmp.Or(c.Dir, b.cwd), Stdin: b.stdin}
+	if b.files != nil { // paths are relative to the task's own directory
+		p.Dir, p.Files, p.Return = "", t.files, t.returned
+		return p
+	}
 	if !filepath.IsAbs(p.Dir) {
 		p.Dir = filepath.Join(b.cwd, p.Dir) // as cd does
 	}

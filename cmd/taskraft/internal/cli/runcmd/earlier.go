@@ -134,6 +134,9 @@ func (r *runner) checkOverlap(ctx context.Context, earlier batchcmd.Parts, now t
 		return err
 	case r.flags.again || r.isOver(all, now):
 		return r.replace(ctx, earlier)
+	case batchcmd.HasFiles(all):
+		return exit.With(exit.Conflict, "restore them to continue that run, or add --again to start over",
+			"nothing was started: the files or inputs have changed since this command began batch %d, which is not over", all.GetId())
 	case finished:
 		verb := "results"
 		if batchcmd.IsPartlyDone(all) {
@@ -167,24 +170,22 @@ func (r *runner) sharesInput(ctx context.Context, earlier batchcmd.Parts, succee
 	return false, nil
 }
 
-// lockInputs stands in for checkEarlier if the token may not list tasks. It gives the tasks of the next batch unique keys,
+// lockInput stands in for checkEarlier if the token may not list tasks. It gives the next task a unique key,
 // so that the masters reject an input which is unfinished in another run. Groups are counted from the last one.
-func (r *runner) lockInputs(tasks []client.Task) {
-	if len(r.batches) == 0 {
+func (r *runner) lockInput(t *client.Task) {
+	if r.locked == nil {
 		r.locked, r.groups = make(map[uint64]bool), uint64(r.plan.total)
 	}
-	for i := range tasks {
-		key := hashInput(tasks[i].Labels[batchcmd.InputLabel])
-		if r.groups--; r.flags.inputs.maxArgs > 1 {
-			key = r.groups
-		}
-		if tasks[i].UniqueKey = ""; !r.locked[key] {
-			r.locked[key], tasks[i].UniqueKey = true, fmt.Sprintf("%s%s:%x", batchcmd.RunKeyPrefix, r.plan.line, key)
-		}
+	key := hashInput(t.Labels[batchcmd.InputLabel])
+	if r.groups--; r.flags.inputs.maxArgs > 1 {
+		key = r.groups
+	}
+	if t.UniqueKey = ""; !r.locked[key] {
+		r.locked[key], t.UniqueKey = true, fmt.Sprintf("%s%s:%x", batchcmd.RunKeyPrefix, r.plan.line, key)
 	}
 }
 
-// explainLock names the run that holds a key of lockInputs. It returns any other error as it is.
+// explainLock names the run that holds a key of lockInput. It returns any other error as it is.
 func (r *runner) explainLock(ctx context.Context, err error) error {
 	e, ok := errors.AsType[*client.Error](err)
 	if !ok || e.Reason != reason.UniqueKeyTaken {
@@ -204,9 +205,10 @@ func hasExpired(all *taskraftv1.Batch, now time.Time) bool {
 }
 
 // isOver reports whether an earlier run no longer counts. A script that detaches may never collect, and must not find
-// the run of the night before.
+// the run of the night before, unless that has files to return.
 func (r *runner) isOver(all *taskraftv1.Batch, now time.Time) bool {
-	return hasExpired(all, now) || r.flags.detach && all.GetState() == taskraftv1.BatchState_BATCH_FINISHED && !batchcmd.WasCancelled(all)
+	forgets := r.flags.detach && len(r.flags.files.returned) == 0
+	return hasExpired(all, now) || forgets && all.GetState() == taskraftv1.BatchState_BATCH_FINISHED && !batchcmd.WasCancelled(all)
 }
 
 // replace gets an earlier run out of the way. Its commands have exited when the new ones start.
@@ -221,5 +223,5 @@ func (r *runner) replace(ctx context.Context, earlier batchcmd.Parts) error {
 		return err
 	}
 	batchcmd.ResetJobs(ctx, r.app, r.client, earlier)
-	return batchcmd.ReleaseRun(ctx, r.app, r.client, earlier, r.flags.again)
+	return batchcmd.ReleaseRun(ctx, r.app, r.client, earlier, r.flags.again || batchcmd.HasFiles(earlier[0]))
 }

@@ -10,6 +10,7 @@ import (
 	"hash/fnv"
 	"io"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -41,10 +42,13 @@ type runPlan struct {
 	line   string   // the digest of the command line without its inputs
 	inputs []uint64 // the hashes of their labels, sorted
 	total  int
-	parts  []int // the number of tasks in each batch
+	parts  []int // the number of tasks in each batch, unless the run has files
 	once   bool  // the command has no inputs
 
 	background bool // a script may leave processes running
+
+	files   blobUse // of all tasks
+	largest int64   // the size of a task with its files
 
 	spool batchcmd.Spool
 	next  *bufio.Reader
@@ -83,6 +87,10 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	// Options that only tune a run, such as --jobs, are no part of its identity. fmt sorts the maps.
 	digest := sha256.New()
 	options := fmt.Sprintf("%q %q %q %q %v\n", f.name, p.queue(), base.Require, base.Labels, base.Needs)
+	if f.files.given() { // collected files are released, so a run belongs to one directory
+		dir, _ := filepath.Abs(f.files.returnDir) // eachCommand reports it
+		options += dir
+	}
 	digest.Write([]byte(options))
 	if p.line = lineDigest(a, f, options); len(base.Labels)+2 <= maxLabels {
 		p.base.Labels = map[string]string{lineLabel: p.line}
@@ -97,7 +105,12 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 			p.parts, size = append(p.parts, 0), t.size()
 		}
 		p.parts[len(p.parts)-1]++
-		p.total++
+		if p.total++; f.files.given() {
+			before := p.files.queued
+			p.files.add(attachmentsOf(t.files), 1)
+			p.files.queued += int64(len(t.payload))
+			p.largest = max(p.largest, p.files.queued-before)
+		}
 		p.background = p.background || t.background
 		record = append(binary.AppendUvarint(record[:0], uint64(len(t.input))), t.input...)
 		digest.Write(append(binary.AppendUvarint(record, uint64(len(t.identity))), t.identity...))
@@ -114,6 +127,7 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	if f.jobs > 0 {
 		p.base.ConcurrencyKey = fsm.KeyWithLimit("run-"+p.id[:8], f.jobs)
 	}
+	p.files.tasks = nil // only the sums are needed
 	slices.Sort(p.inputs)
 	p.rewind()
 	return p, nil
@@ -140,24 +154,32 @@ func (p *runPlan) readPart(n int) ([]client.Task, error) {
 	p.part = slices.Grow(p.part[:0], n)
 	tasks := p.part[:n]
 	for i := range tasks {
-		var fields [2][]byte
-		for j := range fields {
-			size, err := binary.ReadUvarint(p.next)
-			if err == nil {
-				fields[j] = make([]byte, size)
-				_, err = io.ReadFull(p.next, fields[j])
-			}
-			if err != nil {
-				return nil, fmt.Errorf("read the commands from their temporary file: %w", err)
-			}
+		input, payload, err := readRecord(p.next)
+		if err != nil {
+			return nil, err
 		}
-		if t, input := &tasks[i], string(fields[0]); input != "" && t.Labels[batchcmd.InputLabel] != "" {
-			t.Labels[batchcmd.InputLabel], t.Payload = input, fields[1]
+		if t := &tasks[i]; input != "" && t.Labels[batchcmd.InputLabel] != "" {
+			t.Labels[batchcmd.InputLabel], t.Payload = input, payload
 		} else {
-			*t = withCommand(p.base, input, fields[1])
+			*t = withCommand(p.base, input, payload)
 		}
 	}
 	return tasks, nil
+}
+
+func readRecord(from *bufio.Reader) (input string, payload []byte, _ error) {
+	var fields [2][]byte
+	for i := range fields {
+		size, err := binary.ReadUvarint(from)
+		if err == nil {
+			fields[i] = make([]byte, size)
+			_, err = io.ReadFull(from, fields[i])
+		}
+		if err != nil {
+			return "", nil, fmt.Errorf("read the commands from their temporary file: %w", err)
+		}
+	}
+	return string(fields[0]), fields[1], nil
 }
 
 func (p *runPlan) close() { p.spool.Close() }

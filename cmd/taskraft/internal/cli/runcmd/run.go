@@ -3,6 +3,7 @@ package runcmd
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -19,6 +20,7 @@ import (
 type runFlags struct {
 	task    submitcmd.Flags // the options that submit has, too
 	inputs  inputFlags
+	files   fileFlags
 	collect batchcmd.CollectFlags
 
 	command               []string
@@ -60,7 +62,7 @@ func (f *runFlags) rows() settings.Table {
 	for _, flag := range runTaskOptions {
 		control = append(control, shared.Find(flag))
 	}
-	return slices.Concat(f.inputs.rows(), own, f.collect.Rows(), control)
+	return slices.Concat(f.inputs.rows(), own, f.files.rows(), f.collect.Rows(), control)
 }
 
 // Command returns `taskraft run`.
@@ -68,10 +70,15 @@ func Command(a *app.App) *cobra.Command {
 	f := new(runFlags)
 	return a.Command(app.Spec{
 		Use: "run [flags] [--] COMMAND… [::: INPUT…]…", Short: "Run a command for many inputs on many machines, like GNU parallel",
-		Long: `Run a command once for each input, in parallel on all workers, and print each task's output when
-it finishes. Commands run in the current directory, which the workers must share: files are not
-transferred. Without inputs, the command runs once. Without a command, each input is a shell
-command.
+		Long: `Run a command once for each input, in parallel on all workers, and print each
+task's output when it finishes. Without inputs, the command runs once. Without a
+command, each input is a shell command.
+
+Commands run in the current directory, which the workers must share. With
+--basefile, --transferfile or --return, each runs in a temporary directory
+instead, and files of up to 16 MiB travel through the cluster. They are sent and
+collected only while this command is attached. --detach needs room for all input
+files, and the same command line without it collects the returned files.
 
 Inputs follow ::: as arguments, or :::: as files of lines. Several sources give every combination,
 and :::+ or ::::+ pairs a source with the previous one. If there is no source, a command with {}
@@ -102,6 +109,7 @@ Exit codes: 0 if every task succeeded and all output was printed, 3 if any task 
 		Example: `  taskraft run -- convert {} -resize 50% out/{/} ::: in/*.jpg
   taskraft run --each-line urls.txt --keep-order -- curl -sS {} > pages.txt
   taskraft run --each-row sweep.csv --needs gpu=1 -- ./train.py --lr {lr}
+  taskraft run --transferfile {} --return {}.gz -- gzip {} ::: *.log
   find . -name '*.log' -print0 | taskraft run -0 -j 4 'gzip < {} > {}.gz'`,
 		Rows: slices.Concat(f.rows(), settings.Table{a.RawRow()}, a.DataRows()), Queue: &f.task.Queue,
 		Idle: func(cmd *cobra.Command, args []string) bool {
@@ -146,6 +154,8 @@ func (f *runFlags) check() (out []settings.Problem) {
 		flag, other string
 	}{
 		{f.workerDir && f.dir != "", "worker-dir", "dir"},
+		{f.files.given() && f.dir != "", "dir", "basefile, --transferfile or --return"},
+		{f.files.given() && f.workerDir, "worker-dir", "basefile, --transferfile or --return"},
 		{f.detach && f.collect.MaxFailures > 0, "detach", "max-failures"},
 		{f.detach && f.collect.Results != "", "detach", "results"},
 		{f.task.Follow && (f.detach || f.collect.Results != ""), "follow", "detach or --results"},
@@ -154,6 +164,12 @@ func (f *runFlags) check() (out []settings.Problem) {
 		if c.both {
 			out = append(out, settings.Problem{Where: "--" + c.flag, Problem: "given together with --" + c.other, Want: "one of them", Do: "choose one"})
 		}
+	}
+	if f.files.returnDir != "" && len(f.files.returned) == 0 {
+		out = append(out, settings.Problem{Where: "--return-dir", Problem: "given without --return", Do: "add --return FILE"})
+	}
+	if placeholder.Parse(placeholder.Command{Dir: f.files.returnDir + strings.Join(f.files.base, " ")}, placeholder.Options{}).NeedsInput() {
+		out = append(out, settings.Problem{Where: "--basefile, --return-dir", Problem: "take no placeholders", Do: "put them into --transferfile or --return"})
 	}
 	if f.collect.Drain && f.collect.MaxFailures == 0 {
 		out = append(out, settings.Problem{Where: "--drain", Problem: "given without --max-failures", Do: "add --max-failures N"})

@@ -16,6 +16,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
+	"github.com/taskraft/taskraft/internal/input/cmdline"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -28,11 +29,16 @@ import (
 const (
 	// keepRunResults is how long a finished run waits to be collected.
 	keepRunResults = 7 * 24 * time.Hour
+	maxBatchName   = 128
 )
 
 // submit creates the batches of the run, or finds them. r.batches has those that exist, also after an error.
 func (r *runner) submit(ctx context.Context) error {
 	began, err := r.checkCluster(ctx)
+	next := r.submitPart
+	if err == nil && r.feeder != nil {
+		next, err = r.feeder.firstParts, r.feeder.readLimits(ctx)
+	}
 	if err == nil {
 		err = r.checkEarlier(ctx, began)
 	}
@@ -41,17 +47,19 @@ func (r *runner) submit(ctx context.Context) error {
 	}
 	line := r.app.StatusLine()
 	defer line.Clear()
-	for len(r.batches) < len(r.plan.parts) && ctx.Err() == nil {
-		b, found, err := r.submitPart(ctx)
+	for r.submitted() < r.plan.total && ctx.Err() == nil {
+		b, found, err := next(ctx)
 		if err != nil {
 			return err
+		} else if b == nil {
+			break
 		}
 		if len(r.batches) == 0 && found != partCreated {
 			if b.GetSubmitTime().AsTime().Before(began) { // else it may be this call's own, after a lost response
 				if over, err := r.dropEarlier(ctx, b, began); err != nil {
 					return err
 				} else if over {
-					r.plan.rewind()
+					r.rewind()
 					continue
 				}
 			}
@@ -59,7 +67,9 @@ func (r *runner) submit(ctx context.Context) error {
 				r.app.Warn("batch %d keeps the options that it was started with, such as --timeout; taskraft batch set %[1]d --jobs N changes its limit, and --again starts over", b.GetId())
 			}
 		}
-		r.batches = append(r.batches, b)
+		if r.batches = append(r.batches, b); found != partCreated {
+			r.existing = len(r.batches)
+		}
 		if len(r.plan.parts) > 1 && !r.flags.collect.Quiet {
 			line.Set(fmt.Sprintf("submitted %d of %d tasks", r.batches.Sum().GetTotal(), r.plan.total))
 		}
@@ -68,6 +78,22 @@ func (r *runner) submit(ctx context.Context) error {
 		return r.resume(ctx)
 	}
 	return ctx.Err()
+}
+
+// submitted returns the number of tasks that exist.
+func (r *runner) submitted() (n int) {
+	for _, b := range r.batches {
+		n += int(b.GetTotal())
+	}
+	return n
+}
+
+// rewind makes the first part the next one again.
+func (r *runner) rewind() {
+	r.plan.rewind()
+	if r.locked = nil; r.feeder != nil {
+		r.feeder.ahead = nil
+	}
 }
 
 // checkCluster makes sure that the masters can do what a run needs, and returns their time.
@@ -116,21 +142,27 @@ const (
 	partHadOtherOptions
 )
 
-// submitPart creates or finds the next batch. An interrupt does not stop it, so that no batch is left unknown.
-func (r *runner) submitPart(ctx context.Context) (b *taskraftv1.Batch, found partOrigin, err error) {
-	index := len(r.batches)
-	batch := client.Batch{Name: r.plan.name, RequestID: batchcmd.RunKeyPrefix + r.plan.id, KeepResults: keepRunResults}
+// submitPart creates or finds the next batch of a run without files.
+func (r *runner) submitPart(ctx context.Context) (*taskraftv1.Batch, partOrigin, error) {
+	index, suffix := len(r.batches), ""
 	if n := len(r.plan.parts); n > 1 {
-		batch.Name += fmt.Sprintf(batchcmd.PartSuffix, index+1, n)
+		suffix = fmt.Sprintf(batchcmd.PartSuffix, index+1, n)
 	}
-	if index > 0 {
-		batch.RequestID = batchcmd.PartKey(r.batches[0].GetId(), index+1)
-	}
-	if batch.Tasks, err = r.plan.readPart(r.plan.parts[index]); err != nil {
+	tasks, err := r.plan.readPart(r.plan.parts[index])
+	if err != nil {
 		return nil, 0, err
 	}
-	if r.locksInputs {
-		r.lockInputs(batch.Tasks)
+	for i := 0; r.locksInputs && i < len(tasks); i++ {
+		r.lockInput(&tasks[i])
+	}
+	return r.submitBatch(ctx, suffix, tasks)
+}
+
+// submitBatch creates or finds the next batch. An interrupt does not stop it, so that no batch is left unknown.
+func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.Task) (b *taskraftv1.Batch, found partOrigin, err error) {
+	batch := client.Batch{Name: cmdline.Shorten(r.plan.name, maxBatchName-len(suffix)) + suffix, Tasks: tasks, RequestID: batchcmd.RunKeyPrefix + r.plan.id, KeepResults: keepRunResults}
+	if index := len(r.batches); index > 0 {
+		batch.RequestID = batchcmd.PartKey(r.batches[0].GetId(), index+1)
 	}
 	ctx, cancel := r.app.Transfer(context.WithoutCancel(ctx), 128*len(batch.Tasks)+app.LargeBytes(batch.Tasks))
 	defer cancel()
@@ -166,7 +198,7 @@ func (r *runner) dropEarlier(ctx context.Context, first *taskraftv1.Batch, now t
 	if err != nil {
 		return false, err
 	}
-	if over := r.isOver(earlier.Sum(), now) && len(earlier) == len(r.plan.parts); !r.flags.again && !over {
+	if over := r.isOver(earlier.Sum(), now) && earlier.Sum().GetTotal() == uint64(r.plan.total); !r.flags.again && !over {
 		return false, nil
 	}
 	return true, r.replace(ctx, earlier)
@@ -174,7 +206,7 @@ func (r *runner) dropEarlier(ctx context.Context, first *taskraftv1.Batch, now t
 
 // resume says that the run is not new. If it was cancelled or is partly done, all that has not succeeded is retried.
 func (r *runner) resume(ctx context.Context) error {
-	all := r.batches.Sum()
+	all := r.batches[:r.existing].Sum()
 	stopped := batchcmd.WasCancelled(all) || all.GetState() == taskraftv1.BatchState_BATCH_FINISHED && batchcmd.IsPartlyDone(all)
 	verb := "attaching to"
 	if stopped {

@@ -1,6 +1,7 @@
 package runcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,9 +24,11 @@ type runner struct {
 	plan   *runPlan
 
 	batches  batchcmd.Parts
-	attached bool // the run existed before this call
+	attached bool    // the run existed before this call
+	existing int     // how many of its batches did
+	feeder   *feeder // nil: the run has no files
 
-	locksInputs bool // see lockInputs
+	locksInputs bool // see lockInput
 	locked      map[uint64]bool
 	groups      uint64 // that are not locked yet
 }
@@ -37,13 +40,24 @@ func (r *runner) run(ctx context.Context) error {
 	if err := batchcmd.PrepareResults(r.app, r.flags.collect, uint64(r.plan.total)); err != nil {
 		return err
 	}
+	if r.flags.files.given() {
+		r.feeder = &feeder{runner: r, partTasks: fedTasks}
+	}
+	if files := r.flags.files; len(files.returned) > 0 {
+		root, err := openReturnDir(cmp.Or(files.returnDir, "."))
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		r.feeder.returnDir = root
+	}
 	err := r.submit(ctx)
 	switch {
 	case len(r.batches) == 0:
 		return err
 	case ctx.Err() != nil:
 		return r.interrupted(ctx)
-	case err != nil && len(r.batches) == len(r.plan.parts): // resuming has failed
+	case err != nil && r.submitted() == r.plan.total: // resuming has failed
 		return err
 	case err != nil:
 		r.app.Info("taskraft: batch %d has %d of %d tasks; run the same command again to continue", r.batches[0].GetId(), r.batches.Sum().GetTotal(), r.plan.total)
@@ -64,8 +78,15 @@ func (r *runner) run(ctx context.Context) error {
 		batchcmd.ResetJobs(ctx, r.app, r.client, r.batches)
 		return errors.Join(fmt.Errorf("the output was closed: batch %d is cancelled", r.batches[0].GetId()), cancelled, batchcmd.ReleaseRun(ctx, r.app, r.client, r.batches, true))
 	}
-	r.app.Info("taskraft: detached: batch %d continues; attach again with taskraft batch results %[1]d", r.batches[0].GetId())
+	r.app.Info("taskraft: detached: batch %d continues; attach again with %s", r.batches[0].GetId(), r.howToAttach())
 	return err
+}
+
+func (r *runner) howToAttach() string {
+	if r.feeder != nil {
+		return "the same command, which sends and collects the remaining files"
+	}
+	return fmt.Sprintf("taskraft batch results %d", r.batches[0].GetId())
 }
 
 // wait prints the output. reported is true if the run has finished and the user has its outcome.
@@ -73,7 +94,7 @@ func (r *runner) wait(ctx context.Context) (reported bool, err error) {
 	how := r.flags.collect
 	how.Live, how.Queue = how.Live || r.flags.task.Follow, r.plan.queue()
 	live := (how.Live || app.IsTerminal(r.app.Out)) && !how.Tag && how.Results == ""
-	if r.plan.once && live && r.app.Printer().People() {
+	if r.plan.once && live && r.feeder == nil && r.app.Printer().People() {
 		err := taskcmd.FollowTask(ctx, r.app, r.client, r.batches[0].GetFirstTask())
 		if err != nil && ctx.Err() != nil {
 			return false, err
@@ -87,6 +108,10 @@ func (r *runner) wait(ctx context.Context) (reported bool, err error) {
 	if how.Quiet = how.Quiet || r.plan.once; !how.Quiet && !r.attached {
 		r.app.Info("batch %d: %s", r.batches[0].GetId(), phrase.Plural(r.plan.total, "task"))
 	}
+	if r.feeder != nil {
+		how.Live = how.Live || r.plan.once && live
+		return r.feeder.collect(ctx, how)
+	}
 	return batchcmd.Collect(ctx, r.app, r.client, r.batches, how)
 }
 
@@ -94,7 +119,11 @@ func (r *runner) detach() error {
 	b := r.batches[0]
 	if r.app.Printer().People() {
 		r.app.Info("batch %d: %s", b.GetId(), phrase.Plural(r.plan.total, "task"))
-		r.app.PrintHint("taskraft batch results {arg}", batchcmd.BatchName(b))
+		if len(r.flags.files.returned) > 0 {
+			r.app.Info("taskraft: run the same command without --detach to collect the returned files")
+		} else {
+			r.app.PrintHint("taskraft batch results {arg}", batchcmd.BatchName(b))
+		}
 		_, err := fmt.Fprintln(r.app.Out, batchcmd.BatchName(b))
 		return err
 	}
@@ -106,11 +135,15 @@ func (r *runner) detach() error {
 func (r *runner) interrupted(ctx context.Context) error {
 	id := r.batches[0].GetId()
 	if !errors.Is(context.Cause(ctx), app.InterruptedBy{Signal: os.Interrupt}) || r.flags.onInterrupt == "detach" {
-		return exit.With(exit.Interrupted, fmt.Sprintf("taskraft batch results %d\ntaskraft batch cancel %[1]d", id), "detached: batch %d continues", id)
+		return exit.With(exit.Interrupted, fmt.Sprintf("%s\ntaskraft batch cancel %d", r.howToAttach(), id), "detached: batch %d continues", id)
 	}
 	count, err := batchcmd.CancelParts(context.WithoutCancel(ctx), r.app, r.client, r.batches, "interrupted")
 	if err != nil {
 		return exit.With(exit.Interrupted, fmt.Sprintf("taskraft batch cancel %d", id), "batch %d may still be running: %w", id, err)
 	}
-	return exit.With(exit.Interrupted, fmt.Sprintf("taskraft batch retry %d\nthat resumes the run, as does the same command with the same inputs", id), "cancelled %s of batch %d", phrase.Plural(int(count), "unfinished task"), id)
+	hint := fmt.Sprintf("taskraft batch retry %d\nthat resumes the run, as does the same command with the same inputs", id)
+	if r.feeder != nil {
+		hint = "the same command resumes the run"
+	}
+	return exit.With(exit.Interrupted, hint, "cancelled %s of batch %d", phrase.Plural(int(count), "unfinished task"), id)
 }

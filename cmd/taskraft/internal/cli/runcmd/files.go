@@ -1,0 +1,181 @@
+package runcmd
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha512"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/internal/command/cmdpayload"
+	"github.com/taskraft/taskraft/internal/input/argsource"
+	"github.com/taskraft/taskraft/internal/input/placeholder"
+)
+
+// fileFlags name the files that travel with a run.
+type fileFlags struct {
+	base, transfer, returned []string
+	returnDir                string
+}
+
+func (f *fileFlags) rows() settings.Table {
+	return settings.Table{
+		{Flag: "basefile", Arg: "FILE", List: true, Whole: true, Value: settings.List(&f.base, nil), Doc: "send this file with every task; may be repeated", Example: "convert.sh"},
+		{Flag: "transferfile", Arg: "FILE", List: true, Whole: true, Value: settings.List(&f.transfer, nil), Doc: "send this file with its task; may have placeholders; may be repeated", Example: "{}"},
+		{Flag: "return", Arg: "FILE", List: true, Whole: true, Value: settings.List(&f.returned, nil), Doc: "fetch this file when its task has succeeded; may have placeholders; may be repeated", Example: "{.}.png"},
+		{Flag: "return-dir", Arg: "DIR", Value: settings.Path(&f.returnDir), Doc: "directory that receives the returned files (default the current directory)"},
+	}
+}
+
+func (f *fileFlags) given() bool { return len(f.base)+len(f.transfer)+len(f.returned) > 0 }
+
+// template has the placeholders of the names.
+func (f *fileFlags) template(replace string) *placeholder.Template {
+	return placeholder.Parse(placeholder.Command{Dir: strings.Join(slices.Concat(f.transfer, f.returned), " ")}, placeholder.Options{Replace: replace})
+}
+
+// fileLister checks the files of one input after another, and reads each file once.
+type fileLister struct {
+	flags    *runFlags
+	sent     map[string]cmdpayload.File
+	returned map[string]int // the number of its input
+	below    string         // the return directory, relative to the current one
+}
+
+func newFileLister(f *runFlags, cwd string) *fileLister {
+	l := &fileLister{flags: f, sent: make(map[string]cmdpayload.File), returned: make(map[string]int), below: cmp.Or(f.files.returnDir, ".")}
+	if isSameFile(l.below, cwd) {
+		l.below = "."
+	} else if relative, err := filepath.Rel(cwd, l.below); err == nil {
+		l.below = relative
+	}
+	l.below = filepath.ToSlash(l.below)
+	return l
+}
+
+// list returns the files that go with an input, and the names of those that come back.
+func (l *fileLister) list(in argsource.Input, number int) (files []cmdpayload.File, returned []string, err error) {
+	base, errBase := cleanNames("basefile", slices.Clone(l.flags.files.base))
+	own, errOwn := l.expand("transferfile", l.flags.files.transfer, in, number)
+	returned, err = l.expand("return", l.flags.files.returned, in, number)
+	if err := cmp.Or(errBase, errOwn, err); err != nil {
+		return nil, nil, err
+	}
+	for _, name := range returned {
+		local := path.Join(l.below, name)
+		if other := l.returned[local]; other != 0 {
+			return nil, nil, fmt.Errorf("--return: input %d also returns %s: make the name unique, for example with {#}", other, name)
+		}
+		if l.returned[local] = number; l.sent[local].Name != "" {
+			return nil, nil, overwrites(local)
+		}
+	}
+	own = slices.DeleteFunc(own, func(name string) bool { return slices.Contains(base, name) })
+	for i, name := range append(base, own...) {
+		f, err := l.describe(name, i < len(base))
+		if err != nil {
+			return nil, nil, err
+		}
+		files = append(files, f)
+	}
+	return files, returned, nil
+}
+
+// overwrites is an error because such a run could not be resumed: its inputs would have changed.
+func overwrites(name string) error {
+	return fmt.Errorf("--return would overwrite the transferred file %s: choose another --return-dir", name)
+}
+
+func (l *fileLister) expand(flag string, texts []string, in argsource.Input, number int) (all []string, _ error) {
+	for _, text := range texts {
+		names, err := placeholder.ExpandNames(text, l.flags.replace, in, number, l.flags.inputs.maxArgs > 1)
+		if err == nil && len(names) == 0 && number == 1 {
+			err = fmt.Errorf("there is no value for %s", text)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("--%s: %w", flag, err)
+		}
+		all = append(all, names...)
+	}
+	return cleanNames(flag, all)
+}
+
+func cleanNames(flag string, names []string) ([]string, error) {
+	for i, name := range names {
+		if name = filepath.ToSlash(name); !slices.Contains(strings.Split(name, "/"), "..") { // after a link, it cannot be cleaned away
+			names[i] = path.Clean(name)
+		}
+		if err := cmdpayload.CheckName(names[i]); err != nil {
+			return nil, fmt.Errorf("--%s %w", flag, err)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+func (l *fileLister) describe(name string, shared bool) (cmdpayload.File, error) {
+	f, known := l.sent[name]
+	if l.returned[name] != 0 {
+		return f, overwrites(name)
+	} else if known {
+		return f, nil
+	}
+	data, info, err := cmdpayload.ReadFile(os.OpenFile, name)
+	if err != nil {
+		return f, fmt.Errorf("transfer a file: %w", err)
+	}
+	f = cmdpayload.File{Name: name, Mode: info.Mode().Perm(), Blob: blobOf(data)}
+	if runtime.GOOS == "windows" && bytes.HasPrefix(data, []byte("#!")) { // it has no such bit
+		f.Mode |= 0o111
+	}
+	if shared {
+		f.Cache = fmt.Sprintf("%.16x", sha512.Sum512(data))
+	}
+	l.sent[name] = f
+	return f, nil
+}
+
+// blobOf returns the reference of a file's content, or "" if it is empty.
+func blobOf(data []byte) string {
+	if len(data) == 0 {
+		return ""
+	}
+	return blobref.Of(data)
+}
+
+// checkTransferred rejects a program with a relative path that the task's directory will not have.
+func checkTransferred(p *cmdpayload.Payload) error {
+	program := p.Argv[0]
+	at := slices.IndexFunc(p.Files, func(f cmdpayload.File) bool { return f.Name == path.Clean(program) })
+	switch {
+	case path.IsAbs(program) || filepath.IsAbs(program) || !strings.Contains(program, "/"):
+	case at < 0:
+		return fmt.Errorf("%s is not among the transferred files: add --basefile %[1]s, or give its absolute path on the workers", program)
+	case p.Files[at].Mode&0o100 == 0 && runtime.GOOS != "windows":
+		return fmt.Errorf("%s is not executable: run chmod +x %[1]s", program)
+	}
+	return nil
+}
+
+// filler is attached to a task that has no other attachment, because only then do older workers not get it.
+const filler = "\n"
+
+// attachmentsOf returns the references that a task with these files needs.
+func attachmentsOf(files []cmdpayload.File) (refs []string) {
+	for _, f := range files {
+		if f.Blob != "" && !slices.Contains(refs, f.Blob) {
+			refs = append(refs, f.Blob)
+		}
+	}
+	if refs == nil {
+		return []string{blobOf([]byte(filler))}
+	}
+	return refs
+}

@@ -1,0 +1,207 @@
+package runcmd
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+const (
+	// watchedTasks is how many tasks of a run with files are unfinished or uncollected at a time.
+	watchedTasks = 5000
+	// settledTasks is how many finished tasks are collected together.
+	settledTasks = 64
+)
+
+// feeder submits a run with files as the cluster drains. It collects and releases the files of each task when that
+// finishes, independently of the printing, which can wait for an earlier task or for a pipe.
+type feeder struct {
+	*runner
+	returnDir         *os.Root // nil without --return
+	limit, queueLimit int64    // --blob-bytes and --max-bytes
+
+	ahead     []fileTask // read from the plan, and not submitted
+	partTasks int        // at most, in the next part
+	explained bool       // that there is no room
+
+	feed     *batchcmd.Feed
+	watched  map[uint64]fileTask
+	admitted int     // how many tasks have been watched
+	held     blobUse // by watched and failed tasks
+	dead     int
+	stopped  bool  // no more parts are submitted,
+	why      error // and the reason, unless the summary shows it
+}
+
+// collect prints the run while it is being fed.
+func (f *feeder) collect(ctx context.Context, how batchcmd.CollectFlags) (reported bool, err error) {
+	f.feed, f.watched = batchcmd.NewFeed(f.batches, f.plan.total), make(map[uint64]fileTask)
+	ctx, stop := context.WithCancelCause(ctx)
+	var wg sync.WaitGroup
+	ids, ended := make(chan uint64, watchedTasks), make(chan client.Ended, settledTasks)
+	wg.Go(func() { f.watch(ctx, ids, ended, stop) })
+	wg.Go(func() {
+		defer close(ids)
+		failure := f.drive(ctx, how, ids, ended)
+		if failure != nil {
+			stop(failure)
+		}
+		f.feed.Close(cmp.Or(failure, f.why))
+	})
+	reported, err = batchcmd.CollectFeed(ctx, f.app, f.client, f.feed, how)
+	stop(err)
+	wg.Wait()
+	if left := f.plan.total - f.submitted(); left > 0 {
+		f.app.Info("taskraft: %s not submitted yet; run the same command again to continue", phrase.Plural(left, "task"))
+	}
+	if !reported {
+		err = context.Cause(ctx)
+	}
+	return reported, err
+}
+
+// watch passes tasks on as they finish.
+func (f *feeder) watch(ctx context.Context, ids <-chan uint64, ended chan<- client.Ended, fail func(error)) {
+	all := func(yield func(uint64) bool) {
+		for id := range ids {
+			if !yield(id) {
+				return
+			}
+		}
+	}
+	for e, err := range f.client.WaitAll(ctx, all, client.WithInFlight(watchedTasks)) {
+		if e.Task == nil && !exit.HasReason(err, reason.Forgotten) {
+			fail(err)
+			return
+		}
+		select {
+		case ended <- e:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// drive alternates between submitting a part and collecting tasks, until nothing is left of either.
+func (f *feeder) drive(ctx context.Context, how batchcmd.CollectFlags, ids chan<- uint64, ended <-chan client.Ended) error {
+	records := bufio.NewReader(f.plan.spool.Reader())
+	var retry <-chan time.Time // nil: no part was rejected lately
+	for ctx.Err() == nil {
+		if err := f.admit(records, ids); err != nil {
+			return err
+		}
+		more := !f.stopped && f.submitted() < f.plan.total
+		if !more && len(f.watched) == 0 {
+			return nil
+		}
+		if more && retry == nil && f.hasRoom() {
+			if !f.addPart(ctx) {
+				retry = time.After(feedRetry)
+			}
+			if len(ended) == 0 {
+				continue
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-retry:
+			retry = nil
+		case first := <-ended:
+			group := []client.Ended{first}
+			for range len(ended) {
+				group = append(group, <-ended)
+			}
+			if err := f.settle(ctx, group); err != nil {
+				return err
+			}
+			if err := f.checkStop(ctx, how, group); err != nil {
+				return err
+			}
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// admit begins to watch submitted tasks.
+func (f *feeder) admit(records *bufio.Reader, ids chan<- uint64) error {
+	for n := f.submitted(); f.admitted < n && len(f.watched) < watchedTasks; f.admitted++ {
+		t, err := f.plan.readFileTask(records)
+		if err != nil {
+			return err
+		}
+		id := f.batches.TaskAt(uint64(f.admitted))
+		t.Payload, t.files = nil, nil
+		f.watched[id] = t
+		f.held.add(t.Attachments, 1)
+		ids <- id
+	}
+	return nil
+}
+
+// hasRoom reports whether the next part stays within the window. Without unfinished tasks, waiting would not help.
+func (f *feeder) hasRoom() bool {
+	if len(f.watched)+fedTasks > watchedTasks {
+		return false
+	}
+	part, _ := f.nextPart() // offer reports it
+	before := f.held.stored
+	for i := range part {
+		f.held.add(part[i].Attachments, 1)
+		defer f.held.add(part[i].Attachments, -1)
+	}
+	return len(f.watched) == 0 || f.held.stored <= max(f.window(), before)
+}
+
+// addPart submits the next part, or stops the feeding. It returns false if it should be called again later.
+func (f *feeder) addPart(ctx context.Context) bool {
+	if f.stopped = len(f.watched) == 0 && f.held.stored > f.window(); f.stopped {
+		f.app.Warn("the files of failed tasks fill half of the cluster's --blob-bytes: fix the failures, delete those tasks, or raise the limit")
+		return true
+	}
+	switch b, _, err := f.offer(ctx, true); {
+	case err == nil:
+		f.batches = append(f.batches, b)
+		f.feed.Add(b)
+	case mayPass(err):
+		return false
+	default:
+		f.stopped, f.why = true, err
+	}
+	return true
+}
+
+// checkStop stops the feeding after too many failures, or if the run was cancelled. It cancels again, because a part may
+// have been added meanwhile.
+func (f *feeder) checkStop(ctx context.Context, how batchcmd.CollectFlags, group []client.Ended) error {
+	var cancelled uint64 // a batch
+	for _, e := range group {
+		switch e.Task.GetState() {
+		case taskraftv1.TaskState_DEAD:
+			f.dead++
+		case taskraftv1.TaskState_CANCELLED:
+			cancelled = e.Task.GetBatch()
+		}
+	}
+	switch {
+	case f.stopped:
+	case how.MaxFailures > 0 && f.dead >= how.MaxFailures:
+		f.stopped = true
+		return batchcmd.Halt(ctx, f.app, f.client, f.batches, how)
+	case cancelled != 0:
+		b, err := f.client.Batch(ctx, cancelled)
+		if f.stopped = batchcmd.WasCancelled(b); f.stopped {
+			_, err = batchcmd.CancelParts(ctx, f.app, f.client, f.batches, b.GetReason())
+		}
+		return err
+	}
+	return nil
+}

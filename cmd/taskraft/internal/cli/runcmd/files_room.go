@@ -1,0 +1,74 @@
+package runcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/reason"
+)
+
+// blobUse is the room that the attachments of some tasks take.
+type blobUse struct {
+	tasks  map[string]int // by reference
+	stored int64          // in the cluster, which has equal bytes once
+	queued int64          // in their queue, which counts them for each task
+}
+
+// add adds a task, or removes it if n is -1.
+func (u *blobUse) add(refs []string, n int) {
+	const leastRoom = 16 << 10
+	if u.tasks == nil {
+		u.tasks = make(map[string]int)
+	}
+	for _, ref := range refs {
+		size, before := blobref.Size(ref), u.tasks[ref]
+		if u.tasks[ref] += n; before+n == 0 {
+			delete(u.tasks, ref)
+		}
+		if u.queued += int64(n * size); before == 0 || before+n == 0 {
+			u.stored += int64(n * max(size, leastRoom))
+		}
+	}
+}
+
+// readLimits finds out how much room the run has.
+func (f *feeder) readLimits(ctx context.Context) error {
+	ctx, cancel := f.app.Call(ctx)
+	defer cancel()
+	status, err := f.client.Blobs(ctx)
+	if err != nil {
+		return err
+	} else if status == nil {
+		return exit.With(exit.Conflict, "taskraft cluster finalize", "transferring files needs a cluster at feature level %d", feature.Blobs)
+	}
+	q, _ := f.client.Queue(ctx, f.plan.queue(), client.WithLinearizable()) // without the permission, rejections show its limit
+	f.limit, f.queueLimit = int64(status.GetLimit()), cmp.Or(int64(q.GetSettings().GetMaxBytes()), math.MaxInt64)
+	switch p := f.plan; {
+	case p.largest > f.limit:
+		return exit.With(exit.Usage, "taskraft cluster retention --blob-bytes SIZE", "a task with its files has %d bytes, and the cluster's --blob-bytes is %d", p.largest, f.limit)
+	case p.largest > f.queueLimit:
+		return exit.With(exit.Usage, "taskraft queue set "+p.queue()+" --max-bytes SIZE", "a task with its files has %d bytes, and the queue's --max-bytes is %d", p.largest, f.queueLimit)
+	case f.flags.detach && (p.files.stored > f.window() || p.files.queued > f.queueLimit):
+		return exit.With(exit.Usage, "omit --detach: run then sends the files as tasks finish", "--detach: the files exceed half of the cluster's --blob-bytes, or the queue's --max-bytes")
+	}
+	return nil
+}
+
+// window is the room for the run's inputs. The rest is for its outputs, without which it could not drain.
+func (f *feeder) window() int64 { return f.limit / 2 }
+
+func isFull(err error) bool {
+	return exit.HasReason(err, reason.BlobsFull) || exit.HasReason(err, reason.QueueFull) || exit.HasReason(err, reason.DiskLow)
+}
+
+// mayPass reports whether a submit is worth retrying later.
+func mayPass(err error) bool {
+	return isFull(err) || exit.HasReason(err, reason.NoBlob) ||
+		errors.Is(err, client.ErrNoLeader) || errors.Is(err, client.ErrUncertain) || errors.Is(err, context.DeadlineExceeded)
+}

@@ -1,0 +1,173 @@
+package runcmd
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/internal/calls/blobcall"
+	"github.com/taskraft/taskraft/internal/clock/sleep"
+	"github.com/taskraft/taskraft/internal/command/cmdpayload"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// A run with files is cut into parts as it goes. A client that attaches need not cut at the same places: the idempotency
+// key of a part finds its batch, whose size says where the next part begins.
+
+const (
+	// A part fits into one message, so that it is accepted or rejected before any upload.
+	fedTasks, fedMessageBytes = 500, 256 << 10
+	// fedFileBytes lets the uploads of a part finish before the first one expires.
+	fedFileBytes = 32 << 20
+	// feedRetry is the delay after a part has found no room.
+	feedRetry = 250 * time.Millisecond
+)
+
+// fileTask is a task of a run with files.
+type fileTask struct {
+	client.Task
+	files    []cmdpayload.File
+	returned []string
+}
+
+func (p *runPlan) readFileTask(from *bufio.Reader) (t fileTask, _ error) {
+	input, payload, err := readRecord(from)
+	if err != nil {
+		return t, err
+	}
+	command, err := cmdpayload.Parse(payload)
+	if err != nil {
+		return t, err
+	}
+	t = fileTask{withCommand(p.base, input, payload), command.Files, command.Return}
+	t.Attachments = attachmentsOf(t.files)
+	return t, nil
+}
+
+// readAhead reads the tasks that come next, until it has n of them.
+func (f *feeder) readAhead(n int) error {
+	for len(f.ahead) < n {
+		t, err := f.plan.readFileTask(f.plan.next)
+		if err != nil {
+			return err
+		}
+		if f.locksInputs {
+			f.lockInput(&t.Task)
+		}
+		f.ahead = append(f.ahead, t)
+	}
+	return nil
+}
+
+// nextPart returns at least one task, and few enough that several parts have room.
+func (f *feeder) nextPart() (part []client.Task, _ error) {
+	var use blobUse
+	var first int64 // the room of the first task, with the base files
+	for size := 0; len(part) < min(f.partTasks, f.plan.total-f.submitted()); {
+		if err := f.readAhead(len(part) + 1); err != nil {
+			return nil, err
+		}
+		t := f.ahead[len(part)].Task
+		use.add(t.Attachments, 1)
+		size += proto.Size(t.Spec())
+		if len(part) == 0 {
+			first = use.stored
+		} else if size > fedMessageBytes || use.stored-first > min((f.window()-first)/4, fedFileBytes) || use.queued+int64(size) > f.queueLimit/4 {
+			break
+		}
+		part = append(part, t)
+	}
+	return part, nil
+}
+
+// offer creates or finds the next batch. If the masters lack its files and upload is false, it fails with NO_BLOB.
+func (f *feeder) offer(ctx context.Context, upload bool) (*taskraftv1.Batch, partOrigin, error) {
+	part, err := f.nextPart()
+	if err != nil {
+		return nil, 0, err
+	}
+	suffix := fmt.Sprintf(batchcmd.FedSuffix, len(f.batches)+1, f.plan.total)
+	b, found, err := f.submitBatch(ctx, suffix, part)
+	if upload && exit.HasReason(err, reason.NoBlob) {
+		if err = f.upload(ctx, f.ahead[:len(part)]); err == nil {
+			b, found, err = f.submitBatch(ctx, suffix, part)
+		}
+	}
+	if isFull(err) && upload && len(f.watched) == 0 { // no task of this run will make room
+		if f.partTasks = max(len(part)/2, 1); len(part) == 1 && !f.explained && !f.flags.detach {
+			f.explained = true
+			f.app.Info("taskraft: waiting for room: %v", err)
+		}
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	n := int(b.GetTotal())
+	if err := f.readAhead(n); err != nil {
+		return nil, 0, err
+	}
+	if n != len(part) { // it was only cut differently
+		found = partExisted
+	}
+	f.ahead, f.partTasks = slices.Delete(f.ahead, 0, n), min(f.partTasks+1, fedTasks)
+	return b, found, nil
+}
+
+// firstParts is submitPart for the parts that come before the wait: the first one and those that exist, or all with
+// --detach. After them it returns no batch.
+func (f *feeder) firstParts(ctx context.Context) (*taskraftv1.Batch, partOrigin, error) {
+	needed := len(f.batches) == 0 || f.flags.detach
+	for needed || f.attached && f.existing == len(f.batches) {
+		alone := f.partTasks == 1
+		b, found, err := f.offer(ctx, needed)
+		switch later := isFull(err) || exit.HasReason(err, reason.NoBlob); {
+		case !later, f.flags.detach && alone:
+			return b, found, err
+		case !needed:
+			return nil, 0, nil
+		}
+		if err := sleep.For(ctx, feedRetry); err != nil {
+			return nil, 0, err
+		}
+	}
+	return nil, 0, nil
+}
+
+func (f *feeder) upload(ctx context.Context, part []fileTask) error {
+	names := make(map[string]string) // by reference; "" for the filler
+	for _, t := range part {
+		for _, ref := range t.Attachments {
+			if at := slices.IndexFunc(t.files, func(file cmdpayload.File) bool { return file.Blob == ref }); at >= 0 {
+				names[ref] = t.files[at].Name
+			} else {
+				names[ref] = ""
+			}
+		}
+	}
+	// In a fixed order, so that a retry finds its earlier uploads instead of taking more room.
+	return blobcall.Each(slices.Sorted(maps.Keys(names)), func(ref string) (err error) {
+		data := []byte(filler)
+		if name := names[ref]; name != "" {
+			if data, _, err = cmdpayload.ReadFile(os.OpenFile, name); err == nil && blobOf(data) != ref {
+				err = fmt.Errorf("%s has changed since the run began", name)
+			}
+		}
+		if err != nil {
+			return exit.With(exit.Conflict, "restore the file to continue, or add --again to start over", "transfer a file: %w", err)
+		}
+		ctx, cancel := f.app.Transfer(ctx, blobcall.Parallel*len(data))
+		defer cancel()
+		_, err = f.client.Upload(ctx, f.plan.queue(), data)
+		return err
+	})
+}

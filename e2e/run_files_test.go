@@ -1,0 +1,82 @@
+//go:build unix
+
+package e2e
+
+import (
+	"os"
+	"testing"
+)
+
+func TestRunFiles(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	var places []string
+	for _, id := range []string{"w1", "w2", "w3"} {
+		places = append(places, t.TempDir())
+		c.Env = append(c.Env, "TMPDIR="+places[len(places)-1])
+		startWorker(t, c, id, c.Addrs(), "--slots", "2")
+	}
+	t.Run("200 files on three workers", func(t *testing.T) {
+		_, sh := runDirectory(t, c)
+		sh(`mkdir docs; for i in {1..200}; do echo text $i > "docs/d $i.txt"; done
+			printf '#!/bin/sh\ntest $(ls docs | wc -l) = 1 && tr a-z A-Z < "$1" > "$2" && echo $TASKRAFT_WORKER\n' > up.sh; chmod +x up.sh
+			until test $(taskraft worker list -o name | wc -l) = 3; do sleep 0.05; done; set -eo pipefail
+			taskraft run --basefile up.sh --transferfile {} --return out/{/.}.up --return-dir got ./up.sh {} out/{/.}.up ::: docs/* | sort -u
+			cmp <(cat docs/* | tr a-z A-Z) <(cat got/out/*); ls -A got/out | grep -c .; taskraft cluster retention | grep -c 'use 0.0MiB'`).want(t, 0, "w1\nw2\nw3\n200\n1\n")
+		for _, dir := range places {
+			if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+				t.Errorf("a worker has left %v (%v)", left, err)
+			}
+		}
+	})
+	t.Run("mistakes start nothing", func(t *testing.T) {
+		_, sh := runDirectory(t, c)
+		sh(`head -c 16777217 /dev/zero > big; mkfifo pipe`).want(t, 0, "")
+		for line, want := range map[string]string{
+			`--tf {} cat ::: words absent`:      "no such file",
+			`--tf {} cat ::: words big`:         "16 MiB",
+			`--tf {} cat ::: pipe`:              "not a regular file",
+			`--return ../{} touch ::: a`:        "relative path",
+			`--return same touch ::: a b`:       "also returns",
+			`--tf {} --return {} cat ::: words`: "would overwrite",
+			`--tf {} ./tool ::: words`:          "--basefile ./tool",
+		} {
+			sh(`taskraft run `+line).want(t, 2, "", want)
+		}
+	})
+	t.Run("detaching and groups", func(t *testing.T) {
+		_, sh := runDirectory(t, c)
+		const line = ` -n 2 --return {}.made 'for f in {}; do echo $f > $f.made; done' ::: a b c`
+		sh(`id=$(taskraft run --detach`+line+`) && taskraft batch results $id && test ! -e a.made &&
+			taskraft task get $(taskraft task list --batch $id --limit 1 -o name) | grep -c 'attachments.* 1 bytes'`).want(t, 0, "1\n", "returns files")
+		sh(`taskraft run`+line+` && cat ?.made`).want(t, 0, "a\nb\nc\n", "attaching")
+	})
+	t.Run("a small queue is fed, stopped and resumed", func(t *testing.T) {
+		dir, sh := runDirectory(t, c)
+		line := `taskraft run -k --lb -j 1 --max-failures 1 --tf {} 'test {} != 3 -o -e "` + dir + `/open" && echo {}' ::: {1..9}`
+		sh(`for i in {1..9}; do head -c 30000 /dev/urandom > $i; done; taskraft queue set default --max-bytes 100kB >&2; `+line+` > /dev/null`).want(t, 3, "", "1 of 9 tasks failed")
+		sh(`cp -p 9 nine; echo >> 9; `+line).want(t, 6, "", "files or inputs have changed")
+		sh(`mv nine 9; touch open; `+line).want(t, 0, "1\n2\n3\n4\n5\n6\n7\n8\n9\n", "resuming")
+	})
+}
+
+// TestRunFilesBeyondTheCluster has more input, and more output, than the cluster has room for. Its first task finishes last.
+func TestRunFilesBeyondTheCluster(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	startWorker(t, c, "w1", c.Addrs(), "--slots", "4")
+	dir, sh := runDirectory(t, c)
+	line := ` -k --env HERE="` + dir + `" --tf {} --return {}.out 'echo {} >> "$HERE/ran"
+		until test {} != 1 -o -e "$HERE/24.out" && test {} -lt 6 -o -e "$HERE/open"; do sleep 0.05; done; (cat {}; echo) > {}.out; printf %s, {}' ::: {1..24}`
+	sh(`for i in {1..24}; do head -c 2000000 /dev/urandom > $i; done; taskraft cluster retention --blob-bytes 32MiB | grep -c 'of 32MiB'`).want(t, 0, "1\n")
+	sh(`taskraft run --detach`+line).want(t, 2, "", "omit --detach")
+	if t.Failed() {
+		return
+	}
+	first := sh(`exec taskraft run` + line)
+	sh(`until test -e 5.out; do sleep 0.05; done`).want(t, 0, "")
+	must(t, first.cmd.Process.Kill())
+	first.want(t, -1, "")
+	sh(`touch open; taskraft run`+line).want(t, 0, "1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23,24,", "attaching")
+	sh(`for i in {1..24}; do (cat $i; echo) | cmp - $i.out || exit; done; grep -c . ran`).want(t, 0, "24\n")
+}

@@ -1,0 +1,100 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/taskraft/taskraft/internal/command/cmdpayload"
+)
+
+func TestReturnedFiles(t *testing.T) {
+	outside := filepath.Dir(script(t, "out", "", 0o600))
+	for text, want := range map[string]string{
+		`test -f in/empty && : > d/out`:    "",
+		`true`:                             "did not create d/out",
+		`ln -s ` + outside + `/out d/out`:  "not a regular file",
+		`rmdir d; ln -s ` + outside + ` d`: "escapes",
+		`mkfifo d/out`:                     "not a regular file",
+		`truncate -s 16777217 d/out`:       "16 MiB",
+	} {
+		p := sh(`printf %s "$PWD"; ` + text)
+		p.Files, p.Return = []cmdpayload.File{{Name: "in/empty"}}, []string{"d/out"}
+		res, err := execute(t, t.Context(), newTestRunner(t, "*"), p)
+		if !strings.Contains(fmt.Sprint(err), cmp.Or(want, "<nil>")) || (len(res.Files) == 1) != (want == "") {
+			t.Errorf("%s: got %v and %v, want %q", text, res.Files, err, want)
+		}
+		if left, _ := filepath.Glob(filepath.Dir(res.Stdout) + "*"); res.Stdout == "" || left != nil {
+			t.Errorf("%s: of %q, %v is left", text, res.Stdout, left)
+		}
+	}
+}
+
+func TestRunAsReturnsNoHardLink(t *testing.T) {
+	r := newTried(t, Config{Allow: []string{"*"}, RunAs: someUser(t).Username})
+	for verb, want := range map[string]string{"mv": "<nil>", "ln": "is a link"} {
+		p := sh(verb + " in/a out/b")
+		p.Files, p.Return = []cmdpayload.File{{Name: "in/a", Mode: 0o600}}, []string{"out/b"}
+		if _, err := execute(t, t.Context(), r, p); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %s", verb, err, want)
+		}
+	}
+}
+
+func TestFilesRespectTheAllowlist(t *testing.T) {
+	files := []cmdpayload.File{{Name: "test", Mode: 0o755}}
+	for want, p := range map[string]payload{
+		"<nil>":                 {Argv: []string{"test", "-f", "test", "-a", "!", "-x", "test"}, Files: files},
+		"is a transferred file": {Argv: []string{"./test"}, Files: files},
+		"together with files":   {Argv: []string{"test"}, Env: cmdpayload.Env{"PYTHONPATH": "."}, Files: files},
+		`files: "../up"`:        {Argv: []string{"test"}, Files: []cmdpayload.File{{Name: "../up"}}},
+		`return: "/absolute"`:   {Argv: []string{"test"}, Return: []string{"/absolute"}},
+		"a mode of at most":     {Argv: []string{"test"}, Files: []cmdpayload.File{{Name: "a", Mode: fs.ModeSetuid}}},
+	} {
+		if _, err := execute(t, t.Context(), newTestRunner(t, "test"), p); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}
+
+func TestAbandonedDirectories(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	where, err := newTestRunner(t, "*").newPlace(t.Context(), "mark", &payload{Return: []string{"a/b"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer where.work.Close()
+	for _, want := range []int{2, 0} {
+		removeAbandoned(slog.Default())
+		if left, _ := os.ReadDir(os.TempDir()); len(left) != want {
+			t.Errorf("got %v, want %d entries", left, want)
+		}
+		where.lock.Close() // as a crash does
+	}
+}
+
+func TestFileCache(t *testing.T) {
+	var cache fileCache
+	var downloads []string
+	for _, key := range []string{"", "", "a", "a", "guess", "huge", "huge"} {
+		_, err := cache.fetch(t.Context(), cmdpayload.File{Blob: "ref", Cache: key}, func(context.Context, string) ([]byte, error) {
+			if downloads = append(downloads, key); key == "huge" {
+				return make([]byte, cacheBytes), nil
+			}
+			return []byte("x"), nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want := []string{"", "", "a", "guess", "huge", "huge"}; !slices.Equal(downloads, want) {
+		t.Errorf("got downloads %q, want %q", downloads, want)
+	}
+}
