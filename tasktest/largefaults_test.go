@@ -1,0 +1,106 @@
+package tasktest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/calls/leaderconn"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/task"
+	"github.com/taskraft/taskraft/tasktest"
+	"github.com/taskraft/taskraft/worker"
+)
+
+// seeing calls see with the outcome of each unary call.
+func seeing(see func(reply any, err error)) []grpc.DialOption {
+	return []grpc.DialOption{grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		err := invoke(ctx, method, req, reply, cc, opts...)
+		see(reply, err)
+		return err
+	})}
+}
+
+func wantReason(t *testing.T, err error, want string) {
+	t.Helper()
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Reason != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
+func TestLargeValuesBelowTheirLevel(t *testing.T) {
+	m := tasktest.Start(t)
+	older := seeing(func(reply any, _ error) {
+		if s, ok := reply.(*taskraftv1.GetStatusResponse); ok {
+			s.Blobs = nil
+		}
+	})
+	m.Work(worker.Config{DialOptions: older, Default: func(context.Context, *worker.Task) (worker.Result, error) {
+		return worker.Result{Data: filled(justLarge)}, nil
+	}})
+	c, err := client.New(client.Config{Masters: m.Addrs(), DialOptions: older})
+	noError(t, err)
+	defer c.Close()
+	for size, limit := range map[int]string{0: "65536", 5 << 20: "1048576"} {
+		_, err := c.SubmitAsync(t.Context(), client.Task{Payload: filled(size)}).Result()
+		if want := limit + ": up to 16 MiB needs feature level 5"; !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestLargeResultWaitsForRoom(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	m := tasktest.Start(t)
+	c, ctx := m.Client(), t.Context()
+	_, err := c.SetBlobBytes(ctx, 32<<20)
+	noError(t, err)
+	_, err = c.SubmitMany(ctx, []client.Task{{Queue: "idle", Payload: filled(largest)}, {Queue: "idle", Payload: filled(largest - 1)}})
+	noError(t, err)
+	_, err = c.Submit(ctx, client.Task{Payload: filled(justLarge)})
+	wantReason(t, err, reason.BlobsFull)
+
+	rejected, reject := context.WithCancel(ctx)
+	defer reject()
+	m.Work(worker.Config{
+		TTL: time.Minute,
+		Default: func(context.Context, *worker.Task) (worker.Result, error) {
+			return worker.Result{Data: filled(9 << 20)}, nil
+		},
+		DialOptions: seeing(func(_ any, err error) {
+			if leaderconn.Reason(err) == reason.BlobsFull {
+				reject()
+			}
+		}),
+	})
+	h := c.SubmitAsync(ctx, client.Task{MaxAttempts: 1})
+	<-rejected.Done()
+	noError(t, m.Restart())
+	_, err = c.SetBlobBytes(ctx, 0)
+	noError(t, err)
+	done, err := h.Result()
+	wantValue(t, "result", done.GetResult(), filled(9<<20), err)
+}
+
+func TestLargeResultThatIsGoneIsNotEmpty(t *testing.T) {
+	c, ctx := tasktest.Start(t).Client(), t.Context()
+	r, err := c.Submit(ctx, client.Task{})
+	noError(t, err)
+	record, err := c.Load(ctx, &taskraftv1.Task{Id: r.ID, State: taskraftv1.TaskState_SUCCEEDED, ResultBlob: blobref.Of(filled(justLarge))})
+	noError(t, err)
+	_, err = c.LoadResult(ctx, record)
+	wantReason(t, err, reason.BlobGone)
+	if out, err := task.Define[string, string]("any").Result(record); err == nil {
+		t.Errorf("got %q, want an error", out)
+	}
+}
