@@ -113,16 +113,17 @@ func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, 
 	sum := summary{batch: feed.current()[0].GetId(), total: feed.total, files: HasFiles(feed.current()[0])}
 	for ended, err := range c.WaitAll(ctx, feed.tasks(ctx), opts...) {
 		if ended.Task != nil {
-			sum.add(ended.Task)
-			halt(sum.dead)
-			missing, stopped := feed.awaitFiles(ctx, ended.Task)
+			fetched, stopped := feed.awaitFiles(ctx, ended.ID)
 			if stopped != nil {
 				return false, cmp.Or(aborted(), stopped)
 			}
+			ended.Task = cmp.Or(fetched.record, ended.Task)
+			sum.add(ended.Task)
+			halt(sum.dead)
 			live.finish(ctx, ended.Task.GetId(), func(printed printedOutput) {
 				progress.above(func() {
 					sum.nameBrokenWorkers(a, ended.Task)
-					err = cmp.Or(out.print(ctx, ended.Task, printed), missing)
+					err = cmp.Or(out.print(ctx, ended.Task, printed), fetched.missing)
 				})
 			})
 		}

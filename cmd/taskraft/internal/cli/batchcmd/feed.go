@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -16,15 +17,20 @@ type Feed struct {
 
 	mu      sync.Mutex
 	parts   Parts
-	fetched map[uint64]error // tasks that have not been printed yet, and why their files are missing
+	fetched map[uint64]fetchedTask // tasks that have not been printed yet
 	closed  bool
 	err     error
 	changed chan struct{} // closed at the next change
 }
 
+type fetchedTask struct {
+	record  *taskraftv1.Task // only if a retry can make two readers see different outcomes
+	missing error            // why a file is
+}
+
 // NewFeed returns an open Feed with the first parts of so many tasks.
 func NewFeed(parts Parts, total int) *Feed {
-	return &Feed{parts: slices.Clone(parts), total: uint64(total), fetched: make(map[uint64]error), changed: make(chan struct{})}
+	return &Feed{parts: slices.Clone(parts), total: uint64(total), fetched: make(map[uint64]fetchedTask), changed: make(chan struct{})}
 }
 
 // closedFeed returns the Feed of a run that is fully submitted, and has no files to wait for.
@@ -35,8 +41,14 @@ func closedFeed(parts Parts) *Feed {
 // Add appends a part.
 func (f *Feed) Add(b *taskraftv1.Batch) { f.change(func() { f.parts = append(f.parts, b) }) }
 
-// Fetched lets a task be printed. missing is reported with it if it has succeeded.
-func (f *Feed) Fetched(id uint64, missing error) { f.change(func() { f.fetched[id] = missing }) }
+// Fetched lets a task be printed with this outcome. missing is reported with it.
+func (f *Feed) Fetched(e client.Ended, missing error) {
+	t := fetchedTask{missing: missing}
+	if e.Task.GetGeneration() > 1 || e.Task.GetState() != taskraftv1.TaskState_SUCCEEDED {
+		t.record = e.Task
+	}
+	f.change(func() { f.fetched[e.ID] = t })
+}
 
 // Close ends the Feed, with the error that has stopped it, if any.
 func (f *Feed) Close(err error) { f.change(func() { f.closed, f.err = true, err }) }
@@ -92,16 +104,13 @@ func (f *Feed) tasks(ctx context.Context) iter.Seq[uint64] {
 }
 
 // awaitFiles waits until the files of a finished task are in their places, or missing.
-func (f *Feed) awaitFiles(ctx context.Context, t *taskraftv1.Task) (missing, err error) {
+func (f *Feed) awaitFiles(ctx context.Context, id uint64) (t fetchedTask, err error) {
 	_, err = f.await(ctx, func() (ok bool) {
-		missing, ok = f.fetched[t.GetId()]
-		delete(f.fetched, t.GetId())
+		t, ok = f.fetched[id]
+		delete(f.fetched, id)
 		return ok
 	})
-	if t.GetState() != taskraftv1.TaskState_SUCCEEDED {
-		missing = nil
-	}
-	return missing, err
+	return t, err
 }
 
 // end waits until the Feed is closed, and returns its error.

@@ -34,6 +34,9 @@ type feeder struct {
 	partTasks int        // at most, in the next part
 	explained bool       // that there is no room
 
+	resumedAt time.Time      // by the masters' clock; zero: it was not
+	skipped   []client.Ended // by that retry
+
 	feed     *batchcmd.Feed
 	watched  map[uint64]fileTask
 	admitted int     // how many tasks have been watched
@@ -99,12 +102,19 @@ func (f *feeder) drive(ctx context.Context, how batchcmd.CollectFlags, ids chan<
 		if err := f.admit(records, ids); err != nil {
 			return err
 		}
+		if f.stopped && len(f.skipped) > 0 {
+			if err := f.settle(ctx, f.skipped); err != nil {
+				return err
+			}
+			f.skipped = nil
+			continue
+		}
 		more := !f.stopped && f.submitted() < f.plan.total
 		if !more && len(f.watched) == 0 {
 			return nil
 		}
-		if more && retry == nil && f.hasRoom() {
-			if !f.addPart(ctx) {
+		if old := len(f.skipped) > 0; retry == nil && (old || more && f.hasRoom()) {
+			if old && !f.retrySkipped(ctx, ids) || !old && !f.addPart(ctx) {
 				retry = time.After(feedRetry)
 			}
 			if len(ended) == 0 {
@@ -120,6 +130,7 @@ func (f *feeder) drive(ctx context.Context, how batchcmd.CollectFlags, ids chan<
 			for range len(ended) {
 				group = append(group, <-ended)
 			}
+			group = f.setAsideSkipped(group)
 			if err := f.settle(ctx, group); err != nil {
 				return err
 			}

@@ -38,7 +38,7 @@ func (f *feeder) settle(ctx context.Context, group []client.Ended) error {
 		if err != nil && !errors.Is(err, client.ErrOutputIncomplete) {
 			return err
 		}
-		f.feed.Fetched(e.ID, err)
+		f.feed.Fetched(e, err)
 		return nil
 	})
 	if err != nil {
@@ -56,11 +56,8 @@ func (f *feeder) settle(ctx context.Context, group []client.Ended) error {
 }
 
 func (f *feeder) fetch(ctx context.Context, t *taskraftv1.Task, names []string) error {
-	if len(names) == 0 {
+	if len(names) == 0 || t.GetState() != taskraftv1.TaskState_SUCCEEDED {
 		return nil
-	}
-	if t.GetState() != taskraftv1.TaskState_SUCCEEDED { // reported only if it has succeeded when it is printed
-		return fmt.Errorf("%w: the task was retried after its failure, and its files were not collected", client.ErrOutputIncomplete)
 	}
 	t, err := f.client.LoadResult(ctx, t)
 	if err != nil {

@@ -220,6 +220,12 @@ func (r *runner) resume(ctx context.Context) error {
 	if err := r.awaitStopped(ctx, r.batches); err != nil { // only then can a task be retried
 		return err
 	}
+	if r.feeder != nil {
+		var err error
+		if r.feeder.resumedAt, err = r.client.ForgetRequests(ctx); err != nil {
+			return err
+		}
+	}
 	_, err := batchcmd.RetryParts(ctx, r.app, r.client, r.batches, client.RetryOptions{})
 	if err != nil {
 		return exit.Hinted(err, exit.Conflict, "{same} --again")
