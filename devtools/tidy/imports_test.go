@@ -61,13 +61,13 @@ var layers = []layer{
 		dir: "cluster/leader", mine: []string{"cluster/cron", "cluster/mutant", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "internal/clock/aligned", "internal/clock/sleep"}, foreign: []string{"google.golang.org/protobuf"},
 		why: "what leads knows nothing of Raft: the node gives it a replicator",
 	},
-	{dir: "rpc", mine: []string{"cluster", "cluster/store/archive", "rpc/internal/textsearch", "cluster/store/backup", "cluster/cron", "cluster/store/events", "cluster/leader", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "internal/calls/callpool", "internal/command/cmdpayload", "internal/command/commandresult", "internal/input/cmdline", "internal/codec/grpccodec", "internal/security/localuser", "internal/input/nearest", "internal/input/quantity", "internal/input/tasklimit", "internal/codec/slab", "internal/calls/tracing", "internal/security/trust", "rpc/…"}, why: "the edge validates, calls the cluster once and converts back"},
+	{dir: "rpc", mine: []string{"internal/codec/blobref", "cluster", "cluster/store/archive", "rpc/internal/textsearch", "cluster/store/backup", "cluster/cron", "cluster/store/events", "cluster/leader", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "internal/calls/callpool", "internal/command/cmdpayload", "internal/command/commandresult", "internal/input/cmdline", "internal/codec/grpccodec", "internal/security/localuser", "internal/input/nearest", "internal/input/quantity", "internal/input/tasklimit", "internal/codec/slab", "internal/calls/tracing", "internal/security/trust", "rpc/…"}, why: "the edge validates, calls the cluster once and converts back"},
 	{dir: "fsm/rights", mine: []string{}, foreign: []string{}, why: "SDKs read a token's rights without our servers"},
 	{dir: "rpc/taskraftv1", foreign: grpcModules, why: "the API's messages stand alone"},
 	{dir: "rpc/reason", foreign: []string{}, why: "SDKs and the command line import the reasons without our servers"},
 	{dir: "rpc/inproc", foreign: grpcModules, why: "a transport knows nothing of what it carries"},
 	{
-		dir: "web", mine: []string{"cluster", "cluster/leader", "internal/input/quantity", "fsm/rights", "internal/calls/callpool", "internal/input/taskinput", "internal/codec/jsoncodec", "internal/security/trust", "rpc/auth", "rpc/inproc", "rpc/taskraftv1", "rpc/reason", "sso", "web/…"},
+		dir: "web", mine: []string{"internal/codec/blobref", "cluster", "cluster/leader", "internal/input/quantity", "fsm/rights", "internal/calls/callpool", "internal/input/taskinput", "internal/codec/jsoncodec", "internal/security/trust", "rpc/auth", "rpc/inproc", "rpc/taskraftv1", "rpc/reason", "sso", "web/…"},
 		why: "the HTTP side is the same API in another form: it decides nothing about tasks",
 	},
 	{
@@ -81,7 +81,7 @@ var layers = []layer{
 	{dir: "web/debug", mine: []string{"rpc/reason", "web/problem"}, foreign: []string{}, why: "it describes the process, and never a task"},
 	{dir: "web/metrics", mine: []string{"cluster", "cluster/leader", "fsm"}, why: "it reads counters of the node and of the table"},
 	{
-		dir: "web/dashboard", mine: []string{"cluster", "cluster/cron", "cluster/store/erasure", "cluster/store/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/clock/aligned", "internal/input/cmdline", "internal/explain/findings", "internal/calls/httprecord", "internal/input/quantity", "internal/explain/tasklife", "internal/security/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "sso", "web/history", "web/problem"},
+		dir: "web/dashboard", mine: []string{"internal/codec/blobref", "cluster", "cluster/cron", "cluster/store/erasure", "cluster/store/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/clock/aligned", "internal/input/cmdline", "internal/explain/findings", "internal/calls/httprecord", "internal/input/quantity", "internal/explain/tasklife", "internal/security/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "sso", "web/history", "web/problem"},
 		why: "pages read this master's table, and act through the API",
 	},
 	{dir: "web/dashboard/chart", mine: []string{}, foreign: []string{}, why: "a picture knows only its values"},
@@ -128,6 +128,7 @@ var layers = []layer{
 	{dir: "outbox", mine: []string{"client", "client/taskjson", "rpc/reason"}, foreign: grpcModules, why: "who writes tasks into his own database brings its driver"},
 	{dir: "client/taskjson", mine: []string{"client", "internal/input/taskinput", "rpc/taskraftv1"}, foreign: grpcModules, why: "the outbox and the command line read tasks alike"},
 	{dir: "internal/codec/grpccodec", mine: []string{"internal/codec/protofast", "rpc/taskraftv1"}, foreign: grpcModules, why: grpcOnly},
+	{dir: "internal/codec/blobref", mine: []string{}, foreign: []string{}, why: "masters and SDKs name blobs alike"},
 	{dir: "internal/codec/slab", mine: []string{}, foreign: []string{}, std: []string{}, why: "it is memory"},
 	{dir: "internal/codec/jsoncodec", mine: []string{"rpc/taskraftv1"}, foreign: []string{"google.golang.org/protobuf"}, why: "it is an encoding of the API's messages"},
 	{dir: "internal/codec/protofast", mine: []string{}, foreign: []string{"google.golang.org/protobuf"}, why: "the state machine and the SDKs import it"},

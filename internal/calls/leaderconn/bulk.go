@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -22,6 +23,10 @@ func (m *master) connFor(method string) (_ *grpc.ClientConn, err error) {
 	}
 	m.bulk.mu.Lock()
 	defer m.bulk.mu.Unlock()
+	if old := m.bulk.conn; old != nil && old.GetState() == connectivity.TransientFailure {
+		old.Close() // see reconnect
+		m.bulk.conn = nil
+	}
 	if err = m.ctx.Err(); err == nil && m.bulk.conn == nil {
 		m.bulk.conn, err = m.dial()
 	}

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, TypedDict, Union
 
 # Released programs may import these names from here.
 from .durations import Duration as Duration, Time as Time, duration as duration, rfc3339 as rfc3339
-from .limits import check_inline
 from .durations import seconds as seconds, to_seconds as to_seconds
 from .limits import check_inline
 

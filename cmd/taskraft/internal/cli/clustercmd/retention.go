@@ -70,8 +70,8 @@ Records that retention removes go to the archive. Shortening --archive deletes t
 tasks that are older, so it asks for confirmation, or needs --yes.
 
 --blob-bytes limits large payloads, large results and the files of runs. At the
-limit, the oldest SUCCEEDED records that have any are removed. If that makes no
-room, producers get BLOBS_FULL.`,
+limit, the oldest SUCCEEDED and CANCELLED records that have any are removed. If
+that makes no room, producers get BLOBS_FULL.`,
 		Example: "  taskraft cluster retention\n  taskraft cluster retention --count 5000000\n  taskraft cluster retention --archive 90d",
 		Rows: slices.Concat(a.DataRows(), settings.Table{
 			{Flag: "count", Arg: "N", Value: settings.Int(&f.count, 0, 1<<40, &f.countGiven), Doc: "keep at most N records; 0 for the default, which is 1,000,000 or the largest queue limit if that is higher"},

@@ -188,8 +188,8 @@ func DescribeTask(w io.Writer, t *taskraftv1.Task) error {
 		"workers", TargetsOf(t.GetBroadcast()),
 		"part of", partOf(t.GetTargetOf()),
 	}, attemptFields(t), ownFields(t), []string{
-		"result type", show.Clean(t.GetResultContentType()) + DescribeBlobs(t.GetResultBlob()),
-		"result", DescribeBytes(t.GetResult(), t.GetResultContentType()),
+		"result type", show.Clean(t.GetResultContentType()),
+		"result", DescribeBytes(t.GetResult(), t.GetResultContentType()) + DescribeBlobs(t.GetResultBlob()),
 	})...); err != nil {
 		return err
 	}
