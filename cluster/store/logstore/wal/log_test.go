@@ -170,8 +170,10 @@ func TestBlocksAreWrittenAhead(t *testing.T) {
 	for tail().end < tail().used {
 		add(100 << 10)
 	}
-	if tail().used != tail().end {
-		t.Errorf("a large frame, which ends at byte %d, was written ahead up to %d", tail().end, tail().used)
+	for tail().end+500 < tail().bulk {
+		if add(100); tail().used != tail().end {
+			t.Fatalf("a frame near a large one, which ends at byte %d, was written ahead up to %d", tail().end, tail().used)
+		}
 	}
 	// What is left of a torn write, and of the file's last use, is overwritten.
 	_, err := tail().file.WriteAt(bytes.Repeat([]byte("old"), 100), tail().end+2000)

@@ -73,6 +73,7 @@ type segment struct {
 	end  int64 // where the next frame goes
 	tip  int64 // where the last frame that Open read begins; 0: it read none
 	used int64 // up to here each block was written before, as far as is known
+	bulk int64 // up to here a large frame is near, and the next one would overwrite the zeros at once
 
 	base    uint64   // index of the first entry that is still part of the log
 	offsets []uint32 // of the entries in the file
@@ -120,11 +121,14 @@ var ahead = make([]byte, 256<<10)
 // So one sync pays for the next hundreds; large frames would gain nothing, and filling
 // the whole file at once costs more than it saves.
 func (s *segment) fillAhead(end int64) error {
+	if large := int64(len(ahead)) / 4; end-s.end >= large {
+		s.bulk = end + large
+	}
 	if end <= s.used {
 		return nil
 	}
 	until := end
-	if end-s.end < int64(len(ahead))/4 {
+	if end > s.bulk {
 		until = min(end+int64(len(ahead)), s.size)
 	}
 	if _, err := s.file.WriteAt(ahead[:until-end], end); err != nil {
