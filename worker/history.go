@@ -226,14 +226,15 @@ func (h *history) giveBack(id stepID) {
 // reserve makes room for n more steps or waits, before any of them has an effect.
 func (h *history) reserve(ctx context.Context, name string, n int) error {
 	h.mu.Lock()
-	if h.blobBytes >= maxStepBlobBytes {
+	exempt := h.compensating > 0
+	if !exempt && h.blobBytes >= maxStepBlobBytes {
 		h.mu.Unlock()
 		return Permanent(fmt.Errorf("step %q was not started: a task can have %d MiB of large results; continue with a restart", name, maxStepBlobBytes>>20))
 	}
 	h.count += n
 	count, bytes := h.count, h.bytes
 	h.mu.Unlock()
-	if count <= maxBasicSteps && bytes < maxBasicStepBytes {
+	if exempt || count <= maxBasicSteps && bytes < maxBasicStepBytes {
 		return nil
 	}
 	most, mostBytes := maxBasicSteps, maxBasicStepBytes

@@ -181,6 +181,13 @@ func untilAttemptEnds(ctx context.Context) (context.Context, func()) {
 
 // compensate returns a permanent error once the compensations have run.
 func (s *Saga) compensate(ctx context.Context, cause error) error {
+	count := func(n int) {
+		s.history.mu.Lock()
+		defer s.history.mu.Unlock()
+		s.history.compensating += n
+	}
+	count(1)
+	defer count(-1)
 	if failed := s.stop(ctx, cause); failed != nil {
 		return failed
 	}

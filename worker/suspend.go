@@ -59,6 +59,8 @@ type waiting struct {
 	hidden map[string]error // steps that failed after that, whose errors an errgroup drops
 
 	sagaErr error // what has interrupted a saga's compensations, which the next attempt continues
+	// compensating counts sagas. A limit may be what has failed them, so their steps use the slack that masters leave beyond it.
+	compensating int
 }
 
 // start notes sleeps, backoffs or calls for the masters, unless an earlier attempt has started them.

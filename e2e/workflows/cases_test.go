@@ -361,7 +361,9 @@ func full(r *run) {
 	id := r.start("full", nil)
 	var recorded []string
 	for _, s := range r.dies(id, "was not started").GetSteps() {
-		recorded = append(recorded, s.GetName())
+		if !strings.HasPrefix(s.GetName(), "refund") {
+			recorded = append(recorded, s.GetName())
+		}
 	}
-	r.did(id, recorded...)
+	r.did(id, append(recorded, "refund")...)
 }

@@ -276,10 +276,13 @@ define("io", async (_, a) => {
 
 define("years", (n, { sleep }) => sleep("keep", n * 365 * 86400));
 
-define("full", async (_, a) => {
-  for (let i = 0; i < 100; i++) {
-    await a.step(String(i), () => effect(a, String(i)) + "x".repeat(4_000_000));
-  }
-});
+define("full", (_, a) =>
+  a.saga(async (onFailure) => {
+    onFailure("refund", () => effect(a, "refund"));
+    for (let i = 0; i < 100; i++) {
+      await a.step(String(i), () => effect(a, String(i)) + "x".repeat(4_000_000));
+    }
+  }),
+);
 
 await work(tasks, { slots: 64, id: process.env.WORKER });

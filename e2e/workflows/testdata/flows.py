@@ -313,5 +313,7 @@ async def years(n: int, /) -> None:
 
 @task
 async def full() -> None:
-    for i in range(100):
-        await taskraft.step(str(i), lambda name: effect(name) + "x" * 4_000_000, str(i))
+    async with taskraft.Saga() as saga:
+        saga.on_failure("refund", effect, "refund")
+        for i in range(100):
+            await taskraft.step(str(i), lambda name: effect(name) + "x" * 4_000_000, str(i))

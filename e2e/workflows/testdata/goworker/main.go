@@ -403,12 +403,15 @@ func years(ctx context.Context, n time.Duration) (none, error) {
 	return none{}, worker.Sleep(ctx, "keep", n*365*24*time.Hour)
 }
 
-func full(ctx context.Context, _ none) (none, error) {
+func full(ctx context.Context, _ none) (_ none, err error) {
+	ctx, undo := worker.NewSaga(ctx, "refunds")
+	defer func() { err = undo.Finish(err) }()
+	undo.OnFailure("refund", func(ctx context.Context) error { _, err := effect("refund")(ctx); return err })
 	for i := range 100 {
 		name := strconv.Itoa(i)
 		if _, err := worker.Step(ctx, name, func(ctx context.Context) (string, error) {
 			_, err := effect(name)(ctx)
-			return strings.Repeat("x", 60_000), err
+			return strings.Repeat("x", 4_000_000), err
 		}); err != nil {
 			return none{}, err
 		}

@@ -107,10 +107,15 @@ class Saga:
         text = cut(str(final), MAX_ERROR)
         with steps.lock:
             block.stopped = True
+            steps.compensating += 1
             # Of a step's own exception, a replay has only the text.
             from_step = any(failure["error"] == text for failure in list(steps.history.permanent.values()))
         work = self._compensate(steps, text, blocking)
-        failures = await (work if blocking or inside.get() else steps.replay().compensate(work))
+        try:
+            failures = await (work if blocking or inside.get() else steps.replay().compensate(work))
+        finally:
+            with steps.lock:
+                steps.compensating -= 1
         same = final is not None and block.recorded in (None, text)
         if failures or from_step or not same or not isinstance(error, Permanent):
             raise Permanent("\n".join([str(final if same else block.recorded), *failures])) from error

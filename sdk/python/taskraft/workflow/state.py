@@ -58,6 +58,7 @@ class Steps:
     error: BaseException | None = None  # with which the attempt fails instead
     undo_error: Exception | None = None  # of a compensation: the attempt fails with it, whatever the handler does
     running = 0  # steps whose functions run
+    compensating = 0  # sagas. A limit may be what has failed them, so they use the slack that masters leave beyond it
     catching_up = 0  # branches inside suspending_promptly
     keepable = False  # the handler could continue after a suspension as a replay would
     thread = 0  # of the handler
@@ -234,7 +235,7 @@ class Steps:
         """Makes room for more steps or waits, before any of them has an effect."""
         history = self.history
         most, most_bytes = MAX_STEPS[False]
-        if history.count + count > most or history.size >= most_bytes:
+        if history.count + count > most or history.size + history.blob_size >= most_bytes:
             most, most_bytes = MAX_STEPS[await self.has_level(WORKFLOWS, blocking)]
         size = history.size
         if history.blob_size >= MAX_BLOB_BYTES:
@@ -242,7 +243,7 @@ class Steps:
         elif history.blob_size and size >= LONG_HISTORY and not await self.has_level(BLOBS, blocking):
             size += history.blob_size  # the worker has sent them inline
         with self.lock:
-            if history.count + count > most or size >= most_bytes:
+            if (history.count + count > most or size >= most_bytes) and not self.compensating:
                 limit = f"a task can have {most} steps and {most_bytes >> 20} MiB of results"
                 raise Permanent(f"step {name!r} was not started: {limit}; continue with a restart")
             history.count += count

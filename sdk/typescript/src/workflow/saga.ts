@@ -84,7 +84,12 @@ export class Saga {
       }
       error = e;
     }
-    throw await this.#compensate(error);
+    session.compensating++;
+    try {
+      throw await this.#compensate(error);
+    } finally {
+      session.compensating--;
+    }
   }
 
   #add(given: string, undo: () => unknown): void {

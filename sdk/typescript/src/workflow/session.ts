@@ -25,6 +25,8 @@ export class Session {
   readonly history = new History();
   /** When the history was last brought up to date. */
   updated = now();
+  /** Counts sagas. A limit may be what has failed them, so they use the slack that masters leave beyond it. */
+  compensating = 0;
   #flushing: Promise<void> | undefined;
   #sendsAhead = true;
 
@@ -89,7 +91,7 @@ export class Session {
   async reserve(name: string, count: number): Promise<void> {
     const { history } = this;
     const fits = (steps: number, mebibytes: number, size: number): boolean => history.count + count <= steps && size < mebibytes << 20;
-    if (count > 0 && !fits(1000, 1, history.size + history.blobSize)) {
+    if (count > 0 && !this.compensating && !fits(1000, 1, history.size + history.blobSize)) {
       const [steps, inline] = (await this.has()) ? [20_000, 2] : [1000, 1];
       const sentInline = history.blobSize > 0 && !(await this.has(BLOBS, true)) ? history.blobSize : 0;
       const [mebibytes, size] = history.blobSize >= MAX_BLOB_BYTES ? [MAX_BLOB_BYTES >> 20, history.blobSize] : [inline, history.size + sentInline];
