@@ -8,6 +8,7 @@ It needs the extra taskraft[pydantic-ai]. docs/guides/agents.md is the manual.
 from __future__ import annotations
 
 import contextlib
+import functools
 import hashlib
 import re
 import weakref
@@ -15,6 +16,7 @@ from collections import Counter
 from collections.abc import AsyncIterable, Awaitable, Callable, Mapping
 from typing import Any
 
+from pydantic import TypeAdapter
 from pydantic_ai import AgentRunResult, RunContext, durable_exec, exceptions, messages
 from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.capabilities import WrapRunHandler
@@ -37,6 +39,19 @@ _MODEL_ERROR = re.compile(r"(?:ModelAPIError: )?(\w+) from model (.*?)(?: with s
 _counts: weakref.WeakKeyDictionary[Steps, Counter[str]] = weakref.WeakKeyDictionary()  # for each run of a handler
 
 
+class _Codec(durable_exec.DurabilityCodec):
+    """A JSON codec that keeps aliases, because the model sees a tool's result with them."""
+
+    def __init__(self) -> None:
+        self._adapter: Callable[[Any], TypeAdapter[Any]] = functools.cache(TypeAdapter)
+
+    def dump(self, tp: Any, value: Any) -> Any:
+        return self._adapter(tp).dump_python(value, mode="json", by_alias=True)
+
+    def load(self, tp: Any, payload: Any) -> Any:
+        return durable_exec.JSON_CODEC.load(tp, payload)
+
+
 class Durability(durable_exec.BaseDurabilityCapability[Any]):
     """The capability that makes an agent durable in a handler. Elsewhere, and inside a step, it has no effect.
 
@@ -48,7 +63,7 @@ class Durability(durable_exec.BaseDurabilityCapability[Any]):
         engine_name="Taskraft",
         durable_unit_noun="step",
         durable_container_noun="task",
-        codec=durable_exec.JSON_CODEC,
+        codec=_Codec(),
         serialization_failure=lambda e: Permanent(f"the step's result cannot be recorded: {e}"),
         toolset_lifecycles={"function": "enter-always", "mcp": "enter-in-durable-unit", "dynamic": "enter-never"},
         unsupported_runtime_toolset_kinds=frozenset({"function", "mcp", "dynamic"}),
@@ -138,7 +153,10 @@ class _Backend(durable_exec.JournalCallableOperationBackend[StepPolicy]):
                 return await config.step(_step_name(name, cache_key), run)
         except StepFailed as e:
             if found := _MODEL_ERROR.fullmatch(e.error):
-                raise _to_model_error(*found.groups()) from e
+                error = _to_model_error(*found.groups())
+                # Like StepFailed it is permanent, because another attempt would only replay it.
+                error.__class__ = type(type(error).__name__, (type(error), Permanent), {})
+                raise error from e
             raise
         finally:
             durable_exec.record_durable_unit(executed=executed)

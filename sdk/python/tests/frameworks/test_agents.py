@@ -13,8 +13,10 @@ import pytest
 from cluster import Cluster
 from invariants import invariant
 from places import CLUSTER, MOCKS, ROOT
+from pydantic import BaseModel, Field
 from pydantic_ai import Agent, ModelResponse, ModelRetry, TextPart, ToolCallPart, exceptions
 from pydantic_ai.models.function import FunctionModel
+from pydantic_ai.models.test import TestModel as EchoModel
 from services import running
 from workers import until
 
@@ -79,6 +81,19 @@ def test_concurrent_and_nested_runs_keep_their_results(master):
     assert len(set(keys)) == len(keys) == 3
 
 
+def test_the_model_sees_aliases(master):
+    class Order(BaseModel):
+        order_id: int = Field(serialization_alias="orderId")
+
+    async def find() -> Order:
+        return Order(order_id=1)
+
+    async def body():
+        return (await Agent(EchoModel(), name="orders", tools=[find], capabilities=[Durability()]).run("a")).output
+
+    assert json.loads(replayed(master, body)) == {"find": {"orderId": 1}}
+
+
 def test_an_agent_runs_outside_a_handler():
     async def upper(text: str) -> str:
         return text.upper()
@@ -125,11 +140,11 @@ def test_errors_of_a_model_keep_their_class(master, error, tries):
         raise error
 
     async def body():
-        with pytest.raises(exceptions.ModelAPIError) as raised:
+        with pytest.raises(type(error)) as raised:
             await Agent(FunctionModel(respond), name="down", capabilities=[Durability(model_policy=QUICK)]).run("a")
-        return type(raised.value), raised.value.model_name, getattr(raised.value, "status_code", None)
+        return isinstance(raised.value, taskraft.Permanent), raised.value.model_name, getattr(raised.value, "status_code", None)
 
-    assert replayed(master, body) == (type(error), "a:b", getattr(error, "status_code", None))
+    assert replayed(master, body) == (True, "a:b", getattr(error, "status_code", None))
     assert len(calls) == tries
 
 
