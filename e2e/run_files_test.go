@@ -43,6 +43,8 @@ func TestRunFiles(t *testing.T) {
 		} {
 			sh(`taskraft run `+line).want(t, 2, "", want)
 		}
+		sh(`ln -s words alias; taskraft run --tf alias --return words true`).want(t, 2, "", "would overwrite")
+		sh(`mkdir taken; taskraft run --return taken true`).want(t, 2, "", "is a directory")
 	})
 	t.Run("detaching and groups", func(t *testing.T) {
 		_, sh := runDirectory(t, c)

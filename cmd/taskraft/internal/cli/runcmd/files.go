@@ -43,21 +43,26 @@ func (f *fileFlags) template(replace string) *placeholder.Template {
 
 // fileLister checks the files of one input after another, and reads each file once.
 type fileLister struct {
-	flags    *runFlags
-	sent     map[string]cmdpayload.File
-	returned map[string]int // the number of its input
-	below    string         // the return directory, relative to the current one
+	flags *runFlags
+	sent  map[string]cmdpayload.File
+	cwd   string
+
+	// These are by real path, because a link gives a file a second name.
+	sources  map[string]string // the name under which it is sent
+	returned map[string]int    // the number of its input
 }
 
 func newFileLister(f *runFlags, cwd string) *fileLister {
-	l := &fileLister{flags: f, sent: make(map[string]cmdpayload.File), returned: make(map[string]int), below: cmp.Or(f.files.returnDir, ".")}
-	if isSameFile(l.below, cwd) {
-		l.below = "."
-	} else if relative, err := filepath.Rel(cwd, l.below); err == nil {
-		l.below = relative
+	return &fileLister{flags: f, cwd: cwd, sent: make(map[string]cmdpayload.File), sources: make(map[string]string), returned: make(map[string]int)}
+}
+
+// realPath returns an absolute path, without links if the file exists.
+func (l *fileLister) realPath(name string) string {
+	if !filepath.IsAbs(name) {
+		name = filepath.Join(l.cwd, name)
 	}
-	l.below = filepath.ToSlash(l.below)
-	return l
+	resolved, _ := filepath.EvalSymlinks(name)
+	return cmp.Or(resolved, name)
 }
 
 // list returns the files that go with an input, and the names of those that come back.
@@ -69,12 +74,15 @@ func (l *fileLister) list(in argsource.Input, number int) (files []cmdpayload.Fi
 		return nil, nil, err
 	}
 	for _, name := range returned {
-		local := path.Join(l.below, name)
+		local := l.realPath(filepath.Join(l.flags.files.returnDir, name))
+		if info, err := os.Stat(local); err == nil && info.IsDir() {
+			return nil, nil, fmt.Errorf("--return: %s is a directory: return a file, such as an archive", local)
+		}
 		if other := l.returned[local]; other != 0 {
 			return nil, nil, fmt.Errorf("--return: input %d also returns %s: make the name unique, for example with {#}", other, name)
 		}
-		if l.returned[local] = number; l.sent[local].Name != "" {
-			return nil, nil, overwrites(local)
+		if l.returned[local] = number; l.sources[local] != "" {
+			return nil, nil, overwrites(l.sources[local])
 		}
 	}
 	own = slices.DeleteFunc(own, func(name string) bool { return slices.Contains(base, name) })
@@ -122,10 +130,12 @@ func cleanNames(flag string, names []string) ([]string, error) {
 
 func (l *fileLister) describe(name string, shared bool) (cmdpayload.File, error) {
 	f, known := l.sent[name]
-	if l.returned[name] != 0 {
-		return f, overwrites(name)
-	} else if known {
+	if known {
 		return f, nil
+	}
+	source := l.realPath(name)
+	if l.sources[source] = name; l.returned[source] != 0 {
+		return f, overwrites(name)
 	}
 	data, info, err := cmdpayload.ReadFile(os.OpenFile, name)
 	if err != nil {

@@ -84,7 +84,7 @@ func (r *runner) run(ctx context.Context) error {
 
 func (r *runner) howToAttach() string {
 	if r.feeder != nil {
-		return "the same command, which sends and collects the remaining files"
+		return "taskraft run and the same arguments, to transfer the remaining files"
 	}
 	return fmt.Sprintf("taskraft batch results %d", r.batches[0].GetId())
 }
