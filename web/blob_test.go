@@ -35,3 +35,31 @@ func TestBlobsPassThroughEveryMaster(t *testing.T) {
 		}
 	}
 }
+
+func TestRerunCopiesTheBlobOfAnotherToken(t *testing.T) {
+	t.Parallel()
+	w := &tenants{keyed: startKeyed(t, 1)}
+	w.tokens = map[string]string{"app": w.give("app", "submit", "work"), "admin": w.give("admin", "admin")}
+	ref := find(`"blob":"([^"]+)"`, w.must("app", "POST /v1/blobs document"))[0]
+	w.must("app", `POST /v1/tasks {"payload_blob": "`+ref+`"}`)
+	_, poll := w.ask(w.anybody, w.masters[0], w.tokens["app"], "POST", "/v1/workers/w:poll",
+		`{"boot_id": "b", "max": 1, "poll_seq": 1, "wait": "20s", "queues": [{"queue": "default"}]}`, "Taskraft-Blobs", "1")
+	w.must("app", `POST /v1/workers/w:complete {"boot_id": "b", "completion": {`+find(`("task":"1","fence":"\d+")`, poll)[0]+`}}`)
+	w.play("admin", "POST /ui/rerun/1 queue=default")
+	if got := w.must("admin", "GET /v1/tasks/2/blobs/payload"); got != "document" {
+		t.Errorf("the copy's payload is %q", got)
+	}
+}
+
+func TestChildWithLargeResultHasNotFailed(t *testing.T) {
+	t.Parallel()
+	m := startMaster(t)
+	m.want(201, "POST", "/v1/tasks", `{"queue": "q"}`)
+	m.want(200, "POST", "/v1/workers/w:fail", `{"boot_id": "b", "failure": {`+m.attempt("q", "1")+`, "park": {"kind": "STEP_CALL", "name": "c", "call": {"queue": "q"}}}}`)
+	child := m.attempt("q", "2")
+	ref := m.want(200, "POST", "/v1/blobs?task=2&fence="+find(`(\d+)`, child)[1], "document").text("blob")
+	m.want(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {`+child+`, "result_blob": "`+ref+`"}}`)
+	if page := mainOf(m.page("/ui/tasks/1")); strings.Contains(page, "too large") || !strings.Contains(page, "ui/tasks/2") {
+		t.Errorf("the parent's page:\n%s", page)
+	}
+}

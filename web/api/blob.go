@@ -71,6 +71,9 @@ func (h *Handler) upload(w http.ResponseWriter, r *http.Request, fields url.Valu
 	if err := parseFields(upload, fields); err != nil {
 		return err
 	}
+	if upload.GetSize() == 0 {
+		return malformed("an upload needs a body that is not empty, and its size as Content-Length or as the parameter size")
+	}
 	blobs := taskraftv1.NewBlobServiceClient(h.cfg.Conn)
 	if r.Header.Get("Expect") != "" { // the client sends the body when it is first read
 		if _, err := blobs.PrepareUpload(r.Context(), &taskraftv1.PrepareUploadRequest{Upload: upload}); err != nil {

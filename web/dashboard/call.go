@@ -22,13 +22,18 @@ func (h *Handler) ask(from *http.Request, method, path string, body map[string]a
 	if body != nil {
 		data, _ = json.Marshal(body) // maps of texts and numbers encode
 	}
+	return h.askRaw(from, method, path, data)
+}
+
+// askRaw is ask with a body that is encoded already, or is a blob.
+func (h *Handler) askRaw(from *http.Request, method, path string, data []byte) *httprecord.Response {
 	r, err := http.NewRequestWithContext(from.Context(), method, path, bytes.NewReader(data))
 	if err != nil {
 		return &httprecord.Response{Status: http.StatusBadRequest}
 	}
 	r.Host, r.RemoteAddr = from.Host, from.RemoteAddr
 	r.Header.Set(blobref.Header, "1")
-	if body != nil {
+	if data != nil {
 		r.Header.Set("Content-Type", "application/json")
 	}
 	return httprecord.Call(h.cfg.API, r)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/internal/calls/httprecord"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -71,7 +72,13 @@ func (h *Handler) rerun(w http.ResponseWriter, r *http.Request) {
 		h.again(w, r, http.StatusUnprocessableEntity, "rerun", f.title(), f)
 		return
 	}
-	answer := h.ask(r, http.MethodPost, path, body)
+	var answer *httprecord.Response
+	if f.Copies() {
+		answer = h.copyBlobs(r, t, f.word("queue"))
+	}
+	if answer == nil {
+		answer = h.ask(r, http.MethodPost, path, body)
+	}
 	var task struct{ ID string }
 	if answer.Status >= 300 || json.Unmarshal(answer.Body.Bytes(), &task) != nil {
 		f.refused(answer)

@@ -24,7 +24,7 @@ func (h *Handler) taskPart(w http.ResponseWriter, r *http.Request) {
 	}
 	part := r.PathValue("part")
 	if blobref.Size(part) > 0 {
-		h.downloadBlob(w, r, part)
+		h.downloadBlob(w, r, t, part)
 		return
 	}
 	data := partOf(t, part)

@@ -7,8 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -92,6 +94,10 @@ func stepsOf(t *taskraftv1.Task, steps []*taskraftv1.Step, now time.Time) (out [
 		return before
 	}
 	for i, s := range steps {
+		if s.GetOmitted() && s.GetError() == fsm.ErrorTooLarge { // the child has succeeded, and its page has the result
+			s = proto.CloneOf(s)
+			s.Error = ""
+		}
 		l := stepLine{Step: s, Class: "wait", from: s.GetTime().AsTime(), to: s.GetTime().AsTime()}
 		if k := s.GetKind(); k == taskraftv1.StepKind_STEP_RUN || k == taskraftv1.StepKind_STEP_FAILURE {
 			l.Class, l.from, before = "good", begin(s.GetFence()), l.to
