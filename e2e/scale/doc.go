@@ -25,6 +25,7 @@
 //	search.go   lists by label in that backlog
 //	due.go      many delayed tasks that are due in the same second
 //	latency.go  submit to start at a fixed rate, also with a cloud's network and disks
+//	values.go   large payloads: their memory, and the small tasks beside them
 //	report.go   the table and scale.json
 //	chart.go    scale.svg
 //

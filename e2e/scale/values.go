@@ -9,7 +9,10 @@ import (
 	"log/slog"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/internal/clock/sleep"
@@ -18,8 +21,9 @@ import (
 )
 
 const (
-	valueRate  = 20 << 20 // bytes per second
-	valueTotal = 1 << 30
+	valueRate    = 20 << 20 // bytes per second
+	valueTotal   = 1 << 30
+	valueCallers = 4
 )
 
 // values measures what large payloads cost the masters' memory and the small tasks beside them.
@@ -83,7 +87,7 @@ func (t *trial) valueMemory(ctx context.Context, c *localcluster.Cluster) error 
 	if _, err := t.submitValues(ctx, c, total, math.MaxInt); err != nil {
 		return err
 	}
-	t.record(metric{what: "one producer", unit: "MiB/s"}, mib(int64(total))/time.Since(began).Seconds())
+	t.record(metric{what: "large values at full speed", unit: "MiB/s"}, mib(int64(total))/time.Since(began).Seconds())
 	if err := errors.Join(untilSnapshotsEnd(ctx, c), sleep.For(ctx, t.measure)); err != nil {
 		return err
 	}
@@ -100,16 +104,26 @@ func (t *trial) submitValues(ctx context.Context, c *localcluster.Cluster, total
 		return 0, err
 	}
 	defer producer.Close()
-	value := make([]byte, t.value)
-	rand.Read(value)
-	for began := time.Now(); sent < total; sent += len(value) {
-		binary.BigEndian.PutUint64(value, uint64(sent))
-		_ = sleep.For(ctx, time.Duration(float64(sent)/float64(perSecond)*float64(time.Second))-time.Since(began))
-		if _, err := producer.Submit(ctx, client.Task{Queue: "values", Payload: value}); ctx.Err() != nil {
-			break
-		} else if err != nil {
-			return sent, err
-		}
+	var started, accepted atomic.Int64
+	var callers errgroup.Group
+	began, size := time.Now(), int64(t.value)
+	for range valueCallers {
+		callers.Go(func() error {
+			value := make([]byte, size)
+			rand.Read(value)
+			for at := started.Add(size); at <= int64(total); at = started.Add(size) {
+				binary.BigEndian.PutUint64(value, uint64(at))
+				_ = sleep.For(ctx, time.Duration(float64(at-size)/float64(perSecond)*float64(time.Second))-time.Since(began))
+				if _, err := producer.Submit(ctx, client.Task{Queue: "values", Payload: value}); ctx.Err() != nil {
+					break
+				} else if err != nil {
+					return err
+				}
+				accepted.Add(size)
+			}
+			return nil
+		})
 	}
-	return sent, nil
+	err = callers.Wait()
+	return int(accepted.Load()), err
 }
