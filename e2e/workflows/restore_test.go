@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -75,7 +73,7 @@ func (r *run) replaceMasters() {
 	}
 	for _, m := range r.site.Masters() {
 		m.Args = []string{"--await-restore"}
-		must(r.T, os.RemoveAll(filepath.Join(r.site.Dir(), m.Name)))
+		must(r.T, m.Reset())
 		must(r.T, m.Start())
 	}
 }

@@ -48,7 +48,9 @@ type site struct {
 	workers  map[string]*localcluster.Process
 }
 
-func newSite(t *testing.T) *site {
+func newSite(t *testing.T) *site { return newSiteWith(t, languages) }
+
+func newSiteWith(t *testing.T, languages []string, masterArgs ...string) *site {
 	t.Helper()
 	dir, _, err := localcluster.Scratch(filepath.Join(repository, ".data", "workflows"))
 	must(t, err)
@@ -61,7 +63,7 @@ func newSite(t *testing.T) *site {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	s.Cluster, err = localcluster.NewCluster(cmp.Or(os.Getenv("E2E_BINARY"), filepath.Join(repository, "bin", "taskraft")), dir, 3)
+	s.Cluster, err = localcluster.NewCluster(cmp.Or(os.Getenv("E2E_BINARY"), filepath.Join(repository, "bin", "taskraft")), dir, 3, masterArgs...)
 	must(t, err)
 	t.Cleanup(func() {
 		for _, w := range s.workers {
@@ -85,13 +87,8 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-// startWorker starts the worker of a queue with the SDKs of a source tree, and kills its predecessor.
+// startWorker starts the worker of a queue with the SDKs of a source tree.
 func (s *site) startWorker(queue, tree string) error {
-	if w := s.workers[queue]; w != nil {
-		if err := w.Kill(); err != nil {
-			return err
-		}
-	}
 	python := func(program, module string) []string {
 		return []string{program, "-B", "-m", "taskraft", module, "--slots", "64", "--id", queue}
 	}
@@ -107,8 +104,13 @@ func (s *site) startWorker(queue, tree string) error {
 	return s.startProcess(queue, tree, argv...)
 }
 
-// startProcess starts a client of the masters, named after its queue if it has one.
+// startProcess starts a client of the masters, named after its queue if it has one, and kills its predecessor.
 func (s *site) startProcess(queue, tree string, argv ...string) error {
+	if w := s.workers[queue]; w != nil {
+		if err := w.Kill(); err != nil {
+			return err
+		}
+	}
 	path, err := exec.LookPath(argv[0])
 	if err != nil {
 		return err

@@ -34,6 +34,13 @@ func (m *Master) Wipe() error {
 	return os.RemoveAll(filepath.Join(m.cluster.dir, m.Name))
 }
 
+// Reset removes the data of a master that does not run, which then starts as a founder of a new cluster.
+func (m *Master) Reset() error {
+	err := m.Wipe()
+	m.enter = nil
+	return err
+}
+
 // Rejoin has the master start with --rejoin from now on: its data is gone.
 func (m *Master) Rejoin() {
 	m.enter = []string{"--peers", m.cluster.peers(), "--rejoin"}

@@ -1,0 +1,126 @@
+package workflows
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/testing/invariant"
+	"github.com/taskraft/taskraft/lab/localcluster"
+	"github.com/taskraft/taskraft/sealed"
+	"github.com/taskraft/taskraft/task"
+	"github.com/taskraft/taskraft/worker"
+)
+
+// TestLargeValues sends values from Go through Python and TypeScript to Go, as payloads and step results, and back as
+// results. Workers and leaders are killed on the way there. Before the way back, a master loses its disk, and then the
+// whole cluster is restored from its backup store.
+func TestLargeValues(t *testing.T) {
+	for name, size := range map[string]int{"smallest": 64<<10 + 1, "largest": 16 << 20} {
+		t.Run(name, func(t *testing.T) { largeValues(t, size) })
+	}
+}
+
+func largeValues(t *testing.T, size int) {
+	store := t.TempDir()
+	s := newSiteWith(t, nil, "--backup-store", store, "--backup-log-interval", "300ms")
+	r := s.run(t, "relay.py")
+	must(t, sealed.NewKeys(s.ledger+".keys"))
+	keys, err := sealed.ReadKeys(s.ledger + ".keys")
+	must(t, err)
+	restartWorkers := func() {
+		must(t, s.startProcess("relay.py", repository, repository+"/.tools/venv/bin/python", "-B", "-m", "taskraft", "relay", "--queue", "relay.py", "--slots", "4", "--id", "relay.py"))
+		must(t, s.startProcess("relay.mjs", repository, "node", "testdata/relay.mjs"))
+	}
+	restartWorkers()
+	arrived := r.endOfRelay(keys)
+
+	text := strings.Repeat(rand.Text(), size/26+1)[:size-2] // JSON adds quotes
+	secret, err := keys.Seal(r.task("sealed", text))
+	must(t, err)
+	sent := []*client.Handle{s.client.SubmitAsync(r.ctx, r.task("plain", text)), s.client.SubmitAsync(r.ctx, secret)}
+	for _, blobs := range []int{1, 3, 5} { // the producer's first upload has begun, then Python's, then TypeScript's
+		must(t, localcluster.Poll(r.ctx, 10*time.Millisecond, "the uploads proceed", func() bool {
+			status, _ := s.client.Blobs(r.ctx)
+			return int(status.GetUsed()) >= blobs*size
+		}))
+		leader, err := s.Leader(r.ctx)
+		must(t, err)
+		must(t, leader.Kill())
+		must(t, leader.Start())
+	}
+	restartWorkers()
+	waiting := map[uint64]bool{}
+	for len(waiting) < len(sent) {
+		select {
+		case id := <-arrived:
+			waiting[id] = true
+		case <-r.ctx.Done():
+			t.Fatal("the values have not arrived")
+		}
+	}
+
+	lost := s.Masters()[0]
+	must(t, errors.Join(lost.Kill(), lost.Wipe()))
+	must(t, lost.Start())
+	must(t, s.Rejoined(r.ctx, lost))
+	r.restoreFromStore(store)
+
+	for id := range waiting {
+		r.signal(id, "return", true)
+	}
+	for i, h := range sent {
+		record, err := h.Result()
+		if must(t, err); i == 1 {
+			record, err = keys.Open(record)
+		}
+		if got := string(record.GetResult()); err != nil || got != `"`+text[5:]+`ptgTP"` {
+			t.Error(invariant.Violation("S49", "task %d returns %d bytes that end in %q: %v", record.GetId(), len(got), got[max(len(got)-10, 0):], err))
+		}
+	}
+}
+
+// endOfRelay starts the Go worker. Its tasks report their arrival, and return after a signal.
+func (r *run) endOfRelay(keys *sealed.Keys) <-chan uint64 {
+	arrived, stopped := make(chan uint64, 1000), make(chan error)
+	cfg := worker.DefaultConfig()
+	cfg.Masters, cfg.Queues, cfg.Logger = r.site.Addrs(), []worker.Queue{{Name: "relay.go"}}, slog.New(slog.DiscardHandler)
+	cfg.Handlers = task.Handlers(task.Handle(task.Define[string, string]("plain"), func(ctx context.Context, text string) (string, error) {
+		kept, err := worker.Step(ctx, "keep", func(context.Context) (string, error) { return text[1:] + "g", nil })
+		if err == nil {
+			arrived <- worker.TaskOf(ctx).ID
+			_, err = worker.WaitSignal[bool](ctx, "return", 0)
+		}
+		return kept, err
+	}))
+	cfg.Handlers["sealed"] = keys.Handler(cfg.Handlers["plain"])
+	go func() { stopped <- worker.Run(r.ctx, cfg) }()
+	r.Cleanup(func() { <-stopped })
+	return arrived
+}
+
+// restoreFromStore waits until the store has the present state, and then restores that into new masters.
+func (r *run) restoreFromStore(store string) {
+	leader, err := r.site.Leader(r.ctx)
+	must(r.T, err)
+	status, err := leader.AwaitStatus(r.ctx)
+	must(r.T, err)
+	must(r.T, localcluster.Poll(r.ctx, 200*time.Millisecond, "the store has the log", func() bool {
+		var list struct {
+			Backups []struct {
+				LastIndex uint64 `json:"last_index"`
+			}
+		}
+		out, _ := exec.CommandContext(r.ctx, r.site.Binary(), "snapshot", "list", "--store", store, "-o", "json").Output()
+		return json.Unmarshal(out, &list) == nil && len(list.Backups) > 0 && list.Backups[0].LastIndex >= status.GetCommitIndex()
+	}))
+	r.replaceMasters()
+	must(r.T, r.site.CLI(r.ctx, "snapshot restore --store "+store))
+}
