@@ -102,6 +102,9 @@ func (m *Table) complete(c *fsmpb.Complete) Result {
 		case !current:
 		case t.State == Stopping:
 			outcome = m.confirm(t)
+		case !m.attemptHas(t, refs(i.GetAttachments(), i.GetResultBlob())):
+			outcome = "CONFLICT"
+			m.failWithoutBlob(t, i.GetDigest())
 		case m.level >= 5 && !t.leaveSignals(i.GetSignals()):
 			outcome = "SIGNAL_PENDING"
 			m.touch(t)
@@ -112,6 +115,7 @@ func (m *Table) complete(c *fsmpb.Complete) Result {
 			outcome = "ACCEPTED"
 			t.endAttempt("completed", "complete", i.GetDigest())
 			t.Result, t.Error = i.GetResult(), ""
+			t.ResultBlob, t.Attachments = i.GetResultBlob(), slices.Concat(t.Attachments, i.GetAttachments())
 			t.handsOn = len(i.GetFollowUp()) > 0
 			m.finish(t, Succeeded, "")
 			m.follow(i.GetFollowUp(), t.ID, 0, m.caller.number())
@@ -136,7 +140,10 @@ func (m *Table) fail(c *fsmpb.Fail) Result {
 			outcome = m.confirm(t)
 		default:
 			outcome = "ACCEPTED"
+			called := append(t.blobsOfCalls(i.GetSuspend().GetStart()...), t.blobsOfCalls(i.GetPark())...)
 			switch {
+			case !m.attemptHas(t, refs(called, i.GetResultBlob(), i.GetRestart().GetPayloadBlob())):
+				m.failWithoutBlob(t, i.GetDigest())
 			case i.GetRestart() != nil:
 				m.restart(t, i)
 			case i.GetSuspend() != nil:
@@ -158,7 +165,7 @@ func (m *Table) failed(t *Task, i *fsmpb.Failure) { m.failedAs(t, "fail", i) }
 func (m *Table) failedAs(t *Task, verb string, i *fsmpb.Failure) {
 	if i.GetElsewhere() && t.State == Running && t.Of == 0 && !slices.Contains(t.shunned, t.Session) {
 		t.shunned = slices.Sorted(slices.Values(append(slices.Clip(t.shunned), t.Session)))
-		if i.GetPermanent() && m.hasAlternative(t) {
+		if i.GetPermanent() && m.hasAlternative(t, m.sessions[t.Session]) {
 			m.touch(t)
 			t.endAttempt("released", verb, i.GetDigest())
 			t.clearAttempt()
@@ -166,6 +173,7 @@ func (m *Table) failedAs(t *Task, verb string, i *fsmpb.Failure) {
 			return
 		}
 	}
+	t.ResultBlob = i.GetResultBlob()
 	if i.GetSnooze() {
 		t.endAttempt("snoozed", "fail", i.GetDigest())
 		t.Error = i.GetError()

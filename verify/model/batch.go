@@ -93,7 +93,7 @@ func (m *Table) submitBatch(c *fsmpb.Submit, r Result) Result {
 	if full := m.takesCallbacks(spec.GetFollowUp(), spec.GetOnSuccess()); full != "" && r.Outcome == "ACCEPTED" {
 		r.Outcome = full
 	}
-	if r.Outcome != "ACCEPTED" || n == 0 && m.level < 2 {
+	if m.claimBlobs(&r, c.GetTasks(), true); r.Outcome != "ACCEPTED" || n == 0 && m.level < 2 {
 		return r
 	}
 	b := m.addBatch(spec)
@@ -250,7 +250,7 @@ func (m *Table) stage(b *Batch, c *fsmpb.StageBatch, r *Result) {
 			r.Outcome, r.Outcomes[i], r.IDs[i] = "NO_PARENT", "NO_PARENT", parent
 		}
 	}
-	if r.Outcome == "ACCEPTED" {
+	if m.claimBlobs(r, c.GetTasks(), true); r.Outcome == "ACCEPTED" {
 		for _, s := range c.GetTasks() {
 			m.queue(s.GetQueue())
 			m.use(s.GetQueue())

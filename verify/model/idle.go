@@ -97,6 +97,7 @@ func (m *Table) deleteQueue(c *fsmpb.DeleteQueue) Result {
 		return Result{Outcome: "QUEUE_IN_USE", IDs: []uint64{unfinished, schedules, records}}
 	}
 	for _, t := range slices.Backward(ended) { // targets before their broadcasts
+		m.clearDeadlines(t.blobs()...)
 		m.drop(t)
 	}
 	delete(m.queues, name)

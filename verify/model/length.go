@@ -10,11 +10,11 @@ type load struct{ tasks, bytes int }
 // loads is what the tasks of one call add, by queue.
 type loads map[string]load
 
-func loadOf(s *fsmpb.TaskSpec) load { return load{1, len(s.GetPayload())} }
+func loadOf(s *fsmpb.TaskSpec) load { return load{1, len(s.GetPayload()) + sizeOf(blobsOf(s)...)} }
 
-// size is the payload of a task with its steps and waits. A restart keeps 24 bytes for each request id.
+// size is the payload of a task with its blobs, steps and waits. A restart keeps 24 bytes for each request id.
 func (t *Task) size() int {
-	n := len(t.Payload) + 24*len(t.received)
+	n := len(t.Payload) + sizeOf(t.blobs()...) - sizeOf(t.ResultBlob) + 24*len(t.received)
 	for _, s := range t.steps {
 		n += s.size()
 	}
@@ -27,7 +27,7 @@ func (t *Task) size() int {
 }
 
 func (s step) size() int {
-	return len(s.name) + len(s.result) + len(s.error) + len(s.sender) + len(s.request)
+	return len(s.name) + len(s.result) + len(s.blob) + len(s.error) + len(s.sender) + len(s.request)
 }
 
 // takes adds more to what a call adds, and returns "QUEUE_FULL" if the queue has no room for all of it.

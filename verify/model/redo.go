@@ -180,7 +180,7 @@ func (m *Table) resumeCalled(caller *Task) {
 // restart lets a handler begin anew, at the end of its queue, with the signals that it has not received.
 func (m *Table) restart(t *Task, i *fsmpb.Failure) {
 	c := i.GetRestart()
-	steps := []step{{label: label{kind: aRestart}, result: string(c.GetPayload()), fence: t.Fence, at: m.now}}
+	steps := []step{{label: label{kind: aRestart}, result: string(c.GetPayload()), blob: c.GetPayloadBlob(), fence: t.Fence, at: m.now}}
 	for _, s := range t.steps {
 		received := slices.ContainsFunc(c.GetReceived(), func(r *fsmpb.Amount) bool { return r.GetName() == s.name && uint64(s.index) < r.GetAmount() })
 		if s.wait = nil; s.kind == aSignal && s.error == "" && !received {
@@ -193,7 +193,7 @@ func (m *Table) restart(t *Task, i *fsmpb.Failure) {
 		m.giveUp(w.task)
 	}
 	t.endAttempt("parked", "fail", i.GetDigest())
-	t.steps, t.waits, t.Result, t.Error = numbered(steps), nil, nil, ""
+	t.steps, t.waits, t.Result, t.ResultBlob, t.Error = numbered(steps), nil, nil, "", ""
 	t.round++
 	m.progress(t)
 	m.wait(t, m.now)

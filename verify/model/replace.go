@@ -64,9 +64,9 @@ func (m *Table) heldKey(s *fsmpb.TaskSpec, becomes map[string]*fsmpb.TaskSpec, a
 	more := loadOf(s)
 	switch {
 	case before != nil:
-		more = load{0, more.bytes - len(before.GetPayload())}
+		more = load{0, more.bytes - loadOf(before).bytes}
 	case !t.goesOn():
-		more = load{0, more.bytes - len(t.Payload)}
+		more = load{0, more.bytes - len(t.Payload) - sizeOf(refs(t.Attachments, t.PayloadBlob)...)}
 	}
 	return m.takes(added, queue, more), 0
 }

@@ -158,7 +158,7 @@ func (m *Table) evict(t *Task, most int) bool {
 	if most > trimmedPerEnd && !m.mayContinueIf(t.ID, Change.removed) {
 		return false
 	}
-	m.drop(t)
+	m.trimRecord(t)
 	return true
 }
 

@@ -61,7 +61,7 @@ func (t *Task) defersUnder(fence uint64) bool { return t.deferral != nil && t.de
 // mayCall reports whether a task may start one more child, beside those that the same command adds.
 func (m *Table) mayCall(t *Task, s *fsmpb.TaskSpec, added loads) bool {
 	queue, open := s.GetQueue(), len(t.calls())
-	added[queue] = load{added[queue].tasks + 1, added[queue].bytes + len(s.GetPayload())}
+	added[queue] = load{added[queue].tasks + 1, added[queue].bytes + loadOf(s).bytes}
 	if open == 0 && m.meetsOrder(t, queue) {
 		return true
 	}

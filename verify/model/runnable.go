@@ -20,11 +20,12 @@ type need struct{ kind, program string }
 type ability struct {
 	kinds, programs []string
 	refused         []need
+	blobs           bool
 	steps           bool // it knows them: another one would do those again that are recorded
 }
 
 func (a *ability) runs(t *Task) bool {
-	if !a.steps && t.hasSteps() {
+	if !a.steps && t.hasSteps() || !a.blobs && t.needsBlobs() {
 		return false
 	}
 	if len(a.kinds) > 0 && !slices.Contains(a.kinds, t.Kind) {
@@ -95,11 +96,12 @@ func (m *Table) stuckSlots(s *session) (n int) {
 	return n
 }
 
-// hasAlternative reports whether a session that the task does not shun could run it (S47).
-func (m *Table) hasAlternative(t *Task) bool {
+// hasAlternative reports whether a session that the task does not shun could run it (S47), also after it has
+// gained steps, or blobs that the shunned one could read.
+func (m *Table) hasAlternative(t *Task, to *session) bool {
 	for id, s := range m.sessions {
 		if !slices.Contains(t.shunned, id) && !s.draining && !m.workers[s.worker].Drained &&
-			s.serves(t.Queue) && s.has(t.Require) && m.usable(s).cover(t.needs) && s.can.steps && s.can.runs(t) {
+			s.serves(t.Queue) && s.has(t.Require) && m.usable(s).cover(t.needs) && s.can.steps && (s.can.blobs || !to.can.blobs) && s.can.runs(t) {
 			return true
 		}
 	}
@@ -107,5 +109,5 @@ func (m *Table) hasAlternative(t *Task) bool {
 }
 
 func (m *Table) shuns(t *Task, s *session) bool {
-	return slices.ContainsFunc(t.shunned, func(id uint64) bool { return m.sessions[id] == s }) && m.hasAlternative(t)
+	return slices.ContainsFunc(t.shunned, func(id uint64) bool { return m.sessions[id] == s }) && m.hasAlternative(t, s)
 }

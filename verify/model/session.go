@@ -77,7 +77,7 @@ func (m *Table) open(c *fsmpb.OpenSession) Result {
 	}
 	w.Token = m.caller.number()
 	s.draining = false
-	s.can = ability{kinds: c.GetKinds(), programs: c.GetPrograms(), steps: c.GetSteps()}
+	s.can = ability{kinds: c.GetKinds(), programs: c.GetPrograms(), steps: c.GetSteps(), blobs: c.GetBlobs()}
 	m.setStuck(s, c.GetStuck())
 	has := amountsOf(c.GetHas())
 	s.hadMore = s.hadMore || !has.cover(s.amounts)

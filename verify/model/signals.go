@@ -108,7 +108,7 @@ func (m *Table) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
 	if q := m.queues[s.GetQueue()]; q != nil && q.set.GetRequireSignalRole() && !m.caller.may("signal", s.GetQueue()) {
 		return Result{Outcome: "NOT_PERMITTED"}
 	}
-	size := len(s.GetPayload()) + len(c.GetName()) + len(c.GetPayload()) + len(c.GetRequestId())
+	size := loadOf(s).bytes + len(c.GetName()) + len(c.GetPayload()) + len(c.GetRequestId())
 	if m.caller != nil {
 		size += len(m.caller.set.GetName())
 	}

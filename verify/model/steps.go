@@ -39,7 +39,8 @@ type step struct {
 	wait            *wait  // that it has ended
 	sender, request string
 
-	unread bool // level 5: a signal that was left when its task succeeded
+	blob   string // level 5: instead of the result
+	unread bool   // level 5: a signal that was left when its task succeeded
 }
 
 // describeSteps describes what a task has recorded, in the order in which its handler saw it, and what it
@@ -54,7 +55,7 @@ func (t *Task) describeSteps() (text string) {
 		seen = slices.Insert(seen, at, s)
 	}
 	for _, s := range seen {
-		text += DescribeStep(s.kind, s.index, s.name, s.result, s.error, s.sender, s.fence, s.task)
+		text += DescribeStep(s.kind, s.index, s.name, s.result+s.blob, s.error, s.sender, s.fence, s.task)
 		if s.unread {
 			text += Unreceived
 		}
@@ -132,6 +133,8 @@ func (m *Table) checkpoint(c *fsmpb.Checkpoint) Result {
 			if outcome = "STALE_TIMED_OUT"; t.Stop == "cancelled" {
 				outcome = "TASK_CANCELLED"
 			}
+		case current && !m.attemptHas(t, t.blobsOfCalls(i.GetStart()...)):
+			outcome = "NO_BLOB"
 		case current && (len(i.GetStart()) > 0 || i.GetDeferral() != nil):
 			outcome = "DUPLICATE"
 			if begun, _ := m.beginWaits(t, t.Fence, i.GetStart(), i.GetDeferral()); len(begun) > 0 {
@@ -163,7 +166,7 @@ func (m *Table) progress(t *Task) {
 
 // record adds a step of an attempt, once.
 func (m *Table) record(t *Task, i *fsmpb.StepDone) string {
-	s := step{label: label{kind: aStep, name: i.GetName()}, result: string(i.GetResult()), fence: i.GetFence(), at: m.now}
+	s := step{label: label{kind: aStep, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
 	if i.GetError() != "" {
 		s.kind, s.index, s.error = aFailure, i.GetIndex(), i.GetError()
 	}
@@ -182,12 +185,14 @@ func (m *Table) record(t *Task, i *fsmpb.StepDone) string {
 // admitStep says whether a step is new, and fits.
 func (m *Table) admitStep(t *Task, s step) string {
 	switch old := t.known(s.label); {
-	case old != nil && old.result == s.result && old.error == s.error:
+	case old != nil && old.result == s.result && old.blob == s.blob && old.error == s.error:
 		return "DUPLICATE"
 	case old != nil:
 		return "CONFLICT"
 	case t.waitFor(s.label) == nil && !m.hasStepRoom(t, len(s.name)+len(s.result)):
 		return "STEPS_FULL"
+	case !m.attemptHas(t, refs(nil, s.blob)):
+		return "NO_BLOB"
 	}
 	return "ACCEPTED"
 }
@@ -206,7 +211,7 @@ func (m *Table) endSteps(t *Task) {
 		t.steps = slices.Clone(t.steps)
 		for i := range t.steps {
 			if !t.steps[i].unread {
-				t.steps[i].result = ""
+				t.steps[i].result, t.steps[i].blob = "", ""
 			}
 		}
 	}

@@ -129,7 +129,7 @@ func (m *Table) submit(c *fsmpb.Submit) Result {
 		}
 		digests[id] = s.GetContentDigest()
 	}
-	if r.Outcome != "ACCEPTED" {
+	if m.claimBlobs(&r, c.GetTasks(), false); r.Outcome != "ACCEPTED" {
 		return r
 	}
 	entered := make(map[string]uint64) // unique key → the first of this call, even if it has ended at once
@@ -203,11 +203,11 @@ func (m *Table) enterAs(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 
 // build returns the record of a task that was submitted at a time.
 func (m *Table) build(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
-	knownFields(s.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 25, 26, 27, 28, 29, 40, 55, 56, 60, 61, 62, 63, 64, 65)
+	knownFields(s.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 25, 26, 27, 28, 29, 40, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67)
 	q := m.queue(s.GetQueue())
 	t := &Task{
 		ID: id, Generation: 1, State: Ready, Queue: s.GetQueue(), Kind: s.GetKind(), Payload: string(s.GetPayload()), Program: s.GetProgram(), labels: s.GetLabels(),
-		ContentType: s.GetContentType(),
+		ContentType: s.GetContentType(), PayloadBlob: s.GetPayloadBlob(), Attachments: s.GetAttachments(),
 		Priority:    pick(s.Priority, q.set.Priority, 0),
 		Timeout:     pick(s.Timeout, q.set.Timeout, 5*minute),
 		MaxAttempts: pick(s.MaxAttempts, q.set.MaxAttempts, 3),

@@ -66,6 +66,10 @@ type Table struct {
 	mayGrowTo map[string]int
 	overfed   map[string][]string // held queue → the queues that it has fed too much
 
+	blobs      []*Blob // oldest first
+	lastUpload uint64
+	blobLimit  int64 // 0: the default
+
 	past past // see promises.go
 
 	level     uint32
@@ -194,6 +198,7 @@ func (m *Table) Apply(index, term uint64, entry []byte) (done *Applied, err erro
 		m.command = i
 		done.Results = append(done.Results, m.answer(c))
 		m.passOn()
+		m.collectBlobs()
 	}
 	m.advanceBroadcasts()
 	m.passOn()
@@ -307,7 +312,11 @@ func (m *Table) do(c *fsmpb.Command) Result {
 		m.locked = k.SetLock.GetLocked()
 		return Result{Outcome: "ACCEPTED"}
 	case *fsmpb.Command_SetRetention:
-		m.retainAll = int(k.SetRetention.GetCount())
+		if k.SetRetention.BlobBytes != nil {
+			m.blobLimit = int64(k.SetRetention.GetBlobBytes())
+		} else {
+			m.retainAll = int(k.SetRetention.GetCount())
+		}
 		return Result{Outcome: "ACCEPTED", Count: uint64(m.mostRecords())}
 	case *fsmpb.Command_SetArchive: // the archive is outside the table
 		return Result{Outcome: "ACCEPTED"}
@@ -323,6 +332,12 @@ func (m *Table) do(c *fsmpb.Command) Result {
 		return m.login(k.Login)
 	case *fsmpb.Command_Logout:
 		return m.logout(k.Logout)
+	case *fsmpb.Command_OpenBlob:
+		return m.openBlob(k.OpenBlob)
+	case *fsmpb.Command_WriteBlob:
+		return Result{Outcome: m.writeBlob(k.WriteBlob.GetUpload(), k.WriteBlob)}
+	case *fsmpb.Command_ReleaseAttachments:
+		return m.releaseAttachments(k.ReleaseAttachments)
 	default:
 		panic(unmodelled(fmt.Sprintf("command %T", k)))
 	}

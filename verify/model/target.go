@@ -142,8 +142,10 @@ func (m *Table) retryTarget(target *Task) {
 // discard removes the record of an ended task; with a broadcast also those of its targets.
 func (m *Table) discard(t *Task) {
 	for _, target := range m.targetsOf(t.ID) {
+		m.clearDeadlines(target.blobs()...)
 		m.drop(target)
 	}
+	m.clearDeadlines(t.blobs()...)
 	m.drop(t)
 }
 

@@ -116,6 +116,9 @@ type Task struct {
 	farewell string   // the signal that it gets instead of a cancellation by its caller
 	atOnce   int      // the limit of its fan-out
 
+	PayloadBlob, ResultBlob string
+	Attachments             []string
+
 	// For the promises.
 	turnKnown bool // it was called, retried or moved at level 5
 	version   int  // the number of the debounced submit that it stands for; 0: none

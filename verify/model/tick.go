@@ -91,7 +91,12 @@ func (m *Table) retry(c *fsmpb.Retry) Result {
 			}
 			r.IDs[i] = m.unsuccessfulParent(t)
 		default:
-			if outcome = m.retryOutcomeWith(t, c.GetChange(), m.caller.number()); outcome == "ACCEPTED" {
+			blob := c.GetChange().GetPayloadBlob()
+			if outcome = m.retryOutcomeWith(t, c.GetChange(), m.caller.number()); outcome == "ACCEPTED" && blob != "" && !m.producerHas(blob) {
+				outcome = "NO_BLOB"
+			}
+			if outcome == "ACCEPTED" {
+				m.clearDeadlines(blob)
 				if c.GetFromStep() != "" {
 					t.goBack(c.GetFromStep())
 				}
@@ -139,7 +144,7 @@ func (m *Table) startGeneration(t *Task) {
 	t.displaced, t.deferral = true, nil
 	t.State, t.Eligible, t.Finished, t.Expires = Ready, m.now, 0, 0
 	t.Attempts, t.Failures, t.Crashes, t.Solo, t.started = 0, 0, 0, 0, false
-	t.Result, t.Error, t.Reason = nil, "", ""
+	t.Result, t.ResultBlob, t.Error, t.Reason = nil, "", "", ""
 	if t.limit != 0 {
 		t.LimitAt = m.now + t.limit
 	}

@@ -90,7 +90,7 @@ func (m *Table) fitsAfter(t *Task, c *fsmpb.Change) bool {
 		queue = pick(c.Queue, nil, queue)
 	}
 	if c != nil && c.Payload != nil {
-		size = len(c.Payload)
+		size = len(c.Payload) + sizeOf(c.PayloadBlob) - sizeOf(t.PayloadBlob)
 	}
 	if m.level >= 5 {
 		size += t.size() - len(t.Payload)
@@ -103,7 +103,7 @@ func (m *Table) change(t *Task, c *fsmpb.Change) {
 	if c == nil {
 		return
 	}
-	knownFields(c.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9)
+	knownFields(c.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
 	m.touch(t)
 	if to := pick(c.Queue, nil, t.Queue); to != t.Queue {
 		m.queue(to)
@@ -117,14 +117,16 @@ func (m *Table) change(t *Task, c *fsmpb.Change) {
 	t.Priority, t.Timeout = pick(c.Priority, nil, t.Priority), pick(c.Timeout, nil, t.Timeout)
 	t.MaxAttempts = max(pick(c.MaxAttempts, nil, t.MaxAttempts), t.Failures+1)
 	if c.Payload != nil {
-		input := t.Payload
+		input := t.Payload + t.PayloadBlob
 		if m.level >= 5 && len(t.steps) > 0 && t.steps[0].kind == aRestart {
 			t.steps = slices.Clone(t.steps)
-			input, t.steps[0].result = t.steps[0].result, string(c.Payload)
+			s := &t.steps[0]
+			input, s.result, s.blob = s.result+s.blob, string(c.Payload), c.PayloadBlob
 		}
-		if m.level >= 5 && input != string(c.Payload) {
+		if m.level >= 5 && input != string(c.Payload)+c.PayloadBlob {
 			t.Revision++
 		}
+		t.PayloadBlob = c.PayloadBlob
 		t.Payload, t.Program, t.ContentType = string(c.Payload), c.Program, pick(c.ContentType, nil, t.ContentType)
 	}
 	switch at := max(c.RunAt, m.now+c.GetDelay()); {

@@ -162,7 +162,7 @@ func (m *Table) beginWaits(t *Task, fence uint64, asked []*fsmpb.Park, leftOut *
 		}
 		if s := p.GetCall(); s != nil && m.level >= 5 && (t.defersUnder(fence) || full[s.GetQueue()] || !m.mayCall(t, s, added)) {
 			if full[s.GetQueue()] = true; why == leftOut {
-				why = &fsmpb.Deferral{Queue: s.GetQueue(), Bytes: int64(len(s.GetPayload()))}
+				why = &fsmpb.Deferral{Queue: s.GetQueue(), Bytes: int64(loadOf(s).bytes)}
 			}
 			continue
 		}
@@ -268,7 +268,7 @@ func (m *Table) park(t *Task, digest uint64, c *fsmpb.Suspend) {
 	}
 	t.endAttempt("parked", "fail", digest)
 	t.clearAttempt()
-	t.Result, t.Error, t.Reason = nil, "", ""
+	t.Result, t.ResultBlob, t.Error, t.Reason = nil, "", "", ""
 	calls := len(t.calls())
 	for _, p := range c.GetCancel() {
 		w := t.waitFor(label{p.GetKind(), p.GetIndex(), p.GetName()})
@@ -329,7 +329,7 @@ func (m *Table) answerCall(caller *Task, w *wait) {
 	case t.State != Succeeded:
 		s.error = t.State + ": " + cmp.Or(t.Error, t.Reason)
 	case m.level >= 4 && m.hasStepRoom(caller, len(t.Result)), caller.stepBytes()+len(t.Result) <= 1<<20:
-		s.result = string(t.Result)
+		s.result, s.blob = string(t.Result), t.ResultBlob
 	default:
 		s.error = "its result is too large for the steps of one task"
 	}

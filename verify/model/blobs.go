@@ -1,0 +1,206 @@
+package model
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// From feature level 5 on, a large value is a blob, which tasks name by its reference (OpenBlob in log.proto).
+
+// Blob is a large value, or an upload in progress.
+type Blob struct {
+	Upload   uint64
+	Ref      string // empty during the upload
+	Size     int
+	Data     []byte
+	Deadline int64
+
+	tokens   []uint64 // that have uploaded it
+	attempts []Grant  // the same
+}
+
+// Blobs returns the blobs and uploads, oldest first. The caller must not change them.
+func (m *Table) Blobs() []*Blob { return m.blobs }
+
+// blob returns the blob of a reference, or nil.
+func (m *Table) blob(ref string) *Blob {
+	if i := slices.IndexFunc(m.blobs, func(b *Blob) bool { return b.Ref == ref }); i >= 0 && ref != "" {
+		return m.blobs[i]
+	}
+	return nil
+}
+
+// refs returns those of its arguments that are references.
+func refs(more []string, values ...string) (all []string) {
+	for _, ref := range values {
+		if ref != "" {
+			all = append(all, ref)
+		}
+	}
+	return append(all, more...)
+}
+
+func blobsOf(specs ...*fsmpb.TaskSpec) (all []string) {
+	for _, s := range specs {
+		all = append(all, refs(s.GetAttachments(), s.GetPayloadBlob())...)
+	}
+	return all
+}
+
+// blobsOfCalls returns the references in those calls that a task does not have yet.
+func (t *Task) blobsOfCalls(waits ...*fsmpb.Park) (all []string) {
+	var seen []label
+	for _, p := range waits {
+		if l := (label{p.GetKind(), p.GetIndex(), p.GetName()}); t.known(l) == nil && t.waitFor(l) == nil && !slices.Contains(seen, l) {
+			all, seen = append(all, blobsOf(p.GetCall())...), append(seen, l)
+		}
+	}
+	return all
+}
+
+// blobs returns the references that a task owns. The result of a call belongs to the child.
+func (t *Task) blobs() []string {
+	all := refs(t.Attachments, t.PayloadBlob, t.ResultBlob)
+	for _, s := range t.steps {
+		if s.blob != "" && s.kind != aCall {
+			all = append(all, s.blob)
+		}
+	}
+	return all
+}
+
+// needsBlobs reports whether the worker of a task has to download something.
+func (t *Task) needsBlobs() bool {
+	return t.PayloadBlob != "" || len(t.Attachments) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.blob != "" })
+}
+
+// sizeOf adds up the sizes in references.
+func sizeOf(all ...string) (n int) {
+	for _, ref := range all {
+		if _, digits, found := strings.Cut(ref, "-"); found {
+			size, _ := strconv.Atoi(digits)
+			n += size
+		}
+	}
+	return n
+}
+
+// lasts reports whether the task of an attempt still has its fence.
+func (m *Table) lasts(a Grant) bool {
+	return a.Fence != 0 && m.tasks[a.Task] != nil && m.tasks[a.Task].Fence == a.Fence
+}
+
+// collectBlobs removes what has neither an owner nor a deadline, and checks that every reference has its blob (S49).
+func (m *Table) collectBlobs() {
+	if len(m.blobs) == 0 {
+		return
+	}
+	var named []string
+	for _, t := range m.all {
+		named = append(named, t.blobs()...)
+	}
+	for _, b := range m.batches {
+		for _, c := range b.chunks {
+			named = append(named, blobsOf(c.GetTasks()...)...)
+		}
+	}
+	missing := make(map[string]bool, len(named))
+	for _, ref := range named {
+		missing[ref] = true
+	}
+	m.blobs = slices.DeleteFunc(m.blobs, func(b *Blob) bool {
+		owned := missing[b.Ref] || b.Ref != "" && slices.ContainsFunc(b.attempts, m.lasts)
+		delete(missing, b.Ref)
+		return !owned && b.Deadline <= m.now
+	})
+	if len(missing) > 0 {
+		breach("S49", "tasks name blobs that do not exist: %v", slices.Sorted(maps.Keys(missing)))
+	}
+}
+
+// producerHas reports whether the caller can name blobs as a producer.
+func (m *Table) producerHas(all ...string) bool {
+	return !slices.ContainsFunc(all, func(ref string) bool {
+		b := m.blob(ref)
+		return b == nil || m.caller != nil && !slices.Contains(b.tokens, m.caller.Number)
+	})
+}
+
+// attemptHas reports whether the present attempt of a task has uploaded blobs.
+func (m *Table) attemptHas(t *Task, all []string) bool {
+	return !slices.ContainsFunc(all, func(ref string) bool {
+		b := m.blob(ref)
+		return b == nil || !slices.Contains(b.attempts, Grant{t.ID, t.Fence})
+	})
+}
+
+// claimBlobs is the last check of a producer's command, and ends the deadlines of its blobs if it passes.
+func (m *Table) claimBlobs(r *Result, specs []*fsmpb.TaskSpec, batched bool) {
+	var needed []string
+	for _, s := range specs {
+		if old := m.requests[s.GetRequestId()]; batched || old == nil || old.created+keepRequest <= m.now {
+			needed = append(needed, blobsOf(s)...)
+		}
+	}
+	switch {
+	case r.Outcome != "ACCEPTED":
+	case m.producerHas(needed...):
+		m.clearDeadlines(needed...)
+	default:
+		r.Outcome = "NO_BLOB"
+	}
+}
+
+func (m *Table) clearDeadlines(all ...string) {
+	for _, ref := range all {
+		if b := m.blob(ref); b != nil {
+			b.Deadline = 0
+		}
+	}
+}
+
+// failWithoutBlob ends an attempt whose report names a blob that it has not uploaded.
+func (m *Table) failWithoutBlob(t *Task, digest uint64) {
+	m.failed(t, &fsmpb.Failure{Digest: digest, Error: "the worker has reported a blob that this attempt has not uploaded"})
+}
+
+// trimRecord is drop for retention, which leaves the producer a minute to download the result.
+func (m *Table) trimRecord(t *Task) {
+	if b := m.blob(t.ResultBlob); b != nil {
+		b.Deadline = max(b.Deadline, t.Finished+minute)
+	}
+	m.drop(t)
+}
+
+// nextForRoom returns the record that is removed next to make room for an upload, or nil.
+func (m *Table) nextForRoom() *Task {
+	from := func(t *Task) int64 {
+		if t.ResultBlob != "" {
+			return t.Finished + minute
+		}
+		return t.Finished
+	}
+	m.findNeeds()
+	records := m.all.sorted(func(t *Task) bool {
+		return m.trimmable(t) && m.kindOf(t) == otherRecord && len(t.blobs()) > 0 && from(t) <= m.now
+	}, func(a, b *Task) int { return cmp.Or(cmp.Compare(from(a), from(b)), byID(a, b)) })
+	if len(records) == 0 {
+		return nil
+	}
+	return records[0]
+}
+
+func (m *Table) releaseAttachments(c *fsmpb.ReleaseAttachments) Result {
+	for _, id := range c.GetTasks() {
+		if t := m.tasks[id]; t != nil && t.State == Succeeded && (m.caller.number() == t.Maker || m.caller.may("operate", t.Queue)) {
+			m.touch(t)
+			t.Attachments = nil
+		}
+	}
+	return Result{Outcome: "ACCEPTED"}
+}
