@@ -235,3 +235,18 @@ func TestADamagedChunkIsRepaired(t *testing.T) {
 		t.Errorf("not repaired: %v", err)
 	}
 }
+
+// A spec that repeats a request id still creates a task if the id names none when its turn comes.
+func TestRepeatedRequestIDNeedsItsBlob(t *testing.T) {
+	for name, first := range map[string]*fsmpb.TaskSpec{
+		"new":     {UniqueKey: "u", RequestId: "new"},
+		"expired": {UniqueKey: "u", Replace: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newBlobTest(t)
+			w.want(Accepted, submitCmd(&fsmpb.TaskSpec{UniqueKey: "u", RequestId: "expired"}))
+			w.advance(25 * Hour)
+			w.want(NoBlob, submitCmd(first, &fsmpb.TaskSpec{RequestId: name, PayloadBlob: "a-4"}))
+		})
+	}
+}

@@ -146,6 +146,9 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 				r.Outcomes[i], whole = QueuesFull, QueuesFull
 			}
 		}
+		if b := blobsOf(spec); b != nil && !m.staysKnown(spec.GetRequestId()) && !m.callerMayName(b) {
+			noBlob = true
+		}
 		if len(spec.GetAfter()) > 0 {
 			if parent, missing := m.noParent(spec); missing {
 				r.Outcomes[i], r.IDs[i], whole = NoParent, parent, NoParent
@@ -179,14 +182,21 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 		if o, holder := in.admits(spec); o != Accepted {
 			r.Outcomes[i], r.IDs[i], whole = o, holder, o
 		}
-		if b := blobsOf(spec); b != nil && !m.callerMayName(b) {
-			noBlob = true
-		}
 	}
 	if noBlob && whole == Accepted { // last, so that a client uploads nothing for a call that fails anyway
 		return NoBlob
 	}
 	return whole
+}
+
+// staysKnown reports whether a request id is known until the end of the command. An expired one is forgotten as soon as
+// an earlier spec replaces its task.
+func (m *Machine) staysKnown(id string) bool {
+	if id == "" {
+		return false
+	}
+	r := m.requests.get(id)
+	return r != nil && r.expiry() > m.now
 }
 
 // create creates the task of a spec.
