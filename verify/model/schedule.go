@@ -332,11 +332,9 @@ func (m *Table) refusesRuns(s *Schedule, n int, byHand bool) string {
 	case t != nil, n > 1 && task.GetUniqueKey() != "":
 		return "UNIQUE_KEY_TAKEN"
 	}
-	added := make(loads)
-	for range n {
-		if full := m.takesTask(added, task); full != "" {
-			return full
-		}
+	added, last := make(loads), ""
+	for range n { // as in a submit, the last rejection is reported
+		last = cmp.Or(m.takesTask(added, task), last)
 	}
-	return ""
+	return last
 }
