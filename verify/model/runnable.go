@@ -100,8 +100,10 @@ func (m *Table) stuckSlots(s *session) (n int) {
 // gained steps, or blobs that the shunned one could read.
 func (m *Table) hasAlternative(t *Task, to *session) bool {
 	for id, s := range m.sessions {
+		can := s.can
+		can.blobs = true // the sessions are compared instead
 		if !slices.Contains(t.shunned, id) && !s.draining && !m.workers[s.worker].Drained &&
-			s.serves(t.Queue) && s.has(t.Require) && m.usable(s).cover(t.needs) && s.can.steps && (s.can.blobs || !to.can.blobs) && s.can.runs(t) {
+			s.serves(t.Queue) && s.has(t.Require) && m.usable(s).cover(t.needs) && s.can.steps && (s.can.blobs || !to.can.blobs) && can.runs(t) {
 			return true
 		}
 	}
