@@ -250,3 +250,11 @@ func TestRepeatedRequestIDNeedsItsBlob(t *testing.T) {
 		})
 	}
 }
+
+func TestFullCallbackQueueComesBeforeNoBlob(t *testing.T) {
+	w := newBlobTest(t)
+	callback := &fsmpb.TaskSpec{Queue: "full"}
+	w.want(Accepted, queueCmd(&fsmpb.SetQueue{Queue: "full", Settings: &fsmpb.QueueSettings{MaxTasks: new(uint64(1))}}))
+	w.want(Accepted, submitCmd(callback))
+	w.want(CallbackQueueFull, submitBatchCmd(&fsmpb.BatchSpec{FollowUp: []*fsmpb.TaskSpec{callback}}, &fsmpb.TaskSpec{PayloadBlob: "a-4"}))
+}

@@ -102,8 +102,13 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	if r.Outcome == Accepted {
 		r.Outcome = m.checkSubmit(specs, nil, &r, &admission{m: m, refuseTakenKeys: true})
 	}
-	if r.Outcome == Accepted {
+	switch r.Outcome {
+	case Accepted:
 		r.Outcome = m.admitBatch(c.Batch)
+	case NoBlob: // admitBatch may evict a batch
+		if o := m.callbackOutcome(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()); o != Accepted {
+			r.Outcome = o
+		}
 	}
 	if len(specs) == 0 && m.atLevel(feature.EmptyBatches) && !m.hasRoomForFollowUps(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()) {
 		r.Outcome = QueuesFull
