@@ -100,6 +100,7 @@ func (env *simEnv) compare(done *fsm.Applied, want *model.Applied) {
 			env.countStarts(e)
 			env.countSteps(e)
 			env.countOrder(e)
+			env.countBlobs(e, want.Commands[e.Command])
 			env.countBroadcast(e, want.Commands[e.Command])
 			env.compareTask(e.Task.ID)
 		}
@@ -115,6 +116,7 @@ func (env *simEnv) compare(done *fsm.Applied, want *model.Applied) {
 	env.compareReservations()
 	env.compareTokens()
 	env.compareIssuers()
+	env.compareBlobs()
 	if have, want := env.table.Lock().Locked, env.model.Locked(); have != want {
 		failf("entry %d: locked: %t, the model says %t", env.index, have, want)
 	}
@@ -149,6 +151,7 @@ func (env *simEnv) compareAll() {
 	if tasks, _, _ := env.table.Counts(); tasks != len(ids) {
 		failf("entry %d: %d tasks, the model has %d (S2)", env.index, tasks, len(ids))
 	}
+	env.compareBlobBytes(env.table)
 	env.compareSweeps()
 	env.compareOrder()
 	env.compareWorkers()
@@ -200,6 +203,9 @@ func (env *simEnv) sameTables() {
 	env.follower.catchUp()
 	if !bytes.Equal(snapshot(env.table), snapshot(env.follower.table)) {
 		failf("entry %d: two tables at one index write different bytes (C1)", env.index)
+	}
+	if !env.comparesLater {
+		env.compareBlobBytes(env.follower.table)
 	}
 	env.cover["tables compared"]++
 }

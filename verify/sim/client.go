@@ -72,6 +72,8 @@ func (c *client) nextCommand() *fsmpb.Command {
 		return c.signal()
 	case env.has(feature.Cascades) && len(env.workflows) > 0 && env.chance(0.03):
 		return c.copyOfChild()
+	case env.hasBlobs() && env.chance(0.05):
+		return &fsmpb.Command{Kind: &fsmpb.Command_ReleaseAttachments{ReleaseAttachments: &fsmpb.ReleaseAttachments{Tasks: c.some()}}}
 	case env.cfg.schedules && env.chance(0.1):
 		return c.schedule()
 	case env.chance(0.02):
@@ -227,6 +229,7 @@ func (c *client) call(command *fsmpb.Command) {
 		return
 	}
 	c.seq++
+	command = c.env.withBlobs(command, c.with)
 	one := &call{seq: c.seq, with: c.with, command: command, digested: c.env.has(feature.CallDigests)}
 	command.Principal = "client:sim"
 	c.open = append(c.open, one)

@@ -30,9 +30,10 @@ func taskOf(t *fsm.Task) model.Task {
 		Fence: t.Fence, Session: t.Session, Worker: t.Worker, Boot: t.Boot, Started: t.StartedAt, Deadline: t.Deadline,
 		Alone: t.Solo, Redeemable: t.Redeemable, Stop: t.StopCause.String(),
 		Result: t.Result, Error: t.Error, Reason: t.Reason, Maker: t.Maker, ContentType: t.ContentType, SelfFence: t.SelfFence,
+		PayloadBlob: t.Blobs().GetPayload(), ResultBlob: t.Blobs().GetResult(), Attachments: t.Blobs().GetAttachments(),
 	}
 	for s := range t.Steps().AsSeen(0) {
-		out.Steps += model.DescribeStep(uint32(s.Kind), s.Index, s.Name, string(s.Result), s.Error, s.Sender, s.Fence, s.Task)
+		out.Steps += model.DescribeStep(uint32(s.Kind), s.Index, s.Name, string(s.Result)+s.Blob, s.Error, s.Sender, s.Fence, s.Task)
 		if s.Unreceived {
 			out.Steps += model.Unreceived
 		}

@@ -107,6 +107,9 @@ func newSimEnv(seed uint64, trace io.Writer) *simEnv {
 		env.cfg.tangle(rng)
 	}
 	env.cfg.people = seed%peopleEvery == 3
+	if seed%blobsEvery == 2 && env.cfg.large == 0 && seed%crowdEvery != 0 { // with those, the model would be too slow
+		env.cfg.blobs, env.cfg.oldLevel = true, false
+	}
 	env.tracef("%+v", env.cfg)
 	for i := range env.cfg.workers {
 		one := newWorker(env, fmt.Sprintf("w%d", i))
@@ -138,6 +141,7 @@ func (env *simEnv) play() {
 	env.changeSettings()
 	env.changeTokens()
 	env.startPeople()
+	env.changeBlobLimit()
 	for _, one := range env.workers {
 		env.after(env.rng.Int64N(second), one.start)
 	}

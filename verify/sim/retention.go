@@ -49,4 +49,7 @@ func (env *simEnv) age() {
 	for t := range env.table.TasksBefore(0) {
 		failf("task %d is %v, and still has a record after a month", t.ID, t.State)
 	}
+	for b := range env.table.Blobs {
+		failf("blob %v has outlived all tasks (S49)", b)
+	}
 }

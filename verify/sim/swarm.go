@@ -48,6 +48,7 @@ type swarm struct {
 	kinds          bool    // not every worker runs every task
 	tokens         bool    // some workers and clients have one
 	people         bool    // see peopleEvery
+	blobs          bool    // see blobsEvery
 	steps          bool    // handlers record steps, and wait
 	shares         bool    // concurrency keys take turns
 	oldLevel       bool    // the table stays at feature level 1

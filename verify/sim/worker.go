@@ -140,6 +140,7 @@ func (o *worker) attach() {
 		open.Queues = append(open.Queues, &fsmpb.QueueWeight{Queue: q, Weight: o.weights[i]})
 	}
 	o.describe(open)
+	open.Blobs = o.env.hasBlobs() && (o.env.faultsOver || o.env.chance(0.8))
 	open.Steps = o.steps && o.env.atLevel2()
 	if o.env.atLevel2() {
 		open.Has = o.has
@@ -187,6 +188,7 @@ func (o *worker) ask(c *fsmpb.Command, boot string, answered func(fsm.Result)) {
 	if !o.letIn(c) {
 		return
 	}
+	c = o.env.withBlobs(c, c.Token)
 	c.Principal = "worker:" + o.name
 	o.env.send(func() {
 		o.env.propose(c, func(r fsm.Result) {

@@ -1,0 +1,170 @@
+package sim
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// Blobs replace values in the commands that clients and workers send anyway, so they meet every other feature. Most
+// have a few bytes, which the state machine allows, and which fit the queues' limits.
+
+// blobsEvery is how often a seed has blobs. The others draw nothing for them, so pinned seeds keep their runs.
+const blobsEvery = 9
+
+func (env *simEnv) hasBlobs() bool { return env.cfg.blobs && env.has(feature.Blobs) }
+
+// changeBlobLimit sets the limit of blobs again and again, mostly to room for a few dozen.
+func (env *simEnv) changeBlobLimit() {
+	if !env.cfg.blobs {
+		return
+	}
+	env.every(6*second, func() {
+		if env.hasBlobs() {
+			set := &fsmpb.SetRetention{BlobBytes: new(env.rng.Uint64N(100) * env.rng.Uint64N(3) << 14)} // 0: the default
+			env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: set}}, nil)
+		}
+	})
+}
+
+// uploader is a producer, or an attempt if task is set.
+type uploader struct {
+	*simEnv
+	token       uint64
+	queue       string
+	task, fence uint64
+}
+
+// withBlobs returns a copy of a command in which some values are blobs, and begins their uploads.
+func (env *simEnv) withBlobs(c *fsmpb.Command, token uint64) *fsmpb.Command {
+	if !env.hasBlobs() || env.faultsOver {
+		return c
+	}
+	c = proto.CloneOf(c)
+	by := func(task, fence uint64) uploader {
+		return uploader{simEnv: env, token: token, task: task, fence: fence}
+	}
+	for _, s := range append(c.GetSubmit().GetTasks(), c.GetStageBatch().GetTasks()...) {
+		by(0, 0).spec(s)
+	}
+	if change := c.GetRetry().GetChange(); change.GetPayload() != nil {
+		change.PayloadBlob = by(0, 0).replace(&change.Payload)
+	}
+	for _, i := range c.GetComplete().GetItems() {
+		u := by(i.Task, i.Fence)
+		i.ResultBlob, i.Attachments = u.replace(&i.Result), u.attachments()
+	}
+	for _, i := range c.GetFail().GetItems() {
+		u := by(i.Task, i.Fence)
+		if u.calls(append(i.GetSuspend().GetStart(), i.Park)); i.Restart != nil {
+			i.Restart.PayloadBlob = u.replace(&i.Restart.Payload)
+		} else if i.Error != "" {
+			i.ResultBlob = u.replace(&i.Result)
+		}
+	}
+	for _, i := range c.GetCheckpoint().GetItems() {
+		u := by(i.Task, i.Fence)
+		if u.calls(i.Start); i.Result != nil {
+			i.ResultBlob = u.replace(&i.Result)
+		}
+	}
+	return c
+}
+
+func (u uploader) calls(waits []*fsmpb.Park) {
+	for _, p := range waits {
+		u.spec(p.GetCall())
+	}
+}
+
+func (u uploader) spec(s *fsmpb.TaskSpec) {
+	if u.queue = s.GetQueue(); s != nil && s.Broadcast == nil {
+		s.PayloadBlob, s.Attachments = u.replace(&s.Payload), u.attachments()
+	}
+}
+
+// replace may empty a value, and then returns the reference that takes its place.
+func (u uploader) replace(value *[]byte) string {
+	if u.chance(0.75) {
+		return ""
+	}
+	*value = []byte{}
+	return u.upload()
+}
+
+func (u uploader) attachments() (refs []string) {
+	for u.chance(0.1) {
+		refs = append(refs, u.upload())
+	}
+	return refs
+}
+
+// upload draws a value, often one that others have too, and returns its reference. The upload may never succeed.
+func (u uploader) upload() string {
+	data := fmt.Append(nil, u.rng.Uint64N(4<<u.rng.IntN(12))*7919)
+	if u.chance(0.005) {
+		data = bytes.Repeat(data, 3*fsm.BlobChunk/len(data))[:fsm.BlobChunk*(1+u.rng.IntN(2))+u.rng.IntN(2)]
+	}
+	ref := fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data))
+	open := &fsmpb.OpenBlob{Size: uint32(len(data)), Queue: u.queue, Task: u.task, Fence: u.fence, Prepare: u.chance(0.03)}
+	if u.chance(0.5) {
+		open.Blob = ref
+	}
+	if u.chance(0.005) {
+		open.Size = u.rng.Uint32N(2) * (fsm.MaxBlob + 1)
+	}
+	if !open.Prepare && u.chance(0.7) {
+		open.First = u.chunk(ref, data, 0)
+	}
+	u.ask(&fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: open}}, func(r fsm.Result) {
+		if !open.Prepare {
+			u.write(r.IDs[0], ref, data, len(open.First.GetData()))
+		}
+	})
+	return ref
+}
+
+// write sends the chunks from an offset on.
+func (u uploader) write(upload uint64, ref string, data []byte, offset int) {
+	if offset < len(data) {
+		w := u.chunk(ref, data, offset)
+		w.Upload = upload
+		u.ask(&fsmpb.Command{Kind: &fsmpb.Command_WriteBlob{WriteBlob: w}}, func(fsm.Result) { u.write(upload, ref, data, offset+fsm.BlobChunk) })
+	}
+}
+
+// chunk returns the chunk at an offset, or at times the empty one that aborts an upload.
+func (u uploader) chunk(ref string, data []byte, offset int) *fsmpb.WriteBlob {
+	switch {
+	case u.chance(0.02):
+		return new(fsmpb.WriteBlob)
+	case offset+fsm.BlobChunk < len(data):
+		return &fsmpb.WriteBlob{Offset: uint32(offset), Data: data[offset:][:fsm.BlobChunk]}
+	}
+	return &fsmpb.WriteBlob{Offset: uint32(offset), Data: data[offset:], Blob: ref}
+}
+
+// ask proposes a part of an upload. Most bypass the network, to arrive before the command that names the blob.
+func (u uploader) ask(c *fsmpb.Command, accepted func(fsm.Result)) {
+	if c.Token = u.token; u.chance(0.02) {
+		sign(c, u.table.Tokens().Named(tokenNames[0]))
+	}
+	propose := func() {
+		u.propose(c, func(r fsm.Result) {
+			if r.Outcome == fsm.Accepted {
+				accepted(r)
+			}
+		})
+	}
+	if u.chance(0.1) {
+		u.send(propose)
+	} else {
+		propose()
+	}
+}
