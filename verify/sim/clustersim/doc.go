@@ -22,7 +22,7 @@
 // applied and with the hashes of their tables (C1, C2), only one master may acknowledge in a term,
 // reads must not go back (S13), and sessions must last as long as promised (S7). At the end the
 // tables are equal byte by byte, every archive has the tasks that retention removed (archive.go),
-// and no goroutine is left (L5).
+// every blob has its bytes and an owner or a deadline (S49, blobs.go), and no goroutine is left (L5).
 //
 // A killed process cannot be removed from a bubble. Its goroutines go on, but without network and
 // on a disk that was copied when it was killed, so they have no effect.

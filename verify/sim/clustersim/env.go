@@ -168,6 +168,10 @@ func (env *simEnv) play() {
 			env.asking.Go(func() { c.run(ctx) })
 		}
 	}
+	if env.swarm.blobs {
+		env.asking.Go(func() { newSubmitter(env, blobProducer).feedBlobs(ctx) })
+		working.Go(func() { newSubmitter(env, blobWorker).workOnBlobs(ctx) })
+	}
 	for k := range env.swarm.programs {
 		p := newProgram(env, k)
 		env.callers = append(env.callers, p.caller)
@@ -300,7 +304,7 @@ func (env *simEnv) unfinished() (text string) {
 			}
 		}
 		for t := range m.TasksBefore(0) {
-			if t.State <= fsm.Stopping && (t.Kind == "workflow" || t.Kind == tenantKind) {
+			if t.State <= fsm.Stopping && (t.Kind == "workflow" || t.Kind == tenantKind || t.Queue == blobQueue) {
 				text = fmt.Sprintf("task %d of the kind %s is %v", t.ID, t.Kind, t.State)
 			}
 			if t.Retain == briefly {
@@ -344,6 +348,9 @@ func (env *simEnv) allCaughtUp() bool {
 func (env *simEnv) judge() {
 	synctest.Wait()
 	env.sameTables()
+	for _, m := range env.masters {
+		m.checkBlobs(context.Background())
+	}
 	env.journal.judgeExpiries()
 	h := &checker.History{Applied: map[string][]checker.Entry{}, Ops: env.journal.ops, Finals: env.finals()}
 	for _, r := range env.journal.log {

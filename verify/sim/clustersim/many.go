@@ -150,6 +150,7 @@ var mustReach = []string{
 	"alarm CLOCK_SKEW", "submit refused, disk low", "outcome unknown", "call lost", "call doubled", "stream broken",
 	"fault: bit rot", "fault: all clocks jump", "damaged master rejoined by itself", "node counted damage_repaired",
 	"archives complete", "archived task deleted", "archive file torn",
+	"completed with a blob", "blob of several chunks read", "upload continued by another leader", "upload answered BLOBS_FULL",
 	"schedule fired", "misfire caught up",
 	"worker attached", "poll got tasks", "poll got what was unheard of", "read of a follower", "completion accepted",
 	"report answered STALE_REASSIGNED", "report answered STALE_TIMED_OUT", "report answered ALREADY_TERMINAL", "report answered TASK_CANCELLED",

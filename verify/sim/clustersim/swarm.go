@@ -36,6 +36,7 @@ type swarm struct {
 	archives  bool // some tasks leave the table within seconds
 	workflows bool
 	tenants   bool
+	blobs     bool
 	programs  int // that use the SDK of clients
 	runners   int // of the workers, that use the SDK of workers
 }
@@ -100,6 +101,7 @@ func drawSwarm(r *rand.Rand) swarm {
 	s.archives = on()
 	s.workflows = s.runners > 0 && on()
 	s.tenants = r.IntN(3) == 0
+	s.blobs = r.IntN(3) == 0
 	return s
 }
 
