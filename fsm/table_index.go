@@ -25,7 +25,7 @@ func (m *Machine) changed(q *queueState, old, t *Task) {
 	}
 	m.rehash(old, t)
 	m.reindex(q, old, t)
-	if len(m.blobs.attempts) > 0 && old != nil && old.Fence != t.Fence {
+	if len(m.blobs.attempts) > 0 && old != nil && old.Fence != t.Fence && !(mutated("S49") && t.State == Ready) {
 		m.releaseUploads(old.Fence)
 	}
 }

@@ -113,6 +113,9 @@ func (m *Machine) indexBlobs(old, t *Task) {
 		m.blobs.own(refsIn(is), 1)
 		m.blobs.own(refsIn(was), -1)
 	}
+	if mutated("S49b") {
+		return
+	}
 	gone, added := sinceAppend(old.Steps().blobs, t.Steps().blobs)
 	m.blobs.own(added, 1)
 	m.blobs.own(gone, -1)
