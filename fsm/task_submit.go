@@ -102,8 +102,13 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	if r.Outcome == Accepted {
 		r.Outcome = m.checkSubmit(specs, nil, &r, &admission{m: m, refuseTakenKeys: true})
 	}
-	if r.Outcome == Accepted {
+	switch r.Outcome {
+	case Accepted:
 		r.Outcome = m.admitBatch(c.Batch)
+	case NoBlob: // admitBatch may evict a batch
+		if o := m.callbackOutcome(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()); o != Accepted {
+			r.Outcome = o
+		}
 	}
 	if len(specs) == 0 && m.atLevel(feature.EmptyBatches) && !m.hasRoomForFollowUps(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()) {
 		r.Outcome = QueuesFull
@@ -146,6 +151,9 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 				r.Outcomes[i], whole = QueuesFull, QueuesFull
 			}
 		}
+		if b := blobsOf(spec); b != nil && !m.staysKnown(spec.GetRequestId()) && !m.callerMayName(b) {
+			noBlob = true
+		}
 		if len(spec.GetAfter()) > 0 {
 			if parent, missing := m.noParent(spec); missing {
 				r.Outcomes[i], r.IDs[i], whole = NoParent, parent, NoParent
@@ -179,14 +187,21 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 		if o, holder := in.admits(spec); o != Accepted {
 			r.Outcomes[i], r.IDs[i], whole = o, holder, o
 		}
-		if b := blobsOf(spec); b != nil && !m.callerMayName(b) {
-			noBlob = true
-		}
 	}
 	if noBlob && whole == Accepted { // last, so that a client uploads nothing for a call that fails anyway
 		return NoBlob
 	}
 	return whole
+}
+
+// staysKnown reports whether a request id is known until the end of the command. An expired one is forgotten as soon as
+// an earlier spec replaces its task.
+func (m *Machine) staysKnown(id string) bool {
+	if id == "" {
+		return false
+	}
+	r := m.requests.get(id)
+	return r != nil && r.expiry() > m.now
 }
 
 // create creates the task of a spec.
