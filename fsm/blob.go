@@ -27,10 +27,10 @@ type blobTable struct {
 	// The indexes.
 	used     int64
 	byRef    map[string]*fsmpb.BlobRecord
-	owners   map[string]int      // reference → how often tasks and staged tasks name it
-	attempts map[uint64][]string // fence → what the attempt has uploaded
-	unowned  dueIndex            // by deadline
-	spare    index.Sorted        // tasks that may be trimmed for room, by when
+	owners   map[string]int              // reference → how often tasks and staged tasks name it
+	attempts map[uint64][]string         // fence → what the attempt has uploaded
+	unowned  dueIndex                    // by deadline
+	spare    [recordClasses]index.Sorted // see Task.spareKey
 
 	needed []string // by the command being applied
 }

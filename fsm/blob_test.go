@@ -210,6 +210,21 @@ func TestRoomForBlobs(t *testing.T) {
 	w.has(dead, waiting, next, w.upload(nil))
 }
 
+func TestACancelledWorkflowMakesRoom(t *testing.T) {
+	for want, end := range map[Outcome]*fsmpb.Command{Accepted: cancelCmd("", 1), BlobsFull: killCmd("", 1)} {
+		w := newBlobTest(t)
+		w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: &fsmpb.SetRetention{BlobBytes: new(uint64(testBlobSize))}}})
+		w.start(&fsmpb.TaskSpec{})
+		w.do(parkCmd("w/b", 1, 1, &fsmpb.Park{Kind: uint32(StepCall), Name: "child", Call: &fsmpb.TaskSpec{}}))
+		ref := w.upload(w.do(assignCmd(1, 1)).Tasks[0])
+		w.do(parkCmd("w/b", 2, 2, &fsmpb.Park{Kind: uint32(StepCall), Name: "grandchild", Call: &fsmpb.TaskSpec{PayloadBlob: ref}}))
+		w.do(end)
+		w.advance(Second)
+		w.has(ref)
+		w.want(want, openBlobCmd(&fsmpb.OpenBlob{Size: 1}))
+	}
+}
+
 func TestAFullQueueRejectsBeforeTheUpload(t *testing.T) {
 	w := newBlobTest(t)
 	w.do(queueCmd(&fsmpb.SetQueue{Queue: DefaultQueue, Settings: &fsmpb.QueueSettings{MaxBytes: new(uint64(testBlobSize))}}))

@@ -25,7 +25,7 @@ func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 	case m.callerHasBlob(c.Blob):
 		m.noteUpload(c.Blob, fence)
 		return Result{Outcome: Existing}
-	case !m.trimBlobsTo(limit - roomFor(c.Size)):
+	case roomFor(c.Size) > limit || !m.trimBlobsTo(limit - roomFor(c.Size)):
 		m.blobs.rejected++
 		return Result{Outcome: BlobsFull}
 	case c.Prepare:
@@ -113,20 +113,42 @@ func (m *Machine) callerHasBlob(ref string) bool {
 
 // trimBlobsTo trims spare records, within the entry's budget, and reports whether blobs then take at most so much room.
 func (m *Machine) trimBlobsTo(most int64) bool {
-	x := &m.blobs
-	for from := (index.Key{}); x.used > most; m.budget-- {
-		it, ok := x.spare.Next(from)
-		if !ok || it.At > m.now || m.budget <= 0 || m.relistings.Len() > 0 { // see retain
+	for m.blobs.used > most {
+		t := m.nextSpare()
+		if t == nil || m.relistings.Len() > 0 { // see retain
 			return false
 		}
-		t, _ := m.tasks.Get(it.ID)
-		if q := m.queueStates[t.Queue]; q.rec.retentionPaused || q.rec.deleting {
-			from = index.Key{At: it.At, ID: it.ID + 1}
-		} else {
-			m.discard(q, t, TrimBytes)
-			m.setTrimDue(q)
-			m.dropUnownedBlobs()
-		}
+		q := m.queueStates[t.Queue]
+		m.discard(q, t, TrimBytes)
+		m.setTrimDue(q)
+		m.dropUnownedBlobs()
 	}
 	return true
+}
+
+// nextSpare returns the record to trim next, or nil.
+func (m *Machine) nextSpare() *Task {
+	for _, class := range []recordClass{ordinaryRecord, retryInput} {
+		spare := &m.blobs.spare[class]
+		for it, ok := spare.First(); ok && it.At <= m.now && m.budget > 0; it, ok = spare.Next(index.Key{At: it.At, ID: it.ID + 1}) {
+			m.budget--
+			if t := m.keeperOf(it.ID); t != nil && m.classOf(t) == ordinaryRecord && t.trimmable() {
+				if q := m.queueStates[t.Queue].rec; !q.retentionPaused && !q.deleting {
+					return t
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// keeperOf returns a task itself, or the outermost cancelled workflow that keeps it for a retry; nil if something else does.
+func (m *Machine) keeperOf(id uint64) *Task {
+	t, _ := m.tasks.Get(id)
+	for m.classOf(t) == retryInput && !t.Extras.Plain() && t.Extras.Called {
+		if t, _ = m.tasks.Get(t.Extras.Follows); t == nil || t.State != Cancelled {
+			return nil
+		}
+	}
+	return t
 }

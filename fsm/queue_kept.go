@@ -147,7 +147,7 @@ func (m *Machine) keep(q *queueState, class recordClass, t *Task) {
 	if t.trimmable() {
 		k.order.Add(q.keptKey(class, t))
 		if key, ok := t.spareKey(class); ok {
-			m.blobs.spare.Add(key)
+			m.blobs.spare[class].Add(key)
 		}
 	}
 }
@@ -164,7 +164,7 @@ func (m *Machine) unkeep(q *queueState, class recordClass, t *Task) {
 	if t.trimmable() {
 		k.order.Remove(q.keptKey(class, t))
 		if key, ok := t.spareKey(class); ok {
-			m.blobs.spare.Remove(key)
+			m.blobs.spare[class].Remove(key)
 		}
 	}
 }

@@ -121,9 +121,10 @@ func (m *Machine) indexBlobs(old, t *Task) {
 	m.blobs.own(gone, -1)
 }
 
-// spareKey returns the place of a finished task's record among those that make room for blobs, if it has one.
+// spareKey returns the place of a finished task's record among those that make room for blobs, if it has one. A child
+// that is kept for a retry stands for its workflow.
 func (t *Task) spareKey(class recordClass) (_ index.Key, ok bool) {
-	if t.Extras.Plain() || class != ordinaryRecord || t.Blobs() == nil && len(t.Steps().blobs) == 0 {
+	if t.Extras.Plain() || class != ordinaryRecord && (class != retryInput || !t.Extras.Called) || t.Blobs() == nil && len(t.Steps().blobs) == 0 {
 		return index.Key{}, false
 	}
 	return index.Key{At: addTime(t.FinishedAt, KeepResultBlob*int64(bit(t.Blobs().GetResult() != ""))), ID: t.ID}, true

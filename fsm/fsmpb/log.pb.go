@@ -6590,8 +6590,10 @@ func (x *FireItem) GetSkip() bool {
 // When a task is deleted, its blobs lose their deadlines.
 //
 // A producer can name a blob that its token has uploaded, and any blob if it has no token. Otherwise the outcome is
-// NO_BLOB, but only if nothing else rejects the command. A spec whose request id is known needs no blob. A worker can name
-// what its attempt has uploaded. Otherwise a Checkpoint's item is NO_BLOB, and any other report is a retryable failure.
+// NO_BLOB, which comes after all rejections but BATCHES_FULL and STAGING_FULL. A spec needs no blob if an earlier command
+// has used its request id within 24 hours, nor does a step or call that the task already has. The result of a call belongs
+// to the child, so the caller's step can outlive it. A worker can name what its attempt has uploaded. Otherwise a
+// Checkpoint's item is NO_BLOB, and any other report is a retryable failure.
 // The outcome of such a completion is CONFLICT. No leader proposes a blob in a callback, follow-up, schedule or broadcast.
 //
 // The first of these that applies is the outcome:
@@ -6600,13 +6602,14 @@ func (x *FireItem) GetSkip() bool {
 //	STALE_TIMED_OUT  a task is given that does not have this fence, or whose worker is not the caller's
 //	QUEUE_FULL       no task is given, and the size is above the queue's max_bytes
 //	EXISTING         the caller could name the blob as a producer. That counts as its upload
-//	BLOBS_FULL       there is no room
+//	BLOBS_FULL       there is no room. Nothing is trimmed for a blob above the whole limit
 //	ACCEPTED         IDs has the number of the upload, from 1. With a first chunk, the outcome is that of its WriteBlob
 //
 // Each blob and upload takes its size, and at least 16 KiB, of the limit. Attempts get a quarter more. To make room, the
 // ordinary finished records that have blobs are trimmed, by the time at which they finished and then by id. A record with a
 // result_blob counts as finished a minute later, and stays until then. So does a record whose retention is paused, or
-// whose queue is being deleted.
+// whose queue is being deleted. When none is left, the children with blobs that are kept for a retry are taken in the same
+// order: if all callers up to an ordinary record are CANCELLED, that record is trimmed, which releases its children.
 type OpenBlob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Size          uint32                 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`

@@ -187,12 +187,21 @@ func (m *Table) nextForRoom() *Task {
 	}
 	m.findNeeds()
 	records := m.all.sorted(func(t *Task) bool {
-		return m.trimmable(t) && m.kindOf(t) == otherRecord && len(t.blobs()) > 0 && from(t) <= m.now
+		return m.trimmable(t) && len(t.blobs()) > 0 && from(t) <= m.now
 	}, func(a, b *Task) int { return cmp.Or(cmp.Compare(from(a), from(b)), byID(a, b)) })
-	if len(records) == 0 {
-		return nil
+	ordinary := func(t *Task) bool { return m.trimmable(t) && m.kindOf(t) == otherRecord }
+	if i := slices.IndexFunc(records, ordinary); i >= 0 {
+		return records[i]
 	}
-	return records[0]
+	for _, t := range records {
+		for t.child && m.kindOf(t) == retryRecord && m.tasks[t.Follows] != nil && m.tasks[t.Follows].State == Cancelled {
+			t = m.tasks[t.Follows]
+		}
+		if ordinary(t) {
+			return t
+		}
+	}
+	return nil
 }
 
 func (m *Table) releaseAttachments(c *fsmpb.ReleaseAttachments) Result {

@@ -55,7 +55,7 @@ func (m *Table) makeBlobRoom(size int, by Grant) bool {
 	}
 	for m.BlobSpace()+int64(max(size, minBlobSpace)) > limit {
 		t := m.nextForRoom()
-		if t == nil {
+		if t == nil || int64(max(size, minBlobSpace)) > limit {
 			return false
 		}
 		m.trimRecord(t)
