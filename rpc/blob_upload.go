@@ -156,7 +156,7 @@ func (s *Server) uploadRefusal(o fsm.Outcome, open *fsmpb.OpenBlob) error {
 			fmt.Sprintf("a value of %d bytes exceeds the --max-bytes of the queue %s", open.GetSize(), open.GetQueue()), map[string]string{"queue": open.GetQueue()})
 	case fsm.BlobsFull:
 		return statusError(codes.ResourceExhausted, reason.BlobsFull, fmt.Sprintf(
-			"no room for %d bytes within the cluster's %d MiB for large values: wait for tasks to finish, delete dead letters, or raise taskraft cluster retention --blob-bytes",
+			"no room for %d bytes within the cluster's %d MiB for large values: wait for tasks to finish, delete dead letters and the tasks of interrupted runs, or raise taskraft cluster retention --blob-bytes",
 			open.GetSize(), s.node.Status().Blobs.Limit>>20), nil)
 	}
 	return refusal(o, nil)

@@ -40,6 +40,9 @@ func waitsForWorker(m *fsm.Machine, t *fsm.Task) string {
 	if u.Program != "" {
 		needs = append(needs, "program "+u.Program)
 	}
+	if u.Blobs {
+		needs = append(needs, "a version with large values")
+	}
 	for _, label := range u.Require {
 		needs = append(needs, "label "+label.Key+"="+label.Value)
 	}

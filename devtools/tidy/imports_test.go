@@ -81,7 +81,7 @@ var layers = []layer{
 	{dir: "web/debug", mine: []string{"rpc/reason", "web/problem"}, foreign: []string{}, why: "it describes the process, and never a task"},
 	{dir: "web/metrics", mine: []string{"cluster", "cluster/leader", "fsm"}, why: "it reads counters of the node and of the table"},
 	{
-		dir: "web/dashboard", mine: []string{"internal/codec/blobref", "cluster", "cluster/cron", "cluster/store/erasure", "cluster/store/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/clock/aligned", "internal/input/cmdline", "internal/explain/findings", "internal/calls/httprecord", "internal/input/quantity", "internal/explain/tasklife", "internal/security/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "sso", "web/history", "web/problem"},
+		dir: "web/dashboard", mine: []string{"internal/codec/blobref", "internal/command/cmdpayload", "cluster", "cluster/cron", "cluster/store/erasure", "cluster/store/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/clock/aligned", "internal/input/cmdline", "internal/explain/findings", "internal/calls/httprecord", "internal/input/quantity", "internal/explain/tasklife", "internal/security/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "sso", "web/history", "web/problem"},
 		why: "pages read this master's table, and act through the API",
 	},
 	{dir: "web/dashboard/chart", mine: []string{}, foreign: []string{}, why: "a picture knows only its values"},

@@ -13,7 +13,9 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/internal/calls/httprecord"
+	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -103,6 +105,9 @@ func (f *rerunForm) request() (path string, body map[string]any) {
 		f.wrong("payload", "The payload was JSON, and this is not valid JSON.")
 	}
 	if f.Copies() {
+		if p, err := cmdpayload.Parse(payload); err == nil && spec.GetKind() == fsm.KindCommand && len(p.Files)+len(p.Return) > 0 && len(spec.GetAttachments()) == 0 {
+			f.wrong("payload", "The cluster no longer has the files of this task. Use taskraft run again.")
+		}
 		body = copiedOptions(spec, payload)
 		maps.Copy(body, options)
 		return "/v1/tasks", body

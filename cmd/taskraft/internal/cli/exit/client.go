@@ -84,7 +84,7 @@ var ReasonExits = map[string]struct {
 	reason.Overloaded:        {Error, "retry in a moment"},
 	reason.DiskLow:           {Error, "taskraft cluster status\nfree disk space on the masters"},
 	reason.MemoryLow:         {Error, "taskraft queue list\npurge tasks that you do not need, or give the masters more memory"},
-	reason.BlobsFull:         {Error, "taskraft cluster retention\nretry when tasks have finished, delete dead letters, or raise --blob-bytes"},
+	reason.BlobsFull:         {Error, "taskraft cluster retention\ntaskraft task list --state DEAD,CANCELLED"},
 	reason.NoBlob:            {Conflict, "run the command again, with the payload itself instead of payload_blob"},
 	reason.BlobGone:          {NotFound, "the archive keeps no large values: to keep them longer, raise --retain, or the cluster's --blob-bytes"},
 	reason.LargeValue:        {Conflict, "send the header Taskraft-Blobs: 1, and check that no proxy removes it"},

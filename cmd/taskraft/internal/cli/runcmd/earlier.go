@@ -135,7 +135,7 @@ func (r *runner) checkOverlap(ctx context.Context, earlier batchcmd.Parts, now t
 	case r.flags.again || r.isOver(all, now):
 		return r.replace(ctx, earlier)
 	case batchcmd.HasFiles(all):
-		return exit.With(exit.Conflict, "restore them to continue that run, or add --again to start over",
+		return exit.With(exit.Conflict, "restore them to continue that run, run only the changed inputs, or add --again to start over",
 			"nothing was started: the files or inputs have changed since this command began batch %d, which is not over", all.GetId())
 	case finished:
 		verb := "results"

@@ -143,7 +143,7 @@ func (r *runner) interrupted(ctx context.Context) error {
 	}
 	hint := fmt.Sprintf("taskraft batch retry %d\nthat resumes the run, as does the same command with the same inputs", id)
 	if r.feeder != nil {
-		hint = "the same command resumes the run"
+		hint = "the same command resumes the run; its files stay in the cluster for 7 days, unless you delete its tasks"
 	}
 	return exit.With(exit.Interrupted, hint, "cancelled %s of batch %d", phrase.Plural(int(count), "unfinished task"), id)
 }
