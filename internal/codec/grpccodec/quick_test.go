@@ -104,6 +104,7 @@ func full() map[proto.Message]func(proto.Message) proto.Message {
 	minute, now := durationpb.New(90e9), &timestamppb.Timestamp{Seconds: 1_800_000_000, Nanos: 7}
 	return map[proto.Message]func(proto.Message) proto.Message{
 		&taskraftv1.TaskSpec{
+			PayloadBlob: "a-1", Attachments: []string{"b-2", ""},
 			Queue: "mail", Kind: "send", Payload: []byte("hello"), ContentType: "text/plain", Priority: new(int32(-5)),
 			Start: &taskraftv1.TaskSpec_Delay{Delay: minute}, Timeout: minute, MaxAttempts: new(int32(3)), Backoff: &taskraftv1.Backoff{},
 			ExpiresIn: minute, RequestId: "r", Retain: &durationpb.Duration{}, Require: map[string]string{"a": "b"}, ConcurrencyKey: "c",
@@ -123,7 +124,8 @@ func full() map[proto.Message]func(proto.Message) proto.Message {
 			return r
 		},
 		&taskraftv1.Assignment{
-			Task: 1, Fence: 2, Queue: "mail", Kind: "send", Payload: []byte("hello"), ContentType: "text/plain", Attempt: 3, Timeout: minute,
+			PayloadBlob: "a-1",
+			Task:        1, Fence: 2, Queue: "mail", Kind: "send", Payload: []byte("hello"), ContentType: "text/plain", Attempt: 3, Timeout: minute,
 			SubmitTime: now, SelfFence: true, Schedule: "nightly", FireTime: now, Gpus: []uint32{0, 3}, Broadcast: 4, Traceparent: "00-1", Tracestate: "v=1", Steps: []*taskraftv1.Step{{Kind: taskraftv1.StepKind_STEP_RUN, Name: "pay", Result: []byte("42")}},
 			Waits: []*taskraftv1.StepWait{{Name: "approve"}}, Round: 1, CompleteOutput: true, Revision: 2,
 			Failures: 1, MaxAttempts: 3, Labels: map[string]string{"tenant": "a"}, Resumes: 1, Keep: &durationpb.Duration{Seconds: 1}, NoKeep: true,
@@ -146,7 +148,7 @@ func full() map[proto.Message]func(proto.Message) proto.Message {
 			Outcomes: []*taskraftv1.OutcomeReply{{Task: 1}}, Aborts: []*taskraftv1.Abort{{Task: 1}}, Heartbeat: &taskraftv1.HeartbeatAck{},
 			Moved: &taskraftv1.LeaderInfo{}, NoMoreTasks: true,
 		}: func(m proto.Message) proto.Message { return merged(m, assign(many)) },
-		&taskraftv1.Completion{Task: 1, Fence: 2, Result: []byte("ok"), ContentType: "text/plain", FollowUp: []*taskraftv1.TaskSpec{spec}, Signals: []*taskraftv1.ReceivedSignals{{Name: "a"}}}: func(m proto.Message) proto.Message {
+		&taskraftv1.Completion{Task: 1, Fence: 2, Result: []byte("ok"), ResultBlob: "a-1", Attachments: []string{"b-2", ""}, ContentType: "text/plain", FollowUp: []*taskraftv1.TaskSpec{spec}, Signals: []*taskraftv1.ReceivedSignals{{Name: "a"}}}: func(m proto.Message) proto.Message {
 			r := new(taskraftv1.WorkerMessage)
 			for range many {
 				r.Completions = append(r.Completions, m.(*taskraftv1.Completion))
