@@ -361,7 +361,7 @@ func full(r *run) {
 	id := r.start("full", nil)
 	var recorded []string
 	for _, s := range r.dies(id, "was not started").GetSteps() {
-		if !strings.HasPrefix(s.GetName(), "refund") {
+		if s.GetError() == "" && !strings.HasPrefix(s.GetName(), "refund") {
 			recorded = append(recorded, s.GetName())
 		}
 	}
