@@ -113,7 +113,9 @@ func (env *simEnv) auditBlobs(m *fsm.Machine) error {
 			named[ref] = true
 		}
 	}
-	due := m.NextDue() // an entry without commands can pass a deadline, so it is enough that a tick is due by then
+	// An entry without commands can pass a deadline. A tick must then be due immediately, and otherwise by the deadline.
+	_, _, tableTime := m.Position()
+	due := m.NextDue()
 	for b := range m.Blobs {
 		var data []byte
 		for at := 0; at < int(b.Size); at += fsm.BlobChunk {
@@ -122,7 +124,7 @@ func (env *simEnv) auditBlobs(m *fsm.Machine) error {
 		switch {
 		case b.Blob != "" && b.Blob != referenceOf(data):
 			return fmt.Errorf("blob %s has other bytes", b.Blob)
-		case !named[b.Blob] && (due == 0 || b.Deadline < due) && !slices.ContainsFunc(b.Fences, func(f uint64) bool { return fences[f] }):
+		case !named[b.Blob] && (due == 0 || max(b.Deadline, tableTime) < due) && !slices.ContainsFunc(b.Fences, func(f uint64) bool { return fences[f] }):
 			return fmt.Errorf("neither an owner nor a deadline keeps %v", b)
 		case len(data) > fsm.BlobChunk:
 			env.reached("blob of several chunks read")
