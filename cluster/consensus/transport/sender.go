@@ -18,8 +18,6 @@ const (
 	// maxUnanswered is how many requests may be on their way to a follower.
 	maxUnanswered = 2
 	// maxAheadBytes bounds what is on its way when Raft's main loop sends: a socket has room for that.
-	// Larger entries come several at a time, so that the leader's write of one covers the sending of
-	// another.
 	maxAheadBytes = 64 << 10
 	// aheadTimeout is how long that loop waits for a socket that has no room all the same.
 	aheadTimeout = 50 * time.Millisecond
@@ -191,12 +189,12 @@ func (s *sender) flush() {
 }
 
 // sendAhead sends entries that the leader is about to write, if that takes no waiting. Else Raft asks
-// for them when they are written.
+// for them when they are written. Large entries are sent in the background, and only if all earlier ones are
+// committed: otherwise the leader's write of one covers the sending of another.
 func (s *sender) sendAhead(logs []*raft.Log, commit uint64) {
 	if !s.writing.TryLock() {
 		return
 	}
-	defer s.writing.Unlock()
 	s.mu.Lock()
 	bytes := wireSize(logs)
 	for _, q := range s.unanswered {
@@ -205,16 +203,27 @@ func (s *sender) sendAhead(logs []*raft.Log, commit uint64) {
 	if s.held != nil {
 		bytes += s.held.bytes
 	}
-	goes := s.isNext(logs) && bytes <= maxAheadBytes && len(s.window) < maxUnanswered
+	goes := s.isNext(logs) && (bytes <= maxAheadBytes || s.end.index <= commit) && len(s.window) < maxUnanswered
 	if goes {
 		s.commit = max(s.commit, commit)
 		s.hold(logs)
 	}
 	s.mu.Unlock()
-	if goes {
-		s.window <- struct{}{} // only who is writing fills it
-		s.write(aheadTimeout)
+	switch {
+	case !goes:
+		s.writing.Unlock()
+	case bytes <= maxAheadBytes:
+		s.writeAndUnlock(aheadTimeout)
+	default:
+		go s.writeAndUnlock(rpcTimeout) // Close ends it
 	}
+}
+
+// writeAndUnlock is write for a caller that has seen a free place in the window. Only who is writing fills it.
+func (s *sender) writeAndUnlock(within time.Duration) {
+	defer s.writing.Unlock()
+	s.window <- struct{}{}
+	s.write(within)
 }
 
 // isNext reports whether the leader's new entries follow the end. Called with mu held.

@@ -207,6 +207,36 @@ func TestSendAhead(t *testing.T) {
 	}
 }
 
+func TestLoneLargeEntryIsSentInTheBackground(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newFakeLeader(t, time.Millisecond)
+		l.commit(1)
+		f := l.followers[0]
+		synctest.Wait()
+		f.c = slowWrites{f.c}
+		began := time.Now()
+		logs := l.begin(4 * maxAheadBytes)
+		if d := time.Since(began); d != 0 {
+			t.Errorf("the main loop waited for %v", d)
+		}
+		time.Sleep(time.Second)
+		if _, last := f.got(); last != 3 || l.CommitIndex() != 2 {
+			t.Errorf("not written yet: the follower has entry %d, commit index %d; want 3 and 2", last, l.CommitIndex())
+		}
+		l.ask(logs)
+		if n, _ := f.got(); n != 2 || l.CommitIndex() != 3 {
+			t.Errorf("written: %d requests, commit index %d; want 2 and 3", n, l.CommitIndex())
+		}
+	})
+}
+
+type slowWrites struct{ net.Conn }
+
+func (c slowWrites) Write(b []byte) (int, error) {
+	time.Sleep(2 * aheadTimeout)
+	return c.Conn.Write(b)
+}
+
 // Raft's main loop never waits for a follower, and sends none an entry of another term or behind a gap.
 func TestNotSentAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
