@@ -28,7 +28,7 @@ type Config struct {
 	SegmentBytes int64
 
 	// CacheBytes and CacheEntries bound the cache of the newest entries, which
-	// serves replication to followers that keep up. Default 16 MiB and 1,024.
+	// serves replication to followers that keep up. Default 8 MiB, twice what a leader has in flight, and 1,024.
 	CacheBytes   int
 	CacheEntries int
 
@@ -79,7 +79,7 @@ func (c *Config) setDefaults() {
 		c.SegmentBytes = wal.DefaultSegment
 	}
 	if c.CacheBytes == 0 {
-		c.CacheBytes = 16 << 20
+		c.CacheBytes = 8 << 20
 	}
 	if c.CacheEntries == 0 {
 		c.CacheEntries = 1024
