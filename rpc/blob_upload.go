@@ -9,7 +9,6 @@ import (
 	"io"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
@@ -23,15 +22,6 @@ import (
 )
 
 type uploadStream = grpc.ClientStreamingServer[taskraftv1.UploadBlobRequest, taskraftv1.UploadBlobResponse]
-
-// uploads bounds what the uploads in progress take from other calls.
-type uploads struct {
-	memory incoming
-	// inLog counts the bytes of chunks that are proposed and not applied. A small command waits behind no more.
-	inLog *semaphore.Weighted
-}
-
-const chunkBytesInLog = 2 * fsm.BlobChunk
 
 // PrepareUpload makes room for a blob, or says why there is none.
 func (s *Server) PrepareUpload(ctx context.Context, req *taskraftv1.PrepareUploadRequest) (*taskraftv1.PrepareUploadResponse, error) {
@@ -62,7 +52,7 @@ func (s *Server) UploadBlob(stream uploadStream) (err error) {
 	if err != nil {
 		return err
 	}
-	memory := &incomingCall{in: &s.uploads.memory}
+	memory := &incomingCall{in: &s.uploads}
 	defer memory.end()
 	if err := memory.count(min(int(open.Size), streamWindow)); err != nil {
 		return err
@@ -124,11 +114,6 @@ func (s *Server) openBlob(ctx context.Context, u *taskraftv1.Upload) (*fsmpb.Ope
 
 // proposeBlob proposes one of the two commands of an upload.
 func (s *Server) proposeBlob(ctx context.Context, open *fsmpb.OpenBlob, chunk *fsmpb.WriteBlob) (fsm.Result, leader.Position, error) {
-	bytes := int64(len(open.GetFirst().GetData()) + len(chunk.GetData()))
-	if err := s.uploads.inLog.Acquire(ctx, bytes); err != nil {
-		return fsm.Result{}, leader.Position{}, s.statusOf(err)
-	}
-	defer s.uploads.inLog.Release(bytes)
 	return proposeAgain(ctx, func() (fsm.Result, leader.Position, error) {
 		cmd := command(ctx, nil, nil)
 		if cmd.Kind = (&fsmpb.Command_OpenBlob{OpenBlob: open}); open == nil {

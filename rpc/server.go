@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health"
@@ -93,7 +92,7 @@ type Server struct {
 	cfg     Config
 	limiter *connLimiter
 	in      incoming
-	uploads uploads
+	uploads incoming // the memory of the uploads in progress
 	callers *auth.Callers
 	sso     SSO // may be nil
 	grpc    *grpc.Server
@@ -107,7 +106,6 @@ type Server struct {
 // NewServer returns a server for node; Serve starts it.
 func NewServer(node *cluster.Node, cfg Config) *Server {
 	s := &Server{node: node, cfg: cfg, limiter: newConnLimiter(cfg.Gate, cfg.Owner), health: health.NewServer(), roster: leader.NewSignal("")}
-	s.uploads.inLog = semaphore.NewWeighted(chunkBytesInLog)
 	if cfg.SSO != nil && cfg.Gate != nil {
 		s.sso = cfg.SSO(node)
 	}

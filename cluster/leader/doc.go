@@ -5,7 +5,7 @@
 //	Engine         one per master; its gate is open while this master leads   engine.go
 //	 └ leadership  the state of one term as the leader                        leadership.go
 //	    ├ proposer   commands → one log entry at a time → results             proposer.go, inbox.go, linger.go,
-//	    │                                                                     entrybuilder.go, inflight.go
+//	    │                                                                     entrybuilder.go, inflight.go, chunklane.go
 //	    ├ dispatch   which consumer is to get tasks of which queue            dispatch.go, plan.go, consumer.go, deliver.go
 //	    ├ sessions   attached workers, and whether they are alive             session.go, attach.go, contact.go
 //	    │  ├ streams   a connection with everything for its worker            stream.go, outbox.go, report.go, attemptset.go

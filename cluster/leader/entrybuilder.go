@@ -25,6 +25,7 @@ type entryBuilder struct {
 	expired         []*session // sessions to be expired
 	firstHeartbeats []*session // sessions to be recorded as sending heartbeats
 	wasBig          bool       // the last entry began with a large proposal
+	chunks          chunkLane
 
 	toSettle      chan *inflightEntry // to awaitEntries, in log order
 	inflight      []*inflightEntry    // not settled yet, in log order
@@ -41,6 +42,7 @@ func (b *entryBuilder) init() { b.toSettle = make(chan *inflightEntry, 16*maxInF
 type draft struct {
 	bytes, transitions int
 	ticks              int // 1 if it has a Tick, which counts as one transition
+	hasChunks          bool
 }
 
 func (d *draft) add(bytes, transitions int) {
@@ -70,15 +72,17 @@ func (l *leadership) build() (*inflightEntry, *fsm.Entry) {
 	var d draft
 	l.addExpired(&d)
 	l.addFirstHeartbeats(&d)
-	if p := l.oldestProposal(); p != nil && p.big() && !(l.wasBig && len(l.dirty) > 0) {
-		l.addProposal(&d) // reports take the rest
-		l.wasBig = true
-	} else {
-		l.wasBig = false
+	if !l.chunks.hadTurn {
+		l.addChunks(&d)
+	}
+	if p := l.oldestProposal(); !d.hasChunks {
+		if l.wasBig = p != nil && p.big() && !(l.wasBig && len(l.dirty) > 0); l.wasBig {
+			l.addProposal(&d, l.popProposal()) // reports take the rest
+		}
 	}
 	l.addReports(&d)
 	for p := l.oldestProposal(); p != nil && l.fits(&d, p); p = l.oldestProposal() {
-		l.addProposal(&d)
+		l.addProposal(&d, l.popProposal())
 	}
 	now := l.e.clock.Now()
 	// A Tick in flight may be older than the deadline of a failed attempt.
@@ -87,6 +91,9 @@ func (l *leadership) build() (*inflightEntry, *fsm.Entry) {
 	}
 	l.addAssigns(&d)
 	if d.bytes == 0 {
+		l.addChunks(&d)
+	}
+	if l.chunks.hadTurn = d.hasChunks; d.bytes == 0 {
 		return nil, nil
 	}
 	return l.assemble(&d)
@@ -140,13 +147,15 @@ func (l *leadership) oldestProposal() *proposal {
 	return nil
 }
 
-func (l *leadership) popProposal() {
+func (l *leadership) popProposal() *proposal {
+	p := l.backlog[l.head]
 	l.backlog[l.head] = nil
 	l.head++
 	if l.head == len(l.backlog) {
 		l.backlog, l.head = l.backlog[:0], 0
 	}
 	l.inbox.waiting.Add(-1)
+	return p
 }
 
 // big reports whether a proposal would hardly ever find enough room behind the reports.
@@ -159,11 +168,8 @@ func (l *leadership) fits(d *draft, p *proposal) bool {
 	return d.bytes+p.size <= maxEntryBytes && d.transitions+p.weight <= proposalTransitions
 }
 
-// addProposal moves the oldest proposal into the entry, unless it is withdrawn at this
-// moment.
-func (l *leadership) addProposal(d *draft) {
-	p := l.backlog[l.head]
-	l.popProposal()
+// addProposal adds a proposal to the entry, unless it is withdrawn.
+func (l *leadership) addProposal(d *draft, p *proposal) {
 	if !p.state.CompareAndSwap(queued, taken) {
 		return
 	}
@@ -245,7 +251,7 @@ func (l *leadership) addFirstHeartbeats(d *draft) {
 	l.firstHeartbeats = l.firstHeartbeats[:0]
 }
 
-// hasWork reports whether build would find something.
+// hasWork reports whether build would find something other than chunks.
 func (l *leadership) hasWork() bool {
 	at := l.tickAt()
 	return l.inbox.waiting.Load() > 0 || len(l.dirty) > 0 || len(l.expired) > 0 || len(l.firstHeartbeats) > 0 || len(l.planned) > 0 ||
@@ -257,10 +263,8 @@ func (l *leadership) failQueued(err error) {
 	l.inbox.close()
 	l.backlog = l.inbox.take(l.backlog)
 	for p := l.oldestProposal(); p != nil; p = l.oldestProposal() {
-		l.popProposal()
-		if p.state.CompareAndSwap(queued, taken) {
-			p.finish(answer{err: err})
-		}
+		l.popProposal().reject(err)
 	}
+	l.chunks.close(err)
 	l.dirty, l.expired, l.firstHeartbeats = nil, nil, nil
 }

@@ -58,6 +58,7 @@ func newLeadership(e *Engine, term uint64) *leadership {
 	l.dispatch.init()
 	l.sessions.init()
 	l.entryBuilder.init()
+	l.chunks.inbox = newInbox(e.cfg.QueueDepth)
 	l.scheduler.init()
 	return l
 }
@@ -189,7 +190,7 @@ func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 		l.nextDueChanged.Ring()
 	}
 	l.flushStreams()
-	if l.hasWork() {
+	if l.hasWork() || l.chunks.waiting() {
 		l.work.Ring()
 	}
 }

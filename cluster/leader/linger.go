@@ -97,7 +97,7 @@ func (l *leadership) noteAnswered(f *inflightEntry, arrived uint64) {
 	callers, tasks := 0, 0
 	for i := range f.commands {
 		switch x := &f.commands[i]; {
-		case x.proposal != nil:
+		case x.proposal != nil && !hasChunk(x.cmd):
 			callers++
 		case x.reservation.consumer != nil && x.reservation.consumer.stream != nil:
 			tasks += x.reservation.n

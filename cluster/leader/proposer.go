@@ -148,6 +148,13 @@ func (e *Engine) recycle(p *proposal) {
 
 func (p *proposal) finish(a answer) { p.done <- a }
 
+// reject fails a proposal that is not in an entry, unless it is withdrawn.
+func (p *proposal) reject(err error) {
+	if p.state.CompareAndSwap(queued, taken) {
+		p.finish(answer{err: err})
+	}
+}
+
 // Propose has one command applied and returns its result.
 func (e *Engine) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, Position, error) {
 	l, err := e.serving()
@@ -221,7 +228,11 @@ func (p *proposal) abandon(ctx context.Context) (fsm.Result, Position, error) {
 
 // enqueue queues a proposal. With an error it is not proposed.
 func (l *leadership) enqueue(p *proposal) error {
-	switch l.inbox.put(p) {
+	in := l.inbox
+	if hasChunk(p.cmd) {
+		in = l.chunks.inbox
+	}
+	switch in.put(p) {
 	case inboxFull:
 		l.e.count.overloaded.Add(1)
 		return ErrOverloaded

@@ -84,8 +84,8 @@ func (t *trial) valueMemory(ctx context.Context, c *localcluster.Cluster) error 
 	if t.short {
 		total /= 16
 	}
-	if _, err := t.submitValues(ctx, c, total, math.MaxInt); err != nil {
-		return err
+	if _, err := t.submitValues(ctx, c, total, math.MaxInt); err != nil || ctx.Err() != nil {
+		return errors.Join(err, ctx.Err())
 	}
 	t.record(metric{what: "large values at full speed", unit: "MiB/s"}, mib(int64(total))/time.Since(began).Seconds())
 	if err := errors.Join(untilSnapshotsEnd(ctx, c), sleep.For(ctx, t.measure)); err != nil {

@@ -1,0 +1,52 @@
+package leader
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// chunkLane queues the chunks of blobs apart from other commands. An entry with a chunk takes several times as long as
+// one without. So chunks get only every other entry while there is other work, and never cause a second entry in flight:
+// what a small command waits for does not grow with the number of uploads.
+type chunkLane struct {
+	inbox   *inbox
+	backlog []*proposal // taken out of the inbox, oldest first
+	hadTurn bool        // the last entry has chunks
+}
+
+func (c *chunkLane) waiting() bool { return c.inbox.waiting.Load() > 0 }
+
+// hasChunk reports whether a command has bytes of a blob.
+func hasChunk(cmd *fsmpb.Command) bool {
+	return len(cmd.GetWriteBlob().GetData())+len(cmd.GetOpenBlob().GetFirst().GetData()) > 0
+}
+
+// addChunks adds the oldest chunk to the entry, or as many short ones as make up a whole one.
+func (l *leadership) addChunks(d *draft) {
+	c := &l.chunks
+	if !c.waiting() {
+		return
+	}
+	c.backlog = c.inbox.take(c.backlog)
+	n, before := 0, d.bytes
+	for ; n < len(c.backlog); n++ {
+		p := c.backlog[n]
+		if d.bytes > before && (d.bytes+p.size > before+fsm.BlobChunk || !l.fits(d, p)) {
+			break
+		}
+		l.addProposal(d, p)
+	}
+	c.backlog, d.hasChunks = slices.Delete(c.backlog, 0, n), d.bytes > before
+	c.inbox.waiting.Add(int64(-n))
+}
+
+// close fails the chunks that are not in an entry.
+func (c *chunkLane) close(err error) {
+	c.inbox.close()
+	for _, p := range c.inbox.take(c.backlog) {
+		p.reject(err)
+	}
+	c.backlog = nil
+}
