@@ -64,6 +64,7 @@ func TestRunFiles(t *testing.T) {
 		dir, sh := runDirectory(t, c)
 		line := `taskraft run --tf {} --return {}.out 'test {} = 1 -o -e "` + dir + `/open" && echo {} > {}.out' ::: {1..9}`
 		sh(`for i in {1..9}; do head -c 30000 /dev/urandom > $i; done; taskraft queue set default --max-bytes 100kB >&2; `+line).want(t, 3, "", "8 of 9 tasks failed")
+		sh(`taskraft cluster retention | grep -c 'DEAD tasks of queue default'`).want(t, 0, "1\n")
 		sh(`touch open; `+line+` && cat ?.out`).want(t, 0, "1\n2\n3\n4\n5\n6\n7\n8\n9\n", "9 tasks succeeded")
 	})
 }

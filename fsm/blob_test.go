@@ -26,15 +26,24 @@ func releaseAttachmentsCmd(ids ...uint64) *fsmpb.Command {
 // checkBlobs recounts the owners of blobs.
 func checkBlobs(tb reporter, m *Machine) {
 	owners, fences := map[string]int{}, map[uint64]bool{}
+	sizes := map[string][Cancelled + 1]int64{}
 	m.tasks.Scan(func(_ uint64, t *Task) bool {
 		if fences[t.Fence] = true; t.HasBlobs != t.needsBlobs() {
 			tb.Fatalf("task %d: HasBlobs is %v", t.ID, t.HasBlobs)
 		}
 		for _, ref := range t.OwnedBlobs() {
 			owners[ref]++
+			size := sizes[t.Queue]
+			size[t.State] += blobSize(ref)
+			sizes[t.Queue] = size
 		}
 		return true
 	})
+	for name, q := range m.queueStates {
+		if q.blobBytes != sizes[name] {
+			tb.Fatalf("queue %s has blobs of %v bytes, recount %v", name, q.blobBytes, sizes[name])
+		}
+	}
 	for _, b := range m.batches.Values() {
 		for _, c := range b.chunks {
 			for _, spec := range c.tasks {

@@ -16,6 +16,7 @@ type Queue struct {
 	Paused         bool
 	Settings       *fsmpb.QueueSettings // never nil; do not change
 	Counts         [Cancelled + 1]int64 // tasks by State
+	BlobBytes      [Cancelled + 1]int64 // of the blobs that they own, for each owner
 	TerminalBytes  int64
 	LiveBytes      int64 // payloads of the tasks that have not ended
 	SubmittedTotal uint64
@@ -128,7 +129,8 @@ type queueState struct {
 	deadFirsts   int64       // how many of them are Dead
 
 	kept              [recordClasses]keptRecords
-	liveBytes         int64 // of the payloads of tasks that have not ended
+	blobBytes         [Cancelled + 1]int64 // see Queue
+	liveBytes         int64                // of the payloads of tasks that have not ended
 	counts            [Cancelled + 1]int64
 	deferred          int64         // tasks of batches without records yet; see batch_stage.go
 	ids               index.IDSet   // of all its tasks
@@ -195,7 +197,7 @@ func (m *Machine) heldBy(q *queueState) HoldReason {
 // viewQueue returns the exported copy.
 func (m *Machine) viewQueue(q *queueState) *Queue {
 	v := &Queue{
-		Name: q.rec.name, Paused: q.rec.paused, Settings: q.rec.settings, Counts: q.counts,
+		Name: q.rec.name, Paused: q.rec.paused, Settings: q.rec.settings, Counts: q.counts, BlobBytes: q.blobBytes,
 		TerminalBytes: q.keptBytes(), LiveBytes: q.liveBytes, SubmittedTotal: q.rec.submitted, TrimmedTotal: q.rec.trimmed,
 		HeldBy: m.heldBy(q), Wanted: m.wanted(q), TrimmedBy: q.rec.trimmedBy, IdleSince: q.rec.idleSince, Named: q.rec.named,
 		DeadEvicted: q.rec.deadEvicted, DeadEvictedAt: q.rec.deadEvictedAt,

@@ -109,6 +109,8 @@ func (m *Machine) failForBlob(t *Task, digest uint64) {
 
 // indexBlobs updates the owners of blobs from old to t; either may be absent.
 func (m *Machine) indexBlobs(old, t *Task) {
+	m.countBlobs(old, -1)
+	m.countBlobs(t, 1)
 	if was, is := old.Blobs(), t.Blobs(); was != is {
 		m.blobs.own(refsIn(is), 1)
 		m.blobs.own(refsIn(was), -1)
@@ -119,6 +121,12 @@ func (m *Machine) indexBlobs(old, t *Task) {
 	gone, added := sinceAppend(old.Steps().blobs, t.Steps().blobs)
 	m.blobs.own(added, 1)
 	m.blobs.own(gone, -1)
+}
+
+func (m *Machine) countBlobs(t *Task, sign int64) {
+	if b, steps := t.Blobs(), t.Steps().blobBytes; b != nil || steps > 0 {
+		m.queueStates[t.Queue].blobBytes[t.State] += sign * (inputBytes(b) + blobSize(b.GetResult()) + steps)
+	}
 }
 
 // spareKey returns the place of a finished task's record among those that make room for blobs, if it has one. A child

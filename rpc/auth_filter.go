@@ -130,6 +130,7 @@ func (t *trimmer) taskOf(x *taskraftv1.Task, made func() bool) {
 }
 
 func trimTask(x *taskraftv1.Task) {
+	x.ResultRestricted = len(x.Result)+len(x.ResultBlob) > 0
 	x.Result, x.ResultBlob, x.Error, x.Superseded, x.Summary = nil, "", "", nil, ""
 	trimSteps(x.Steps)
 	for _, e := range x.Ended {

@@ -64,3 +64,12 @@ func (s *Server) blobStatus(u fsm.BlobUsage) *taskraftv1.BlobStatus {
 	}
 	return &taskraftv1.BlobStatus{MaxPayload: uint32(s.cfg.MaxPayload), MaxResult: uint32(s.cfg.MaxResult), Used: uint64(u.Used), Limit: uint64(u.Limit)}
 }
+
+func blobHoldings(q *fsm.Queue) (all []*taskraftv1.BlobHolding) {
+	for state, size := range q.BlobBytes {
+		if size > 0 {
+			all = append(all, &taskraftv1.BlobHolding{State: taskraftv1.TaskState(state), Size: uint64(size)})
+		}
+	}
+	return all
+}

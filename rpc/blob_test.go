@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -121,7 +122,7 @@ func TestADigestGrantsNothing(t *testing.T) {
 			t.Errorf("another token has read the result through %v", ids)
 		}
 	}
-	if resp, err := other.GetTask(knowingBlobs(t), &taskraftv1.GetTaskRequest{Id: secret}); err != nil || resp.GetTask().GetResultBlob() != "" {
+	if resp, err := other.GetTask(knowingBlobs(t), &taskraftv1.GetTaskRequest{Id: secret}); err != nil || resp.GetTask().GetResultBlob() != "" || !resp.GetTask().GetResultRestricted() {
 		t.Errorf("a watcher gets %v, %v", resp, err)
 	}
 	next := submit(t, owner, &taskraftv1.TaskSpec{Queue: "mail", After: []uint64{secret}})
@@ -170,4 +171,25 @@ func TestAResultOutlivesItsRecordButNoDeletion(t *testing.T) {
 	_, _ = m.DeleteTask(t.Context(), &taskraftv1.DeleteTaskRequest{Id: id}) // FORGOTTEN, and erased
 	_, err := download(t, m, id, 0, "result")
 	refused(t, err, codes.NotFound, reason.Forgotten, "")
+}
+
+func TestWhatHasTheRoomAndWhatWaitsForIt(t *testing.T) {
+	m := startMaster(t)
+	id := submit(t, m, &taskraftv1.TaskSpec{Queue: "q"})
+	a := pull(t, m, "q", 1, "q")
+	submit(t, m, &taskraftv1.TaskSpec{Queue: "q", PayloadBlob: mustUpload(t, m, &taskraftv1.Upload{}, document)})
+	q, err := m.GetQueue(t.Context(), &taskraftv1.GetQueueRequest{Name: "q"})
+	if b := q.GetQueue().GetBlobs(); len(b) != 1 || b[0].State != taskraftv1.TaskState_READY || b[0].Size != uint64(len(document)) {
+		t.Errorf("the queue has %v, %v", b, err)
+	}
+	for i, want := range []string{reason.BlobsFull, ""} {
+		limit := &fsmpb.SetRetention{BlobBytes: new(uint64((i + 1) * len(document)))}
+		if _, _, err := m.node.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: limit}}); err != nil {
+			t.Fatal(err)
+		}
+		_, uploaded := upload(t, m, &taskraftv1.Upload{Task: id, Fence: a.Fence}, document[1:])
+		if resp, err := m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: id}); err != nil || resp.GetTask().GetUploadHeldBy() != want {
+			t.Errorf("after %v the task is %v, %v; want it held by %q", uploaded, resp, err, want)
+		}
+	}
 }

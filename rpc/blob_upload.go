@@ -114,7 +114,7 @@ func (s *Server) openBlob(ctx context.Context, u *taskraftv1.Upload) (*fsmpb.Ope
 
 // proposeBlob proposes one of the two commands of an upload.
 func (s *Server) proposeBlob(ctx context.Context, open *fsmpb.OpenBlob, chunk *fsmpb.WriteBlob) (fsm.Result, leader.Position, error) {
-	return proposeAgain(ctx, func() (fsm.Result, leader.Position, error) {
+	res, pos, err := proposeAgain(ctx, func() (fsm.Result, leader.Position, error) {
 		cmd := command(ctx, nil, nil)
 		if cmd.Kind = (&fsmpb.Command_OpenBlob{OpenBlob: open}); open == nil {
 			cmd.Kind = &fsmpb.Command_WriteBlob{WriteBlob: chunk}
@@ -125,6 +125,10 @@ func (s *Server) proposeBlob(ctx context.Context, open *fsmpb.OpenBlob, chunk *f
 		}
 		return res, pos, s.uploadRefusal(res.Outcome, open)
 	})
+	if open.GetFence() != 0 {
+		s.heldUploads.note(open.Fence, err)
+	}
+	return res, pos, err
 }
 
 // uploadRefusal returns why a command of an upload was rejected, or nil.
@@ -141,7 +145,7 @@ func (s *Server) uploadRefusal(o fsm.Outcome, open *fsmpb.OpenBlob) error {
 			fmt.Sprintf("a value of %d bytes exceeds the --max-bytes of the queue %s", open.GetSize(), open.GetQueue()), map[string]string{"queue": open.GetQueue()})
 	case fsm.BlobsFull:
 		return statusError(codes.ResourceExhausted, reason.BlobsFull, fmt.Sprintf(
-			"no room for %d bytes within the cluster's %d MiB for large values: wait for tasks to finish, delete dead letters and the tasks of interrupted runs, or raise taskraft cluster retention --blob-bytes",
+			"no room for %d bytes within the cluster's %d MiB for large values: taskraft cluster retention shows which tasks have them; let those finish, delete them, or raise --blob-bytes",
 			open.GetSize(), s.node.Status().Blobs.Limit>>20), nil)
 	}
 	return refusal(o, nil)

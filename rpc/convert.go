@@ -135,6 +135,9 @@ func (s *Server) liveTask(t *fsm.Task, whole bool) *taskraftv1.Task {
 	if p := s.node.Progress(t); p != nil {
 		out.Progress = progress(p)
 	}
+	if out.Attempt != nil {
+		out.UploadHeldBy = s.heldUploads.of(t.Fence)
+	}
 	return out
 }
 
@@ -253,6 +256,7 @@ func queue(q *fsm.Queue, present fsm.Presence) *taskraftv1.Queue {
 		TrimmedByAge: q.TrimmedBy[fsm.TrimAge], TrimmedByCount: q.TrimmedBy[fsm.TrimCount],
 		TrimmedByBytes: q.TrimmedBy[fsm.TrimBytes], DeadEvictedTotal: q.DeadEvicted, DeadEvictedTime: timestamp(q.DeadEvictedAt),
 		BlockedKeys: blockedKeys(present.BlockedKeys(q.Name, maxBlockedKeys)), BlockedKeyCount: uint64(q.BlockedKeys), DeadKeyCount: uint64(q.DeadKeys),
+		Blobs: blobHoldings(q),
 	}
 }
 

@@ -88,19 +88,20 @@ type Server struct {
 	taskraftv1.UnimplementedTokenServiceServer
 	taskraftv1.UnimplementedBlobServiceServer
 
-	node    *cluster.Node
-	cfg     Config
-	limiter *connLimiter
-	in      incoming
-	uploads incoming // the memory of the uploads in progress
-	callers *auth.Callers
-	sso     SSO // may be nil
-	grpc    *grpc.Server
-	local   *inproc.Conn
-	health  *health.Server
-	roster  *leader.Signal[string] // changes with the addresses of the masters
-	stop    context.CancelFunc
-	wg      sync.WaitGroup
+	node        *cluster.Node
+	cfg         Config
+	limiter     *connLimiter
+	in          incoming
+	uploads     incoming // the memory of the uploads in progress
+	heldUploads heldUploads
+	callers     *auth.Callers
+	sso         SSO // may be nil
+	grpc        *grpc.Server
+	local       *inproc.Conn
+	health      *health.Server
+	roster      *leader.Signal[string] // changes with the addresses of the masters
+	stop        context.CancelFunc
+	wg          sync.WaitGroup
 }
 
 // NewServer returns a server for node; Serve starts it.

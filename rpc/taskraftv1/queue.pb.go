@@ -520,7 +520,8 @@ type Queue struct {
 	RetentionPaused bool `protobuf:"varint,130,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"`
 	// Only in the response to an update or a resume: how many dead letters retention deletes because
 	// of that change.
-	DeadLettersDeleted uint64 `protobuf:"varint,131,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"`
+	DeadLettersDeleted uint64         `protobuf:"varint,131,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"`
+	Blobs              []*BlobHolding `protobuf:"bytes,140,rep,name=blobs,proto3" json:"blobs,omitempty"` // The states whose tasks have large values.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -751,6 +752,66 @@ func (x *Queue) GetDeadLettersDeleted() uint64 {
 	return 0
 }
 
+func (x *Queue) GetBlobs() []*BlobHolding {
+	if x != nil {
+		return x.Blobs
+	}
+	return nil
+}
+
+// BlobHolding is the large values of a queue's tasks in one state.
+type BlobHolding struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	State         TaskState              `protobuf:"varint,1,opt,name=state,proto3,enum=taskraft.v1.TaskState" json:"state,omitempty"`
+	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"` // In bytes. A value that several tasks share counts for each.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlobHolding) Reset() {
+	*x = BlobHolding{}
+	mi := &file_taskraft_v1_queue_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlobHolding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlobHolding) ProtoMessage() {}
+
+func (x *BlobHolding) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_queue_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlobHolding.ProtoReflect.Descriptor instead.
+func (*BlobHolding) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *BlobHolding) GetState() TaskState {
+	if x != nil {
+		return x.State
+	}
+	return TaskState_TASK_STATE_UNSPECIFIED
+}
+
+func (x *BlobHolding) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
 // BlockedKey is a concurrency key of an ordered queue whose first task has failed.
 type BlockedKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -766,7 +827,7 @@ type BlockedKey struct {
 
 func (x *BlockedKey) Reset() {
 	*x = BlockedKey{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[3]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -778,7 +839,7 @@ func (x *BlockedKey) String() string {
 func (*BlockedKey) ProtoMessage() {}
 
 func (x *BlockedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[3]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -791,7 +852,7 @@ func (x *BlockedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedKey.ProtoReflect.Descriptor instead.
 func (*BlockedKey) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{3}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BlockedKey) GetKey() string {
@@ -850,7 +911,7 @@ type Unserved struct {
 
 func (x *Unserved) Reset() {
 	*x = Unserved{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[4]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +923,7 @@ func (x *Unserved) String() string {
 func (*Unserved) ProtoMessage() {}
 
 func (x *Unserved) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[4]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +936,7 @@ func (x *Unserved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unserved.ProtoReflect.Descriptor instead.
 func (*Unserved) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{4}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Unserved) GetKind() string {
@@ -925,7 +986,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[5]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +998,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[5]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1011,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{5}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeleteQueueRequest) GetName() string {
@@ -984,7 +1045,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[6]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1057,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[6]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1070,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{6}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeleteQueueResponse) GetRecords() uint64 {
@@ -1038,7 +1099,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[7]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1111,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[7]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1124,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{7}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListQueuesRequest) GetPageSize() int32 {
@@ -1105,7 +1166,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[8]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1117,7 +1178,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[8]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1130,7 +1191,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{8}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -1165,7 +1226,7 @@ type GetQueueRequest struct {
 
 func (x *GetQueueRequest) Reset() {
 	*x = GetQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[9]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1177,7 +1238,7 @@ func (x *GetQueueRequest) String() string {
 func (*GetQueueRequest) ProtoMessage() {}
 
 func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[9]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1190,7 +1251,7 @@ func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueRequest.ProtoReflect.Descriptor instead.
 func (*GetQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{9}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetQueueRequest) GetName() string {
@@ -1224,7 +1285,7 @@ type GetQueueResponse struct {
 
 func (x *GetQueueResponse) Reset() {
 	*x = GetQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[10]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1236,7 +1297,7 @@ func (x *GetQueueResponse) String() string {
 func (*GetQueueResponse) ProtoMessage() {}
 
 func (x *GetQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[10]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1249,7 +1310,7 @@ func (x *GetQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueResponse.ProtoReflect.Descriptor instead.
 func (*GetQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{10}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetQueueResponse) GetQueue() *Queue {
@@ -1276,7 +1337,7 @@ type PauseQueueRequest struct {
 
 func (x *PauseQueueRequest) Reset() {
 	*x = PauseQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[11]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1288,7 +1349,7 @@ func (x *PauseQueueRequest) String() string {
 func (*PauseQueueRequest) ProtoMessage() {}
 
 func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[11]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1301,7 +1362,7 @@ func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueRequest.ProtoReflect.Descriptor instead.
 func (*PauseQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{11}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PauseQueueRequest) GetName() string {
@@ -1328,7 +1389,7 @@ type PauseQueueResponse struct {
 
 func (x *PauseQueueResponse) Reset() {
 	*x = PauseQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1340,7 +1401,7 @@ func (x *PauseQueueResponse) String() string {
 func (*PauseQueueResponse) ProtoMessage() {}
 
 func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1353,7 +1414,7 @@ func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueResponse.ProtoReflect.Descriptor instead.
 func (*PauseQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{12}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PauseQueueResponse) GetQueue() *Queue {
@@ -1381,7 +1442,7 @@ type ResumeQueueRequest struct {
 
 func (x *ResumeQueueRequest) Reset() {
 	*x = ResumeQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1393,7 +1454,7 @@ func (x *ResumeQueueRequest) String() string {
 func (*ResumeQueueRequest) ProtoMessage() {}
 
 func (x *ResumeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1406,7 +1467,7 @@ func (x *ResumeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeQueueRequest.ProtoReflect.Descriptor instead.
 func (*ResumeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{13}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ResumeQueueRequest) GetName() string {
@@ -1440,7 +1501,7 @@ type ResumeQueueResponse struct {
 
 func (x *ResumeQueueResponse) Reset() {
 	*x = ResumeQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1452,7 +1513,7 @@ func (x *ResumeQueueResponse) String() string {
 func (*ResumeQueueResponse) ProtoMessage() {}
 
 func (x *ResumeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1465,7 +1526,7 @@ func (x *ResumeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeQueueResponse.ProtoReflect.Descriptor instead.
 func (*ResumeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{14}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ResumeQueueResponse) GetQueue() *Queue {
@@ -1497,7 +1558,7 @@ type UpdateQueueRequest struct {
 
 func (x *UpdateQueueRequest) Reset() {
 	*x = UpdateQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1509,7 +1570,7 @@ func (x *UpdateQueueRequest) String() string {
 func (*UpdateQueueRequest) ProtoMessage() {}
 
 func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1522,7 +1583,7 @@ func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueRequest.ProtoReflect.Descriptor instead.
 func (*UpdateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{15}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UpdateQueueRequest) GetName() string {
@@ -1570,7 +1631,7 @@ type UpdateQueueResponse struct {
 
 func (x *UpdateQueueResponse) Reset() {
 	*x = UpdateQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1582,7 +1643,7 @@ func (x *UpdateQueueResponse) String() string {
 func (*UpdateQueueResponse) ProtoMessage() {}
 
 func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1595,7 +1656,7 @@ func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueResponse.ProtoReflect.Descriptor instead.
 func (*UpdateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{16}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UpdateQueueResponse) GetQueue() *Queue {
@@ -1624,7 +1685,7 @@ type PurgeQueueRequest struct {
 
 func (x *PurgeQueueRequest) Reset() {
 	*x = PurgeQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1697,7 @@ func (x *PurgeQueueRequest) String() string {
 func (*PurgeQueueRequest) ProtoMessage() {}
 
 func (x *PurgeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1710,7 @@ func (x *PurgeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeQueueRequest.ProtoReflect.Descriptor instead.
 func (*PurgeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{17}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PurgeQueueRequest) GetName() string {
@@ -1691,7 +1752,7 @@ type PurgeQueueResponse struct {
 
 func (x *PurgeQueueResponse) Reset() {
 	*x = PurgeQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +1764,7 @@ func (x *PurgeQueueResponse) String() string {
 func (*PurgeQueueResponse) ProtoMessage() {}
 
 func (x *PurgeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1716,7 +1777,7 @@ func (x *PurgeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeQueueResponse.ProtoReflect.Descriptor instead.
 func (*PurgeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{18}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PurgeQueueResponse) GetSweep() uint64 {
@@ -1812,7 +1873,7 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\tRateLimit\x12\x16\n" +
 	"\x06tokens\x18\x01 \x01(\rR\x06tokens\x121\n" +
 	"\x06period\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xe1\b\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\x92\t\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x126\n" +
@@ -1842,8 +1903,12 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\x11blocked_key_count\x18y \x01(\x04R\x0fblockedKeyCount\x12$\n" +
 	"\x0edead_key_count\x18z \x01(\x04R\fdeadKeyCount\x12*\n" +
 	"\x10retention_paused\x18\x82\x01 \x01(\bR\x0fretentionPaused\x121\n" +
-	"\x14dead_letters_deleted\x18\x83\x01 \x01(\x04R\x12deadLettersDeletedB\t\n" +
-	"\a_wanted\"\xd1\x01\n" +
+	"\x14dead_letters_deleted\x18\x83\x01 \x01(\x04R\x12deadLettersDeleted\x12/\n" +
+	"\x05blobs\x18\x8c\x01 \x03(\v2\x18.taskraft.v1.BlobHoldingR\x05blobsB\t\n" +
+	"\a_wanted\"O\n" +
+	"\vBlobHolding\x12,\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\xd1\x01\n" +
 	"\n" +
 	"BlockedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
@@ -1959,104 +2024,107 @@ func file_taskraft_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_taskraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_taskraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_taskraft_v1_queue_proto_goTypes = []any{
 	(Archiving)(0),                // 0: taskraft.v1.Archiving
 	(Ordering)(0),                 // 1: taskraft.v1.Ordering
 	(*QueueSettings)(nil),         // 2: taskraft.v1.QueueSettings
 	(*RateLimit)(nil),             // 3: taskraft.v1.RateLimit
 	(*Queue)(nil),                 // 4: taskraft.v1.Queue
-	(*BlockedKey)(nil),            // 5: taskraft.v1.BlockedKey
-	(*Unserved)(nil),              // 6: taskraft.v1.Unserved
-	(*DeleteQueueRequest)(nil),    // 7: taskraft.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),   // 8: taskraft.v1.DeleteQueueResponse
-	(*ListQueuesRequest)(nil),     // 9: taskraft.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),    // 10: taskraft.v1.ListQueuesResponse
-	(*GetQueueRequest)(nil),       // 11: taskraft.v1.GetQueueRequest
-	(*GetQueueResponse)(nil),      // 12: taskraft.v1.GetQueueResponse
-	(*PauseQueueRequest)(nil),     // 13: taskraft.v1.PauseQueueRequest
-	(*PauseQueueResponse)(nil),    // 14: taskraft.v1.PauseQueueResponse
-	(*ResumeQueueRequest)(nil),    // 15: taskraft.v1.ResumeQueueRequest
-	(*ResumeQueueResponse)(nil),   // 16: taskraft.v1.ResumeQueueResponse
-	(*UpdateQueueRequest)(nil),    // 17: taskraft.v1.UpdateQueueRequest
-	(*UpdateQueueResponse)(nil),   // 18: taskraft.v1.UpdateQueueResponse
-	(*PurgeQueueRequest)(nil),     // 19: taskraft.v1.PurgeQueueRequest
-	(*PurgeQueueResponse)(nil),    // 20: taskraft.v1.PurgeQueueResponse
-	nil,                           // 21: taskraft.v1.QueueSettings.WeightsEntry
-	nil,                           // 22: taskraft.v1.QueueSettings.KeyLimitsEntry
-	nil,                           // 23: taskraft.v1.Unserved.RequireEntry
-	nil,                           // 24: taskraft.v1.Unserved.NeedsEntry
-	(*durationpb.Duration)(nil),   // 25: google.protobuf.Duration
-	(*Backoff)(nil),               // 26: taskraft.v1.Backoff
-	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
-	(TaskState)(0),                // 28: taskraft.v1.TaskState
-	(*Call)(nil),                  // 29: taskraft.v1.Call
-	(*Position)(nil),              // 30: taskraft.v1.Position
-	(Consistency)(0),              // 31: taskraft.v1.Consistency
-	(*fieldmaskpb.FieldMask)(nil), // 32: google.protobuf.FieldMask
+	(*BlobHolding)(nil),           // 5: taskraft.v1.BlobHolding
+	(*BlockedKey)(nil),            // 6: taskraft.v1.BlockedKey
+	(*Unserved)(nil),              // 7: taskraft.v1.Unserved
+	(*DeleteQueueRequest)(nil),    // 8: taskraft.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),   // 9: taskraft.v1.DeleteQueueResponse
+	(*ListQueuesRequest)(nil),     // 10: taskraft.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),    // 11: taskraft.v1.ListQueuesResponse
+	(*GetQueueRequest)(nil),       // 12: taskraft.v1.GetQueueRequest
+	(*GetQueueResponse)(nil),      // 13: taskraft.v1.GetQueueResponse
+	(*PauseQueueRequest)(nil),     // 14: taskraft.v1.PauseQueueRequest
+	(*PauseQueueResponse)(nil),    // 15: taskraft.v1.PauseQueueResponse
+	(*ResumeQueueRequest)(nil),    // 16: taskraft.v1.ResumeQueueRequest
+	(*ResumeQueueResponse)(nil),   // 17: taskraft.v1.ResumeQueueResponse
+	(*UpdateQueueRequest)(nil),    // 18: taskraft.v1.UpdateQueueRequest
+	(*UpdateQueueResponse)(nil),   // 19: taskraft.v1.UpdateQueueResponse
+	(*PurgeQueueRequest)(nil),     // 20: taskraft.v1.PurgeQueueRequest
+	(*PurgeQueueResponse)(nil),    // 21: taskraft.v1.PurgeQueueResponse
+	nil,                           // 22: taskraft.v1.QueueSettings.WeightsEntry
+	nil,                           // 23: taskraft.v1.QueueSettings.KeyLimitsEntry
+	nil,                           // 24: taskraft.v1.Unserved.RequireEntry
+	nil,                           // 25: taskraft.v1.Unserved.NeedsEntry
+	(*durationpb.Duration)(nil),   // 26: google.protobuf.Duration
+	(*Backoff)(nil),               // 27: taskraft.v1.Backoff
+	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
+	(TaskState)(0),                // 29: taskraft.v1.TaskState
+	(*Call)(nil),                  // 30: taskraft.v1.Call
+	(*Position)(nil),              // 31: taskraft.v1.Position
+	(Consistency)(0),              // 32: taskraft.v1.Consistency
+	(*fieldmaskpb.FieldMask)(nil), // 33: google.protobuf.FieldMask
 }
 var file_taskraft_v1_queue_proto_depIdxs = []int32{
-	25, // 0: taskraft.v1.QueueSettings.timeout:type_name -> google.protobuf.Duration
-	26, // 1: taskraft.v1.QueueSettings.backoff:type_name -> taskraft.v1.Backoff
-	25, // 2: taskraft.v1.QueueSettings.retain:type_name -> google.protobuf.Duration
+	26, // 0: taskraft.v1.QueueSettings.timeout:type_name -> google.protobuf.Duration
+	27, // 1: taskraft.v1.QueueSettings.backoff:type_name -> taskraft.v1.Backoff
+	26, // 2: taskraft.v1.QueueSettings.retain:type_name -> google.protobuf.Duration
 	3,  // 3: taskraft.v1.QueueSettings.rate:type_name -> taskraft.v1.RateLimit
-	25, // 4: taskraft.v1.QueueSettings.ageing:type_name -> google.protobuf.Duration
-	21, // 5: taskraft.v1.QueueSettings.weights:type_name -> taskraft.v1.QueueSettings.WeightsEntry
-	22, // 6: taskraft.v1.QueueSettings.key_limits:type_name -> taskraft.v1.QueueSettings.KeyLimitsEntry
+	26, // 4: taskraft.v1.QueueSettings.ageing:type_name -> google.protobuf.Duration
+	22, // 5: taskraft.v1.QueueSettings.weights:type_name -> taskraft.v1.QueueSettings.WeightsEntry
+	23, // 6: taskraft.v1.QueueSettings.key_limits:type_name -> taskraft.v1.QueueSettings.KeyLimitsEntry
 	3,  // 7: taskraft.v1.QueueSettings.rate_per_key:type_name -> taskraft.v1.RateLimit
-	25, // 8: taskraft.v1.QueueSettings.retain_dead:type_name -> google.protobuf.Duration
+	26, // 8: taskraft.v1.QueueSettings.retain_dead:type_name -> google.protobuf.Duration
 	1,  // 9: taskraft.v1.QueueSettings.ordered:type_name -> taskraft.v1.Ordering
 	0,  // 10: taskraft.v1.QueueSettings.archive:type_name -> taskraft.v1.Archiving
-	25, // 11: taskraft.v1.RateLimit.period:type_name -> google.protobuf.Duration
+	26, // 11: taskraft.v1.RateLimit.period:type_name -> google.protobuf.Duration
 	2,  // 12: taskraft.v1.Queue.settings:type_name -> taskraft.v1.QueueSettings
-	27, // 13: taskraft.v1.Queue.oldest_ready_time:type_name -> google.protobuf.Timestamp
-	27, // 14: taskraft.v1.Queue.dead_evicted_time:type_name -> google.protobuf.Timestamp
-	6,  // 15: taskraft.v1.Queue.unserved:type_name -> taskraft.v1.Unserved
-	5,  // 16: taskraft.v1.Queue.blocked_keys:type_name -> taskraft.v1.BlockedKey
-	28, // 17: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
-	27, // 18: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
-	23, // 19: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
-	24, // 20: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
-	29, // 21: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
-	30, // 22: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
-	31, // 23: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 24: taskraft.v1.ListQueuesResponse.queues:type_name -> taskraft.v1.Queue
-	30, // 25: taskraft.v1.ListQueuesResponse.position:type_name -> taskraft.v1.Position
-	31, // 26: taskraft.v1.GetQueueRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 27: taskraft.v1.GetQueueResponse.queue:type_name -> taskraft.v1.Queue
-	30, // 28: taskraft.v1.GetQueueResponse.position:type_name -> taskraft.v1.Position
-	29, // 29: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 30: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
-	30, // 31: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
-	29, // 32: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 33: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
-	30, // 34: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
-	2,  // 35: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
-	32, // 36: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
-	29, // 37: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 38: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
-	30, // 39: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
-	29, // 40: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
-	30, // 41: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
-	9,  // 42: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
-	11, // 43: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
-	13, // 44: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
-	15, // 45: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
-	17, // 46: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
-	19, // 47: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
-	7,  // 48: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
-	10, // 49: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
-	12, // 50: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
-	14, // 51: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
-	16, // 52: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
-	18, // 53: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
-	20, // 54: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
-	8,  // 55: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
-	49, // [49:56] is the sub-list for method output_type
-	42, // [42:49] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	28, // 13: taskraft.v1.Queue.oldest_ready_time:type_name -> google.protobuf.Timestamp
+	28, // 14: taskraft.v1.Queue.dead_evicted_time:type_name -> google.protobuf.Timestamp
+	7,  // 15: taskraft.v1.Queue.unserved:type_name -> taskraft.v1.Unserved
+	6,  // 16: taskraft.v1.Queue.blocked_keys:type_name -> taskraft.v1.BlockedKey
+	5,  // 17: taskraft.v1.Queue.blobs:type_name -> taskraft.v1.BlobHolding
+	29, // 18: taskraft.v1.BlobHolding.state:type_name -> taskraft.v1.TaskState
+	29, // 19: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
+	28, // 20: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
+	24, // 21: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
+	25, // 22: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
+	30, // 23: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
+	31, // 24: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
+	32, // 25: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 26: taskraft.v1.ListQueuesResponse.queues:type_name -> taskraft.v1.Queue
+	31, // 27: taskraft.v1.ListQueuesResponse.position:type_name -> taskraft.v1.Position
+	32, // 28: taskraft.v1.GetQueueRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 29: taskraft.v1.GetQueueResponse.queue:type_name -> taskraft.v1.Queue
+	31, // 30: taskraft.v1.GetQueueResponse.position:type_name -> taskraft.v1.Position
+	30, // 31: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 32: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
+	31, // 33: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
+	30, // 34: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 35: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
+	31, // 36: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
+	2,  // 37: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
+	33, // 38: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
+	30, // 39: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 40: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
+	31, // 41: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
+	30, // 42: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
+	31, // 43: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
+	10, // 44: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
+	12, // 45: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
+	14, // 46: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
+	16, // 47: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
+	18, // 48: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
+	20, // 49: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
+	8,  // 50: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
+	11, // 51: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
+	13, // 52: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
+	15, // 53: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
+	17, // 54: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
+	19, // 55: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
+	21, // 56: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
+	9,  // 57: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
+	51, // [51:58] is the sub-list for method output_type
+	44, // [44:51] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_queue_proto_init() }
@@ -2073,7 +2141,7 @@ func file_taskraft_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_queue_proto_rawDesc), len(file_taskraft_v1_queue_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1601,8 +1601,11 @@ type Task struct {
 	Archived       bool   `protobuf:"varint,160,opt,name=archived,proto3" json:"archived,omitempty"`                                   // Retention has removed the task, and this record comes from the archive.
 	PayloadRemoved bool   `protobuf:"varint,161,opt,name=payload_removed,json=payloadRemoved,proto3" json:"payload_removed,omitempty"` // The task was archived without its payload, result and steps.
 	ResultBlob     string `protobuf:"bytes,170,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"`              // Instead of result: the reference of a blob.
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Why the current attempt cannot upload a large value yet: BLOBS_FULL or DISK_LOW. Only the leader has it.
+	UploadHeldBy     string `protobuf:"bytes,171,opt,name=upload_held_by,json=uploadHeldBy,proto3" json:"upload_held_by,omitempty"`
+	ResultRestricted bool   `protobuf:"varint,172,opt,name=result_restricted,json=resultRestricted,proto3" json:"result_restricted,omitempty"` // The task has a result, which the caller may not read.
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Task) Reset() {
@@ -1934,6 +1937,20 @@ func (x *Task) GetResultBlob() string {
 		return x.ResultBlob
 	}
 	return ""
+}
+
+func (x *Task) GetUploadHeldBy() string {
+	if x != nil {
+		return x.UploadHeldBy
+	}
+	return ""
+}
+
+func (x *Task) GetResultRestricted() bool {
+	if x != nil {
+		return x.ResultRestricted
+	}
+	return false
 }
 
 // Step is a completed workflow step. Later attempts reuse its result instead of repeating it.
@@ -6251,7 +6268,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\tR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12.\n" +
-	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xb2\r\n" +
+	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x87\x0e\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
@@ -6308,7 +6325,9 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\barchived\x18\xa0\x01 \x01(\bR\barchived\x12(\n" +
 	"\x0fpayload_removed\x18\xa1\x01 \x01(\bR\x0epayloadRemoved\x12 \n" +
 	"\vresult_blob\x18\xaa\x01 \x01(\tR\n" +
-	"resultBlob\"\xab\x03\n" +
+	"resultBlob\x12%\n" +
+	"\x0eupload_held_by\x18\xab\x01 \x01(\tR\fuploadHeldBy\x12,\n" +
+	"\x11result_restricted\x18\xac\x01 \x01(\bR\x10resultRestricted\"\xab\x03\n" +
 	"\x04Step\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +

@@ -671,6 +671,14 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 		w.key(`"result_blob":`)
 		w.text(m.ResultBlob)
 	}
+	if m.UploadHeldBy != "" {
+		w.key(`"upload_held_by":`)
+		w.text(m.UploadHeldBy)
+	}
+	if m.ResultRestricted {
+		w.key(`"result_restricted":`)
+		w.flag(m.ResultRestricted)
+	}
 	w.close('}')
 }
 

@@ -312,6 +312,11 @@ class TaskRecord(Record):
     """The task was archived without its payload, result and steps."""
     result_blob: Field[str] = Field(str, "")
     """Instead of result: the reference of a blob."""
+    upload_held_by: Field[str] = Field(str, "")
+    """Why the current attempt cannot upload a large value yet: BLOBS_FULL or DISK_LOW. Only the
+    leader has it."""
+    result_restricted: Field[bool] = Field(bool, False)
+    """The task has a result, which the caller may not read."""
 
 
 class SweepRecord(Record):
@@ -496,6 +501,14 @@ class BlockedKey(Record):
     """Number of tasks that wait behind it."""
 
 
+class BlobHolding(Record):
+    """The API's message BlobHolding."""
+
+    state: Field[TaskState] = Field(unchanged, "TASK_STATE_UNSPECIFIED")
+    size: Field[int] = Field(int, 0)
+    """In bytes. A value that several tasks share counts for each."""
+
+
 class QueueRecord(Record):
     """The API's message Queue."""
 
@@ -549,6 +562,8 @@ class QueueRecord(Record):
     dead_letters_deleted: Field[int] = Field(int, 0)
     """Only in the response to an update or a resume: how many dead letters retention deletes
     because of that change."""
+    blobs: Field[list[BlobHolding]] = repeated(BlobHolding)
+    """The states whose tasks have large values."""
 
 
 class ScheduleSpec(Record):

@@ -104,6 +104,10 @@ export interface TaskRecord {
   payloadRemoved: boolean;
   /** Instead of result: the reference of a blob. */
   resultBlob: string;
+  /** Why the current attempt cannot upload a large value yet: BLOBS_FULL or DISK_LOW. Only the leader has it. */
+  uploadHeldBy: string;
+  /** The task has a result, which the caller may not read. */
+  resultRestricted: boolean;
 }
 
 /** TaskSpec is a task with its options, as a producer submits it. */
@@ -532,6 +536,8 @@ export interface QueueRecord {
   retentionPaused: boolean;
   /** Only in the response to an update or a resume: how many dead letters retention deletes because of that change. */
   deadLettersDeleted: number;
+  /** The states whose tasks have large values. */
+  blobs: Array<BlobHoldingRecord>;
 }
 
 /** QueueSettings are a queue's options. An unset option uses the cluster's default. */
@@ -669,6 +675,13 @@ export interface BlockedKeyRecord {
   submitTime: Date | undefined;
   /** Number of tasks that wait behind it. */
   behind: number;
+}
+
+/** BlobHolding is the large values of a queue's tasks in one state. */
+export interface BlobHoldingRecord {
+  state: "SCHEDULED" | "READY" | "RUNNING" | "STOPPING" | "SUCCEEDED" | "DEAD" | "CANCELLED" | undefined;
+  /** In bytes. A value that several tasks share counts for each. */
+  size: number;
 }
 
 export interface ScheduleRecord {
@@ -1066,6 +1079,8 @@ export const FIELDS: Record<string, Record<string, string>> = {
     archived: "boolean",
     payload_removed: "boolean",
     result_blob: "string",
+    upload_held_by: "string",
+    result_restricted: "boolean",
   },
   TaskSpec: {
     queue: "string",
@@ -1253,6 +1268,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     dead_key_count: "number",
     retention_paused: "boolean",
     dead_letters_deleted: "number",
+    blobs: "BlobHolding[]",
   },
   QueueSettings: {
     priority: "number?",
@@ -1302,6 +1318,10 @@ export const FIELDS: Record<string, Record<string, string>> = {
     failures: "number",
     submit_time: "timestamp?",
     behind: "number",
+  },
+  BlobHolding: {
+    state: "string?",
+    size: "number",
   },
   Schedule: {
     name: "string",

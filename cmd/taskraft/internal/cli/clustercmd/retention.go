@@ -2,6 +2,7 @@ package clustercmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -24,8 +25,9 @@ type retentionView struct {
 	Retain  uint64  `json:"retain_count"`
 	Archive int64   `json:"archive_seconds"` // 0: it is off
 
-	BlobLimit uint64 `json:"blob_bytes,omitempty"` // 0 below feature level 5
-	BlobsUsed uint64 `json:"blob_bytes_used"`
+	BlobLimit   uint64       `json:"blob_bytes,omitempty"` // 0 below feature level 5
+	BlobsUsed   uint64       `json:"blob_bytes_used"`
+	BlobHolders []blobHolder `json:"blob_holders,omitempty"`
 }
 
 // retentionFlags are the changes that `cluster retention` makes.
@@ -71,7 +73,8 @@ tasks that are older, so it asks for confirmation, or needs --yes.
 
 --blob-bytes limits large payloads, large results and the files of runs. At the
 limit, the oldest SUCCEEDED and CANCELLED records that have any are removed. If
-that makes no room, producers get BLOBS_FULL.`,
+that makes no room, producers get BLOBS_FULL. The output lists the tasks that
+have the most, by queue and state.`,
 		Example: "  taskraft cluster retention\n  taskraft cluster retention --count 5000000\n  taskraft cluster retention --archive 90d",
 		Rows: slices.Concat(a.DataRows(), settings.Table{
 			{Flag: "count", Arg: "N", Value: settings.Int(&f.count, 0, 1<<40, &f.countGiven), Doc: "keep at most N records; 0 for the default, which is 1,000,000 or the largest queue limit if that is higher"},
@@ -113,6 +116,9 @@ func retention(ctx context.Context, a *app.App, c *client.Client, f *retentionFl
 	defer cancel()
 	v := &retentionView{Ended: new(status.GetEndedTasks()), Retain: status.GetRetainCount()}
 	v.BlobLimit, v.BlobsUsed = status.GetBlobs().GetLimit(), status.GetBlobs().GetUsed()
+	if v.BlobsUsed > 0 {
+		v.BlobHolders = blobHolders(ctx, a, c)
+	}
 	if f.blobBytes != 0 {
 		v.BlobLimit, err = c.SetBlobBytes(ctx, uint64(f.blobBytes))
 	}
@@ -146,5 +152,5 @@ func (v *retentionView) describe(w io.Writer) error {
 	if err == nil && v.BlobLimit > 0 {
 		_, err = fmt.Fprintf(w, "large values use %s of %s\n", phrase.Mebibytes(int64(v.BlobsUsed)), settings.FormatSize(int64(v.BlobLimit)))
 	}
-	return err
+	return errors.Join(err, describeBlobHolders(w, v.BlobHolders))
 }

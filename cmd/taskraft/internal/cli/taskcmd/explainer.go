@@ -10,6 +10,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
+	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -108,6 +109,8 @@ func (e *Explainer) print(ctx context.Context, c *client.Client, subject string,
 			e.App.PrintHint("did you mean the kind "+show.Clean(near)+"?", "")
 		}
 		e.App.PrintHint("taskraft worker list -o wide", "")
+	case t.GetUploadHeldBy() == reason.BlobsFull:
+		e.App.PrintHint("taskraft cluster retention", "")
 	case t.GetHeldBy() == "paused":
 		e.App.PrintHint("taskraft queue resume {arg}", t.GetSpec().GetQueue())
 	}

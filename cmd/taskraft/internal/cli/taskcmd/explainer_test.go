@@ -45,7 +45,12 @@ func TestWaitReasons(t *testing.T) {
 			[]look{{refusedTask(4, ready, "c"), unserved(3, "a"), unserved(2, "b", "w1"), unserved(1, "a", "w1")}},
 			[]string{"no connected worker can run it (program a); w1 reports: a not found", "no connected worker can run it (program b); w1 reports: b not found"},
 		},
-		"no problem": {[]look{{nil, refusedTask(1, ready, "a"), refusedTask(2, ready, "b")}}, []string{"waits for a free worker"}},
+		"the worker is unhealthy": {
+			[]look{{{Id: 1, State: ready, WaitsForWorker: "queue q", Ended: []*taskraftv1.EndedAttempt{{WorkerId: "w1", Cause: "unwell", Error: "no space"}}}}},
+			[]string{"no connected worker can run it (queue q); w1 reports: no space"},
+		},
+		"its result has no room": {[]look{{{Id: 1, State: running, UploadHeldBy: "BLOBS_FULL"}}}, []string{"waits for room to upload a large value (BLOBS_FULL)"}},
+		"no problem":             {[]look{{nil, refusedTask(1, ready, "a"), refusedTask(2, ready, "b")}}, []string{"waits for a free worker"}},
 	} {
 		var e Explainer
 		var got []string

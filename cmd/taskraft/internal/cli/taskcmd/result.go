@@ -20,7 +20,7 @@ func taskResultCommand(a *app.App) *cobra.Command {
 		Long: `Print a task's result, as taskraft submit --wait does: the value that its handler returned,
 or the output of its command. If the task has not finished, wait for it. The exit code is 0
 if the task SUCCEEDED, 3 if it is DEAD, and 4 if it is CANCELLED. It is 1 if the task
-SUCCEEDED but a part of its command's output is missing.`,
+SUCCEEDED but a part of its command's output is missing, and 6 if the token may not read the result.`,
 		Example: "  taskraft task result 1042\n  taskraft task result 1042 --for 10s > report.json",
 		Rows:    slices.Concat(settings.Table{app.WaitRow(&most), a.RawRow()}, a.DataRows()),
 		Args:    OneTask(&ids, "taskraft task result 1042"),

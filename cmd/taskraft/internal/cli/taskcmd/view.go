@@ -168,6 +168,7 @@ func DescribeTask(w io.Writer, t *taskraftv1.Task) error {
 		"replaced by", replacedBy(t),
 		"waits for a worker", show.Clean(t.GetWaitsForWorker()),
 		"held by", t.GetHeldBy(),
+		"upload held by", t.GetUploadHeldBy(),
 		"full queue", t.GetFullQueue(),
 	}, waitFields(t), []string{
 		"reason", show.Clean(t.GetReason()),

@@ -55,6 +55,13 @@ func printResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv
 	if !a.Printer().People() {
 		return printTask(a, t)
 	}
+	switch {
+	case t.GetState() != taskraftv1.TaskState_SUCCEEDED:
+	case t.GetResultRestricted():
+		return exit.With(exit.Conflict, "use a token with read:"+t.GetSpec().GetQueue(), "task %d has succeeded, but this token may not read its result", t.GetId())
+	case t.GetPayloadRemoved():
+		a.Warn("task %d was archived without its result", t.GetId())
+	}
 	if t.GetSpec().GetKind() == ProgramKind {
 		return printCommandOutput(ctx, a, c, t)
 	}

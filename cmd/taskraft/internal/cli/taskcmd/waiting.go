@@ -25,11 +25,13 @@ const (
 	ExplainRoutineAfter = 5 * time.Second
 )
 
-// WhyWaiting returns why a task does not start, or "" if it is not waiting. routine reports that the reason is
+// WhyWaiting returns why a task does not proceed, or "" if it is not waiting. routine reports that the reason is
 // expected to pass without anyone's help.
 func WhyWaiting(t *taskraftv1.Task) (why string, routine bool) {
 	queue, key := t.GetSpec().GetQueue(), t.GetSpec().GetConcurrencyKey()
 	switch state := t.GetState(); {
+	case t.GetUploadHeldBy() != "":
+		return "waits for room to upload a large value (" + t.GetUploadHeldBy() + ")", false
 	case state != taskraftv1.TaskState_READY && state != taskraftv1.TaskState_SCHEDULED:
 		return "", false
 	case t.GetWaitsForWorker() != "":
@@ -68,8 +70,10 @@ func WhyWaiting(t *taskraftv1.Task) (why string, routine bool) {
 	return "starts at " + at, true
 }
 
-// isRefusal reports whether a worker has released an attempt because it cannot run the task.
-func isRefusal(e *taskraftv1.EndedAttempt) bool { return e.GetCause() == "cannot_run" }
+// isRefusal reports whether a worker has released an attempt because it cannot run the task, at all or for now.
+func isRefusal(e *taskraftv1.EndedAttempt) bool {
+	return e.GetCause() == "cannot_run" || e.GetCause() == "unwell"
+}
 
 // lastRefusal returns what the last worker that could not run a task has said, as the end of a sentence.
 func lastRefusal(t *taskraftv1.Task) string {

@@ -1,0 +1,50 @@
+package clustercmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+)
+
+const maxBlobHolders = 10
+
+// blobHolder is the tasks of one queue and state, with the size of their large values.
+type blobHolder struct {
+	Queue string `json:"queue"`
+	State string `json:"state"`
+	Bytes uint64 `json:"bytes"`
+}
+
+// blobHolders returns the largest holders that the caller may see.
+func blobHolders(ctx context.Context, a *app.App, c *client.Client) (all []blobHolder) {
+	queues, err := c.Queues(ctx)
+	if err != nil {
+		a.Warn("cannot list the queues with large values: %v", err)
+	}
+	for _, q := range queues {
+		for _, b := range q.GetBlobs() {
+			all = append(all, blobHolder{q.GetName(), b.GetState().String(), b.GetSize()})
+		}
+	}
+	slices.SortStableFunc(all, func(x, y blobHolder) int { return cmp.Compare(y.Bytes, x.Bytes) })
+	return all[:min(len(all), maxBlobHolders)]
+}
+
+func describeBlobHolders(w io.Writer, all []blobHolder) error {
+	if len(all) == 0 {
+		return nil
+	}
+	var text strings.Builder
+	for _, h := range all {
+		fmt.Fprintf(&text, "%12s  %s tasks of queue %s\n", phrase.Mebibytes(int64(h.Bytes)), h.State, h.Queue)
+	}
+	_, err := fmt.Fprintf(w, "these tasks have the most; a shared value counts for each task:\n%s", &text)
+	return err
+}
