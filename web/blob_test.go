@@ -1,6 +1,7 @@
 package web_test
 
 import (
+	"net/url"
 	"strings"
 	"testing"
 )
@@ -62,4 +63,14 @@ func TestChildWithLargeResultHasNotFailed(t *testing.T) {
 	if page := mainOf(m.page("/ui/tasks/1")); strings.Contains(page, "too large") || !strings.Contains(page, "ui/tasks/2") {
 		t.Errorf("the parent's page:\n%s", page)
 	}
+}
+
+func TestRerunNeedsTheFilesOfItsTask(t *testing.T) {
+	t.Parallel()
+	m := startMaster(t)
+	m.want(201, "POST", "/v1/tasks", `{"queue": "q", "cmd": "true"}`)
+	m.want(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {`+m.attempt("q", "1")+`}}`)
+	_, page := m.visit("/ui/rerun/1", url.Values{"payload": {`{"argv": ["true"], "return": ["out"]}`}, "queue": {"q"}})
+	mustSay(t, "the form", page, "no longer has the files")
+	m.want(404, "GET", "/v1/tasks/2", "")
 }
