@@ -37,7 +37,7 @@ func (r *runner) newPlace(ctx context.Context, mark string, task *payload) (p pl
 	p.mark = mark
 	if r.alone() || task.HasFiles() {
 		if err = r.makeDirectory(ctx, task, &p); err != nil {
-			err = fmt.Errorf("create its directory: %w", err)
+			err = fmt.Errorf("create its directory in TMPDIR (%s): %w", os.TempDir(), err)
 		}
 	}
 	if r.grouped && err == nil {

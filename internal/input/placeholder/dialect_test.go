@@ -37,3 +37,12 @@ func TestLostWorkIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestOwnDirectoryIsNotOverwritten(t *testing.T) {
+	for file, want := range map[string]int{"out": 0, "/shared/out": 1} {
+		warnings, err := Parse(Command{Argv: []string{"x {} > " + file}}, Options{Shell: true, OwnDir: true}).Bind(values("a"))
+		if err != nil || len(warnings) != want {
+			t.Errorf("%s: got %q, %v", file, warnings, err)
+		}
+	}
+}

@@ -41,7 +41,8 @@ func (t *Template) lostWork(several bool) (warnings []string) {
 	if splitsWord {
 		warnings = append(warnings, "& within a word starts a background job: quote it if it is text, as in a URL")
 	}
-	ownDir := calls["cd"] || calls["pushd"] || slices.ContainsFunc(t.dir, func(p piece) bool { return p.holder })
+	ownDir := t.options.OwnDir && !strings.HasPrefix(overwritten, "/") ||
+		calls["cd"] || calls["pushd"] || slices.ContainsFunc(t.dir, func(p piece) bool { return p.holder })
 	if several && overwritten != "" && !ownDir {
 		warnings = append(warnings, "every task overwrites "+overwritten+": put {#} in its name, or redirect the output of the whole run")
 	}

@@ -51,6 +51,7 @@ type piece struct {
 type Options struct {
 	Shell   bool   // the words are a script, joined by spaces, for sh or, if it has its syntax, for Bash
 	Replace string // the placeholder for the whole input, in place of {}
+	OwnDir  bool   // each task has a working directory of its own
 }
 
 // Parse finds everything that may be a placeholder. Bind decides which ones are.

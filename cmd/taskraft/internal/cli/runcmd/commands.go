@@ -52,7 +52,7 @@ func template(a *app.App, f *runFlags) (*placeholder.Template, error) {
 		}
 	}
 	shell := len(f.command) > 0 && (f.shell || app.IsScript(f.command))
-	return placeholder.Parse(c, placeholder.Options{Shell: shell, Replace: f.replace}), nil
+	return placeholder.Parse(c, placeholder.Options{Shell: shell, Replace: f.replace, OwnDir: f.files.given()}), nil
 }
 
 // inputsOf returns the inputs of a run. A command that runs once has one input without values.
