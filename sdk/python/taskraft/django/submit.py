@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -17,6 +18,8 @@ from ..submitted import Submitted
 from ..testing.modes import LocalClient
 from ..twins import block
 from . import outbox
+
+log = logging.getLogger("taskraft")
 
 
 def submit_on_commit(call: Call[Any], using: str | None = None, robust: bool = True) -> None:
@@ -46,7 +49,15 @@ def after_commit(
     elif size > limits.DEFAULT_SIZE and not may_change_calls():
         masters, _ = to.for_queues({call.options.get("queue") or "default": 1})[0]
         limits.check_payload(masters, size)
-    transaction.on_commit(submit, using, robust)
+
+    def submit_or_log() -> None:
+        try:
+            submit()
+        except TaskraftError as e:  # without DEBUG, Django sends its own record only to ADMINS
+            log.error("the submit of a task of kind %s failed after its transaction had committed: %s", call.kind, e)
+            raise
+
+    transaction.on_commit(submit_or_log if robust else submit, using, robust)
 
 
 def submit_to_outbox(call: Call[Any], using: str | None = None) -> None:

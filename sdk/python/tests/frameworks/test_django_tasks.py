@@ -228,6 +228,7 @@ def test_rejected_task_does_not_lose_the_others(master, caplog):
         kept = task.enqueue()
     kept.refresh()
     assert "run_at" in caplog.text and len(list(master.client.tasks_sync())) == 1
+    assert any(r.name == "taskraft" and "store.tasks.echo" in r.getMessage() for r in caplog.records)
     with pytest.raises(taskraft.Refused, match="run_at"):
         too_late.enqueue()
 
