@@ -4,6 +4,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -62,7 +63,10 @@ func (s *Server) blobStatus(u fsm.BlobUsage) *taskraftv1.BlobStatus {
 	if s.node.FeatureLevel() < feature.Blobs {
 		return nil
 	}
-	return &taskraftv1.BlobStatus{MaxPayload: uint32(s.cfg.MaxPayload), MaxResult: uint32(s.cfg.MaxResult), Used: uint64(u.Used), Limit: uint64(u.Limit)}
+	return &taskraftv1.BlobStatus{
+		MaxPayload: uint32(s.cfg.MaxPayload), MaxResult: uint32(s.cfg.MaxResult), Used: uint64(u.Used), Limit: uint64(u.Limit),
+		Waiting: s.heldUploads.count(reason.BlobsFull),
+	}
 }
 
 func blobHoldings(q *fsm.Queue) (all []*taskraftv1.BlobHolding) {

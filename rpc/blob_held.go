@@ -55,3 +55,15 @@ func (h *heldUploads) of(fence uint64) string {
 	}
 	return ""
 }
+
+// count returns how many attempts wait for a reason.
+func (h *heldUploads) count(why string) (n uint32) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, u := range h.byFence {
+		if u.reason == why && !u.expired() {
+			n++
+		}
+	}
+	return n
+}

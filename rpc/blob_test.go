@@ -191,5 +191,8 @@ func TestWhatHasTheRoomAndWhatWaitsForIt(t *testing.T) {
 		if resp, err := m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: id}); err != nil || resp.GetTask().GetUploadHeldBy() != want {
 			t.Errorf("after %v the task is %v, %v; want it held by %q", uploaded, resp, err, want)
 		}
+		if resp, err := m.GetStatus(t.Context(), &taskraftv1.GetStatusRequest{}); err != nil || int(resp.GetBlobs().GetWaiting()) != 1-i {
+			t.Errorf("after %v the status has %v, %v", uploaded, resp.GetBlobs(), err)
+		}
 	}
 }

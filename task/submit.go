@@ -3,6 +3,7 @@ package task
 import (
 	"context"
 	"fmt"
+	"reflect"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -72,6 +73,9 @@ func (d *Definition[In, Out]) Result(t *taskraftv1.Task) (Out, error) {
 	var out Out
 	if err := client.Success(t); err != nil {
 		return out, err
+	}
+	if t.GetResultRestricted() && reflect.TypeFor[Out]().Size() > 0 {
+		return out, fmt.Errorf("read the result of task %d: the token lacks the role read on its queue", t.GetId())
 	}
 	if t.GetResultBlob() != "" {
 		return out, fmt.Errorf("read the result of task %d: it is a large value that retention has removed, or that Client.Load has not downloaded", t.GetId())

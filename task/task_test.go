@@ -94,6 +94,9 @@ func TestResult(t *testing.T) {
 	if got, err := resize.Result(done); err != nil || got.Name != "n" {
 		t.Errorf("got %v, %v", got, err)
 	}
+	if _, err := resize.Result(&taskraftv1.Task{State: done.State, ResultRestricted: true}); err == nil {
+		t.Error("a restricted result was read as an empty one")
+	}
 	done.Result = []byte("n")
 	if _, err := resize.Result(done); err == nil || !strings.HasPrefix(err.Error(), "read the result of task 7: ") {
 		t.Errorf("got %v", err)

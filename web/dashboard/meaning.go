@@ -39,6 +39,7 @@ var meanings = map[string]meaning{
 	"disk_space":    {stopsSome, "Existing tasks still run and finish, but new tasks are rejected.", clusterPath, clusterName},
 	"disk_speed":    {fine, "Every write waits for the disks of a quorum. A slow disk can cause unnecessary elections.", clusterPath, clusterName},
 	"memory":        {stopsSome, "Existing tasks still run and finish, but new tasks are rejected.", queuesPath, queuesName},
+	"blobs":         {partial, "These tasks keep their slots until there is room or they time out.", queuesPath, queuesName},
 	"clock":         {partial, "Timeouts and schedules follow the median of the masters' clocks, so they are not affected yet.", clusterPath, clusterName},
 	"time":          {partial, "Delayed tasks and schedules start at the wrong time.", clusterPath, clusterName},
 	"damage":        {spareGone, "The master exits if it needs the damaged data before it is repaired.", clusterPath, clusterName},

@@ -97,3 +97,12 @@ func TestMastersWithOldAndNewAddressesCountOnce(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestTasksThatWaitForBlobRoom(t *testing.T) {
+	c := three("a", true, true, true)
+	c.Masters[0].Status.Blobs = &taskraftv1.BlobStatus{Waiting: 2}
+	var l findings.List
+	if l.Masters(c); len(l.Findings) != 1 || l.Findings[0].Text != "has no room for the large values of 2 running tasks" {
+		t.Errorf("got %v", l.Findings)
+	}
+}

@@ -31,6 +31,9 @@ func (l *List) master(m *Master) {
 	if n := s.GetArchive().GetMissing(); n > 0 && s.GetHistoryCopy() == nil {
 		l.Add(Note, "archive", who, "wait while it fetches them; taskraft archive status shows every master", "lacks %s", plural(int(n), "archived task"))
 	}
+	if n := s.GetBlobs().GetWaiting(); n > 0 {
+		l.Add(Note, "blobs", who, "see taskraft cluster retention; raise --blob-bytes, or cancel some workflows", "has no room for the large values of %s", plural(int(n), "running task"))
+	}
 	for _, alarm := range s.GetAlarms() {
 		l.alarm(m, alarm)
 	}

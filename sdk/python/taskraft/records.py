@@ -848,6 +848,8 @@ class BlobStatus(Record):
     used: Field[int] = Field(int, 0)
     """A blob counts as at least 16 KiB."""
     limit: Field[int] = Field(int, 0)
+    waiting: Field[int] = Field(int, 0)
+    """Attempts that wait for room within the limit. Only the leader has it."""
 
 
 class MasterStatus(Record):

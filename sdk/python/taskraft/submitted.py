@@ -95,6 +95,8 @@ class Submitted(Generic[R]):
             raise TaskDead(record)
         if record["state"] == "CANCELLED":
             raise TaskCancelled(record)
+        if record.get("result_restricted"):
+            raise Refused(403, {"reason": "NO_RIGHT", "detail": f"the result of task {self.id} needs the role read on its queue"})
         data, content_type = blobs.inline(record, "result"), record.get("result_content_type", "")
         return cast(R, values.read_result(data, content_type, self._read))
 

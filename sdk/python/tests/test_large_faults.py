@@ -55,6 +55,14 @@ def test_a_damaged_or_removed_blob_is_no_result(download, error):
             taskraft.Client(taskraft.Settings((mock.address,))).task(1).result_sync(60)
 
 
+def test_a_restricted_result_is_not_none():
+    with Mock(lambda mock: (200, {"id": "1", "state": "SUCCEEDED", "result_restricted": True})) as mock:
+        task = taskraft.Client(taskraft.Settings((mock.address,))).task(1)
+        assert task.wait_sync(60).result_restricted
+        with pytest.raises(taskraft.Refused, match="role read"):
+            task.result_sync(60)
+
+
 def test_a_released_master():
     binary = ROOT.parent.parent / "bin/taskraft-1c673be"  # the last without blobs
     subprocess.run([ROOT.parent.parent / "scripts/released.sh", binary, "1c673be"], check=True)

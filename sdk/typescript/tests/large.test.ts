@@ -89,6 +89,11 @@ test("a removed value does not look empty", async (t) => {
   await assert.rejects(sent.result(), /retention/);
 });
 
+test("a restricted result does not look empty", async (t) => {
+  t.mock.method((client.masters as any).watcher, "wait", async () => ({ id: "1", state: "SUCCEEDED", result_restricted: true }));
+  await assert.rejects((await client.submit(call("idle"))).result(), { reason: "NO_RIGHT" });
+});
+
 test("inputs, children and a restart, also in isolates", async (t) => {
   working(t, appenders);
   const first = await shout.submit(LARGE);

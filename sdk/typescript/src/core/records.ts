@@ -1031,6 +1031,8 @@ export interface BlobStatusRecord {
   /** A blob counts as at least 16 KiB. */
   used: number;
   limit: number;
+  /** Attempts that wait for room within the limit. Only the leader has it. */
+  waiting: number;
 }
 
 /** @internal The fields of each record in the API's JSON, with their types. convert.ts explains the notation. */
@@ -1528,5 +1530,6 @@ export const FIELDS: Record<string, Record<string, string>> = {
     max_result: "number",
     used: "number",
     limit: "number",
+    waiting: "number",
   },
 };

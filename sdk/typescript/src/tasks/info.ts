@@ -1,7 +1,7 @@
 /** A task's record with its input and result. */
 
 import { toRecord } from "../core/convert.js";
-import { TaskCancelled, TaskDead } from "../core/errors.js";
+import { Refused, TaskCancelled, TaskDead } from "../core/errors.js";
 import type { TaskRecord, TaskSpecRecord } from "../core/records.js";
 import { guard, inline } from "../core/sizes.js";
 import { decode, type Json } from "../core/values.js";
@@ -48,6 +48,9 @@ export function resultOf(record: Json, keys?: Keys): unknown {
   }
   if (record.state === "CANCELLED") {
     throw new TaskCancelled(record);
+  }
+  if (record.result_restricted) {
+    throw new Refused(403, { reason: "NO_RIGHT", detail: `the result of task ${record.id} needs the role read on its queue` });
   }
   const result = { data: inline(record, "result"), type: record.result_content_type };
   const { data, type } = keys && !record.broadcast ? keys.open("result", record.spec ?? {}, result) : result;

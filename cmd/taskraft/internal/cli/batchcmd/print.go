@@ -109,6 +109,8 @@ func (p *taskPrinter) copy(ctx context.Context, t *taskraftv1.Task, stdout, stde
 	case p.how.logs:
 	case t.GetState() == taskraftv1.TaskState_CANCELLED: // it was cut off at any point
 		return nil
+	case t.GetResultRestricted() && t.GetState() == taskraftv1.TaskState_SUCCEEDED:
+		return taskcmd.Restricted(t)
 	case t.GetSpec().GetKind() != taskcmd.ProgramKind:
 		t, err := taskcmd.LoadResult(ctx, p.app, p.client, t)
 		if exit.HasReason(err, reason.BlobGone) {

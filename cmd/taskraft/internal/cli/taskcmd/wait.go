@@ -58,7 +58,7 @@ func printResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv
 	switch {
 	case t.GetState() != taskraftv1.TaskState_SUCCEEDED:
 	case t.GetResultRestricted():
-		return exit.With(exit.Conflict, "use a token with read:"+t.GetSpec().GetQueue(), "task %d has succeeded, but this token may not read its result", t.GetId())
+		return Restricted(t)
 	case t.GetPayloadRemoved():
 		a.Warn("task %d was archived without its result", t.GetId())
 	}
@@ -66,6 +66,11 @@ func printResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv
 		return printCommandOutput(ctx, a, c, t)
 	}
 	return printLeft(a, t)
+}
+
+// Restricted is the error for a result that the token may not read.
+func Restricted(t *taskraftv1.Task) error {
+	return exit.With(exit.Conflict, "use a token with read:"+t.GetSpec().GetQueue(), "task %d has succeeded, but this token may not read its result", t.GetId())
 }
 
 func printLeft(a *app.App, t *taskraftv1.Task) error {
