@@ -190,7 +190,7 @@ func DescribeTask(w io.Writer, t *taskraftv1.Task) error {
 		"part of", partOf(t.GetTargetOf()),
 	}, attemptFields(t), ownFields(t), []string{
 		"result type", show.Clean(t.GetResultContentType()),
-		"result", DescribeBytes(t.GetResult(), t.GetResultContentType()) + DescribeBlobs(t.GetResultBlob()),
+		"result", describeResult(t),
 	})...); err != nil {
 		return err
 	}
@@ -198,6 +198,14 @@ func DescribeTask(w io.Writer, t *taskraftv1.Task) error {
 		return err
 	}
 	return describeEnded(w, t)
+}
+
+func describeResult(t *taskraftv1.Task) string {
+	text := DescribeBytes(t.GetResult(), t.GetResultContentType()) + DescribeBlobs(t.GetResultBlob())
+	if t.GetResultRestricted() {
+		text += "(restricted)"
+	}
+	return text
 }
 
 // ownFields is the task's spec, with what has become of it.
