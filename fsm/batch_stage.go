@@ -240,7 +240,11 @@ func (r *batchRecord) origin() *origin {
 }
 
 // deferredIn returns the committed batch in which the task with this id is deferred, or nil.
-func (m *Machine) deferredIn(id uint64) (found *batchState) {
+func (m *Machine) deferredIn(id uint64) *batchState {
+	if m.activeBatches.Len() == 0 {
+		return nil
+	}
+	var found *batchState
 	m.activeBatches.Scan(func(_ uint64, b *batchState) bool {
 		if r := b.rec; r.first+r.created <= id && id < r.first+r.total {
 			found = b

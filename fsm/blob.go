@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tidwall/btree"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
 // A blob is a large value that tasks name by a reference. It exists while it has an owner or a deadline (S49).
@@ -18,7 +18,7 @@ import (
 
 // blobTable holds the blobs and the uploads in progress.
 type blobTable struct {
-	records    *btree.Map[uint64, *fsmpb.BlobRecord] // by upload; frozen
+	records    ordered.Map[uint64, *fsmpb.BlobRecord] // by upload; frozen
 	chunks     chunkStore
 	lastUpload uint64
 	limit      uint64 // 0: DefaultBlobBytes
@@ -37,7 +37,7 @@ type blobTable struct {
 
 func newBlobTable() blobTable {
 	return blobTable{
-		records: new(btree.Map[uint64, *fsmpb.BlobRecord]), chunks: chunkStore{packer: &packer{part: noMemory}},
+		records: ordered.NewMap[uint64, *fsmpb.BlobRecord](), chunks: chunkStore{packer: &packer{part: noMemory}},
 		byRef: make(map[string]*fsmpb.BlobRecord), owners: make(map[string]int), attempts: make(map[uint64][]string),
 	}
 }

@@ -342,7 +342,10 @@ func uniqueKeysOf(m *Machine) map[string]uint64 {
 
 // dueNamesOf returns the due names with the request ids that are not among them yet.
 func dueNamesOf(m *Machine) []dueName {
-	all := m.dueNames.Copy()
+	all := newDueNames()
+	for name := range m.dueNames.Scan {
+		all.Set(name)
+	}
 	for number := range m.requests.free.From(0) {
 		r := m.requests.Head(number)
 		if _, twice := all.Set(dueName{r.expiry(), dueRequest, r.id}); twice {

@@ -307,7 +307,7 @@ func (m *Machine) succeed(q *queueState, old *Task, c *fsmpb.Completion) Outcome
 	}
 	t.setResult(fields, c.GetResultBlob())
 	if len(c.GetAttachments()) > 0 {
-		t.setAttachments(q, slices.Concat(t.Blobs().GetAttachments(), c.Attachments))
+		q.setAttachments(t, slices.Concat(t.Blobs().GetAttachments(), c.Attachments))
 	}
 	if s := m.sessionStates[old.Session]; s != nil {
 		m.editSession(s).CompletedTotal++

@@ -4,11 +4,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
 // Machine is the replicated task table. It is not safe for concurrent use: the
@@ -47,22 +46,22 @@ type Machine struct {
 	// ended parents are frozen; the others may be changed in place by the epoch that created them.
 	epoch          uint64
 	tasks          taskTable
-	queues         *btree.Map[string, *queueRecord]
-	sessions       *btree.Map[uint64, *sessionRecord]
-	workers        *btree.Map[string, *workerRecord]
+	queues         ordered.Map[string, *queueRecord]
+	sessions       ordered.Map[uint64, *sessionRecord]
+	workers        ordered.Map[string, *workerRecord]
 	requests       requestTable
-	clients        *btree.Map[string, *client]
-	members        *btree.Map[string, *fsmpb.SetMember]
-	batches        *btree.Map[uint64, *batchRecord]
-	endedParents   *btree.Map[uint64, *parentEnd] // by the task that has ended
-	schedules      *btree.Map[string, *Schedule]
-	retriedParents *btree.Map[uint64, uint64]           // retried task → the last of its dependents that was looked at
-	lostParents    *btree.Map[uint64, struct{}]         // see task_lostparents.go
-	visits         *btree.Map[uint64, uint64]           // see task_cascade.go
-	deletedKeys    *btree.Map[uint64, uint64]           // see task_deleted.go
-	relistings     *btree.Map[string, *fsmpb.Relisting] // see queue_relist.go
-	sweeps         *btree.Map[uint64, *sweepRecord]
-	pushes         *btree.Map[string, *Push]
+	clients        ordered.Map[string, *client]
+	members        ordered.Map[string, *fsmpb.SetMember]
+	batches        ordered.Map[uint64, *batchRecord]
+	endedParents   ordered.Map[uint64, *parentEnd] // by the task that has ended
+	schedules      ordered.Map[string, *Schedule]
+	retriedParents ordered.Map[uint64, uint64]           // retried task → the last of its dependents that was looked at
+	lostParents    ordered.Map[uint64, struct{}]         // see task_lostparents.go
+	visits         ordered.Map[uint64, uint64]           // see task_cascade.go
+	deletedKeys    ordered.Map[uint64, uint64]           // see task_deleted.go
+	relistings     ordered.Map[string, *fsmpb.Relisting] // see queue_relist.go
+	sweeps         ordered.Map[uint64, *sweepRecord]
+	pushes         ordered.Map[string, *Push]
 	blobs          blobTable
 
 	// The indexes: Restore rebuilds them. Code looks up keys in the Go maps and never ranges over
@@ -70,39 +69,39 @@ type Machine struct {
 	queueStates        map[string]*queueState
 	queueUsers         map[string]int // queue → sessions, schedules and staged tasks that name it
 	namedQueues        int
-	idleQueues         *btree.BTreeG[dueName] // by since when
+	idleQueues         ordered.Set[dueName] // by since when
 	sessionStates      map[uint64]*sessionState
 	workerStates       map[string]*workerState
-	lostFences         map[string]*index.Fences     // worker → fences that it may still redeem
-	uniqueKeys         index.Hashed                 // the tasks that hold one
-	olderVersions      map[string]*index.IDSet      // unique key → tasks that have released it and could run again
-	targetLists        map[uint64]*targetList       // by broadcast
-	readyTargets       map[string]*index.Sorted     // worker → its ready targets
-	activeBroadcasts   *btree.Map[uint64, struct{}] // broadcasts whose targets ticks have to add or change
-	joinableBroadcasts index.Sorted                 // broadcasts that accept late joiners
-	clearing           *btree.Map[uint64, *sessionState]
-	makingRoom         *btree.Map[uint64, *sessionState]
-	ending             *btree.Map[uint64, *sessionState]
+	lostFences         map[string]*index.Fences      // worker → fences that it may still redeem
+	uniqueKeys         index.Hashed                  // the tasks that hold one
+	olderVersions      map[string]*index.IDSet       // unique key → tasks that have released it and could run again
+	targetLists        map[uint64]*targetList        // by broadcast
+	readyTargets       map[string]*index.Sorted      // worker → its ready targets
+	activeBroadcasts   ordered.Map[uint64, struct{}] // broadcasts whose targets ticks have to add or change
+	joinableBroadcasts index.Sorted                  // broadcasts that accept late joiners
+	clearing           ordered.Map[uint64, *sessionState]
+	makingRoom         ordered.Map[uint64, *sessionState]
+	ending             ordered.Map[uint64, *sessionState]
 	due                dueIndex // tasks, except
 	timeouts           dueIndex // the running ones
-	dueNames           *btree.BTreeG[dueName]
-	dueQueues          [recordClasses]*btree.BTreeG[dueName] // the same for queues, by their next record to remove
-	kept               [recordClasses]int64                  // records of finished tasks over all queues
-	largeQueues        *btree.BTreeG[dueName]                // those that may keep more than DefaultRetainAll, by how many
-	dryKeys            *btree.BTreeG[keyTime]                // concurrency keys whose tasks wait for a token, by when there is one
-	fullKeys           *btree.BTreeG[keyTime]                // those that have taken tokens, by when these are earned
-	dueSchedules       *btree.BTreeG[dueName]                // schedules, by when the leader must look at them
-	scheduleTasks      map[string]*index.IDSet               // schedule → its unfinished tasks
-	heldRuns           map[string]*index.IDSet               // schedule → its tasks that wait for their turn
+	dueNames           ordered.Set[dueName]
+	dueQueues          [recordClasses]ordered.Set[dueName] // the same for queues, by their next record to remove
+	kept               [recordClasses]int64                // records of finished tasks over all queues
+	largeQueues        ordered.Set[dueName]                // those that may keep more than DefaultRetainAll, by how many
+	dryKeys            ordered.Set[keyTime]                // concurrency keys whose tasks wait for a token, by when there is one
+	fullKeys           ordered.Set[keyTime]                // those that have taken tokens, by when these are earned
+	dueSchedules       ordered.Set[dueName]                // schedules, by when the leader must look at them
+	scheduleTasks      map[string]*index.IDSet             // schedule → its unfinished tasks
+	heldRuns           map[string]*index.IDSet             // schedule → its tasks that wait for their turn
 	searchIndex        searchIndex
 	activeSweeps       []uint64 // unfinished sweeps, by id
 
 	batchStates   map[uint64]*batchState
 	batchIDs      map[batchRequest]uint64 // request id → batch
 	batchDue      dueIndex
-	evictable     dueIndex                        // the finished ones of batchDue
-	resultsDue    dueIndex                        // of batches that hold their results
-	activeBatches *btree.Map[uint64, *batchState] // those with tasks to create or cancel
+	evictable     dueIndex                         // the finished ones of batchDue
+	resultsDue    dueIndex                         // of batches that hold their results
+	activeBatches ordered.Map[uint64, *batchState] // those with tasks to create or cancel
 	staged        stagedSize
 	parentRefs    map[uint64]int // parent → how many staged and deferred tasks wait for it
 
@@ -112,16 +111,16 @@ type Machine struct {
 	pendingParents map[uint64]int          // waiting task → parents that have not ended
 	neededParents  map[uint64]int          // task → dependents that run only if it succeeds
 
-	fanOuts    map[fanOutKey]*fanOutState      // see task_fanout.go
-	unbalanced btree.Map[uint64, *fanOutState] // by their first held task
-	deferred   *btree.BTreeG[roomRequest]      // see task_deferral.go
-	reserved   map[uint64]*index.IDSet         // session → tasks; see task_kept.go
+	fanOuts    map[fanOutKey]*fanOutState        // see task_fanout.go
+	unbalanced ordered.Map[uint64, *fanOutState] // by their first held task
+	deferred   ordered.Set[roomRequest]          // see task_deferral.go
+	reserved   map[uint64]*index.IDSet           // session → tasks; see task_kept.go
 
 	pinnedTasks   map[uint64]pins // see task_inputs.go
 	pinnedBatches map[uint64]pins
 
-	deadGroups  *btree.Map[uint64, *deadGroup]
-	groupOfDead *btree.Map[uint64, uint64] // task → group
+	deadGroups  ordered.Map[uint64, *deadGroup]
+	groupOfDead ordered.Map[uint64, uint64] // task → group
 
 	loading bool // a snapshot is being read, so the indexes are incomplete
 
@@ -151,13 +150,13 @@ func New() *Machine {
 		epoch:            1,
 		allTokens:        new(Tokens),
 		tasks:            taskTable{packer: &packer{part: 1}},
-		queues:           new(btree.Map[string, *queueRecord]),
-		sessions:         new(btree.Map[uint64, *sessionRecord]),
-		workers:          new(btree.Map[string, *workerRecord]),
+		queues:           ordered.NewMap[string, *queueRecord](),
+		sessions:         ordered.NewMap[uint64, *sessionRecord](),
+		workers:          ordered.NewMap[string, *workerRecord](),
 		requests:         requestTable{store: store[request, requestFormat]{packer: &packer{part: requestPart}}},
-		clients:          new(btree.Map[string, *client]),
-		members:          new(btree.Map[string, *fsmpb.SetMember]),
-		pushes:           new(btree.Map[string, *Push]),
+		clients:          ordered.NewMap[string, *client](),
+		members:          ordered.NewMap[string, *fsmpb.SetMember](),
+		pushes:           ordered.NewMap[string, *Push](),
 		blobs:            newBlobTable(),
 		queueStates:      make(map[string]*queueState),
 		queueUsers:       make(map[string]int),
@@ -168,45 +167,47 @@ func New() *Machine {
 		olderVersions:    make(map[string]*index.IDSet),
 		targetLists:      make(map[uint64]*targetList),
 		readyTargets:     make(map[string]*index.Sorted),
-		activeBroadcasts: new(btree.Map[uint64, struct{}]),
-		clearing:         new(btree.Map[uint64, *sessionState]),
-		makingRoom:       new(btree.Map[uint64, *sessionState]),
-		ending:           new(btree.Map[uint64, *sessionState]),
+		activeBroadcasts: ordered.NewMap[uint64, struct{}](),
+		clearing:         ordered.NewMap[uint64, *sessionState](),
+		makingRoom:       ordered.NewMap[uint64, *sessionState](),
+		ending:           ordered.NewMap[uint64, *sessionState](),
 		dueNames:         newDueNames(),
-		dueQueues:        [recordClasses]*btree.BTreeG[dueName]{newDueNames(), newDueNames(), newDueNames(), newDueNames(), newDueNames()},
+		dueQueues:        [recordClasses]ordered.Set[dueName]{newDueNames(), newDueNames(), newDueNames(), newDueNames(), newDueNames()},
 		largeQueues:      newDueNames(),
 		dryKeys:          newKeyTimes(),
 		fullKeys:         newKeyTimes(),
 
-		batches:        new(btree.Map[uint64, *batchRecord]),
-		endedParents:   new(btree.Map[uint64, *parentEnd]),
+		batches:        ordered.NewMap[uint64, *batchRecord](),
+		endedParents:   ordered.NewMap[uint64, *parentEnd](),
 		batchStates:    make(map[uint64]*batchState),
 		batchIDs:       make(map[batchRequest]uint64),
 		parentRefs:     make(map[uint64]int),
-		activeBatches:  new(btree.Map[uint64, *batchState]),
+		activeBatches:  ordered.NewMap[uint64, *batchState](),
 		children:       make(map[uint64][]uint64),
 		notifying:      make(map[uint64][]uint64),
-		lostParents:    new(btree.Map[uint64, struct{}]),
+		lostParents:    ordered.NewMap[uint64, struct{}](),
 		neededParents:  make(map[uint64]int),
 		pendingParents: make(map[uint64]int),
 		dependents:     make(map[uint64]*index.IDSet),
-		visits:         new(btree.Map[uint64, uint64]),
-		deletedKeys:    new(btree.Map[uint64, uint64]),
-		relistings:     new(btree.Map[string, *fsmpb.Relisting]),
+		visits:         ordered.NewMap[uint64, uint64](),
+		deletedKeys:    ordered.NewMap[uint64, uint64](),
+		relistings:     ordered.NewMap[string, *fsmpb.Relisting](),
 		reserved:       make(map[uint64]*index.IDSet),
 		fanOuts:        make(map[fanOutKey]*fanOutState),
-		deferred:       btree.NewBTreeGOptions(roomRequest.before, btree.Options{NoLocks: true}),
+		unbalanced:     ordered.NewMap[uint64, *fanOutState](),
+		growth:         growth{ceilings: ordered.NewMap[string, int64](), holds: ordered.NewMap[string, []string]()},
+		deferred:       ordered.NewSet(roomRequest.before),
 		pinnedTasks:    make(map[uint64]pins),
 		pinnedBatches:  make(map[uint64]pins),
-		deadGroups:     new(btree.Map[uint64, *deadGroup]),
-		groupOfDead:    new(btree.Map[uint64, uint64]),
-		retriedParents: new(btree.Map[uint64, uint64]),
-		schedules:      new(btree.Map[string, *Schedule]),
+		deadGroups:     ordered.NewMap[uint64, *deadGroup](),
+		groupOfDead:    ordered.NewMap[uint64, uint64](),
+		retriedParents: ordered.NewMap[uint64, uint64](),
+		schedules:      ordered.NewMap[string, *Schedule](),
 		dueSchedules:   newDueNames(),
 		scheduleTasks:  make(map[string]*index.IDSet),
 		heldRuns:       make(map[string]*index.IDSet),
 		searchIndex:    newSearchIndex(),
-		sweeps:         new(btree.Map[uint64, *sweepRecord]),
+		sweeps:         ordered.NewMap[uint64, *sweepRecord](),
 	}
 }
 

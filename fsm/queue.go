@@ -4,10 +4,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
 // Queue is a queue's settings and counters; a copy.
@@ -83,14 +82,14 @@ type queueRecord struct {
 	settings  *fsmpb.QueueSettings // never nil; replaced, not changed
 	submitted uint64
 	trimmed   uint64
-	rateAt    int64                     // when the bucket of tokens is full again; see queue_rate.go
-	rateDry   int64                     // there is no token before this time; 0: there is one
-	idleSince int64                     // see queue_idle.go
-	named     bool                      // see queue_named.go
-	deleting  bool                      // see queue_delete.go
-	trimmedBy [TrimDeleted + 1]uint64   // of trimmed, except TrimAge
-	rounds    []rounds                  // by priority, the highest first; see queue_share.go
-	spent     *btree.Map[string, int64] // see queue_keyrate.go
+	rateAt    int64                      // when the bucket of tokens is full again; see queue_rate.go
+	rateDry   int64                      // there is no token before this time; 0: there is one
+	idleSince int64                      // see queue_idle.go
+	named     bool                       // see queue_named.go
+	deleting  bool                       // see queue_delete.go
+	trimmedBy [TrimDeleted + 1]uint64    // of trimmed, except TrimAge
+	rounds    []rounds                   // by priority, the highest first; see queue_share.go
+	spent     ordered.Map[string, int64] // see queue_keyrate.go
 
 	deadEvicted   uint64 // see Queue.DeadEvicted
 	deadEvictedAt int64
@@ -250,10 +249,10 @@ func (m *Machine) editQueue(q *queueState) *queueRecord {
 		c.epoch = m.epoch
 		c.rounds = slices.Clone(c.rounds)
 		for i := range c.rounds {
-			c.rounds[i].turns = c.rounds[i].turns.Copy()
+			c.rounds[i].turns = ordered.Copy(c.rounds[i].turns)
 		}
 		if c.spent != nil {
-			c.spent = c.spent.Copy()
+			c.spent = ordered.Copy(c.spent)
 		}
 		q.rec = &c
 		m.queues.Set(c.name, q.rec)

@@ -3,9 +3,8 @@ package fsm
 import (
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
 // Follow-ups are part of a completion, so they can be neither rejected nor left out. To hold them once they are
@@ -20,8 +19,8 @@ const recordSize = 512
 // growth is empty unless there is a shortage.
 type growth struct {
 	headroom int64
-	ceilings btree.Map[string, int64]    // queue → its size when follow-ups first grew it, and the headroom
-	holds    btree.Map[string, []string] // held queue → the queues that it waits for
+	ceilings ordered.Map[string, int64]    // queue → its size when follow-ups first grew it, and the headroom
+	holds    ordered.Map[string, []string] // held queue → the queues that it waits for
 }
 
 func (m *Machine) queueSize(name string) int64 {
@@ -78,7 +77,11 @@ func (m *Machine) heldForGrowth(q *queueState) bool {
 }
 
 // endedHolds returns the held queues that may start tasks again.
-func (m *Machine) endedHolds() (queues []string) {
+func (m *Machine) endedHolds() []string {
+	if m.growth.holds.Len() == 0 {
+		return nil
+	}
+	var queues []string
 	for queue, grown := range m.growth.holds.Scan {
 		if m.shortage == NotHeld || !slices.ContainsFunc(grown, m.aboveCeiling) {
 			queues = append(queues, queue)

@@ -1,9 +1,8 @@
 package fsm
 
 import (
-	"github.com/tidwall/btree"
-
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
 // The rate limit per key is one token bucket for each concurrency key, as queue_rate.go describes.
@@ -26,8 +25,8 @@ func (a keyTime) before(b keyTime) bool {
 	return a.key < b.key
 }
 
-func newKeyTimes() *btree.BTreeG[keyTime] {
-	return btree.NewBTreeGOptions(keyTime.before, btree.Options{NoLocks: true})
+func newKeyTimes() ordered.Set[keyTime] {
+	return ordered.NewSet(keyTime.before)
 }
 
 // keyOpensAt returns since when a key has a token, or when it gets one.
@@ -47,7 +46,7 @@ func (m *Machine) takeKeyToken(q *queueState, t *Task) {
 	}
 	rec := m.editQueue(q)
 	if rec.spent == nil {
-		rec.spent = new(btree.Map[string, int64])
+		rec.spent = ordered.NewMap[string, int64]()
 	}
 	at, _ := rec.spent.Get(key)
 	m.setSpent(q, key, addTime(max(at, m.now), q.keyRate.every))
@@ -140,7 +139,7 @@ func (m *Machine) changeKeyRate(q *queueState, r rate) bool {
 	return true
 }
 
-func recordOfKeyTimes(times *btree.Map[string, int64]) (out []*fsmpb.KeyTimeRecord) {
+func recordOfKeyTimes(times ordered.Map[string, int64]) (out []*fsmpb.KeyTimeRecord) {
 	if times != nil {
 		times.Scan(func(key string, at int64) bool {
 			out = append(out, &fsmpb.KeyTimeRecord{Key: key, At: at})
@@ -153,7 +152,7 @@ func recordOfKeyTimes(times *btree.Map[string, int64]) (out []*fsmpb.KeyTimeReco
 // loadSpent sets which tokens keys have taken, from a snapshot.
 func (m *Machine) loadSpent(q *queueState, records []*fsmpb.KeyTimeRecord) error {
 	if len(records) > 0 {
-		q.rec.spent = new(btree.Map[string, int64])
+		q.rec.spent = ordered.NewMap[string, int64]()
 	}
 	for i, r := range records {
 		if i > 0 && records[i-1].Key >= r.Key || r.Key == "" || q.keyRate.every == 0 {

@@ -103,7 +103,11 @@ func (m *Machine) firstFrom(line roomLine) roomRequest {
 	return m.placeFrom(roomRequest{roomLine: line})
 }
 
-func (m *Machine) placeFrom(from roomRequest) (first roomRequest) {
+func (m *Machine) placeFrom(from roomRequest) roomRequest {
+	if m.deferred.Len() == 0 {
+		return roomRequest{}
+	}
+	var first roomRequest
 	m.deferred.Ascend(from, func(r roomRequest) bool {
 		first = r
 		return false

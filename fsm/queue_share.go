@@ -3,10 +3,9 @@ package fsm
 import (
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
 // In a queue that shares, the tasks of each priority start in rounds (S24). In every round each
@@ -25,8 +24,8 @@ const roundLength = 1 << 20
 // rounds says whose turn it is among the tasks of one priority.
 type rounds struct {
 	priority int32
-	at       int64                     // the latest turn that was taken
-	turns    *btree.Map[string, int64] // the next ones, by key
+	at       int64                      // the latest turn that was taken
+	turns    ordered.Map[string, int64] // the next ones, by key
 }
 
 // waitingKey names a concurrency key among the tasks of one priority.
@@ -81,7 +80,7 @@ func (q *queueState) joinRounds(k *concurrencyKey, priority int32) {
 	}
 	rec := q.m.editQueue(q)
 	if !some {
-		rec.rounds = slices.Insert(rec.rounds, i, rounds{priority: priority, turns: new(btree.Map[string, int64])})
+		rec.rounds = slices.Insert(rec.rounds, i, rounds{priority: priority, turns: ordered.NewMap[string, int64]()})
 		q.m.sum += q.roundsHash(&rec.rounds[i])
 	}
 	q.setTurn(&rec.rounds[i], k.name, turnAfter(rec.rounds[i].at, q.weightOf(k.name)))
@@ -264,7 +263,7 @@ func recordOfRounds(all []rounds) (out []*fsmpb.RoundsRecord) {
 // loadRounds sets whose turn it is, from a snapshot. The tasks are loaded later.
 func (q *queueState) loadRounds(records []*fsmpb.RoundsRecord) error {
 	for i, from := range records {
-		r := rounds{priority: from.Priority, at: from.At, turns: new(btree.Map[string, int64])}
+		r := rounds{priority: from.Priority, at: from.At, turns: ordered.NewMap[string, int64]()}
 		if i > 0 && records[i-1].Priority <= r.priority || r.at < 0 || len(from.Turns) == 0 || !q.shares {
 			return errInconsistent
 		}

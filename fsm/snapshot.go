@@ -5,11 +5,11 @@ import (
 	"hash/crc32"
 	"io"
 
-	"github.com/tidwall/btree"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
 // The snapshot's format, version 1. Integers are big-endian.
@@ -64,23 +64,23 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type Snapshot struct {
 	meta      *fsmpb.Meta // without tokens
 	tokens    *Tokens
-	members   *btree.Map[string, *fsmpb.SetMember]
-	queues    *btree.Map[string, *queueRecord]
-	workers   *btree.Map[string, *workerRecord]
-	sessions  *btree.Map[uint64, *sessionRecord]
-	batches   *btree.Map[uint64, *batchRecord]
-	releasing *btree.Map[uint64, *parentEnd]
-	retried   *btree.Map[uint64, uint64]
-	lost      *btree.Map[uint64, struct{}]
-	visits    *btree.Map[uint64, uint64]
-	deleted   *btree.Map[uint64, uint64]
+	members   ordered.Map[string, *fsmpb.SetMember]
+	queues    ordered.Map[string, *queueRecord]
+	workers   ordered.Map[string, *workerRecord]
+	sessions  ordered.Map[uint64, *sessionRecord]
+	batches   ordered.Map[uint64, *batchRecord]
+	releasing ordered.Map[uint64, *parentEnd]
+	retried   ordered.Map[uint64, uint64]
+	lost      ordered.Map[uint64, struct{}]
+	visits    ordered.Map[uint64, uint64]
+	deleted   ordered.Map[uint64, uint64]
 	tasks     taskTable
 	requests  store[request, requestFormat]
-	clients   *btree.Map[string, *client]
-	schedules *btree.Map[string, *Schedule]
-	sweeps    *btree.Map[uint64, *sweepRecord]
-	pushes    *btree.Map[string, *Push]
-	blobs     *btree.Map[uint64, *fsmpb.BlobRecord]
+	clients   ordered.Map[string, *client]
+	schedules ordered.Map[string, *Schedule]
+	sweeps    ordered.Map[uint64, *sweepRecord]
+	pushes    ordered.Map[string, *Push]
+	blobs     ordered.Map[uint64, *fsmpb.BlobRecord]
 	chunks    chunkStore
 }
 
@@ -105,11 +105,11 @@ func (m *Machine) Snapshot() *Snapshot {
 			Headroom: m.growth.headroom, Ceilings: ceilings, Holds: holds, RoomReview: m.roomReview, OldCallers: m.oldCallers,
 			LastUpload: m.blobs.lastUpload, BlobLimit: m.blobs.limit, BlobsRejected: m.blobs.rejected,
 		},
-		members: m.members.Copy(), queues: m.queues.Copy(), workers: m.workers.Copy(), sessions: m.sessions.Copy(),
-		batches: m.batches.Copy(), releasing: m.endedParents.Copy(), retried: m.retriedParents.Copy(), lost: m.lostParents.Copy(),
-		tasks: m.tasks.Copy(), requests: m.requests.Copy(), clients: m.clients.Copy(),
-		schedules: m.schedules.Copy(), sweeps: m.sweeps.Copy(), pushes: m.pushes.Copy(), visits: m.visits.Copy(),
-		deleted: m.deletedKeys.Copy(), blobs: m.blobs.records.Copy(), chunks: m.blobs.chunks.Copy(),
+		members: ordered.Copy(m.members), queues: ordered.Copy(m.queues), workers: ordered.Copy(m.workers), sessions: ordered.Copy(m.sessions),
+		batches: ordered.Copy(m.batches), releasing: ordered.Copy(m.endedParents), retried: ordered.Copy(m.retriedParents), lost: ordered.Copy(m.lostParents),
+		tasks: m.tasks.Copy(), requests: m.requests.Copy(), clients: ordered.Copy(m.clients),
+		schedules: ordered.Copy(m.schedules), sweeps: ordered.Copy(m.sweeps), pushes: ordered.Copy(m.pushes), visits: ordered.Copy(m.visits),
+		deleted: ordered.Copy(m.deletedKeys), blobs: ordered.Copy(m.blobs.records), chunks: m.blobs.chunks.Copy(),
 	}
 }
 

@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
 // RebasePoint is the position in the log of another cluster at which a copied table starts, with
@@ -70,7 +69,7 @@ func (m *Machine) Rebase(f RebasePoint) {
 	m.rebaseArchive(f.Origin, copiedAt)
 	m.rebaseTokens(f.Tokens, f.KeepTokens)
 	m.budget = MaxTransitions
-	m.members = new(btree.Map[string, *fsmpb.SetMember])
+	m.members = ordered.NewMap[string, *fsmpb.SetMember]()
 	for _, member := range f.Members {
 		m.members.Set(member.GetName(), member)
 	}

@@ -1,9 +1,8 @@
 package fsm
 
 import (
-	"github.com/tidwall/btree"
-
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
 // The indexes are functions of the records: put and drop update them, Restore rebuilds them with
@@ -301,7 +300,7 @@ func (m *Machine) setNameDue(kind dueKind, name string, was, is int64) {
 	setDue(m.dueNames, kind, name, was, is)
 }
 
-func setDue(of *btree.BTreeG[dueName], kind dueKind, name string, was, is int64) {
+func setDue(of ordered.Set[dueName], kind dueKind, name string, was, is int64) {
 	if was == is {
 		return
 	}
@@ -324,6 +323,6 @@ func (m *Machine) nextDueName() (dueName, bool) {
 	return next, ok
 }
 
-func newDueNames() *btree.BTreeG[dueName] {
-	return btree.NewBTreeGOptions(dueName.before, btree.Options{NoLocks: true})
+func newDueNames() ordered.Set[dueName] {
+	return ordered.NewSet(dueName.before)
 }

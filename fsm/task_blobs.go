@@ -68,10 +68,10 @@ func (t *Task) setResult(f *ResultFields, ref string) {
 }
 
 // setAttachments replaces the attachments of t, a copy.
-func (t *Task) setAttachments(q *queueState, refs []string) {
+func (q *queueState) setAttachments(t *Task, refs []string) {
 	b := t.Blobs()
 	t.editExtras().Blobs = newBlobs(b.GetPayload(), b.GetResult(), refs)
-	t.classSteps(q)
+	q.classSteps(t)
 }
 
 // needsBlobs reports whether a worker must be able to download blobs to run t.
@@ -155,7 +155,7 @@ func (m *Machine) releaseAttachments(c *fsmpb.ReleaseAttachments) Result {
 	for _, id := range c.GetTasks() {
 		if old, ok := m.tasks.Get(id); ok && old.State == Succeeded && len(old.Blobs().GetAttachments()) > 0 && m.callerOperates(old) {
 			q, t := m.queueStates[old.Queue], *old
-			t.setAttachments(q, nil)
+			q.setAttachments(&t, nil)
 			m.put(q, old, &t)
 		}
 	}

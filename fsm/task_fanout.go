@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/tidwall/btree"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
 // A fan-out is a group of calls with a limit. Each child carries the limit, so it applies however the child comes
@@ -34,9 +34,9 @@ type fanOutKey struct {
 
 // fanOutState is an index of a fan-out's unfinished children.
 type fanOutState struct {
-	placed    int                       // children that are not held
-	unstarted btree.Set[uint64]         // those of them that can still give up their places
-	held      btree.Map[uint64, uint32] // child → its limit
+	placed    int                           // children that are not held
+	unstarted ordered.Map[uint64, struct{}] // those of them that can still give up their places
+	held      ordered.Map[uint64, uint32]   // child → its limit
 }
 
 // joinGroups gives new calls the limit of their group's first call. If calls were deferred, they also count as begun
@@ -88,7 +88,7 @@ func (m *Machine) indexFanOut(old, t *Task) {
 	key := fanOutKey{t.Extras.Follows, f.Group}
 	s := m.fanOuts[key]
 	if s == nil {
-		s = new(fanOutState)
+		s = &fanOutState{unstarted: ordered.NewMap[uint64, struct{}](), held: ordered.NewMap[uint64, uint32]()}
 		m.fanOuts[key] = s
 	}
 	first, _, _ := s.held.Min()
@@ -101,10 +101,10 @@ func (m *Machine) indexFanOut(old, t *Task) {
 		s.held.Set(t.ID, f.Limit)
 	} else if t.unfinished() {
 		if s.placed++; t.isWaiting() && t.Attempts == 0 {
-			s.unstarted.Insert(t.ID)
+			s.unstarted.Set(t.ID, struct{}{})
 		}
 	}
-	last, _ := s.unstarted.Max()
+	last, _, _ := s.unstarted.Max()
 	switch first, limit, some := s.held.Min(); {
 	case some && (s.placed < int(limit) || last > first):
 		m.unbalanced.Set(first, s)
@@ -122,7 +122,7 @@ func (m *Machine) balanceFanOuts() {
 			m.parentsEnded(m.queueStates[t.Queue], t)
 			continue
 		}
-		last, _ := s.unstarted.Max()
+		last, _, _ := s.unstarted.Max()
 		t, _ := m.tasks.Get(last)
 		m.holdBack(m.queueStates[t.Queue], t)
 	}

@@ -216,7 +216,7 @@ func (t *Task) rewrite(done []Step, open []*Wait) *Steps {
 // classSteps notes for whom the steps of t, a copy, are. Only sessions that know steps get a task that
 // has some: others would do them again. A signal alone may have been meant for another task. Likewise, only sessions that
 // know blobs get a task that needs some.
-func (t *Task) classSteps(q *queueState) {
+func (q *queueState) classSteps(t *Task) {
 	if has := len(t.Steps().Done) > t.Steps().signals; has != t.HasSteps || t.needsBlobs() != t.HasBlobs {
 		o := *t.Options
 		o.HasSteps, o.HasBlobs = has, t.needsBlobs()
@@ -239,7 +239,7 @@ func (m *Machine) endSteps(q *queueState, t *Task) {
 		}
 		t.rewrite(done, nil)
 		if t.HasBlobs {
-			t.classSteps(q)
+			q.classSteps(t)
 		}
 	case len(s.Waits)+len(s.Calls) == 0 && !s.Parked && s.handler == keptHandler{}:
 	case m.atLevel(feature.Workflows):
@@ -322,7 +322,7 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 		}
 	}
 	t.editSteps().add(s)
-	t.classSteps(q)
+	q.classSteps(&t)
 	m.put(q, old, &t)
 	m.emit(Event{Kind: StepRecorded, Task: &t, Fence: s.Fence, Name: s.Name})
 	return Accepted

@@ -20,7 +20,7 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 	}
 	if !m.atLevel(feature.Workflows) {
 		t.rewrite(slices.DeleteFunc(slices.Clone(s.Done), func(d Step) bool { return d.Error != "" }), nil)
-		t.classSteps(q)
+		q.classSteps(t)
 		return
 	}
 	if mutated("S25") && t.called() {
@@ -32,7 +32,7 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 	if s = t.rewrite(m.withoutFailures(t.Steps())); len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
 		m.callWork = append(m.callWork, callWork{resumeCalls, t.ID})
 	}
-	t.classSteps(q)
+	q.classSteps(t)
 }
 
 // withoutFailures returns the steps without the failures that the handler has not handled, and the
@@ -262,6 +262,6 @@ func (m *Machine) restart(q *queueState, old *Task, digest uint64, c *fsmpb.Rest
 	t.setResult(&noResultFields, "")
 	t.Failures, t.Crashes, t.SoloCrashes = 0, 0, 0
 	t.rewrite(done, nil).Round++
-	t.classSteps(q)
+	q.classSteps(&t)
 	m.wait(q, old, &t, 0, CauseParked) // at the end of its queue, so that a loop starves nobody
 }

@@ -182,7 +182,7 @@ func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 // storeArrivals stores t, a copy with new steps from outside, and wakes it if it is parked for them.
 func (m *Machine) storeArrivals(old, t *Task) {
 	q, s := m.queueStates[t.Queue], t.Steps()
-	t.classSteps(q)
+	q.classSteps(t)
 	if s.Parked && m.shouldWake(t, s.Done[len(old.Steps().Done):]) {
 		m.wakeOrReserve(q, old, t)
 		return
@@ -392,7 +392,7 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 			t.Crashes, t.SoloCrashes = 0, 0
 		}
 		m.endTimers(s)
-		t.classSteps(q)
+		q.classSteps(&t)
 		arrived = arrived || m.shouldWake(&t, s.unseenBy(old.Fence))
 	}
 	if arrived && !m.reserve(&t) {
