@@ -17,6 +17,7 @@
 //	store.go    the state, and its life cycle
 //	add.go      accepting chunks; limits
 //	writer.go   writing blocks, and waiting for a majority
+//	syncer.go   syncing the output that no caller waits for
 //	block.go    the format of a block
 //	file.go     reading and appending blocks
 //	index.go    what is known about a file without reading it

@@ -35,9 +35,10 @@ func readFileID(d *segment.Cursor) fileID { return fileID{d.Number(), d.Number()
 
 // file is this master's copy of a file.
 type file struct {
-	id     fileID
-	path   string      // without a suffix
-	linked atomic.Bool // its directory entry is durable
+	id       fileID
+	path     string      // without a suffix
+	linked   atomic.Bool // its directory entry is durable
+	unsynced atomic.Bool // it has grown since its last sync began
 
 	io      sync.Mutex // held while it is read or changed; locked before Store.mu
 	behind  datadir.WriteBehind
@@ -75,7 +76,7 @@ func (s *Store) filesWhere(test func(*file) bool) []*file {
 
 func (s *Store) header() []byte { return format.AppendHeader(nil, segment.Header{Owner: s.cfg.Owner}) }
 
-// put adds encoded blocks to a file, which it creates if necessary. It does not sync.
+// put adds encoded blocks to a file, which it creates if necessary. It does not wait for a sync.
 func (s *Store) put(id fileID, blocks []byte) (*file, error) {
 	for {
 		s.mu.Lock()
@@ -128,6 +129,7 @@ func (s *Store) appendTo(f *file, blocks []byte) error {
 		s.bytes += int64(len(b))
 		f.index.add(&f.summary, f.size+int64(len(b))-k.Size(), k, extents)
 		f.saved, f.grownAt = false, time.Now()
+		s.syncSoon(f)
 		return true
 	})
 	return cmp.Or(failed, err)
@@ -154,6 +156,7 @@ func (s *Store) writeAtEnd(f *file, b []byte) error {
 
 // sync makes what was put into a file durable. After a failure, no later sync of the file counts.
 func (s *Store) sync(f *file) error {
+	f.unsynced.Store(false)
 	w, err := os.OpenFile(f.path+dataSuffix, os.O_WRONLY, 0)
 	if err == nil {
 		err = errors.Join(w.Sync(), w.Close())

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// idleAfter is how long a file has not grown when it is synced, and its index saved.
+// idleAfter is how long a file has not grown when its index is saved.
 const idleAfter = 30 * time.Second
 
 // tick waits for the next round of background work, and reports false when ctx has ended.

@@ -82,6 +82,7 @@ type Store struct {
 	loaded chan struct{} // closed when the files of earlier runs are known
 	done   chan struct{}
 	bell   chan struct{} // the writer has something to look at
+	grown  chan struct{} // a file needs a sync
 	slots  chan struct{} // see onDisk
 
 	backfill  *backfill.Loop
@@ -117,7 +118,8 @@ type Store struct {
 func Open(cfg Config) *Store {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Store{
-		cfg: cfg, cancel: cancel, limit: cfg.Bytes, backfill: backfill.NewLoop(),
+		grown: make(chan struct{}, 1),
+		cfg:   cfg, cancel: cancel, limit: cfg.Bytes, backfill: backfill.NewLoop(),
 		loaded: make(chan struct{}), done: make(chan struct{}), bell: make(chan struct{}, 1), slots: make(chan struct{}, diskSlots),
 		tails: map[uint64]*tail{}, files: map[fileID]*file{}, buried: map[fileID]time.Time{}, pushing: map[string]int{},
 	}
@@ -133,6 +135,7 @@ func (s *Store) run(ctx context.Context) {
 	close(s.loaded)
 	var wg sync.WaitGroup
 	wg.Go(func() { s.keep(ctx) })
+	wg.Go(func() { s.keepSyncing(ctx) })
 	wg.Go(func() { s.keepSweeping(ctx) })
 	wg.Go(func() { s.backfill.Run(ctx, s.cfg.FetchEvery, s.fetchMissing) })
 	newWriter(s).run(ctx)
