@@ -38,7 +38,7 @@ func (n *Node) newRaftNode(r *raft.Raft, tr *transport.Raft, snaps *snapshots.St
 		raft: r, transport: tr, notices: notices,
 		leadership: &leadershipWatch{
 			raft: r, engine: n.engine, log: n.log, self: n.peers.Self, known: n.leader, bell: leader.NewBell(),
-			locate: n.members.Locate, serves: n.serves, readClocks: n.peers.ReadClocks, transfer: func(ctx context.Context) error { return n.handover.TransferLeadership(ctx, "") },
+			locate: n.members.Locate, serves: n.serves, readClocks: n.peers.EnsureClocks, transfer: func(ctx context.Context) error { return n.handover.TransferLeadership(ctx, "") },
 		},
 		failover: failover.New(failover.Config{
 			Raft: r, Transport: tr, Port: n.port, Peers: n.peers, Log: n.log, FsyncP99: n.fsyncP99, VotedIn: n.store.VotedIn,

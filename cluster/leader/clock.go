@@ -2,7 +2,10 @@ package leader
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/taskraft/taskraft/internal/clock/suspended"
 )
 
 const (
@@ -14,9 +17,8 @@ const (
 	// adjustEvery is how often the leader looks at the other masters' clocks.
 	adjustEvery = time.Second
 
-	// A step cannot be undone, so the majority must agree on it for stepAfter. A step of more than
-	// largeStep is more often a faulty time server than a long sleep, and takes largeStepAfter.
-	stepAfter      = 10 * time.Second
+	// A step cannot be undone. One of more than largeStep that no sleep or downtime explains is probably a
+	// faulty time server, so the majority must agree on it for largeStepAfter.
 	largeStep      = 7 * 24 * time.Hour
 	largeStepAfter = 10 * time.Minute
 
@@ -31,22 +33,28 @@ const (
 
 // source is where time comes from; tests bring their own.
 type source struct {
-	wall func() int64         // Unix nanoseconds; may step
-	mono func() time.Duration // since some start; never steps
+	wall  func() int64         // Unix nanoseconds; may step
+	mono  func() time.Duration // since some start; never steps
+	slept func() time.Duration // since some start; mono leaves it out
 }
 
 func systemSource() source {
 	start := time.Now()
 	return source{
-		wall: func() int64 { return time.Now().UnixNano() },
-		mono: func() time.Duration { return time.Since(start) },
+		wall:  func() int64 { return time.Now().UnixNano() },
+		mono:  func() time.Duration { return time.Since(start) },
+		slept: suspended.Total,
 	}
 }
+
+// origin returns the wall time at which the monotonic clock was 0. It changes when the wall clock jumps.
+func (s source) origin() int64 { return s.wall() - int64(s.mono()) }
 
 // clock is the table's clock while this master leads. Within a term it is base + monotonic elapsed,
 // corrected towards the wall clocks of a majority. It never goes back, so no single clock may move it forward.
 type clock struct {
-	src source
+	src           source
+	checkedOrigin atomic.Int64 // src.origin() when the clock was last compared with the majority's
 
 	mu    sync.Mutex
 	base  int64         // the clock's value at
@@ -57,6 +65,10 @@ type clock struct {
 
 	behindBy    time.Duration // how far the majority has been ahead; 0: it is not
 	behindSince time.Duration // monotonic
+
+	// These explain a step. Both count from the last step, or from the start of the term.
+	downtime    time.Duration // before the term, if it began without a majority of the clocks
+	sleptBefore time.Duration // src.slept() at that time
 }
 
 func newClock(src source) *clock { return &clock{src: src, share: slewShare} }
@@ -67,14 +79,23 @@ func (c *clock) beginTerm(tableNow int64, clocks Clocks) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	wall := c.src.wall()
+	c.downtime = 0
+	c.sleptBefore = c.src.slept()
 	switch m := clocks.majority(); {
 	case !m.known && tableNow > 0:
+		c.downtime = max(time.Duration(wall-tableNow), 0)
 		wall = tableNow
 	case m.reached.Abs() > maxClockDistance:
 		wall += int64(m.reached)
 	}
 	c.base, c.at, c.slew, c.behindBy = max(tableNow, wall, 1), c.src.mono(), 0, 0
 	c.last = max(c.last, tableNow)
+	c.checkedOrigin.Store(c.src.origin() - int64(c.downtime))
+}
+
+// mayBeBehind reports whether this master's wall clock has jumped ahead, and the others have not been asked since.
+func (c *clock) mayBeBehind() bool {
+	return time.Duration(c.src.origin()-c.checkedOrigin.Load()) > clockTolerance
 }
 
 // advanceTo moves the clock up to the table's now. Only once the term's first entry has
@@ -109,13 +130,14 @@ func (c *clock) adjust(clocks Clocks) (step time.Duration) {
 	return 0
 }
 
-// confirm returns behind once the clock has been behind by about that much for long enough.
+// confirm returns behind, or 0 for a large step on which the majority has not agreed for long enough.
 func (c *clock) confirm(behind, mono time.Duration) time.Duration {
 	if c.behindBy == 0 || (behind-c.behindBy).Abs() > clockTolerance {
 		c.behindSince = mono
 	}
 	c.behindBy = behind
-	if waited := mono - c.behindSince; waited < stepAfter || behind > largeStep && waited < largeStepAfter {
+	explained := c.downtime + c.src.slept() - c.sleptBefore
+	if behind-explained > largeStep && mono-c.behindSince < largeStepAfter {
 		return 0
 	}
 	return behind
@@ -127,6 +149,8 @@ func (c *clock) step(by time.Duration) {
 	defer c.mu.Unlock()
 	mono := c.src.mono()
 	c.base, c.at, c.slew, c.behindBy = c.read(mono)+int64(by), mono, 0, 0
+	c.downtime = 0
+	c.sleptBefore = c.src.slept()
 }
 
 func (c *clock) read(mono time.Duration) int64 {

@@ -18,7 +18,7 @@ type hands struct {
 }
 
 func (h *hands) source() source {
-	return source{wall: func() int64 { return h.wall }, mono: func() time.Duration { return h.mono }}
+	return source{wall: func() int64 { return h.wall }, mono: func() time.Duration { return h.mono }, slept: func() time.Duration { return 0 }}
 }
 
 func (h *hands) pass(d time.Duration) {
@@ -162,16 +162,16 @@ func TestClockStepsWhenAMajorityAgreesForLongEnough(t *testing.T) {
 		lasts  time.Duration // 0: for ever
 		after  time.Duration
 	}{
-		"all have slept":              {8 * time.Hour, allClocks(0, 0), 0, stepAfter},
-		"a single master has":         {8 * time.Hour, allClocks(), 0, stepAfter},
-		"the two others are ahead":    {0, allClocks(8*time.Hour, 8*time.Hour), 0, stepAfter},
+		"all have slept":              {8 * time.Hour, allClocks(0, 0), 0, 0},
+		"a single master has":         {8 * time.Hour, allClocks(), 0, 0},
+		"the two others are ahead":    {0, allClocks(8*time.Hour, 8*time.Hour), 0, 0},
 		"a year takes longer":         {365 * 24 * time.Hour, allClocks(0, 0), 0, largeStepAfter},
 		"only this one":               {8 * time.Hour, allClocks(-8*time.Hour, -8*time.Hour), 0, never},
 		"this one, and one is down":   {8 * time.Hour, Clocks{[]time.Duration{-8 * time.Hour}, 3}, 0, never},
 		"this one, and it is cut off": {8 * time.Hour, Clocks{nil, 3}, 0, never},
 		"two of five":                 {8 * time.Hour, allClocks(0, -8*time.Hour, -8*time.Hour, -8*time.Hour), 0, never},
 		"two, by different amounts":   {0, allClocks(8*time.Hour, 9*time.Hour), 0, never},
-		"all, for a moment":           {8 * time.Hour, allClocks(0, 0), stepAfter / 2, never},
+		"a year, for minutes":         {365 * 24 * time.Hour, allClocks(0, 0), largeStepAfter / 2, never},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := &hands{wall: seconds(1_700_000_000)}
@@ -219,7 +219,7 @@ func TestStepOfTheClockSparesRunningAttempts(t *testing.T) {
 		began := time.Now()
 		slept.Store(int64(8 * time.Hour))
 		b, err := s.Next(t.Context())
-		if err != nil || len(running) != 2 || len(b.Assignments) != 1 || len(b.Aborts) > 0 || time.Since(began) > 2*stepAfter {
+		if err != nil || len(running) != 2 || len(b.Assignments) != 1 || len(b.Aborts) > 0 || time.Since(began) > 2*adjustEvery {
 			t.Fatalf("got %+v, %v after %v, want the delayed task", b, err, time.Since(began))
 		}
 		time.Sleep(4 * time.Minute)
@@ -293,11 +293,11 @@ func TestStepOfTheClockBesideADueSchedule(t *testing.T) {
 		if _, _, err := r.e.Propose(t.Context(), setSchedule(set)); err != nil {
 			t.Fatal(err)
 		}
-		stepAt := time.Now().Truncate(adjustEvery).Add(adjustEvery + stepAfter)
-		ahead.Add(int64(step))
+		stepAt := time.Now().Truncate(adjustEvery).Add(10 * adjustEvery)
 		time.Sleep(time.Until(stepAt) - 4*early)
+		time.AfterFunc(4*early-early/2, func() { ahead.Add(int64(step)) })
 		r.submit("other", 1)
-		time.Sleep(stepAfter)
+		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		got := 0
 		for _, at := range r.fires("s") {

@@ -8,7 +8,7 @@ import (
 func TestLeadAfterPredictsTheClock(t *testing.T) {
 	for _, lead := range []time.Duration{time.Minute, 20 * time.Minute, 9 * time.Hour} {
 		var elapsed time.Duration
-		c, clocks := newClock(source{func() int64 { return int64(elapsed) }, func() time.Duration { return elapsed }}), Clocks{Voters: 1}
+		c, clocks := newClock(source{func() int64 { return int64(elapsed) }, func() time.Duration { return elapsed }, func() time.Duration { return 0 }}), Clocks{Voters: 1}
 		c.beginTerm(int64(lead), clocks)
 		for ; elapsed < 3*time.Hour; elapsed += adjustEvery {
 			if got, want := leadAfter(lead, elapsed), c.offset(clocks); (got - want).Abs() > clockTolerance {

@@ -20,6 +20,9 @@ type majorityTime struct {
 	agree     bool          // a majority is within clockTolerance of each other
 }
 
+// HasMajority reports whether a majority of the clocks is known.
+func (c Clocks) HasMajority() bool { return len(c.Others) >= c.Voters/2 }
+
 func (c Clocks) sorted() []time.Duration {
 	all := append([]time.Duration{0}, c.Others...)
 	slices.Sort(all)
@@ -28,7 +31,7 @@ func (c Clocks) sorted() []time.Duration {
 
 func (c Clocks) majority() majorityTime {
 	all, quorum := c.sorted(), c.Voters/2+1
-	if len(all) < quorum {
+	if !c.HasMajority() {
 		return majorityTime{reached: all[0], notPassed: all[0]}
 	}
 	m := majorityTime{known: true, reached: all[len(all)-quorum], notPassed: all[quorum-1]}

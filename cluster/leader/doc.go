@@ -14,7 +14,7 @@
 //	    ├ reads      linearizable reads in shared rounds                      read.go
 //	    ├ live       progress and output of running attempts, in memory only  live.go, follow.go
 //	    ├ scheduler  proposes the tasks of schedules that are due             scheduler.go
-//	    └ timers     deadlines of sessions, timeouts of tasks, the clock      timers.go, clock.go
+//	    └ timers     deadlines of sessions, timeouts of tasks, the clock      timers.go, clockwatch.go
 //
 // Every call is made for the holder of a token, or for somebody without one: token.go.
 //

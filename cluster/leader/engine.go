@@ -21,8 +21,10 @@ type replicator interface {
 	// ConfirmTerm returns nil once a majority (self included), asked after the
 	// call, has confirmed that its current term is term.
 	ConfirmTerm(ctx context.Context, term uint64) error
-	// PeerClocks returns the voters' wall clocks.
+	// PeerClocks returns the voters' wall clocks, by their last pings.
 	PeerClocks() Clocks
+	// ReadClocks asks the voters now, and returns the clocks of those that respond.
+	ReadClocks(ctx context.Context) Clocks
 }
 
 // Future resolves once: to what the entry did, or to the reason why that is unknown.

@@ -177,6 +177,8 @@ func (f *fakeRaft) ConfirmTerm(ctx context.Context, term uint64) error {
 
 func (*fakeRaft) PeerClocks() Clocks { return Clocks{Voters: 1} }
 
+func (*fakeRaft) ReadClocks(context.Context) Clocks { return Clocks{Voters: 1} }
+
 // pause holds entries back before they are applied.
 func (f *fakeRaft) pause() {
 	f.mu.Lock()

@@ -30,6 +30,7 @@ type leadership struct {
 	work           Bell          // the proposer may have something to do
 	nextDueChanged Bell          // nextDue has changed
 	pushesChanged  Bell          // the list of push workers changed
+	clockWanted    chan struct{} // unbuffered; see awaitClock
 
 	mu sync.Mutex // locked after Table.Mu
 	dispatch
@@ -44,7 +45,7 @@ type leadership struct {
 	ticksFrom   time.Duration // monotonic time from which Ticks are proposed again after a failure
 	closeCause  error         // why it was closed; nil: another master may lead
 	ended       bool          // all streams have been ended
-	timeWrong   bool          // the table's time differs from the masters' clocks; only the timer loop uses it
+	timeWrong   bool          // the table's time differs from the masters' clocks; only watchClock uses it
 }
 
 func newLeadership(e *Engine, term uint64) *leadership {
@@ -52,7 +53,7 @@ func newLeadership(e *Engine, term uint64) *leadership {
 		e: e, term: term,
 		closed: make(chan struct{}), streamsEnded: make(chan struct{}),
 		inbox: newInbox(e.cfg.QueueDepth), rounds: newRounds(), live: newLive(), startedAt: e.mono(),
-		work: NewBell(), nextDueChanged: NewBell(), pushesChanged: NewBell(),
+		work: NewBell(), nextDueChanged: NewBell(), pushesChanged: NewBell(), clockWanted: make(chan struct{}),
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.dispatch.init()
@@ -70,6 +71,7 @@ func (l *leadership) start() {
 	l.e.wg.Go(l.awaitEntries)
 	l.e.wg.Go(l.confirmReads)
 	l.e.wg.Go(l.runTimers)
+	l.e.wg.Go(l.watchClock)
 	l.e.wg.Go(l.fireSchedules)
 	if l.e.cfg.PushDialer != nil {
 		l.e.wg.Go(l.runPushLinks)

@@ -167,6 +167,9 @@ func (e *Engine) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, P
 	case *fsmpb.Command_Fail:
 		l.keepWorkerAlive(ctx, k.Fail.GetWorker(), k.Fail.GetBoot())
 	}
+	if err := l.awaitClock(ctx); err != nil {
+		return fsm.Result{}, Position{}, err
+	}
 	return l.propose(ctx, cmd, onApply{})
 }
 

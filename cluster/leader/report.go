@@ -33,13 +33,16 @@ type report struct {
 }
 
 // Report queues completions, failures and releases; the slices and what is in them belong
-// to the stream afterwards. It blocks only while too many are unanswered, and fails when
-// the stream has ended.
+// to the stream afterwards. It blocks only while too many are unanswered or the clock is being
+// checked, and fails when the stream has ended.
 func (s *Stream) Report(ctx context.Context, c []*fsmpb.Completion, f []*fsmpb.Failure, r []*fsmpb.Handback) error {
 	if err := s.wait(ctx, func() bool { return s.unanswered < maxUnanswered }); err != nil {
 		return err
 	}
 	l := s.l
+	if err := l.awaitClock(ctx); err != nil {
+		return err
+	}
 	l.admitReports(s.token.Number, c, f)
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,23 +1,18 @@
 package leader
 
 import (
-	"log/slog"
 	"time"
 
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// runTimers is the timer loop. It watches the sessions' deadlines, the table's next due
-// time and the clock, and after closing it ends the streams.
+// runTimers is the timer loop. It watches the sessions' deadlines and the table's next due
+// time, and after closing it ends the streams.
 func (l *leadership) runTimers() {
 	look := time.NewTimer(aligned.Next(sweepEvery))
 	defer look.Stop()
 	due := time.NewTimer(time.Hour)
 	defer due.Stop()
-	steer := time.NewTimer(aligned.Next(adjustEvery))
-	defer steer.Stop()
-	spare := time.NewTimer(l.e.cfg.SessionTTL)
-	defer spare.Stop()
 	for {
 		due.Reset(l.untilDue())
 		select {
@@ -27,13 +22,6 @@ func (l *leadership) runTimers() {
 		case <-due.C:
 			l.work.Ring()
 		case <-l.nextDueChanged:
-		case <-spare.C:
-			l.endSparing()
-		case <-steer.C:
-			steer.Reset(aligned.Next(adjustEvery))
-			if wait := l.adjustClock(); wait > 0 {
-				spare.Reset(wait)
-			}
 		case <-l.closed:
 			l.endStreamsAfterClose()
 			return
@@ -77,56 +65,6 @@ func (l *leadership) untilDue() time.Duration {
 	return min(left, time.Hour)
 }
 
-// adjustClock corrects the table's clock towards the masters' clocks. After a step it returns how long
-// timeouts are spared.
-func (l *leadership) adjustClock() (spare time.Duration) {
-	if by := l.e.clock.adjust(l.e.replicator.PeerClocks()); by > 0 {
-		spare = l.stepClock(by)
-		l.e.log.Warn("cluster time moved forward to the masters' clocks", slog.Duration("dur", by))
-	}
-	switch offset, wrong := l.e.TimeOffset(); {
-	case wrong == l.timeWrong:
-	case wrong:
-		l.timeWrong = true
-		l.e.log.Warn("cluster time differs from the masters' clocks", slog.Duration("offset", offset))
-	default:
-		l.timeWrong = false
-		l.e.log.Info("cluster time agrees with the masters' clocks again")
-	}
-	return spare
-}
-
-// stepClock moves the table's clock forward. The attempts whose deadlines it passes have not had that time,
-// so their timeouts are spared until the last of them would have been due, and for a TTL at least.
-func (l *leadership) stepClock(by time.Duration) (spare time.Duration) {
-	select {
-	case l.firing <- struct{}{}:
-		defer func() { <-l.firing }()
-	case <-l.closed:
-		return 0
-	}
-	t := l.e.table
-	t.Mu.RLock()
-	defer t.Mu.RUnlock()
-	l.mu.Lock() // no entry is built meanwhile
-	defer l.mu.Unlock()
-	before := l.e.clock.Now()
-	l.e.clock.step(by)
-	l.spareBefore = l.e.clock.Now()
-	spare = max(l.e.cfg.SessionTTL, l.sparedUntil-l.aliveNow())
-	for id := range l.byID { // order-free: a maximum
-		for held := range t.M.Held(id) {
-			if held.Deadline <= l.spareBefore {
-				spare = max(spare, time.Duration(held.Deadline-before))
-			}
-		}
-	}
-	l.sparedUntil = l.aliveNow() + spare
-	l.nextDue = t.M.NextDueSparing(l.spareBefore)
-	l.schedulesChanged.Ring()
-	return spare
-}
-
 // tickDelay is how long Ticks are still held back after an entry failed, or for the archive.
 func (l *leadership) tickDelay() time.Duration {
 	now := l.e.mono()
@@ -134,18 +72,4 @@ func (l *leadership) tickDelay() time.Duration {
 		return archivePoll
 	}
 	return l.ticksFrom - now
-}
-
-// endSparing ends the period of one TTL in which the attempts are spared whose timeouts
-// fell due while there was no leader: it was their workers' time to report. It also ends the period
-// after a step of the clock.
-func (l *leadership) endSparing() {
-	t := l.e.table
-	t.Mu.RLock()
-	defer t.Mu.RUnlock()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.spareBefore = 0
-	l.nextDue = t.M.NextDue()
-	l.nextDueChanged.Ring()
 }

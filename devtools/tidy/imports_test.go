@@ -58,7 +58,7 @@ var layers = []layer{
 	{dir: "cluster/store/output", mine: []string{"cluster/store/backfill", "cluster/store/datadir", "cluster/store/segment", "internal/clock/aligned", "internal/clock/sleep"}, why: "it knows nothing of Raft or of the table: the node gives it chunks and peers"},
 	{dir: "cluster/cron", mine: []string{"internal/input/quantity"}, why: "a rule is about clocks and calendars alone"},
 	{
-		dir: "cluster/leader", mine: []string{"cluster/cron", "cluster/mutant", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "internal/clock/aligned", "internal/clock/sleep"}, foreign: []string{"google.golang.org/protobuf"},
+		dir: "cluster/leader", mine: []string{"cluster/cron", "cluster/mutant", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "internal/clock/aligned", "internal/clock/sleep", "internal/clock/suspended"}, foreign: []string{"google.golang.org/protobuf"},
 		why: "what leads knows nothing of Raft: the node gives it a replicator",
 	},
 	{dir: "rpc", mine: []string{"internal/codec/blobref", "cluster", "cluster/store/archive", "rpc/internal/textsearch", "cluster/store/backup", "cluster/cron", "cluster/store/events", "cluster/leader", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "internal/calls/callpool", "internal/command/cmdpayload", "internal/command/commandresult", "internal/input/cmdline", "internal/codec/grpccodec", "internal/security/localuser", "internal/input/nearest", "internal/input/quantity", "internal/input/tasklimit", "internal/codec/slab", "internal/calls/tracing", "internal/security/trust", "rpc/…"}, why: "the edge validates, calls the cluster once and converts back"},
@@ -153,6 +153,7 @@ var layers = []layer{
 	{dir: "internal/testing/invariant", mine: []string{}, foreign: []string{}, why: "the tests of every package may import it"},
 	{dir: "internal/testing/testport", mine: []string{}, foreign: []string{}, why: "tasktest links it into users' tests"},
 	{dir: "internal/clock/sleep", mine: []string{}, foreign: []string{}, std: []string{"context", "time"}, why: "it waits, and does nothing else"},
+	{dir: "internal/clock/suspended", mine: []string{}, foreign: []string{"golang.org/x/sys"}, why: "it reads two clocks of the kernel"},
 	{dir: "internal/security/trust", mine: []string{"internal/input/textfile"}, foreign: []string{}, why: "keys and TLS come from the standard library alone, and SDKs import them"},
 	{dir: "internal/security/localuser", mine: []string{}, foreign: []string{"golang.org/x/sys"}, why: "it asks the kernel, and nobody else"},
 	{dir: "internal/calls/leaderconn", mine: []string{"internal/codec/grpccodec", "internal/testing/testport", "internal/security/trust", "rpc/taskraftv1", "rpc/reason"}, foreign: grpcModules, why: grpcOnly},

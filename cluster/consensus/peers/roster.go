@@ -229,23 +229,36 @@ func (p *Roster) AllRunning() bool {
 
 // Clocks returns the clocks of the voters that respond. They are compared with this master's clock as it is
 // now: if that has just jumped, the offsets of the last pings would make all clocks seem to agree with it.
-func (p *Roster) Clocks() leader.Clocks {
+func (p *Roster) Clocks() leader.Clocks { return p.clocksBy(p.Fresh) }
+
+func (p *Roster) clocksBy(stateOf func(raft.ServerID) (State, bool)) leader.Clocks {
 	c, wall := leader.Clocks{Voters: 1}, p.WallClock().Round(0)
 	for _, o := range p.Others() {
 		if o.Suffrage != raft.Voter {
 			continue
 		}
 		c.Voters++
-		if s, ok := p.Fresh(o.ID); ok {
+		if s, ok := stateOf(o.ID); ok {
 			c.Others = append(c.Others, s.wall.Add(time.Since(s.At)).Sub(wall))
 		}
 	}
 	return c
 }
 
-// ReadClocks pings the other masters, unless a majority of the clocks is known.
-func (p *Roster) ReadClocks(ctx context.Context) {
-	if c := p.Clocks(); len(c.Others) < c.Voters/2 {
+// ReadClocks pings the other masters, and returns the clocks of only those voters that respond to this ping.
+func (p *Roster) ReadClocks(ctx context.Context) leader.Clocks {
+	clocksOf := func(got Responses) leader.Clocks {
+		return p.clocksBy(func(id raft.ServerID) (State, bool) {
+			s, ok := got[id]
+			return s, ok
+		})
+	}
+	return clocksOf(p.RollCall(ctx, FreshFor, func(got Responses) bool { return clocksOf(got).HasMajority() }))
+}
+
+// EnsureClocks briefly pings the other masters, unless a majority of the clocks is known.
+func (p *Roster) EnsureClocks(ctx context.Context) {
+	if !p.Clocks().HasMajority() {
 		p.Round(ctx, OptionalTimeout)
 	}
 }

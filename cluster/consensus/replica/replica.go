@@ -130,6 +130,9 @@ func (r *Replica) otherVoters(rf *raft.Raft) (others []raft.Server, need int) {
 // PeerClocks implements replicator.
 func (r *Replica) PeerClocks() leader.Clocks { return r.Peers.Clocks() }
 
+// ReadClocks implements replicator.
+func (r *Replica) ReadClocks(ctx context.Context) leader.Clocks { return r.Peers.ReadClocks(ctx) }
+
 // drainEntriesFor is far more than a commit takes, apart from the writes of a slow disk.
 const drainEntriesFor = 500 * time.Millisecond
 
