@@ -137,14 +137,6 @@ func (c *children) endGroup(mark string) {
 	g.end(mark, reapPause)
 }
 
-// overMemory reports whether a program was killed because of the memory of its group.
-func (c *children) overMemory(mark string) bool {
-	c.mu.Lock()
-	g := c.groups
-	c.mu.Unlock()
-	return g.overMemory(mark)
-}
-
 // killGroup kills all that is in the control group of a program, if it has one.
 func (c *children) killGroup(mark string) {
 	c.mu.Lock()

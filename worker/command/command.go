@@ -86,6 +86,7 @@ type runner struct {
 	env     []string
 	devices []string // see listedDevices
 	cache   fileCache
+	oom     oomCounter
 	limits  Limits
 	log     *slog.Logger
 
@@ -152,6 +153,7 @@ func newRunner(cfg Config) (*runner, error) {
 	r.env = append(r.env, passed(cfg.PassEnv, func(name string) {
 		r.log.Warn("cannot pass this environment variable to commands: it is not set for the worker", "name", name)
 	})...)
+	r.oom.file = findOOMCounter()
 	r.warnOfSharing(cfg.GPUs)
 	return r, r.restrict(&cfg)
 }
@@ -201,6 +203,7 @@ func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path s
 	if p.Stdin != "" {
 		cmd.Stdin = strings.NewReader(p.Stdin)
 	}
+	oomKills := r.oom.count()
 	began := time.Now()
 	end, err := r.supervise(ctx, cmd, t, where)
 	ran := time.Since(began)
@@ -217,6 +220,13 @@ func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path s
 		return worker.Result{}, startError(p, err)
 	}
 	res := outcome(cmd.ProcessState)
+	var oom string
+	if end.cause == nil {
+		oom = r.explainOOM(where, res.ExitCode, stderr.kept, oomKills)
+	}
+	if oom != "" && res.ExitCode == 0 { // as when the first command of a pipeline is killed
+		fmt.Fprintln(io.MultiWriter(stderr, worker.Output(ctx, worker.Stderr)), "taskraft: warning:", oom)
+	}
 	res.DurationMS = ran.Milliseconds()
 	res.Stdout, res.StdoutBytes, res.StdoutDropped = stdout.text()
 	res.Stderr, res.StderrBytes, res.StderrDropped = stderr.text()
@@ -226,8 +236,8 @@ func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path s
 		return kept, handBack(p.Argv[0], cmd.ProcessState)
 	}
 	err = exitError(end.cause, p, res, cmd.ProcessState)
-	if err != nil && end.cause == nil && r.grouped && ours.overMemory(mark) {
-		err = fmt.Errorf("%w (the command and its children exceeded the memory limit)", err)
+	if err != nil && oom != "" {
+		err = fmt.Errorf("%w (%s)", err, oom)
 	}
 	if isRun(t) && end.cause == nil {
 		err = retryElsewhere(err, ran)

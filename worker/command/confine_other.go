@@ -39,4 +39,5 @@ func openGroups(Limits, *groups) (*groups, error) { return nil, nil }
 func (*groups) begin(string, Limits) (*os.File, error) { return nil, nil }
 func (*groups) kill(string)                            {}
 func (*groups) end(string, time.Duration)              {}
-func (*groups) overMemory(string) bool                 { return false }
+
+func findOOMCounter() string { return "" }

@@ -88,6 +88,7 @@
 //	confinepaths_linux.go what every program needs of the system
 //	runas_linux.go  the user that they run as
 //	group_linux.go  control groups
+//	oom.go          whether the kernel killed a program for memory
 //	steps.go        what a program asks about the steps of its task
 //	starterror.go   what an error of a start means for the task
 //	stop.go         whether a program was stopped together with the worker

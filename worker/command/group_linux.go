@@ -1,7 +1,6 @@
 package command
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -206,12 +205,19 @@ func (g *groups) sweep(prefix string) (left int) {
 	return left
 }
 
-// overMemory reports whether processes of a program were killed because they took more memory
-// together than its group may.
-func (g *groups) overMemory(mark string) bool {
-	events, _ := os.ReadFile(filepath.Join(g.path(mark), "memory.events")) // without a limit there may be none
-	return slices.ContainsFunc(bytes.Split(events, []byte("\n")), func(line []byte) bool {
-		n, ok := bytes.CutPrefix(line, []byte("oom_kill "))
-		return ok && string(n) != "0"
-	})
+// findOOMCounter returns the file with the narrowest count of OOM kills that includes all commands.
+func findOOMCounter() string {
+	var files []string
+	if g, err := findGroups(); err == nil {
+		files = append(files, filepath.Join(g.dir, "memory.events"))
+	}
+	if dir, err := ownGroup("memory"); err == nil {
+		files = append(files, filepath.Join(dir, "memory.oom_control"))
+	}
+	for _, file := range files {
+		if _, ok := readOOMKills(file); ok {
+			return file
+		}
+	}
+	return "/proc/vmstat"
 }

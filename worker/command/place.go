@@ -73,6 +73,14 @@ func (p place) workDir() string {
 	return p.dir
 }
 
+// oomKills returns how many processes of the place's control group the kernel has killed for memory, if it counts them.
+func (p place) oomKills() (kills uint64, counted bool) {
+	if p.group == nil {
+		return 0, false
+	}
+	return readOOMKills(filepath.Join(p.group.Name(), "memory.events"))
+}
+
 // close removes the place, with all that the program has left there.
 func (p place) close() error {
 	if p.group != nil {

@@ -1,0 +1,73 @@
+package command
+
+import (
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+)
+
+// The kernel's OOM killer sends a plain SIGKILL, and counts its victims for each cgroup and for the machine. The count
+// of a command's own cgroup is proof. Any other count includes other processes, so it explains only a command that
+// shows signs of a SIGKILL.
+
+// killedChild matches how shells, make, xargs and Python report a child's SIGKILL.
+var killedChild = regexp.MustCompile(`\bKilled\b|SIGKILL|\bsignal 9\b|\bError 137\b`)
+
+// oomCounter is a count of OOM kills that all commands share.
+type oomCounter struct {
+	file string // "": the system has none
+
+	mu        sync.Mutex
+	explained uint64 // the count up to which kills have been attributed to commands
+}
+
+// readOOMKills returns the count in a file such as memory.events, and whether the file has one.
+func readOOMKills(file string) (uint64, bool) {
+	data, _ := os.ReadFile(file) // a missing file has no count
+	for line := range strings.Lines(string(data)) {
+		if digits, ok := strings.CutPrefix(line, "oom_kill "); ok {
+			kills, err := strconv.ParseUint(strings.TrimSpace(digits), 10, 64)
+			return kills, err == nil
+		}
+	}
+	return 0, false
+}
+
+func (c *oomCounter) count() uint64 {
+	kills, _ := readOOMKills(c.file)
+	return kills
+}
+
+// claim reports whether a kill has happened since the count was before, and has not explained another command's failure.
+func (c *oomCounter) claim(before uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next := max(before, c.explained) + 1
+	if c.count() < next {
+		return false
+	}
+	c.explained = next
+	return true
+}
+
+// explainOOM describes the OOM kill of a command or of one of its children, or returns "". before is the shared count at
+// the command's start.
+func (r *runner) explainOOM(where place, exitCode int, stderr []byte, before uint64) string {
+	kills, counted := where.oomKills()
+	switch {
+	case kills > 0 && r.limits.Memory > 0:
+		return "out of memory: the command and its children exceeded the memory limit, or the worker's memory"
+	case kills > 0:
+		return "out of memory: the kernel killed the command or one of its children"
+	case counted, r.oom.count() == before:
+		return ""
+	}
+	killed := exitCode == 128+int(syscall.SIGKILL) || killedChild.Match(stderr)
+	if killed && r.oom.claim(before) {
+		return "probably out of memory: the kernel's OOM killer ended a process while the command ran"
+	}
+	return ""
+}
