@@ -44,6 +44,7 @@ func (n *Node) handlePing(ctx context.Context, from transport.Caller, _ struct{}
 	}
 	p.Stranger = !slices.ContainsFunc(n.peers.Servers(), func(s raft.Server) bool { return string(s.ID) == from.ID })
 	p.Replacement = n.members.Replacement()
+	p.Moved = n.peers.Moved()
 	n.peers.CalledFrom(from)
 	return p, nil
 }

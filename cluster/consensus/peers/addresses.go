@@ -18,8 +18,9 @@ import (
 
 // A member is its server id, which every connection checks, and its address is only a hint. So a master may
 // start at another address, and even all may at once, when no leader could change the configuration. A member
-// that does not respond is looked for in --peers, at the address that it gave when it last called, and where it
-// was last reached. Once there is a leader, it records the addresses in the configuration (tendMembers).
+// that does not respond is looked for in --peers, at the address that it gave when it last called, where it
+// was last reached, and where the others have found it. Once there is a leader, it
+// records the addresses in the configuration (tendMembers).
 
 // OwnAddress returns where the configuration had this master at its start.
 func (p *Roster) OwnAddress() string {
@@ -40,11 +41,26 @@ func (p *Roster) CalledFrom(c transport.Caller) {
 	}
 }
 
+// Moved returns the members that this master reaches at another address than the configuration has. Two members that
+// have both moved find each other through it.
+func (p *Roster) Moved() map[raft.ServerID]string {
+	moved := map[raft.ServerID]string{}
+	for _, s := range p.Others() {
+		if addr := p.Port.AddrOf(Endpoint(s)); addr != string(s.Address) {
+			moved[s.ID] = addr
+		}
+	}
+	return moved
+}
+
 // alternatives returns the addresses at which a member may be, besides the one that is dialled.
 func (p *Roster) alternatives(s raft.Server, listed []Peer) []string {
 	dialled := p.Port.AddrOf(Endpoint(s))
 	p.mu.Lock()
 	all := []string{string(s.Address), p.callers[s.ID], p.known.Addresses[string(s.ID)]}
+	for _, other := range p.seen {
+		all = append(all, other.Moved[s.ID])
+	}
 	p.mu.Unlock()
 	for _, l := range listed {
 		if l.Name == NameOf(s.ID) {

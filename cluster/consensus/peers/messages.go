@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
@@ -67,9 +69,10 @@ type Pong struct {
 	FsyncP99      time.Duration
 	FsyncNow      time.Duration // the median of its last few writes; older versions do not say
 	DiskLow       bool
-	CopiesHistory bool              `json:",omitempty"`
-	BacksUp       bool              `json:",omitempty"` // it has a backup store
-	Shared        map[string]string `json:",omitempty"` // see cluster.Config.Shared
+	CopiesHistory bool                     `json:",omitempty"`
+	BacksUp       bool                     `json:",omitempty"` // it has a backup store
+	Shared        map[string]string        `json:",omitempty"` // see cluster.Config.Shared
+	Moved         map[raft.ServerID]string `json:",omitempty"` // see Roster.Moved
 	// Undecided: this master leads and sees tables that differ, and no majority.
 	Undecided   bool
 	Replacement *Replacement `json:",omitempty"`
