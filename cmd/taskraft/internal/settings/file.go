@@ -41,7 +41,7 @@ func ReadFile(name string, all Table) (*File, []Problem) {
 	if err != nil {
 		return nil, []Problem{{
 			Where: "--config (or TASKRAFT_CONFIG)", Problem: "cannot read " + name + ": " + errnoText(err),
-			Do: "specify a readable YAML file",
+			Do: "specify a readable YAML file", Transient: true,
 		}}
 	}
 	return parseFile(name, data, all)

@@ -91,9 +91,11 @@ func (r *Row) Words() []string {
 
 // IsSwitch reports whether the flag takes no argument.
 func (r *Row) IsSwitch() bool {
-	switch r.Value.(type) {
+	switch v := r.Value.(type) {
 	case *switchValue, *modeValue:
 		return true
+	case forwardedValue:
+		return v.row.IsSwitch()
 	}
 	return false
 }
@@ -124,6 +126,8 @@ type Problem struct {
 	Want    string
 	Do      string
 	Fix     Fix
+	// Transient: it can pass without a change of settings, as when a mount or DNS is late at boot.
+	Transient bool
 }
 
 // Fix is a replacement on the command line that would probably solve a problem.

@@ -29,7 +29,7 @@ func (a *App) explainWaiting(why func() error) (stop func()) {
 	said := make(chan struct{})
 	timer := time.AfterFunc(waitsAfter, func() {
 		defer close(said)
-		if err := why(); err != nil {
+		if err := why(); err != nil && a.Config.CallTimeout != NoCallTimeout {
 			a.Info("taskraft: waiting for a master, up to %s for each call (--call-timeout): %v", settings.ShortDuration(a.Config.CallTimeout), err)
 		}
 	})
@@ -100,3 +100,6 @@ func LargeBytes(tasks []client.Task) (bytes int) {
 	}
 	return bytes
 }
+
+// NoCallTimeout is the CallTimeout of a command that waits indefinitely, and explains that itself.
+const NoCallTimeout = 10 * 365 * 24 * time.Hour

@@ -25,7 +25,7 @@ func (a *App) settle(rows settings.Table, in settings.Input) []settings.Problem 
 	}
 	problems := rows.Resolve(in)
 	if broken != nil && masters.Default != "" && masters.Origin().Kind == "default" {
-		problems = append(problems, settings.Problem{Where: "taskraft context", Problem: broken.Error(), Do: "fix it, or use --masters"})
+		problems = append(problems, settings.Problem{Where: "taskraft context", Problem: broken.Error(), Do: "fix it, or use --masters", Transient: true})
 	}
 	return append(problems, a.identify(rows, in, name, chosen)...)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/lmittmann/tint"
 	"google.golang.org/grpc/grpclog"
 
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/internal/logqueue"
 )
 
@@ -35,6 +36,9 @@ func (a *App) ServiceLogger() *slog.Logger {
 // Finish reports the error of a command, flushes the log, and returns the exit code.
 func (a *App) Finish(err error) int {
 	code := a.Report(err)
+	if a.Supervised() {
+		code = exit.Supervised(err, code)
+	}
 	if a.LogQueue != nil {
 		a.LogQueue.Flush()
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
 // Report prints err for the user, if there is something left to print, and
@@ -28,4 +29,11 @@ func (a *App) ReportAbout(arg string, err error) int {
 	a.Info("taskraft: %v", f.Err)
 	a.PrintHint(f.Try, arg)
 	return f.Code
+}
+
+// Supervised reports whether a supervisor decides by this process's exit status whether to restart it.
+func (a *App) Supervised() bool {
+	var on bool
+	err := settings.Switch(&on).Set([]string{a.Getenv(exit.SupervisedVariable)})
+	return err == nil && on
 }

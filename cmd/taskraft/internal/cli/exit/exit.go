@@ -40,6 +40,10 @@ const (
 	Identity = 13
 	// Authentication failed: the client has no valid token or cluster key for this cluster.
 	NotTrusted = 14
+	// Only with `TASKRAFT_SUPERVISED`, instead of 2: a setting is wrong, so a restart cannot help.
+	WrongSetting = 78
+	// Only with `TASKRAFT_SUPERVISED`, instead of 0: a worker with `--exit-when-done` is done.
+	WorkDone = 79
 	// The command was interrupted by a signal.
 	Interrupted = 130
 )

@@ -56,7 +56,10 @@ func TestNamesMayComeLater(t *testing.T) {
 		m.rows()
 		m.grpcAddr, m.raftAddr, m.httpAddr, m.advertiseGRPC = ":7400", ":7401", ":7402", c.advertised
 		var got []string
-		m.checkAdvertised(func(_ *settings.Row, problem, value, _, _ string) { got = append(got, problem+" "+value) }, noNames{})
+		m.checkAdvertised(func(_ *settings.Row, problem, value, _, _ string) { got = append(got, problem+" "+value) })
+		for _, p := range m.unresolved(noNames{}) {
+			got = append(got, p.String())
+		}
 		if len(got) != c.problems {
 			t.Errorf("advertised %q: problems %q, want %d", c.advertised, got, c.problems)
 		}

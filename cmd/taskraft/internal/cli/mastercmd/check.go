@@ -32,7 +32,8 @@ func checkMaster(a *app.App, m *masterConfig, dns resolver) []settings.Problem {
 	m.checkFWP(add)
 	m.checkJoin(add)
 	m.checkPeers(add)
-	m.checkAdvertised(add, dns)
+	m.checkAdvertised(add)
+	out = append(out, m.unresolved(dns)...)
 	if n := len(m.peers); n == 2 && m.allowTwoNodes || n > 2 && n%2 == 0 {
 		a.Warn("%s: %d masters tolerate no more failures than %d: use an odd number", m.peersRow.Where(), n, n-1)
 	}
@@ -120,7 +121,7 @@ func differentPlaces(peer, listen string) bool {
 	return ip1 != nil && ip2 != nil && !ip2.IsUnspecified() && (p1 != p2 || !ip1.Equal(ip2))
 }
 
-func (m *masterConfig) checkAdvertised(add addProblem, dns resolver) {
+func (m *masterConfig) checkAdvertised(add addProblem) {
 	remote := ""
 	for _, p := range m.peerList() {
 		if p.Name != m.name && !settings.IsLoopback(p.Raft) {
@@ -145,10 +146,9 @@ func (m *masterConfig) checkAdvertised(add addProblem, dns resolver) {
 		raft = m.raftAddr
 	}
 	for _, ad := range []struct {
-		row   *settings.Row
-		addr  string
-		given bool
-	}{{m.adGRPCRow, grpc, m.advertiseGRPC != ""}, {m.adRaftRow, raft, m.advertiseRaft != ""}, {m.adHTTPRow, http, m.advertiseHTTP != ""}} {
+		row  *settings.Row
+		addr string
+	}{{m.adGRPCRow, grpc}, {m.adRaftRow, raft}, {m.adHTTPRow, http}} {
 		host, _, err := net.SplitHostPort(ad.addr)
 		if err != nil {
 			continue
@@ -156,12 +156,23 @@ func (m *masterConfig) checkAdvertised(add addProblem, dns resolver) {
 		if remote != "" && settings.IsLoopback(ad.addr) {
 			add(ad.row, "peers cannot reach "+host, phrase.Quoted(ad.addr), "an address that "+remote+" can reach", "add --"+ad.row.Flag+" HOST:PORT")
 		}
-		// A name that the other masters get from --peers may be known later than this
-		// master runs, as that of a pod: they ask again.
-		if peer, _, _ := net.SplitHostPort(m.own()); ad.given && host != peer && !resolves(dns, host) {
-			add(ad.row, "cannot resolve "+host, phrase.Quoted(ad.addr), "a known host", "check the host name and your DNS configuration")
+	}
+}
+
+// unresolved reports advertised host names that DNS does not know. A name that the other masters get from --peers
+// may be known only once this master runs, as that of a pod is: they ask again.
+func (m *masterConfig) unresolved(dns resolver) (problems []settings.Problem) {
+	peer, _, _ := net.SplitHostPort(m.own())
+	for _, row := range []*settings.Row{m.adGRPCRow, m.adRaftRow, m.adHTTPRow} {
+		addr := row.Value.String()
+		if host, _, err := net.SplitHostPort(addr); err == nil && host != peer && !resolves(dns, host) {
+			problems = append(problems, settings.Problem{
+				Where: row.Where(), Problem: "cannot resolve " + host, Got: phrase.Quoted(addr), Want: "a known host",
+				Do: "check the host name and your DNS configuration", Transient: true,
+			})
 		}
 	}
+	return problems
 }
 
 func resolves(dns resolver, host string) bool {

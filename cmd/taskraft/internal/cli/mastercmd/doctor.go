@@ -38,9 +38,9 @@ func DoctorCommand(a *app.App) *cobra.Command {
 	return a.Command(app.Spec{
 		Use: "doctor [--data-dir DIR] [flags]", Short: "Check whether this machine can run a master",
 		Long: `Check this machine against a master's configuration: the data directory, its file system and
-fsync latency, free space, ports, the open-file limit, time synchronization and the backup
-store. It writes only test files, which it removes. You can run it while a master is running
-and using its ports.
+fsync latency, free space, ports, the open-file limit, time synchronization, the backup
+store, and whether the systemd service can write to these directories. It writes only test
+files, which it removes. You can run it while a master is running and using its ports.
 
 The exit code is 1 if there is a problem, and 0 if there are only notes.`,
 		Example: "  taskraft doctor --data-dir /var/lib/taskraft\n  taskraft doctor --config /etc/taskraft.yaml",
@@ -70,6 +70,7 @@ func examine(ctx context.Context, a *app.App, m *masterConfig) *findings.List {
 	for _, x := range []struct{ flag, addr string }{{"grpc-addr", m.grpcAddr}, {"raft-addr", m.raftAddr}, {"http-addr", m.httpAddr}} {
 		findPort(f, ctx, x.flag, x.addr)
 	}
+	findInService(ctx, f, m, a.Config.File)
 	findFiles(f)
 	if m.backups.location != "" {
 		findInStore(ctx, a, m, f, m.backups.location)

@@ -17,7 +17,7 @@ func (m *masterConfig) ssoRows() settings.Table {
 // checkOIDCSecrets reports at startup what would otherwise fail only the sign-ins that reach this master.
 func (m *masterConfig) checkOIDCSecrets() error {
 	if m.oidcSecretFile != "" && !m.secured {
-		return exit.With(exit.Usage, "add --cluster-key-file FILE", "--oidc-secret-file: single sign-on requires a cluster key")
+		return &exit.UsageError{Problems: []settings.Problem{{Where: "--oidc-secret-file", Problem: "single sign-on requires a cluster key", Do: "add --cluster-key-file FILE"}}}
 	}
 	if err := sso.CheckSecretFile(m.oidcSecretFile); err != nil {
 		return exit.With(exit.Usage, "use a file that only this user can read", "--oidc-secret-file: %w", err)

@@ -258,6 +258,9 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, ownMasters bool
 		cfg.Push = &worker.Push{Listener: l, Advertise: w.push.advertised(l)}
 	}
 	err := worker.Run(drain, cfg)
+	if err == nil && drain.Err() == nil && a.Supervised() {
+		return exit.Silent(exit.WorkDone)
+	}
 	if f := exit.Classify(err); err != nil && f.Code == exit.Conflict && strings.HasPrefix(f.Try, "taskraft token allow ") {
 		return &exit.Failure{Code: f.Code, Err: f.Err, Try: f.Try + "\nor use --queue to choose a queue that the token has the work role for"}
 	}

@@ -1,0 +1,28 @@
+package mastercmd
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestDirectoriesUnderTheUnit(t *testing.T) {
+	unit := parseProperties(`ExecStart={ path=/usr/bin/taskraft ; argv[]=/usr/bin/taskraft master --config /etc/taskraft/master.yaml ; pid=0 }
+ProtectSystem=strict
+ProtectHome=yes
+PrivateTmp=yes
+StateDirectory=taskraft
+ReadWritePaths=-/srv/fast "/srv/two words" /home/ops
+`)
+	for dir, want := range map[string]string{
+		"/var/lib/taskraft": "", "/var/lib/taskraft/n1": "", "/srv/fast/n1": "", "/srv/two words": "",
+		"/var/lib/taskraft2": "ProtectSystem", "/srv/faster": "ProtectSystem", "/home/ops/n1": "ProtectHome", "/var/tmp/n1": "PrivateTmp",
+	} {
+		cause, _ := unit.whyUnwritable(t.Context(), realPath(dir))
+		if got, _, _ := strings.Cut(cause, "="); got != want {
+			t.Errorf("%s: got %q, want %q", dir, cause, want)
+		}
+	}
+	if !unit.uses("/etc/taskraft/./master.yaml") || unit.uses("/etc/taskraft/other.yaml") {
+		t.Error("the unit's configuration file is not recognized")
+	}
+}
