@@ -161,6 +161,12 @@ func (p *Process) Exit() string {
 	return p.cmd.ProcessState.String()
 }
 
+// ExitCode waits for the process and returns its exit status, or -1 if a signal has killed it.
+func (p *Process) ExitCode() int {
+	<-p.done
+	return p.cmd.ProcessState.ExitCode()
+}
+
 // LogTail returns at most the last n bytes of the process's output.
 func (p *Process) LogTail(n int64) string { return tail(p.log, n) }
 

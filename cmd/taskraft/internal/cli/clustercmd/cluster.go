@@ -12,6 +12,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/startcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/survey"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
@@ -22,7 +23,7 @@ import (
 // Command returns `taskraft cluster`.
 func Command(a *app.App) *cobra.Command {
 	return a.Group("cluster", "Inspect the cluster and manage its masters",
-		clusterStartCommand(a), clusterStatusCommand(a), clusterMembersCommand(a), clusterAddCommand(a), clusterRemoveCommand(a),
+		startcmd.Command(a), clusterStatusCommand(a), clusterMembersCommand(a), clusterAddCommand(a), clusterRemoveCommand(a),
 		clusterHealthCommand(a), clusterTransferCommand(a), clusterFinalizeCommand(a), clusterRetentionCommand(a), clusterCompactCommand(a), clusterLockCommand(a), clusterUnlockCommand(a), clusterDigestCommand(a), clusterRecoverCommand(a))
 }
 

@@ -93,11 +93,7 @@ func runDev(ctx context.Context, a *app.App, f *devFlags) (err error) {
 	if err != nil {
 		return err
 	}
-	binary, err := os.Executable()
-	if err != nil {
-		return fmt.Errorf("locate the taskraft executable: %w", err)
-	}
-	d := newDev(a, binary, dir, state, f)
+	d := newDev(a, dir, state, f)
 	ctx, stop := app.Interruptible(ctx)
 	defer stop()
 	return d.run(ctx)
@@ -177,8 +173,8 @@ func busyPort(first, masters int) string {
 func loopbackAddr(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
 
 // newDev lays out the processes; nothing is started yet.
-func newDev(a *app.App, binary, dir string, state devState, f *devFlags) *dev {
-	d := &dev{app: a, binary: binary, ended: make(chan *child), out: &Prefixes{W: a.Err}}
+func newDev(a *app.App, dir string, state devState, f *devFlags) *dev {
+	d := &dev{app: a}
 	var peers []string
 	for i := range state.Masters {
 		name := fmt.Sprintf("n%d", i+1)

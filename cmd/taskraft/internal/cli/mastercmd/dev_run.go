@@ -1,36 +1,25 @@
 package mastercmd
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/supervisor"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
-	"github.com/taskraft/taskraft/lab/localcluster"
+	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-const (
-	// devRestart is how long a process that ended stays away, so that one sees
-	// the others go on without it.
-	devRestart = 3 * time.Second
-	// devQuick is a life so short that starting again hardly helps; after
-	// devTries of them in a row the process is left alone.
-	devQuick = 2 * time.Second
-	devTries = 3
-	// devReady is how long the first leader may take.
-	devReady = 30 * time.Second
-)
+// leaderPoll is how often `taskraft dev` asks which master leads.
+const leaderPoll = 50 * time.Millisecond
 
 // child is one process of `taskraft dev`.
 type child struct {
@@ -38,15 +27,12 @@ type child struct {
 	grpc, raft string // of masters
 	http       string
 	args       []string
-	proc       *localcluster.Process
-	started    time.Time
-	quick      int // short lives in a row
+	proc       *supervisor.Child // nil until it is started
 }
 
 // dev is a cluster in one terminal.
 type dev struct {
 	app     *app.App
-	binary  string
 	dir     string
 	kept    bool
 	slots   int
@@ -55,9 +41,6 @@ type dev struct {
 	masters []*child
 	workers []*child
 	addrs   []string
-	out     *Prefixes
-	ended   chan *child
-	watch   sync.WaitGroup
 }
 
 func (d *dev) run(ctx context.Context) error {
@@ -66,81 +49,62 @@ func (d *dev) run(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	watchCtx, endWatch := context.WithCancel(context.WithoutCancel(ctx))
-	defer d.watch.Wait()
-	defer endWatch()
-	defer d.stop()
-	for _, m := range d.masters {
-		if err := d.start(watchCtx, m); err != nil {
-			return err
-		}
-	}
-	leader, err := d.firstLeader(ctx, c)
-	if err != nil {
-		return err
-	}
-	for _, w := range d.workers {
-		if err := d.start(watchCtx, w); err != nil {
-			return err
-		}
-	}
-	d.summary(leader)
-	d.supervise(ctx, watchCtx, c, leader)
-	d.app.Info("\nstopping …")
-	return nil
-}
-
-// start starts a child and watches it until watchCtx ends.
-func (d *dev) start(watchCtx context.Context, ch *child) error {
 	home, err := filepath.Abs(d.dir)
 	if err != nil {
 		return err
 	}
-	p, err := localcluster.Start(localcluster.Spec{
-		Name: ch.name, Path: d.binary, Args: ch.args, Out: d.out.Writer(ch.name),
-		Env: []string{"XDG_CONFIG_HOME=" + home}, // a context's token is not for this cluster
-	})
+	s, err := supervisor.New(d.app.Err, "XDG_CONFIG_HOME="+home) // a context's token is not for this cluster
 	if err != nil {
 		return err
 	}
-	ch.proc, ch.started = p, time.Now()
-	d.watch.Go(func() {
-		select {
-		case <-p.Done():
-		case <-watchCtx.Done():
-			return
+	startup, failStartup := context.WithCancelCause(ctx)
+	defer failStartup(nil)
+	start := func(group []*child) error {
+		for _, ch := range group {
+			gaveUp := func(status string) {
+				failStartup(exit.With(exit.Error, "the log lines above show why it exited", "%s exited during startup: %s", ch.name, status))
+			}
+			if ch.proc, err = s.Start(ctx, supervisor.Spec{Name: ch.name, Args: ch.args, StopTimeout: 2 * devStop, GaveUp: gaveUp}); err != nil {
+				return err
+			}
 		}
-		select {
-		case d.ended <- ch:
-		case <-watchCtx.Done():
-		}
-	})
+		return nil
+	}
+	defer d.stop(d.masters)
+	defer d.stop(d.workers)
+	if err := start(d.masters); err != nil {
+		return err
+	}
+	leader, err := firstLeader(startup, c)
+	if err != nil {
+		return err
+	}
+	s.EnableRestarts()
+	if err := start(d.workers); err != nil {
+		return err
+	}
+	d.summary(leader)
+	d.printLeaders(ctx, c, leader)
+	d.app.Info("\nstopping …")
 	return nil
 }
 
-// firstLeader waits for the first leader.
-func (d *dev) firstLeader(ctx context.Context, c *client.Client) (client.Leader, error) {
-	ctx, cancel := context.WithTimeout(ctx, devReady)
-	defer cancel()
-	found := make(chan client.Leader, 1)
-	go func() {
+// firstLeader waits for the first leader, however long the masters take to load their data.
+func firstLeader(ctx context.Context, c *client.Client) (client.Leader, error) {
+	for sleep.For(ctx, leaderPoll) == nil {
 		// A linearizable read succeeds once a leader serves.
-		if _, err := c.Queues(ctx); err == nil {
-			l, _ := c.Leader(ctx)
-			found <- l
+		_, err := c.Queues(ctx)
+		if err == nil {
+			return c.Leader(ctx)
 		}
-	}()
-	select {
-	case l := <-found:
-		return l, nil
-	case ch := <-d.ended:
-		return client.Leader{}, exit.With(exit.Error, "the log lines above show why it exited", "%s exited during startup: %s", ch.name, ch.proc.Exit())
-	case <-ctx.Done():
-		if errors.Is(context.Cause(ctx), app.ErrInterrupted) {
-			return client.Leader{}, exit.Silent(exit.Interrupted)
+		if code := exit.Classify(err).Code; ctx.Err() == nil && code != exit.NoLeader && code != exit.Deadline {
+			return client.Leader{}, err
 		}
-		return client.Leader{}, exit.With(exit.NoLeader, "taskraft cluster status --masters "+strings.Join(d.addrs, ","), "no leader within %s", devReady)
 	}
+	if errors.Is(context.Cause(ctx), app.ErrInterrupted) {
+		return client.Leader{}, exit.Silent(exit.Interrupted)
+	}
+	return client.Leader{}, context.Cause(ctx)
 }
 
 // masterAt returns the name of the master with a gRPC address.
@@ -212,102 +176,23 @@ Ctrl-C stops everything.
 `, flag, flag, leaderPID, then)
 }
 
-// supervise restarts processes that end and prints changes of the leader, until ctx ends.
-func (d *dev) supervise(ctx, watchCtx context.Context, c *client.Client, leader client.Leader) {
-	ticker := time.NewTicker(50 * time.Millisecond)
-	defer ticker.Stop()
-	restart := make(chan *child)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			now, err := c.Leader(ctx)
-			if err == nil && now.Addr != "" && now.Term > leader.Term {
-				d.app.Info("%s is now the leader, in term %d", d.masterAt(now.Addr), now.Term)
-				leader = now
-			}
-		case ch := <-d.ended:
-			if !d.childEnded(ch) {
-				continue
-			}
-			timer := time.AfterFunc(devRestart, func() {
-				select {
-				case restart <- ch:
-				case <-watchCtx.Done():
-				}
-			})
-			defer timer.Stop()
-		case ch := <-restart:
-			if err := d.start(watchCtx, ch); err != nil {
-				d.app.Info("%s", err)
-				continue
-			}
-			d.app.Info("%s restarted, pid %d", ch.name, ch.proc.PID())
+// printLeaders prints changes of the leader until ctx ends.
+func (d *dev) printLeaders(ctx context.Context, c *client.Client, leader client.Leader) {
+	for sleep.For(ctx, leaderPoll) == nil {
+		now, err := c.Leader(ctx)
+		if err == nil && now.Addr != "" && now.Term > leader.Term {
+			d.app.Info("%s is now the leader, in term %d", d.masterAt(now.Addr), now.Term)
+			leader = now
 		}
 	}
 }
 
-// childEnded prints that a child ended, and reports whether it is to be started again.
-func (d *dev) childEnded(ch *child) bool {
-	ch.quick++
-	if time.Since(ch.started) > devQuick {
-		ch.quick = 0
+func (d *dev) stop(group []*child) {
+	var procs []*supervisor.Child
+	for _, ch := range group {
+		procs = append(procs, ch.proc)
 	}
-	if ch.quick >= devTries {
-		d.app.Info("%s (pid %d) exited: %s; it failed %d times in quick succession and will not be restarted", ch.name, ch.proc.PID(), ch.proc.Exit(), ch.quick)
-		return false
-	}
-	d.app.Info("%s (pid %d) exited: %s; restarting it in %s", ch.name, ch.proc.PID(), ch.proc.Exit(), devRestart)
-	return true
-}
-
-// stop ends workers first, then masters.
-func (d *dev) stop() {
-	for _, group := range [][]*child{d.workers, d.masters} {
-		var wg sync.WaitGroup
-		for _, ch := range group {
-			if ch.proc == nil || !ch.proc.Running() {
-				continue
-			}
-			wg.Go(func() {
-				if err := ch.proc.Stop(2 * devStop); err != nil {
-					d.app.Info("%s", err)
-				}
-			})
-		}
-		wg.Wait()
-	}
-}
-
-// Prefixes writes whole lines of several writers to one, each with its name.
-type Prefixes struct {
-	mu sync.Mutex
-	W  io.Writer
-}
-
-// Writer returns the writer for one process.
-func (p *Prefixes) Writer(name string) io.Writer { return &prefixed{to: p, name: name} }
-
-type prefixed struct {
-	to   *Prefixes
-	name string
-	rest []byte
-}
-
-func (p *prefixed) Write(data []byte) (int, error) {
-	p.rest = append(p.rest, data...)
-	for {
-		line, after, found := bytes.Cut(p.rest, []byte("\n"))
-		if !found {
-			return len(data), nil
-		}
-		p.to.mu.Lock()
-		_, err := fmt.Fprintf(p.to.W, "%s | %s\n", p.name, line)
-		p.to.mu.Unlock()
-		p.rest = bytes.Clone(after)
-		if err != nil {
-			return len(data), err
-		}
+	if err := supervisor.Stop(procs...); err != nil {
+		d.app.Info("%s", err)
 	}
 }

@@ -1,8 +1,7 @@
-package clustercmd
+package startcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/accesscmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
@@ -39,7 +37,8 @@ type clusterAccess struct {
 
 // grantAccess waits until the master at addr serves. It then makes sure of the tokens, and logs the user in.
 func grantAccess(ctx context.Context, a *app.App, home *clusterHome, addr string) (access clusterAccess, err error) {
-	a.Caller, a.Config.CallTimeout = app.Caller{KeyFile: home.keyFile()}, 30*time.Second
+	a.Caller = app.Caller{KeyFile: home.keyFile()}
+	a.Config.CallTimeout = app.NoCallTimeout
 	party, err := a.Caller.Party("client")
 	if err != nil {
 		return access, err
@@ -68,25 +67,35 @@ func grantAccess(ctx context.Context, a *app.App, home *clusterHome, addr string
 
 // awaitMember waits until the cluster has a leader, and the master at addr is a voter. It returns all masters' addresses.
 func awaitMember(ctx context.Context, a *app.App, t *app.TokenCalls, addr string) ([]string, error) {
+	notice := time.AfterFunc(5*time.Second, func() {
+		a.Info("waiting for a majority of the masters; if their addresses have changed, start again with --peers NAME=HOST:7401,… listing all of them")
+	})
+	defer notice.Stop()
 	for {
 		var list *taskraftv1.ListMembersResponse
-		_, err := t.WhoAmI(ctx)
+		_, err := t.List(ctx) // only a leader answers this
 		if err == nil {
 			list, err = t.Members(ctx)
 		}
 		switch {
-		case errors.Is(err, client.ErrNoLeader) && ctx.Err() == nil:
-			a.Info("waiting for a majority of the masters")
 		case err != nil:
 			return nil, err
 		case slices.ContainsFunc(list.GetMembers(), func(m *taskraftv1.Member) bool { return m.GetGrpc() == addr && m.GetVoter() }):
-			masters, err := app.Texts(list.GetMembers(), nil, (*taskraftv1.Member).GetGrpc)
-			return slices.DeleteFunc(masters, func(m string) bool { return m == "" }), err
+			return grpcAddresses(list), nil
 		}
 		if err := sleep.For(ctx, 100*time.Millisecond); err != nil {
 			return nil, err
 		}
 	}
+}
+
+func grpcAddresses(list *taskraftv1.ListMembersResponse) (addrs []string) {
+	for _, m := range list.GetMembers() {
+		if m.GetGrpc() != "" {
+			addrs = append(addrs, m.GetGrpc())
+		}
+	}
+	return addrs
 }
 
 // ensureToken returns the token in a file of home. If that is missing or revoked, it issues a new secret.
@@ -138,7 +147,7 @@ func saveLogin(a *app.App, name string, c contexts.Context) error {
 	return nil
 }
 
-// updateLogin adds new masters to the user's context until ctx ends, so that commands work without this machine's master.
+// updateLogin keeps the members in the user's context until ctx ends, so that commands work without this machine's master.
 func updateLogin(ctx context.Context, a *app.App, access clusterAccess) error {
 	party, err := a.Caller.Party("client")
 	if err != nil {
@@ -146,11 +155,13 @@ func updateLogin(ctx context.Context, a *app.App, access clusterAccess) error {
 	}
 	known := strings.Split(access.masters, ",")
 	return a.CallTokens(ctx, known, party, func(ctx context.Context, t *app.TokenCalls) error {
-		for sleep.For(ctx, time.Second) == nil {
-			if slices.Equal(known, t.Masters.Masters()) {
+		for sleep.For(ctx, 2*time.Second) == nil {
+			list, _ := t.Members(ctx) // the next round asks again
+			current := grpcAddresses(list)
+			if len(current) == 0 || len(current) < len(list.GetMembers()) || slices.Equal(known, current) {
 				continue
 			}
-			known = t.Masters.Masters()
+			known = current
 			file, err := a.Contexts()
 			if err != nil {
 				return err

@@ -1,6 +1,7 @@
-package clustercmd
+package startcmd
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -8,8 +9,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
+	"github.com/kballard/go-shellquote"
+
+	"github.com/taskraft/taskraft/cluster/store/datadir"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/accesscmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
@@ -20,16 +25,19 @@ import (
 
 // clusterHome is the directory of `taskraft cluster start`. Its exported fields are saved there.
 type clusterHome struct {
-	Name     string   `json:"name"`
-	Join     []string `json:"join,omitempty"`
-	KeyFile  string   `json:"key_file,omitempty"` // if the user has provided the key
-	Host     string   `json:"host,omitempty"`
-	Port     int      `json:"port,omitempty"`
-	Slots    int      `json:"slots,omitempty"`
-	NoWorker bool     `json:"no_worker,omitempty"`
+	Name     string     `json:"name"`
+	Join     []string   `json:"join,omitempty"`
+	KeyFile  string     `json:"key_file,omitempty"` // if the user has provided the key
+	Host     string     `json:"host,omitempty"`
+	Port     int        `json:"port,omitempty"`
+	Slots    int        `json:"slots,omitempty"`
+	NoWorker bool       `json:"no_worker,omitempty"`
+	Flags    flagValues `json:"flags,omitempty"` // of the master and the worker
 
-	dir   string
-	fresh bool // it has not been created yet
+	dir     string
+	fresh   bool       // it has not been created yet
+	proven  bool       // the master has come up with these settings before
+	oneTime flagValues // see oneTimeFlags
 }
 
 const homeFile = "start.json"
@@ -40,7 +48,7 @@ func (h *clusterHome) keyFile() string { return cmp.Or(h.KeyFile, h.path("cluste
 
 // readHome reads what earlier starts have saved, and applies the flags to it.
 func readHome(a *app.App, f *startFlags) (*clusterHome, error) {
-	h := &clusterHome{dir: cmp.Or(f.dir, a.UserDir("XDG_DATA_HOME", ".local/share"))}
+	h := &clusterHome{dir: cmp.Or(f.dir, a.UserDir("XDG_DATA_HOME", ".local/share")), Flags: flagValues{}, oneTime: flagValues{}}
 	if h.dir == "" {
 		return nil, exit.With(exit.Usage, "add --data-dir DIR", "cannot locate the data directory: HOME is not set")
 	}
@@ -53,8 +61,8 @@ func readHome(a *app.App, f *startFlags) (*clusterHome, error) {
 	case err != nil && !h.fresh:
 		return nil, exit.With(exit.Data, "choose another --data-dir", "read %s: %w", h.path(homeFile), err)
 	case len(f.join) == 0:
-	case !h.fresh && len(h.Join) == 0:
-		return nil, exit.With(exit.Conflict, "leave out --join, or choose another --data-dir on this machine's own disk", "%s belongs to %s, the first master of a cluster", h.dir, h.Name)
+	case !h.fresh && len(h.Join) == 0 && h.hasData():
+		return nil, exit.With(exit.Conflict, "leave out --join, use --peers if the masters' addresses have changed, or choose another --data-dir on this machine's own disk", "%s belongs to %s, the first master of a cluster", h.dir, h.Name)
 	case cmp.Or(a.Config.KeyFile, h.KeyFile) == "":
 		return nil, exit.With(exit.Usage, "copy cluster.key from the first machine, and add --cluster-key-file cluster.key", "--join needs the cluster's key")
 	default:
@@ -72,13 +80,46 @@ func readHome(a *app.App, f *startFlags) (*clusterHome, error) {
 		}
 	}
 	h.Host, h.Port, h.Slots = cmp.Or(f.host, h.Host), cmp.Or(f.port, h.Port), cmp.Or(f.slots, h.Slots)
-	h.NoWorker = f.noWorker || h.NoWorker && f.slots == 0
-	return h, nil
+	h.NoWorker = f.noWorker || (h.NoWorker && f.slots == 0)
+	h.mergeFlags(f.forwarded)
+	if len(h.Flags) > 0 {
+		a.Info("using %s", shellquote.Join(h.Flags.args()...))
+	}
+	current, err := json.Marshal(h)
+	h.proven = h.hasBeenUp() && bytes.Equal(current, bytes.TrimSpace(saved))
+	return h, err
+}
+
+func (h *clusterHome) mergeFlags(given flagValues) {
+	for flag, texts := range given {
+		switch {
+		case slices.Contains(oneTimeFlags, flag):
+			h.oneTime[flag] = texts
+		case texts == nil:
+			delete(h.Flags, flag)
+		default:
+			h.Flags[flag] = texts
+		}
+	}
+}
+
+func (h *clusterHome) hasData() bool {
+	files, _ := os.ReadDir(h.path("data")) // the master reports an unreadable directory
+	return len(files) > 0
+}
+
+func (h *clusterHome) hasBeenUp() bool {
+	_, err := os.Stat(h.path(adminToken))
+	return err == nil
+}
+
+func (h *clusterHome) joinsRemotely() bool {
+	return slices.ContainsFunc(h.Join, func(addr string) bool { return !settings.IsLoopback(addr) })
 }
 
 // exitAdvice is for a master that has exited. Its data keeps the name of even a failed first start.
 func (h *clusterHome) exitAdvice() string {
-	if _, err := os.Stat(h.path(adminToken)); err != nil && len(h.Join) > 0 {
+	if !h.hasBeenUp() && len(h.Join) > 0 {
 		return "the log lines above show why; to start with another --name or without --join, also choose another --data-dir"
 	}
 	return "the log lines above show why"
@@ -114,7 +155,10 @@ func (h *clusterHome) write(name, line string) error {
 	if err := trust.WriteSecret(next, line+"\n"); err != nil {
 		return err
 	}
-	return os.Rename(next, h.path(name))
+	if err := os.Rename(next, h.path(name)); err != nil {
+		return err
+	}
+	return datadir.SyncDir(h.dir)
 }
 
 func shortHostname() string {

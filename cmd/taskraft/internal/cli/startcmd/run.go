@@ -1,0 +1,142 @@
+package startcmd
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"sync"
+	"syscall"
+
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/supervisor"
+)
+
+// localNode is this machine's master and worker.
+type localNode struct {
+	app            *app.App
+	home           *clusterHome
+	supervisor     *supervisor.Supervisor
+	master, worker *supervisor.Child // nil until started
+	fail           context.CancelCauseFunc
+}
+
+func startCluster(ctx context.Context, a *app.App, f *startFlags) error {
+	app.OutliveLog()
+	home, err := readHome(a, f)
+	if err != nil {
+		return err
+	}
+	ctx, stop := app.Interruptible(ctx)
+	defer stop()
+	at := firstAddress(ctx, a, home)
+	if ctx.Err() != nil {
+		return nil
+	}
+	if err := checkPort(home, at); err != nil {
+		return err
+	}
+	if err := home.create(); err != nil {
+		return exit.With(exit.Data, "choose another --data-dir", "%w", err)
+	}
+	n := &localNode{app: a, home: home}
+	if n.supervisor, err = supervisor.New(a.Err); err != nil {
+		return err
+	}
+	if home.proven {
+		n.supervisor.EnableRestarts()
+	}
+	ctx, n.fail = context.WithCancelCause(ctx)
+	for ctx.Err() == nil {
+		if at, err = n.runAt(ctx, at); err != nil {
+			n.fail(err)
+		}
+	}
+	err = context.Cause(ctx)
+	if errors.Is(err, app.ErrInterrupted) {
+		a.Info("\nstopping …")
+		err = nil
+	}
+	workerErr := supervisor.Stop(n.worker) // first, so that it can report
+	return errors.Join(err, workerErr, supervisor.Stop(n.master))
+}
+
+// checkPort fails if the master could not listen, because another master might then answer in its place. An address
+// that has worked before may merely be late.
+func checkPort(home *clusterHome, at hostAddress) error {
+	l, err := net.Listen("tcp", home.masterFlags(at.host).get("grpc-addr"))
+	switch {
+	case err == nil:
+		return l.Close()
+	case home.proven && errors.Is(err, syscall.EADDRNOTAVAIL):
+		return nil
+	}
+	return exit.With(exit.Bind, "if the cluster is not running already, choose another --port or --host", "%w", err)
+}
+
+// runAt runs the master at an address until ctx ends, or until the machine has another address, which it returns.
+func (n *localNode) runAt(ctx context.Context, at hostAddress) (next hostAddress, err error) {
+	flags := n.home.masterFlags(at.host)
+	n.master, err = n.start(ctx, flags, n.masterExited, "master")
+	if err != nil {
+		return at, err
+	}
+	atAddress, leave := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		access, err := grantAccess(atAddress, n.app, n.home, flags.get("advertise-grpc"))
+		if atAddress.Err() != nil {
+			return
+		}
+		if err == nil {
+			n.supervisor.EnableRestarts()
+			err = n.startWorker(ctx, access.masters)
+		}
+		if err != nil {
+			n.fail(err)
+			return
+		}
+		printAccess(n.app, n.home, access)
+		if err := updateLogin(atAddress, n.app, access); err != nil && atAddress.Err() == nil {
+			n.app.Warn("your login will not learn of new masters: %v", err)
+		}
+	})
+	next = at.awaitSuccessor(ctx)
+	leave()
+	wg.Wait()
+	if next == at {
+		return at, nil
+	}
+	n.app.Info("this machine's address has changed from %s to %s; restarting the master", at.host, next.host)
+	delete(n.home.oneTime, "peers") // it has the old address
+	if err := supervisor.Stop(n.master); err != nil {
+		n.app.Warn("%v", err)
+	}
+	return next, nil
+}
+
+// startWorker starts the worker. After the master has moved, a running worker finds it through the other masters, and is
+// replaced if there are none.
+func (n *localNode) startWorker(ctx context.Context, masters string) (err error) {
+	if n.home.NoWorker || (n.worker != nil && strings.Contains(masters, ",")) {
+		return nil
+	}
+	if err := supervisor.Stop(n.worker); err != nil {
+		n.app.Warn("%v", err)
+	}
+	n.worker, err = n.start(ctx, n.home.workerFlags(masters), nil, "worker", "run")
+	return err
+}
+
+func (n *localNode) start(ctx context.Context, flags flagValues, gaveUp func(string), command ...string) (*supervisor.Child, error) {
+	flags.setDefault("config", n.app.Config.File)
+	if n.app.Getenv("TASKRAFT_LOG_LEVEL") == "" {
+		flags.setDefault("log-level", "warn")
+	}
+	return n.supervisor.Start(ctx, supervisor.Spec{Name: command[0], Args: flags.args(command...), StopTimeout: flags.stopTimeout(), GaveUp: gaveUp})
+}
+
+func (n *localNode) masterExited(status string) {
+	n.fail(exit.With(exit.Error, n.home.exitAdvice(), "the master exited: %s", status))
+}

@@ -1,0 +1,143 @@
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/internal/clock/sleep"
+	"github.com/taskraft/taskraft/lab/localcluster"
+)
+
+const (
+	// firstPause before a restart is long enough to watch the other masters take over. It doubles, up to
+	// longestPause, while a process exits within shortLife.
+	firstPause   = 3 * time.Second
+	longestPause = 24 * time.Second
+	shortLife    = 2 * time.Second
+)
+
+// Supervisor runs commands of this executable as child processes.
+type Supervisor struct {
+	binary   string
+	env      []string
+	log      *sharedLog
+	pause    time.Duration
+	restarts atomic.Bool
+}
+
+// New returns a supervisor that adds env to its children's environment, and writes their output and its own
+// messages to out.
+func New(out io.Writer, env ...string) (*Supervisor, error) {
+	binary, err := os.Executable()
+	if err != nil {
+		return nil, fmt.Errorf("locate the taskraft executable: %w", err)
+	}
+	env = append(slices.Clone(env), exit.SupervisedVariable+"=true")
+	return &Supervisor{binary: binary, env: env, log: &sharedLog{out: out}, pause: firstPause}, nil
+}
+
+// EnableRestarts is called once the children's settings are known to work. Until then every exit is final.
+func (s *Supervisor) EnableRestarts() { s.restarts.Store(true) }
+
+// Spec describes a child.
+type Spec struct {
+	Name        string // in messages, and in front of its output
+	Args        []string
+	StopTimeout time.Duration // from SIGTERM until it is killed
+	// GaveUp is called if the child has exited and will not be restarted, with a text such as "exit status 13".
+	// It may be nil.
+	GaveUp func(status string)
+}
+
+// Child is a supervised process, and its successors.
+type Child struct {
+	spec    Spec
+	process atomic.Pointer[localcluster.Process]
+	cancel  context.CancelFunc
+	done    chan struct{} // closed when it will not be restarted any more
+}
+
+// PID returns the id of the child's newest process.
+func (c *Child) PID() int { return c.process.Load().PID() }
+
+// Start starts a child, and restarts it until ctx ends. The caller must Stop it.
+func (s *Supervisor) Start(ctx context.Context, spec Spec) (*Child, error) {
+	c := &Child{spec: spec, done: make(chan struct{})}
+	if err := s.launch(c); err != nil {
+		return nil, err
+	}
+	ctx, c.cancel = context.WithCancel(ctx)
+	go s.keepRunning(ctx, c)
+	return c, nil
+}
+
+func (s *Supervisor) launch(c *Child) error {
+	name := c.spec.Name
+	p, err := localcluster.Start(localcluster.Spec{Name: name, Path: s.binary, Args: c.spec.Args, Env: s.env, Out: s.log.prefixed(name)})
+	if err == nil {
+		c.process.Store(p)
+	}
+	return err
+}
+
+func (s *Supervisor) keepRunning(ctx context.Context, c *Child) {
+	defer close(c.done)
+	for pause := s.pause; ; pause = min(2*pause, longestPause) {
+		p := c.process.Load()
+		started := time.Now()
+		_ = p.Wait(ctx) // any exit counts
+		if ctx.Err() != nil {
+			return
+		}
+		if !s.restarts.Load() || exit.PreventsRestart(p.ExitCode()) {
+			s.log.printf("%s (pid %d) exited: %s; it will not be restarted", p.Name(), p.PID(), p.Exit())
+			if c.spec.GaveUp != nil {
+				c.spec.GaveUp(p.Exit())
+			}
+			return
+		}
+		if time.Since(started) > shortLife {
+			pause = s.pause
+		}
+		s.log.printf("%s (pid %d) exited: %s; restarting it in %s", p.Name(), p.PID(), p.Exit(), pause)
+		s.relaunch(ctx, c, pause)
+	}
+}
+
+// relaunch tries to start a child after each pause, until that succeeds or ctx ends.
+func (s *Supervisor) relaunch(ctx context.Context, c *Child, pause time.Duration) {
+	for sleep.For(ctx, pause) == nil {
+		err := s.launch(c)
+		if err == nil {
+			s.log.printf("%s restarted, pid %d", c.spec.Name, c.PID())
+			return
+		}
+		s.log.printf("%v", err)
+	}
+}
+
+// Stop shuts children down concurrently, and waits for them. It skips nil. The error names those that it had to kill.
+func Stop(children ...*Child) error {
+	errs := make([]error, len(children))
+	var wg sync.WaitGroup
+	for i, c := range children {
+		if c == nil {
+			continue
+		}
+		wg.Go(func() {
+			c.cancel()
+			<-c.done
+			errs[i] = c.process.Load().Stop(c.spec.StopTimeout)
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}

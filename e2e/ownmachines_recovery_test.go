@@ -1,0 +1,69 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+const (
+	startInBackground = " &> /var/log/taskraft-start.log < /dev/null & echo $! > /run/start.pid;"
+	stopStart         = "kill $(< /run/start.pid); while kill -0 $(< /run/start.pid); do sleep 0.1; done;"
+)
+
+// awaitStartLog returns commands that wait for a text in the log of `taskraft cluster start`, and fail if that exits.
+func awaitStartLog(text string) string {
+	return "set +x; until grep -q -- '" + text + "' /var/log/taskraft-start.log; do kill -0 $(< /run/start.pid); sleep 0.1; done; set -x;"
+}
+
+// TestClusterStartSupervises: killed processes return, with their flags, and follow the machine's address.
+func TestClusterStartSupervises(t *testing.T) {
+	t.Parallel()
+	const task = "taskraft submit --queue mail --wait -- true;"
+	m := newRack(t).bootWithBinary(t, "laptop", "10.0.0.1")
+	m.startCluster(t, "taskraft cluster start --queue mail --audit-log audit.log --ttl 2s")
+	m.run(t, task+"kill -9 $(ps -o pid= --ppid $(< /run/start.pid));"+awaitStartLog("worker restarted")+task)
+	m.run(t, "ip addr flush dev eth0; ip addr add 10.0.0.9/24 dev eth0;"+awaitStartLog("--masters 10.0.0.9:7400")+task+stopStart)
+
+	m.run(t, "rm audit.log")
+	m.startCluster(t, "cd /tmp; taskraft cluster start --queue= --host 10.0.0.9")
+	m.run(t, "test -e audit.log; taskraft submit --wait -- true;"+stopStart)
+
+	m.run(t, "ip addr flush dev eth0; taskraft cluster start"+startInBackground+awaitStartLog("restarting it"))
+	m.run(t, "ip addr add 10.0.0.9/24 dev eth0;"+awaitStartLog("is up"))
+	if out := m.run(t, "! taskraft cluster start --raft-timing fast"); !strings.Contains(out, "--raft-timing") {
+		t.Errorf("want the wrong flag named:\n%s", out)
+	}
+}
+
+// TestClusterStartAfterAnOutage: all machines return late and with new addresses, and then one is reinstalled.
+func TestClusterStartAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	r := newRack(t)
+	var machines []*machine
+	for i := 1; i <= 3; i++ {
+		machines = append(machines, r.bootWithBinary(t, fmt.Sprint("n", i), fmt.Sprint("10.0.0.", i)))
+	}
+	first := machines[0]
+	first.startCluster(t, "taskraft cluster start")
+	first.run(t, "cp -p .local/share/taskraft/cluster.key /run/wire/; taskraft submit --queue later -- true > id")
+	const join = "taskraft cluster start --cluster-key-file /run/wire/cluster.key --join "
+	for _, m := range machines[1:] {
+		m.startCluster(t, join+"10.0.0.1")
+	}
+	for i, m := range machines {
+		m.run(t, stopStart+fmt.Sprintf("ip addr flush dev eth0; ip addr add 10.0.0.1%d/24 dev eth0", i+1))
+	}
+
+	first.run(t, "taskraft cluster start --peers n1=10.0.0.11:7401,n2=10.0.0.12:7401,n3=10.0.0.13:7401"+startInBackground+awaitStartLog("waiting for a majority"))
+	for _, m := range machines[1:] {
+		m.startCluster(t, "taskraft cluster start")
+	}
+	first.run(t, awaitStartLog("is up")+"until taskraft cluster health; do sleep 1; done;"+stopStart+"rm -r .local/share/taskraft")
+
+	if out := first.run(t, "! "+join+"10.0.0.12"); !strings.Contains(out, "--rejoin") {
+		t.Errorf("want the advice to rejoin:\n%s", out)
+	}
+	first.startCluster(t, join+"10.0.0.12 --rejoin")
+	first.run(t, "taskraft task get $(< id); taskraft submit --wait -- true")
+}
