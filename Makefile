@@ -125,7 +125,7 @@ LOAD   ?= $(shell getconf _NPROCESSORS_ONLN)
 flakes: ## repeat a stage, idle and beside a CPU load, and print failure rates (STAGE=e2e, or PACKAGES=./rpc; IDLE=5 LOADED=5)
 	@scripts/flakes.sh '$(STAGE)' '$(IDLE)' '$(LOADED)' '$(LOAD)'
 
-LONG_STAGES := python314 sdk-variants sdk-failover sso-providers package-test cost cases mutants fuzz sim sim-released sim-cluster chaos-long
+LONG_STAGES := python314 sdk-variants sdk-failover sso-providers package-test guest cost cases mutants fuzz sim sim-released sim-cluster chaos-long
 
 # One installation for all stages, so that the only question comes at the start. -k continues after
 # a build that fails.
@@ -259,6 +259,11 @@ sso-providers: test-build ## single sign-on with real Keycloak, and workloads wi
 package-test: build ## install the packages of a release and run its images, in memory only (as root)
 	$(TOOLS) gotestsum
 	$(RUN) package-test env E2E_BINARY=$(CURDIR)/$(BIN) scripts/package-test.sh
+
+.PHONY: guest
+guest: test-build ## the package under a real kernel and systemd: crashes, OOM kills, reboots and power cuts (as root)
+	$(TOOLS) guest
+	$(RUN) guest scripts/guest.sh $(TESTARGS)
 
 .PHONY: cost
 cost: test-build ## a task's allocations, bytes and instructions are less than 5 % above the newest release's

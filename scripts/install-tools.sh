@@ -17,6 +17,7 @@
 #   outbox      PostgreSQL, PgBouncer and MariaDB
 #   kubernetes  python, Node, and with micromamba kube-apiserver, kubectl and etcd, which issue workloads' JWTs
 #   keycloak    Chromium, Java, Maven, and Keycloak from Maven Central, at which people sign in
+#   guest       QEMU, and the programs that build its disk
 #   release     the builders of the Python and npm packages
 #   peers       the servers of make bench-peers
 #   celery, bullmq  these libraries and Redis, for its comparisons of the SDKs
@@ -235,6 +236,11 @@ plan() {
 		program chromium chromium fonts-dejavu-core
 		program java default-jre-headless
 		use keycloak "$keycloak_artifact" || { keycloak=$keycloak_artifact && program mvn maven; }
+		;;
+	guest)
+		program qemu-system-x86_64 qemu-system-x86
+		program debootstrap debootstrap
+		program mke2fs e2fsprogs
 		;;
 	release)
 		venv venv

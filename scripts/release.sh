@@ -40,13 +40,8 @@ export PATH="$scratch/bin:$PWD/.tools/bin:$PATH"
 
 # What is the same for all platforms.
 common="$scratch/common"
-mkdir -p "$common"/{man/man1,completion}
-go run -trimpath ./cmd/taskraft/internal/man "$version" "$common/man/man1"
 go build -trimpath -o "$scratch/taskraft" ./cmd/taskraft
-for shell in bash zsh fish powershell; do
-	"$scratch/taskraft" completion "$shell" >"$common/completion/taskraft.$shell"
-done
-cp LICENSE README.md CHANGELOG.md "$common"
+scripts/release-files.sh "$version" "$scratch/taskraft" "$common"
 
 images=() binaries=()
 for platform in "${platforms[@]}"; do
