@@ -67,6 +67,14 @@ func TestRunFiles(t *testing.T) {
 		sh(`taskraft cluster retention | grep -c 'DEAD tasks of queue default'`).want(t, 0, "1\n")
 		sh(`touch open; `+line+` && cat ?.out`).want(t, 0, "1\n2\n3\n4\n5\n6\n7\n8\n9\n", "9 tasks succeeded")
 	})
+	t.Run("workers without their TMPDIR hand tasks on", func(t *testing.T) {
+		_, sh := runDirectory(t, c)
+		must(t, os.RemoveAll(places[0]))
+		must(t, os.RemoveAll(places[1]))
+		sh(`set -o pipefail; taskraft run --bf words 'echo $TASKRAFT_WORKER; : {}' ::: {1..12} | uniq`).want(t, 0, "w3\n", "handed on", "TMPDIR")
+		must(t, os.RemoveAll(places[2]))
+		sh(`taskraft run --bf words true`).want(t, 3, "", "TMPDIR")
+	})
 }
 
 // TestRunFilesBeyondTheCluster has more input, and more output, than the cluster has room for. Its first task finishes last.

@@ -19,7 +19,7 @@ func TestBatchArgumentsStayText(t *testing.T) {
 		}
 	}
 	_, err := batchCommandLine(`C:\run.bat`, []string{"a", "b\ncalc"})
-	if err == nil || !strings.Contains(err.Error(), "argv[2]") || !worker.IsPermanent(startError(&payload{Argv: []string{"run"}}, err)) {
+	if err == nil || !strings.Contains(err.Error(), "argv[2]") || !worker.IsPermanent(startError(new(worker.Task), &payload{Argv: []string{"run"}}, err)) {
 		t.Errorf("a line break: %v", err)
 	}
 	for path, want := range map[string]bool{`a.bat`: true, `A.CMD`: true, `a.bat. .`: true, `a.bat.exe`: false, `acmd`: false} {

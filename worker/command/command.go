@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -171,11 +170,14 @@ func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, err
 	mark := ours.begin()
 	defer ours.end(mark)
 	where, err := r.newPlace(ctx, mark, p)
-	if err != nil && p.HasFiles() && !isAny(err, unwell) { // no fault of the program
+	switch {
+	case err == nil:
+	case ctx.Err() != nil: // a download was cut short
 		return worker.Result{}, fmt.Errorf("start %s: %w", p.Argv[0], err)
-	}
-	if err != nil {
-		return worker.Result{}, startError(p, err)
+	case p.HasFiles(): // the program may still run tasks without files
+		return worker.Result{}, handOn(t, fmt.Errorf("start %s: %w", p.Argv[0], err))
+	default:
+		return worker.Result{}, startError(t, p, err)
 	}
 	defer func() {
 		if err := where.close(); err != nil {
@@ -207,17 +209,8 @@ func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path s
 	began := time.Now()
 	end, err := r.supervise(ctx, cmd, t, where)
 	ran := time.Since(began)
-	if p.TransfersProgram() && isAny(err, notHere) { // the next task may bring another file of this name
-		return worker.Result{}, worker.Elsewhere(fmt.Errorf("start %s: %s", p.Argv[0], cmp.Or(transferredFault(where.work, p.Argv[0]), err.Error())))
-	}
-	if r.as != nil && p.Dir != "" && errors.Is(err, fs.ErrPermission) { // the program may be good: the task chose the directory
-		return worker.Result{}, fmt.Errorf("start %s: %w (does %s have access to dir, %s?)", p.Argv[0], err, r.as.name, p.Dir)
-	}
-	if r.confined != nil && errors.Is(err, fs.ErrPermission) && (p.Dir == "" || mayEnter(p.Dir)) {
-		return worker.Result{}, untilChanged(p.Argv[0], fmt.Errorf("start %s: %w (use --allow-read to let sandboxed commands read it and the interpreter in its first line)", p.Argv[0], err))
-	}
 	if err != nil {
-		return worker.Result{}, startError(p, err)
+		return worker.Result{}, r.explainStart(t, p, where, err)
 	}
 	res := outcome(cmd.ProcessState)
 	var oom string

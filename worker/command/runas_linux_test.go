@@ -181,7 +181,7 @@ func TestFindAccount(t *testing.T) {
 			t.Errorf("%q: got %+v", text, a)
 		}
 	}
-	if err := startError(&payload{Argv: []string{"x"}}, syscall.EACCES); !worker.IsCannotRun(err) {
+	if err := startError(new(worker.Task), &payload{Argv: []string{"x"}}, syscall.EACCES); !worker.IsCannotRun(err) {
 		t.Errorf("a program that its user may not run: %v", err)
 	}
 }

@@ -1,8 +1,10 @@
 package command
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"syscall"
 	"time"
 
@@ -24,23 +26,58 @@ var (
 	}
 )
 
-// startError marks the error of a program's start with what it means. What is in no
-// list may work later.
-func startError(p *payload, err error) error {
+const (
+	// freeUnwell is how often in a row the masters take a task back from unwell workers before that uses an attempt.
+	freeUnwell = 5
+	// freeRetries is how often a task with attempts left is handed on before that uses one.
+	freeRetries = 3
+)
+
+// startError marks the error of a program's start with what it means.
+func startError(t *worker.Task, p *payload, err error) error {
 	err = fmt.Errorf("start %s: %w", p.Argv[0], err)
 	switch {
 	case p.Dir != "" && !mayEnter(p.Dir):
-		return worker.Elsewhere(fmt.Errorf("%w (is it dir, %s?)", err, p.Dir)) // no fault of the program
+		return handOn(t, fmt.Errorf("%w (is it dir, %s?)", err, p.Dir)) // no fault of the program
 	case errors.Is(err, syscall.ETXTBSY): // its file is being written
 		return fmt.Errorf("%w (%w)", err, worker.Snooze(time.Second))
 	case isAny(err, never):
 		return worker.Permanent(err)
 	case isAny(err, notHere):
 		return untilChanged(p.Argv[0], err)
-	case isAny(err, unwell):
-		return worker.Unwell(err)
 	}
-	return err
+	return handOn(t, err)
+}
+
+// handOn marks an error that has kept a command from starting on this worker, so that another worker gets the task. The
+// task runs out of attempts only if no other worker is left.
+func handOn(t *worker.Task, err error) error {
+	last := t.MaxAttempts > 0 && t.Failures+1 >= t.MaxAttempts
+	uncounted := t.Attempt - 1 - t.Failures
+	switch {
+	case isAny(err, unwell) && (!last || uncounted < freeUnwell):
+		return worker.Unwell(err)
+	case last:
+		return worker.Permanent(worker.Elsewhere(err))
+	case uncounted < freeRetries: // Permanent would cost the retries of a task that has only this worker
+		return worker.Elsewhere(fmt.Errorf("%w (%w)", err, worker.Snooze(time.Second)))
+	}
+	return worker.Elsewhere(err)
+}
+
+// explainStart is startError with the causes that follow from a task's files and from the sandbox.
+func (r *runner) explainStart(t *worker.Task, p *payload, where place, err error) error {
+	name := p.Argv[0]
+	denied := errors.Is(err, fs.ErrPermission)
+	switch {
+	case p.TransfersProgram() && isAny(err, notHere): // the next task may bring another file of this name
+		return handOn(t, fmt.Errorf("start %s: %s", name, cmp.Or(transferredFault(where.work, name), err.Error())))
+	case denied && r.as != nil && p.Dir != "": // the program may be good: the task chose the directory
+		return handOn(t, fmt.Errorf("start %s: %w (does %s have access to dir, %s?)", name, err, r.as.name, p.Dir))
+	case denied && r.confined != nil && (p.Dir == "" || mayEnter(p.Dir)):
+		return untilChanged(name, fmt.Errorf("start %s: %w (use --allow-read to let sandboxed commands read it and the interpreter in its first line)", name, err))
+	}
+	return startError(t, p, err)
 }
 
 func isAny(err error, of []error) bool {

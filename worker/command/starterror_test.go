@@ -31,9 +31,27 @@ func TestStartError(t *testing.T) {
 		{errno: syscall.ETXTBSY},
 		{errno: syscall.EINTR},
 	} {
-		err := startError(&payload{Argv: []string{"x"}}, fmt.Errorf("fork/exec: %w", tt.errno))
+		err := startError(new(worker.Task), &payload{Argv: []string{"x"}}, fmt.Errorf("fork/exec: %w", tt.errno))
 		if worker.IsPermanent(err) != tt.permanent || worker.IsCannotRun(err) != tt.notHere || worker.IsUnwell(err) != tt.unwell {
 			t.Errorf("%v: permanent %v, not here %v, unwell %v", tt.errno, worker.IsPermanent(err), worker.IsCannotRun(err), worker.IsUnwell(err))
+		}
+	}
+}
+
+func TestHandOn(t *testing.T) {
+	for _, tt := range []struct {
+		errno             syscall.Errno
+		task              worker.Task
+		permanent, unwell bool
+	}{
+		{errno: syscall.EROFS, task: worker.Task{Attempt: 1, MaxAttempts: 1}, permanent: true},
+		{errno: syscall.EROFS, task: worker.Task{Attempt: 1, MaxAttempts: 2}},
+		{errno: syscall.ENOSPC, task: worker.Task{Attempt: 5, MaxAttempts: 1}, unwell: true},
+		{errno: syscall.ENOSPC, task: worker.Task{Attempt: 6, MaxAttempts: 1}, permanent: true},
+	} {
+		err := handOn(&tt.task, tt.errno)
+		if worker.IsPermanent(err) != tt.permanent || worker.IsUnwell(err) != tt.unwell {
+			t.Errorf("%v in attempt %d of %d: permanent %v, unwell %v", tt.errno, tt.task.Attempt, tt.task.MaxAttempts, worker.IsPermanent(err), worker.IsUnwell(err))
 		}
 	}
 }
