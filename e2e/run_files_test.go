@@ -44,7 +44,19 @@ func TestRunFiles(t *testing.T) {
 			sh(`taskraft run `+line).want(t, 2, "", want)
 		}
 		sh(`ln -s words alias; taskraft run --tf alias --return words true`).want(t, 2, "", "would overwrite")
-		sh(`mkdir taken; taskraft run --return taken true`).want(t, 2, "", "is a directory")
+	})
+	t.Run("files that do not come back are named", func(t *testing.T) {
+		_, sh := runDirectory(t, c)
+		sh(`taskraft run --tf {} gzip {} ::: words`).want(t, 0, "", "discarded words.gz", "--return")
+		sh(`taskraft run --bf commands --tf {} 'cp -p {} old; tr a b < old > {}; touch -r old {}; rm old' ::: words`).want(t, 0, "", "discarded words\n")
+		sh(`taskraft run --bf commands --tf {} test ! {} -nt commands ::: words 2> said && ! grep warning said`).want(t, 0, "")
+	})
+	t.Run("directories come back with their times", func(t *testing.T) {
+		_, sh := runDirectory(t, c)
+		sh(`taskraft run --return out/ 'mkdir -p out/{}/empty; echo {} > out/{}/f; touch -t 200101010000 out/{}/f out/{}' ::: a b &&
+			cat out/?/f && find out -mtime +9 -o -empty | sort | xargs`).want(t, 0, "a\nb\nout/a out/a/empty out/a/f out/b out/b/empty out/b/f\n")
+		sh(`taskraft run --return out 'mkdir out; echo {} > out/same' ::: a b; echo $?; sort out/same*`).want(t, 0, "1\na\nb\n", "another task has returned")
+		sh(`taskraft run --tf {} --return in 'echo new > {}' ::: in/a.txt; echo $?; cat in/a.txt*`).want(t, 0, "1\none\ntwo\nnew\n", "would overwrite")
 	})
 	t.Run("detaching and groups", func(t *testing.T) {
 		_, sh := runDirectory(t, c)
@@ -66,6 +78,13 @@ func TestRunFiles(t *testing.T) {
 		sh(`for i in {1..9}; do head -c 30000 /dev/urandom > $i; done; taskraft queue set default --max-bytes 100kB >&2; `+line).want(t, 3, "", "8 of 9 tasks failed")
 		sh(`taskraft cluster retention | grep -c 'DEAD tasks of queue default'`).want(t, 0, "1\n")
 		sh(`touch open; `+line+` && cat ?.out`).want(t, 0, "1\n2\n3\n4\n5\n6\n7\n8\n9\n", "9 tasks succeeded")
+	})
+	t.Run("a failed task returns what it has", func(t *testing.T) {
+		_, sh := runDirectory(t, c)
+		sh(`taskraft run --results r --return log --return words --return absent --return huge \
+			'seq 50000 > log; echo half | tee words; head -c 9000000 /dev/zero > huge; exit 7'`).want(t, 3, "", "words.failed", "discarded huge\n")
+		sh(`taskraft run --timeout 1s --return late sleep 600`).want(t, 3, "", "discarded all files of 1 task")
+		sh(`tail -n 1 log; head -n 1 words; cat words.failed r/1/{stdout,status}`).want(t, 0, "50000\nalpha\nhalf\nhalf\n7\n")
 	})
 	t.Run("workers without their TMPDIR hand tasks on", func(t *testing.T) {
 		_, sh := runDirectory(t, c)
@@ -96,4 +115,6 @@ func TestRunFilesBeyondTheCluster(t *testing.T) {
 	first.want(t, -1, "")
 	sh(`touch open; taskraft run`+line).want(t, 0, "1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23,24,", "attaching")
 	sh(`for i in {1..24}; do (cat $i; echo) | cmp - $i.out || exit; done; grep -c . ran`).want(t, 0, "24\n")
+	sh(`taskraft run --return {}.big --return {}.log 'head -c 8000000 /dev/urandom > {}.big; echo {} > {}.log; false' ::: {1..5}
+		cat ?.log`).want(t, 0, "1\n2\n3\n4\n5\n", "discarded", "5 of 5 tasks failed")
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -15,6 +16,9 @@ import (
 
 // Once a history has crowdedBytes inline, step results above crowdedResult are blobs too.
 const crowdedBytes, crowdedResult = 1 << 20, 1 << 10
+
+// reserveTimeout is how long ReserveResult retries a rejected upload.
+const reserveTimeout = 5 * time.Second
 
 // reportLarge is reportOf for a result that may have to be a blob.
 func (w *worker) reportLarge(ctx context.Context, a *attempt, res Result, failure error) report {
@@ -32,6 +36,30 @@ func (w *worker) reportLarge(ctx context.Context, a *attempt, res Result, failur
 		r.fail.Result, r.fail.ResultBlob = nil, ref
 	}
 	return r
+}
+
+// ReserveResult reports whether the handler of ctx can return this result without waiting for room. It uploads a large
+// result now, unless that would fill more than three quarters of the cluster's --blob-bytes. Use it for a result that has a
+// smaller substitute, such as the details of a failure, which stay for as long as the DEAD task.
+func ReserveResult(ctx context.Context, res Result) bool {
+	if attemptOf(ctx) == nil {
+		return false
+	}
+	w := recorderOf(ctx).w
+	if len(res.Data) <= min(w.cfg.MaxResult, blobcall.Small) {
+		return true
+	}
+	if len(res.Data) > blobref.MaxSize || !HasLargeValues(ctx) {
+		return false
+	}
+	w.reserving.Lock()
+	defer w.reserving.Unlock()
+	room, err := w.blobs.Status(ctx)
+	if err != nil || room.GetUsed()+uint64(len(res.Data)) > room.GetLimit()/4*3 {
+		return false
+	}
+	_, err = uploadBlob(ctx, res.Data, reserveTimeout)
+	return err == nil
 }
 
 // storeResult returns the reference of a result, or "" if it is sent inline.

@@ -50,6 +50,8 @@ type worker struct {
 	open     atomic.Bool // a stream is attached, or about to be
 	left     atomic.Bool // the goodbye was sent
 	reached  func() bool // push: a leader is likely to call soon
+
+	reserving sync.Mutex // keeps concurrent calls of ReserveResult from counting the same room
 }
 
 // Run executes tasks until ctx is done, and then shuts down gracefully. It stops fetching tasks,

@@ -100,7 +100,7 @@ var layers = []layer{
 		why: "every import would be initialised before each sandboxed command",
 	},
 	{
-		dir: "worker/command", mine: []string{"internal/codec/blobref", "internal/command/cmdpayload", "internal/command/stepport", "internal/calls/tracing", "worker", "worker/command/internal/stub"},
+		dir: "worker/command", mine: []string{"internal/codec/blobref", "internal/command/cmdpayload", "internal/command/commandresult", "internal/command/stepport", "internal/calls/tracing", "worker", "worker/command/internal/stub"},
 		foreign: slices.Concat(openTelemetry, []string{"github.com/elastic/go-seccomp-bpf", "golang.org/x/net/bpf", "golang.org/x/sys/unix"}),
 		why:     "it starts programs and asks the kernel to confine them",
 	},

@@ -192,8 +192,8 @@ func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, err
 
 // execute runs the program at path in a place that is ready.
 func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path string, where place) (worker.Result, error) {
-	mark, room := where.mark, max(r.output-listSize(p.Return)/2, 1<<10)
-	stdout, stderr := newCapped(room), newCapped(room)
+	mark := where.mark
+	stdout, stderr := newCapped(r.output), newCapped(r.output)
 	steps := r.openSteps(ctx, mark)
 	defer steps.close()
 	cmd := &exec.Cmd{
@@ -212,18 +212,15 @@ func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path s
 	if err != nil {
 		return worker.Result{}, r.explainStart(t, p, where, err)
 	}
-	res := outcome(cmd.ProcessState)
 	var oom string
 	if end.cause == nil {
-		oom = r.explainOOM(where, res.ExitCode, stderr.kept, oomKills)
+		oom = r.explainOOM(where, outcome(cmd.ProcessState).ExitCode, stderr.kept, oomKills)
 	}
-	if oom != "" && res.ExitCode == 0 { // as when the first command of a pipeline is killed
+	if oom != "" && cmd.ProcessState.Success() { // as when the first command of a pipeline is killed
 		fmt.Fprintln(io.MultiWriter(stderr, worker.Output(ctx, worker.Stderr)), "taskraft: warning:", oom)
 	}
-	res.DurationMS = ran.Milliseconds()
-	res.Stdout, res.StdoutBytes, res.StdoutDropped = stdout.text()
-	res.Stderr, res.StderrBytes, res.StderrDropped = stderr.text()
-	res.StdoutTruncated, res.StderrTruncated = res.StdoutDropped > 0, res.StderrDropped > 0
+	rec := recording{state: cmd.ProcessState, ran: ran, stdout: stdout, stderr: stderr}
+	res := rec.result(r.output)
 	kept := res.encode(2*r.output + resultOverhead)
 	if end.cause == nil && r.endedByStop(ctx, end, res, ran) {
 		return kept, handBack(p.Argv[0], cmd.ProcessState)
@@ -235,9 +232,8 @@ func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path s
 	if isRun(t) && end.cause == nil {
 		err = retryElsewhere(err, ran)
 	}
-	if err == nil && len(p.Return) > 0 {
-		res.Files, err = r.sendBack(ctx, p.Return, where.work)
-		kept = res.encode(2*r.output + resultOverhead)
+	if p.HasFiles() || (isRun(t) && where.work != nil) {
+		return r.finishWithFiles(ctx, p, where, rec, err)
 	}
 	return kept, err
 }

@@ -18,7 +18,8 @@
 //
 // With "files": [{"name": "in/a.txt", "mode": 420, "blob": "REFERENCE"}] or "return": ["a.pdf"], the
 // command runs in a temporary directory. The blobs are attachments of the task. After a success, the
-// returned files are attachments too, and the result lists them in "files".
+// returned files are attachments too, and the result lists them in "files". A returned directory
+// brings its contents. "discarded" has the count and the first names of other new or changed files.
 //
 // # Arguments and environment
 //
@@ -80,6 +81,8 @@
 //	batch.go        arguments of batch files on Windows
 //	place.go        the directory and the control group of one program
 //	files.go        the files that travel with a task
+//	files_return.go those that come back
+//	files_discarded.go those that do not
 //	filecache.go    those that many tasks share
 //	abandoned.go    removing them after a crash
 //	confine.go      what is configured of what programs may do, and a first try

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/worker"
@@ -31,6 +32,8 @@ func (r *runner) receive(ctx context.Context, p *payload, where *place) (err err
 	if where.work, err = os.OpenRoot(dir); err != nil {
 		return err
 	}
+	// With one time for all, no index is older than its data. It is in the past, so that any write changes it.
+	where.received = time.Now().Add(-time.Second).Truncate(2 * time.Second)
 	for _, f := range p.Files {
 		data, err := r.cache.fetch(ctx, f, worker.Attachment)
 		if err != nil {
@@ -42,9 +45,10 @@ func (r *runner) receive(ctx context.Context, p *payload, where *place) (err err
 		if err := writeFile(where.work, f, data); err != nil {
 			return err
 		}
+		_ = where.work.Chtimes(f.Name, time.Time{}, where.received) // not every file system can
 	}
 	for _, name := range p.Return {
-		if err := where.work.MkdirAll(path.Dir(name), 0o700); err != nil {
+		if err := where.work.MkdirAll(path.Dir(name), 0o777); err != nil {
 			return err
 		}
 	}
@@ -52,7 +56,7 @@ func (r *runner) receive(ctx context.Context, p *payload, where *place) (err err
 }
 
 func writeFile(root *os.Root, f cmdpayload.File, data []byte) error {
-	if err := root.MkdirAll(path.Dir(f.Name), 0o700); err != nil {
+	if err := root.MkdirAll(path.Dir(f.Name), 0o777); err != nil {
 		return err
 	}
 	if f.Mode&0o111 != 0 { // a child that is forked meanwhile would keep it open, and running it would fail with ETXTBSY
@@ -78,53 +82,4 @@ func (r *runner) checkFiles(p *payload) error {
 		}
 	}
 	return nil
-}
-
-// sendBack attaches the files that a task asks for.
-func (r *runner) sendBack(ctx context.Context, names []string, work *os.Root) (files []cmdpayload.File, _ error) {
-	for _, name := range names {
-		data, mode, err := r.readReturned(work, name)
-		f := cmdpayload.File{Name: name, Mode: mode}
-		if err == nil && len(data) > 0 {
-			f.Blob, err = worker.Attach(ctx, data)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("return a file: %w", err)
-		}
-		files = append(files, f)
-	}
-	return files, nil
-}
-
-// readReturned reads only a file of the command itself, because the worker may have access to more.
-func (r *runner) readReturned(work *os.Root, name string) ([]byte, fs.FileMode, error) {
-	named, err := work.Lstat(name)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil, 0, fmt.Errorf("the command did not create %s", name)
-	case err != nil:
-		return nil, 0, err
-	case !named.Mode().IsRegular():
-		return nil, 0, fmt.Errorf("%s is not a regular file", name)
-	}
-	data, opened, err := cmdpayload.ReadFile(work.OpenFile, name)
-	if err != nil {
-		return nil, 0, err
-	}
-	dir, err := work.Stat(".")
-	if err != nil {
-		return nil, 0, err
-	}
-	if !os.SameFile(named, opened) || r.alone() && !belongsTo(opened, dir) {
-		return nil, 0, fmt.Errorf("%s is a link, or belongs to another user: return a copy", name)
-	}
-	return data, opened.Mode().Perm(), nil
-}
-
-// listSize is about how many bytes of a result the returned files take.
-func listSize(names []string) (size int) {
-	for _, name := range names {
-		size += len(name) + 112
-	}
-	return size
 }

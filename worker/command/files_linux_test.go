@@ -28,11 +28,33 @@ func TestReturnedFiles(t *testing.T) {
 		p := sh(`printf %s "$PWD"; ` + text)
 		p.Files, p.Return = []cmdpayload.File{{Name: "in/empty"}}, []string{"d/out"}
 		res, err := execute(t, t.Context(), newTestRunner(t, "*"), p)
-		if !strings.Contains(fmt.Sprint(err), cmp.Or(want, "<nil>")) || (len(res.Files) == 1) != (want == "") {
-			t.Errorf("%s: got %v and %v, want %q", text, res.Files, err, want)
+		if !strings.Contains(fmt.Sprint(err), cmp.Or(want, "<nil>")) || (len(res.Returned) == 1) != (want == "") {
+			t.Errorf("%s: got %v and %v, want %q", text, res.Returned, err, want)
 		}
 		if left, _ := filepath.Glob(filepath.Dir(res.Stdout) + "*"); res.Stdout == "" || left != nil {
 			t.Errorf("%s: of %q, %v is left", text, res.Stdout, left)
+		}
+	}
+}
+
+func TestEveryFileIsReturnedOrNamed(t *testing.T) {
+	for text, want := range map[string]string{
+		`touch d/in`:                       "[d/] &{0 []} <nil>",
+		`mkdir d/e; touch d/e/f other`:     "[d/ d/e/ d/e/f] &{1 [other]} <nil>",
+		`echo changed > in; ln -s / d/top`: "[d/] &{2 [d/top in]} <nil>",
+		`touch d/half; exit 1`:             "[] &{1 [d/half]} /bin/sh: exit status 1",
+		`cd d; touch $(seq 300)`:           "at most 256 files",
+	} {
+		p := sh(text)
+		p.Files = []cmdpayload.File{{Name: "in", Mode: 0o600}, {Name: "d/in", Mode: 0o600}}
+		p.Return = []string{"d"}
+		res, err := execute(t, t.Context(), newTestRunner(t, "*"), p)
+		var names []string
+		for _, f := range res.Returned {
+			names = append(names, f.Name)
+		}
+		if got := fmt.Sprint(names, res.Discarded, err); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", text, got, want)
 		}
 	}
 }

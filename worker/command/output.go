@@ -6,9 +6,10 @@ import (
 	"os"
 	"strings"
 	"syscall"
+	"time"
 	"unicode/utf8"
 
-	"github.com/taskraft/taskraft/internal/command/cmdpayload"
+	"github.com/taskraft/taskraft/internal/command/commandresult"
 	"github.com/taskraft/taskraft/worker"
 )
 
@@ -93,7 +94,34 @@ type result struct {
 	StderrBytes     []byte `json:"stderr_bytes,omitempty"`
 	DurationMS      int64  `json:"duration_ms"`
 
-	Files []cmdpayload.File `json:"files,omitempty"` // returned
+	commandresult.Files
+}
+
+// recording is a program's run before its output is cut to fit into the result.
+type recording struct {
+	state          *os.ProcessState
+	ran            time.Duration
+	stdout, stderr *capped
+}
+
+// result returns the run with at most so many bytes of each stream.
+func (rec recording) result(room int) result {
+	res := outcome(rec.state)
+	res.DurationMS = rec.ran.Milliseconds()
+	stdout, stderr := *rec.stdout, *rec.stderr
+	stdout.most, stderr.most = room, room
+	res.Stdout, res.StdoutBytes, res.StdoutDropped = stdout.text()
+	res.Stderr, res.StderrBytes, res.StderrDropped = stderr.text()
+	res.StdoutTruncated, res.StderrTruncated = res.StdoutDropped > 0, res.StderrDropped > 0
+	return res
+}
+
+// encode returns the result of a run with files, whose list takes its room from the output.
+func (r *runner) encode(rec recording, files commandresult.Files) worker.Result {
+	listSize := len(result{Files: files}.json())
+	res := rec.result(max(r.output-listSize/2, 1<<10))
+	res.Files = files
+	return res.encode(2*r.output + resultOverhead)
 }
 
 func outcome(state *os.ProcessState) result {

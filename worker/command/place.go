@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 )
 
 // place is where one program runs.
@@ -18,9 +19,11 @@ type place struct {
 	dir   string
 	group *os.File // the directory of its control group; nil: it is in the worker's
 
+	work *os.Root // its working directory, if that is dir or below it
+
 	// A task with files always has a dir, and these.
-	work *os.Root // its working directory
-	lock *os.File
+	lock     *os.File
+	received time.Time // the modification time that its files start with
 }
 
 // directoryOf returns the name of the directory of the program with a mark.
@@ -54,13 +57,18 @@ func (r *runner) makeDirectory(ctx context.Context, task *payload, p *place) (er
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
-	if p.dir = dir; task.HasFiles() {
-		if p.lock, err = lockDirectory(dir); err != nil {
-			return err
+	p.dir = dir
+	switch {
+	case task.HasFiles():
+		p.lock, err = lockDirectory(dir)
+		if err == nil {
+			err = r.receive(ctx, task, p)
 		}
-		if err := r.receive(ctx, task, p); err != nil {
-			return err
-		}
+	case task.Dir == "":
+		p.work, err = os.OpenRoot(dir)
+	}
+	if err != nil {
+		return err
 	}
 	return r.as.own(dir)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 )
 
-// File is a file that travels with a command, or with its result.
+// File is a file that travels with a command.
 type File struct {
 	Name string      `json:"name"`           // see CheckName
 	Mode fs.FileMode `json:"mode"`           // permission bits

@@ -17,6 +17,12 @@ import (
 // retries prefer another worker. Older workers would reject a new field of the payload, and ignore this.
 const RunType = "application/json; run=1"
 
+// taskraft run passes further options as variables. Older workers ignore them, and accept their prefix together with files.
+const (
+	// ReturnVariable, unless it is empty, asks for the files of Return after the task's last failure too.
+	ReturnVariable = "RUN_INPUT_RETURN"
+)
+
 // Payload is what a task asks for.
 type Payload struct {
 	Argv  []string `json:"argv"`
@@ -26,7 +32,7 @@ type Payload struct {
 
 	// A task with these fields needs an attachment, which keeps it from older workers.
 	Files  []File   `json:"files,omitempty"`  // are written before the command starts
-	Return []string `json:"return,omitempty"` // are attached to its success, and listed in the field files of its result
+	Return []string `json:"return,omitempty"` // files or directories, which its result lists: see commandresult.Files
 }
 
 // Env is a JSON object whose names are unique.

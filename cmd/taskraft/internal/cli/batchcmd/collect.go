@@ -111,6 +111,7 @@ func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, 
 		defer live.close()
 	}
 	sum := summary{batch: feed.current()[0].GetId(), total: feed.total, files: HasFiles(feed.current()[0])}
+	var discards discardReport
 	for ended, err := range c.WaitAll(ctx, feed.tasks(ctx), opts...) {
 		if ended.Task != nil {
 			fetched, stopped := feed.awaitFiles(ctx, ended.ID)
@@ -119,11 +120,13 @@ func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, 
 			}
 			ended.Task = cmp.Or(fetched.record, ended.Task)
 			sum.add(ended.Task)
+			task := withCommandResult(ctx, a, c, ended.Task)
 			halt(sum.dead)
 			live.finish(ctx, ended.Task.GetId(), func(printed printedOutput) {
 				progress.above(func() {
 					sum.nameBrokenWorkers(a, ended.Task)
-					err = cmp.Or(out.print(ctx, ended.Task, printed), fetched.missing)
+					err = cmp.Or(out.print(ctx, task, printed), fetched.missing)
+					discards.add(a, task, sum.files)
 				})
 			})
 		}
@@ -140,6 +143,7 @@ func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, 
 		return false, err
 	}
 	stop()
+	discards.finish(a)
 	if halted.Load() && sum.cancelled > 0 {
 		a.Info("taskraft: stopped early: --max-failures is %d", how.MaxFailures)
 	}
@@ -147,6 +151,19 @@ func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, 
 		a.Info("batch %d: %s succeeded in %s", sum.batch, phrase.Plural(int(sum.succeeded), "task"), show.Duration(time.Since(began)))
 	}
 	return true, sum.report(a)
+}
+
+// withCommandResult returns a task with its command's result, which the list of its files can make a large value.
+func withCommandResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) *taskraftv1.Task {
+	if t.GetSpec().GetKind() != taskcmd.ProgramKind {
+		return t
+	}
+	loaded, err := taskcmd.LoadResult(ctx, a, c, t)
+	if err != nil {
+		a.Warn("task %d: its exit code and its discarded files are unknown: %v", t.GetId(), err)
+		return t
+	}
+	return loaded
 }
 
 // Halt cancels the remaining tasks after too many failures.
@@ -220,7 +237,7 @@ func (s *summary) report(a *app.App) error {
 		if slices.ContainsFunc(s.failed, func(t *taskraftv1.Task) bool {
 			return strings.Contains(t.GetError(), "no such directory on this worker")
 		}) {
-			return exit.With(exit.Dead, "send files with --transferfile, mount the directory on the workers, or choose one with --dir or --worker-dir", "%s", text)
+			return exit.With(exit.Dead, "move files with --transferfile and --return, mount the directory on the workers, or choose one with --dir or --worker-dir", "%s", text)
 		}
 		return exit.With(exit.Dead, fmt.Sprintf("taskraft batch logs %d --failed\n%s", id, retry), "%s", text)
 	case s.cancelled > 0:

@@ -35,6 +35,7 @@ type runTask struct {
 
 	files    []cmdpayload.File
 	returned []string
+	sources  map[string]string // of the whole run: see fileLister
 }
 
 // template returns the command with its placeholders.
@@ -184,6 +185,7 @@ func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
 	text := strings.Join(in.Values, " ")
 	if t.typed, err = b.template.Expand(in, b.count); err == nil && b.files != nil {
 		t.files, t.returned, err = b.files.list(in, b.count)
+		t.sources = b.files.sources
 	}
 	if err == nil {
 		if len(b.flags.command) == 0 {
@@ -216,6 +218,9 @@ func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 		if err := checkTransferred(p); err != nil {
 			return err
 		}
+	}
+	if len(p.Return) > 0 {
+		p.Env[cmdpayload.ReturnVariable] = "always"
 	}
 	b.adapt(p, t)
 	switch t.payload, err = encodeWithInput(p, input); {

@@ -29,7 +29,7 @@ func (f *fileFlags) rows() settings.Table {
 	return settings.Table{
 		{Flag: "basefile", Arg: "FILE", List: true, Whole: true, Value: settings.List(&f.base, nil), Doc: "send this file with every task; may be repeated", Example: "convert.sh"},
 		{Flag: "transferfile", Arg: "FILE", List: true, Whole: true, Value: settings.List(&f.transfer, nil), Doc: "send this file with its task; may have placeholders; may be repeated", Example: "{}"},
-		{Flag: "return", Arg: "FILE", List: true, Whole: true, Value: settings.List(&f.returned, nil), Doc: "fetch this file when its task has succeeded; may have placeholders; may be repeated", Example: "{.}.png"},
+		{Flag: "return", Arg: "FILE", List: true, Whole: true, Value: settings.List(&f.returned, nil), Doc: "fetch this file or directory when its task has finished; write DIR/ if several tasks return it; may have placeholders; may be repeated", Example: "{.}.png"},
 		{Flag: "return-dir", Arg: "DIR", Value: settings.Path(&f.returnDir), Doc: "directory that receives the returned files (default the current directory)"},
 	}
 }
@@ -70,16 +70,18 @@ func (l *fileLister) list(in argsource.Input, number int) (files []cmdpayload.Fi
 	base, errBase := cleanNames("basefile", slices.Clone(l.flags.files.base))
 	own, errOwn := l.expand("transferfile", l.flags.files.transfer, in, number)
 	returned, err = l.expand("return", l.flags.files.returned, in, number)
-	if err := cmp.Or(errBase, errOwn, err); err != nil {
+	withSlash := slices.DeleteFunc(slices.Clone(l.flags.files.returned), func(text string) bool { return !strings.HasSuffix(text, "/") })
+	directories, errDirectories := l.expand("return", withSlash, in, number)
+	if err := cmp.Or(errBase, errOwn, err, errDirectories); err != nil {
 		return nil, nil, err
 	}
 	for _, name := range returned {
 		local := l.realPath(filepath.Join(l.flags.files.returnDir, name))
-		if info, err := os.Stat(local); err == nil && info.IsDir() {
-			return nil, nil, fmt.Errorf("--return: %s is a directory: return a file, such as an archive", local)
+		if info, err := os.Stat(local); (err == nil && info.IsDir()) || slices.Contains(directories, name) {
+			continue // the tasks' files are merged
 		}
 		if other := l.returned[local]; other != 0 {
-			return nil, nil, fmt.Errorf("--return: input %d also returns %s: make the name unique, for example with {#}", other, name)
+			return nil, nil, fmt.Errorf("--return: input %d also returns %s: make the name unique, for example with {#}, or end it with / if it is a directory", other, name)
 		}
 		if l.returned[local] = number; l.sources[local] != "" {
 			return nil, nil, overwrites(l.sources[local])

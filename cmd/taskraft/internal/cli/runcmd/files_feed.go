@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"os"
 	"sync"
 	"time"
 
@@ -27,8 +26,8 @@ const (
 // finishes, independently of the printing, which can wait for an earlier task or for a pipe.
 type feeder struct {
 	*runner
-	returnDir         *os.Root // nil without --return
-	limit, queueLimit int64    // --blob-bytes and --max-bytes
+	returnDir         *returnDir // nil without --return
+	limit, queueLimit int64      // --blob-bytes and --max-bytes
 
 	ahead     []fileTask // read from the plan, and not submitted
 	partTasks int        // at most, in the next part

@@ -47,8 +47,9 @@ type runPlan struct {
 
 	background bool // a script may leave processes running
 
-	files   blobUse // of all tasks
-	largest int64   // the size of a task with its files
+	files   blobUse           // of all tasks
+	sources map[string]string // see fileLister
+	largest int64             // the size of a task with its files
 
 	spool batchcmd.Spool
 	next  *bufio.Reader
@@ -106,6 +107,7 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 		}
 		p.parts[len(p.parts)-1]++
 		if p.total++; f.files.given() {
+			p.sources = t.sources
 			before := p.files.queued
 			p.files.add(attachmentsOf(t.files), 1)
 			p.files.queued += int64(len(t.payload))

@@ -44,12 +44,12 @@ func (r *runner) run(ctx context.Context) error {
 		r.feeder = &feeder{runner: r, partTasks: fedTasks}
 	}
 	if files := r.flags.files; len(files.returned) > 0 {
-		root, err := openReturnDir(cmp.Or(files.returnDir, "."))
+		dir, err := openReturnDir(cmp.Or(files.returnDir, "."), r.plan.sources)
 		if err != nil {
 			return err
 		}
-		defer root.Close()
-		r.feeder.returnDir = root
+		defer dir.root.Close()
+		r.feeder.returnDir = dir
 	}
 	err := r.submit(ctx)
 	switch {

@@ -1,0 +1,60 @@
+package batchcmd
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
+	"github.com/taskraft/taskraft/internal/command/commandresult"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// discardReport names the files that commands have left in their private directories, and that have not come back.
+type discardReport struct {
+	tasks     int    // that have left some
+	cutOff    int    // failed tasks whose last attempt has no result, as after a timeout
+	oldWorker string // one that does not list them
+}
+
+// add warns of a task's discarded files. hasFiles is true in a run with files.
+func (r *discardReport) add(a *app.App, t *taskraftv1.Task, hasFiles bool) {
+	if ended := t.GetEnded(); hasFiles && t.GetState() == taskraftv1.TaskState_DEAD && len(ended) > 0 && !commandresult.Reported(ended[len(ended)-1]) {
+		r.cutOff++
+		return
+	}
+	if t.GetSpec().GetKind() != taskcmd.ProgramKind || len(t.GetResult()) == 0 {
+		return
+	}
+	discarded := commandresult.FilesOf(t.GetResult()).Discarded
+	if discarded == nil && hasFiles {
+		r.oldWorker = taskcmd.LastWorker(t)
+	}
+	if discarded == nil || discarded.Count == 0 {
+		return
+	}
+	r.tasks++
+	if r.tasks > listedFailures {
+		return
+	}
+	names := strings.Join(discarded.Names, ", ")
+	if more := discarded.Count - len(discarded.Names); more > 0 {
+		names += fmt.Sprintf(" and %d more", more)
+	}
+	a.Warn("task %d: discarded %.2500s", t.GetId(), show.Clean(names))
+}
+
+// finish prints the total.
+func (r *discardReport) finish(a *app.App) {
+	if r.tasks > 0 {
+		a.Warn("%s created or changed files that did not come back: fetch results with --return, and write scratch files to $TMPDIR", phrase.Plural(r.tasks, "task"))
+	}
+	if r.cutOff > 0 {
+		a.Warn("discarded all files of %s that timed out or lost a worker", phrase.Plural(r.cutOff, "task"))
+	}
+	if r.oldWorker != "" {
+		a.Warn("worker %s is too old to name the files that it discards: it returns only the regular files of --return, after a success", show.Clean(r.oldWorker))
+	}
+}

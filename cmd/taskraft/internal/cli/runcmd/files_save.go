@@ -1,0 +1,192 @@
+package runcmd
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/internal/command/cmdpayload"
+	"github.com/taskraft/taskraft/internal/command/commandresult"
+	"github.com/taskraft/taskraft/rpc/reason"
+)
+
+// returnDir is the directory that receives the returned files. Several goroutines can use it.
+type returnDir struct {
+	root    *os.Root
+	sources map[string]string // see fileLister
+
+	mu    sync.Mutex
+	saved map[string]string // the content that tasks which have succeeded gave each name, as a reference
+}
+
+// returnedFiles is what one task has returned.
+type returnedFiles struct {
+	task     uint64
+	failed   bool
+	asked    []string             // the names of --return
+	listed   []commandresult.File // by the worker
+	download func(ref string) ([]byte, error)
+}
+
+// openReturnDir creates the directory for returned files, so that a wrong one is found before any task runs.
+func openReturnDir(dir string, sources map[string]string) (*returnDir, error) {
+	d := &returnDir{sources: sources, saved: make(map[string]string)}
+	dir, err := filepath.Abs(dir)
+	if err == nil {
+		err = os.MkdirAll(dir, 0o777)
+	}
+	if err == nil {
+		d.root, err = os.OpenRoot(dir)
+	}
+	if err != nil {
+		return nil, exit.With(exit.Usage, "", "--return-dir: %w", err)
+	}
+	return d, nil
+}
+
+// save writes a task's files. The worker decides their content, and only the names below those that were asked for. If
+// some are not in their places afterwards, it writes the others and returns a client.ErrOutputIncomplete.
+func (d *returnDir) save(r returnedFiles) (missing error) {
+	var found []string
+	var created []commandresult.File // directories
+	for _, file := range r.listed {
+		name := strings.TrimSuffix(file.Name, "/")
+		if !slices.ContainsFunc(r.asked, func(asked string) bool { return strings.HasPrefix(name+"/", asked+"/") }) {
+			continue
+		}
+		found = append(found, name)
+		var err error
+		switch {
+		case cmdpayload.CheckName(name) != nil, file.Blob != "" && blobref.Size(file.Blob) == 0:
+			err = fmt.Errorf("%w: the worker has returned the invalid file %.200q", client.ErrOutputIncomplete, name)
+		case !file.IsDir():
+			err = d.saveFile(r, file)
+		case !d.has(name):
+			created = append(created, file)
+			err = d.root.MkdirAll(name, file.Mode.Perm()|0o700)
+		}
+		if errors.Is(err, client.ErrOutputIncomplete) {
+			missing = errors.Join(missing, err)
+		} else if err != nil {
+			return fmt.Errorf("save the returned file %.200q: %w", name, withoutPaths(err))
+		}
+	}
+	for _, dir := range created {
+		_ = d.root.Chtimes(path.Clean(dir.Name), time.Time{}, dir.Modified) // not every file system can
+	}
+	for _, name := range r.asked {
+		if !r.failed && !slices.Contains(found, name) {
+			missing = errors.Join(missing, fmt.Errorf("%w: the worker did not return %s", client.ErrOutputIncomplete, name))
+		}
+	}
+	return missing
+}
+
+// withoutPaths strips the file names from an error, because a worker's names can have control characters.
+func withoutPaths(err error) error {
+	if e, ok := errors.AsType[*os.PathError](err); ok {
+		return withoutPaths(e.Err)
+	}
+	if e, ok := errors.AsType[*os.LinkError](err); ok {
+		return withoutPaths(e.Err)
+	}
+	return err
+}
+
+func (d *returnDir) saveFile(r returnedFiles, file commandresult.File) (err error) {
+	if file.Blob != "" {
+		file.Data, err = r.download(file.Blob)
+	}
+	collected := exit.HasReason(err, reason.BlobGone) || exit.HasReason(err, reason.Forgotten) // by an earlier client
+	switch {
+	case collected && !d.holds(file.Name, file.Blob):
+		return fmt.Errorf("%w: %q is no longer in the cluster, and the local file is missing or differs", client.ErrOutputIncomplete, file.Name)
+	case err != nil && !collected:
+		return err
+	}
+	if r.failed { // no other task's file may arrive between the check and the write
+		d.mu.Lock()
+		defer d.mu.Unlock()
+	}
+	var suffix, why string
+	switch {
+	case r.failed && d.has(file.Name) && !d.holds(file.Name, blobOf(file.Data)):
+		suffix, why = ".failed", "a failed task replaces no file"
+	case r.failed:
+	case d.isInput(file.Name):
+		suffix, why = fmt.Sprint(".task", r.task), "it would overwrite a transferred file"
+	case !d.claim(file):
+		suffix, why = fmt.Sprint(".task", r.task), "another task has returned that name"
+	}
+	if collected {
+		return nil
+	}
+	if err := replaceFile(d.root, file.Name+suffix, file); err != nil || suffix == "" {
+		return err
+	}
+	return fmt.Errorf("%w: %q is saved as %q, because %s", client.ErrOutputIncomplete, file.Name, file.Name+suffix, why)
+}
+
+func (d *returnDir) has(name string) bool {
+	_, err := d.root.Lstat(name)
+	return err == nil
+}
+
+// holds reports whether a local file has the content with this reference.
+func (d *returnDir) holds(name, ref string) bool {
+	data, _, err := cmdpayload.ReadFile(d.root.OpenFile, name)
+	return err == nil && blobOf(data) == ref
+}
+
+func (d *returnDir) isInput(name string) bool {
+	local, err := filepath.EvalSymlinks(filepath.Join(d.root.Name(), name))
+	return err == nil && d.sources[local] != ""
+}
+
+// claim reserves a file's name, and reports false if another task has returned other content under it.
+func (d *returnDir) claim(file commandresult.File) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if earlier, ok := d.saved[file.Name]; ok {
+		return earlier == file.Blob
+	}
+	d.saved[file.Name] = file.Blob
+	return true
+}
+
+// replaceFile writes a file atomically and durably, because the cluster's copy is released next.
+func replaceFile(root *os.Root, name string, file commandresult.File) error {
+	if err := root.MkdirAll(path.Dir(name), 0o777); err != nil {
+		return err
+	}
+	temporary := path.Join(path.Dir(name), ".taskraft-"+rand.Text())
+	f, err := root.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, file.Mode.Perm()|0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(file.Data)
+	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+		_ = root.Chtimes(temporary, time.Time{}, file.Modified) // not every file system can
+		err = root.Rename(temporary, name)
+	}
+	if err != nil {
+		return errors.Join(err, root.Remove(temporary))
+	}
+	for name != "." {
+		name = path.Dir(name)
+		if dir, err := root.Open(name); err == nil {
+			_ = errors.Join(dir.Sync(), dir.Close()) // not every system can sync a directory
+		}
+	}
+	return nil
+}
