@@ -69,15 +69,15 @@ func TestRunFiles(t *testing.T) {
 		dir, sh := runDirectory(t, c)
 		line := `taskraft run -k --lb -j 1 --max-failures 1 --tf {} 'test {} != 3 -o -e "` + dir + `/open" && echo {}' ::: {1..9}`
 		sh(`for i in {1..9}; do head -c 30000 /dev/urandom > $i; done; taskraft queue set default --max-bytes 100kB >&2; `+line+` > /dev/null`).want(t, 3, "", "1 of 9 tasks failed")
-		sh(`cp -p 9 nine; echo >> 9; `+line).want(t, 6, "", "files or inputs have changed")
-		sh(`mv nine 9; touch open; `+line).want(t, 0, "1\n2\n3\n4\n5\n6\n7\n8\n9\n", "resuming")
+		sh(`cp -p 9 nine; echo >> 9; TASKRAFT_RESUME=1 `+line).want(t, 6, "", "files or inputs have changed")
+		sh(`mv nine 9; touch open; TASKRAFT_RESUME=1 `+line).want(t, 0, "1\n2\n3\n4\n5\n6\n7\n8\n9\n", "resuming")
 	})
 	t.Run("more failures than the queue has room for are resumed", func(t *testing.T) {
 		dir, sh := runDirectory(t, c)
 		line := `taskraft run --tf {} --return {}.out 'test {} = 1 -o -e "` + dir + `/open" && echo {} > {}.out' ::: {1..9}`
 		sh(`for i in {1..9}; do head -c 30000 /dev/urandom > $i; done; taskraft queue set default --max-bytes 100kB >&2; `+line).want(t, 3, "", "8 of 9 tasks failed")
 		sh(`taskraft cluster retention | grep -c 'DEAD tasks of queue default'`).want(t, 0, "1\n")
-		sh(`touch open; `+line+` && cat ?.out`).want(t, 0, "1\n2\n3\n4\n5\n6\n7\n8\n9\n", "9 tasks succeeded")
+		sh(`touch open; TASKRAFT_RESUME=1 `+line+` && cat ?.out`).want(t, 0, "1\n2\n3\n4\n5\n6\n7\n8\n9\n", "resuming", "9 tasks succeeded")
 	})
 	t.Run("a failed task returns what it has", func(t *testing.T) {
 		_, sh := runDirectory(t, c)

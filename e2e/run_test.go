@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -88,13 +89,48 @@ func TestRun(t *testing.T) {
 		sh(`id=$(`+line+`a b c) && `+line+`d e >&2 && `+line+`b c 2>&1 | grep -c "batch results $id"`).want(t, 0, "1\n")
 		sh(line+`c`).want(t, 6, "", "still running")
 	})
-	t.Run("the same line retries only the failures", func(t *testing.T) {
+	t.Run("groups overlap only if their inputs do", func(t *testing.T) {
 		_, sh := runDirectory(t, c)
-		const line = `taskraft run 'test -e {} && echo {} >> ran' ::: words late`
-		sh(line).want(t, 3, "")
+		const line = `taskraft run -q nobody --detach -n 100 true >&2 ::: `
+		sh(line+`{100..199} && `+line+`{200..299}`).want(t, 0, "")
+		sh(line+`199 300`).want(t, 6, "", "still running")
+	})
+	const partly = ` -k 'test -e {} && echo {} >> ran && cat day' ::: words late`
+	t.Run("a reported run is over", func(t *testing.T) {
+		_, sh := runDirectory(t, c)
+		sh(`echo 1 > day; taskraft run`+partly+` gate`).want(t, 3, "1\n1\n")
+		sh(`echo 2 > day; taskraft run`+partly).want(t, 3, "2\n")
+		sh(`echo 3 > day; taskraft run --resume`+partly).want(t, 3, "2\n", "resuming batch")
+		sh(`touch late; taskraft run`+partly).want(t, 0, "3\n3\n", "--resume would run only the 1")
+		sh(`echo 4 > day; taskraft run --resume`+partly).want(t, 0, "4\n4\n")
+	})
+	t.Run("an unreported run is collected", func(t *testing.T) {
+		_, sh := runDirectory(t, c)
+		detach := func(flag string) string {
+			return `taskraft batch wait $(taskraft run --detach ` + flag + partly + `) >&2; `
+		}
+		sh(`echo 1 > day; `+detach("")+`echo 2 > day; touch late; taskraft run`+partly).want(t, 3, "1\n", "attaching")
+		sh(`taskraft run --resume`+partly+` gate`).want(t, 6, "", "already succeeded", "--again")
+		sh(detach("--resume")+`echo 3 > day; taskraft run --resume`+partly).want(t, 0, "1\n2\n", "attaching")
+		sh(`taskraft run --resume`+partly).want(t, 0, "3\n3\n")
+		sh(detach("")+`echo 4 > day; taskraft run`+partly+` gate`).want(t, 0, "4\n4\n4\n")
+	})
+	t.Run("a variable makes resuming the default", func(t *testing.T) {
+		_, sh := runDirectory(t, c)
+		const line = `TASKRAFT_RESUME=1 taskraft run` + partly
+		sh(`echo 1 > day; `+line).want(t, 3, "1\n")
 		sh(line+` gate`).want(t, 6, "", "already succeeded", "--again")
-		sh(`touch late; `+line+` && cat ran`).want(t, 0, "words\nlate\n", "resuming batch")
-		sh(line+` && grep -c . ran`).want(t, 0, "4\n")
+		sh(`echo 2 > day; touch late; `+line).want(t, 0, "1\n2\n", "resuming batch")
+		sh(`rm late; `+line).want(t, 3, "2\n")
+		sh(`echo 3 > day; taskraft run`+partly).want(t, 3, "3\n", "--resume would")
+	})
+	t.Run("a terminal asks", func(t *testing.T) {
+		if runtime.GOOS != "linux" {
+			t.Skip("needs the script command of util-linux")
+		}
+		_, sh := runDirectory(t, c)
+		sh(`touch day; taskraft run`+partly+`; for answer in y n; do
+			echo $answer | script -qc "taskraft run`+partly+`" /dev/null | grep -c 'Run only the rest'; grep -c . ran; done`).want(t, 0, "1\n1\n1\n2\n")
 	})
 	t.Run("live output and a new limit", func(t *testing.T) {
 		_, sh := runDirectory(t, c)

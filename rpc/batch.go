@@ -115,6 +115,7 @@ func batch(b *fsm.Batch) *taskraftv1.Batch {
 		Scheduled: n(fsm.Scheduled), Ready: n(fsm.Ready), Running: n(fsm.Running), Stopping: n(fsm.Stopping),
 		Succeeded: n(fsm.Succeeded), Dead: n(fsm.Dead), Cancelled: n(fsm.Cancelled),
 		SubmitTime: timestamp(b.CommittedAt), FinishTime: timestamp(b.FinishedAt), CancelTime: timestamp(b.CancelledAt), Reason: b.Reason,
+		HoldsResults: b.HoldsResults,
 	}
 	if b.Total == 0 {
 		out.FirstTask = 0

@@ -307,7 +307,8 @@ type Batch struct {
 	SubmitTime    *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=submit_time,json=submitTime,proto3" json:"submit_time,omitempty"`
 	FinishTime    *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=finish_time,json=finishTime,proto3" json:"finish_time,omitempty"`
 	CancelTime    *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=cancel_time,json=cancelTime,proto3" json:"cancel_time,omitempty"`
-	Reason        string                 `protobuf:"bytes,17,opt,name=reason,proto3" json:"reason,omitempty"` // The reason for the cancellation.
+	Reason        string                 `protobuf:"bytes,17,opt,name=reason,proto3" json:"reason,omitempty"`                                  // The reason for the cancellation.
+	HoldsResults  bool                   `protobuf:"varint,18,opt,name=holds_results,json=holdsResults,proto3" json:"holds_results,omitempty"` // Its keep_results is in effect: the results are neither released nor expired.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -459,6 +460,13 @@ func (x *Batch) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *Batch) GetHoldsResults() bool {
+	if x != nil {
+		return x.HoldsResults
+	}
+	return false
 }
 
 type GetBatchRequest struct {
@@ -956,7 +964,7 @@ const file_taskraft_v1_batch_proto_rawDesc = "" +
 	"first_task\x18\x02 \x01(\x04R\tfirstTask\x12\x14\n" +
 	"\x05total\x18\x03 \x01(\x04R\x05total\x12\x1a\n" +
 	"\bexisting\x18\x04 \x01(\bR\bexisting\x121\n" +
-	"\bposition\x18\x05 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xb7\x04\n" +
+	"\bposition\x18\x05 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xdc\x04\n" +
 	"\x05Batch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -980,7 +988,8 @@ const file_taskraft_v1_batch_proto_rawDesc = "" +
 	"finishTime\x12;\n" +
 	"\vcancel_time\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"cancelTime\x12\x16\n" +
-	"\x06reason\x18\x11 \x01(\tR\x06reason\"z\n" +
+	"\x06reason\x18\x11 \x01(\tR\x06reason\x12#\n" +
+	"\rholds_results\x18\x12 \x01(\bR\fholdsResults\"z\n" +
 	"\x0fGetBatchRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12:\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x18.taskraft.v1.ConsistencyR\vconsistency\x12\x1b\n" +

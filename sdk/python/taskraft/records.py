@@ -363,6 +363,8 @@ class BatchRecord(Record):
     cancel_time: Field[datetime | None] = optional(read_time)
     reason: Field[str] = Field(str, "")
     """The reason for the cancellation."""
+    holds_results: Field[bool] = Field(bool, False)
+    """Its keep_results is in effect: the results are neither released nor expired."""
 
 
 class DeadGroup(Record):

@@ -436,6 +436,8 @@ export interface BatchRecord {
   cancelTime: Date | undefined;
   /** The reason for the cancellation. */
   reason: string;
+  /** Its keep_results is in effect: the results are neither released nor expired. */
+  holdsResults: boolean;
 }
 
 /**
@@ -1217,6 +1219,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     finish_time: "timestamp?",
     cancel_time: "timestamp?",
     reason: "string",
+    holds_results: "boolean",
   },
   Sweep: {
     id: "number",

@@ -95,10 +95,13 @@ func (c *Config) LogRows() settings.Table {
 	}
 }
 
+// ResumeVariable is the default of run --resume.
+const ResumeVariable = "TASKRAFT_RESUME"
+
 // OtherVariables are TASKRAFT_ variables that are no settings: a token, those that only the
 // SDKs read, and what a program gets from the worker that runs it.
 var OtherVariables = []string{
-	TokenVariable, exit.SupervisedVariable,
+	TokenVariable, ResumeVariable, exit.SupervisedVariable,
 	"TASKRAFT_HTTP", "TASKRAFT_CERT_FILE", "TASKRAFT_BINARY", "TASKRAFT_TEST_PORT",
 	"TASKRAFT_TASK", "TASKRAFT_FENCE", "TASKRAFT_ATTEMPT", "TASKRAFT_FAILURES", "TASKRAFT_LAST_ATTEMPT", "TASKRAFT_WORKER",
 	"TASKRAFT_SCHEDULE", "TASKRAFT_FIRE_TIME", "TASKRAFT_GPUS", "TASKRAFT_LEADER", "TASKRAFT_LEADER_GRPC",

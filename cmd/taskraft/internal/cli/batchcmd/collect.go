@@ -166,16 +166,18 @@ func withCommandResult(ctx context.Context, a *app.App, c *client.Client, t *tas
 	return loaded
 }
 
+// TooManyFailures is the reason with which Halt cancels.
+const TooManyFailures = "too many failures"
+
 // Halt cancels the remaining tasks after too many failures.
 func Halt(ctx context.Context, a *app.App, c *client.Client, parts Parts, how CollectFlags) error {
-	const why = "too many failures"
 	if !how.Drain {
-		_, err := CancelParts(ctx, a, c, parts, why)
+		_, err := CancelParts(ctx, a, c, parts, TooManyFailures)
 		return err
 	}
 	for _, b := range slices.Backward(parts) {
 		filter := client.TaskFilter{Queue: how.Queue, Batch: b.GetId(), States: []string{"READY", "SCHEDULED"}}
-		if _, _, err := c.CancelAll(ctx, filter.String(), why); err != nil {
+		if _, _, err := c.CancelAll(ctx, filter.String(), TooManyFailures); err != nil {
 			return err
 		}
 	}
@@ -226,7 +228,7 @@ func (s *summary) report(a *app.App) error {
 	listFailures(a, s.failed, s.dead)
 	retry := fmt.Sprintf("taskraft batch retry %d", id)
 	if s.files { // only run moves them
-		retry = "the same taskraft run command runs what has not succeeded"
+		retry = "the same taskraft run command with --resume runs what has not succeeded"
 	}
 	switch {
 	case s.dead > 0:

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -22,24 +24,32 @@ const (
 	InputPlaceVariable = "RUN_INPUT_AT" // its offset and length in the joined arguments
 )
 
-// inputOf returns the whole input of a task, or warns that only its beginning is known.
-func (p *taskPrinter) inputOf(ctx context.Context, t *taskraftv1.Task) string {
+// WholeInput returns the input of a task. If whole is false, only its beginning is known.
+func WholeInput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (input string, whole bool) {
 	label := t.GetSpec().GetLabels()[InputLabel]
 	if len(label) < MaxLabel-3 || !strings.HasSuffix(label, "…") {
-		return label
+		return label, true
 	}
-	whole, _ := p.client.Get(ctx, t.GetId()) // without its payload, the warning follows
-	whole, _ = taskcmd.Load(ctx, p.app, p.client, whole)
-	if command, err := cmdpayload.Parse(whole.GetSpec().GetPayload()); err == nil {
+	t, _ = c.Get(ctx, t.GetId()) // without its payload, the label is all
+	t, _ = taskcmd.Load(ctx, a, c, t)
+	if command, err := cmdpayload.Parse(t.GetSpec().GetPayload()); err == nil {
 		var at, size uint32
 		args := strings.Join(command.Argv, " ")
 		if _, err := fmt.Sscan(command.Env[InputPlaceVariable], &at, &size); err == nil && int64(at)+int64(size) <= int64(len(args)) {
-			return args[at:][:size]
+			return args[at:][:size], true
 		}
 		if input, kept := command.Env[InputVariable]; kept {
-			return input
+			return input, true
 		}
 	}
-	p.app.Warn("input %d is truncated to %d bytes in the results", p.feed.current().number(t.GetId()), MaxLabel)
-	return label
+	return label, false
+}
+
+// inputOf returns the whole input of a task, or warns that only its beginning is known.
+func (p *taskPrinter) inputOf(ctx context.Context, t *taskraftv1.Task) string {
+	input, whole := WholeInput(ctx, p.app, p.client, t)
+	if !whole {
+		p.app.Warn("input %d is truncated to %d bytes in the results", p.feed.current().number(t.GetId()), MaxLabel)
+	}
+	return input
 }

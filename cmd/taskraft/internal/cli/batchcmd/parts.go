@@ -232,23 +232,6 @@ func ReleaseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, 
 	return nil
 }
 
-// IsPartlyDone reports whether a finished run has both work to resume and work that must not be repeated.
-func IsPartlyDone(all *taskraftv1.Batch) bool {
-	return all.GetSucceeded() > 0 && all.GetDead()+all.GetCancelled() > 0
-}
-
-// CloseRun follows the report of a run's end. A run that is partly done stays, for the same command line to resume it.
-func CloseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, results bool) error {
-	if err := Refresh(ctx, a, c, parts); err != nil {
-		return err
-	}
-	ResetJobs(ctx, a, c, parts)
-	if IsPartlyDone(parts.Sum()) {
-		return nil
-	}
-	return ReleaseRun(ctx, a, c, parts, results)
-}
-
 // RunTimeout is the longest timeout that a task can have.
 const RunTimeout = tasklimit.MaxTimeout
 

@@ -56,7 +56,7 @@ otherwise 4 if any is CANCELLED, and 1 if output is missing.`,
 				}
 				returns := returnsFiles(ctx, a, c, parts[0])
 				if returns {
-					a.Warn("batch %d returns files: run its taskraft run command again, without --detach, to collect them", ids[0])
+					a.Warn("batch %d returns files: run its taskraft run command again, with --resume and without --detach, to collect them", ids[0])
 				}
 				reported, err := Collect(ctx, a, c, parts, how)
 				if !reported {
@@ -76,7 +76,7 @@ otherwise 4 if any is CANCELLED, and 1 if output is missing.`,
 
 // returnsFiles reports whether a run may have files that its own command line has yet to collect.
 func returnsFiles(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) bool {
-	if !HasFiles(first) || first.GetRequestId() == "" {
+	if !HasFiles(first) || (first.GetRequestId() == "" && !first.GetHoldsResults()) {
 		return false
 	}
 	ctx, cancel := a.Call(ctx)

@@ -25,9 +25,10 @@ import (
 
 // runTask is the command for one input.
 type runTask struct {
-	input   string              // "" if the run has no inputs
-	typed   placeholder.Command // with its paths as the user gave them
-	payload []byte
+	input      string              // "" if the run has no inputs
+	wholeInput string              // of which input is as much as fits into a label
+	typed      placeholder.Command // with its paths as the user gave them
+	payload    []byte
 	// identity is the command before it was adapted to the caller's shell and file system. Every version must compute
 	// the same bytes, or it would not find the runs of the others.
 	identity   []byte
@@ -201,6 +202,7 @@ func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
 
 // encode completes a task from its typed command.
 func (b *commandBuilder) encode(t *runTask, input string) (err error) {
+	t.wholeInput = input
 	t.input = cmdline.Shorten(input, batchcmd.MaxLabel)
 	if t.typed.Env == nil {
 		t.typed.Env = make(map[string]string)

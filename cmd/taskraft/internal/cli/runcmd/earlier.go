@@ -9,6 +9,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -24,11 +25,6 @@ import (
 
 // The same command line can have other inputs each time, because its run changes the files that *.log matches. Its tasks
 // therefore carry the digest of the line without the inputs, by which a new run finds the work that it would repeat.
-
-const (
-	lineLabel = "run-line"
-	maxLabels = 16
-)
 
 // lineDigest identifies a command and its place. It leaves out what a new terminal is likely to change.
 func lineDigest(a *app.App, f *runFlags, options string) string {
@@ -54,7 +50,11 @@ func (r *runner) checkEarlier(ctx context.Context, now time.Time) error {
 	}
 	seen := make(map[uint64]bool)
 	for t, err := range r.tasksOfLine(ctx) {
-		if r.locksInputs = errors.Is(err, client.ErrNotAllowed); r.locksInputs {
+		r.locksInputs = errors.Is(err, client.ErrNotAllowed)
+		if r.locksInputs {
+			if r.flags.resumes() {
+				r.app.Warn("--resume needs the role operate, so inputs that have succeeded may run again")
+			}
 			return nil
 		} else if err != nil {
 			return err
@@ -75,7 +75,11 @@ func (r *runner) checkEarlier(ctx context.Context, now time.Time) error {
 		for _, b := range earlier {
 			seen[b.GetId()] = true
 		}
-		if err := r.checkOverlap(ctx, earlier, now); err != nil {
+		check := r.checkOverlap
+		if earlier[0].GetRequestId() == "" {
+			check = r.checkReported
+		}
+		if err := check(ctx, earlier, now); err != nil || r.adopted != nil {
 			return err
 		}
 	}
@@ -87,7 +91,7 @@ func (r *runner) checkEarlier(ctx context.Context, now time.Time) error {
 func (r *runner) tasksOfLine(ctx context.Context) iter.Seq2[*taskraftv1.Task, error] {
 	return func(yield func(*taskraftv1.Task, error) bool) {
 		filter := client.TaskFilter{
-			Queue: r.plan.queue(), Labels: map[string]string{lineLabel: r.plan.line}, Archived: new(false),
+			Queue: r.plan.queue(), Labels: map[string]string{batchcmd.LineLabel: r.plan.line}, Archived: new(false),
 			States: []string{"SCHEDULED", "READY", "RUNNING", "STOPPING", "DEAD", "CANCELLED"},
 		}
 		for t, err := range r.client.List(ctx, filter.String(), client.WithLinearizable()) {
@@ -126,13 +130,16 @@ func (r *runner) runOf(ctx context.Context, id uint64) (batchcmd.Parts, error) {
 func (r *runner) checkOverlap(ctx context.Context, earlier batchcmd.Parts, now time.Time) error {
 	all := earlier.Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
-	if finished && (all.GetRequestId() == "" || hasExpired(all, now)) {
+	if hasExpired(all, now) {
 		return nil
 	}
 	switch shared, err := r.sharesInput(ctx, earlier, finished); {
 	case err != nil || !shared:
 		return err
-	case r.flags.again || r.isOver(all, now):
+	case r.flags.again || r.isOver(all, now) || (finished && r.mayRepeat(ctx, all, now)):
+		if !r.flags.again && batchcmd.IsPartlyDone(all) {
+			r.app.Warn("inputs that have succeeded in batch %d run again: taskraft batch retry %[1]d runs only the others", all.GetId())
+		}
 		return r.replace(ctx, earlier)
 	case batchcmd.HasFiles(all):
 		return exit.With(exit.Conflict, "restore them to continue that run, run only the changed inputs, or add --again to start over",
@@ -148,6 +155,26 @@ func (r *runner) checkOverlap(ctx context.Context, earlier batchcmd.Parts, now t
 	return stillRunning(all.GetId())
 }
 
+// mayRepeat reports whether a run with other inputs may repeat the work of a finished run that was not collected. Otherwise
+// one interruption would stop a cron job for a week.
+func (r *runner) mayRepeat(ctx context.Context, all *taskraftv1.Batch, now time.Time) bool {
+	if r.flags.resumes() || r.mayAsk() {
+		return false
+	}
+	if batchcmd.HasFiles(all) { // the cluster may have the only copies
+		return r.hasFailedWithKey(ctx, all)
+	}
+	// A run that has finished since the inputs were listed may have removed some of them.
+	return now.Sub(all.GetFinishTime().AsTime()) > r.checkedAt.Sub(r.plan.listed)
+}
+
+// hasFailedWithKey reports whether a run has ended in failures, and has kept its key even if that was reported.
+func (r *runner) hasFailedWithKey(ctx context.Context, all *taskraftv1.Batch) bool {
+	interrupted := batchcmd.WasCancelled(all) && all.GetReason() != batchcmd.TooManyFailures
+	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
+	return finished && !interrupted && batchcmd.IsPartlyDone(all) && batchcmd.KeepsKey(ctx, r.app, r.client, all)
+}
+
 func stillRunning(id uint64) error {
 	return exit.With(exit.Conflict, fmt.Sprintf("taskraft batch results %d\ntaskraft batch cancel %[1]d\nadd --name NAME to start a separate run", id),
 		"batch %d is still running this command for some of these inputs", id)
@@ -155,19 +182,36 @@ func stillRunning(id uint64) error {
 
 // sharesInput reports whether the new run may have the input of any task of a run, or of any that has succeeded.
 func (r *runner) sharesInput(ctx context.Context, earlier batchcmd.Parts, succeeded bool) (bool, error) {
-	for _, b := range earlier {
-		filter := client.TaskFilter{Queue: r.plan.queue(), Batch: b.GetId(), Archived: new(false)}
-		if succeeded {
-			filter.States = []string{"SUCCEEDED"}
+	var states []string
+	if succeeded {
+		states = []string{"SUCCEEDED"}
+	}
+	for t, err := range r.tasksOf(ctx, earlier, states...) {
+		if err != nil || r.plan.hasInput(t.GetSpec().GetLabels()[batchcmd.InputLabel]) {
+			return true, err
 		}
-		for t, err := range r.client.List(ctx, filter.String(), client.WithLinearizable()) {
-			// Groups cannot be compared: one input fewer changes them all.
-			if err != nil || r.flags.inputs.maxArgs > 1 || r.plan.hasInput(t.GetSpec().GetLabels()[batchcmd.InputLabel]) {
-				return true, err
+		if r.flags.inputs.maxArgs > 1 { // one input fewer changes all groups, so their words are compared
+			group, whole := batchcmd.WholeInput(ctx, r.app, r.client, t)
+			if !whole || slices.ContainsFunc(strings.Fields(group), r.plan.hasInput) {
+				return true, nil
 			}
 		}
 	}
 	return false, nil
+}
+
+// tasksOf yields the tasks of a run that are not archived, in any of these states, or all.
+func (r *runner) tasksOf(ctx context.Context, run batchcmd.Parts, states ...string) iter.Seq2[*taskraftv1.Task, error] {
+	return func(yield func(*taskraftv1.Task, error) bool) {
+		for _, b := range run {
+			filter := client.TaskFilter{Queue: r.plan.queue(), Batch: b.GetId(), States: states, Archived: new(false)}
+			for t, err := range r.client.List(ctx, filter.String(), client.WithLinearizable()) {
+				if !yield(t, err) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // lockInput stands in for checkEarlier if the token may not list tasks. It gives the next task a unique key,
@@ -204,24 +248,33 @@ func hasExpired(all *taskraftv1.Batch, now time.Time) bool {
 	return all.GetFinishTime() != nil && now.Sub(all.GetFinishTime().AsTime()) > keepRunResults
 }
 
-// isOver reports whether an earlier run no longer counts. A script that detaches may never collect, and must not find
-// the run of the night before, unless that has files to return.
+// isOver reports whether an earlier run no longer counts, although it has its key.
 func (r *runner) isOver(all *taskraftv1.Batch, now time.Time) bool {
-	forgets := r.flags.detach && len(r.flags.files.returned) == 0
-	return hasExpired(all, now) || forgets && all.GetState() == taskraftv1.BatchState_BATCH_FINISHED && !batchcmd.WasCancelled(all)
+	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
+	return hasExpired(all, now) || (r.flags.forgets() && finished && !batchcmd.WasCancelled(all))
+}
+
+// startOver replaces an earlier run of the same commands, and names the alternative.
+func (r *runner) startOver(ctx context.Context, earlier batchcmd.Parts) error {
+	if err := ctx.Err(); err != nil { // at the question
+		return err
+	}
+	if all := earlier.Sum(); !r.flags.again && !r.mayAsk() && batchcmd.IsPartlyDone(all) {
+		r.app.Info("taskraft: starting a new run of all inputs; --resume would run only the %d that did not succeed in batch %d", uint64(r.plan.total)-all.GetSucceeded(), all.GetId())
+	}
+	return r.replace(ctx, earlier)
 }
 
 // replace gets an earlier run out of the way. Its commands have exited when the new ones start.
 func (r *runner) replace(ctx context.Context, earlier batchcmd.Parts) error {
-	if all := earlier.Sum(); !r.flags.again && batchcmd.IsPartlyDone(all) {
-		r.app.Warn("inputs that have succeeded in batch %d run again: taskraft batch retry %[1]d runs only the others", all.GetId())
-	}
-	if _, err := batchcmd.CancelParts(ctx, r.app, r.client, earlier, "started again"); err != nil {
+	if _, err := batchcmd.CancelParts(ctx, r.app, r.client, earlier, startedAgain); err != nil {
 		return err
 	}
 	if err := r.awaitStopped(ctx, earlier); err != nil {
 		return err
 	}
 	batchcmd.ResetJobs(ctx, r.app, r.client, earlier)
-	return batchcmd.ReleaseRun(ctx, r.app, r.client, earlier, r.flags.again || batchcmd.HasFiles(earlier[0]))
+	// The records of a reported run must not outlast those of its successor, or --resume would take it for the latest.
+	reported := earlier[0].GetRequestId() == ""
+	return batchcmd.ReleaseRun(ctx, r.app, r.client, earlier, reported || r.flags.again || batchcmd.HasFiles(earlier[0]))
 }

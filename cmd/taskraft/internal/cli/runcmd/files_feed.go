@@ -64,7 +64,7 @@ func (f *feeder) collect(ctx context.Context, how batchcmd.CollectFlags) (report
 	stop(err)
 	wg.Wait()
 	if left := f.plan.total - f.submitted(); left > 0 {
-		f.app.Info("taskraft: %s not submitted yet; run the same command again to continue", phrase.Plural(left, "task"))
+		f.app.Info("taskraft: %s not submitted yet; run the same command with --resume to continue", phrase.Plural(left, "task"))
 	}
 	if !reported {
 		err = context.Cause(ctx)

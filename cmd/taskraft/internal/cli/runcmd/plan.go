@@ -38,9 +38,10 @@ const (
 type runPlan struct {
 	base   client.Task
 	name   string
-	id     string   // the digest
-	line   string   // the digest of the command line without its inputs
-	inputs []uint64 // the hashes of their labels, sorted
+	id     string    // the digest
+	line   string    // the digest of the command line without its inputs
+	inputs []uint64  // the hashes of their labels, or of the words of groups, sorted
+	listed time.Time // when the reading of the inputs began
 	total  int
 	parts  []int // the number of tasks in each batch, unless the run has files
 	once   bool  // the command has no inputs
@@ -84,7 +85,7 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &runPlan{base: base}
+	p := &runPlan{base: base, listed: time.Now()}
 	// Options that only tune a run, such as --jobs, are no part of its identity. fmt sorts the maps.
 	digest := sha256.New()
 	options := fmt.Sprintf("%q %q %q %q %v\n", f.name, p.queue(), base.Require, base.Labels, base.Needs)
@@ -93,8 +94,9 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 		options += dir
 	}
 	digest.Write([]byte(options))
-	if p.line = lineDigest(a, f, options); len(base.Labels)+2 <= maxLabels {
-		p.base.Labels = map[string]string{lineLabel: p.line}
+	p.line = lineDigest(a, f, options)
+	if len(base.Labels)+2 <= batchcmd.MaxLabels {
+		p.base.Labels = map[string]string{batchcmd.LineLabel: p.line}
 		maps.Copy(p.base.Labels, base.Labels)
 	}
 	slow := time.AfterFunc(taskcmd.ExplainRoutineAfter, func() { a.Info("taskraft: still reading the inputs; the tasks start when all have been read") })
@@ -117,7 +119,13 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 		record = append(binary.AppendUvarint(record[:0], uint64(len(t.input))), t.input...)
 		digest.Write(append(binary.AppendUvarint(record, uint64(len(t.identity))), t.identity...))
 		record = append(binary.AppendUvarint(record, uint64(len(t.payload))), t.payload...)
-		p.inputs = append(p.inputs, hashInput(t.input))
+		if f.inputs.maxArgs > 1 {
+			for word := range strings.FieldsSeq(t.wholeInput) {
+				p.inputs = append(p.inputs, hashInput(word))
+			}
+		} else {
+			p.inputs = append(p.inputs, hashInput(t.input))
+		}
 		return p.spool.Add(record)
 	})
 	if err != nil {
@@ -126,6 +134,9 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	}
 	p.id, p.once = hex.EncodeToString(digest.Sum(nil)[:16]), !f.inputs.given()
 	p.name = cmdline.Shorten(show.Clean(cmp.Or(f.name, strings.Join(f.command, " "), "shell commands")), 100)
+	if !f.resume && !p.once && len(base.Labels)+3 <= batchcmd.MaxLabels {
+		p.base.Labels[batchcmd.DigestLabel] = p.digestLabel()
+	}
 	if f.jobs > 0 {
 		p.base.ConcurrencyKey = fsm.KeyWithLimit("run-"+p.id[:8], f.jobs)
 	}
@@ -136,6 +147,8 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 }
 
 func (p *runPlan) queue() string { return cmp.Or(p.base.Queue, "default") }
+
+func (p *runPlan) digestLabel() string { return p.id[:16] }
 
 func hashInput(label string) uint64 {
 	h := fnv.New64a()

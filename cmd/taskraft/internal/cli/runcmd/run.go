@@ -30,7 +30,19 @@ type runFlags struct {
 	jobs                  int
 	dryRun, detach, again bool
 	onInterrupt           string
+
+	resume    bool
+	resumeRow *settings.Row // knows whether the flag or the variable has set it
 }
+
+// forgets reports whether this call leaves a run that it may never collect. It must not find the run of the night before,
+// unless its own command line asks for that.
+func (f *runFlags) forgets() bool {
+	return f.detach && len(f.files.returned) == 0 && !(f.resume && f.resumeRow.Origin().Kind == "flag")
+}
+
+// resumes reports whether a finished run that is partly done continues.
+func (f *runFlags) resumes() bool { return f.resume && !f.again && !f.forgets() }
 
 // runTaskOptions are the flags of submit that mean the same for every task of a run.
 var runTaskOptions = []string{"queue", "needs", "require", "timeout", "max-attempts", "backoff", "priority", "at", "after", "expires-in", "label", "stdin"}
@@ -49,11 +61,13 @@ func (f *runFlags) rows() settings.Table {
 		{Flag: "follow", Value: settings.Switch(&f.task.Follow), Doc: "print the output while the command runs, as on a terminal; with inputs, the same as --line-buffer"},
 		{Flag: "line-buffer", Value: settings.Switch(&f.collect.Live), Doc: "print whole lines of output while the tasks run"},
 	}
+	f.resumeRow = &settings.Row{Flag: "resume", Env: app.ResumeVariable, Value: settings.Switch(&f.resume), Doc: "if the last run of the same command has partly failed, run only the inputs that have not succeeded"}
 	control := settings.Table{
 		{Flag: "dry-run", Value: settings.Switch(&f.dryRun), Doc: "print the commands without running them"},
 		{Flag: "detach", Value: settings.Switch(&f.detach), Doc: "print the batch id and exit without waiting"},
 		{Flag: "on-interrupt", Arg: "cancel|detach", Default: "cancel", Value: settings.Text(&f.onInterrupt, settings.OneOf("cancel", "detach")), Doc: "what Ctrl-C does with the unfinished tasks"},
-		{Flag: "again", Value: settings.Switch(&f.again), Doc: "start over instead of continuing an interrupted or partly failed run of the same command, which is cancelled"},
+		f.resumeRow,
+		{Flag: "again", Value: settings.Switch(&f.again), Doc: "start over instead of continuing an earlier run of the same command, which is cancelled"},
 		{Flag: "name", Arg: "NAME", Value: settings.Text(&f.name, nil), Doc: "name of the batch; runs with different names are separate (default the command)"},
 	}
 	shared := f.task.TaskRows()
@@ -78,7 +92,8 @@ Commands run in the current directory, which the workers must share. With
 --basefile, --transferfile or --return, each runs in a temporary directory
 instead, and files of up to 16 MiB travel through the cluster. They are sent and
 collected only while this command is attached. --detach needs room for all input
-files, and the same command line without it collects the returned files.
+files, and the same command line without it collects the returned files. Other
+files that a command creates or changes there are discarded, with a warning.
 
 Inputs follow ::: as arguments, or :::: as files of lines. Several sources give every combination,
 and :::+ or ::::+ pairs a source with the previous one. If there is no source, a command with {}
@@ -97,9 +112,9 @@ with a value that it has stored in a variable.
 
 The run survives the loss of a master, a worker and this command. Ctrl-C cancels it, and any other
 signal detaches. Either way, the same command line continues the run from any machine, and tasks
-that have succeeded do not run again. That also holds after a run in which some tasks failed. If the
-inputs have changed and overlap with those of such a run, nothing starts. Once a run has been
-reported as successful, the same command line starts a new one.
+that have succeeded do not run again. If the inputs have changed and overlap with those of an
+unfinished run, nothing starts. Once the end of a run has been reported, the same command line starts
+a new one. After failures, --resume runs only the rest instead, and a terminal asks which you want.
 
 Commands get the worker's environment. Pass your variables with --env NAME, and an activated
 virtual environment with --env PATH.
@@ -153,6 +168,7 @@ func (f *runFlags) check() (out []settings.Problem) {
 		both        bool
 		flag, other string
 	}{
+		{f.again && f.resume && f.resumeRow.Origin().Kind == "flag", "resume", "again"},
 		{f.workerDir && f.dir != "", "worker-dir", "dir"},
 		{f.files.given() && f.dir != "", "dir", "basefile, --transferfile or --return"},
 		{f.files.given() && f.workerDir, "worker-dir", "basefile, --transferfile or --return"},

@@ -22,7 +22,7 @@ import (
 )
 
 // The first batch of a run has the run's digest as its idempotency key, so submitting it again attaches. The key
-// is released when the run has been reported to its end, unless it is partly done. The keys of further batches derive
+// is released when the run has been reported to its end (see batchcmd.CloseRun). The keys of further batches derive
 // from the id of the first, so they belong to this run alone, and a client that is still attaching cannot create
 // them twice.
 
@@ -35,6 +35,7 @@ const (
 // submit creates the batches of the run, or finds them. r.batches has those that exist, also after an error.
 func (r *runner) submit(ctx context.Context) error {
 	began, err := r.checkCluster(ctx)
+	r.checkedAt = time.Now()
 	next := r.submitPart
 	if err == nil && r.feeder != nil {
 		next, err = r.feeder.firstParts, r.feeder.readLimits(ctx)
@@ -63,7 +64,8 @@ func (r *runner) submit(ctx context.Context) error {
 					continue
 				}
 			}
-			if r.attached = true; found == partHadOtherOptions {
+			r.attached = true
+			if r.hasOtherOptions(ctx, b, found) {
 				r.app.Warn("batch %d keeps the options that it was started with, such as --timeout; taskraft batch set %[1]d --jobs N changes its limit, and --again starts over", b.GetId())
 			}
 		}
@@ -78,6 +80,19 @@ func (r *runner) submit(ctx context.Context) error {
 		return r.resume(ctx)
 	}
 	return ctx.Err()
+}
+
+// hasOtherOptions reports whether an existing run has other task options than this call gives.
+func (r *runner) hasOtherOptions(ctx context.Context, first *taskraftv1.Batch, found partOrigin) bool {
+	if found != partHadOtherOptions && r.adopted == nil {
+		return false
+	}
+	old, given := batchcmd.FirstSpec(ctx, r.app, r.client, first), r.plan.base
+	if r.adopted == nil && old.GetLabels()[batchcmd.DigestLabel] == given.Labels[batchcmd.DigestLabel] {
+		return true
+	}
+	// The masters have compared nothing, or have found a label that only --resume has changed.
+	return old.GetTimeout().AsDuration() != given.Timeout || int(old.GetMaxAttempts()) != given.MaxAttempts || old.GetConcurrencyKey() != given.ConcurrencyKey
 }
 
 // submitted returns the number of tasks that exist.
@@ -164,6 +179,9 @@ func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.
 	if index := len(r.batches); index > 0 {
 		batch.RequestID = batchcmd.PartKey(r.batches[0].GetId(), index+1)
 	}
+	if b := r.adoptedPart(batch.RequestID); b != nil {
+		return b, partExisted, nil
+	}
 	ctx, cancel := r.app.Transfer(context.WithoutCancel(ctx), 128*len(batch.Tasks)+app.LargeBytes(batch.Tasks))
 	defer cancel()
 	for {
@@ -191,29 +209,35 @@ func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.
 
 // dropEarlier gets an earlier run of the same commands out of the way, if a new one is to start instead.
 func (r *runner) dropEarlier(ctx context.Context, first *taskraftv1.Batch, now time.Time) (dropped bool, err error) {
-	if !r.flags.again && !r.flags.detach && !hasExpired(first, now) {
+	if r.adopted != nil {
 		return false, nil
 	}
 	earlier, err := batchcmd.PartsOf(ctx, r.app, r.client, first)
-	if err != nil {
+	if errors.Is(err, client.ErrNotAllowed) && !r.flags.again && !r.flags.detach && !hasExpired(first, now) {
+		return false, nil // attaching needs no list of the parts
+	} else if err != nil {
 		return false, err
 	}
-	if over := r.isOver(earlier.Sum(), now) && earlier.Sum().GetTotal() == uint64(r.plan.total); !r.flags.again && !over {
-		return false, nil
+	all := earlier.Sum()
+	over := r.isOver(all, now) && all.GetTotal() == uint64(r.plan.total)
+	if r.flags.again || over || (r.hasFailedWithKey(ctx, all) && !r.wantsRest(ctx, all)) {
+		return true, r.startOver(ctx, earlier)
 	}
-	return true, r.replace(ctx, earlier)
+	return false, nil
 }
 
-// resume says that the run is not new. If it was cancelled or is partly done, all that has not succeeded is retried.
+// resume says that the run is not new. If it was cancelled, or with --resume if it is partly done, all that has not
+// succeeded is retried.
 func (r *runner) resume(ctx context.Context) error {
 	all := r.batches[:r.existing].Sum()
-	stopped := batchcmd.WasCancelled(all) || all.GetState() == taskraftv1.BatchState_BATCH_FINISHED && batchcmd.IsPartlyDone(all)
+	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
+	stopped := batchcmd.WasCancelled(all) || (r.flags.resume && finished && batchcmd.IsPartlyDone(all))
 	verb := "attaching to"
 	if stopped {
 		verb = "resuming"
 	}
 	r.app.Info("taskraft: %s batch %d from %s: %d of %s already succeeded (--again starts over)",
-		verb, all.GetId(), all.GetSubmitTime().AsTime().Local().Format(time.DateTime), all.GetSucceeded(), phrase.Plural(r.plan.total, "task"))
+		verb, all.GetId(), submitTime(all), all.GetSucceeded(), phrase.Plural(r.plan.total, "task"))
 	if !stopped {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"syscall"
+	"time"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
@@ -14,6 +15,12 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
+)
+
+// The reasons for cancelling a run that is not to be resumed.
+const (
+	outputClosed = "output closed"
+	startedAgain = "started again"
 )
 
 // runner is one call of `taskraft run`.
@@ -24,9 +31,13 @@ type runner struct {
 	plan   *runPlan
 
 	batches  batchcmd.Parts
-	attached bool    // the run existed before this call
-	existing int     // how many of its batches did
-	feeder   *feeder // nil: the run has no files
+	adopted  batchcmd.Parts // a run without a key that this call continues
+	attached bool           // the run existed before this call
+	existing int            // how many of its batches did
+	feeder   *feeder        // nil: the run has no files
+
+	sawSame   bool      // checkReported has met a run of the same commands that is partly done
+	checkedAt time.Time // by this machine's clock, when the masters' time was read
 
 	locksInputs bool // see lockInput
 	locked      map[uint64]bool
@@ -74,7 +85,7 @@ func (r *runner) run(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return r.interrupted(ctx)
 	case errors.Is(err, syscall.EPIPE): // the reader has all that it wants
-		_, cancelled := batchcmd.CancelParts(ctx, r.app, r.client, r.batches, "output closed")
+		_, cancelled := batchcmd.CancelParts(ctx, r.app, r.client, r.batches, outputClosed)
 		batchcmd.ResetJobs(ctx, r.app, r.client, r.batches)
 		return errors.Join(fmt.Errorf("the output was closed: batch %d is cancelled", r.batches[0].GetId()), cancelled, batchcmd.ReleaseRun(ctx, r.app, r.client, r.batches, true))
 	}

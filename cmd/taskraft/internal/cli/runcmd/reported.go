@@ -1,0 +1,124 @@
+package runcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// A run whose end has been reported has released its idempotency key, so the same command line starts a new run. --resume
+// finds it by its labels instead.
+
+// checkReported decides what an earlier run of the same line, which has no key, means for the new run. It sets r.adopted if
+// that run is to continue.
+func (r *runner) checkReported(ctx context.Context, earlier batchcmd.Parts, now time.Time) error {
+	all := earlier.Sum()
+	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
+	if finished && r.sawSame && batchcmd.IsPartlyDone(all) { // older runs have been repeated since, and a cron job can have thousands
+		return nil
+	}
+	digest := batchcmd.FirstSpec(ctx, r.app, r.client, all).GetLabels()[batchcmd.DigestLabel]
+	same := digest == r.plan.digestLabel()
+	r.sawSame = r.sawSame || (same && batchcmd.IsPartlyDone(all))
+	if finished {
+		if digest == "" || (!same && !r.flags.resumes()) {
+			return nil
+		}
+		if resumable, err := r.isResumable(ctx, earlier, now); err != nil || !resumable {
+			return err
+		}
+	}
+	switch {
+	case same && r.wantsRest(ctx, all):
+		r.adopted = earlier
+		return nil
+	case same && finished:
+		return r.startOver(ctx, earlier)
+	}
+	return r.checkOverlap(ctx, earlier, now)
+}
+
+// isResumable reports whether a finished run without a key has work or output left, and no later run has repeated it.
+func (r *runner) isResumable(ctx context.Context, earlier batchcmd.Parts, now time.Time) (bool, error) {
+	all := earlier.Sum()
+	if hasExpired(all, now) || all.GetReason() == outputClosed || all.GetReason() == startedAgain {
+		return false, nil
+	}
+	// Without failures, it can only be a run that was resumed, and has succeeded while nobody was attached.
+	partlyDone := batchcmd.IsPartlyDone(all)
+	if !partlyDone && !(all.GetHoldsResults() && (r.flags.resumes() || r.mayAsk())) {
+		return false, nil
+	}
+	for t, err := range r.tasksOf(ctx, earlier, "SUCCEEDED") {
+		if err != nil {
+			return false, err
+		}
+		if partlyDone || t.GetGeneration() > 1 {
+			return r.isLatest(ctx, earlier, t)
+		}
+	}
+	return false, nil
+}
+
+// isLatest reports whether a run is the last one of the line that had the input of its task t.
+func (r *runner) isLatest(ctx context.Context, earlier batchcmd.Parts, t *taskraftv1.Task) (bool, error) {
+	filter := client.TaskFilter{Queue: r.plan.queue(), Labels: map[string]string{batchcmd.LineLabel: r.plan.line}, Archived: new(false)}
+	for other, err := range r.client.List(ctx, filter.String(), client.WithLinearizable()) { // newest first
+		if err != nil {
+			return false, err
+		}
+		if slices.ContainsFunc(earlier, func(b *taskraftv1.Batch) bool { return b.GetId() == other.GetBatch() }) {
+			return true, nil
+		}
+		if other.GetSpec().GetLabels()[batchcmd.InputLabel] == t.GetSpec().GetLabels()[batchcmd.InputLabel] {
+			break
+		}
+	}
+	return false, nil
+}
+
+// mayAsk reports whether a person is there to choose between resuming and starting over, and has not chosen yet.
+func (r *runner) mayAsk() bool {
+	chosen := r.flags.again || r.flags.detach || r.flags.resumeRow.Origin().Kind != "default"
+	return !chosen && app.IsTerminal(r.app.In) && app.IsTerminal(r.app.Err)
+}
+
+// wantsRest reports whether a run whose end has been reported is to continue.
+func (r *runner) wantsRest(ctx context.Context, all *taskraftv1.Batch) bool {
+	if r.flags.resume || !r.mayAsk() {
+		return r.flags.resumes()
+	}
+	question := fmt.Sprintf("In batch %d from %s, %d of %s succeeded. Run only the rest (--resume), instead of all inputs?",
+		all.GetId(), submitTime(all), all.GetSucceeded(), phrase.Plural(r.plan.total, "task"))
+	if all.GetSucceeded() == uint64(r.plan.total) {
+		question = fmt.Sprintf("Batch %d from %s has succeeded after a retry. Collect its output (--resume), instead of running all inputs?", all.GetId(), submitTime(all))
+	}
+	answer := make(chan bool, 1)
+	go func() { answer <- r.app.Agreed(question) }() // after Ctrl-C, the read ends with the process
+	select {
+	case r.flags.resume = <-answer:
+	case <-ctx.Done():
+	}
+	return r.flags.resume
+}
+
+// adoptedPart returns the next batch of the run if the adopted run has it, or nil.
+func (r *runner) adoptedPart(key string) *taskraftv1.Batch {
+	for _, b := range r.adopted {
+		if len(r.batches) == 0 || b.GetRequestId() == key {
+			return b
+		}
+	}
+	return nil
+}
+
+func submitTime(b *taskraftv1.Batch) string {
+	return b.GetSubmitTime().AsTime().Local().Format(time.DateTime)
+}
