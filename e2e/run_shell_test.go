@@ -29,6 +29,8 @@ var besideBash = []struct {
 	{before: `export END=.up`, args: `sh -c ': > {}$END' ::: words`, code: 3, says: "add --env END"},
 	{before: `export END=.up`, args: `::: ': > words$END'`, code: 3, says: "add --env END"},
 	{before: `export N=2`, args: `'echo $((N + 1)) > {}' ::: words`, code: 3, says: "add --env N"},
+	{before: `export END=.up; echo ': > "$1$END"' >> train.sh`, args: `./train.sh ::: words`, code: 3, says: "this worker lacks $END"},
+	{before: `export QUIET=1`, args: `'[ -z "$QUIET" ] || true; echo {}' ::: a`, bash: `echo a`, says: "add --env QUIET"},
 	{before: `export f=mine`, args: `'for f in {}; do echo $f; done' ::: a`, bash: `echo a`},
 	{args: `'echo {}$NOWHERE' ::: a`, bash: `echo a$NOWHERE`, says: "$NOWHERE is empty"},
 	{before: `cp train.sh in/wc; PATH=$PWD/in:$PATH`, args: `--env PATH wc ::: words`, bash: `wc words`},

@@ -202,6 +202,9 @@ func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path s
 		Stderr:    io.MultiWriter(stderr, worker.Output(ctx, worker.Stderr)),
 		WaitDelay: pipeDelay,
 	}
+	if err := checkNeeds(p, cmd.Env); err != nil {
+		return worker.Result{}, handOn(t, err)
+	}
 	if p.Stdin != "" {
 		cmd.Stdin = strings.NewReader(p.Stdin)
 	}

@@ -1,9 +1,12 @@
 package command
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 )
 
 // passed returns the variables of this process that names stand for, each a NAME or
@@ -30,4 +33,18 @@ func passed(names []string, missing func(name string)) []string {
 // program something wrong or secret about its own task.
 func ofWorker(name string) bool {
 	return name == "" || strings.HasPrefix(name, "TASKRAFT_") || name == "TRACEPARENT" || name == "TRACESTATE"
+}
+
+// checkNeeds returns an error if a command's environment has no value for a variable that its task requires.
+func checkNeeds(p *payload, env []string) error {
+	for name := range strings.FieldsSeq(p.Env[cmdpayload.NeedsVariable]) {
+		hasValue := func(variable string) bool {
+			key, value, _ := strings.Cut(variable, "=")
+			return sameVariable(key, name) && value != ""
+		}
+		if !slices.ContainsFunc(env, hasValue) {
+			return fmt.Errorf("start %s: this worker lacks $%s: add --env %[2]s", p.Argv[0], name)
+		}
+	}
+	return nil
 }

@@ -21,6 +21,8 @@ const RunType = "application/json; run=1"
 const (
 	// ReturnVariable, unless it is empty, asks for the files of Return after the task's last failure too.
 	ReturnVariable = "RUN_INPUT_RETURN"
+	// NeedsVariable lists, between spaces, the variables without which the command must not start.
+	NeedsVariable = "RUN_INPUT_NEEDS"
 )
 
 // Payload is what a task asks for.

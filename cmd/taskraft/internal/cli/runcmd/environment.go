@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -20,6 +21,9 @@ import (
 const ownVariables = "PATH HOME USER LOGNAME SHELL PWD OLDPWD CUDA_VISIBLE_DEVICES _ IFS PPID LINENO OPTARG OPTIND REPLY MAPFILE " +
 	"RANDOM SRANDOM SECONDS EPOCHSECONDS EPOCHREALTIME HOSTNAME HOSTTYPE OSTYPE MACHTYPE UID EUID GROUPS SHLVL PIPESTATUS FUNCNAME"
 
+// sessionVariable matches what a login exports by itself, and what scripts also do without.
+var sessionVariable = regexp.MustCompile(`^(TERM|COLORTERM|COLUMNS|LINES|DISPLAY|LANG|LANGUAGE|TZ|PS1|(LC|SSH)_.*)$`)
+
 // prefersBash reports whether the scripts for which the caller has named no shell are for Bash.
 func (b *commandBuilder) prefersBash() bool {
 	f := b.flags
@@ -28,7 +32,11 @@ func (b *commandBuilder) prefersBash() bool {
 
 // adapt makes a command behave as it would for the caller, or reports the difference.
 func (b *commandBuilder) adapt(p *cmdpayload.Payload, t *runTask) {
-	needs := b.scanner.Scan(t.typed.Argv)
+	dir := p.Dir
+	if b.files != nil { // its files come from here
+		dir = b.cwd
+	}
+	needs := b.scanner.Scan(t.typed.Argv, dir)
 	t.background = needs.Background
 	for _, program := range needs.Programs {
 		if !b.checked[program] && len(b.checked) < 1000 {
@@ -36,7 +44,13 @@ func (b *commandBuilder) adapt(p *cmdpayload.Payload, t *runTask) {
 			b.checkLookup(program, p.Env)
 		}
 	}
-	p.Argv[needs.Script] = b.keepPrivate(needs.Script > 0) + b.guard(needs.Variables, p.Env) + p.Argv[needs.Script]
+	required := b.checkVariables(needs.Variables, p.Env)
+	p.Argv[needs.Script] = b.keepPrivate(needs.Script > 0) + guard(needs.Script > 0, required) + p.Argv[needs.Script]
+	// The worker can check too, and hand the task on, unless something may set variables before the script starts.
+	direct := needs.Script == 0 || (app.HasWord("sh bash", p.Argv[0]) && p.Argv[1] == "-c")
+	if direct && len(required) > 0 {
+		p.Env[cmdpayload.NeedsVariable] = strings.Join(required, " ")
+	}
 	if b.bash && p.Argv[0] == "sh" {
 		p.Argv, p.Env["IN_BASH"] = slices.Insert(p.Argv, 2, cmdline.ViaBash), cmdline.InBash
 		t.typed.Argv[0] = "bash"
@@ -55,23 +69,34 @@ func (b *commandBuilder) keepPrivate(script bool) (code string) {
 	return ""
 }
 
-// guard reports the variables that a script will not get from the caller. It returns code that stops the script before
-// its first command if the worker lacks one that the caller has.
-func (b *commandBuilder) guard(variables []placeholder.Variable, passed cmdpayload.Env) (code string) {
+// guard returns code that stops a script before its first command if it lacks a variable.
+func guard(script bool, required []string) (code string) {
+	if !script {
+		return ""
+	}
+	for _, name := range required {
+		code += `: "${` + name + `:?add --env ` + name + `}"; `
+	}
+	return code
+}
+
+// checkVariables reports the variables that a script will not get from the caller. It returns those that the caller has, and
+// without which the script must not start.
+func (b *commandBuilder) checkVariables(variables []placeholder.Variable, passed cmdpayload.Env) (required []string) {
 	for _, v := range variables {
 		_, given := passed[v.Name]
 		switch value, exported := app.LookupEnv(b.app.Env, v.Name); {
 		case given, app.HasWord(ownVariables, v.Name), strings.HasPrefix(v.Name, "BASH"), strings.HasPrefix(v.Name, "TASKRAFT_"):
-		case value != "" && (v.Sourced || v.Optional):
+		case value != "" && (v.Sourced || v.Optional || sessionVariable.MatchString(v.Name)):
 			b.warnOnce("your $%s is not passed to the script: add --env %[1]s", v.Name)
 		case value != "":
 			b.warnOnce("your $%s is not passed to the script, which fails on a worker that lacks it: add --env %[1]s, or write ${%[1]s?} for the worker's value", v.Name)
-			code += `: "${` + v.Name + `:?add --env ` + v.Name + `}"; `
+			required = append(required, v.Name)
 		case !exported && !v.Optional && !v.Sourced:
 			b.warnOnce("$%s is empty unless the worker sets it: add --env %[1]s=VALUE, or write ${%[1]s?} for the worker's value", v.Name)
 		}
 	}
-	return code
+	return required
 }
 
 // checkLookup reports that a name may mean another program on a worker than it does for the caller.

@@ -1,0 +1,105 @@
+package placeholder
+
+import (
+	"bytes"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+)
+
+const (
+	maxScriptBytes = 256 << 10
+	maxScriptFiles = 1000 // in a Scanner's cache
+)
+
+var (
+	// localWrappers run the command in their arguments on the same machine, and with the same variables.
+	localWrappers   = []string{"env", "exec", "nice", "nohup", "setsid", "stdbuf", "time", "timeout"}
+	wrapperArgument = regexp.MustCompile(`^(-|[\d.]+[smhd]?$|\w+=)`)
+	profileOption   = regexp.MustCompile(`^(-[a-zA-Z]*[li][a-zA-Z]*|--login)$`)
+)
+
+// fileScript is a file that can be parsed as a shell script.
+type fileScript struct {
+	file    *syntax.File
+	shebang []string // the words of its #! line
+}
+
+// afterWrappers returns the index of the program in a command such as "nice -n 5 PROGRAM".
+func afterWrappers(argv []string) (at int) {
+	for at < len(argv)-1 && (slices.Contains(localWrappers, path.Base(argv[at])) || (at > 0 && wrapperArgument.MatchString(argv[at]))) {
+		at++
+	}
+	return at
+}
+
+// startsShell reports whether a command runs a shell whose scripts can be parsed.
+func startsShell(argv []string) bool {
+	if len(argv) == 0 {
+		return false
+	}
+	_, known := shells[path.Base(argv[afterWrappers(argv)])]
+	return known
+}
+
+// fileIn returns the index of the argument that may be a script's file, as in ./job.sh or "bash job.sh", or -1.
+func fileIn(argv []string) int {
+	at := afterWrappers(argv)
+	if startsShell(argv) {
+		if i, command := operand(argv, at); !command && i < len(argv) {
+			return i
+		}
+	} else if strings.Contains(argv[at], "/") {
+		return at
+	}
+	return -1
+}
+
+// loadsProfile reports whether the shell that a command starts runs startup files, which can set variables.
+func loadsProfile(argv []string) bool {
+	return slices.ContainsFunc(argv, func(arg string) bool { return path.Base(arg) == "zsh" || profileOption.MatchString(arg) })
+}
+
+// load returns the script in a file of this machine, or nil.
+func (s *Scanner) load(dir, name string) *fileScript {
+	if !filepath.IsAbs(name) {
+		if dir == "" {
+			return nil
+		}
+		name = dir + string(filepath.Separator) + name // Join would resolve .. before a link
+	}
+	script, known := s.files[name]
+	if !known {
+		if s.files == nil || len(s.files) == maxScriptFiles {
+			s.files = make(map[string]*fileScript)
+		}
+		script = parseFile(name)
+		s.files[name] = script
+	}
+	return script
+}
+
+func parseFile(name string) *fileScript {
+	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() || info.Size() > maxScriptBytes {
+		return nil
+	}
+	source, err := os.ReadFile(name)
+	if err != nil {
+		return nil
+	}
+	file, err := syntax.NewParser().Parse(bytes.NewReader(source), "")
+	if err != nil {
+		return nil
+	}
+	script := &fileScript{file: file}
+	first, _, _ := bytes.Cut(source, []byte("\n"))
+	if line, ok := strings.CutPrefix(string(first), "#!"); ok {
+		script.shebang = strings.Fields(line)
+	}
+	return script
+}
