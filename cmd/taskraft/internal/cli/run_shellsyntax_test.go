@@ -14,6 +14,7 @@ func TestRunReportsHabitsOfParallel(t *testing.T) {
 		`zcat,{},>{.}`: noShell, `echo,{},| wc -c`: noShell, `ls,2>/dev/null`: noShell, `echo,{}|wc`: noShell, `ls,{}/*`: noShell,
 		`echo,$(basename {})`: noShell, `echo,"$VAR"`: noShell, `cp,{},$HOME/x`: noShell, `cp,{},~/x`: noShell, `sleep,1;,echo`: noShell,
 		`rm,{}.tmp;,cat,{}`:      "would be arguments of",
+		`echo,rm,{}.tmp;,cat,{}`: noShell,
 		`--retries,3,echo`:       "N+1 attempts",
 		`-j+1,echo`:              "means 1",
 		`--results,all.csv,echo`: "is a directory",

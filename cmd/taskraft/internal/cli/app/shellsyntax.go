@@ -37,10 +37,10 @@ func shellSyntaxIn(command []string) int {
 	return slices.IndexFunc(command, shellSyntax.MatchString)
 }
 
-// CheckOneCommand rejects `rm {}.tmp\; gzip {}`, which would remove the input.
+// CheckOneCommand rejects `rm {}.tmp\; gzip {}`, which would remove the input. Printing such a line is harmless.
 func CheckOneCommand(command []string) error {
 	at := slices.IndexFunc(command[:len(command)-1], endOfCommand.MatchString)
-	if at < 0 || passesCommand(command) {
+	if at < 0 || passesCommand(command) || HasWord("echo printf", command[0]) {
 		return nil
 	}
 	if _, err := exec.LookPath(command[at+1]); err == nil {
