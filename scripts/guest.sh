@@ -21,7 +21,7 @@ install_base() {
 	image=$(apt-cache depends $kernel | sed -n 's/.*Depends: \(linux-image.*\)/\1/p')
 	(cd "$2" && apt-get -qq -o APT::Sandbox::User=root download "$image")
 	dpkg --fsys-tarfile "$2"/*.deb | tar --extract --to-stdout --wildcards './boot/vmlinuz*' >"$2/kernel"
-	rm "$2"/*.deb "$2"/root/var/cache/apt/archives/*.deb
+	rm "$2"/*.deb "$2/root"/var/cache/apt/archives/*.deb
 }
 pins="$suite $packages $kernel"
 use guest "$pins" || with_cache_locked provide guest "$pins" install_base
@@ -35,7 +35,7 @@ scripts/release-files.sh v0.0.1 bin/taskraft "$dir/files"
 cp bin/taskraft "$dir/files"
 GOBIN=$dir go -C tools/release install github.com/goreleaser/nfpm/v2/cmd/nfpm
 PATH=$dir:$PATH SOURCE_DATE_EPOCH=$(date +%s) scripts/package.sh v0.0.1 amd64 "$dir/files" "$dir"
-mv "$dir"/*.deb "$dir/root/root/taskraft.deb"
+mv "$dir"/*.deb "$dir/root/opt/taskraft.deb"
 
 install e2e/guest/inside.sh "$dir/root/usr/local/bin/"
 printf '[Service]\nExecStart=/usr/local/bin/inside.sh serve\n' >"$dir/root/etc/systemd/system/steps.service"

@@ -65,12 +65,12 @@ master_config() {
 
 # set_up: three masters, a system worker and a user's worker, all under the packaged units.
 set_up() {
-	dpkg --install /root/taskraft.deb >/dev/null
+	dpkg --install /opt/taskraft.deb >/dev/null
 	cd /etc/taskraft
 	mkdir secrets
-	printf 'masters: %s\ncluster_key_file: /root/cluster.key\ncall_timeout: 5m\n' "[$masters]" >cli.yaml
-	taskraft key new /root/cluster.key &>/dev/null
-	install -m 600 -o taskraft /root/cluster.key secrets/
+	printf 'masters: %s\ncluster_key_file: /opt/cluster.key\ncall_timeout: 5m\n' "[$masters]" >cli.yaml
+	taskraft key new /opt/cluster.key &>/dev/null
+	install -m 600 -o taskraft /opt/cluster.key secrets/
 	master_config 1 /var/lib/taskraft >master.yaml
 	for n in 2 3; do
 		master_config $n /var/lib/taskraft$n >master$n.yaml
@@ -79,17 +79,17 @@ set_up() {
 	done
 	step_service late_secrets
 	systemctl --quiet enable --now --no-block "${master_units[@]}"
-	taskraft token create workers --may work --out /root/worker.token >/dev/null
+	taskraft token create workers --may work --out /opt/worker.token >/dev/null
 
 	useradd --create-home analyst
 	for dir in secrets /run/secrets; do
-		install -m 600 -o taskraft-worker /root/worker.token $dir/
-		install -m 600 -o analyst /root/worker.token $dir/analyst.token
+		install -m 600 -o taskraft-worker /opt/worker.token $dir/
+		install -m 600 -o analyst /opt/worker.token $dir/analyst.token
 	done
 	printf 'masters: %s\ntoken_file: /run/secrets/worker.token\nworker: {allow_commands: [seq, sh]}\n' "[$masters]" >worker.yaml
-	mkdir -p /home/analyst/.config/taskraft
+	mkdir -p ~analyst/.config/taskraft
 	printf '%s\n' "TASKRAFT_MASTERS=$masters" TASKRAFT_TOKEN_FILE=/run/secrets/analyst.token TASKRAFT_WORKER_QUEUE=own \
-		>/home/analyst/.config/taskraft/worker.env
+		>~analyst/.config/taskraft/worker.env
 	systemctl --quiet --global enable taskraft-worker
 	loginctl enable-linger analyst
 	systemctl set-property taskraft-worker MemoryMax=200M
@@ -103,7 +103,7 @@ set_up() {
 recovered() {
 	eventually taskraft cluster health
 	for queue in default own; do
-		expect "the result in $queue" "$(taskraft submit --queue $queue --wait --for 5m -- seq 1)" '^1$'
+		expect "the result in $queue" "$(taskraft submit --queue $queue --wait --for 5m -- seq 1 2>/dev/null)" '^1$'
 	done
 }
 
@@ -137,26 +137,26 @@ runs=/var/lib/taskraft-worker/runs
 
 start_slow_task() {
 	rm -f $runs
-	taskraft submit -o name -- sh -c "echo run >>$runs; sleep 20" >/root/slow
+	taskraft submit -o name -- sh -c "echo run >>$runs; sleep 20" >/opt/slow
 	eventually test -e $runs
 }
 
 slow_task_ran_once() {
-	all_succeed "$(</root/slow)"
+	all_succeed "$(</opt/slow)"
 	expect runs "$(<$runs)" '^run$'
 }
 
 # write_output: the power is cut next, long before the kernel would write the page cache back.
 write_output() {
-	taskraft submit -o name -- seq 22000 >/root/output
-	sync /root/output /root
-	all_succeed "$(</root/output)"
+	taskraft submit -o name -- seq 22000 >/opt/output
+	sync /opt/output /opt
+	all_succeed "$(</opt/output)"
 	sleep 5
 }
 
 output_is_whole() {
 	recovered
-	taskraft task logs "$(</root/output)" | cmp - <(seq 22000)
+	taskraft task logs "$(</opt/output)" | cmp - <(seq 22000)
 }
 
 timers_hold() {

@@ -11,11 +11,11 @@ ProtectSystem=strict
 ProtectHome=yes
 PrivateTmp=yes
 StateDirectory=taskraft
-ReadWritePaths=-/srv/fast "/srv/two words" /home/ops
+ReadWritePaths=-/srv/fast "/srv/two words" /run/user/7
 `)
 	for dir, want := range map[string]string{
 		"/var/lib/taskraft": "", "/var/lib/taskraft/n1": "", "/srv/fast/n1": "", "/srv/two words": "",
-		"/var/lib/taskraft2": "ProtectSystem", "/srv/faster": "ProtectSystem", "/home/ops/n1": "ProtectHome", "/var/tmp/n1": "PrivateTmp",
+		"/var/lib/taskraft2": "ProtectSystem", "/srv/faster": "ProtectSystem", "/run/user/7/n1": "ProtectHome", "/var/tmp/n1": "PrivateTmp",
 	} {
 		cause, _ := unit.whyUnwritable(t.Context(), realPath(dir))
 		if got, _, _ := strings.Cut(cause, "="); got != want {
