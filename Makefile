@@ -1,7 +1,7 @@
 # Taskraft. `make` lists the targets, and CONTRIBUTING.md describes the test tiers.
 #
-# Each target works as the first command on a machine with Go, Debian and make: it installs the
-# tools that it uses (scripts/install-tools.sh). build, demo and quick need only Go.
+# build, demo, quick and test need only Go and make. The other targets install the tools that they
+# use (scripts/install-tools.sh), some of them from Debian.
 
 SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
@@ -14,16 +14,19 @@ export CGO_ENABLED := 0
 export GOFLAGS     := $(filter-out -trimpath,$(shell go env GOFLAGS 2>/dev/null)) -trimpath
 export PATH        := $(CURDIR)/.tools/bin:$(PATH)
 
+comma   := ,
 BIN     := bin/taskraft
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 LDFLAGS  = -s -w -X main.version=$(VERSION)$(if $(CRASH_LOG), -X "main.crashLog=$(CRASH_LOG)")
-GOBUILD  = go build -ldflags '$(LDFLAGS)'
+GOBUILD  = env GOGC=400 go build -ldflags '$(LDFLAGS)'
+# An optimised build shares no compiled package with other builds, so it can omit the debug information that -w drops.
+OPTIMISE = -pgo $(PGO) $(if $(filter off,$(PGO)),,-gcflags all=-dwarf=false)
 TIMED   := @scripts/timed.sh
 RUN     := @scripts/stage.sh
 LONG    := @HANG_TIMEOUT=0 scripts/stage.sh # for stages whose length you choose, or that have their own timeouts
 TOOLS   := @scripts/install-tools.sh
 
-# The tier of a stage: gate, as in make test, or all, as in make test-all. This is the only difference
+# The tier of a stage: gate, as in make ci, or all, as in make test-all. This is the only difference
 # between the two for the stages that both run.
 TIER ?= gate
 ifeq ($(TIER),gate)
@@ -51,9 +54,10 @@ export RAPID_SEED
 export TEST_GATE  := $(if $(filter all,$(TIER))$(TESTARGS)$(ONLY),,yes)
 export SLOW_TESTS := $(if $(TEST_GATE),$(CURDIR)/scripts/slow-tests.txt)
 
-# The tenth of the slow tests that the gate runs: 1 to 10, or 0 for none. The commit chooses it, once for the whole run.
+# The tenth of the slow tests that the gate runs: 1 to 10, or 0 for none. The commit's files choose it, once for the whole run.
 ifndef TENTH
-TENTH := $(shell commit=$$(git rev-parse --verify HEAD 2>/dev/null); echo $$((0x0$${commit:0:7} % 10 + 1)))
+TENTH := $(shell tree=$$(git rev-parse --verify 'HEAD^{tree}' 2>/dev/null); echo $$((0x0$${tree:0:7} % 10 + 1)))
+test: TENTH := 0
 else ifeq ($(filter $(TENTH),0 1 2 3 4 5 6 7 8 9 10),)
 $(error TENTH=$(TENTH): want 1 to 10, or 0 for no slow tests)
 endif
@@ -79,22 +83,20 @@ BASE      ?= HEAD
 PGO       ?= cmd/taskraft/cpu.pgo
 
 .PHONY: help
-help: ## print this help
+help:
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 } /^##@ / { print "\n" substr($$0, 5) }' $(MAKEFILE_LIST)
 
-##@ Build and try
+##@ Start here
 
 .PHONY: build
 build: ## build the static binary bin/taskraft (the first build takes a few minutes)
-	$(TIMED) build $(GOBUILD) -pgo $(PGO) -o $(BIN) ./cmd/taskraft
+	$(TIMED) build scripts/build-progress.sh $(GOBUILD) -v $(OPTIMISE) -o $(BIN) ./cmd/taskraft
 
 # The demo's last line is its result, so it prints its own time before that.
 .PHONY: demo
 demo: build ## three masters, three workers, 300 real tasks, one kill -9 of the leader
-	@$(GOBUILD) -pgo $(PGO) -o bin/demo ./e2e/demo
+	@$(GOBUILD) $(OPTIMISE) -o bin/demo ./e2e/demo
 	@bin/demo -taskraft $(BIN)
-
-##@ Test tiers
 
 # Tests that need other tools skip here, so a skip is no failure in CI either.
 .PHONY: quick
@@ -102,15 +104,25 @@ quick: ## go vet and the short Go tests; needs only Go (PACKAGES=./fsm)
 	$(TOOLS) gotestsum
 	@CI= TENTH=0 scripts/stage.sh quick scripts/quick.sh $(TESTARGS)
 
+# With MINIMAL=yes, a run leaves out what this machine cannot run without a change to the system.
+.PHONY: test
+test: export MINIMAL ?= yes
+test: export RACE ?= no
+test: ## the Go tests, a leader kill, and the SDKs whose interpreters are installed; needs only Go (RACE=yes)
+	$(RUN) -group test $(MAKE) -k basic-stages
+
 .PHONY: lint
 lint: ## linters, types, generated code and API compatibility (TESTARGS='ruff shellcheck')
 	$(TOOLS) lint
 	$(RUN) lint scripts/check.sh $(TESTARGS)
 
-.PHONY: test
-test: export RUN_TIMEOUT ?= $(if $(CI),4800)
-test: ## the gate before a merge, which CI runs: the stages below, with a tenth of their slow tests (TENTH=3)
-	$(RUN) -group test $(MAKE) test-stages
+.PHONY: ci
+ci: export CI := true
+ci: export RUN_TIMEOUT ?= 4800
+ci: ## the gate before a merge: test with the race detector, lint and all stages below; needs root (TENTH=3)
+	$(RUN) -group ci $(MAKE) test-stages
+
+##@ Longer runs
 
 .PHONY: test-all
 test-all: ## every test of every stage, without reruns, before a release; needs root
@@ -131,23 +143,43 @@ LONG_STAGES := python314 sdk-variants sdk-failover sso-providers package-test gu
 # a build that fails.
 .PHONY: test-stages
 test-stages:
-	$(TOOLS) lint unit e2e chaos python frameworks typescript openapi outbox
+	$(TOOLS) lint unit e2e chaos python frameworks typescript-tests openapi outbox
 	@$(MAKE) -k -j test-foreground test-background
 
 # Stages with real processes run one after the other, and wait for much of their time. Stages that only
 # compute use that time, at a low priority: at the lowest, any other load on the machine would starve them.
 # They get more time before they count as hung.
-.PHONY: test-foreground test-background unit-and-sdks
+.PHONY: test-foreground test-background test-and-servers full-test
 test-foreground:
-	@$(MAKE) -k -j1 unit-and-sdks outbox e2e chaos rollout sdk-workflows
+	@$(MAKE) -k -j1 test-and-servers outbox e2e chaos rollout sdk-workflows
 test-background:
 	@HANG_TIMEOUT=$${HANG_TIMEOUT:-80m} nice -n 10 $(MAKE) -k -j1 lint seeds
 
 # The SDK suites use little CPU, so they run beside the longest stage.
+test-and-servers: test-build
+	@$(MAKE) -k -j full-test server-suites
+full-test:
+	@$(MAKE) test MINIMAL=no RACE=yes
+
+.PHONY: basic-stages own-suites server-suites unit-and-sdks
+basic-stages: kill-leader
+ifeq ($(MINIMAL),yes)
+	@scripts/not-run.sh '$(if $(filter no,$(RACE)),race detector$(comma) )linters, simulators, end-to-end and fault tests, frameworks, bench/' 'make ci'
+	@scripts/not-run.sh 'slow tests (scripts/slow-tests.txt)' 'make test-all'
+endif
+	@$(MAKE) -k -j unit own-suites
+own-suites:
+ifeq ($(MINIMAL),yes)
+	@$(MAKE) -k -j -O test-build $$(for sdk in python typescript; do ! scripts/optional-sdk.sh $$sdk || echo sdk-$$sdk; done)
+else
+	@$(MAKE) -k -j -O sdk-python sdk-typescript
+endif
+server-suites:
+	@$(MAKE) -k -j -O openapi python-frameworks
 unit-and-sdks:
 	@$(MAKE) -k -j unit sdks
 
-##@ Stages of make test (TIER=all runs all their slow tests, and ONLY='PATH TEST' selects one test)
+##@ Stages of make ci (TIER=all runs all their slow tests, and ONLY='PATH TEST' selects one test)
 
 # The binaries that tests run copy their panics into this file (cmd/taskraft/crashlog.go).
 test-build chaos-build e2e: export CRASH_LOG := $(CURDIR)/.data/crashes.log
@@ -155,12 +187,17 @@ test-build chaos-build e2e: export CRASH_LOG := $(CURDIR)/.data/crashes.log
 # Tests use a binary without profile-guided optimisation, which would compile everything once more.
 .PHONY: test-build
 test-build:
-	$(TIMED) test-build $(GOBUILD) -pgo off -o $(BIN) ./cmd/taskraft
+	$(TIMED) test-build scripts/build-progress.sh $(GOBUILD) -v -pgo off -o $(BIN) ./cmd/taskraft
 
 .PHONY: unit
-unit: ## Go tests in random order, with the race detector (PACKAGES=./rpc TESTARGS='-run Token')
+unit: ## Go tests in random order, with the race detector (PACKAGES=./rpc TESTARGS='-run Token' RACE=no)
 	$(TOOLS) unit
 	$(RUN) unit scripts/unit.sh $(TESTARGS)
+
+.PHONY: kill-leader
+kill-leader: test-build ## three real masters lose their leader under load, as in make demo
+	$(TOOLS) gotestsum
+	$(RUN) kill-leader env E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh kill-leader -count=1 ./e2e/demo $(TESTARGS)
 
 # The SDK suites mostly wait, on ports of their own. -O keeps the output of each stage together.
 .PHONY: sdks
@@ -186,7 +223,7 @@ python-frameworks: test-build outbox-relay ## Django and FastAPI under real serv
 
 .PHONY: sdk-typescript
 sdk-typescript: test-build ## the TypeScript SDK, with the conformance cases (TESTARGS=steps)
-	$(TOOLS) typescript
+	$(TOOLS) typescript-tests
 	$(RUN) sdk-typescript sdk/typescript/check.sh $(TESTARGS)
 
 .PHONY: openapi

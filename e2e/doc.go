@@ -5,6 +5,8 @@
 // are the submitter's own list, completions are those in the workers' journals, expected results
 // are computed here.
 //
+// The tests need many programs and much time, so go test runs them only with -run. make e2e installs the programs.
+//
 // A test that mostly waits calls t.Parallel. A test stays serial if it measures a gap, keeps the
 // CPUs busy (bulk submits, a browser, a compiler), or sets an environment variable.
 //
@@ -23,6 +25,5 @@
 //	install_test.go    go install, and programs of other modules, from a module proxy
 //	package_test.go    packages and images; make package-test runs what needs a release
 //	sdkpackages_test.go the wheels and npm packages of a release, on a machine without Go
-//	demo_test.go       make demo's last line, and what Ctrl-C leaves behind
 //	readme_test.go     the commands that the README shows
 package e2e

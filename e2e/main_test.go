@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -20,6 +21,12 @@ const repository = ".."
 var binary, scratch string
 
 func TestMain(m *testing.M) {
+	flag.Parse()
+	selected := slices.ContainsFunc([]string{"test.run", "test.bench", "test.list"}, func(name string) bool { return flag.Lookup(name).Value.String() != "" })
+	if !selected && os.Getenv("E2E_BINARY") == "" {
+		fmt.Println("testing: warning: no tests to run\ne2e: select tests with -run, or use make e2e") // go test reports the first line
+		return
+	}
 	os.Exit(setUp(m))
 }
 

@@ -12,7 +12,8 @@
 #   python      a virtual environment with tools/requirements.txt
 #   frameworks  Django, FastAPI, their servers, Pydantic AI and PostgreSQL; with micromamba also uWSGI
 #   python314   with micromamba, Python 3.14
-#   typescript  the SDK's compiler and test libraries, Deno, Bun, and the frameworks of its recipes
+#   typescript  the SDK's compiler and test libraries
+#   typescript-tests  also Deno, Bun, and the frameworks of its recipes
 #   openapi     a virtual environment with tools/openapi/requirements.txt (Schemathesis)
 #   outbox      PostgreSQL, PgBouncer and MariaDB
 #   kubernetes  python, Node, and with micromamba kube-apiserver, kubectl and etcd, which issue workloads' JWTs
@@ -23,10 +24,14 @@
 #   celery, bullmq  these libraries and Redis, for its comparisons of the SDKs
 #   workflows   Restate, DBOS, PostgreSQL and ip, for its comparison of workflows
 #
+# The groups unit, e2e and typescript-tests have only what the tests use that PACKAGES, ONLY and TESTARGS select.
+# With MINIMAL=yes, as in make test, nothing comes from Debian, and there is no question.
+#
 # Go, Python and npm packages are installed once for all clones, into ~/.cache/taskraft/tools, and .tools/
 # links to them. So are servers, which are only unpacked (scripts/unpack-deb.sh), so no system service
 # starts. Other programs are Debian packages, installed as root or through sudo. What Debian lacks comes
-# from conda-forge, if micromamba is installed. Without micromamba, the tests that need it are skipped.
+# from conda-forge, if micromamba is installed. Without micromamba, the tests that need it are skipped,
+# and with CI set the script fails.
 #
 # The script first prints its plan. On a terminal it then asks. INSTALL=yes skips the question, and
 # INSTALL=no makes it fail instead of installing anything from Debian, PyPI, conda-forge, npm or Maven Central.
@@ -93,8 +98,14 @@ conda_packages() {
 	esac
 }
 
+have_conda() {
+	have micromamba && return
+	[[ -z ${CI:-} ]] || die "micromamba is not on the PATH, and CI skips no test: it installs Python 3.13, uWSGI and rclone"
+	return 1
+}
+
 # conda_set NAME: plans to install these packages if they are missing or have other versions.
-conda_set() { ! have micromamba || use "$1" "$(conda_packages "$1")" || add conda_sets "$1"; }
+conda_set() { ! have_conda || use "$1" "$(conda_packages "$1")" || add conda_sets "$1"; }
 
 # venv_pins NAME: prints everything that the virtual environment depends on.
 venv_pins() {
@@ -160,8 +171,56 @@ use_go() { use "go-${1##*/}" "$(go_pins)" && link_into .tools "$PWD/.tools/go-${
 # go_tool PATTERN: plans to build these packages of tools/go.mod if they are missing or have other versions.
 go_tool() { use_go "$1" || add go_tools "$1"; }
 
+plan_unit() {
+	local cc selected
+	plan gotestsum
+	cc=$(go env CC)
+	[[ ${RACE:-} == no ]] || program "${cc%% *}" gcc libc6-dev
+	[[ ${MINIMAL:-} != yes ]] || return 0
+	# shellcheck disable=SC2086 # a list of patterns
+	selected=$(go list -e -find ${PACKAGES:-./...})
+	if grep -qE '/worker/(post|command)$' <<<"$selected"; then
+		program python3 python3
+		program git git
+	fi
+	if grep -q '/worker/post$' <<<"$selected"; then
+		program php php-cli
+		program ruby ruby
+		program node nodejs
+	fi
+	! grep -q '/web$' <<<"$selected" || server promtool prometheus
+}
+
+# e2e_runs PATTERN: reports whether the name of a selected end-to-end test matches the pattern.
+e2e_runs() {
+	local run=. flag="-run[ =][\"']?([^ /\"']+)"
+	[[ ! ${TESTARGS:-} =~ $flag ]] || run=${BASH_REMATCH[1]}
+	[[ ${ONLY:-} != *' '* ]] || run="^${ONLY#* }\$"
+	sed -n 's/^func \(Test[^(]*\).*/\1/p' e2e/*_test.go | grep -E -e "$run" | grep -E "$1" >/dev/null
+}
+
+plan_e2e() {
+	plan gotestsum
+	plan chaos
+	program python3 python3
+	program curl curl
+	program ps procps
+	program git git
+	if e2e_runs 'Dashboard|Login|UICommand|LifeOfATask|Keycloak'; then
+		program chromium chromium fonts-dejavu-core
+		npm_set axe
+	fi
+	! e2e_runs 'Install|SDK|Workload|PageExamples' || plan release
+	! e2e_runs OpenAPI || npm_set typescript
+	! e2e_runs Faktory || npm_set faktory
+	! e2e_runs 'PostPage|PageExamples' || program php php-cli
+	! e2e_runs TestTop || program tmux tmux
+	! e2e_runs 'Sync|PackageUnits' || program strace strace
+	! e2e_runs RunMatches || program parallel parallel
+	! e2e_runs 'HistoryOutlives|DisasterDrill' || conda_set rclone
+}
+
 plan() {
-	local cc
 	case $1 in
 	gotestsum) go_tool gotest.tools/gotestsum ;;
 	generate)
@@ -177,48 +236,30 @@ plan() {
 		program shellcheck shellcheck
 		program git git
 		;;
-	unit)
-		plan gotestsum
-		cc=$(go env CC)
-		program "${cc%% *}" gcc libc6-dev
-		program python3 python3
-		program php php-cli
-		program ruby ruby
-		program node nodejs
-		server promtool prometheus
-		;;
-	e2e)
-		plan gotestsum
-		plan chaos
-		plan release
-		npm_set axe typescript faktory
-		program chromium chromium fonts-dejavu-core
-		program python3 python3
-		program php php-cli
-		program curl curl
-		program ps procps
-		program git git
-		program tmux tmux
-		program strace strace
-		program parallel parallel
-		conda_set rclone
-		;;
+	unit | e2e) "plan_$1" ;;
 	chaos) program ip iproute2 ;;
 	python)
 		program openssl openssl
 		venv venv
 		;;
 	frameworks)
+		have_conda || true
 		venv frameworks
 		postgresql
 		;;
 	python314) ! have micromamba || venv python314 ;;
 	docs | openapi) venv "$1" ;;
 	typescript)
-		npm_set sdk-typescript runtimes recipes
+		npm_set sdk-typescript
 		program ps procps
 		program openssl openssl
+		;;
+	typescript-tests)
+		plan typescript
+		[[ ${MINIMAL:-} != yes ]] || return 0
 		program git git
+		# shellcheck disable=SC2046,SC2086 # lists of words
+		npm_set $(sdk/typescript/selected-tests.sh ${TESTARGS:-} | cut -s -d ' ' -f 2-)
 		;;
 	outbox)
 		plan gotestsum
@@ -282,7 +323,9 @@ confirm() {
 		[[ -z $unpack$venvs$conda_sets$npm_sets$keycloak ]] || echo "  Everything that is not system-wide goes into $tool_cache."
 	} >&2
 	[[ ${INSTALL:-} != no ]] || die "nothing was installed, because INSTALL=no"
-	if [[ -z ${INSTALL:-} && -t 0 ]]; then
+	if [[ ${MINIMAL:-} == yes ]]; then
+		[[ -z $packages$unpack ]] || die "nothing was installed, because make test leaves the system alone"
+	elif [[ -z ${INSTALL:-} && -t 0 ]]; then
 		read -r -p "Install them? [Y/n] " answer || answer=n
 		[[ $answer =~ ^([Yy].*)?$ ]] || die "nothing was installed"
 	fi

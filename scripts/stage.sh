@@ -107,4 +107,5 @@ fi
 # Not go run, which would print a line of its own after the summary.
 go build -o .tools/testreport ./devtools/testreport || exit
 # Only CI knows that the machine has everything, so only CI fails on an unexpected skip.
+[[ ${MINIMAL:-} != yes ]] || CI=
 exec .tools/testreport ${TEST_GATE:+-gate "-tenth=${TENTH:-0}"} ${CI:+-strict} "-only=${ONLY:-}" ${RUN_TIMEOUT:+"-limit=$((RUN_TIMEOUT - SECONDS))s"} "$TEST_RESULTS"

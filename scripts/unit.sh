@@ -3,7 +3,8 @@
 # that). FLAGs go to go test. PACKAGES selects packages (default ./...).
 #
 # Packages with a single goroutine are tested without the race detector: it can find nothing there,
-# and it slows the state machine down many times. All others are tested with it, which needs cgo.
+# and it slows the state machine down many times. All others are tested with it, which needs cgo,
+# unless RACE=no.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 alone=(./cluster/cron ./fsm ./verify/model ./verify/sim) # but for TestSnapshotIsFrozen, and PlayMany, which has no test
@@ -14,16 +15,19 @@ read -ra patterns <<<"${PACKAGES:-./...}"
 listed=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' "${patterns[@]}") || exit
 plain=() racing=()
 for package in ${listed//"$(go list -m)"/.}; do
-	if [[ " ${alone[*]} " == *" $package "* ]]; then
+	if [[ $package =~ ^\./(e2e|e2e/demo|e2e/workflows|devtools/tidy)$ ]]; then
+		continue
+	elif [[ ${RACE:-} == no || " ${alone[*]} " == *" $package "* ]]; then
 		plain+=("$package")
-	elif [[ $package != ./e2e && $package != ./e2e/workflows && $package != ./devtools/tidy ]]; then
+	else
 		racing+=("$package")
 	fi
 done
 
 status=0
 ((${#plain[@]} == 0)) || GOGC=400 scripts/gotest.sh unit "${flags[@]}" "${plain[@]}" "$@" || status=1
-[[ -n ${PACKAGES:-} ]] || scripts/gotest.sh -C bench unit-bench "${flags[@]}" ./... "$@" || status=1
+[[ -n ${PACKAGES:-} || ${MINIMAL:-} == yes ]] || scripts/gotest.sh -C bench unit-bench "${flags[@]}" ./... "$@" || status=1
+[[ ${RACE:-} != no ]] || exit "$status"
 # With the race detector a program sleeps for a second before it exits, and tests start hundreds.
 export GORACE="atexit_sleep_ms=0 ${GORACE-}" CGO_ENABLED=1
 [[ " ${plain[*]} " != *" ./fsm "* ]] ||

@@ -61,6 +61,7 @@ func TestGate(t *testing.T) {
 		{"data race outside the tests", unitFails(late, goTest{"", "", race}), []files{passes}, false, "Failed:\n  rpc\n"},
 		{"panic in a master's log", unitFails(failsWith("TestA", "logs:\n        panic: nil map")), nil, false, "panic: nil map"},
 		{"panic that no test notices", with(passes, files{"run/crashes.log": "panic: nil map\n\ngoroutine 1"}), nil, false, "crashed\n      panic: nil map"},
+		{"a part left out", with(passes, files{"run/not-run": "linters: make ci\n"}), nil, true, "Left out:\n  linters: make ci\n"},
 		{"stacks after SIGQUIT", with(passes, files{"run/crashes.log": "SIGQUIT: quit\n"}), nil, true, "1 passed, 0 failed"},
 		{"invariant", unitFails(lost), nil, false, "a_test.go:3: VIOLATION S1: task 7"},
 		{"resembles an invariant", unitFails(failsWith("TestA", "upload to S3: timeout")), []files{passes}, true, "timeout"},

@@ -52,6 +52,7 @@ type run struct {
 	stages   []stage
 	tests    []test
 	failures []*failure
+	notRun   []string // the parts that the run has left out, each with its command
 }
 
 func readRun(dir string) (r run, err error) {
@@ -76,6 +77,13 @@ func readRun(dir string) (r run, err error) {
 	for _, line := range entries(skips) {
 		name, reason, _ := strings.Cut(line, "\t")
 		r.tests = append(r.tests, test{name: name, outcome: skipped, text: reason})
+	}
+	notRun, err := readOptional(filepath.Join(dir, "not-run"))
+	if err != nil {
+		return r, err
+	}
+	for _, line := range entries(notRun) {
+		r.notRun = append(r.notRun, line)
 	}
 	crashes, err := readOptional(filepath.Join(dir, "crashes.log"))
 	if sign := finalSign(crashes); sign != "" {

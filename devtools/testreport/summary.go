@@ -53,13 +53,14 @@ func summarize(r run, expected expectedSkips, o options) (text string, ok bool) 
 	section(&b, "Slowest tests", slow)
 	section(&b, "Skipped as expected", expectedLines)
 	section(&b, "Stages", stageLines(r))
-	section(&b, "Skipped here (CI fails on these: provide what they need, or explain them in "+expectedSkipsFile+")", unexpectedLines)
+	section(&b, "Skipped here (make ci runs these, and fails on a skip that "+expectedSkipsFile+" does not explain)", unexpectedLines)
 	section(&b, "Known failures ("+knownFailuresFile+")", failures[known])
 	section(&b, "Flaky (failed with this message, and passed in a rerun)", failures[flaky])
 	section(&b, "Failed", failures[blocking])
 	if slices.ContainsFunc(r.failures, func(f *failure) bool { return f.final && f.id != "" }) {
 		b.WriteString("  A data race, a panic, a violated invariant, or a failure of a deterministic test is final, and gets no rerun.\n")
 	}
+	section(&b, "Left out", r.notRun)
 	fmt.Fprintf(&b, "\nFull output: %s\n", o.dir)
 	if len(r.tests) > 0 {
 		if o.tenth > 0 {

@@ -45,7 +45,7 @@ Stages:
       5 s  sdk-python        FAILED
       6 s  sdk-typescript    FAILED
 
-Skipped here (CI fails on these: provide what they need, or explain them in scripts/expected-skips.txt):
+Skipped here (make ci runs these, and fails on a skip that scripts/expected-skips.txt does not explain):
   release abc: the clone is shallow
   ts/a.test.ts on bun: bun is not installed
 

@@ -144,3 +144,28 @@ func copyOfScripts(t *testing.T) string {
 	}
 	return dir
 }
+
+// TestStagesPlanOnlyWhatTheySelect reads the plan for an empty cache.
+func TestStagesPlanOnlyWhatTheySelect(t *testing.T) {
+	dir := copyOfScripts(t)
+	if err := os.Mkdir(filepath.Join(dir, "e2e"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	tests := "func TestDashboard(\nfunc TestFaktoryPage(\n"
+	if err := os.WriteFile(filepath.Join(dir, "e2e", "a_test.go"), []byte(tests), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for selection, want := range map[string][2]bool{
+		"TESTARGS=-count 2":                {true, true},
+		"TESTARGS=-v -run 'Faktory|Other'": {false, true},
+		"ONLY=e2e TestDashboard":           {true, false},
+	} {
+		cmd := exec.CommandContext(t.Context(), "scripts/install-tools.sh", "e2e")
+		cmd.Dir = dir
+		cmd.Env = append(os.Environ(), "XDG_CACHE_HOME="+t.TempDir(), "INSTALL=no", "TESTARGS=", "ONLY=", selection)
+		out, _ := cmd.CombinedOutput() // INSTALL=no fails after the plan
+		if got := [2]bool{strings.Contains(string(out), "axe-core"), strings.Contains(string(out), "faktory-worker")}; got != want {
+			t.Errorf("%s plans:\n%s", selection, out)
+		}
+	}
+}

@@ -25,7 +25,7 @@ func files(ctx context.Context, tree string) ([]string, error) {
 	var names []string
 	cmd := exec.CommandContext(ctx, "git", "ls-files", "-z")
 	cmd.Dir = tree
-	if out, err := cmd.Output(); err == nil {
+	if out, err := cmd.Output(); err == nil && len(out) > 0 {
 		names = strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 })
 	} else if names, err = walk(tree); err != nil {
 		return nil, fmt.Errorf("list the repository's files: %w", err)

@@ -52,6 +52,9 @@ func newSite(t *testing.T) *site { return newSiteWith(t, languages) }
 
 func newSiteWith(t *testing.T, languages []string, masterArgs ...string) *site {
 	t.Helper()
+	if os.Getenv("E2E_BINARY") == "" && flag.Lookup("test.run").Value.String() == "" {
+		t.Skip("needs the binary and all SDKs: make sdk-workflows builds them")
+	}
 	dir, _, err := localcluster.Scratch(filepath.Join(repository, ".data", "workflows"))
 	must(t, err)
 	dir, err = filepath.Abs(dir)

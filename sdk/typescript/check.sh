@@ -6,7 +6,7 @@
 # It needs bin/taskraft.
 set -euo pipefail
 cd "$(dirname "$0")"
-../../scripts/install-tools.sh typescript
+TESTARGS=$* ../../scripts/install-tools.sh typescript-tests
 # shellcheck source=scripts/ports.sh
 source ../../scripts/ports.sh
 PATH=$(cd ../../.tools/bin && pwd):$PATH
@@ -16,25 +16,22 @@ mkdir -p dist dist-tests
 find dist dist-tests -type f -delete
 node build.mjs
 node node_modules/typescript/lib/tsc.js --project tests
-files=(tests/*.test.ts)
-if [[ -n ${ONLY:-} ]]; then
-	files=("${ONLY#sdk/typescript/}")
-elif (($# > 0)); then
-	files=("${@/#/tests/}")
-	files=("${files[@]/%/.test.ts}")
-fi
 TMPDIR=$(mktemp -d) # for everything that the tests write
 export TMPDIR
 trap 'rm -rf "$TMPDIR"' EXIT
 
 # Each file has a results file of its own, because Node's results do not name the file of a test.
 status=0
-for file in "${files[@]}"; do
+selected=$(./selected-tests.sh "$@")
+while read -r -u 4 file sets; do
 	id=sdk/typescript/$file
-	! grep -qxF "$id" <(../../scripts/left-out.sh) || continue
+	if [[ -n $sets && ${MINIMAL:-} == yes ]]; then
+		../../scripts/not-run.sh "$id (needs large npm packages)" "make sdk-typescript"
+		continue
+	fi
 	reporters=(--test-reporter=spec --test-reporter-destination=stdout)
 	[[ -z ${STAGE_RESULTS:-} ]] || reporters+=(--test-reporter=junit "--test-reporter-destination=$STAGE_RESULTS/$id.xml")
 	echo "$id"
 	../../scripts/suite.sh "$id" node --test --import ./dist-tests/exit.js "${reporters[@]}" "dist-${file%.ts}.js" || status=1
-done
+done 4<<<"$selected"
 exit "$status"

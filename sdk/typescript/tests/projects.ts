@@ -1,14 +1,17 @@
 /** Applications that have this package and the real frameworks installed. */
 
 import { execFile } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import type { TestContext } from "node:test";
 
 import { PACKAGE, REPOSITORY } from "./places.js";
 
-/** Where scripts/install-tools.sh puts the frameworks. A project below it finds them. */
-export const FRAMEWORKS = realpathSync(join(REPOSITORY, ".tools", "recipes"));
+const RECIPES = join(REPOSITORY, ".tools", "recipes");
+
+/** Where the frameworks are, if selected-tests.sh has asked for them. A project below it finds them. */
+export const FRAMEWORKS = realpathSync(existsSync(RECIPES) ? RECIPES : tmpdir());
 
 /** Returns the path of a framework's command. */
 export function command(name: string): string {

@@ -1,4 +1,6 @@
-package e2e
+//go:build unix
+
+package main
 
 import (
 	"bytes"
@@ -14,12 +16,14 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
+const repository = "../.."
+
 var goodDemo = regexp.MustCompile(`(?m)^demo: submitted=300 completed=300 wrong=0 lost=0 duplicate_completions=0 leader_kills=1 gap_ms=\d+$`)
 
 // TestDemo runs what `make demo` runs and looks at its last line and its status.
 func TestDemo(t *testing.T) {
-	program, data := buildDemo(t)
-	cmd := exec.CommandContext(within(t, 2*time.Minute), program, "-taskraft", binary, "-data", data)
+	program, binary, data := buildDemo(t)
+	cmd := exec.CommandContext(t.Context(), program, "-taskraft", binary, "-data", data)
 	cmd.Dir = repository
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -43,16 +47,16 @@ func TestDemo(t *testing.T) {
 // TestDemoInterrupted presses Ctrl-C in the middle of the demo: status 130, no
 // process and no data left.
 func TestDemoInterrupted(t *testing.T) {
-	program, data := buildDemo(t)
+	program, binary, data := buildDemo(t)
 	log := filepath.Join(t.TempDir(), "log")
 	p, err := localcluster.Start(localcluster.Spec{Name: "demo", Path: program, Args: []string{"-taskraft", binary, "-data", data}, Dir: repository, Log: log})
 	must(t, err)
 	t.Cleanup(func() { must(t, p.Kill()) })
-	must(t, localcluster.Poll(within(t, time.Minute), 10*time.Millisecond, "tasks are completed", func() bool {
+	must(t, localcluster.Poll(t.Context(), 10*time.Millisecond, "tasks are completed", func() bool {
 		return strings.Contains(p.LogTail(1<<20), " completed") || !p.Running()
 	}))
 	must(t, p.Signal(syscall.SIGINT))
-	err = p.Wait(within(t, time.Minute))
+	err = p.Wait(t.Context())
 	if p.Exit() != "exit status 130" {
 		t.Errorf("after Ctrl-C the demo ended with %v, want exit status 130\n%s", err, p.LogTail(1<<20))
 	}
@@ -64,13 +68,36 @@ func TestDemoInterrupted(t *testing.T) {
 	empty(t, data)
 }
 
-func buildDemo(t *testing.T) (program, data string) {
+// buildDemo builds the demo, and taskraft unless E2E_BINARY names it. data is a directory on the checkout's disk.
+func buildDemo(t *testing.T) (program, binary, data string) {
 	t.Helper()
-	dir, err := os.MkdirTemp(scratch, "demo-")
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	binary = os.Getenv("E2E_BINARY")
+	if binary == "" {
+		binary = build(t, repository+"/cmd/taskraft")
+	}
+	data, _, err := localcluster.Scratch(filepath.Join(repository, ".data", "e2e"))
 	must(t, err)
-	program = filepath.Join(dir, "demo")
-	must(t, build(t.Context(), "./e2e/demo", program))
-	return program, filepath.Join(dir, "data")
+	t.Cleanup(func() { _ = os.Remove(data) }) // the logs of a failed demo stay
+	return build(t, "."), binary, data
+}
+
+func build(t *testing.T, pkg string) string {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "program")
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s", "-o", program, pkg).CombinedOutput(); err != nil {
+		t.Fatalf("go build %s: %v\n%s", pkg, err, out)
+	}
+	return program
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func empty(t *testing.T, dir string) {
