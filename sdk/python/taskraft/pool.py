@@ -51,11 +51,15 @@ class Pool:
     def take(self, at: int) -> Connection:
         """Returns an idle connection to a master, the one used last, or a new one."""
         address = self.addresses[at]
+        trust = self._proof.trust if address.tls else None
         with self._lock:
             for i in range(len(self._idle) - 1, -1, -1):
                 if self._idle[i].address is address:
-                    return self._idle.pop(i)
-        return Connection(address, self._proof.trust if address.tls else None)
+                    connection = self._idle.pop(i)
+                    if connection.trust is trust:
+                        return connection
+                    connection.close()  # the new token may be meant for another server
+        return Connection(address, trust)
 
     def give(self, connection: Connection) -> None:
         """Keeps a connection for a later call, or closes it."""

@@ -33,8 +33,8 @@ class Settings:
     masters are host:port or URLs; one that answers is enough. Without a scheme TLS is spoken if
     there is a token, a CA or a certificate. token is the cluster's line for this program; it is
     sent to nobody but masters that have proved to be of that cluster. token_file is a file that
-    has it. ca_file is what `taskraft key ca` prints, and cert_file what `taskraft key cert` writes.
-    Clients read the files anew every ten seconds.
+    has it. ca_file is what `taskraft key ca` prints, or the CA of a proxy, and cert_file what
+    `taskraft key cert` writes. Clients read the files anew every ten seconds.
 
     clusters is a file that says in which cluster a queue is, and takes the place of all others.
     """

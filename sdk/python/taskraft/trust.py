@@ -4,6 +4,9 @@ A cluster's certificates are signed by a CA that no machine knows. A token names
 pin: the first 16 bytes of the SHA-256 of its public key. So the CA's certificate may come from
 anybody. It is taken from the server's own chain, compared with the pin, and from then on it is
 the only root that is trusted. Only then is anything said.
+
+A cluster's CA signs only for masters, so the host name does not matter. Any other CA, such as a
+proxy's, also signs for other sites, and gets ordinary TLS with the real host name.
 """
 
 from __future__ import annotations
@@ -33,63 +36,75 @@ class Trust:
     def __init__(self, settings: Settings) -> None:
         self._cert = settings.cert_file
         self._pin = settings.pin
-        self._authorities: list[bytes] = []  # none, with a pin: they are yet to be fetched
-        self._built: tuple[object, ssl.SSLContext] | None = None  # for what, and the context
+        self._cluster_cas: list[bytes] = []  # none, with a pin: they are yet to be fetched
+        self._other_cas: list[bytes] = []  # none, without a pin: the system's CAs are trusted
+        self._contexts: dict[bool, tuple[object, ssl.SSLContext]] = {}  # by pinned: see _context
+        self._was_pinned: dict[Address, bool] = {}  # how each server was last verified
         if settings.ca_file:
-            with open(settings.ca_file, "rb") as f:
-                data = f.read()
-            text = data.decode(json.detect_encoding(data), errors="replace")
-            authorities = [ssl.PEM_cert_to_DER_cert(pem) for pem in _PEM.findall(text)]
-            if not authorities:
-                raise ValueError(f"{settings.ca_file} has no certificate")
-            pins = [pin_of_ca(ca) for ca in authorities]  # two, while a cluster changes its key
-            if self._pin and self._pin not in pins:
-                raise NotTrusted(f"{settings.ca_file} is the CA of another cluster than the token")
-            self._pin = self._pin or pins[0]
-            self._authorities = authorities
-        if self._authorities or not self._pin:
-            self._context()  # reports a bad file now
+            self._read_cas(settings.ca_file)
+        if self._cluster_cas:
+            self._context(pinned=True)  # reports a bad file now
+        if self._other_cas or not self._pin:
+            self._context(pinned=False)
 
-    def _context(self) -> ssl.SSLContext:
-        """Returns the context, which is built again after a fork and after ssl was patched.
+    def _read_cas(self, file: str) -> None:
+        with open(file, "rb") as f:
+            data = f.read()
+        text = data.decode(json.detect_encoding(data), errors="replace")
+        authorities = [ssl.PEM_cert_to_DER_cert(pem) for pem in _PEM.findall(text)]
+        if not authorities:
+            raise ValueError(f"{file} has no certificate")
+        for ca in authorities:
+            if not _is_cluster_ca(ca):
+                self._other_cas.append(ca)
+            elif not self._pin or pin_of_ca(ca) == self._pin:
+                self._cluster_cas.append(ca)  # two, while a cluster changes its key
+        if self._cluster_cas:
+            self._pin = pin_of_ca(self._cluster_cas[0])
+        elif self._pin:
+            raise NotTrusted(f"{file} is the CA of another cluster than the token: add the output of taskraft key ca")
 
-        Under gunicorn --preload, gevent replaces ssl.SSLContext after the application has loaded,
-        and a context of the old class cannot wrap gevent's sockets.
+    def _context(self, pinned: bool) -> ssl.SSLContext:
+        """Returns the context for the cluster's CA, or for the other CAs.
+
+        It is built again after a fork and after ssl was patched. Under gunicorn --preload, gevent
+        replaces ssl.SSLContext after the application has loaded, and a context of the old class
+        cannot wrap gevent's sockets.
         """
-        now, built = (this_process(), ssl.SSLContext), self._built
+        now, built = (this_process(), ssl.SSLContext), self._contexts.get(pinned)
         if built is not None and built[0] == now:
             return built[1]
-        if self._authorities:
-            context = self._only(*self._authorities)
-        else:
-            if self._pin:
-                raise NotTrusted("the cluster's CA is not known yet")
-            context = _context(self._cert)
+        context = _context(self._cert)
+        context.check_hostname = not pinned
+        for ca in self._cluster_cas if pinned else self._other_cas:
+            context.load_verify_locations(cadata=ca)
+        if not pinned and not self._other_cas:
             context.load_default_certs()
-        self._built = now, context
+        self._contexts[pinned] = now, context
         return context
-
-    async def prepare(self, to: Address, dial: Dial) -> None:
-        """Finds out which CA to believe, on a connection of its own, unless that is known."""
-        if self._pin and not self._authorities:
-            self._authorities = [await self._fetch_ca(to, dial)]
 
     async def connect(self, to: Address, dial: Dial) -> ssl.SSLSocket:
-        """Opens a TLS connection whose other end has proved to be a master of the cluster."""
-        name = pin_text(self._pin) + ZONE if self._pin else to.host
+        """Opens a TLS connection to a master of the cluster, or to the certified owner of a host name."""
+        if self._pin and not self._cluster_cas:
+            self._cluster_cas = [await self._fetch_ca(to, dial)]
+        if not (self._cluster_cas and self._other_cas):
+            return await self._handshake(to, dial, pinned=bool(self._pin))
+        # Each kind of CA needs its own server name, and so its own handshake.
+        pinned = self._was_pinned.get(to, True)
         try:
-            return await dial(self._context(), name)
-        except ssl.SSLCertVerificationError as e:
-            hint = "" if self._pin else ": set TASKRAFT_CA_FILE (taskraft key ca)"
-            raise NotTrusted(f"{to} is no master of this cluster: {e.verify_message}{hint}") from None
+            return await self._handshake(to, dial, pinned)
+        except (NotTrusted, ssl.SSLError, ConnectionResetError):
+            tls = await self._handshake(to, dial, not pinned)
+        self._was_pinned[to] = not pinned
+        return tls
 
-    def _only(self, *authorities: bytes) -> ssl.SSLContext:
-        """Trusts these alone. They sign for nobody but masters to be servers, whatever the name."""
-        context = _context(self._cert)
-        context.check_hostname = False
-        for ca in authorities:
-            context.load_verify_locations(cadata=ca)
-        return context
+    async def _handshake(self, to: Address, dial: Dial, pinned: bool) -> ssl.SSLSocket:
+        name = pin_text(self._pin) + ZONE if pinned else to.host
+        try:
+            return await dial(self._context(pinned), name)
+        except ssl.SSLCertVerificationError as e:
+            hint = "" if self._pin or self._other_cas else ": set TASKRAFT_CA_FILE (taskraft key ca)"
+            raise NotTrusted(f"{to} is no master of this cluster: {e.verify_message}{hint}") from None
 
     async def _fetch_ca(self, to: Address, dial: Dial) -> bytes:
         """Takes the CA that the pin names out of the server's chain, and says nothing to it."""
@@ -125,6 +140,11 @@ def _chain(tls: ssl.SSLSocket) -> list[bytes]:
     if below is None:
         raise NotTrusted("this Python shows no chain: set TASKRAFT_CA_FILE (taskraft key ca)")
     return [ssl.PEM_cert_to_DER_cert(c.public_bytes()) for c in below()]
+
+
+def _is_cluster_ca(certificate: bytes) -> bool:
+    """Reports whether a CA is a cluster's, which is named after its own pin."""
+    return f"taskraft cluster {pin_text(pin_of_ca(certificate))}".encode() in certificate
 
 
 def pin_of_ca(certificate: bytes) -> bytes:

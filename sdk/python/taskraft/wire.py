@@ -71,7 +71,7 @@ class Connection:
         self.step_time = CONNECT_TIME  # seconds for each wait
         self.end = math.inf  # the deadline of all waits
         self.buffer = bytearray()  # received and not consumed
-        self._trust = trust
+        self.trust = trust
         self._host = str(address).partition("://")[2]
         self._lock = threading.Lock()  # TLS allows one operation at a time
         self._unsent: collections.deque[memoryview] = collections.deque()
@@ -270,11 +270,10 @@ class Connection:
                 raise TimeoutError("timed out")
 
     async def _connect(self) -> None:
-        if self._trust is None:
+        if self.trust is None:
             self.sock = await self._dial()
         else:
-            await self._trust.prepare(self.address, self._dial_tls)
-            self.sock = await self._trust.connect(self.address, self._dial_tls)
+            self.sock = await self.trust.connect(self.address, self._dial_tls)
 
     async def _dial(self) -> socket.socket:
         host, port = self.address.host, self.address.port

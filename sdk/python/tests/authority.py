@@ -1,6 +1,7 @@
 """CAs and certificates in the form that clusters have, made with openssl."""
 
 import base64
+import shlex
 import ssl
 import subprocess
 from pathlib import Path
@@ -17,14 +18,16 @@ def token_for(pin: bytes, own: bytes = bytes(range(16))) -> str:
 
 
 class Authority:
-    """The CA of a cluster that does not exist."""
+    """The CA of a cluster that does not exist, or of a company."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, company: bool = False) -> None:
         self._dir = directory
         directory.mkdir()
         self._openssl("req -x509 -nodes -subj /CN=ca -days 2 -keyout ca.key -out ca.pem", key=True)
         self.file = directory / "ca.pem"
         self.pin = pin_of_ca(ssl.PEM_cert_to_DER_cert(self.file.read_text()))
+        if not company:
+            self._openssl(f"req -x509 -subj '/CN=taskraft cluster {pin_text(self.pin)}' -days 2 -key ca.key -out ca.pem")
 
     def server(self, name: str = "") -> ssl.SSLContext:
         """Returns what a server of this cluster needs, or one with another name."""
@@ -39,7 +42,7 @@ class Authority:
 
     def _openssl(self, arguments: str, key: bool = False) -> None:
         curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"] if key else []
-        command = ["openssl", *arguments.split(), *curve]
+        command = ["openssl", *shlex.split(arguments), *curve]
         subprocess.run(command, cwd=self._dir, check=True, capture_output=True)
 
 

@@ -1,6 +1,7 @@
 """Whom the token is shown to, and who is believed to be a master."""
 
 import asyncio
+import contextlib
 import os
 import ssl
 import subprocess
@@ -15,8 +16,8 @@ import taskraft
 from taskraft.masters import Masters
 from taskraft.proof import Proof
 from taskraft.testing import Master
-from taskraft.token import read_token
-from taskraft.trust import pin_of_ca
+from taskraft.token import pin_text, read_token
+from taskraft.trust import ZONE, pin_of_ca
 from taskraft.twins import block
 
 DONE = (200, {"id": "7"})
@@ -148,6 +149,44 @@ def test_two_cluster_keys(ours: Authority, tmp_path: Path) -> None:
     for trust in ({}, {"token": token_for(ours.pin)}):
         with Mock(lambda m: DONE, ours.server()) as server:
             assert masters(server, ca_file=str(both), **trust).get("/") == DONE[1]
+
+
+@pytest.mark.parametrize("given", ["company", "both", "both and a token"])
+def test_other_cas_get_ordinary_tls(ours: Authority, tmp_path: Path, given: str) -> None:
+    company, file = Authority(tmp_path / "company", company=True), tmp_path / "ca.pem"
+    file.write_text(company.file.read_text() + ("" if given == "company" else ours.file.read_text()))
+    token = token_for(ours.pin) if "token" in given else JWT
+
+    def reaches(context: ssl.SSLContext, host: str = "localhost") -> bool:
+        with Mock(lambda m: DONE, context) as server, contextlib.suppress(taskraft.NotTrusted):
+            server.address = server.address.replace("127.0.0.1", host)
+            masters(server, token=token, ca_file=str(file)).get("/")
+        return bool(server.requests)
+
+    routing = company.server("localhost")
+    routing.sni_callback = lambda _, name, __: None if name == "localhost" else ssl.ALERT_DESCRIPTION_UNRECOGNIZED_NAME
+    assert reaches(routing)
+    assert reaches(company.server("localhost"))
+    assert reaches(ours.server()) == (given != "company")
+    assert not reaches(company.server("localhost"), "127.0.0.1")
+    assert not reaches(company.server("wiki.example"))
+    assert not reaches(company.server(pin_text(ours.pin) + ZONE))
+
+
+def test_token_stays_with_its_own_cluster_key(ours: Authority, tmp_path: Path) -> None:
+    """Neither a second cluster in the CA file nor an open connection gets it."""
+    other, both, file = Authority(tmp_path / "other"), tmp_path / "both.pem", tmp_path / "token"
+    both.write_text(other.file.read_text() + ours.file.read_text())
+    file.touch(0o600)
+    file.write_text(token_for(other.pin))
+    with Mock(lambda m: DONE, other.server()) as server:
+        call = masters(server, token_file=str(file), ca_file=str(both))
+        call.get("/")
+        file.write_text(token_for(ours.pin))
+        call._proof.look()
+        with pytest.raises(taskraft.NotTrusted):
+            call.get("/")
+        assert len(server.requests) == 1
 
 
 def test_servers_of_the_web_need_a_known_ca(ours: Authority) -> None:

@@ -17,17 +17,21 @@ export function tokenFor(pin: Buffer, secret = 7): string {
   return PREFIX + toBase32(Buffer.concat([content, sum]));
 }
 
-/** The CA of a cluster that does not exist. */
+/** The CA of a cluster that does not exist, or of a company. */
 export class Authority {
   readonly #directory = mkdtempSync(join(tmpdir(), "taskraft-ca-"));
   readonly file = join(this.#directory, "ca.pem");
   readonly pem: string;
   readonly pin: Buffer;
 
-  constructor() {
+  constructor({ company = false } = {}) {
     this.#openssl("req -x509 -nodes -subj /CN=ca -days 2 -keyout ca.key -out ca.pem", true);
+    this.pin = pinOfCa(readFileSync(this.file, "utf8"));
+    if (!company) {
+      const subject = `/CN=taskraft cluster ${toBase32(this.pin)}`;
+      execFileSync("openssl", ["req", "-x509", "-subj", subject, "-days", "2", "-key", "ca.key", "-out", "ca.pem"], { cwd: this.#directory });
+    }
     this.pem = readFileSync(this.file, "utf8");
-    this.pin = pinOfCa(this.pem);
   }
 
   /** Returns what a server of this cluster shows: its certificate and, unless another is given, its CA's. */

@@ -10,8 +10,8 @@ import { test, type TestContext } from "node:test";
 import { call, NotTrusted, Refused, type Settings, task, Worker } from "taskraft";
 import { Masters } from "../dist/transport/masters.js";
 import { Proof } from "../dist/transport/proof.js";
-import { readToken } from "../dist/transport/token.js";
-import { pinOfCa } from "../dist/transport/trust.js";
+import { readToken, toBase32 } from "../dist/transport/token.js";
+import { pinOfCa, ZONE } from "../dist/transport/trust.js";
 import { Authority, tokenFor } from "./authority.js";
 import { Mock, type Said } from "./mocks.js";
 import { SECURE } from "./places.js";
@@ -66,6 +66,41 @@ test("a CA file may have two CAs, while a cluster changes its key", async (t) =>
 });
 
 const JWT = `eyJhbGciOiJFUzI1NiJ9.e30.${"s".repeat(86)}`;
+
+function caFileWith(...authorities: Authority[]): string {
+  const file = join(mkdtempSync(join(tmpdir(), "taskraft-")), "ca.pem");
+  writeFileSync(file, authorities.map(({ pem }) => pem).join(""));
+  return file;
+}
+
+for (const given of ["company", "both", "both and a token"]) {
+  test(`other CAs get ordinary TLS: ${given}`, async (t) => {
+    const company = new Authority({ company: true });
+    const caFile = given === "company" ? caFileWith(company) : caFileWith(company, ours);
+    const reaches = async (tls: ServerOptions, host = "localhost"): Promise<boolean> => {
+      const server = await serve(t, tls);
+      server.address = server.address.replace("127.0.0.1", host);
+      const client = masters(server, { token: given.includes("token") ? token : JWT, caFile });
+      await client.get("/").catch((e) => assert.ok(e instanceof NotTrusted, e));
+      return server.requests.length > 0;
+    };
+    const proxy = company.server({ name: "localhost" });
+    assert.ok(await reaches({ ...proxy, SNICallback: (name, done) => done(name === "localhost" ? null : new Error("no such site")) }));
+    assert.ok(await reaches(proxy));
+    assert.equal(await reaches(ours.server()), given !== "company");
+    assert.ok(!(await reaches(proxy, "127.0.0.1")));
+    assert.ok(!(await reaches(company.server({ name: "wiki.example" }))));
+    assert.ok(!(await reaches(company.server({ name: toBase32(ours.pin) + ZONE }))));
+  });
+}
+
+test("a token is not sent to a second cluster in the CA file, whatever the environment says", async (t) => {
+  process.env.NODE_TLS_REJECT_UNAUTHORIZED = "0";
+  t.after(() => delete process.env.NODE_TLS_REJECT_UNAUTHORIZED);
+  const server = await serve(t, other.server());
+  await assert.rejects(masters(server, { token, caFile: caFileWith(other, ours) }).get("/"), NotTrusted);
+  assert.equal(server.requests.length, 0);
+});
 
 test("only a JWT may be world-readable", () => {
   const file = join(mkdtempSync(join(tmpdir(), "taskraft-")), "token");

@@ -1,9 +1,7 @@
 /** One connection to a master. */
 
 import * as net from "node:net";
-import * as tls from "node:tls";
 
-import { NotTrusted } from "../core/errors.js";
 import { connected } from "./connected.js";
 import type { Address } from "./settings.js";
 import type { Trust } from "./trust.js";
@@ -42,21 +40,11 @@ export class Connection {
 
   /** Connects. With TLS it returns only after the master has proved itself: nothing is sent before. */
   static async open(address: Address, trust: Trust | undefined, signal: AbortSignal): Promise<Connection> {
-    const { host, port, text } = address;
-    if (!trust) {
-      const socket = net.connect({ host, port, noDelay: true });
-      await connected(socket, "connect", signal);
-      return new Connection(socket, trust);
+    if (trust) {
+      return new Connection(await trust.connect(address, signal), trust);
     }
-    const socket = tls.connect({ ...(await trust.options(address)), host, port, ALPNProtocols: ["http/1.1"] });
-    socket.setNoDelay(true);
-    try {
-      await connected(socket, "secureConnect", signal);
-    } catch (e) {
-      const { code = "", message } = e as NodeJS.ErrnoException;
-      const stranger = socket.authorizationError || /CERT|SIGNATURE/.test(code); // the latter in Deno
-      throw stranger ? new NotTrusted(`${text} is no master of this cluster: ${message}${trust.hint}`) : e;
-    }
+    const socket = net.connect({ host: address.host, port: address.port, noDelay: true });
+    await connected(socket, "connect", signal);
     return new Connection(socket, trust);
   }
 

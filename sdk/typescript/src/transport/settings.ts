@@ -18,7 +18,7 @@ export interface Settings {
   token?: string;
   /** A file that has the token, instead. */
   tokenFile?: string;
-  /** What `taskraft key ca` prints. */
+  /** What `taskraft key ca` prints, or the CA of a proxy. */
   caFile?: string;
   /** What `taskraft key cert` writes. */
   certFile?: string;

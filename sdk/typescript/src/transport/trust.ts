@@ -5,12 +5,15 @@
  * pin: the first 16 bytes of the SHA-256 of its public key. So the CA's certificate may come from
  * anybody. It is taken from the server's own chain, compared with the pin, and from then on it is
  * the only root that is trusted. Only then is anything said.
+ *
+ * A cluster's CA signs only for masters, so the host name does not matter. Any other CA, such as a
+ * proxy's, also signs for other sites, and gets ordinary TLS with the real host name.
  */
 
 import { createHash, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
-import { connect, type ConnectionOptions, type DetailedPeerCertificate } from "node:tls";
+import { connect, type ConnectionOptions, type DetailedPeerCertificate, type TLSSocket } from "node:tls";
 
 import { NotTrusted } from "../core/errors.js";
 import { decodeText } from "../core/textfile.js";
@@ -21,12 +24,15 @@ import { toBase32 } from "./token.js";
 export const ZONE = ".taskraft.internal"; // PIN.taskraft.internal asks for the certificate of that key
 
 const PEM = /-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----/gs;
+const HANDSHAKE_REJECTED = /^(ERR_SSL_|EPROTO$|ECONNRESET$)/; // as by a proxy that does not know the server name
 
 /** Knows by which certificates masters prove themselves. */
 export class Trust {
   readonly #pin: Buffer | undefined;
   readonly #own: ConnectionOptions; // what this program shows
-  #authorities: string[] | undefined; // nobody else is believed; none: those of the system are
+  #clusterCas: string[] = []; // none, with a pin: they are yet to be fetched
+  readonly #otherCas: string[] = []; // none, without a pin: the system's CAs are trusted
+  readonly #wasPinned = new Map<string, boolean>(); // how each server was last verified
 
   constructor(settings: Settings) {
     const own = settings.certFile ? readFileSync(settings.certFile) : undefined;
@@ -37,32 +43,65 @@ export class Trust {
       if (!authorities) {
         throw new TypeError(`${settings.caFile} has no certificate`);
       }
-      const pins = authorities.map((pem) => pinOfCa(pem)); // two, while a cluster changes its key
-      if (this.#pin && !pins.some((pin) => pin.equals(this.#pin!))) {
-        throw new NotTrusted(`${settings.caFile} is the CA of another cluster than the token`);
+      for (const ca of authorities) {
+        if (!isClusterCa(ca)) {
+          this.#otherCas.push(ca);
+        } else if (!this.#pin || this.#pin.equals(pinOfCa(ca))) {
+          this.#clusterCas.push(ca); // two, while a cluster changes its key
+        }
       }
-      this.#pin ??= pins[0];
-      this.#authorities = authorities;
+      if (this.#clusterCas[0]) {
+        this.#pin = pinOfCa(this.#clusterCas[0]);
+      } else if (this.#pin) {
+        throw new NotTrusted(`${settings.caFile} is the CA of another cluster than the token: add the output of taskraft key ca`);
+      }
     }
   }
 
-  /** What to add to the error for a certificate that is not trusted. */
-  get hint(): string {
-    return this.#pin ? "" : ": set TASKRAFT_CA_FILE (taskraft key ca)";
+  /** Opens a TLS connection to a master of the cluster, or to the certified owner of a host name. */
+  async connect(to: Address, signal: AbortSignal): Promise<TLSSocket> {
+    if (this.#pin && this.#clusterCas.length === 0) {
+      this.#clusterCas = [await this.#fetchCa(to, this.#pin)];
+    }
+    if (this.#clusterCas.length === 0 || this.#otherCas.length === 0) {
+      return this.#handshake(to, signal, this.#pin !== undefined);
+    }
+    // Each kind of CA needs its own server name, and so its own handshake.
+    const pinned = this.#wasPinned.get(to.text) ?? true;
+    try {
+      return await this.#handshake(to, signal, pinned);
+    } catch (e) {
+      if (!(e instanceof NotTrusted) && !HANDSHAKE_REJECTED.test((e as NodeJS.ErrnoException).code ?? "")) {
+        throw e;
+      }
+    }
+    const socket = await this.#handshake(to, signal, !pinned);
+    this.#wasPinned.set(to.text, !pinned);
+    return socket;
   }
 
-  /** Returns how to connect to a master so that it has to prove itself. */
-  async options(to: Address): Promise<ConnectionOptions> {
-    if (!this.#pin) {
-      return { ...this.#own, ...(isIP(to.host) ? {} : { servername: to.host }) };
+  async #handshake({ host, port, text }: Address, signal: AbortSignal, pinned: boolean): Promise<TLSSocket> {
+    const socket = connect({ ...this.#own, ...this.#verification(host, pinned), host, port, ALPNProtocols: ["http/1.1"] });
+    socket.setNoDelay(true);
+    try {
+      await connected(socket, "secureConnect", signal);
+    } catch (e) {
+      const { code = "", message } = e as NodeJS.ErrnoException;
+      const stranger = socket.authorizationError || /CERT|SIGNATURE/.test(code); // the latter in Deno
+      const hint = this.#pin || this.#otherCas.length > 0 ? "" : ": set TASKRAFT_CA_FILE (taskraft key ca)";
+      throw stranger ? new NotTrusted(`${text} is no master of this cluster: ${message}${hint}`) : e;
     }
-    this.#authorities ??= [await this.#fetchCa(to, this.#pin)];
-    return {
-      ...this.#own,
-      servername: toBase32(this.#pin) + ZONE,
-      ca: this.#authorities,
-      checkServerIdentity: () => undefined, // they sign for nobody but masters, whatever the name
-    };
+    return socket;
+  }
+
+  /** A CA that was given is enforced, even if NODE_TLS_REJECT_UNAUTHORIZED=0 was set for another library. */
+  #verification(host: string, pinned: boolean): ConnectionOptions {
+    if (pinned) {
+      const servername = toBase32(this.#pin!) + ZONE;
+      return { servername, ca: this.#clusterCas, rejectUnauthorized: true, checkServerIdentity: () => undefined };
+    }
+    const name = isIP(host) ? {} : { servername: host };
+    return this.#otherCas.length > 0 ? { ...name, ca: this.#otherCas, rejectUnauthorized: true } : name;
   }
 
   /** Takes the CA that the pin names out of the server's chain, and says nothing to it. */
@@ -87,6 +126,12 @@ function chain(leaf: DetailedPeerCertificate): string[] {
     found.push(new X509Certificate(last.raw).toString());
   }
   return found;
+}
+
+/** Reports whether a CA is a cluster's, which is named after its own pin. */
+function isClusterCa(pem: string): boolean {
+  const { subject = "" } = new X509Certificate(pem);
+  return subject.includes(`taskraft cluster ${toBase32(pinOfCa(pem))}`);
 }
 
 /** Returns the pin of a certificate's public key. */
