@@ -149,20 +149,39 @@ func TestRaisedLevelAsksForKinds(t *testing.T) {
 		if rec := r.session("w"); len(rec.Kinds) != 0 {
 			t.Errorf("the log has %v at level 1", rec.Kinds)
 		}
-		again := func(s *Stream) bool {
-			n, hash := hashOf()
-			s.Heartbeat(1, n, hash)
-			return r.next(s).AttachAgain
-		}
-		if again(s) {
-			t.Error("asked to attach again at level 1")
-		}
 		r.raise()
-		if !again(s) || again(plain) {
-			t.Error("want only the worker that named kinds asked to attach again")
+		_, err := s.Next(t.Context())
+		if _, retried := errors.AsType[*NotLeaderError](err); !retried {
+			t.Errorf("the stream ended with %v, want an error after which workers attach again", err)
 		}
-		if s = r.attach(h); again(s) || len(r.session("w").Kinds) != 1 {
-			t.Errorf("attached again, and the table has %v", r.session("w").Kinds)
+		s = r.attach(h)
+		if kinds := r.session("w").Kinds; len(kinds) != 1 {
+			t.Errorf("attached again, and the table has %v", kinds)
+		}
+		r.apply(submitKind("q", "mail", 2))
+		if len(r.next(s).Assignments) != 1 || len(r.next(plain).Assignments) != 1 {
+			t.Error("want a task for the new stream, and one for the stream that was up to date")
+		}
+	})
+}
+
+func TestRaisedLevelEndsAWaitingPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil)
+		defer r.close()
+		p := Poll{Hello: hello("w", "b", 1, "q"), Max: 1, Wait: time.Minute}
+		p.Blobs = true
+		go func() {
+			for err := error(nil); err == nil; {
+				p.Seq++
+				_, _, err = r.e.Poll(t.Context(), p)
+			}
+		}()
+		synctest.Wait()
+		r.raise()
+		time.Sleep(time.Second)
+		if !r.session("w").Blobs {
+			t.Error("the session still lacks blobs")
 		}
 	})
 }

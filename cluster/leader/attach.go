@@ -2,7 +2,6 @@ package leader
 
 import (
 	"context"
-	"math"
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
@@ -46,6 +45,7 @@ type Attached struct {
 type attach struct {
 	hello     Hello
 	token     Token
+	level     uint32  // the feature level before the command was built
 	stream    *Stream // set with leadership.mu held, once registered
 	abandoned bool    // the caller has stopped waiting
 }
@@ -62,17 +62,6 @@ func (l *leadership) openCommand(ctx context.Context, h Hello, takeover, pull bo
 		open.Has, open.Blobs = h.Has, h.Blobs && l.featureLevel() >= feature.Blobs
 	}
 	return &fsmpb.Command{Principal: TokenOf(ctx).Principal("worker:" + h.Worker), Kind: &fsmpb.Command_OpenSession{OpenSession: open}}
-}
-
-// outdatedFrom returns the feature level from which the table could know more of what the process runs and has.
-func (h *Hello) outdatedFrom(rec *fsm.Session) uint16 {
-	switch {
-	case !rec.Names(h.Kinds, h.Programs, h.Steps) || !rec.HasAmounts(h.Has):
-		return feature.TaskMatching
-	case rec.Blobs != h.Blobs:
-		return feature.Blobs
-	}
-	return math.MaxUint16
 }
 
 // featureLevel is the table's level. It never goes down, so what is written by it may be a
@@ -108,7 +97,7 @@ func (e *Engine) Attach(ctx context.Context, h Hello) (*Stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := &attach{hello: h, token: TokenOf(ctx)}
+	at := &attach{hello: h, token: TokenOf(ctx), level: l.featureLevel()}
 	res, _, err := l.propose(ctx, l.openCommand(ctx, h, takeover, false), onApply{attach: at})
 	if err != nil {
 		l.abandonAttach(at)
@@ -172,6 +161,9 @@ func (l *leadership) registerStream(m *fsm.Machine, at *attach, res *fsm.Result)
 	}
 	l.flushLater(s)
 	l.e.count.attaches.Add(1)
+	if at.level < uint32(l.level) {
+		l.renewIfOutdated(sess)
+	}
 }
 
 // resend puts into the outbox what the session holds and the worker does not know about. A

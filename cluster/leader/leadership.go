@@ -169,7 +169,7 @@ func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 	defer l.mu.Unlock()
 	l.applySeq++
 	l.unread += max(len(a.Events)-m.Touched(), 0)
-	l.level = m.FeatureLevel()
+	l.followLevel(m.FeatureLevel())
 	l.observe(m) // before the answers: a caller's next submit must meet a token's new rate
 	for i := range a.Events {
 		l.noteEvent(m, &a.Events[i])

@@ -42,10 +42,13 @@ type pendingPoll struct {
 	unlisted bool // its session runs attempts that its process does not list
 	wake     Bell // the fields below have changed
 
+	outdatedFrom uint16 // see Hello.outdatedFrom
+
 	// Guarded by leadership.mu.
 	consumer consumer
 	recheck  bool // an earlier poll of the session may have got tasks
 	noMore   bool
+	outdated bool  // see renewIfOutdated
 	err      error // why it ended
 }
 
@@ -196,7 +199,8 @@ func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
 	}
 	w := &pendingPoll{
 		session: s, seq: p.Seq, ttl: s.ttl, unlisted: l.e.table.M.HasUnlisted(session, p.Held), wake: NewBell(),
-		recheck: s.proposedPoll != nil, // only an entry behind that one can tell what it gets
+		recheck:      s.proposedPoll != nil, // only an entry behind that one can tell what it gets
+		outdatedFrom: p.outdatedFrom(rec),
 	}
 	w.consumer = consumer{session: session, poll: w, slots: p.Max, hadTask: rec.AssignedTotal > 0}
 	s.poll = w
@@ -243,7 +247,7 @@ func (l *leadership) nextPollAct(w *pendingPoll) (pollAct, error) {
 		w.consumer.blocked = true // until this request is answered
 		l.updateRoundRobins(&w.consumer)
 		return pollNow, nil
-	case w.noMore:
+	case w.noMore || w.outdated:
 		return pollDone, nil
 	}
 	return pollWaits, nil

@@ -262,9 +262,6 @@ func (s *Stream) Heartbeat(seq uint64, count int, hash uint64) {
 		s.outbox.again = true
 		l.e.count.mismatches.Add(1)
 	}
-	if l.level >= s.outdatedFrom { // the level was raised since it attached
-		s.outbox.again = true
-	}
 	switch {
 	case heartbeatEvery(s.session.ttl) < 2*sweepEvery, !s.heartbeatOwed && len(l.heartbeatsOwed) == maxHeartbeatsOwed:
 		s.wake.Ring()

@@ -1,0 +1,46 @@
+package leader
+
+import (
+	"math"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+)
+
+// outdatedFrom returns the feature level from which the table could know more of what the process runs and has.
+// Every capability that openCommand leaves out below some level needs a case here.
+func (h *Hello) outdatedFrom(rec *fsm.Session) uint16 {
+	switch {
+	case !rec.Names(h.Kinds, h.Programs, h.Steps) || !rec.HasAmounts(h.Has):
+		return feature.TaskMatching
+	case rec.Blobs != h.Blobs:
+		return feature.Blobs
+	}
+	return math.MaxUint16
+}
+
+// followLevel notes the table's feature level, and renews the sessions that a higher level has outdated.
+func (l *leadership) followLevel(level uint16) {
+	if level == l.level {
+		return
+	}
+	l.level = level
+	for _, s := range l.byID {
+		l.renewIfOutdated(s)
+	}
+}
+
+// renewIfOutdated has a worker register again if the table can now record more of its capabilities. Its
+// session and attempts continue.
+//
+// A stream ends as in a failover, which every kind and version of worker handles. A draining worker needs no
+// capabilities until it attaches again. A waiting poll returns, because the next poll renews the session.
+func (l *leadership) renewIfOutdated(s *session) {
+	if stream := s.stream; stream != nil && !stream.draining && l.level >= stream.outdatedFrom {
+		l.endStream(stream, &NotLeaderError{})
+	}
+	if poll := s.poll; poll != nil && l.level >= poll.outdatedFrom {
+		poll.outdated = true
+		poll.wake.Ring()
+	}
+}
