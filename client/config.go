@@ -24,7 +24,8 @@ type Config struct {
 	TokenFile string
 	// CAFile is the path of a file with the output of `taskraft key ca`, which verifies the masters
 	// if the token is a workload's JWT. It is then required, and reread like TokenFile. With other
-	// credentials it is ignored.
+	// credentials it is ignored. Any other CA in the file, such as a proxy's, is used for
+	// ordinary TLS with the host name.
 	CAFile string
 	// ClusterKeyFile is the path of a file that contains the cluster key, which turns on TLS and
 	// grants full access. The file is reread like TokenFile.

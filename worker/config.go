@@ -59,7 +59,8 @@ type Config struct {
 	TokenFile string
 	// CAFile is the path of a file with the output of `taskraft key ca`, which verifies the masters
 	// if the token is a workload's JWT. It is then required, and reread like TokenFile. With other
-	// credentials it is ignored. A push worker cannot use a JWT.
+	// credentials it is ignored. A push worker cannot use a JWT. Any other CA in the file, such as a proxy's, is used for
+	// ordinary TLS with the host name.
 	CAFile string
 	// ClusterKeyFile is the path of a file that contains the cluster key, which turns on TLS. The
 	// file is reread like TokenFile. The key grants full access, and handlers must not be able to

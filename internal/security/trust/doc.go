@@ -28,6 +28,7 @@
 //	follow.go       its file, read anew, and connections that end with a key
 //	public.go       the operator's own certificate, for browsers
 //	handshake.go    TLS between parties
+//	verification.go the cluster key, or ordinary TLS with a proxy's CA; transport.go: both for HTTP
 //	identity.go     who the other side is
 //	gate.go         TLS or plain text at a master's ports
 //	conn.go         one accepted connection; secure.go: one that was made

@@ -96,7 +96,7 @@ func (p *Party) use(now look, log *slog.Logger) {
 	ended := 0
 	for c := range p.open {
 		c.outdated = c.outdated || has.tokenID() != was.tokenID()
-		if !has.trust(c.who.Key) {
+		if !has.vouchesFor(c) {
 			c.raw.Close()
 			delete(p.open, c)
 			ended++
@@ -128,7 +128,7 @@ func (p *Party) CloseOutdated(since time.Time) bool {
 func (p *Party) keep(c *Conn) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.has.trust(c.who.Key) {
+	if !p.has.vouchesFor(c) {
 		return errStranger
 	}
 	p.open[c] = struct{}{}

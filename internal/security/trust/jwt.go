@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"os"
 	"regexp"
-	"strings"
+	"slices"
 
 	"github.com/taskraft/taskraft/internal/input/textfile"
 )
@@ -48,15 +48,27 @@ func (f *secretFile) withCA(jwt string) (string, error) {
 }
 
 // parseWorkload takes the pins of the CA file's cluster keys. With them it verifies masters as a token does.
+// The file's other CAs are for ByName.
 func (f *secretFile) parseWorkload(jwt, ca string) (secrets, error) {
 	has := secrets{jwt: jwt}
 	for block, rest := pem.Decode([]byte(ca)); block != nil; block, rest = pem.Decode(rest) {
-		if c, err := x509.ParseCertificate(block.Bytes); err == nil && strings.HasPrefix(c.Subject.CommonName, authorityName) {
-			has.cas = append(has.cas, pinOf(c.RawSubjectPublicKeyInfo))
+		c, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			continue
 		}
+		pin := pinOf(c.RawSubjectPublicKeyInfo)
+		if c.Subject.CommonName == pin.authority().CommonName {
+			has.cas = append(has.cas, pin)
+			continue
+		}
+		if has.otherCAs == nil {
+			has.otherCAs = x509.NewCertPool()
+		}
+		has.otherCAs.AddCert(c)
+		has.otherCAsSum = pinOf(slices.Concat(has.otherCAsSum[:], c.Raw))
 	}
-	if len(has.cas) == 0 {
-		return secrets{}, fmt.Errorf("%w, but %s contains no Taskraft cluster certificate", ErrNoCA, f.caFile)
+	if len(has.cas) == 0 && has.otherCAs == nil {
+		return secrets{}, fmt.Errorf("%w, but %s contains no Taskraft cluster certificate and no other CA", ErrNoCA, f.caFile)
 	}
 	return has, nil
 }

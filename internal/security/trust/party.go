@@ -51,6 +51,9 @@ type secrets struct {
 	keys  []*Key // the first signs, all are trusted
 	jwt   string
 	cas   []Pin // with a JWT: the cluster keys of the CA file
+
+	otherCAs    *x509.CertPool // with a JWT: the rest of the CA file; nil: there is none
+	otherCAsSum Pin            // changes with otherCAs
 }
 
 // tokenID names the token that connections are authenticated with. It is zero without one.
@@ -76,13 +79,16 @@ func (s secrets) String() string {
 	return strings.Join(names, " ")
 }
 
-// pin names the key that signs, or that the token is for.
+// pin names the key that signs, or that the token is for. It is zero for a JWT without the cluster's CA.
 func (s secrets) pin() Pin {
 	if s.token != nil {
 		return s.token.cluster
 	}
-	if s.jwt != "" {
+	if len(s.cas) > 0 {
 		return s.cas[0]
+	}
+	if s.jwt != "" {
+		return Pin{}
 	}
 	return s.keys[0].pin
 }

@@ -14,15 +14,24 @@ func (p *Party) Secure(ctx context.Context, to Service, raw net.Conn) (*Conn, er
 }
 
 func (p *Party) secure(ctx context.Context, to Service, raw net.Conn, accept func(Identity) error) (*Conn, error) {
-	c := &Conn{raw: raw, records: &gathered{Conn: raw}, service: to, proved: true}
-	t := tls.Client(c.records, p.client(to, &c.who, accept))
+	c := newOutgoing(to, raw)
+	return p.handshake(ctx, c, p.client(to, &c.who, accept))
+}
+
+func newOutgoing(to Service, raw net.Conn) *Conn {
+	return &Conn{raw: raw, records: &gathered{Conn: raw}, service: to, proved: true}
+}
+
+// handshake secures an outgoing connection, or closes it.
+func (p *Party) handshake(ctx context.Context, c *Conn, cfg *tls.Config) (*Conn, error) {
+	t := tls.Client(c.records, cfg)
 	err := t.HandshakeContext(ctx)
 	if err == nil {
 		c.Conn = t
 		err = p.keep(c)
 	}
 	if err != nil {
-		raw.Close()
+		c.raw.Close()
 		p.suspect()
 		if notTLS(err) && p.HasToken() {
 			err = &plainError{err}
@@ -56,6 +65,9 @@ func Explain(err error) string {
 	}
 	if other, ok := errors.AsType[*OtherKeyError](err); ok {
 		return other.text()
+	}
+	if invalid, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return "presents a certificate that the CA file does not verify: " + invalid.Err.Error()
 	}
 	if errors.Is(err, errStranger) {
 		return "presents no Taskraft cluster certificate"

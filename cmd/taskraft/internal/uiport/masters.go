@@ -76,24 +76,26 @@ func (m *Masters) dial(ctx context.Context) (net.Conn, error) {
 	m.mu.Unlock()
 	var all error
 	for _, addr := range addrs {
-		conn, err := m.connect(ctx, addr)
-		if err == nil {
-			m.prefer(addr)
-			return conn, nil
+		for _, how := range m.party.Verifications() {
+			conn, err := m.connect(ctx, addr, how)
+			if err == nil {
+				m.prefer(addr)
+				return conn, nil
+			}
+			all = errors.Join(all, fmt.Errorf("%s: %w", addr, err))
 		}
-		all = errors.Join(all, fmt.Errorf("%s: %w", addr, err))
 	}
 	return nil, all
 }
 
-func (m *Masters) connect(ctx context.Context, addr string) (net.Conn, error) {
+func (m *Masters) connect(ctx context.Context, addr string, how trust.Verification) (net.Conn, error) {
 	raw, err := (&net.Dialer{Timeout: dialWithin}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, secureWithin)
 	defer cancel()
-	conn, err := m.party.Secure(ctx, trust.HTTP, raw)
+	conn, err := m.party.SecureBy(ctx, how, trust.HTTP, addr, raw)
 	if err != nil { // a nil *Conn is no nil net.Conn
 		return nil, err
 	}

@@ -98,21 +98,5 @@ func (a *App) HTTPClient() (scheme string, c *http.Client, err error) {
 	if party == nil {
 		return "http", http.DefaultClient, nil
 	}
-	t := http.DefaultTransport.(*http.Transport).Clone()
-	t.TLSClientConfig = party.Client(trust.HTTP)
-	return "https", &http.Client{Transport: jwtTransport{t, party}}, nil
-}
-
-// jwtTransport sends the party's JWT, if it has one.
-type jwtTransport struct {
-	*http.Transport
-	party *trust.Party
-}
-
-// RoundTrip implements http.RoundTripper.
-func (t jwtTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.URL.Scheme == "https" { // a redirect could lead to plaintext
-		r = t.party.WithJWT(r)
-	}
-	return t.Transport.RoundTrip(r)
+	return "https", &http.Client{Transport: party.Transport(http.DefaultTransport.(*http.Transport))}, nil
 }

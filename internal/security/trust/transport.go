@@ -1,0 +1,83 @@
+package trust
+
+import (
+	"crypto/tls"
+	"errors"
+	"net/http"
+	"net/http/httptrace"
+	"sync/atomic"
+)
+
+var errPlainURL = errors.New("the URL uses plaintext, but the credentials require TLS")
+
+// httpTransport has a transport for each Verification.
+type httpTransport struct {
+	party  *Party
+	byKey  *http.Transport
+	byName *http.Transport // nil: the party has no other CAs
+}
+
+// Transport returns a copy of base that verifies servers, and adds the party's JWT to requests. A redirect to
+// another host is followed only to a holder of the cluster key, and no redirect is followed to plaintext.
+func (p *Party) Transport(base *http.Transport) http.RoundTripper {
+	t := &httpTransport{party: p, byKey: base.Clone()}
+	t.byKey.TLSClientConfig = p.Client(HTTP)
+	if has := p.secrets(); has.otherCAs != nil {
+		t.byName = base.Clone()
+		t.byName.TLSClientConfig = has.clientByName(HTTP)
+	}
+	return t
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t *httpTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Scheme != "https" {
+		if r.Body != nil {
+			r.Body.Close()
+		}
+		return nil, errPlainURL
+	}
+	r = t.party.WithJWT(r)
+	switch {
+	case t.byName == nil || r.URL.Host != hostBeforeRedirects(r):
+		return t.byKey.RoundTrip(r)
+	case t.party.Verifications()[0] == ByName:
+		return t.byName.RoundTrip(r)
+	}
+	return t.byKeyOrName(r)
+}
+
+// byKeyOrName repeats a request only if its handshake has failed, so that nothing is sent twice.
+func (t *httpTransport) byKeyOrName(r *http.Request) (*http.Response, error) {
+	var rejected, connected atomic.Bool
+	ctx := httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
+		TLSHandshakeDone: func(_ tls.ConnectionState, err error) { rejected.Store(err != nil) },
+		GotConn:          func(httptrace.GotConnInfo) { connected.Store(true) },
+	})
+	resp, err := t.byKey.RoundTrip(r.WithContext(ctx))
+	if connected.Load() || !rejected.Load() {
+		return resp, err
+	}
+	again := r.Clone(r.Context())
+	if r.GetBody != nil {
+		if again.Body, err = r.GetBody(); err != nil {
+			return nil, err
+		}
+	}
+	return t.byName.RoundTrip(again)
+}
+
+// CloseIdleConnections is called by the method of http.Client.
+func (t *httpTransport) CloseIdleConnections() {
+	t.byKey.CloseIdleConnections()
+	if t.byName != nil {
+		t.byName.CloseIdleConnections()
+	}
+}
+
+func hostBeforeRedirects(r *http.Request) string {
+	for r.Response != nil {
+		r = r.Response.Request
+	}
+	return r.URL.Host
+}

@@ -1,0 +1,52 @@
+package trust
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+)
+
+// Verification is how a caller verifies a server. Each needs its own server name, and so its own handshake.
+type Verification int
+
+const (
+	// ByKey accepts holders of the cluster key under any host name, because a cluster's CA signs for no other server.
+	ByKey Verification = iota
+	// ByName is ordinary TLS with the other CAs in the CA file of a JWT, such as a proxy's CA. They also
+	// sign for other sites, so the certificate must have the host name.
+	ByName
+)
+
+// Verifications returns what the party's files allow, in the order in which to try. It is never empty.
+func (p *Party) Verifications() []Verification {
+	switch has := p.secrets(); {
+	case has.otherCAs == nil:
+		return []Verification{ByKey}
+	case len(has.cas) == 0:
+		return []Verification{ByName}
+	}
+	return []Verification{ByKey, ByName}
+}
+
+// SecureBy is Secure with one of the party's Verifications, for a connection to addr (host:port).
+func (p *Party) SecureBy(ctx context.Context, how Verification, to Service, addr string, raw net.Conn) (*Conn, error) {
+	has := p.secrets()
+	if how == ByKey || has.otherCAs == nil { // the file may have changed
+		return p.Secure(ctx, to, raw)
+	}
+	cfg := has.clientByName(to)
+	cfg.ServerName, _, _ = net.SplitHostPort(addr) // without a name the handshake fails
+	c := newOutgoing(to, raw)
+	c.who.Key = has.otherCAsSum
+	return p.handshake(ctx, c, cfg)
+}
+
+// clientByName is the configuration of ByName, without the server name.
+func (s secrets) clientByName(to Service) *tls.Config {
+	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{string(to)}, RootCAs: s.otherCAs}
+}
+
+// vouchesFor reports whether the cluster key or the CAs that verified a connection are still trusted.
+func (s secrets) vouchesFor(c *Conn) bool {
+	return s.trust(c.who.Key) || (s.otherCAs != nil && c.who.Key == s.otherCAsSum)
+}
