@@ -5,8 +5,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math"
-	"strings"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -151,19 +149,6 @@ func (s *Server) WatchLeader(_ *taskraftv1.WatchLeaderRequest, stream grpc.Serve
 	}
 }
 
-// watchRoster has WatchLeader report added and moved masters. A client that knows only the leader
-// would otherwise not find them once that has failed.
-func (s *Server) watchRoster(ctx context.Context) {
-	for tick := time.Tick(250 * time.Millisecond); ; {
-		select {
-		case <-tick:
-			s.roster.Set(strings.Join(s.masters(), ","))
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
 // GetStateDigest returns SHA-256 of this master's canonical snapshot.
 func (s *Server) GetStateDigest(ctx context.Context, _ *taskraftv1.GetStateDigestRequest) (*taskraftv1.GetStateDigestResponse, error) {
 	index, sum, err := s.node.Digest(ctx)
@@ -180,17 +165,4 @@ func (s *Server) GetStateHash(ctx context.Context, req *taskraftv1.GetStateHashR
 		return nil, s.statusOf(err)
 	}
 	return &taskraftv1.GetStateHashResponse{Index: index, Hash: fmt.Sprintf("%016x", hash), Position: s.position(s.node.Position())}, nil
-}
-
-// masters returns every master's gRPC address, from the member records.
-func (s *Server) masters() []string {
-	var out []string
-	// A stale read without a minimum index cannot fail on a running node; on a
-	// stopped one the list stays empty.
-	_, _ = s.node.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
-		for member := range m.Members() {
-			out = append(out, member.GetGrpc())
-		}
-	})
-	return out
 }

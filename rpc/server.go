@@ -99,14 +99,14 @@ type Server struct {
 	grpc        *grpc.Server
 	local       *inproc.Conn
 	health      *health.Server
-	roster      *leader.Signal[string] // changes with the addresses of the masters
+	roster      *leader.Signal[rosterAddresses] // changes with the addresses of the masters
 	stop        context.CancelFunc
 	wg          sync.WaitGroup
 }
 
 // NewServer returns a server for node; Serve starts it.
 func NewServer(node *cluster.Node, cfg Config) *Server {
-	s := &Server{node: node, cfg: cfg, limiter: newConnLimiter(cfg.Gate, cfg.Owner), health: health.NewServer(), roster: leader.NewSignal("")}
+	s := &Server{node: node, cfg: cfg, limiter: newConnLimiter(cfg.Gate, cfg.Owner), health: health.NewServer(), roster: leader.NewSignal(rosterAddresses{})}
 	if cfg.SSO != nil && cfg.Gate != nil {
 		s.sso = cfg.SSO(node)
 	}

@@ -154,7 +154,7 @@ func (s *Server) notLeader(l leader.Leader) error {
 		})
 	}
 	return statusError(codes.FailedPrecondition, reason.NotLeader, "not the leader: ask "+l.Name+" at "+l.GRPC, map[string]string{
-		"leader": l.Name, "leader_grpc": l.GRPC, "leader_http": l.HTTP,
+		"leader": l.Name, "leader_grpc": l.GRPC, "leader_http": l.HTTP, reason.MetaCluster: s.node.ClusterID(),
 		"term": strconv.FormatUint(l.Term, 10), "masters": strings.Join(s.masters(), ","),
 	})
 }

@@ -118,6 +118,7 @@ func runConfigured(t *testing.T, cfg cluster.Config) *master {
 	calls := rpc.NewServer(node, rc)
 	server := web.NewServer(web.Config{
 		Node: node, Conn: calls.Local(), Callers: calls.Callers(), Name: cfg.Name, Hosts: []string{"tasks.example"}, MaxPayload: rc.MaxPayload, Gate: gate, Logger: cfg.Logger,
+		Members: calls.HTTPMembers,
 	})
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(edge) }()

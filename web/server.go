@@ -34,6 +34,8 @@ type Config struct {
 	Conn api.Conn
 	// Callers tells who makes a request, as the master's gRPC server does.
 	Callers *auth.Callers
+	// Members returns the masters' HTTP addresses for the header Taskraft-Members; nil: there is no such header.
+	Members func() string
 	// Name of the master.
 	Name string
 	// Hosts are further names under which clients reach this master. Loopback, the
@@ -88,7 +90,7 @@ func NewServer(cfg Config) *Server {
 	g := newGuard(cfg, open)
 	g.askToLogIn = pages.AskToLogIn
 	return &Server{api: calls, pages: pages, gate: cfg.Gate, http: &http.Server{
-		Handler:           g.around(mux),
+		Handler:           g.around(announceMembers(cfg, mux)),
 		ReadHeaderTimeout: headersWithin,
 		IdleTimeout:       idleFor,
 		MaxHeaderBytes:    maxHeaders,

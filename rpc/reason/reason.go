@@ -368,6 +368,7 @@ const (
 	MetaLeaderGRPC = "leader_grpc" // host:port
 	MetaLeaderHTTP = "leader_http" // host:port
 	MetaTerm       = "term"        // decimal
+	MetaCluster    = "cluster_id"  // of the answering master
 	MetaMasters    = "masters"     // every master's gRPC address, comma separated
 )
 

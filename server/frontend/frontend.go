@@ -31,6 +31,7 @@ func (c Config) New(cfg *server.Config, node *cluster.Node, api *rpc.Server) ser
 	http := web.NewServer(web.Config{
 		Node: node, Conn: api.Local(), Callers: api.Callers(), Name: cfg.Node.Name, Hosts: c.HTTPHosts, Advertised: cfg.Node.HTTP,
 		MaxPayload: max(cfg.API.MaxPayload, cfg.API.MaxResult), Gate: gate, Logger: log, Debug: c.Debug, OIDCSecretFile: c.OIDCSecretFile,
+		Members: api.HTTPMembers,
 	})
 	out := server.Frontends{HTTP: filtered{http, func(l net.Listener) net.Listener {
 		return listenTo(owner, l, api.Callers().Refused, log)

@@ -1,0 +1,26 @@
+package web
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/taskraft/taskraft/rpc/auth"
+)
+
+// announceMembers names the cluster and its members in the responses of the API and of /livez, from which the
+// SDKs learn where to fail over. A caller that has not authenticated is told nothing.
+func announceMembers(cfg Config, next http.Handler) http.Handler {
+	if cfg.Members == nil {
+		return next
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		forSDK := r.URL.Path == "/livez" || strings.HasPrefix(r.URL.Path, "/v1/")
+		if forSDK && auth.Of(r.Context()) != nil {
+			if members := cfg.Members(); members != "" {
+				w.Header().Set("Taskraft-Cluster", cfg.Node.ClusterID())
+				w.Header().Set("Taskraft-Members", members)
+			}
+		}
+		next.ServeHTTP(w, r)
+	})
+}
