@@ -139,10 +139,11 @@ func details(st *status.Status) (*errdetails.ErrorInfo, time.Duration) {
 func redirect(md map[string]string) *taskraftv1.LeaderInfo {
 	term, _ := strconv.ParseUint(md[reason.MetaTerm], 10, 64)
 	info := &taskraftv1.LeaderInfo{
-		Name: md[reason.MetaLeader],
-		Grpc: md[reason.MetaLeaderGRPC],
-		Http: md[reason.MetaLeaderHTTP],
-		Term: term,
+		Name:      md[reason.MetaLeader],
+		Grpc:      md[reason.MetaLeaderGRPC],
+		Http:      md[reason.MetaLeaderHTTP],
+		Term:      term,
+		ClusterId: md[reason.MetaCluster],
 	}
 	if masters := md[reason.MetaMasters]; masters != "" {
 		info.Masters = strings.Split(masters, ",")

@@ -78,6 +78,7 @@ type tries struct {
 
 func (t *tries) onLeader(call Call) error {
 	for {
+		t.f.awaitIntroduction(t.ctx)
 		to := t.f.leader()
 		if done, err := t.one(to, call); done {
 			return err

@@ -12,7 +12,8 @@
 //	leader n2 ◀─────── the same calls again ──────────┘        abandoned and repeated
 //
 // The known leader only moves forward: a higher term wins at once, a lower one is
-// ignored, and within a term there is one leader. Another cluster id starts over.
+// ignored, and within a term there is one leader. Another cluster id at a configured
+// address starts over. A learned address gets calls only while it reports the known id.
 //
 // Do repeats what is safe to repeat (see classify) until the caller's context ends,
 // with full-jitter pauses between 20 ms and 1 s that end early when a leader
@@ -32,6 +33,7 @@
 //
 //	follower.go   configuration, the set of masters, start and end
 //	leader.go     the known leader: terms, changes of leadership, positions
+//	learned.go    learned addresses that are unreachable, or belong to another cluster
 //	master.go     one master: connection, watch stream, liveness
 //	contact.go    who answers at each address, what is hopeless, the log of outages
 //	explain.go    gRPC's connection errors in plain words

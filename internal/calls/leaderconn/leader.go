@@ -106,6 +106,10 @@ func (f *Follower) followLeader() {
 	}
 	f.log.Debug("following the leader", "addr", m.addr, "term", f.known.term)
 	m.reconnect() // it may have been down until a moment ago, but leads now
+	select {
+	case m.rewatch <- struct{}{}:
+	default:
+	}
 	f.beginLeadership(m)
 	for _, other := range f.order {
 		if other != m {
@@ -148,6 +152,8 @@ func (f *Follower) leader() target {
 	m := f.current.master
 	if m == nil {
 		m = f.rotate()
+	} else if !f.usable(m) {
+		m = f.detour()
 	}
 	return target{m, m.leaderCalls.ctx, f.current.over}
 }
@@ -167,12 +173,17 @@ func (f *Follower) nextMaster() (target, int) {
 	return target{m, m.calls.ctx, f.current.over}, len(f.order)
 }
 
-// rotate returns the next master. While a leader is known, which can answer every call, it skips
+// rotate returns the next usable master. While a leader is known, which can answer every call, it skips
 // followers that have hung lately. Called with mu held.
-func (f *Follower) rotate() (m *master) {
+func (f *Follower) rotate() *master {
+	m := f.order[0] // a configured address
 	for range f.order {
 		f.next++
-		m = f.order[f.next%len(f.order)]
+		next := f.order[f.next%len(f.order)]
+		if !f.usable(next) {
+			continue
+		}
+		m = next
 		if leader := f.current.master; leader == nil || leader == m || time.Now().After(m.avoidUntil) {
 			break
 		}

@@ -88,14 +88,19 @@ func TestTheLeaderIsKept(t *testing.T) {
 		f.Learn(&taskraftv1.LeaderInfo{Grpc: leader, Term: term, ClusterId: "x", Masters: masters}, given)
 	}
 	learn(1, leader, given, leader, other)
-	to := f.leader()
+	leading := func() *master {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		return f.current.master
+	}
+	to := leading()
 	learn(1, leader, given, other)
-	if now := f.leader(); now.master != to.master || now.master.ctx.Err() != nil {
-		t.Fatalf("calls go to %s, closed: %v; want the leader's open connection", now.addr, now.master.ctx.Err())
+	if now := leading(); now != to || now.ctx.Err() != nil {
+		t.Fatalf("calls go to %s, closed: %v; want the leader's open connection", now.addr, now.ctx.Err())
 	}
 	learn(1, "", given, other) // one that does not list the leader
-	if now := f.leader(); now.master != to.master || now.master.ctx.Err() != nil {
-		t.Fatalf("calls go to %s, closed: %v; want the leader's open connection", now.addr, now.master.ctx.Err())
+	if now := leading(); now != to || now.ctx.Err() != nil {
+		t.Fatalf("calls go to %s, closed: %v; want the leader's open connection", now.addr, now.ctx.Err())
 	}
 	learn(2, other, given)
 	learn(2, other, given, other)

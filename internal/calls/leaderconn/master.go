@@ -65,6 +65,18 @@ type master struct {
 	accepted atomic.Int64           // when the last dial was accepted, ns since Follower.began; 0: it was not
 	barred   atomic.Pointer[string] // why one side does not trust the other; nil: it does
 
+	verification     atomic.Uint32 // selects among the party's verifications
+	failedHandshakes atomic.Uint32 // in a row
+
+	// cluster is the id that the open watch stream has reported: see Follower.usable. Guarded by Follower.mu.
+	cluster   string
+	wasMember bool          // it has once reported the known cluster; guarded by Follower.mu
+	rewatch   chan struct{} // ends the pause before the next watch stream
+
+	// introducing ends with the first outcome of the watch stream, or after introductionTime.
+	introducing context.Context
+	introduced  context.CancelFunc
+
 	waiting atomic.Int64 // unary calls without an answer
 	active  atomic.Int64 // when an answer last arrived, or a call began to wait: ns since Follower.began
 	probing atomic.Bool
@@ -91,13 +103,14 @@ func newCancelScope(parent context.Context) (s cancelScope) {
 }
 
 func newMaster(f *Follower, addr string) (*master, error) {
-	m := &master{f: f, addr: addr, contact: contact{first: make(chan struct{})}}
+	m := &master{f: f, addr: addr, rewatch: make(chan struct{}, 1), contact: contact{first: make(chan struct{})}}
 	conn, err := m.dial()
 	if err != nil {
 		return nil, err
 	}
 	m.conn.Store(conn)
 	m.ctx, m.stop = context.WithCancel(f.ctx)
+	m.introducing, m.introduced = context.WithTimeout(m.ctx, introductionTime)
 	m.calls = newCancelScope(m.ctx)
 	m.leaderCalls = newCancelScope(m.calls.ctx)
 	return m, nil
@@ -205,9 +218,10 @@ func (m *master) watch() {
 				if first {
 					m.f.reached(m)
 				}
-				m.f.Learn(info, m.addr)
+				m.f.watched(m, info)
 			}
 		}
+		m.f.watchEnded(m, err)
 		if status.Code(err) == codes.Unauthenticated { // a push worker makes no other call that would find out
 			m.f.cfg.Party.CloseOutdated(time.Now())
 		}
@@ -217,7 +231,7 @@ func (m *master) watch() {
 		} else {
 			m.f.missed(m, err)
 		}
-		p.Wait(m.ctx, nil)
+		p.Wait(m.ctx, m.rewatch)
 	}
 }
 

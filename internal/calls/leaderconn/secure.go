@@ -84,15 +84,22 @@ func (m *master) credentials() credentials.TransportCredentials {
 	return secured{insecure.NewCredentials(), m}
 }
 
-// ClientHandshake implements credentials.TransportCredentials.
+// ClientHandshake implements credentials.TransportCredentials. After a failure, gRPC's next connection
+// uses the party's next verification. A master is barred once all have failed.
 func (s secured) ClientHandshake(ctx context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, err := s.m.f.cfg.Party.Secure(ctx, trust.GRPC, raw)
+	party := s.m.f.cfg.Party
+	all := party.Verifications()
+	turn := s.m.verification.Load()
+	conn, err := party.SecureBy(ctx, all[turn%uint32(len(all))], trust.GRPC, s.m.addr, raw)
 	if err != nil {
-		if why := trust.Explain(err); why != "" {
+		s.m.verification.Store(turn + 1)
+		failures := s.m.failedHandshakes.Add(1)
+		if why := trust.Explain(err); why != "" && int(failures) >= len(all) {
 			s.m.barred.Store(&why)
 		}
 		return nil, nil, err
 	}
+	s.m.failedHandshakes.Store(0)
 	s.m.barred.Store(nil)
 	return conn, secureInfo{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
 }

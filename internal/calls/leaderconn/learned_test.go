@@ -1,0 +1,66 @@
+package leaderconn
+
+import (
+	"testing"
+
+	"github.com/taskraft/taskraft/internal/calls/leaderconn/leaderconntest"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// Behind a port-forward, the address that the leader advertises leads elsewhere (conformance case 23).
+func TestAProxyStaysInUse(t *testing.T) {
+	for name, spoil := range map[string]func(*leaderconntest.Master){
+		"closed":          (*leaderconntest.Master).Kill,
+		"silent":          (*leaderconntest.Master).Freeze,
+		"another cluster": func(*leaderconntest.Master) {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ours, theirs := leaderconntest.New(t, 1), leaderconntest.New(t, 1)
+			ours.Call = echo
+			ours.Silent.Store(true)
+			ours.Lead(ours.Masters[0])
+			advertised := theirs.Masters[0]
+			theirs.Restore("theirs", advertised)
+			spoil(advertised)
+
+			f := start(t, ours.Addrs()...)
+			f.Learn(&taskraftv1.LeaderInfo{Grpc: advertised.Addr, Term: 1, ClusterId: "ours", Masters: theirs.Addrs()}, ours.Addrs()[0])
+			wantAnswerOf(t, f, "n1")
+			eventually(t, "the address has been tried", func() bool {
+				f.mu.Lock()
+				defer f.mu.Unlock()
+				return name == "silent" || f.masters[advertised.Addr].why != ""
+			})
+			for range 2 {
+				wantAnswerOf(t, f, "n1")
+				if _, err := ask(t.Context(), f.DoAny); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+}
+
+func TestARestoreAtLearnedAddressesIsFollowedWithTheKey(t *testing.T) {
+	c, all := withToken(t, 2)
+	c.Call = echo
+	c.Lead(c.Masters[1])
+	f, err := New(Config{Masters: c.Addrs()[:1], Party: all.cfg.Party})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(f.Close)
+	wantAnswerOf(t, f, "n2")
+	eventually(t, "the learned member has reported its cluster", func() bool {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		return f.masters[c.Masters[1].Addr].wasMember
+	})
+	for _, m := range c.Masters {
+		m.Kill()
+	}
+	eventually(t, "the cluster is lost", func() bool { return f.Unreachable() != nil })
+	c.Restore("restored", c.Masters[1])
+	c.Masters[1].Start()
+	wantAnswerOf(t, f, "n2")
+}
