@@ -45,12 +45,22 @@ type site struct {
 	client   *client.Client
 	ledger   string
 	goWorker string
+	env      []string // for the processes that start from now on
 	workers  map[string]*localcluster.Process
 }
 
 func newSite(t *testing.T) *site { return newSiteWith(t, languages) }
 
 func newSiteWith(t *testing.T, languages []string, masterArgs ...string) *site {
+	t.Helper()
+	s := prepareSite(t, languages, masterArgs...)
+	s.startMasters(t, "")
+	s.startWorkers(t, languages)
+	return s
+}
+
+// prepareSite returns a site in which nothing runs yet.
+func prepareSite(t *testing.T, languages []string, masterArgs ...string) *site {
 	t.Helper()
 	if os.Getenv("E2E_BINARY") == "" && flag.Lookup("test.run").Value.String() == "" {
 		t.Skip("needs the binary and all SDKs: make sdk-workflows builds them")
@@ -78,16 +88,27 @@ func newSiteWith(t *testing.T, languages []string, masterArgs ...string) *site {
 			must(t, os.RemoveAll(dir))
 		}
 	})
+	return s
+}
+
+// startMasters starts the cluster, with TLS if there is a key file, and connects the client.
+func (s *site) startMasters(t *testing.T, keyFile string) {
+	t.Helper()
+	must(t, s.UseKey(keyFile))
 	must(t, s.Start())
-	s.client, err = client.New(client.Config{Masters: s.Addrs()})
+	var err error
+	s.client, err = client.New(client.Config{Masters: s.Addrs(), ClusterKeyFile: keyFile})
 	must(t, err)
 	t.Cleanup(func() { must(t, s.client.Close()) })
 	_, err = s.Leader(t.Context())
 	must(t, err)
+}
+
+func (s *site) startWorkers(t *testing.T, languages []string) {
+	t.Helper()
 	for _, language := range languages {
 		must(t, s.startWorker(language, repository))
 	}
-	return s
 }
 
 // startWorker starts the worker of a queue with the SDKs of a source tree.
@@ -124,10 +145,10 @@ func (s *site) startProcess(queue, tree string, argv ...string) error {
 	}
 	s.workers[queue], err = localcluster.Start(localcluster.Spec{
 		Name: queue, Path: path, Args: argv[1:], Log: filepath.Join(s.Dir(), queue+".log"),
-		Env: []string{
+		Env: append([]string{
 			"QUEUE=" + queue, "WORKER=" + queue, "LEDGER=" + s.ledger, "PYTHONPATH=testdata:" + filepath.Join(tree, "sdk", "python"),
 			"TASKRAFT_MASTERS=" + strings.Join(s.Addrs(), ","), "TASKRAFT_HTTP=" + strings.Join(http, ","),
-		},
+		}, s.env...),
 	})
 	return err
 }

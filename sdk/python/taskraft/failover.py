@@ -59,8 +59,8 @@ class Search:
                 return
         self.pool.liveness.unreachable(self.at)
         self._why[self.at] = error
-        if len(self._why) == len(self.pool.addresses):
-            if all(isinstance(e, NotTrusted) for e in self._why.values()):
+        if isinstance(error, NotTrusted) and self.pool.liveness.explored():
+            if all(isinstance(self._why.get(i), NotTrusted) for i in self.pool.liveness.after(self.at)):
                 raise error
         await self._next(0.0)
 
@@ -97,11 +97,11 @@ class Search:
         self._end = min(self._end, now + self._patience)
         liveness, failed = self.pool.liveness, self.at
         self._round.add(failed)
-        if all_tried := len(self._round) == len(self.pool.addresses):
+        liveness.explore()
+        all_tried = self._round.issuperset(liveness.after(failed))
+        if all_tried:
             self._round.clear()
-        self.at = next(i for i in liveness.after(failed) if i not in self._round)
-        if liveness.preferred == failed:  # other calls need not find out for themselves
-            liveness.preferred = self.at
+        self._turn_from(failed)
         if all_tried:
             after = max(after, self._pause * random.uniform(0.75, 1.25))
             self._pause = min(2 * self._pause, MAX_PAUSE)
@@ -109,8 +109,16 @@ class Search:
             raise self._rejection() or NoMaster(f"no master has answered in time ({self._whys()})", self.maybe)
         if (seconds := min(after, self.deadline - now)) > 0:
             await pause(seconds, self.interrupt.event if self.interrupt else None)
+            self._turn_from(failed)  # a learned member may have answered its probe meanwhile
         if now + after >= self.deadline:
             raise self.timed_out()
+
+    def _turn_from(self, failed: int) -> None:
+        liveness = self.pool.liveness
+        usable = liveness.after(failed)
+        self.at = next((i for i in usable if i not in self._round), usable[0])
+        if liveness.preferred == failed:  # other calls need not find out for themselves
+            liveness.preferred = self.at
 
     def _rejection(self) -> Refused | None:
         """Returns the error for a JWT that stays expired, unless the call may have taken effect."""

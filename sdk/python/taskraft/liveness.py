@@ -5,14 +5,17 @@ that sends nothing, one of them starts a probe of its /livez. If that gets no an
 master answers, all calls that wait there are ended, and are retried at the other master. Probing
 is cheaper than sending slow calls twice, which would double the load on an overloaded cluster.
 
-No thread runs while all is well: the waiting calls watch the time, so the process can fork safely.
+No probe runs while all is well: the waiting calls watch the time.
+
+A member that was learned from the cluster gets calls only after it has answered a probe. So no call
+waits for an address that is unreachable from here, as behind a proxy.
 """
 
 from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
 from .wire import Connection
@@ -22,6 +25,8 @@ QUIET_WAITING = 1.0  # the same for calls that ask the master to wait, such as p
 PROBE_TIME = 0.5  # for the answer to a probe, unless the master is known to be slow
 MAX_PROBE_TIME = 10.0
 REMEMBER = 30.0  # seconds for which a master counts as silent, or as slow
+EXPLORE_TIME = 2.0  # for the answer to the first probe of a learned member
+EXPLORE_AGAIN = 0.5  # seconds before a learned member that has not answered is probed again
 
 # Probes a master by its index, within a timeout, and calls back while it waits (see
 # Connection.exchange). True: it knows a leader. False: it knows none. None: no answer.
@@ -30,6 +35,11 @@ Probe = Callable[[int, float, Callable[[], float] | None], bool | None]
 
 @dataclass
 class _Master:
+    configured: bool = True
+    member: bool = False  # the cluster lists this address
+    reachable: bool | None = None  # as a probe has found; None: it has to be probed
+    exploring: bool = False
+    explore_after: float = 0.0
     waiting: set[Connection] = field(default_factory=set)
     heard: float = 0.0  # its last answer, or the end of the last probe
     probing: bool = False
@@ -37,6 +47,12 @@ class _Master:
     unreachable_until: float = 0.0  # a follower's word that it leads is ignored until then
     slow_time: float = PROBE_TIME  # for a probe, until slow_until
     slow_until: float = 0.0
+
+    def known(self) -> bool:
+        return self.configured or self.member
+
+    def usable(self) -> bool:
+        return self.configured or (self.member and self.reachable is True)
 
     def probe_time(self) -> float:
         return self.slow_time if time.monotonic() < self.slow_until else PROBE_TIME
@@ -51,28 +67,87 @@ class Liveness:
         self._lock = threading.Lock()
         self._masters = [_Master() for _ in range(count)]
 
+    def set_members(self, members: Collection[int]) -> None:
+        """Notes which masters the cluster lists. An index beyond the last one adds a learned master."""
+        while len(self._masters) <= max(members, default=0):
+            self._masters.append(_Master(configured=False))
+        for i, master in enumerate(self._masters):
+            master.member = i in members
+            if not master.member:
+                master.reachable = None
+        if not self._masters[self.preferred].configured:
+            self.explore()  # the configured addresses may be gone for good
+        if not self._masters[self.preferred].known():
+            self.preferred = self.after(self.preferred)[0]
+
     def after(self, at: int) -> list[int]:
-        """Returns the masters in the order to try after one: those that were silent come last."""
+        """Returns the usable masters in the order to try after one: those that were silent come last."""
+        return [i for i in self._ranked(at) if self._masters[i].usable()]
+
+    def _ranked(self, at: int) -> list[int]:
         count, now = len(self._masters), time.monotonic()
+
+        def rank(i: int) -> tuple[bool, ...]:
+            master = self._masters[i]
+            # A proxy comes before unreachable members, and a replaced master behind the present ones.
+            promising = master.member and (master.configured or master.reachable is True)
+            return i == at, master.avoid_until > now, i != self.preferred, not promising, not master.configured
+
         ring = [(at + i) % count for i in range(1, count + 1)]
-        return sorted(
-            ring, key=lambda i: (i == at, self._masters[i].avoid_until > now, i != self.preferred)
-        )
+        return sorted((i for i in ring if self._masters[i].known()), key=rank)
 
     def prefer(self, at: int, leader: int) -> None:
-        """Notes an answer. Calls go to the leader, as forwarding doubles the masters' work."""
-        master = self._masters[leader]
+        """Notes an answer. Calls go to the leader, as forwarding doubles the masters' work.
+
+        An address that is no member's, such as a proxy's, is not left for a learned one.
+        """
+        answering, master = self._masters[at], self._masters[leader]
         in_reach = max(master.avoid_until, master.unreachable_until) <= time.monotonic()
-        self.preferred = leader if in_reach else at
+        follow = in_reach and (master.configured or answering.member)
+        if follow and master.usable():
+            self.preferred = leader
+            return
+        if answering.known():
+            self.preferred = at
+        if follow and master.member:
+            self.explore()
 
     def unreachable(self, at: int) -> None:
         """Notes that a connection to a master has failed."""
         self._masters[at].unreachable_until = time.monotonic() + REMEMBER
+        self._masters[at].reachable = None
 
-    def begin(self, at: int, connection: Connection, waits: bool) -> Callable[[], float] | None:
+    def explore(self) -> None:
+        """Probes the learned members that are not usable yet, without waiting for them."""
+        for at, master in enumerate(self._masters):
+            with self._lock:
+                if master.usable() or not master.member or master.exploring or time.monotonic() < master.explore_after:
+                    continue
+                master.exploring = True
+            _in_background(self._explore, at)
+
+    def explored(self) -> bool:
+        """Reports whether every learned member has been probed."""
+        return all(m.configured or not m.member or m.reachable is not None for m in self._masters)
+
+    def _explore(self, at: int) -> None:
+        master = self._masters[at]
+        try:
+            self._reach(at, EXPLORE_TIME)
+        finally:
+            master.explore_after = time.monotonic() + EXPLORE_AGAIN
+            master.exploring = False
+
+    def _reach(self, at: int, timeout: float) -> bool | None:
+        """Probes a master, and notes whether it is reachable."""
+        has_leader = self._probe(at, timeout, None)
+        self._masters[at].reachable = has_leader is not None
+        if has_leader is None:
+            self._masters[at].unreachable_until = time.monotonic() + REMEMBER
+        return has_leader
+
+    def begin(self, at: int, connection: Connection, waits: bool) -> Callable[[], float]:
         """Notes that a call waits at a master, and returns its callback for Connection.waiting."""
-        if len(self._masters) == 1:
-            return None
         master, began = self._masters[at], time.monotonic()
         limit = QUIET_WAITING if waits else QUIET
         with self._lock:
@@ -82,7 +157,8 @@ class Liveness:
             left = max(began, master.heard, connection.moved) + limit - time.monotonic()
             if left > 0:
                 return left
-            self._start_probe(at)
+            if len(self._ranked(at)) > 1 or not master.known():
+                self._start_probe(at)
             return limit
 
         return waiting
@@ -95,17 +171,23 @@ class Liveness:
         if answered:
             master.heard = time.monotonic()
 
-    def _start_probe(self, at: int) -> None:
-        master = self._masters[at]
-        with self._lock:
-            if master.probing:
-                return
-            master.probing = True
-        probe = threading.Thread(target=self._check, args=(at,), name="taskraft-probe", daemon=True)
-        try:
-            probe.start()
-        except RuntimeError:  # the interpreter is exiting, or has no thread to spare
+    def check_preferred(self) -> None:
+        """Probes the master that the next call would go to, and leaves it if it is gone."""
+        at = self.preferred
+        claimed = self._claim_probe(at)
+        if claimed:
             self._check(at)
+
+    def _start_probe(self, at: int) -> None:
+        claimed = self._claim_probe(at)
+        if claimed:
+            _in_background(self._check, at)
+
+    def _claim_probe(self, at: int) -> bool:
+        with self._lock:
+            free = not self._masters[at].probing
+            self._masters[at].probing = True
+        return free
 
     def _check(self, at: int) -> None:
         """Probes a master, and leaves it if another one is in better shape."""
@@ -142,8 +224,11 @@ class Liveness:
     def _other(self, at: int, need_leader: bool) -> int | None:
         """Returns another master that answers, preferably one that knows a leader."""
         leaderless = None
-        for i in self.after(at)[:-1]:
-            has_leader = self._probe(i, self._masters[i].probe_time(), None)
+        self.explore()
+        for i in self._ranked(at):
+            if i == at:
+                continue
+            has_leader = self._reach(i, self._masters[i].probe_time())
             if has_leader:
                 self._masters[i].avoid_until = 0.0
                 return i
@@ -162,3 +247,10 @@ class Liveness:
             for connection in master.waiting:
                 if time.monotonic() - connection.moved > QUIET_WAITING:  # a transfer can delay probes by filling the link
                     connection.abort()
+
+
+def _in_background(probe: Callable[[int], None], at: int) -> None:
+    try:
+        threading.Thread(target=probe, args=(at,), name="taskraft-probe", daemon=True).start()
+    except RuntimeError:  # the interpreter is exiting, or has no thread to spare
+        probe(at)

@@ -31,10 +31,11 @@ class Masters:
     """Sends calls to any master, and to the next one when that is gone.
 
     It may be used from many threads and event loops. Everything is safe to repeat: changes have a
-    number, and what workers send has a sequence or a fence.
+    number, and what workers send has a sequence or a fence. With learns, the members that the
+    cluster names are used beside the configured addresses.
     """
 
-    def __init__(self, settings: Settings, patience: float = 60.0, cluster: str = "") -> None:
+    def __init__(self, settings: Settings, patience: float = 60.0, cluster: str = "", *, learns: bool = True) -> None:
         self.settings = settings
         self.cluster = cluster  # its name in the map of clusters
         self.addresses = settings.addresses()
@@ -42,7 +43,7 @@ class Masters:
         self.blobs: dict[str, Any] | None = None  # see limits.blob_status
         self._proof = Proof(settings)
         addresses, proof = self.addresses, self._proof
-        self._pool = PerProcess(lambda: Pool(addresses, proof))
+        self._pool = PerProcess(lambda: Pool(addresses, proof, learns), lambda pool, parent: pool.adopt(parent.roster))
 
     @property
     def pool(self) -> Pool:
@@ -51,7 +52,7 @@ class Masters:
 
     def close(self) -> None:
         """Closes the connections that nobody uses. Later calls open new ones."""
-        self.pool.close_idle()
+        self.pool.close()
 
     def get(self, path: str, **options: Any) -> dict[str, Any]:
         """Blocks for read."""
@@ -163,6 +164,7 @@ class Masters:
                 continue
             if answer.connection is None:
                 pool.give(connection)
+            pool.heard(at, answer)
             if answer.status < 300:
                 pool.answered(at, answer)
                 search.expired, self._proof.accepted = None, token

@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Sequence
 
 from .errors import NotTrusted
 from .liveness import Liveness
 from .numbers import Numbers
 from .proof import Proof
+from .refresher import refresher
+from .roster import Roster
 from .settings import Address
 from .wire import Answer, Connection
 
 MAX_IDLE = 64  # connections that are kept for later calls
+REFRESH = 1.5  # seconds without a response before the members are asked for
+DORMANT = 120.0  # seconds without a call before a client stops holding connections for that
+REFRESH_DORMANT = 15.0
 
 AGAIN = {502, 503, 504}  # another master, or the same one a little later, may do better
 LOST = (OSError, NotTrusted)  # a request that got no answer
@@ -21,8 +27,14 @@ LOST = (OSError, NotTrusted)  # a request that got no answer
 class Pool:
     """What a client has in one process: a fork must share no connection, lock or client id."""
 
-    def __init__(self, addresses: Sequence[Address], proof: Proof) -> None:
-        self.addresses = addresses
+    def __init__(self, addresses: Sequence[Address], proof: Proof, learns: bool) -> None:
+        self.addresses = list(addresses)  # learned ones are appended, so that an index stays valid
+        self.roster = Roster()
+        self._configured = len(addresses)
+        self._learns = learns
+        self._learning = threading.RLock()
+        self._refresher = refresher.get()
+        self._called = self._refreshed = time.monotonic()
         self.liveness = Liveness(len(addresses), self._probe)
         self._proof = proof
         self._lock = threading.Lock()
@@ -35,6 +47,51 @@ class Pool:
     def answered(self, at: int, answer: Answer) -> None:
         """Sends later calls to the leader that an answer names, or else to its master."""
         self.liveness.prefer(at, self._places.get(answer.headers.get("Taskraft-Leader", ""), at))
+
+    def heard(self, at: int, answer: Answer) -> None:
+        """Learns the members from any response to a call, and keeps them up to date from then on."""
+        self._learn(at, answer)
+        self._called = self._refreshed = time.monotonic()
+        if self.roster.cluster:
+            self._refresher.add(self)
+
+    def _learn(self, at: int, answer: Answer) -> None:
+        if self._learns:
+            with self._learning:
+                self.adopt(self.roster.updated(answer.headers, self.addresses[at].tls, at < self._configured))
+
+    def adopt(self, roster: Roster) -> None:
+        """Replaces the learned members. The configured addresses stay."""
+        if roster == self.roster:
+            return
+        with self._learning:
+            self.roster = roster
+            members = roster.addresses()
+            for address in members:
+                if address not in self.addresses:
+                    self.addresses.append(address)
+            places = {str(address): i for i, address in enumerate(self.addresses)}
+            self.liveness.set_members({places[str(address)] for address in members})
+            self._places = places
+            for address in self.addresses[self._configured :]:
+                if address not in members:
+                    self.close_idle(address)
+
+    def refresh(self) -> None:
+        """Asks for the members, unless a recent response has named them."""
+        now = time.monotonic()
+        dormant = now - self._called > DORMANT
+        if now - self._refreshed < (REFRESH_DORMANT if dormant else REFRESH):
+            return
+        self._refreshed = now
+        self.liveness.check_preferred()
+        if dormant:  # a master takes only so many connections
+            self.close_idle()
+
+    def close(self) -> None:
+        """Closes the idle connections, and stops asking for the members until the next call."""
+        self._refresher.remove(self)
+        self.close_idle()
 
     def numbers(self) -> Numbers:
         """Returns the numbers for a new call."""
@@ -50,7 +107,12 @@ class Pool:
 
     def take(self, at: int) -> Connection:
         """Returns an idle connection to a master, the one used last, or a new one."""
-        address = self.addresses[at]
+        connection = self._connection_to(self.addresses[at])
+        if at >= self._configured:
+            connection.want_cluster = self.roster.cluster
+        return connection
+
+    def _connection_to(self, address: Address) -> Connection:
         trust = self._proof.trust if address.tls else None
         with self._lock:
             for i in range(len(self._idle) - 1, -1, -1):
@@ -95,4 +157,7 @@ class Pool:
                     continue  # the master may have closed it long ago
                 return None
             self.give(connection)
+            if answer.status == 401 and not connection.sent:  # a learned address has not shown its cluster
+                return None
+            self._learn(at, answer)
             return None if answer.status in AGAIN else "Taskraft-Leaderless" not in answer.headers

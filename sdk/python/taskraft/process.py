@@ -45,11 +45,13 @@ def interpreter() -> str:
 class PerProcess(Generic[T]):
     """A value that each process creates for itself, such as locks, threads and connections.
 
-    It uses no lock, because a child may have inherited that lock in a locked state.
+    It uses no lock, because a child may have inherited that lock in a locked state. inherit
+    gets the new value of a child and the value of its parent.
     """
 
-    def __init__(self, create: Callable[[], T]) -> None:
+    def __init__(self, create: Callable[[], T], inherit: Callable[[T, T], None] | None = None) -> None:
         self._create = create
+        self._inherit = inherit
         self._values: dict[tuple[int, int], T] = {}
         # A parent's values are kept and never used. Collecting them would close descriptors whose
         # numbers the child may have closed and reused.
@@ -60,5 +62,9 @@ class PerProcess(Generic[T]):
         me = this_process()
         if me not in self._values:
             self._inherited += [self._values.pop(p, None) for p in list(self._values) if p != me]
-            self._values.setdefault(me, self._create())
+            value = self._create()
+            parent = next((v for v in reversed(self._inherited) if v is not None), None)
+            if self._inherit is not None and parent is not None:
+                self._inherit(value, parent)
+            self._values.setdefault(me, value)
         return self._values[me]

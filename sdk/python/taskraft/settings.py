@@ -93,7 +93,7 @@ class Settings:
     def addresses(self) -> list[Address]:
         """Returns the masters' addresses, and refuses those that would give the token away."""
         secure = bool(self.token or self.token_file or self.ca_file or self.cert_file)
-        found = [_address(m, secure) for m in self.masters]
+        found = [parse_address(m, secure) for m in self.masters]
         if not found:
             raise ValueError("no master given")
         for a in found:
@@ -102,7 +102,8 @@ class Settings:
         return found
 
 
-def _address(text: str, secure: bool) -> Address:
+def parse_address(text: str, secure: bool) -> Address:
+    """Reads host:port or a URL. secure says whether an address without a scheme uses TLS."""
     if "," in text:  # the text is not shown, because it may have a password
         example = 'connect("a:7402", "b:7402") or Settings(masters=["a:7402", "b:7402"])'
         raise ValueError(f"a master's address has a comma: want one string for each master, as in {example}")

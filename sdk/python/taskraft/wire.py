@@ -64,6 +64,8 @@ class Connection:
         self.address = address
         self.sock: socket.socket | None = None
         self.used = False  # it has had an answer before
+        self.want_cluster = ""  # the id that a learned address must report before it gets a request
+        self._cluster = ""  # the id that it has reported on this socket
         self.sent = False  # the master may have the present request
         self.cut = False  # nobody waits for its answer any more
         self.moved = -math.inf  # when a long body last made progress
@@ -135,13 +137,35 @@ class Connection:
         if self.sock is None:
             self.step_time = min(timeout, CONNECT_TIME)
             self.buffer.clear()
+            self._cluster = ""
             await self._connect()
         self.step_time = timeout
+        if self.want_cluster and self.want_cluster != self._cluster:
+            rejection = await self._check_cluster(headers)
+            if rejection is not None:
+                return rejection
+        self.sent = True
+        answer = await self._round_trip(method, path, headers, body, stream)
+        self.used = self.used or answer.connection is None
+        return answer
+
+    async def _check_cluster(self, headers: dict[str, str]) -> Answer | None:
+        """Raises unless a member of the wanted cluster answers. Returns a rejection of the token."""
+        credentials = {name: value for name, value in headers.items() if name == "Authorization"}
+        answer = await self._round_trip("GET", "/v1/cluster/status", credentials, None, stream=False)
+        if answer.status == 401 and credentials:
+            return answer
+        if answer.headers.get("Taskraft-Cluster") != self.want_cluster:
+            raise OSError("is not a member of this cluster")
+        self._cluster = self.want_cluster
+        self.moved = -math.inf
+        return None
+
+    async def _round_trip(self, method: str, path: str, headers: dict[str, str], body: bytes | None, stream: bool) -> Answer:
         lines = [f"{method} {path} HTTP/1.1\r\nHost: {self._host}"]
         lines += [f"{name}: {value}" for name, value in headers.items()]
         if body is not None or method != "GET":
             lines.append(f"Content-Length: {len(body or b'')}")
-        self.sent = True
         with contextlib.suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):  # a rejection may have come first
             await self.send("\r\n".join([*lines, "\r\n"]).encode() + (body or b""))
         answer, keep = await self._head()
@@ -152,7 +176,7 @@ class Connection:
         while part := await self.body_part():
             parts.append(part)
             self.moved = time.monotonic()
-        answer.data, self.used = b"".join(parts), True
+        answer.data = b"".join(parts)
         if not keep or self.buffer or self._unsent:
             self.close()
         return answer

@@ -30,6 +30,7 @@ class Mock:
         self.awake.set()
         self.probe_delay = 0.0
         self.leaderless = False
+        self.headers: dict[str, str] = {}  # of every response
         self._came = threading.Condition()
         self._answer = answer
         mock = self
@@ -65,6 +66,11 @@ class Mock:
                 self.wfile.write(data)
 
             do_GET = do_POST = do_DELETE = handle_any
+
+            def end_headers(self) -> None:
+                for name, value in mock.headers.items():
+                    self.send_header(name, value)
+                super().end_headers()
 
             def log_message(self, *_: Any) -> None:
                 pass

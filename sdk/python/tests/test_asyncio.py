@@ -77,7 +77,7 @@ def test_awaiting_needs_no_thread_and_one_stream(taskraft_master, monkeypatch):
     for count in (500, 1, 1):  # a new event loop each time, as under Django's async_to_sync
         assert asyncio.run(main(count)) == [2 * n for n in range(count)]
     assert opened.count(threading.current_thread()) == 1
-    assert set(threading.enumerate()) <= before
+    assert {t.name for t in set(threading.enumerate()) - before} <= {"taskraft-members"}
 
 
 def test_results_across_a_restart(taskraft_master):

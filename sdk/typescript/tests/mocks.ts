@@ -29,10 +29,13 @@ export class Mock {
   /** It answers nothing before this, like a frozen machine. */
   awake: Promise<unknown> = Promise.resolve();
   leaderless = false;
+  /** Of every response. */
+  headers: Record<string, string> = {};
   readonly #server: http.Server;
 
   private constructor(answer: (mock: Mock, request: Request) => Said | Promise<Said>, tls?: https.ServerOptions) {
     const handle: http.RequestListener = async (incoming, response) => {
+      Object.entries(this.headers).forEach(([name, value]) => response.setHeader(name, value));
       if (incoming.url === "/livez") {
         this.probes++;
         await this.awake;

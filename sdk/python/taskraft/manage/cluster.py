@@ -44,7 +44,7 @@ class ClusterCalls(Calls):
         if not master:
             return await self.masters.read(path, timeout=timeout)
         settings = dataclasses.replace(self.masters.settings, masters=(master,))
-        one = Masters(settings, self.masters.patience)
+        one = Masters(settings, self.masters.patience, learns=False)
         try:
             return await one.read(path, timeout=timeout)
         finally:

@@ -97,7 +97,7 @@ class Standby:
 
     def _tell(self, until: float) -> None:
         me, self._until = self._me, until + _SLACK
-        session = {"id": me.id, "boot": me.boot, "ttl": me.ttl}
+        session = {"id": me.id, "boot": me.boot, "ttl": me.ttl, "roster": me.masters.pool.roster}
         self._send({**session, "beat": self._beat, "until": self._until})
 
     def _send(self, message: dict[str, object]) -> None:

@@ -51,11 +51,14 @@ def _heart(state: dict[str, Any]) -> Callable[[], bool]:
 
     from taskraft.errors import TaskraftError
     from taskraft.masters import Masters
+    from taskraft.roster import Roster
     from taskraft.settings import Settings
 
     masters = Masters(Settings(**state["settings"]))
 
     def beat() -> bool:
+        if "roster" in state:  # once, because its own responses are newer while the worker is blocked
+            masters.pool.adopt(Roster(*state.pop("roster")))
         path, body = f"/v1/workers/{quote(state['id'], safe='')}:heartbeat", {"boot_id": state["boot"]}
         try:
             masters.call("POST", path, body, timeout=state["ttl"] / 3)

@@ -19,6 +19,8 @@ export class Connection {
   /** It has carried a request before. */
   reused = false;
   closed = false;
+  /** The cluster id that a learned address has reported on this connection. */
+  cluster = "";
   /** The bytes of an upload that the socket has yet to get. */
   unsent = 0;
 

@@ -1,73 +1,13 @@
 /** Finding a master that answers. */
 
-import { NoMaster, NotTrusted, Refused } from "../core/errors.js";
+import { NotTrusted, Refused } from "../core/errors.js";
 import { now, pause, type Signal } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import { type Health, Liveness } from "./liveness.js";
-import { Numbers } from "./numbers.js";
-import type { Proof } from "./proof.js";
-import type { Address } from "./settings.js";
-import { type Answer, Lost, Wire } from "./wire.js";
+import { AGAIN, type Local } from "./local.js";
+import type { Answer, Lost } from "./wire.js";
 
 const MAX_PAUSE = 1; // seconds between two rounds of all masters
-const AGAIN = new Set([502, 503, 504]); // another master, or the same one a little later, may do better
 const NOT_CARRIED_OUT = new Set(["NO_LEADER", "STOPPING", "OVERLOADED", "NOT_LEADER", "TOKEN_EXPIRED"]);
-
-/** What a client has in one process: a copy of the process must share no connection and no client id. */
-export class Local {
-  readonly pid = process.pid;
-  readonly wires: Wire[];
-  readonly liveness: Liveness;
-  numbers = new Numbers();
-  /** Each address with the reason why it has failed, until a master answers again. */
-  trouble = "";
-  /** The last answer, if that was TOKEN_EXPIRED and the token file may get a new JWT. */
-  expired: Refused | undefined;
-
-  constructor(
-    addresses: Address[],
-    readonly proof: Proof,
-  ) {
-    this.wires = addresses.map((address) => new Wire(address, proof));
-    this.liveness = new Liveness(addresses.length, (at, seconds) => this.#probe(this.wires[at]!, seconds));
-  }
-
-  /** Notes a successful answer. The next call goes to the leader that it names, or else to the same master. */
-  answered({ at, headers }: Answer): void {
-    this.trouble = "";
-    this.expired = undefined;
-    this.liveness.preferred = at;
-    const leader = String(headers["taskraft-leader"] ?? "").replace(/^\w+:\/\//, "");
-    if (leader && leader !== this.wires[at]!.authority) {
-      this.liveness.follow(this.wires.findIndex((wire) => wire.authority === leader));
-    }
-  }
-
-  /** Returns the error of a call whose time is over. Only NoMaster can tell that it may have taken effect. */
-  late(why: string, maybe: boolean): NoMaster | Refused {
-    return this.expired && !maybe ? this.expired : new NoMaster(`no master has answered in time (${why})`, maybe);
-  }
-
-  async #probe(wire: Wire, seconds: number): Promise<Health> {
-    const token = this.proof.token();
-    const headers: Record<string, string> = token ? { Authorization: `Bearer ${token}` } : {};
-    for (;;) {
-      try {
-        const what = { method: "GET", path: "/livez", headers, body: undefined, seconds, signal: undefined };
-        const answer = await wire.exchange(what);
-        if (AGAIN.has(answer.status)) {
-          return "silent"; // a proxy answers in its place
-        }
-        return answer.headers["taskraft-leaderless"] ? "leaderless" : "well";
-      } catch (e) {
-        wire.close();
-        if (!(e instanceof Lost && e.stale)) {
-          return "silent";
-        }
-      }
-    }
-  }
-}
 
 /** One call's search for a master that answers. */
 export class Search {
@@ -98,11 +38,11 @@ export class Search {
     }
     this.masters.liveness.lost(this.at);
     this.#why.set(this.at, error.cause instanceof NotTrusted ? error.cause : error);
-    const whys = [...this.#why.values()];
-    if (whys.length === this.masters.wires.length && whys.every((e) => e instanceof NotTrusted)) {
+    const whys = this.masters.liveness.after(this.at).map((i) => this.#why.get(i));
+    if (this.masters.liveness.explored && whys.every((e) => e instanceof NotTrusted)) {
       throw whys.at(-1)!;
     }
-    if (whys.length === this.masters.wires.length && !whys.some((e) => e instanceof Refused)) {
+    if (whys.every((e) => e && !(e instanceof Refused))) {
       this.masters.expired = undefined; // all masters are gone
     }
     await this.#next(0);
@@ -136,14 +76,13 @@ export class Search {
     masters.trouble = trouble;
     this.outcome.maybe = this.maybe;
     const failed = this.at;
-    const allTried = this.#round.add(failed).size === masters.wires.length;
+    this.#round.add(failed);
+    masters.liveness.explore();
+    const allTried = masters.liveness.after(failed).every((i) => this.#round.has(i));
     if (allTried) {
       this.#round.clear();
     }
-    this.at = masters.liveness.after(failed).find((i) => !this.#round.has(i))!;
-    if (masters.liveness.preferred === failed) {
-      masters.liveness.preferred = this.at; // other calls need not find out for themselves
-    }
+    this.#turnFrom(failed);
     if (allTried) {
       after = Math.max(after, this.#pause * (0.75 + Math.random() / 2));
       this.#pause = Math.min(2 * this.#pause, MAX_PAUSE);
@@ -152,9 +91,19 @@ export class Search {
     if (after > 0 && left > 0) {
       await pause(Math.min(after, left), this.signal);
       this.signal?.throwIfAborted();
+      this.#turnFrom(failed); // a learned member may have answered its probe meanwhile
     }
     if (after >= left - 0.001) {
       throw masters.late(trouble, this.maybe);
+    }
+  }
+
+  #turnFrom(failed: number): void {
+    const { liveness } = this.masters;
+    const usable = liveness.after(failed);
+    this.at = usable.find((i) => !this.#round.has(i)) ?? usable[0]!;
+    if (liveness.preferred === failed) {
+      liveness.preferred = this.at; // other calls need not find out for themselves
     }
   }
 }

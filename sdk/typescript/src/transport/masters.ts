@@ -9,7 +9,9 @@ import { type CallOptions, Limit } from "./limit.js";
 import type { Waiting } from "./liveness.js";
 import { type CallNumber, Numbers } from "./numbers.js";
 import { Proof } from "./proof.js";
-import { Local, Search } from "./failover.js";
+import { Search } from "./failover.js";
+import { Local } from "./local.js";
+import type { Roster } from "./roster.js";
 import { type Address, addressesOf, type Settings } from "./settings.js";
 import { Submitter } from "./submitter.js";
 import { Turns } from "./turns.js";
@@ -60,7 +62,9 @@ export class Masters {
   /** What this client has in this process. A process that starts from a snapshot of another gets its own. */
   get #here(): Local {
     if (this.#local.pid !== process.pid) {
+      const { roster } = this.#local;
       this.#local = new Local(this.#addresses, this.#proof);
+      this.#local.adopt(roster);
       this.#watcher = new Watcher(this);
     }
     return this.#local;
@@ -79,6 +83,16 @@ export class Masters {
   /** @internal */
   set at(index: number) {
     this.#here.liveness.preferred = index;
+  }
+
+  /** @internal The members that the cluster has named. */
+  get roster(): Roster {
+    return this.#here.roster;
+  }
+
+  /** @internal */
+  set roster(roster: Roster) {
+    this.#here.adopt(roster);
   }
 
   /** @internal */
@@ -116,7 +130,7 @@ export class Masters {
   /** Closes the connections that nobody uses. Later calls open new ones. */
   close(): void {
     this.watcher.close();
-    this.wires.forEach((wire) => wire.close());
+    this.#here.close();
   }
 
   /** Reads something. */
@@ -199,7 +213,7 @@ export class Masters {
   }
 
   /** @internal Has the master of a stream probed while it is silent. */
-  attend(at: number): Waiting | undefined {
+  attend(at: number): Waiting {
     return this.#here.liveness.begin(at, true);
   }
 
@@ -264,7 +278,7 @@ export class Masters {
       const waiting = here.liveness.begin(search.at, wait > 0);
       const seconds = Math.min(wait + answerTime, limit.end - now());
       const moved = (): number => {
-        waiting?.heard();
+        waiting.heard();
         limit.renew(now());
         search.end = limit.seconds < Infinity ? limit.end : search.end;
         return Math.min(answerTime, limit.end - now());
@@ -272,17 +286,18 @@ export class Masters {
       let answer: Answer;
       outcome.maybe = true; // while it is under way
       try {
-        const what = { method, path, headers, body: text, seconds, signal, left: waiting?.left, streams, moved: options.transfers ? moved : undefined };
+        const what = { method, path, headers, body: text, seconds, signal, left: waiting.left, streams, moved: options.transfers ? moved : undefined };
         answer = await here.wires[search.at]!.exchange(what);
-        waiting?.end(true);
+        waiting.end(true);
       } catch (e) {
-        waiting?.end(false);
+        waiting.end(false);
         if (!(e instanceof Lost)) {
           throw e;
         }
         await search.lost(e);
         continue;
       }
+      here.heard(search.at, answer);
       if (answer.status < 300) {
         answer.at = search.at;
         here.answered(answer);

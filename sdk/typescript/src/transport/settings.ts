@@ -107,7 +107,7 @@ export function addressesOf(settings: Settings): Address[] {
     throw new TypeError('no master given: want an array of HTTP addresses, such as { masters: ["127.0.0.1:7402"] }');
   }
   return settings.masters.map((text) => {
-    const address = read(text, secure);
+    const address = parseAddress(text, secure);
     if (secure && !address.tls) {
       throw new TypeError(`${address.text}: a token or certificate is for https`);
     }
@@ -115,7 +115,8 @@ export function addressesOf(settings: Settings): Address[] {
   });
 }
 
-function read(text: string, secure: boolean): Address {
+/** Reads host:port or a URL. `secure` says whether an address without a scheme uses TLS. */
+export function parseAddress(text: string, secure: boolean): Address {
   const bare = !text.includes("://");
   let url: URL;
   try {

@@ -89,6 +89,8 @@ export interface Exchange {
 export class Wire {
   /** Host and port, as in a URL. */
   readonly authority: string;
+  /** The cluster id that a learned address must report on each connection before it gets a request. */
+  wantCluster = "";
   readonly #idle: Connection[] = [];
 
   constructor(
@@ -116,6 +118,7 @@ export class Wire {
       }
       let connecting: AbortController | undefined;
       let over = false;
+      let sent = false;
       const end = (): void => {
         over = true;
         undo.forEach((one) => one());
@@ -126,7 +129,7 @@ export class Wire {
           connecting?.abort();
           connection?.close();
           const stale = connection?.reused === true && !timedOut;
-          reject(signal?.aborted ? signal.reason : new Lost(e, connection !== undefined, stale));
+          reject(signal?.aborted ? signal.reason : new Lost(e, sent, stale));
         }
       };
       // After the event loop was blocked, timers run before the answer that has arrived meanwhile is read.
@@ -144,12 +147,18 @@ export class Wire {
         onAbort(left, () => now() - movedAt > MOVING && fail(new Error("does not answer"), true)), // a transfer can delay probes
         onAbort(signal, () => fail(new Error("nobody waits for the answer"))),
       ];
+      const finish = (answer: Answer): void => {
+        end();
+        resolve(answer);
+      };
       const send = (open: Connection): void => {
         connection = open;
-        this.#receive(open, what, fail, moved, (answer) => {
-          end();
-          resolve(answer);
-        });
+        if (open.cluster !== this.wantCluster) {
+          this.#checkCluster(open, what, fail, (rejection) => (rejection ? finish(rejection) : send(open)));
+          return;
+        }
+        sent = true;
+        this.#receive(open, what, fail, moved, finish);
         open.socket.ref();
         open.socket.write(request);
         if (typeof what.body === "object") {
@@ -163,6 +172,27 @@ export class Wire {
         Connection.open(this.address, trust, connecting.signal).then((opened) => (over ? opened.close() : send(opened)), fail);
       }
     });
+  }
+
+  /** Fails unless a member of the wanted cluster answers. `checked` gets a rejection of the token, if there is one. */
+  #checkCluster(connection: Connection, what: Exchange, fail: (e: Error) => void, checked: (rejection?: Answer) => void): void {
+    const { Authorization } = what.headers;
+    const headers: Record<string, string> = Authorization ? { Authorization } : {};
+    const status = { ...what, method: "GET", path: "/v1/cluster/status", headers, body: undefined, streams: false };
+    const answered = (answer: Answer): void => {
+      if (answer.status === 401 && Authorization) {
+        checked(answer);
+        connection.close();
+      } else if (answer.headers["taskraft-cluster"] === this.wantCluster) {
+        connection.cluster = this.wantCluster;
+        checked();
+      } else {
+        fail(new Error("is not a member of this cluster"));
+      }
+    };
+    this.#receive(connection, status, fail, () => undefined, answered);
+    connection.socket.ref();
+    connection.socket.write(this.#format(status));
   }
 
   #format({ method, path, headers, body }: Exchange): string {
@@ -180,6 +210,7 @@ export class Wire {
   }
 
   #receive(connection: Connection, what: Exchange, fail: (e: Error) => void, moved: () => void, answered: (answer: Answer) => void): void {
+    const checking = connection.cluster !== this.wantCluster; // the connection is still needed for the request itself
     const parts: Buffer[] = [];
     let status = 0;
     let headers: Record<string, string> = {};
@@ -208,7 +239,9 @@ export class Wire {
         connection.socket.pause(); // until its next user is there
         answered(Object.assign(new Answer(status, headers, rest), { upgraded: connection }));
       } else {
-        this.#release(connection, reusable && connection.unsent === 0); // an upload can be answered early
+        if (!checking) {
+          this.#release(connection, reusable && connection.unsent === 0); // an upload can be answered early
+        }
         answered(new Answer(status, headers, parts.length === 1 ? parts[0]! : Buffer.concat(parts)));
       }
     };

@@ -129,6 +129,7 @@ export class Heart {
     const signal = this.#closed.signal;
     const answer = await this.me.ask("heartbeat", body, { patience: third, answerTime: third, signal });
     this.#keeper.vitals.contact = sent;
+    this.#keeper.update(); // the response may have named new members
     this.#refusal = "";
     this.#sessionless = 0;
     told.forEach(([live, progress]) => (live.sent = progress));

@@ -4,6 +4,7 @@ import type { MessagePort } from "node:worker_threads";
 
 import { now, pause } from "../core/pause.js";
 import { Masters } from "../transport/masters.js";
+import type { Roster } from "../transport/roster.js";
 import type { Settings } from "../transport/settings.js";
 
 const OVERDUE = 0.4; // of the TTL; the worker's own heartbeat is due after a third
@@ -11,7 +12,7 @@ const OVERDUE = 0.4; // of the TTL; the worker's own heartbeat is due after a th
 /** Begins to keep a session, or without one stops it. */
 export interface Order {
   key: number;
-  session?: { settings: Settings; id: string; boot: string; memory: SharedArrayBuffer };
+  session?: { settings: Settings; roster: Roster; id: string; boot: string; memory: SharedArrayBuffer };
 }
 
 /** What a worker and the thread share. Times are seconds on the worker's clock. */
@@ -80,7 +81,10 @@ async function beat(session: NonNullable<Order["session"]>, clock: () => number,
     const sent = clock();
     if (sent >= contact + OVERDUE * ttl && sent < until) {
       try {
-        masters ??= new Masters(session.settings);
+        if (!masters) {
+          masters = new Masters(session.settings);
+          masters.roster = session.roster;
+        }
         await masters.call("POST", path, { boot_id: session.boot }, { patience: ttl / 3, answerTime: ttl / 3, signal });
         vitals.contact = sent;
       } catch {

@@ -7,6 +7,7 @@
 import * as threads from "node:worker_threads";
 
 import { now } from "../core/pause.js";
+import type { Roster } from "../transport/roster.js";
 import { EMBEDDED } from "./embedded.js";
 import type { Identity } from "./identity.js";
 import { type Order, Vitals } from "./keeper-thread.js";
@@ -25,6 +26,7 @@ export class Keeper {
   readonly #key = ++lastKey;
   #shared: typeof running;
   #boot = "";
+  #roster: Roster | undefined;
 
   constructor(readonly me: Identity) {
     const failed = (e: Error): void => me.log(`heartbeats depend on the event loop, because their thread has failed: ${e.message}`);
@@ -40,11 +42,13 @@ export class Keeper {
   update(): void {
     const { masters, id, boot, ttl } = this.me;
     this.vitals.ttl = ttl;
-    if (boot !== this.#boot) {
+    const { roster } = masters;
+    if (boot !== this.#boot || roster !== this.#roster) {
+      this.#roster = roster;
       this.#boot = boot;
       const { masters: addresses, token = "", tokenFile = "", caFile = "", certFile = "" } = masters.settings;
       const settings = { masters: [...addresses], token, tokenFile, caFile, certFile };
-      this.#post({ key: this.#key, session: { settings, id, boot, memory: this.vitals.memory } });
+      this.#post({ key: this.#key, session: { settings, roster, id, boot, memory: this.vitals.memory } });
     }
   }
 

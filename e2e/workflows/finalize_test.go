@@ -1,0 +1,72 @@
+package workflows
+
+import (
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// releaseBeforeBlobs has feature level 4.
+const releaseBeforeBlobs = "1c673be"
+
+// TestFinalizeReachesConnectedWorkers is conformance case 24. Workers that connected below the level of
+// large values get such tasks after cluster finalize, and keep their running attempts.
+func TestFinalizeReachesConnectedWorkers(t *testing.T) {
+	s := prepareSite(t, languages)
+	list, err := exec.Command(repository+"/scripts/released.sh", "--list").Output()
+	must(t, err)
+	if !strings.Contains(string(list), releaseBeforeBlobs) {
+		t.Skip("this clone lacks the released commits")
+	}
+	released, err := filepath.Abs(repository + "/bin/taskraft-" + releaseBeforeBlobs)
+	must(t, err)
+	must(t, exec.Command(repository+"/scripts/released.sh", released, releaseBeforeBlobs).Run())
+	for _, m := range s.Masters() {
+		m.Binary = released
+	}
+	s.startMasters(t, "")
+	s.startWorkers(t, languages)
+	for _, language := range languages {
+		fanOut(s.run(t, language), 1, 1, false)
+	}
+	for _, m := range s.Masters() {
+		must(t, m.Kill())
+		m.Binary = ""
+		must(t, m.Start())
+		_, err := m.AwaitStatus(t.Context())
+		must(t, err)
+	}
+
+	r := s.run(t, "push")
+	must(t, s.startProcess("push", repository, s.Binary(), "worker", "run", "-q", "push", "--allow-command", "true", "--push", "127.0.0.1:0"))
+	command := r.task("command", map[string]any{"argv": []string{"true"}})
+	r.ends(r.submit(command), taskraftv1.TaskState_SUCCEEDED)
+	running := map[string]uint64{}
+	for _, language := range languages {
+		running[language] = s.run(t, language).start("beside", nil)
+		r.hasStep(running[language], "check")
+	}
+
+	_, err = s.client.Finalize(r.ctx, feature.Blobs, false)
+	must(t, err)
+	r.ends(r.submit(enlarged(command)), taskraftv1.TaskState_SUCCEEDED)
+	for language, id := range running {
+		r.succeeds(r.submit(enlarged(s.run(t, language).task("pad", 1))), `"x"`)
+		r.allow(id, "answer")
+		if attempts := r.dies(id, "no stock").GetAttempts(); attempts != 1 {
+			t.Errorf("%s: the running task took %d attempts, want 1", language, attempts)
+		}
+	}
+}
+
+// enlarged pads a JSON payload, so that it becomes a blob.
+func enlarged(t client.Task) client.Task {
+	t.Payload = slices.Concat(t.Payload, []byte(strings.Repeat(" ", 200_000)))
+	return t
+}
