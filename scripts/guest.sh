@@ -42,5 +42,6 @@ printf '[Service]\nExecStart=/usr/local/bin/inside.sh serve\n' >"$dir/root/etc/s
 ln -s ../steps.service "$dir/root/etc/systemd/system/multi-user.target.wants/"
 mke2fs -q -t ext4 -d "$dir/root" "$dir/disk" 8G >/dev/null
 
-go run ./e2e/guest -dir "$dir" "$@"
+# An emulated CPU has no speed to spare: beside other load, its masters would miss their timeouts.
+nice -n -15 go run ./e2e/guest -dir "$dir" "$@"
 rm -rf "$dir"

@@ -18,8 +18,8 @@ serve() {
 }
 
 load() {
-	while sleep 4; do
-		taskraft submit --count 3 -o name -- seq 500 | sed 's/.*/<&>/' >/dev/ttyS2 || true
+	while sleep 6; do
+		taskraft submit --count 5 -o name -- seq 500 | sed 's/.*/<&>/' >/dev/ttyS2 || true
 	done
 }
 
