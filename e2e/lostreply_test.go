@@ -1,10 +1,8 @@
 package e2e
 
 import (
+	"bufio"
 	"fmt"
-	"io"
-	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -17,75 +15,38 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/internal/testing/invariant"
+	"github.com/taskraft/taskraft/lab/faultproxy"
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // lossy is a way to a master that can swallow what comes back.
 type lossy struct {
-	addr      string
+	*faultproxy.Proxy
 	swallow   atomic.Bool
 	swallowed atomic.Int64 // bytes
-	end       func()       // breaks all connections
 }
 
 // newLossy listens for one test and passes on to a master.
 func newLossy(t *testing.T, to string) *lossy {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	p := new(lossy)
+	var err error
+	p.Proxy, err = faultproxy.Listen("127.0.0.1:0", faultproxy.Config{
+		To:      to,
+		Connect: func(*bufio.Reader) (faultproxy.Filters, error) { return faultproxy.Filters{Replies: p.passes}, nil },
+	})
 	must(t, err)
-	p := &lossy{addr: listener.Addr().String()}
-	var mu sync.Mutex
-	var open []net.Conn
-	var running sync.WaitGroup
-	p.end = sync.OnceFunc(func() {
-		listener.Close()
-		mu.Lock()
-		defer mu.Unlock()
-		for _, c := range open {
-			c.Close()
-		}
-	})
-	running.Go(func() {
-		for {
-			down, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			up, err := net.Dial("tcp", to)
-			if err != nil {
-				down.Close()
-				continue
-			}
-			mu.Lock()
-			open = append(open, down, up)
-			mu.Unlock()
-			running.Go(func() { _, _ = io.Copy(up, down) })
-			running.Go(func() { p.back(down, up) })
-		}
-	})
-	t.Cleanup(func() {
-		p.end()
-		running.Wait()
-	})
+	t.Cleanup(p.Close)
 	return p
 }
 
-func (p *lossy) back(down, up net.Conn) {
-	buf := make([]byte, 32<<10)
-	for {
-		n, err := up.Read(buf)
-		if err != nil {
-			return
-		}
-		if p.swallow.Load() {
-			p.swallowed.Add(int64(n))
-			continue
-		}
-		if _, err := down.Write(buf[:n]); err != nil {
-			return
-		}
+func (p *lossy) passes(reply []byte) bool {
+	if !p.swallow.Load() {
+		return true
 	}
+	p.swallowed.Add(int64(len(reply)))
+	return false
 }
 
 // lose makes one poll whose answer is swallowed: it returns when the task was
@@ -94,7 +55,7 @@ func (p *lossy) back(down, up net.Conn) {
 func (p *puller) lose(leader *localcluster.Master, cl *client.Client, id uint64) *taskraftv1.Task {
 	p.t.Helper()
 	way := newLossy(p.t, leader.GRPC)
-	conn, err := grpc.NewClient(way.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(way.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(p.t, err)
 	defer conn.Close()
 	c := taskraftv1.NewWorkerServiceClient(conn)
@@ -115,7 +76,7 @@ func (p *puller) lose(leader *localcluster.Master, cl *client.Client, id uint64)
 	}()
 	task := running(p.t, cl, id, 0)
 	must(p.t, localcluster.Poll(ctx, time.Millisecond, "the answer is under way", func() bool { return way.swallowed.Load() > 0 }))
-	way.end()
+	way.Close()
 	if err := <-lost; err == nil {
 		p.t.Fatal("the answer arrived")
 	}

@@ -125,6 +125,7 @@ var layers = []layer{
 		dir: "server/frontend", mine: []string{"cluster", "fwp", "internal/security/localuser", "server", "rpc", "rpc/reason", "web", "web/debug", "web/metrics", "web/problem"}, foreign: []string{},
 		why: "it connects the other protocols to the gRPC server",
 	},
+	{dir: "server/servertest", mine: []string{"cluster", "rpc", "server"}, foreign: []string{}, why: "each test brings the frontends that it needs"},
 	{dir: "outbox", mine: []string{"client", "client/taskjson", "rpc/reason"}, foreign: grpcModules, why: "who writes tasks into his own database brings its driver"},
 	{dir: "client/taskjson", mine: []string{"client", "internal/input/taskinput", "rpc/taskraftv1"}, foreign: grpcModules, why: "the outbox and the command line read tasks alike"},
 	{dir: "internal/codec/grpccodec", mine: []string{"internal/codec/protofast", "rpc/taskraftv1"}, foreign: grpcModules, why: grpcOnly},
@@ -171,7 +172,7 @@ var layers = []layer{
 		why: "end-to-end tests use what users have: the binary, the SDKs, the API",
 	},
 	{
-		dir: "e2e/chaos", mine: []string{"client", "rpc/taskraftv1", "verify/checker", "verify/faultdisk", "lab/localcluster", "lab/netspace", "internal/clock/sleep"},
+		dir: "e2e/chaos", mine: []string{"client", "rpc/taskraftv1", "verify/checker", "verify/faultdisk", "lab/faultproxy", "lab/localcluster", "lab/netspace", "internal/clock/sleep"},
 		why: "it does its worst to what users have, and has others judge",
 	},
 	{
@@ -226,7 +227,7 @@ var layers = []layer{
 	},
 	{dir: "devtools/vnext", mine: []string{"fsm/fsmpb"}, foreign: []string{"google.golang.org/protobuf"}, why: "it extends the format of the log"},
 	{dir: "lab/shape", mine: []string{"client"}, foreign: []string{}, why: "it describes tasks as an application does"},
-	{dir: "lab/slowlink", foreign: []string{"golang.org/x/sys"}, why: "a network knows nothing of what it carries"},
+	{dir: "lab/faultproxy", foreign: []string{"golang.org/x/sys"}, why: "a network knows nothing of what it carries"},
 	{dir: "lab/measure", foreign: []string{}, why: "loads of any system measure with it"},
 	{dir: "devtools/testreport", mine: []string{}, foreign: []string{}, why: "it must summarize a test run even if nothing else compiles"},
 	{

@@ -1,9 +1,9 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/taskraft/taskraft/lab/faultproxy"
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
@@ -20,15 +21,15 @@ import (
 // waits, as in a network that drops packets. Clients on the side are held by their
 // own end of a connection.
 type links struct {
-	mu        sync.Mutex
-	changed   *sync.Cond
-	blocked   map[link]bool
-	delay     time.Duration // between masters
-	loss      float64       // this share has to be sent again
-	closed    bool
-	closing   chan struct{} // closed with it
-	listeners []net.Listener
-	masters   map[string]string // by gRPC address
+	mu      sync.Mutex
+	changed *sync.Cond
+	blocked map[link]bool
+	delay   time.Duration // between masters
+	loss    float64       // this share has to be sent again
+	closed  bool
+	closing chan struct{} // closed with it
+	proxies []*faultproxy.Proxy
+	masters map[string]string // by gRPC address
 }
 
 // link is one direction.
@@ -54,7 +55,15 @@ func (l *links) Place(m *localcluster.Master) error {
 	}
 	m.Bind = fmt.Sprintf("127.0.0.1:%d", ports[0])
 	l.masters[m.GRPC] = m.Name
-	return l.proxy(m.Name, m.Raft, m.Bind)
+	proxy, err := faultproxy.Listen(m.Raft, faultproxy.Config{
+		To:      m.Bind,
+		Connect: func(conn *bufio.Reader) (faultproxy.Filters, error) { return l.connect(conn, m.Name) },
+	})
+	if err != nil {
+		return fmt.Errorf("place %s: %w", m.Name, err)
+	}
+	l.proxies = append(l.proxies, proxy)
+	return nil
 }
 
 func (l *links) Block(from, to []string) error {
@@ -86,32 +95,13 @@ func (l *links) Heal() error {
 
 func (l *links) Close() error {
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	l.closed = true
 	close(l.closing)
 	l.changed.Broadcast()
-	for _, one := range l.listeners {
-		one.Close()
+	l.mu.Unlock()
+	for _, proxy := range l.proxies {
+		proxy.Close()
 	}
-	return nil
-}
-
-// proxy listens where others dial a master and passes on to where it listens.
-func (l *links) proxy(name, at, to string) error {
-	listener, err := net.Listen("tcp", at)
-	if err != nil {
-		return fmt.Errorf("proxy of %s: %w", name, err)
-	}
-	l.listeners = append(l.listeners, listener)
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			go l.serve(conn, name, to)
-		}
-	}()
 	return nil
 }
 
@@ -119,29 +109,20 @@ func (l *links) proxy(name, at, to string) error {
 // a byte of length each: cluster, caller …
 const helloHead = 8
 
-func (l *links) serve(down net.Conn, callee, to string) {
-	defer down.Close()
-	first := make([]byte, 4096)
-	n, err := io.ReadAtLeast(down, first, helloHead)
-	if err != nil {
-		return
+// connect learns who calls a master, and waits until their link is open in both directions.
+func (l *links) connect(conn *bufio.Reader, callee string) (faultproxy.Filters, error) {
+	if _, err := conn.Peek(helloHead + 1); err != nil {
+		return faultproxy.Filters{}, err
 	}
-	caller := callerOf(first[:n])
+	first, _ := conn.Peek(conn.Buffered()) // it reads nothing, so it cannot fail
+	caller := callerOf(first)
 	if !l.pass(caller, callee) || !l.pass(callee, caller) {
-		return
+		return faultproxy.Filters{}, net.ErrClosed
 	}
-	up, err := net.Dial("tcp", to)
-	if err != nil {
-		return // refused there, and closed here at once
-	}
-	defer up.Close()
-	if _, err := up.Write(first[:n]); err != nil {
-		return
-	}
-	done := make(chan struct{}, 2)
-	go l.pump(up, down, caller, callee, done)
-	go l.pump(down, up, callee, caller, done)
-	<-done
+	return faultproxy.Filters{
+		Requests: func([]byte) bool { return l.pass(caller, callee) },
+		Replies:  func([]byte) bool { return l.pass(callee, caller) },
+	}, nil
 }
 
 // callerOf returns the name of the master that sent a first frame.
@@ -159,26 +140,6 @@ func callerOf(frame []byte) string {
 		}
 	}
 	return ""
-}
-
-func (l *links) pump(to, from net.Conn, sender, receiver string, done chan<- struct{}) {
-	defer func() { done <- struct{}{} }()
-	piece := make([]byte, 64<<10)
-	for {
-		n, err := from.Read(piece)
-		if n > 0 {
-			if !l.pass(sender, receiver) {
-				return
-			}
-			if _, err := to.Write(piece[:n]); err != nil {
-				return
-			}
-		}
-		if err != nil {
-			l.pass(sender, receiver) // the end of a connection does not get through a cut either
-			return
-		}
-	}
 }
 
 // pass waits until a link lets something through; false: for ever.

@@ -3,15 +3,14 @@ package main
 import (
 	"context"
 	"errors"
-	"net"
 	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/taskraft/taskraft/lab/faultproxy"
 	"github.com/taskraft/taskraft/lab/loadgen"
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/lab/shape"
-	"github.com/taskraft/taskraft/lab/slowlink"
 	"github.com/taskraft/taskraft/verify/faultdisk"
 )
 
@@ -66,15 +65,11 @@ func (b *bench) cloud(ctx context.Context) error {
 }
 
 // slowNetwork puts a proxy at the address that the other masters dial.
-func slowNetwork(m *localcluster.Master) (proxy *slowlink.Proxy, err error) {
+func slowNetwork(m *localcluster.Master) (proxy *faultproxy.Proxy, err error) {
 	if m.Bind, err = localcluster.FreeAddress(); err != nil {
 		return nil, err
 	}
-	l, err := net.Listen("tcp", m.Raft)
-	if err != nil {
-		return nil, err
-	}
-	return slowlink.New(l, m.Bind, cloudRoundTrip/2), nil
+	return faultproxy.Listen(m.Raft, faultproxy.Config{To: m.Bind, Delay: cloudRoundTrip / 2})
 }
 
 // slowDisk mounts a disk with a slow fsync at dir.

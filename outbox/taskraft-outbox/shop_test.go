@@ -1,17 +1,16 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"database/sql"
 	"fmt"
 	"io"
-	"net"
 	"net/url"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -23,6 +22,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn/leaderconntest"
 	"github.com/taskraft/taskraft/internal/testing/invariant"
+	"github.com/taskraft/taskraft/lab/faultproxy"
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/outbox"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -172,41 +172,24 @@ func (s *shop) testSilentConnections(t *testing.T) {
 	}
 	u, err := url.Parse(s.address)
 	must(t, err)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	var wg sync.WaitGroup
-	t.Cleanup(func() { l.Close(); wg.Wait() })
 	var silenced atomic.Bool
-	server := u.Host
-	wg.Go(func() {
-		for {
-			near, err := l.Accept()
-			if err != nil {
-				return
-			}
-			far, err := net.Dial("tcp", server)
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			wg.Go(func() { _, _ = io.Copy(near, far) })
-			wg.Go(func() {
-				defer near.Close()
-				defer far.Close()
-				for buf := make([]byte, 64<<10); ; {
-					n, err := near.Read(buf)
-					if strings.Contains(string(buf[:n]), "COMMIT") && !strings.Contains(string(buf[:n]), "COMMITTED") && !silenced.Swap(true) {
-						_, _ = io.Copy(io.Discard, near)
-						return
-					}
-					if _, werr := far.Write(buf[:n]); err != nil || werr != nil {
-						return
-					}
+	silenceFirstCommit := func(*bufio.Reader) (faultproxy.Filters, error) {
+		silent := false
+		return faultproxy.Filters{
+			Requests: func(data []byte) bool {
+				commits := strings.Contains(string(data), "COMMIT") && !strings.Contains(string(data), "COMMITTED")
+				if commits && !silent {
+					silent = silenced.CompareAndSwap(false, true)
 				}
-			})
-		}
-	})
-	u.Host, u.RawQuery = l.Addr().String(), "sslmode=disable"
+				return !silent || len(data) == 0
+			},
+			Replies: func(data []byte) bool { return len(data) > 0 }, // the relay never sees the server close
+		}, nil
+	}
+	proxy, err := faultproxy.Listen("127.0.0.1:0", faultproxy.Config{To: u.Host, Connect: silenceFirstCommit})
+	must(t, err)
+	t.Cleanup(proxy.Close)
+	u.Host, u.RawQuery = proxy.Addr(), "sslmode=disable"
 	db, err := open(u.String())
 	must(t, err)
 	t.Cleanup(func() { must(t, db.Close()) })

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package slowlink
+package faultproxy
 
 import "time"
 

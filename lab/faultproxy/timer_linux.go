@@ -1,4 +1,4 @@
-package slowlink
+package faultproxy
 
 import (
 	"os"
