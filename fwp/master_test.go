@@ -2,7 +2,6 @@ package fwp_test
 
 import (
 	"bufio"
-	"context"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
@@ -23,6 +22,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc"
 	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/server"
+	"github.com/taskraft/taskraft/server/servertest"
 	"github.com/taskraft/taskraft/web"
 )
 
@@ -72,51 +73,37 @@ func runMaster(t *testing.T, peers []cluster.Peer, i int, change func(*fwp.Confi
 	if change != nil {
 		change(&port)
 	}
-	http, edge := listen(t), listen(t)
 	cfg := cluster.DefaultConfig()
 	cfg.Name, cfg.DataDir, cfg.Peers = peers[i].Name, t.TempDir(), peers
-	cfg.Bind, cfg.GRPC, cfg.HTTP = peers[i].Raft, fmt.Sprintf("127.0.0.1:%d", i+1), http.Addr().String()
+	cfg.Bind = peers[i].Raft
 	cfg.Gate, cfg.Logger = port.Gate, port.Logger
 	for _, change := range configure {
 		change(&cfg)
 	}
-	node, err := cluster.Start(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
 	rc := rpc.DefaultConfig()
 	rc.Logger, rc.Gate = cfg.Logger, cfg.Gate
-	calls := rpc.NewServer(node, rc)
-	pages := web.NewServer(web.Config{
-		Node: node, Conn: calls.Local(), Callers: calls.Callers(), Name: cfg.Name, MaxPayload: rc.MaxPayload, Gate: cfg.Gate, Logger: cfg.Logger,
-	})
-	port.Node, port.API, port.Callers = node, pages.API(), calls.Callers()
-	port.MaxPayload = rc.MaxPayload
-	server := fwp.NewServer(port)
-	served := make(chan error, 2)
-	go func() { served <- pages.Serve(http) }()
-	go func() { served <- server.Serve(&exhausted{Listener: edge}) }()
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		if err := node.Stop(ctx); err != nil {
-			t.Errorf("stop node: %v", err)
-		}
-		server.Stop(ctx)
-		pages.Stop(ctx)
-		calls.Stop(ctx)
-		for range 2 {
-			if err := <-served; err != nil {
-				t.Errorf("serve: %v", err)
-			}
-		}
-	})
-	root, err := calls.Callers().Identify(auth.Shown{Secure: true, Who: trust.Identity{Role: trust.Root}})
+	// Package frontend cannot set all of fwp.Config.
+	frontends := func(_ *server.Config, node *cluster.Node, api *rpc.Server) server.Frontends {
+		pages := web.NewServer(web.Config{
+			Node: node, Conn: api.Local(), Callers: api.Callers(), Name: cfg.Name, MaxPayload: rc.MaxPayload, Gate: cfg.Gate, Logger: cfg.Logger,
+		})
+		port.Node, port.API = node, pages.API()
+		port.Callers, port.MaxPayload = api.Callers(), rc.MaxPayload
+		return server.Frontends{HTTP: pages, FWP: exhaustedPort{fwp.NewServer(port)}}
+	}
+	addrs := server.Addrs{GRPC: servertest.AnyPort, HTTP: servertest.AnyPort, FWP: servertest.AnyPort}
+	s := servertest.Start(t, server.Config{Node: cfg, API: rc, Frontends: frontends}, addrs)
+	root, err := s.API.Callers().Identify(auth.Shown{Secure: true, Who: trust.Identity{Role: trust.Root}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &master{addr: edge.Addr().String(), node: node, api: calls.Local(), root: root}
+	return &master{addr: s.Addrs.FWP, node: s.Node, api: s.API.Local(), root: root}
 }
+
+// exhaustedPort serves on an exhausted listener.
+type exhaustedPort struct{ server.Frontend }
+
+func (p exhaustedPort) Serve(l net.Listener) error { return p.Frontend.Serve(&exhausted{Listener: l}) }
 
 // exhausted is a listener that has no file descriptor for its first connection.
 type exhausted struct {
@@ -130,15 +117,6 @@ func (l *exhausted) Accept() (net.Conn, error) {
 		return nil, &net.OpError{Op: "accept", Err: syscall.EMFILE}
 	}
 	return l.Listener.Accept()
-}
-
-func listen(t *testing.T) net.Listener {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l
 }
 
 // client speaks the protocol line by line.

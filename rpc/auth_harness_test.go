@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"sync"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -17,6 +16,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/server"
+	"github.com/taskraft/taskraft/server/servertest"
 )
 
 // keyed is a locked master, as who has its key calls it.
@@ -61,42 +62,23 @@ func startKeyed(t *testing.T, configure ...func(*cluster.Config)) *keyed {
 	if err != nil {
 		t.Fatal(err)
 	}
-	edge, log := listen(t), new(textLog)
+	log := new(textLog)
 	cfg := cluster.DefaultConfig()
-	cfg.Name, cfg.DataDir, cfg.Bind, cfg.GRPC = "n1", t.TempDir()+"/n1", raft, edge.Addr().String()
+	cfg.Name, cfg.DataDir = "n1", t.TempDir()+"/n1"
+	cfg.Bind = raft
 	cfg.Peers = []cluster.Peer{{Name: "n1", Raft: raft}}
 	cfg.Gate = trust.NewGate(partyOf(t, trust.Master, key), false)
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	for _, change := range configure {
 		change(&cfg)
 	}
-	node, err := cluster.Start(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
 	rc := rpc.DefaultConfig()
 	rc.Logger, rc.Gate = slog.New(slog.NewTextHandler(log, nil)), cfg.Gate
-	server, served := rpc.NewServer(node, rc), make(chan error, 1)
-	go func() { served <- server.Serve(edge) }()
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		if err := node.Stop(ctx); err != nil {
-			t.Errorf("stop node: %v", err)
-		}
-		server.Stop(ctx)
-		<-served
-	})
-	for l, changed := node.Leader(); !l.Self; l, changed = node.Leader() {
-		select {
-		case <-changed:
-		case <-time.After(20 * time.Second):
-			t.Fatal("no leader after 20 s")
-		}
-	}
-	k := &keyed{t: t, addr: cfg.GRPC, key: key, log: log}
+	s := servertest.Start(t, server.Config{Node: cfg, API: rc}, server.Addrs{GRPC: servertest.AnyPort})
+	s.AwaitLeadership(t)
+	k := &keyed{t: t, addr: s.Addrs.GRPC, key: key, log: log}
 	k.master = k.as(partyOf(t, trust.Root, key).Client(trust.GRPC))
-	k.node = node
+	k.node = s.Node
 	k.TokenServiceClient, k.ScheduleServiceClient = taskraftv1.NewTokenServiceClient(k.conn), taskraftv1.NewScheduleServiceClient(k.conn)
 	return k
 }

@@ -20,6 +20,8 @@ import (
 	"github.com/taskraft/taskraft/rpc"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/server"
+	"github.com/taskraft/taskraft/server/servertest"
 )
 
 // master is a real single-node master on loopback and the clients of its services.
@@ -48,10 +50,9 @@ func startMasterWith(t *testing.T, traces *rpc.Tracing, configure ...func(*clust
 	if err != nil {
 		t.Fatal(err)
 	}
-	edge := listen(t)
 	cfg := cluster.DefaultConfig()
 	cfg.Name, cfg.DataDir = "n1", t.TempDir()+"/n1"
-	cfg.Bind, cfg.GRPC = raft, edge.Addr().String()
+	cfg.Bind = raft
 	cfg.Peers = []cluster.Peer{{Name: "n1", Raft: cfg.Bind}}
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	if traces != nil {
@@ -60,46 +61,21 @@ func startMasterWith(t *testing.T, traces *rpc.Tracing, configure ...func(*clust
 	for _, change := range configure {
 		change(&cfg)
 	}
-	node, err := cluster.Start(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
 	rc := rpc.DefaultConfig()
 	rc.Logger, rc.Tracing = cfg.Logger, traces
-	server := rpc.NewServer(node, rc)
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(edge) }()
-	conn, err := grpc.NewClient(cfg.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	s := servertest.Start(t, server.Config{Node: cfg, API: rc}, server.Addrs{GRPC: servertest.AnyPort})
+	conn, err := grpc.NewClient(s.Addrs.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		conn.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		if err := node.Stop(ctx); err != nil {
-			t.Errorf("stop node: %v", err)
-		}
-		server.Stop(ctx)
-		<-served
-	})
-	for {
-		leader, changed := node.Leader()
-		if leader.Self {
-			break
-		}
-		select {
-		case <-changed:
-		case <-time.After(20 * time.Second):
-			t.Fatal("no leader after 20 s")
-		}
-	}
+	t.Cleanup(func() { conn.Close() })
+	s.AwaitLeadership(t)
 	return &master{
 		TaskServiceClient: taskraftv1.NewTaskServiceClient(conn), WorkerServiceClient: taskraftv1.NewWorkerServiceClient(conn),
 		QueueServiceClient: taskraftv1.NewQueueServiceClient(conn), ClusterServiceClient: taskraftv1.NewClusterServiceClient(conn),
 		EventServiceClient: taskraftv1.NewEventServiceClient(conn),
 		BatchServiceClient: taskraftv1.NewBatchServiceClient(conn), DeadServiceClient: taskraftv1.NewDeadServiceClient(conn),
-		conn: conn, node: node,
+		conn: conn, node: s.Node,
 	}
 }
 

@@ -1,10 +1,8 @@
 package rpc_test
 
 import (
-	"context"
 	"log/slog"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -14,6 +12,8 @@ import (
 	"github.com/taskraft/taskraft/rpc"
 	"github.com/taskraft/taskraft/rpc/reason"
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/server"
+	"github.com/taskraft/taskraft/server/servertest"
 )
 
 // A master that has seen no leader since it started cannot know that a task does not exist.
@@ -30,28 +30,12 @@ func TestMasterWithoutQuorumDeniesNothing(t *testing.T) {
 		}
 		cfg.Peers = append(cfg.Peers, cluster.Peer{Name: name, Raft: addr})
 	}
-	edge := listen(t)
 	cfg.Name, cfg.DataDir, cfg.Logger = "n1", t.TempDir()+"/n1", slog.New(slog.DiscardHandler)
-	cfg.Bind, cfg.GRPC = cfg.Peers[0].Raft, edge.Addr().String()
-	node, err := cluster.Start(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cfg.Bind = cfg.Peers[0].Raft
 	rc := rpc.DefaultConfig()
 	rc.Logger = cfg.Logger
-	server := rpc.NewServer(node, rc)
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(edge) }()
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		if err := node.Stop(ctx); err != nil {
-			t.Errorf("stop node: %v", err)
-		}
-		server.Stop(ctx)
-		<-served
-	}()
-	conn, err := grpc.NewClient(cfg.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	s := servertest.Start(t, server.Config{Node: cfg, API: rc}, server.Addrs{GRPC: servertest.AnyPort})
+	conn, err := grpc.NewClient(s.Addrs.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,15 +2,12 @@ package web_test
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -20,8 +17,10 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc"
+	"github.com/taskraft/taskraft/server"
+	"github.com/taskraft/taskraft/server/frontend"
+	"github.com/taskraft/taskraft/server/servertest"
 	"github.com/taskraft/taskraft/sso"
-	"github.com/taskraft/taskraft/web"
 )
 
 // master is a real single-node master with its HTTP side on loopback.
@@ -30,7 +29,7 @@ type master struct {
 	addr   string
 	node   *cluster.Node
 	conn   grpc.ClientConnInterface
-	server *web.Server
+	server server.Frontend
 	cfg    cluster.Config
 	stop   func()
 	audit  *auditLog
@@ -95,56 +94,24 @@ func runMaster(t *testing.T, peers []cluster.Peer, i int, gate *trust.Gate) *mas
 	t.Helper()
 	cfg := cluster.DefaultConfig()
 	cfg.Name, cfg.DataDir = peers[i].Name, t.TempDir()
-	cfg.Bind, cfg.GRPC = peers[i].Raft, fmt.Sprintf("127.0.0.1:%d", i+1)
+	cfg.Bind = peers[i].Raft
 	cfg.Peers, cfg.Gate = peers, gate
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	return runConfigured(t, cfg)
 }
 
-// runConfigured runs a master on a new HTTP port, until it is stopped or the test ends.
+// runConfigured runs a master on new client ports, until it is stopped or the test ends.
 func runConfigured(t *testing.T, cfg cluster.Config) *master {
 	t.Helper()
-	edge, gate := listen(t), cfg.Gate
-	cfg.HTTP = edge.Addr().String()
-	node, err := cluster.Start(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
 	rc := rpc.DefaultConfig()
-	rc.Logger, rc.Gate = cfg.Logger, gate
+	rc.Logger, rc.Gate = cfg.Logger, cfg.Gate
 	audit := new(auditLog)
 	rc.Audit = slog.New(slog.NewTextHandler(audit, nil))
 	rc.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, cfg.Logger) }
-	calls := rpc.NewServer(node, rc)
-	server := web.NewServer(web.Config{
-		Node: node, Conn: calls.Local(), Callers: calls.Callers(), Name: cfg.Name, Hosts: []string{"tasks.example"}, MaxPayload: rc.MaxPayload, Gate: gate, Logger: cfg.Logger,
-		Members: calls.HTTPMembers,
-	})
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(edge) }()
-	stop := sync.OnceFunc(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		if err := node.Stop(ctx); err != nil {
-			t.Errorf("stop node: %v", err)
-		}
-		server.Stop(ctx)
-		calls.Stop(ctx)
-		if err := <-served; err != nil {
-			t.Errorf("serve: %v", err)
-		}
-	})
-	t.Cleanup(stop)
-	return &master{t: t, cfg: cfg, stop: stop, addr: cfg.HTTP, node: node, conn: calls.Local(), server: server, audit: audit}
-}
-
-func listen(t *testing.T) net.Listener {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l
+	pages := frontend.Config{HTTPHosts: []string{"tasks.example"}}
+	addrs := server.Addrs{GRPC: servertest.AnyPort, HTTP: servertest.AnyPort}
+	s := servertest.Start(t, server.Config{Node: cfg, API: rc, Frontends: pages.New}, addrs)
+	return &master{t: t, cfg: cfg, stop: s.Stop, addr: s.Addrs.HTTP, node: s.Node, conn: s.API.Local(), server: s.Frontends.HTTP, audit: audit}
 }
 
 // call makes a request; a body is sent as JSON. header is NAME, VALUE, ….
