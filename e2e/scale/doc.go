@@ -3,8 +3,9 @@
 //
 //	main.go     flags, order of the steps
 //	bench.go    what the steps share: clusters, loads, figures
+//	faults.go   restarts and kills of the leader, which several steps measure
 //	backlog.go  cost of a lifecycle against the number of queued tasks
-//	large.go    a large backlog: memory, restart, snapshots, lists, kill -9
+//	large.go    lists and snapshots beside a large backlog
 //	huge.go     a backlog on disk, with TLS and default settings
 //	snapwatch.go  when snapshots are written
 //	crowd.go    many idle workers
@@ -12,7 +13,6 @@
 //	reconnect.go  many workers find the next leader after a kill of the leader
 //	variety.go  many queues, payload sizes, numbers of masters
 //	ordered.go  an ordered queue, also with many blocked keys
-//	versions.go  what a follower costs, beside one of an earlier version
 //	idle.go     an idle cluster with a hundred workers
 //	http.go     tasks over HTTP
 //	tls.go      with a cluster key and without one, by turns

@@ -38,7 +38,7 @@ func (b *bench) huge(ctx context.Context) error {
 			b.judge(fmt.Sprintf("RSS of the largest master, %s of 1 KiB queued", count(n)), mib(rss), "MiB", b.million(atMost(400)))
 			b.judge("memory for each further task", float64(rss-fewer)/float64(n-b.queued), "B", b.million(atMost(30)))
 			b.note("largest snapshot beside the files that it names", mib(largestSnapshot(c)), "MiB")
-			return b.hugeFaults(ctx, c)
+			return b.replaceDisk(ctx, c)
 		})
 		if err != nil {
 			return err
@@ -75,27 +75,18 @@ func (b *bench) behind(ctx context.Context, n int, measure time.Duration, filled
 	return perSecond, err
 }
 
-// hugeFaults restarts both followers, replaces the disk of one, and kills leaders.
-func (b *bench) hugeFaults(ctx context.Context, c *localcluster.Cluster) error {
+// replaceDisk measures how long a follower that has lost its data takes to catch up.
+func (b *bench) replaceDisk(ctx context.Context, c *localcluster.Cluster) error {
 	followers, err := c.Followers(ctx)
 	if err != nil {
 		return err
 	}
-	var slowest time.Duration
-	for _, m := range followers {
-		took, err := restarted(ctx, c, m, false)
-		if err != nil {
-			return err
-		}
-		slowest = max(slowest, took)
-	}
-	b.judge("restart until caught up, the slower of two", slowest.Seconds(), "s", b.million(atMost(10)))
 	took, err := restarted(ctx, c, followers[0], true)
 	if err != nil {
 		return err
 	}
-	b.note("the same with an empty disk", took.Seconds(), "s")
-	return b.longestGap(ctx, c, b.key)
+	b.note("restart until caught up, with an empty disk", took.Seconds(), "s")
+	return nil
 }
 
 // largestSnapshot returns the size of the largest state.bin of all masters.

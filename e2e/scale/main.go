@@ -31,7 +31,6 @@ var steps = []struct {
 	{"ordered", (*bench).ordered},
 	{"payload", (*bench).payloads},
 	{"masters", (*bench).masters},
-	{"follower", (*bench).follower},
 	{"idle", (*bench).idle},
 	{"http", (*bench).http},
 	{"tls", (*bench).tls},
@@ -76,7 +75,7 @@ func parse(args []string) (options, error) {
 	flags.StringVar(&only, "only", "", "which steps, by comma: "+strings.Join(names, ","))
 	flags.BoolVar(&o.short, "short", false, "everything small: about eight minutes in all")
 	flags.IntVar(&o.queued, "queued", 1_000_000, "the largest backlog, in tasks of 256 bytes; the step huge has five times as many of 1 KiB, and memory, search, restart and due use -payload")
-	flags.StringVar(&o.against, "against", "", "the binary of an earlier version, for the step follower; the steps from throughput on alternate between both binaries")
+	flags.StringVar(&o.against, "against", "", "the binary of an earlier version; the steps from throughput on alternate between both binaries")
 	flags.IntVar(&o.workers, "workers", 10_000, "workers in the steps workers and reconnect")
 	flags.IntVar(&o.kills, "kills", 3, "kills of the leader with the largest backlog")
 	flags.DurationVar(&o.measure, "measure", 10*time.Second, "how long a load is measured")
@@ -100,6 +99,9 @@ func parse(args []string) (options, error) {
 	for name := range strings.SplitSeq(only, ",") {
 		if name == "" {
 			continue
+		}
+		if name == "follower" { // an alias: with -against, throughput compares the CPU time of two versions
+			name = "throughput"
 		}
 		if !slices.Contains(names, name) {
 			return o, fmt.Errorf("there is no step %q: want %s", name, strings.Join(names, ","))

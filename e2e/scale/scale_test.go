@@ -24,6 +24,7 @@ func TestParse(t *testing.T) {
 		{"", ""},
 		{"-short", ""},
 		{"-only idle,large", ""},
+		{"-only huge,follower", ""},
 		{"-only idle,lage", `there is no step "lage"`},
 		{"-queued 0", "above 0"},
 		{"-measure 0s", "above 0"},

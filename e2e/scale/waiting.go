@@ -82,6 +82,14 @@ func (t *trial) at(n int, want bound) bound {
 	return want
 }
 
+// atMillions returns a target that is set for backlogs of one to ten million tasks.
+func (t *trial) atMillions(want bound) bound {
+	if t.queued < 1_000_000 || t.queued > tenMillion {
+		return bound{}
+	}
+	return want
+}
+
 // among names a metric of the trial's backlog.
 func (t *trial) among(what string) string {
 	return fmt.Sprintf("%s, %s waiting", what, count(t.queued))
@@ -130,7 +138,7 @@ func (t *trial) recovery(ctx context.Context, c *localcluster.Cluster) error {
 	if err != nil {
 		return err
 	}
-	t.record(metric{what: t.among("restart until caught up"), unit: "s", want: t.at(tenMillion, atMost(8))}, took.Seconds())
+	t.record(metric{what: t.among("restart until caught up"), unit: "s", want: t.atMillions(atMost(8))}, took.Seconds())
 	if t.kills == 0 {
 		return nil
 	}
@@ -139,6 +147,6 @@ func (t *trial) recovery(ctx context.Context, c *localcluster.Cluster) error {
 		return err
 	}
 	what := t.among(fmt.Sprintf("kill -9 of the leader, longest gap of %d", len(gaps)))
-	t.record(metric{what: what, unit: "ms", want: t.at(tenMillion, atMost(300))}, millis(slices.Max(gaps)))
+	t.record(metric{what: what, unit: "ms", want: t.atMillions(atMost(300))}, millis(slices.Max(gaps)))
 	return nil
 }
