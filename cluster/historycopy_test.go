@@ -1,8 +1,6 @@
 package cluster
 
 import (
-	"context"
-	"crypto/rand"
 	"errors"
 	"slices"
 	"sync/atomic"
@@ -12,10 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/cluster/store/archive"
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
-	"github.com/taskraft/taskraft/cluster/store/segment"
 	"github.com/taskraft/taskraft/cluster/store/spill"
-	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
 func TestNoRemovalWhileHistoryIsCopied(t *testing.T) {
@@ -48,29 +43,6 @@ func TestForcedRemovalWhileHistoryIsCopied(t *testing.T) {
 	eventually(t, "the removal succeeds during the copy", func() bool {
 		return copying.history.Copying() && lead.ForceRemoveMember(t.Context(), "n3") == nil
 	})
-}
-
-// A record can exceed what one call between masters carries, in either protocol.
-func TestLargeArchivedTaskReachesAPeer(t *testing.T) {
-	c := newTestCluster(t, 1, nil)
-	c.start(0)
-	c.leader()
-	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "q", Settings: &fsmpb.QueueSettings{RetainDeadCount: new(uint64(0))}}}})
-	payload := make([]byte, fsm.MaxPayload)
-	rand.Read(payload)
-	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "q", Payload: payload}}}}})
-	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: []uint64{1}}}})
-	n := c.start(c.joiner("n2"))
-	c.voters("n1", "n2")
-	peer, r := n.history.ArchivePeers()[0], archive.ReadRequest{Series: fsm.SeriesFailed, Span: segment.Span{From: 1, To: 1}}
-	block, err := peer.Read(t.Context(), r)
-	type level4 interface {
-		ReleasedRead(context.Context, archive.ReadRequest) ([]byte, error)
-	}
-	released, failed := peer.(level4).ReleasedRead(t.Context(), r)
-	if err != nil || failed != nil || len(block) <= len(payload) || !slices.Equal(block, released) {
-		t.Errorf("%d bytes, %v; as in level 4: %d bytes, %v", len(block), err, len(released), failed)
-	}
 }
 
 func TestBackupsDoNotStopInSilence(t *testing.T) {

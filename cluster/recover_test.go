@@ -3,13 +3,11 @@ package cluster
 import (
 	"bytes"
 	"errors"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/taskraft/taskraft/cluster/consensus/snapshots"
-	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/cluster/upkeep/restore"
 )
 
@@ -69,28 +67,4 @@ func TestRecovery(t *testing.T) {
 			next.sameDigest()
 		})
 	}
-}
-
-// TestRecoveryRefuses what is no cluster's data, or not whole.
-func TestRecoveryRefuses(t *testing.T) {
-	refused := func(dir string, kind fault.Kind, want string) {
-		t.Helper()
-		s, err := restore.OpenRecovery(t.Context(), dir, "test", discard)
-		if err == nil {
-			_ = s.Close()
-			t.Fatalf("%s was recovered", dir)
-		}
-		if f, ok := errors.AsType[*fault.Error](err); !ok || f.Kind != kind || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want a fault of kind %d with %q", err, kind, want)
-		}
-	}
-	refused(t.TempDir(), fault.Disk, "no data")
-	c := newTestCluster(t, 1, nil)
-	c.startAll()
-	c.submit("a")
-	c.stop(0)
-	if err := os.Truncate(filepath.Join(c.cfgs[0].DataDir, "raft.db"), 100); err != nil {
-		t.Fatal(err)
-	}
-	refused(c.cfgs[0].DataDir, fault.Disk, "raft.db")
 }

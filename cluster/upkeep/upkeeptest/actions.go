@@ -1,0 +1,118 @@
+package upkeeptest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"sync/atomic"
+	"testing/synctest"
+	"time"
+
+	"github.com/taskraft/taskraft/cluster/consensus/apply"
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/cluster/store/backup"
+	"github.com/taskraft/taskraft/cluster/store/backup/chain"
+	"github.com/taskraft/taskraft/cluster/store/datadir"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// Commit applies a command, which must be accepted.
+func (m *Master) Commit(cmd *fsmpb.Command) fsm.Result {
+	m.t.Helper()
+	cmd.Principal = "client:test"
+	result, _, err := m.Engine.Propose(m.ctx, cmd)
+	if err != nil || result.Outcome != fsm.Accepted {
+		m.t.Fatalf("%T: outcome %v, %v", cmd.Kind, result.Outcome, err)
+	}
+	synctest.Wait() // the engine may follow it with an entry of its own
+	return result
+}
+
+// Submit adds a task to the queue q, and returns its id.
+func (m *Master) Submit(payload string) uint64 {
+	m.t.Helper()
+	submit := &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "q", Payload: []byte(payload)}}}
+	return m.Commit(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: submit}}).IDs[0]
+}
+
+// Tasks returns the number of tasks in the table.
+func (m *Master) Tasks() int {
+	m.Table.Mu.RLock()
+	defer m.Table.Mu.RUnlock()
+	tasks, _, _ := m.Table.M.Counts()
+	return tasks
+}
+
+// Backup returns a backup of the table.
+func (m *Master) Backup() []byte {
+	m.t.Helper()
+	m.Table.Mu.Lock()
+	frozen := m.Table.M.Snapshot()
+	m.Table.Mu.Unlock()
+	info := backup.Info{ClusterID: m.Dir.Identity().ClusterID, Level: fsm.Level, TakenAt: time.Now()}
+	info.Index, info.Term = frozen.Position()
+	var file bytes.Buffer
+	Must(m.t, backup.Write(&file, info, frozen))
+	return file.Bytes()
+}
+
+// Restore replaces an unused table by a small backup.
+func (m *Master) Restore(file []byte) {
+	m.t.Helper()
+	id := apply.RestoreID{1}
+	for _, entry := range []apply.RestoreEntry{{ID: id, Data: file}, {ID: id, Offset: int64(len(file)), Commit: true, Now: m.Engine.Now()}} {
+		_, err := m.Replica.Append(entry.Encode()).Wait()
+		Must(m.t, err)
+	}
+}
+
+// FillDisk makes Disk report that it is low. Writes still succeed.
+func (m *Master) FillDisk() {
+	m.diskFull.Store(true)
+	m.Go(func(ctx context.Context) { m.Disk.Run(ctx, func(context.Context) {}) })
+	synctest.Wait()
+}
+
+func (m *Master) space() (datadir.Space, error) {
+	if m.diskFull.Load() {
+		return datadir.Space{Total: 1 << 40}, nil
+	}
+	return datadir.Space{Total: 1 << 40, Free: 1 << 39}, nil
+}
+
+// CaughtUp is the opposite of Behind.
+func (m *Master) CaughtUp() bool { return !m.Behind.Load() }
+
+func (m *Master) catchUp(context.Context) error {
+	if m.Behind.Load() {
+		return &leader.NotLeaderError{}
+	}
+	return nil
+}
+
+// BackupStore is a backup store in a directory, with outages.
+type BackupStore struct {
+	chain.Dir
+	Down atomic.Bool // Put and List fail
+}
+
+// ErrStoreDown is the error of a BackupStore during an outage.
+var ErrStoreDown = errors.New("the store is down")
+
+// Put implements chain.Store.
+func (s *BackupStore) Put(ctx context.Context, name string, content *io.SectionReader) error {
+	if s.Down.Load() {
+		return ErrStoreDown
+	}
+	return s.Dir.Put(ctx, name, content)
+}
+
+// List implements chain.Store.
+func (s *BackupStore) List(ctx context.Context, dir string) (map[string]int64, error) {
+	if s.Down.Load() {
+		return nil, ErrStoreDown
+	}
+	return s.Dir.List(ctx, dir)
+}
