@@ -138,3 +138,33 @@ func TestD06JoinedMasterMoves(t *testing.T) {
 	c.start(at)
 	c.recorded()
 }
+
+func TestRejoinAfterTwoMastersSwapAddresses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	t.Parallel()
+	c := newTestCluster(t, 3, nil)
+	c.startAll()
+	id := c.submit("before the swap")
+	c.crash(0)
+	c.crash(1)
+	swapped := slices.Clone(c.cfgs[0].Peers)
+	swapped[0].Raft, swapped[1].Raft = swapped[1].Raft, swapped[0].Raft
+	for i := range 2 {
+		c.cfgs[i].Bind, c.cfgs[i].Peers = swapped[i].Raft, swapped
+		c.start(i)
+	}
+	c.submit("after the swap")
+	c.sameDigest()
+
+	c.crash(0)
+	if err := os.RemoveAll(c.cfgs[0].DataDir); err != nil {
+		t.Fatal(err)
+	}
+	c.leader()
+	c.cfgs[0].Join, c.cfgs[0].Rejoin = c.knock(), true
+	n := c.start(0)
+	eventually(t, "the wiped master has the task", func() bool { return has(n, id) })
+	c.recorded()
+}

@@ -39,12 +39,16 @@ func (k *Keeper) AddMember(ctx context.Context, j Joiner) (Admission, error) {
 		id := raft.ServerID(j.Name + "/" + j.Incarnation)
 		conf := rf.GetConfiguration()
 		index := conf.Index()
-		present, rival, err := placeFor(conf.Configuration().Servers, id, j)
+		present, rival, err := placeFor(k.atCurrentAddresses(conf.Configuration().Servers), id, j)
 		if err == nil && !present {
 			err = k.checkJoiner(found, id)
 		}
 		if err == nil && rival.ID != "" {
 			index, err = k.ReplaceMember(ctx, rf, rival, index)
+		}
+		recordedThere := func(s raft.Server) bool { return s.ID != id && string(s.Address) == j.Raft }
+		if err == nil && slices.ContainsFunc(rf.GetConfiguration().Configuration().Servers, recordedThere) {
+			err = fmt.Errorf("%w: a member's move from %s is not recorded yet", fault.ErrChangeUnderWay, j.Raft)
 		}
 		// Also for one that is present: no majority may have the entry that made it so yet.
 		// A barrier would wait for that, too, but the library shows it to no state machine:
@@ -62,6 +66,20 @@ func (k *Keeper) AddMember(ctx context.Context, j Joiner) (Admission, error) {
 		return nil
 	})
 	return out, err
+}
+
+// atCurrentAddresses returns the members with the addresses at which they are reached. The configuration can have
+// older ones: see recordAddresses.
+func (k *Keeper) atCurrentAddresses(servers []raft.Server) []raft.Server {
+	servers = slices.Clone(servers)
+	for i, s := range servers {
+		addr := k.Port.AddrOf(peers.Endpoint(s))
+		if s.ID == k.Peers.Self {
+			addr = k.Self.Raft
+		}
+		servers[i].Address = raft.ServerAddress(addr)
+	}
+	return servers
 }
 
 // change runs f while this node leads and no other change of the members is under way.
