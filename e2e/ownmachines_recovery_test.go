@@ -21,9 +21,11 @@ func TestClusterStartSupervises(t *testing.T) {
 	t.Parallel()
 	const task = "taskraft submit --queue mail --wait -- true;"
 	m := newRack(t).bootWithBinary(t, "laptop", "10.0.0.1")
-	m.startCluster(t, "taskraft cluster start --queue mail --audit-log audit.log --ttl 2s")
+	m.startCluster(t, "taskraft cluster start --queue mail --audit-log audit.log")
 	m.run(t, task+"kill -9 $(ps -o pid= --ppid $(< /run/start.pid));"+awaitStartLog("worker restarted")+task)
-	m.run(t, "ip addr flush dev eth0; ip addr add 10.0.0.9/24 dev eth0;"+awaitStartLog("--masters 10.0.0.9:7400")+task+stopStart)
+	m.run(t, "taskraft submit --queue mail -- sh -c 'echo run >> /run/ran; until test -e /run/moved; do sleep 0.1; done' > id; until test -e /run/ran; do sleep 0.1; done")
+	m.run(t, "ip addr flush dev eth0; ip addr add 10.0.0.9/24 dev eth0; touch /run/moved;"+awaitStartLog("--masters 10.0.0.9:7400"))
+	m.run(t, "taskraft task wait $(< id); test \"$(< /run/ran)\" = run;"+task+stopStart)
 
 	m.run(t, "rm audit.log")
 	m.startCluster(t, "cd /tmp; taskraft cluster start --queue= --host 10.0.0.9")
@@ -65,5 +67,5 @@ func TestClusterStartAfterAnOutage(t *testing.T) {
 		t.Errorf("want the advice to rejoin:\n%s", out)
 	}
 	first.startCluster(t, join+"10.0.0.12 --rejoin")
-	first.run(t, "taskraft task get $(< id); taskraft submit --wait -- true")
+	first.run(t, "taskraft task get $(< id); taskraft token get n1-workers-2; taskraft submit --wait -- true")
 }

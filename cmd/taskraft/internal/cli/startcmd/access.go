@@ -114,8 +114,12 @@ func ensureToken(ctx context.Context, a *app.App, t *app.TokenCalls, home *clust
 	name := home.Name + "-" + strings.TrimSuffix(file, ".token")
 	_, err = app.CallLeader(ctx, t, "create token", func(ctx context.Context, c taskraftv1.TokenServiceClient) (any, error) {
 		_, err := c.CreateToken(ctx, &taskraftv1.CreateTokenRequest{Name: name, May: []string{role}, NewSecret: secret})
-		if status.Code(err) == codes.AlreadyExists {
+		if status.Code(err) == codes.AlreadyExists && file == adminToken {
 			return c.RenewToken(ctx, &taskraftv1.RenewTokenRequest{Name: name, NewSecret: secret})
+		}
+		// Rotating the workers' token would lock out the other machines that use it.
+		for n := 2; status.Code(err) == codes.AlreadyExists; n++ {
+			_, err = c.CreateToken(ctx, &taskraftv1.CreateTokenRequest{Name: fmt.Sprint(name, "-", n), May: []string{role}, NewSecret: secret})
 		}
 		return nil, err
 	})

@@ -62,7 +62,7 @@ func readHome(a *app.App, f *startFlags) (*clusterHome, error) {
 		return nil, exit.With(exit.Data, "choose another --data-dir", "read %s: %w", h.path(homeFile), err)
 	case len(f.join) == 0:
 	case !h.fresh && len(h.Join) == 0 && h.hasData():
-		return nil, exit.With(exit.Conflict, "leave out --join, use --peers if the masters' addresses have changed, or choose another --data-dir on this machine's own disk", "%s belongs to %s, the first master of a cluster", h.dir, h.Name)
+		return nil, exit.With(exit.Conflict, "leave out --join, or use --peers if the masters' addresses have changed; to join another cluster, move that directory away or choose another --data-dir", "%s belongs to %s, the first master of a cluster", h.dir, h.Name)
 	case cmp.Or(a.Config.KeyFile, h.KeyFile) == "":
 		return nil, exit.With(exit.Usage, "copy cluster.key from the first machine, and add --cluster-key-file cluster.key", "--join needs the cluster's key")
 	default:

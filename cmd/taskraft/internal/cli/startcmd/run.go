@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"net"
-	"strings"
 	"sync"
 	"syscall"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/supervisor"
+	"github.com/taskraft/taskraft/lab/faultproxy"
 )
 
 // localNode is this machine's master and worker.
@@ -19,6 +19,7 @@ type localNode struct {
 	home           *clusterHome
 	supervisor     *supervisor.Supervisor
 	master, worker *supervisor.Child // nil until started
+	relay          *faultproxy.Proxy // see relayTo
 	fail           context.CancelCauseFunc
 }
 
@@ -59,6 +60,9 @@ func startCluster(ctx context.Context, a *app.App, f *startFlags) error {
 		err = nil
 	}
 	workerErr := supervisor.Stop(n.worker) // first, so that it can report
+	if n.relay != nil {
+		n.relay.Close()
+	}
 	return errors.Join(err, workerErr, supervisor.Stop(n.master))
 }
 
@@ -78,6 +82,9 @@ func checkPort(home *clusterHome, at hostAddress) error {
 // runAt runs the master at an address until ctx ends, or until the machine has another address, which it returns.
 func (n *localNode) runAt(ctx context.Context, at hostAddress) (next hostAddress, err error) {
 	flags := n.home.masterFlags(at.host)
+	if err := n.relayTo(flags.get("advertise-grpc")); err != nil {
+		return at, err
+	}
 	n.master, err = n.start(ctx, flags, n.masterExited, "master")
 	if err != nil {
 		return at, err
@@ -116,16 +123,24 @@ func (n *localNode) runAt(ctx context.Context, at hostAddress) (next hostAddress
 	return next, nil
 }
 
-// startWorker starts the worker. After the master has moved, a running worker finds it through the other masters, and is
-// replaced if there are none.
+// relayTo has a loopback address, which never changes, lead to the master. It lets the worker keep its tasks when the
+// only master moves. TLS passes through it.
+func (n *localNode) relayTo(master string) (err error) {
+	addr := "127.0.0.1:0"
+	if n.relay != nil {
+		addr = n.relay.Addr()
+		n.relay.Close()
+	}
+	n.relay, err = faultproxy.Listen(addr, faultproxy.Config{To: master})
+	return err
+}
+
+// startWorker starts the worker, unless it is running.
 func (n *localNode) startWorker(ctx context.Context, masters string) (err error) {
-	if n.home.NoWorker || (n.worker != nil && strings.Contains(masters, ",")) {
+	if n.home.NoWorker || n.worker != nil {
 		return nil
 	}
-	if err := supervisor.Stop(n.worker); err != nil {
-		n.app.Warn("%v", err)
-	}
-	n.worker, err = n.start(ctx, n.home.workerFlags(masters), nil, "worker", "run")
+	n.worker, err = n.start(ctx, n.home.workerFlags(masters+","+n.relay.Addr()), nil, "worker", "run")
 	return err
 }
 
