@@ -82,7 +82,8 @@ func TestRunFiles(t *testing.T) {
 	t.Run("a failed task returns what it has", func(t *testing.T) {
 		_, sh := runDirectory(t, c)
 		sh(`taskraft run --results r --return log --return words --return absent --return huge \
-			'seq 50000 > log; echo half | tee words; head -c 9000000 /dev/zero > huge; exit 7'`).want(t, 3, "", "words.failed", "discarded huge\n")
+			'seq 50000 > log; echo half | tee words; head -c 9000000 /dev/zero > huge; exit 7'`).want(t, 3, "", `"log" comes from a failed task`, "words.failed", "discarded huge\n")
+		sh(`taskraft run --return logs/ 'mkdir logs; echo {} > logs/all; false' ::: a b c; sort logs/*`).want(t, 0, "a\nb\nc\n", "3 of 3 tasks failed")
 		sh(`taskraft run --timeout 1s --return late sleep 600`).want(t, 3, "", "discarded all files of 1 task")
 		sh(`tail -n 1 log; head -n 1 words; cat words.failed r/1/{stdout,status}`).want(t, 0, "50000\nalpha\nhalf\nhalf\n7\n")
 	})
@@ -92,7 +93,9 @@ func TestRunFiles(t *testing.T) {
 		must(t, os.RemoveAll(places[1]))
 		sh(`set -o pipefail; taskraft run --bf words 'echo $TASKRAFT_WORKER; : {}' ::: {1..12} | uniq`).want(t, 0, "w3\n", "handed on", "TMPDIR")
 		must(t, os.RemoveAll(places[2]))
-		sh(`taskraft run --bf words true`).want(t, 3, "", "TMPDIR")
+		sh(`id=$(taskraft run --detach --bf words echo back)
+			until taskraft task list --batch $id --state scheduled -o name | grep -q .; do sleep 0.1; done
+			mkdir "`+places[2]+`"; taskraft batch results $id`).want(t, 0, "back\n", "")
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -174,6 +175,8 @@ func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, err
 	case err == nil:
 	case ctx.Err() != nil: // a download was cut short
 		return worker.Result{}, fmt.Errorf("start %s: %w", p.Argv[0], err)
+	case p.HasFiles() && errors.Is(err, fs.ErrNotExist) && t.Attempt-t.Failures <= directoryRetries:
+		return worker.Result{}, awaitDirectory(t, fmt.Errorf("start %s: %w", p.Argv[0], err))
 	case p.HasFiles(): // the program may still run tasks without files
 		return worker.Result{}, handOn(t, fmt.Errorf("start %s: %w", p.Argv[0], err))
 	default:

@@ -31,6 +31,8 @@ const (
 	freeUnwell = 5
 	// freeRetries is how often a task with attempts left is handed on before that uses one.
 	freeRetries = 3
+	// directoryRetries is how often a task waits for a worker that has its TMPDIR, which takes about half a minute.
+	directoryRetries = 7
 )
 
 // startError marks the error of a program's start with what it means.
@@ -63,6 +65,12 @@ func handOn(t *worker.Task, err error) error {
 		return worker.Elsewhere(fmt.Errorf("%w (%w)", err, worker.Snooze(time.Second)))
 	}
 	return worker.Elsewhere(err)
+}
+
+// awaitDirectory hands a task on after a pause that doubles, because the workers that have their TMPDIR may be restarting.
+func awaitDirectory(t *worker.Task, err error) error {
+	pause := time.Second / 8 << (t.Attempt - t.Failures)
+	return worker.Elsewhere(fmt.Errorf("%w (%w)", err, worker.Snooze(pause)))
 }
 
 // explainStart is startError with the causes that follow from a task's files and from the sandbox.

@@ -199,7 +199,7 @@ func (s *summary) nameBrokenWorkers(a *app.App, t *taskraftv1.Task) {
 		worker, what := e.GetWorkerId(), "handed on"
 		if e.GetCause() == "failed" && t.GetState() == taskraftv1.TaskState_SUCCEEDED {
 			what = "failed"
-		} else if e.GetCause() != "released" || e.GetError() == "" {
+		} else if !app.HasWord("released snoozed", e.GetCause()) || e.GetError() == "" {
 			continue
 		}
 		if worker != taskcmd.LastWorker(t) && !slices.Contains(s.named, worker) {

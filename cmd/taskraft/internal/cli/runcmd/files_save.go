@@ -25,8 +25,9 @@ type returnDir struct {
 	root    *os.Root
 	sources map[string]string // see fileLister
 
-	mu    sync.Mutex
-	saved map[string]string // the content that tasks which have succeeded gave each name, as a reference
+	mu     sync.Mutex
+	saved  map[string]string // the content that tasks which have succeeded gave each name, as a reference
+	failed map[string]bool   // the names that failed tasks have returned
 }
 
 // returnedFiles is what one task has returned.
@@ -40,7 +41,7 @@ type returnedFiles struct {
 
 // openReturnDir creates the directory for returned files, so that a wrong one is found before any task runs.
 func openReturnDir(dir string, sources map[string]string) (*returnDir, error) {
-	d := &returnDir{sources: sources, saved: make(map[string]string)}
+	d := &returnDir{sources: sources, saved: make(map[string]string), failed: make(map[string]bool)}
 	dir, err := filepath.Abs(dir)
 	if err == nil {
 		err = os.MkdirAll(dir, 0o777)
@@ -114,15 +115,11 @@ func (d *returnDir) saveFile(r returnedFiles, file commandresult.File) (err erro
 	case err != nil && !collected:
 		return err
 	}
-	if r.failed { // no other task's file may arrive between the check and the write
-		d.mu.Lock()
-		defer d.mu.Unlock()
+	if r.failed {
+		return d.saveFailed(r.task, file)
 	}
 	var suffix, why string
 	switch {
-	case r.failed && d.has(file.Name) && !d.holds(file.Name, blobOf(file.Data)):
-		suffix, why = ".failed", "a failed task replaces no file"
-	case r.failed:
 	case d.isInput(file.Name):
 		suffix, why = fmt.Sprint(".task", r.task), "it would overwrite a transferred file"
 	case !d.claim(file):
@@ -135,6 +132,25 @@ func (d *returnDir) saveFile(r returnedFiles, file commandresult.File) (err erro
 		return err
 	}
 	return fmt.Errorf("%w: %q is saved as %q, because %s", client.ErrOutputIncomplete, file.Name, file.Name+suffix, why)
+}
+
+// saveFailed writes a failed task's file without replacing another, and always reports it, because it may be truncated.
+func (d *returnDir) saveFailed(task uint64, file commandresult.File) error {
+	d.mu.Lock() // no other task's file may arrive between the check and the write
+	defer d.mu.Unlock()
+	name := file.Name
+	switch {
+	case !d.has(name) || d.holds(name, blobOf(file.Data)):
+	case d.failed[name]:
+		name += fmt.Sprint(".task", task)
+	default:
+		name += ".failed"
+	}
+	d.failed[file.Name] = true
+	if err := replaceFile(d.root, name, file); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: %q comes from a failed task", client.ErrOutputIncomplete, name)
 }
 
 func (d *returnDir) has(name string) bool {
