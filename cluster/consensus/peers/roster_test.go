@@ -55,7 +55,7 @@ func TestPongsExpire(t *testing.T) {
 		if !n1.AllRunning() {
 			t.Errorf("%v are silent before their pongs have expired", n1.Silent())
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		if got := n1.Silent(); n1.AllRunning() || !slices.Equal(got, []string{"n3"}) {
 			t.Errorf("silent: %v, all running: %t; want only n3 to be down", got, n1.AllRunning())
 		}
