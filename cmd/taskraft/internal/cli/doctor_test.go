@@ -8,5 +8,4 @@ import (
 
 func TestListOfTheWrongStoreFails(t *testing.T) {
 	run(t, "snapshot", "list", "--store", t.TempDir()).wantCode(t, exit.Data, "has no backups")
-	run(t, "snapshot", "list", "--store", t.TempDir(), "-o", "json").wantCode(t, exit.OK, "has no backups")
 }

@@ -43,9 +43,8 @@ func snapshotListCommand(a *app.App) *cobra.Command {
 	return a.Command(app.Spec{
 		Use: "list --store STORE [flags]", Short: "List the backups in a backup store",
 		Long: `List the full backups in a store, newest first. With the log that follows it, each one
-can restore any time from TAKEN to UNTIL. The command needs no running cluster. If it finds
-no backup, it exits with status 10 instead of printing a table. Formats such as -o json
-have an empty list then, and the status is 0.`,
+can restore any time from TAKEN to UNTIL. The command needs no running cluster. It exits
+with status 10 if it finds no backup.`,
 		Example: "  taskraft snapshot list --store /mnt/backups",
 		Rows:    rows,
 		Run: func(ctx context.Context, _ []string) error {
@@ -54,10 +53,7 @@ have an empty list then, and the status is 0.`,
 				return err
 			}
 			if len(chain.Chains(files)) == 0 {
-				if a.Printer().People() {
-					return exit.With(exit.Data, "compare --store and --cluster-id with the masters' --backup-store", "%s has no backups", from.location)
-				}
-				a.Warn("%s has no backups", from.location)
+				return exit.With(exit.Data, "compare --store and --cluster-id with the masters' --backup-store", "%s has no backups", from.location)
 			}
 			list := show.NewList(a.Printer(), "backups", func(v chainView) string { return v.File }, chainColumns)
 			for _, c := range chain.Chains(files) {
