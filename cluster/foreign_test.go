@@ -64,6 +64,7 @@ func litter(t *testing.T, dir, outside string, round int) {
 	do(os.MkdirAll(name("00000000000e000%d.wal/x"), 0o700))
 	do(os.MkdirAll(name("spool-dir%d/x"), 0o700))
 	do(os.MkdirAll(name("lost+found%d"), 0))
+	do(os.MkdirAll(filepath.Join(dir, ".snapshot"), 0o700))
 	do(os.MkdirAll(name(".snapshot/hourly.%d"), 0o500))
 	do(os.MkdirAll(name("9-9-%d"), 0o700))
 	do(syscall.Mkfifo(name("9-9-%d/meta.json"), 0o600))
