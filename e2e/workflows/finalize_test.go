@@ -39,8 +39,7 @@ func TestFinalizeReachesConnectedWorkers(t *testing.T) {
 		must(t, m.Kill())
 		m.Binary = ""
 		must(t, m.Start())
-		_, err := m.AwaitStatus(t.Context())
-		must(t, err)
+		must(t, s.Rejoined(t.Context(), m))
 	}
 
 	r := s.run(t, "push")
