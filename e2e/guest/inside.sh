@@ -133,17 +133,18 @@ oom_command() {
 	expect "the worker's process" "$(property taskraft-worker MainPID)" "^$worker\$"
 }
 
-runs=/var/lib/taskraft-worker/runs
-
+# start_slow_task QUEUE: the task counts its runs in the home directory of its worker.
 start_slow_task() {
-	rm -f $runs
-	taskraft submit -o name -- sh -c "echo run >>$runs; sleep 20" >/opt/slow
-	eventually test -e $runs
+	local runs=/var/lib/taskraft-worker/runs
+	[[ $1 == default ]] || runs=~analyst/runs
+	ln -sf "$runs" /opt/runs
+	taskraft submit --queue "$1" -o name -- sh -c "echo run >>$runs; sleep 20" >/opt/slow
+	eventually test -e /opt/runs
 }
 
 slow_task_ran_once() {
 	all_succeed "$(</opt/slow)"
-	expect runs "$(<$runs)" '^run$'
+	expect runs "$(</opt/runs)" '^run$'
 }
 
 # write_output: the power is cut next, long before the kernel would write the page cache back.
