@@ -58,6 +58,7 @@ type needsReader struct {
 	inFile    bool
 	known     map[string]bool
 	sourced   bool
+	mayStop   bool               // the script may have succeeded before it gets here
 	functions []*syntax.FuncDecl // that have not been called yet
 }
 
@@ -182,6 +183,10 @@ func (r *needsReader) call(program string, args []*syntax.Word) {
 		r.sourced = true
 	case "cd", "pushd":
 		r.dir = ""
+	case "exit", "return", "continue", "break":
+		r.mayStop = r.mayStop || program != "exit" || len(args) == 0 || strings.Trim(args[0].Lit(), "0") == ""
+	case "exec":
+		r.mayStop = r.mayStop || len(args) > 0
 	case "wait":
 		r.Background = false
 	case "printf":
@@ -198,7 +203,7 @@ func (r *needsReader) call(program string, args []*syntax.Word) {
 func (r *needsReader) read(at place, name string, optional bool) {
 	if syntax.ValidName(name) && !r.known[name] {
 		r.known[name] = true
-		optional = optional || (r.inFile && at.isConditional()) // a file often has branches for other uses
+		optional = optional || (r.inFile && (r.mayStop || at.isConditional())) // a file often has branches for other uses
 		r.Variables = append(r.Variables, Variable{Name: name, Optional: optional, Sourced: r.sourced})
 	}
 }

@@ -27,6 +27,9 @@ func TestVariablesOfScriptFiles(t *testing.T) {
 		{"./job", "#!/bin/bash -l\necho $A", "A?"},
 		{"sh,job", "sh job; setup() { A=$B; setup; }; unused() { x $C; }; setup; x $A", "B C?"},
 		{"sh,job", "if x; then x $A; fi; x $B || x $C", "A? B C?"},
+		{"sh,job", "x || exit 1; x $A; x && exit 0; x $B", "A B?"},
+		{"sh,job", "exec 2>&1; x $A; x && exec y; x $B", "A B?"},
+		{"sh,job", "f() { x || return; x $A; }; f", "A?"},
 		{`sh,-c,[ -n "$A" ]; [[ $B = 1 ]]; test -e $C/f; MANPATH=$MANPATH:x`, "", "A? B? C MANPATH?"},
 	} {
 		dir := t.TempDir()
