@@ -61,7 +61,11 @@ func TestClusterStartAfterAnOutage(t *testing.T) {
 	for _, m := range machines[1:] {
 		m.startCluster(t, "taskraft cluster start")
 	}
-	first.run(t, awaitStartLog("is up")+"until taskraft cluster health; do sleep 1; done;"+stopStart+"rm -r .local/share/taskraft")
+	first.run(t, awaitStartLog("is up")+"until taskraft cluster health; do sleep 1; done;"+stopStart+"rm -r .local/share/taskraft/data")
+	if out := first.run(t, "! taskraft cluster start"); !strings.Contains(out, "--rejoin --join 10.0.0.1") {
+		t.Errorf("want the advice to rejoin instead of a new cluster:\n%s", out)
+	}
+	first.run(t, "rm -r .local/share/taskraft")
 
 	if out := first.run(t, "! "+join+"10.0.0.12"); !strings.Contains(out, "--rejoin") {
 		t.Errorf("want the advice to rejoin:\n%s", out)

@@ -52,6 +52,9 @@ func grantAccess(ctx context.Context, a *app.App, home *clusterHome, addr string
 			return err
 		}
 		access.masters = strings.Join(masters, ",")
+		if err := home.write(mastersFile, access.masters); err != nil {
+			return err
+		}
 		if access.token, access.issued, err = ensureToken(ctx, a, t, home, workersToken, "work", masters); err != nil {
 			return err
 		}
@@ -152,7 +155,7 @@ func saveLogin(a *app.App, name string, c contexts.Context) error {
 }
 
 // updateLogin keeps the members in the user's context until ctx ends, so that commands work without this machine's master.
-func updateLogin(ctx context.Context, a *app.App, access clusterAccess) error {
+func updateLogin(ctx context.Context, a *app.App, home *clusterHome, access clusterAccess) error {
 	party, err := a.Caller.Party("client")
 	if err != nil {
 		return err
@@ -166,6 +169,9 @@ func updateLogin(ctx context.Context, a *app.App, access clusterAccess) error {
 				continue
 			}
 			known = current
+			if err := home.write(mastersFile, strings.Join(known, ",")); err != nil {
+				return err
+			}
 			file, err := a.Contexts()
 			if err != nil {
 				return err

@@ -40,7 +40,10 @@ type clusterHome struct {
 	oneTime flagValues // see oneTimeFlags
 }
 
-const homeFile = "start.json"
+const (
+	homeFile    = "start.json"
+	mastersFile = "masters" // the addresses of all masters, as last seen
+)
 
 func (h *clusterHome) path(name string) string { return filepath.Join(h.dir, name) }
 
@@ -82,6 +85,9 @@ func readHome(a *app.App, f *startFlags) (*clusterHome, error) {
 	h.Host, h.Port, h.Slots = cmp.Or(f.host, h.Host), cmp.Or(f.port, h.Port), cmp.Or(f.slots, h.Slots)
 	h.NoWorker = f.noWorker || (h.NoWorker && f.slots == 0)
 	h.mergeFlags(f.forwarded)
+	if err := h.checkLostData(); err != nil {
+		return nil, err
+	}
 	if len(h.Flags) > 0 {
 		a.Info("using %s", shellquote.Join(h.Flags.args()...))
 	}
@@ -106,6 +112,18 @@ func (h *clusterHome) mergeFlags(given flagValues) {
 func (h *clusterHome) hasData() bool {
 	files, _ := os.ReadDir(h.path("data")) // the master reports an unreadable directory
 	return len(files) > 0
+}
+
+// checkLostData keeps the first master of several from founding a second cluster after it has lost its data.
+func (h *clusterHome) checkLostData() error {
+	saved, _ := os.ReadFile(h.path(mastersFile)) // absent before the first start
+	masters := strings.TrimSpace(string(saved))
+	if !strings.Contains(masters, ",") || h.hasData() || len(h.Join) > 0 || h.oneTime.get("peers") != "" {
+		return nil
+	}
+	rejoin := shellquote.Join("--rejoin", "--join", masters, "--cluster-key-file", h.keyFile())
+	hint := fmt.Sprintf("add %s; to start a new cluster instead, delete %s", rejoin, h.path(mastersFile))
+	return exit.With(exit.Data, hint, "%s has lost its data, and its cluster has other masters", h.Name)
 }
 
 func (h *clusterHome) hasBeenUp() bool {

@@ -105,7 +105,7 @@ func (n *localNode) runAt(ctx context.Context, at hostAddress) (next hostAddress
 			return
 		}
 		printAccess(n.app, n.home, access)
-		if err := updateLogin(atAddress, n.app, access); err != nil && atAddress.Err() == nil {
+		if err := updateLogin(atAddress, n.app, n.home, access); err != nil && atAddress.Err() == nil {
 			n.app.Warn("your login will not learn of new masters: %v", err)
 		}
 	})
