@@ -106,3 +106,15 @@ func TestTasksThatWaitForBlobRoom(t *testing.T) {
 		t.Errorf("got %v", l.Findings)
 	}
 }
+
+func TestJoiningMasterIsNoOtherCluster(t *testing.T) {
+	for id, want := range map[string]bool{"": false, "other": true} {
+		c := three("a", true, true, true)
+		c.Masters[2].Status.ClusterId = id
+		var l findings.List
+		l.Masters(c)
+		if got := strings.Contains(fmt.Sprint(l.Findings), "different clusters"); got != want {
+			t.Errorf("cluster id %q: got the findings %v", id, l.Findings)
+		}
+	}
+}

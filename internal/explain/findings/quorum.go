@@ -50,7 +50,9 @@ func (l *List) quorum(c *Cluster) {
 	for _, m := range c.Masters {
 		if m.Status != nil {
 			answers++
-			clusters[m.Status.GetClusterId()] = true
+		}
+		if id := m.Status.GetClusterId(); id != "" { // a master that waits to join has none
+			clusters[id] = true
 		}
 	}
 	if c.Leader == "" {
