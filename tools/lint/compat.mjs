@@ -40,7 +40,7 @@ function entryPoints() {
 function declare(directory, name) {
   const rootDir = join(directory, "src");
   const roots = entryPoints().map((entry) => join(rootDir, `${entry}.ts`));
-  const emit = { ...options, rootDir, outDir: join(scratch, name), emitDeclarationOnly: true, stripInternal: true };
+  const emit = { ...options, rootDir, outDir: join(scratch, name), emitDeclarationOnly: true, stripInternal: true, noCheck: true };
   ts.createProgram(roots, emit).emit(undefined, (file, text) => {
     const internal = new RegExp(`^ +([gs]et |readonly )?(${INTERNAL[basename(file)]?.join("|") ?? "(?!)"})[(:].*;$`, "gm");
     ts.sys.writeFile(file, text.replace(/^\s*(#private;|private (?!constructor).*;)$/gm, "").replace(internal, ""));
@@ -95,13 +95,17 @@ function missing(checker, before, after) {
   return problems;
 }
 
-function compare(entry) {
+/** Writes a module that compiles only if an entry point is compatible, and returns its path. */
+function writeCheck(entry) {
   const check = join(scratch, `${entry}.ts`);
   const imports = `import * as released from "./released/${entry}.js";\nimport * as current from "./current/${entry}.js";\n`;
   writeFileSync(check, `${imports}export const check: typeof released = current;\n`);
-  // With strict function types, a new method of a class would break every function that takes the class.
-  const program = ts.createProgram([check], { ...options, noEmit: true, declaration: false, strictFunctionTypes: false });
-  const errors = ts.getPreEmitDiagnostics(program).map(({ messageText }) => ts.flattenDiagnosticMessageText(messageText, "\n"));
+  return check;
+}
+
+function compare(program, entry) {
+  const check = program.getSourceFile(join(scratch, `${entry}.ts`));
+  const errors = ts.getPreEmitDiagnostics(program, check).map(({ messageText }) => ts.flattenDiagnosticMessageText(messageText, "\n"));
   const [before, after] = ["released", "current"].map((name) => program.getSourceFile(join(scratch, name, `${entry}.d.ts`)));
   const gone = after ? missing(program.getTypeChecker(), before, after) : [];
   return [...gone, ...errors].map((problem) => `${entry}: ${problem.replaceAll(`${scratch}/`, "")}`);
@@ -112,7 +116,9 @@ try {
   declare(released, "released");
   declare(current, "current");
   shareConditionalTypes();
-  const problems = entryPoints().flatMap(compare);
+  // With strict function types, a new method of a class would break every function that takes the class.
+  const program = ts.createProgram(entryPoints().map(writeCheck), { ...options, noEmit: true, declaration: false, strictFunctionTypes: false });
+  const problems = entryPoints().flatMap((entry) => compare(program, entry));
   for (const problem of problems) console.log(problem);
   process.exitCode = problems.length > 0 ? 1 : 0;
 } finally {

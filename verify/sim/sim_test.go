@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -39,9 +40,11 @@ func TestSeedsThatDisagreed(t *testing.T) {
 		"a deleted queue whose records keep each other":                 1798712462603277346,
 		"a timer of a kept handler in an entry that leaves work":        251967681,
 	} {
-		if r := Run(seed, nil); r.Err != nil {
-			t.Errorf("%s: seed %d after %d entries: %v", what, seed, r.Entries, r.Err)
-		}
+		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
+			if r := Run(seed, nil); r.Err != nil {
+				t.Errorf("%s: after %d entries: %v", what, r.Entries, r.Err)
+			}
+		})
 	}
 }
 
