@@ -404,6 +404,7 @@ func (m *Machine) suspend(q *queueState, old, t *Task) {
 func (m *Machine) wake(q *queueState, old, t *Task) {
 	s := t.editSteps()
 	s.Parked, s.WakeAt, s.handler.reserved = false, 0, false
+	s.handler.replayAt = 0
 	t.State = Ready
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskReady, Task: t})

@@ -135,7 +135,8 @@ func unknownInKind(c *fsmpb.Command) bool {
 		return hasUnknownFields(k.RetryDead)
 	case *fsmpb.Command_Checkpoint:
 		return hasUnknownFields(k.Checkpoint) || slices.ContainsFunc(k.Checkpoint.Items, func(s *fsmpb.StepDone) bool {
-			return hasUnknownFields(s) || slices.ContainsFunc(s.Start, unknownInPark) || unknownInDeferral(s.Deferral)
+			return hasUnknownFields(s) || slices.ContainsFunc(s.Start, unknownInPark) || unknownInDeferral(s.Deferral) ||
+				(s.Handler != nil && hasUnknownFields(s.Handler))
 		})
 	case *fsmpb.Command_Signal:
 		return hasUnknownFields(k.Signal)
@@ -171,7 +172,7 @@ func unknownInPark(p *fsmpb.Park) bool {
 
 func unknownInSuspend(s *fsmpb.Suspend) bool {
 	return hasUnknownFields(s) || slices.ContainsFunc(s.Start, unknownInPark) || slices.ContainsFunc(s.Cancel, unknownInPark) ||
-		unknownInDeferral(s.Deferral)
+		unknownInDeferral(s.Deferral) || (s.Handler != nil && hasUnknownFields(s.Handler))
 }
 
 func unknownInDeferral(d *fsmpb.Deferral) bool {

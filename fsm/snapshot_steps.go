@@ -33,7 +33,7 @@ func (w *Wait) record() *fsmpb.WaitRecord {
 	}
 	return &fsmpb.WaitRecord{
 		Kind: uint32(w.Kind), Name: w.Name, Since: w.Since, Until: w.Until, Task: w.Task,
-		Index: w.Index, Fence: w.Fence, Group: w.Group, Limit: w.Limit, Resume: w.Resume,
+		Index: w.Index, Fence: w.Fence, Group: w.Group, Limit: w.Limit, Resume: w.Resume, InputDigest: w.InputDigest,
 	}
 }
 
@@ -76,7 +76,7 @@ func waitOf(r *fsmpb.WaitRecord) *Wait {
 	}
 	return &Wait{
 		StepKey: StepKey{StepKind(r.Kind), r.Index, r.Name}, Since: r.Since, Until: r.Until, Task: r.Task,
-		Fence: r.Fence, Group: r.Group, Limit: r.Limit, Resume: r.Resume,
+		Fence: r.Fence, Group: r.Group, Limit: r.Limit, Resume: r.Resume, InputDigest: r.InputDigest,
 	}
 }
 
@@ -98,6 +98,7 @@ func (l *loader) consistentSteps(t *Task) bool {
 	s := t.Steps()
 	ok := s.Len() <= MaxSteps+stepSlack+1 && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || t.State == Scheduled && !t.waiting())
 	ok = ok && (!s.handler.reserved || s.WakeAt != 0) && s.handler.lapses <= maxLapses
+	ok = ok && (s.handler.replayAt == 0 || (s.handler.replayAt > 0 && s.Parked && !s.handler.reserved))
 	for _, w := range s.Waits {
 		ok = ok && w.Until >= 0
 	}

@@ -123,8 +123,8 @@ func (m *Machine) visit(id uint64) bool {
 		}
 	} else if _, w := m.openCall(t.Extras.Follows, id); w != nil {
 		m.renestTree(t)
-	} else if !m.signalCancellation(t) {
-		m.cancelTask(m.queueStates[t.Queue], t, ReasonCaller)
+	} else {
+		m.dismissChild(t)
 	}
 	return true
 }

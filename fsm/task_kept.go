@@ -1,22 +1,19 @@
 package fsm
 
 import (
-	"slices"
-
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
 // A worker may keep the handler of a parked task alive, so that the next attempt needs no replay. The task is parked
-// like any other, so it takes no slot, and its history has the same order. Only two things differ (S45):
+// like any other, so it takes no slot, and its history has the same order. When it should wake, it
+// stays parked for a moment, reserved for the session of that worker. The session's next Assign wakes it, and then
+// chooses among all ready tasks as usual (S45).
 //
-//   - It wakes when the keep time lapses, because the handler may have a branch that has not reached its next step.
-//   - When it should wake, it stays parked for a moment, reserved for the session of that worker. The session's next
-//     Assign wakes it, and then chooses among all ready tasks as usual.
+// A handler may also have a branch that has not reached its next step. task_kept_reports.go makes sure that this
+// branch runs, and task_kept_level5.go does so for workers that send no reports.
 
 const (
-	// MaxKeep is the longest time for which a handler can be kept.
-	MaxKeep = 600 * Second
 	// cheapReplay is the number of steps below which keeping a handler does not pay.
 	cheapReplay = 20
 	// The keep time grows with the history, so that a replay after a lapse takes a small part of the wait before it.
@@ -27,37 +24,68 @@ const (
 	maxLapses = 7
 )
 
-// keptHandler is the latest handler of a task that was kept alive.
+// keptHandler is the latest handler of a task that was suspended while it was alive, or had unfinished work.
 type keptHandler struct {
-	fence, session uint64 // of the attempt that kept it
+	fence, session uint64 // of the attempt that was suspended
 	asked          uint64 // the latest attempt whose handler has asked to be resumed
 	reserved       bool   // the task is parked until that session has a free slot, or until WakeAt
-	lapses         uint32 // in a row
+	lapses         uint32 // how many handlers in a row were kept in vain
 	advisedFrom    uint32 // the number of the first attempt that should keep its handler again
+	handlerReports
 }
 
 func (k keptHandler) addTo(h hash) hash {
 	if k == (keptHandler{}) {
 		return h
 	}
-	return h.pair(k.fence, k.session).pair(k.asked, bit(k.reserved)).pair(uint64(k.lapses), uint64(k.advisedFrom))
+	h = h.pair(k.fence, k.session).pair(k.asked, bit(k.reserved)).pair(uint64(k.lapses), uint64(k.advisedFrom))
+	if k.handlerReports == (handlerReports{}) {
+		return h
+	}
+	return h.pair(k.dropped, k.settled).pair(k.cutOff, uint64(k.replayAt)).pair(bit(k.reported), bit(k.timedOut))
 }
 
 func (k keptHandler) record() *fsmpb.KeptRecord {
 	if k == (keptHandler{}) {
 		return nil
 	}
-	return &fsmpb.KeptRecord{Fence: k.fence, Session: k.session, Asked: k.asked, Reserved: k.reserved, Lapses: k.lapses, AdvisedFrom: k.advisedFrom}
+	return &fsmpb.KeptRecord{
+		Fence: k.fence, Session: k.session, Asked: k.asked, Reserved: k.reserved, Lapses: k.lapses, AdvisedFrom: k.advisedFrom,
+		Reported: k.reported, Dropped: k.dropped, Settled: k.settled, CutOff: k.cutOff, ReplayAt: k.replayAt, TimedOut: k.timedOut,
+	}
 }
 
 func keptHandlerOf(r *fsmpb.KeptRecord) keptHandler {
-	return keptHandler{r.GetFence(), r.GetSession(), r.GetAsked(), r.GetReserved(), r.GetLapses(), r.GetAdvisedFrom()}
+	if r == nil {
+		return keptHandler{}
+	}
+	return keptHandler{
+		fence: r.Fence, session: r.Session, asked: r.Asked, reserved: r.Reserved, lapses: r.Lapses, advisedFrom: r.AdvisedFrom,
+		handlerReports: handlerReports{
+			reported: r.Reported, dropped: r.Dropped, settled: r.Settled, cutOff: r.CutOff, replayAt: r.ReplayAt, timedOut: r.TimedOut,
+		},
+	}
 }
 
-// keeper returns t's last ended attempt if that has kept its handler, and otherwise nil.
-func (t *Task) keeper() *EndedAttempt {
+// backOff advises against keeping handlers for some attempts from this one on, and each time for twice as many. The
+// handler may hold a lock or a connection that its child task is waiting for.
+func (k *keptHandler) backOff(attempt uint32) {
+	k.lapses = min(k.lapses+1, maxLapses)
+	k.advisedFrom = attempt + 1<<(k.lapses-1)
+}
+
+// handlerAttempt returns t's last ended attempt if the keptHandler belongs to it, and otherwise nil.
+func (t *Task) handlerAttempt() *EndedAttempt {
 	if n := len(t.Ended); n > 0 && t.Ended[n-1].Fence == t.Steps().handler.fence {
 		return &t.Ended[n-1]
+	}
+	return nil
+}
+
+// keeper is handlerAttempt, or nil if the handler has been dropped.
+func (t *Task) keeper() *EndedAttempt {
+	if e := t.handlerAttempt(); e != nil && e.Fence != t.Steps().handler.dropped {
+		return e
 	}
 	return nil
 }
@@ -70,18 +98,11 @@ func (t *Task) Resumes() uint64 {
 	return 0
 }
 
-// keptInVain reports whether the present attempt follows a kept handler, and brings it no further.
-func (t *Task) keptInVain() bool {
-	s := t.Steps()
-	return t.keeper() != nil && (t.Resumes() == 0 || s.handler.asked < s.handler.fence) &&
-		!slices.ContainsFunc(s.unseenBy(s.handler.fence), func(d Step) bool { return d.Fence == 0 && d.LastFence < t.Fence })
-}
-
 // KeepAdvice returns for how long the present attempt should keep its handler when it is suspended, and whether it may.
 // A kept handler would go on using the resources that its task needs.
 func (t *Task) KeepAdvice() (keep int64, allowed bool) {
 	switch s := t.Steps(); {
-	case len(t.needs()) > 0 || t.keptInVain():
+	case len(t.needs()) > 0 || t.keepLapsed():
 		return 0, false
 	case len(s.Done) < cheapReplay || t.Attempts < s.handler.advisedFrom:
 		return 0, true
@@ -90,32 +111,37 @@ func (t *Task) KeepAdvice() (keep int64, allowed bool) {
 	}
 }
 
-// keepHandler notes in s whether the attempt old keeps its handler, and reports whether that has already asked to be
-// resumed. Lapses back off, because the handler may hold a lock or a connection that its child task is waiting for.
-func (m *Machine) keepHandler(old *Task, s *Steps, keep int64) (asked bool) {
+// suspendHandler notes in s what becomes of the handler of the attempt old, and reports whether that has already asked
+// to be resumed.
+func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (asked bool) {
 	k := &s.handler
-	if old.keptInVain() {
-		k.lapses = min(k.lapses+1, maxLapses)
-		k.advisedFrom = old.Attempts + 1<<(k.lapses-1)
+	if old.keepLapsed() {
+		k.backOff(old.Attempts)
 	} else if old.keeper() != nil {
 		k.lapses = 0
 	}
-	if keep <= 0 {
+	k.reported = c.GetHandler() != nil
+	k.timedOut = false
+	switch {
+	case k.reported:
+		m.awaitReports(k, old.Fence, c.GetHandler())
+	case c.GetKeep() > 0:
+		m.wakeAfterKeep(s, c.GetKeep())
+	default:
 		return false
 	}
 	k.fence, k.session = old.Fence, old.Session
-	if !mutated("S45") {
-		s.WakeAt = addTime(m.now, min(keep, MaxKeep))
-	}
 	return k.asked == old.Fence
 }
 
-// reserve reports whether t, a copy with steps of its own that should wake, stays parked for its kept handler.
+// reserve reports whether t, a copy with steps of its own that should wake, stays parked for its kept handler. The
+// handler runs either way, so it needs no other replay.
 func (m *Machine) reserve(t *Task) bool {
 	s := t.Steps()
 	if s.handler.reserved {
-		return s.WakeAt > m.now
+		return s.WakeAt > m.now && t.keeper() != nil
 	}
+	s.handler.replayAt = 0
 	session := m.sessionStates[s.handler.session]
 	if t.keeper() == nil || session == nil || session.rec.Draining || session.drained {
 		return false
@@ -132,27 +158,6 @@ func (m *Machine) wakeOrReserve(q *queueState, old, t *Task) {
 	} else {
 		m.wake(q, old, t)
 	}
-}
-
-// resumeHandler wakes a task because its kept handler can continue. old and o are what checkFence says of the
-// attempt that keeps it, whose suspension may still be on its way.
-func (m *Machine) resumeHandler(old *Task, o Outcome, fence uint64) Outcome {
-	switch {
-	case old == nil:
-		return o
-	case old.State == Running && old.Resumes() == fence:
-		return Duplicate
-	case o != Accepted && (old.held() || old.keeper() == nil || old.keeper().Fence != fence):
-		return old.staleOutcome()
-	}
-	q, t := m.queueStates[old.Queue], *old
-	s := t.editSteps()
-	if s.handler.asked = fence; s.Parked {
-		m.wakeOrReserve(q, old, &t)
-	} else {
-		m.put(q, old, &t)
-	}
-	return Accepted
 }
 
 // Reserved returns how many reserved tasks an Assign for this session could wake now.

@@ -75,23 +75,40 @@ func (t *Task) markUnreceived(positions []int) {
 	t.rewrite(done, t.Steps().Calls)
 }
 
-// signalCancellation sends an abandoned child task its cancel signal, and reports whether it has that signal now. The
-// sender is the token that has called it.
-func (m *Machine) signalCancellation(t *Task) bool {
-	sender, s := m.allTokens.Numbered(t.Maker), t.Steps()
-	if t.Extras.CancelSignal == "" || t.Attempts == 0 && !t.isWorkflow() ||
-		t.Maker != 0 && (sender == nil || m.requiresSignalRole(t.Queue) && !sender.may(rights.Signal, t.Queue)) {
-		return false
+// dismissChild ends a child task that its caller has abandoned. One that has begun gets its cancel signal, if it has
+// one, and any other is cancelled. The sender is the token that has called it.
+func (m *Machine) dismissChild(t *Task) {
+	if t.Extras.CancelSignal == "" || (t.Attempts == 0 && !t.isWorkflow()) {
+		m.cancelTask(m.queueStates[t.Queue], t, ReasonCaller)
+		return
 	}
+	sender, s := m.allTokens.Numbered(t.Maker), t.Steps()
+	restricted := m.requiresSignalRole(t.Queue)
 	step := signalStep(&fsmpb.Signal{Name: t.Extras.CancelSignal, RequestId: "cancellation " + strconv.Itoa(int(t.Generation))}, sender)
-	if !s.hasSignal(step.Name, step.RequestID) {
-		if !m.hasRoomForStep(s, step.size()) {
-			return false
-		}
+	switch {
+	case t.Maker != 0 && sender == nil && (restricted || !m.atLevel(feature.CancelSenders)),
+		sender != nil && restricted && !sender.may(rights.Signal, t.Queue):
+		m.cancelUnsignalled(t, "its queue requires the role signal, and the token that called it is revoked or lacks that role")
+	case s.hasSignal(step.Name, step.RequestID):
+		m.renestTree(t)
+	case !m.hasRoomForStep(s, step.size()):
+		m.cancelUnsignalled(t, "its history is full")
+	default:
 		step.Index = s.nextSignal(step.Name, m.now)
 		m.deliverSignal(t, step)
 		t, _ = m.tasks.Get(t.ID)
+		m.renestTree(t)
 	}
-	m.renestTree(t)
-	return true
+}
+
+// cancelUnsignalled cancels a child task that cannot get its cancel signal, with the cause in its error.
+func (m *Machine) cancelUnsignalled(t *Task, cause string) {
+	q := m.queueStates[t.Queue]
+	if m.atLevel(feature.CancelSenders) {
+		explained := *t
+		explained.editResultFields().Error = "cancelled without its cancel signal: " + cause
+		m.put(q, t, &explained)
+		t = &explained
+	}
+	m.cancelTask(q, t, ReasonCaller)
 }

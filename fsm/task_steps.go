@@ -276,8 +276,8 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 		t, o := m.checkFence(attemptReport{worker: c.GetWorker(), boot: c.GetBoot(), task: it.GetTask(), fence: it.GetFence()})
 		starts := (len(it.GetStart()) > 0 || it.GetDeferral() != nil) && m.atLevel(feature.Workflows)
 		switch {
-		case it.GetResume():
-			o = m.resumeHandler(t, o, it.GetFence())
+		case it.GetResume() || it.GetHandler() != nil:
+			o = m.reportHandler(t, o, it)
 		case o == Accepted && starts:
 			o = m.startWaitsBeside(t, it)
 		case o == Accepted:

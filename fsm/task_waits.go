@@ -35,6 +35,8 @@ type Wait struct {
 	Group  string // the calls of a group wake their task when all of them have ended
 	Limit  uint32 // so many calls of the group run at once; 0: all. See shareLimits
 	Resume bool   // the called task was still stopping when its caller was retried
+
+	InputDigest uint64 // level 6: of a call, as its worker has computed it
 }
 
 func (w *Wait) size() int {
@@ -48,7 +50,7 @@ func (w *Wait) hash() hash {
 	if w.Fence == 0 && !w.Resume {
 		return 0
 	}
-	return hash(w.Fence).word(uint64(w.Kind) | uint64(w.Index)<<8 | bit(w.Resume)<<40).word(w.Task).word(uint64(w.Limit)).
+	return hash(w.Fence ^ w.InputDigest).word(uint64(w.Kind) | uint64(w.Index)<<8 | bit(w.Resume)<<40).word(w.Task).word(uint64(w.Limit)).
 		word(uint64(w.Since)).word(uint64(w.Until)).text(w.Name).text(w.Group)
 }
 
@@ -131,10 +133,11 @@ func (s *Steps) nextTimer() (next *Wait) {
 
 // due is when a tick must wake a parked task; 0: never.
 func (s *Steps) due() int64 {
+	at := earliest(s.WakeAt, s.handler.replayAt)
 	if w := s.nextTimer(); w != nil {
-		return earliest(w.Until, s.WakeAt)
+		return earliest(w.Until, at)
 	}
-	return s.WakeAt
+	return at
 }
 
 // earliest returns the earlier of two times, of which 0 is never.
@@ -183,7 +186,7 @@ func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 func (m *Machine) storeArrivals(old, t *Task) {
 	q, s := m.queueStates[t.Queue], t.Steps()
 	q.classSteps(t)
-	if s.Parked && m.shouldWake(t, s.Done[len(old.Steps().Done):]) {
+	if s.Parked && (m.shouldWake(t, s.Done[len(old.Steps().Done):]) || m.endReplayTimer(t)) {
 		m.wakeOrReserve(q, old, t)
 		return
 	}
@@ -307,7 +310,7 @@ func (m *Machine) hasRoomForWaits(s *Steps, fresh []*fsmpb.Park) bool {
 func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBegan act) []*Wait {
 	waits := make([]*Wait, len(fresh))
 	for i, p := range fresh {
-		w := &Wait{StepKey: m.waitKey(p), Since: m.now}
+		w := &Wait{StepKey: m.waitKey(p), Since: m.now, InputDigest: p.GetInputDigest()}
 		switch {
 		case p.GetCall() != nil:
 			m.lastTask++
@@ -378,7 +381,8 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 	}
 	began := m.callsBegan(old, fresh, c.GetDeferral())
 	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), began)
-	arrived = m.keepHandler(old, s, c.GetKeep()) || arrived || deferred && asksAgain(old, s)
+	asked := m.suspendHandler(old, s, c)
+	arrived = arrived || (deferred && asksAgain(old, s))
 	t.endAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
 	t.setResult(&noResultFields, "")
 	waits := m.startWaits(&t, old.Fence, fresh, began)
@@ -395,7 +399,10 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 		q.classSteps(&t)
 		arrived = arrived || m.shouldWake(&t, s.unseenBy(old.Fence))
 	}
-	if arrived && !m.reserve(&t) {
+	if asked && !arrived {
+		m.yieldPlace(&t)
+	}
+	if (arrived || asked) && !m.reserve(&t) {
 		s.WakeAt = 0
 		m.requeue(q, old, &t, CauseParked)
 	} else {

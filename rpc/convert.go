@@ -217,6 +217,8 @@ func (s *Server) assignments(all []taskraftv1.Assignment, tasks []*fsm.Task, now
 				a.Resumes = t.Resumes()
 				a.Steps, a.Waits, a.Round = steps(t, a.Resumes, true), openWaits(t, true), x.Steps.Round
 				a.Payload, a.ContentType = t.Input()
+				a.SecondRun = t.IsSecondRun()
+				addInputDigests(a, x.Steps)
 			}
 			keep, allowed := t.KeepAdvice()
 			if a.NoKeep = !allowed; keep > 0 {

@@ -144,6 +144,20 @@ func stepWait(w *fsm.Wait) *taskraftv1.StepWait {
 	}
 }
 
+// addInputDigests completes the steps and waits of an assignment. Other readers could use a digest to guess a payload.
+func addInputDigests(a *taskraftv1.Assignment, s *fsm.Steps) {
+	next := 0
+	for d := range s.AsSeen(a.Resumes) {
+		if d.Ends != nil {
+			a.Steps[next].InputDigest = d.Ends.InputDigest
+		}
+		next++
+	}
+	for i, w := range s.Calls {
+		a.Waits[len(s.Waits)+i].InputDigest = w.InputDigest
+	}
+}
+
 // trimSteps takes out what handlers have recorded and others have sent.
 func trimSteps(all []*taskraftv1.Step) {
 	for _, s := range all {

@@ -39,6 +39,9 @@ func (s *Server) StartWaits(ctx context.Context, req *taskraftv1.StartWaitsReque
 	if !s.atLevel(ctx, feature.Workflows) {
 		return nil, tooEarly(feature.Workflows, "starting waits")
 	}
+	if slices.ContainsFunc(req.GetStart(), hasInputDigest) && !s.atLevel(ctx, feature.InputDigests) {
+		dropInputDigests(start)
+	}
 	s.finishSpecs(fsmpb.CallsOf(start)...)
 	outcomes, pos, err := s.checkpoint(ctx, &fsmpb.Checkpoint{
 		Worker: req.GetWorkerId(), Boot: req.GetBootId(),
@@ -60,6 +63,9 @@ func (s *Server) suspended(ctx context.Context, f *taskraftv1.Failure) (*fsmpb.F
 	level := uint32(feature.Workflows)
 	if needsLevel5(f) {
 		level = feature.KeptHandlers
+	}
+	if f.GetSuspend().GetHandler() != nil || hasInputDigest(f.GetPark()) || slices.ContainsFunc(f.GetSuspend().GetStart(), hasInputDigest) {
+		level = max(feature.HandlerReports, feature.InputDigests)
 	}
 	for level > 1 && !s.atLevel(ctx, uint16(level)) {
 		level--
@@ -85,11 +91,14 @@ func (s *Server) suspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Failure
 		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.Workflows, "this kind of wait, or a child task with a deadline or complete output,")})
 	case level < feature.KeptHandlers && needsLevel5(f):
 		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.KeptHandlers, "a kept handler, or a child task with a cancel signal,")})
+	case level < feature.HandlerReports && f.GetSuspend().GetHandler() != nil:
+		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.HandlerReports, "suspend.handler")})
 	case f.GetRestart() != nil:
 		item.Restart = s.restart(&v, f.GetRestart())
 	case f.GetSuspend() != nil:
 		item.Suspend = &fsmpb.Suspend{Start: s.waits(&v, "suspend.start", f.GetSuspend().GetStart()), Cancel: v.givenUp(f.GetSuspend().GetCancel())}
 		item.Suspend.Keep = v.duration("suspend.keep", f.GetSuspend().GetKeep(), 0, time.Duration(fsm.MaxKeep))
+		item.Suspend.Handler = v.suspendedHandler(f.GetSuspend())
 	default:
 		item.Park = v.wait("failure.park.", p)
 		if err := v.err(); err != nil {
@@ -99,6 +108,9 @@ func (s *Server) suspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Failure
 	}
 	if err := v.err(); err != nil {
 		return s.failedForGood(f, err)
+	}
+	if level < feature.InputDigests {
+		dropInputDigests(append(slices.Clip(item.GetSuspend().GetStart()), item.Park))
 	}
 	item.Digest = suspensionDigest(item, p)
 	item.Task, item.Fence = f.GetTask(), f.GetFence()
@@ -118,6 +130,16 @@ func needsWorkflows(p *taskraftv1.Park) bool {
 func needsLevel5(f *taskraftv1.Failure) bool {
 	signals := func(p *taskraftv1.Park) bool { return p.GetCancelSignal() != "" }
 	return f.GetSuspend().GetKeep() != nil || signals(f.GetPark()) || slices.ContainsFunc(f.GetSuspend().GetStart(), signals)
+}
+
+func hasInputDigest(p *taskraftv1.Park) bool { return p.GetInputDigest() != 0 }
+
+func dropInputDigests(waits []*fsmpb.Park) {
+	for _, p := range waits {
+		if p != nil {
+			p.InputDigest = 0
+		}
+	}
 }
 
 // suspensionDigest is what the fence of a suspension stands for. That of a single wait is as masters
@@ -166,7 +188,7 @@ func (s *Server) waits(v *violations, field string, in []*taskraftv1.Park) []*fs
 func (v *violations) wait(at string, p *taskraftv1.Park) *fsmpb.Park {
 	out := &fsmpb.Park{
 		Kind: waitKind(p), Name: p.GetName(), Index: p.GetIndex(), Patience: v.duration(at+"patience", p.GetPatience(), 0, longestWait),
-		Group: p.GetGroup(), Limit: p.GetLimit(), NoInherit: p.GetNoInherit(), CancelSignal: p.GetCancelSignal(),
+		Group: p.GetGroup(), Limit: p.GetLimit(), NoInherit: p.GetNoInherit(), CancelSignal: p.GetCancelSignal(), InputDigest: p.GetInputDigest(),
 	}
 	v.stepName(at+"name", p.GetName())
 	v.text(at+"group", p.GetGroup(), maxStepName)

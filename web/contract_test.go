@@ -91,6 +91,9 @@ func callTasks(m *master) {
 	if got := m.want(200, "GET", "/v1/tasks/"+dependent+"/inputs", ""); !strings.Contains(string(got.raw), `"id":"`+later+`"`) {
 		m.t.Errorf("inputs: %s, want task %s", got.raw, later)
 	}
+	if got := m.want(200, "POST", "/v1/workers/w9:handlers", `{"boot_id": "b", "kept": ["`+later+`", "999999"]}`); !strings.Contains(string(got.raw), `"gone":["999999"]`) {
+		m.t.Errorf("kept handlers: %s, want only the unknown task to be gone", got.raw)
+	}
 	const wait = `{"boot_id": "b", "task": "1", "fence": "1", "start": [{"kind": "STEP_SLEEP", "name": "nap", "patience": "1h"}]}`
 	if got := m.want(200, "POST", "/v1/workers/w9:waits", wait); got.text("outcome") != "STEP_VOID" {
 		m.t.Errorf("waits of an attempt that is not there: %s", got.raw)

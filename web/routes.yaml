@@ -131,6 +131,9 @@ http:
     - selector: taskraft.v1.WorkerService.StartWaits
       post: /v1/workers/{worker_id}:waits
       body: "*"
+    - selector: taskraft.v1.WorkerService.ReportHandlers
+      post: /v1/workers/{worker_id}:handlers
+      body: "*"
     - selector: taskraft.v1.WorkerService.FailTask
       post: /v1/workers/{worker_id}:fail
       body: "*"

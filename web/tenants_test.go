@@ -69,6 +69,7 @@ var variants = map[string][]string{
 	"POST /v1/workers/{worker_id}:report":    {` {"boot_id": "b", "releases": [{{attempt}}]}`},
 	"POST /v1/workers/{worker_id}:steps":     {` {"boot_id": "b", "steps": [{{attempt}, "name": "s"}]}`},
 	"POST /v1/workers/{worker_id}:output":    {` {"boot_id": "b", "output": [{{attempt}}]}`},
+	"POST /v1/workers/{worker_id}:handlers":  {` {"boot_id": "b", "reports": [{{attempt}, "settled": true}]}`},
 	"POST /v1/workers/{worker_id}:waits":     {` {"boot_id": "b", {attempt}, "start": [{"kind": "STEP_SIGNAL", "name": "s"}]}`},
 
 	"GET /ui/tasks":    {"", "?archived=true", "?queue={queue}", "?batch={batch}", "?worker={worker}", "?error={group}", "?text={word}"},

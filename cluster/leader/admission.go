@@ -129,7 +129,7 @@ func (l *leadership) admitReports(token uint64, done []*fsmpb.Completion, failed
 		switch kept, why, deferrable := l.admitCalls(token, f.Task, f.Fence, start); {
 		case why == nil:
 		case deferrable:
-			f.Park, f.Suspend = nil, &fsmpb.Suspend{Start: kept, Cancel: f.GetSuspend().GetCancel(), Keep: f.GetSuspend().GetKeep(), Deferral: why}
+			f.Park, f.Suspend = nil, &fsmpb.Suspend{Start: kept, Cancel: f.GetSuspend().GetCancel(), Keep: f.GetSuspend().GetKeep(), Handler: f.GetSuspend().GetHandler(), Deferral: why}
 		default:
 			failed[i] = snooze(f.Task, f.Fence, f.Digest, why)
 		}

@@ -79,3 +79,10 @@ const (
 	Blobs           = 5 // large values that travel through the log in chunks
 	RestoredRoles   = 5 // a restore that drops a token pauses the schedules that it was no longer allowed to run
 )
+
+// The features of level 6.
+const (
+	HandlerReports = 6 // workers report dropped and settled handlers, so a suspended task wakes at most once without an event
+	InputDigests   = 6 // a call records a digest of its input
+	CancelSenders  = 6 // a cancel signal outlives the token that asked for it, and a child that cannot get it says why
+)

@@ -2546,6 +2546,7 @@ type Suspend struct {
 	Cancel        []*Park                `protobuf:"bytes,2,rep,name=cancel,proto3" json:"cancel,omitempty"`     // only kind, name and index count
 	Deferral      *Deferral              `protobuf:"bytes,3,opt,name=deferral,proto3" json:"deferral,omitempty"` // feature.Admission
 	Keep          int64                  `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`        // feature.KeptHandlers: ns for which the worker keeps the handler alive
+	Handler       *SuspendedHandler      `protobuf:"bytes,5,opt,name=handler,proto3" json:"handler,omitempty"`   // feature.HandlerReports: instead of keep
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2608,6 +2609,135 @@ func (x *Suspend) GetKeep() int64 {
 	return 0
 }
 
+func (x *Suspend) GetHandler() *SuspendedHandler {
+	if x != nil {
+		return x.Handler
+	}
+	return nil
+}
+
+// SuspendedHandler is the state in which a suspension leaves its handler.
+type SuspendedHandler struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kept          bool                   `protobuf:"varint,1,opt,name=kept,proto3" json:"kept,omitempty"`
+	ReplayAfter   int64                  `protobuf:"varint,2,opt,name=replay_after,json=replayAfter,proto3" json:"replay_after,omitempty"` // ns; 0: it is settled
+	CutOff        bool                   `protobuf:"varint,3,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SuspendedHandler) Reset() {
+	*x = SuspendedHandler{}
+	mi := &file_log_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SuspendedHandler) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SuspendedHandler) ProtoMessage() {}
+
+func (x *SuspendedHandler) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SuspendedHandler.ProtoReflect.Descriptor instead.
+func (*SuspendedHandler) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *SuspendedHandler) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
+}
+
+func (x *SuspendedHandler) GetReplayAfter() int64 {
+	if x != nil {
+		return x.ReplayAfter
+	}
+	return 0
+}
+
+func (x *SuspendedHandler) GetCutOff() bool {
+	if x != nil {
+		return x.CutOff
+	}
+	return false
+}
+
+// HandlerReport is a later change of that state.
+type HandlerReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Dropped       bool                   `protobuf:"varint,1,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	Settled       bool                   `protobuf:"varint,2,opt,name=settled,proto3" json:"settled,omitempty"`
+	CutOff        bool                   `protobuf:"varint,3,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandlerReport) Reset() {
+	*x = HandlerReport{}
+	mi := &file_log_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandlerReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandlerReport) ProtoMessage() {}
+
+func (x *HandlerReport) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandlerReport.ProtoReflect.Descriptor instead.
+func (*HandlerReport) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *HandlerReport) GetDropped() bool {
+	if x != nil {
+		return x.Dropped
+	}
+	return false
+}
+
+func (x *HandlerReport) GetSettled() bool {
+	if x != nil {
+		return x.Settled
+	}
+	return false
+}
+
+func (x *HandlerReport) GetCutOff() bool {
+	if x != nil {
+		return x.CutOff
+	}
+	return false
+}
+
 // Deferral stands for child tasks that were not started, because there was no room for them.
 type Deferral struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2622,7 +2752,7 @@ type Deferral struct {
 
 func (x *Deferral) Reset() {
 	*x = Deferral{}
-	mi := &file_log_proto_msgTypes[22]
+	mi := &file_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2634,7 +2764,7 @@ func (x *Deferral) String() string {
 func (*Deferral) ProtoMessage() {}
 
 func (x *Deferral) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[22]
+	mi := &file_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2647,7 +2777,7 @@ func (x *Deferral) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deferral.ProtoReflect.Descriptor instead.
 func (*Deferral) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{22}
+	return file_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Deferral) GetReason() uint32 {
@@ -2698,7 +2828,7 @@ type Restart struct {
 
 func (x *Restart) Reset() {
 	*x = Restart{}
-	mi := &file_log_proto_msgTypes[23]
+	mi := &file_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2710,7 +2840,7 @@ func (x *Restart) String() string {
 func (*Restart) ProtoMessage() {}
 
 func (x *Restart) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[23]
+	mi := &file_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2723,7 +2853,7 @@ func (x *Restart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restart.ProtoReflect.Descriptor instead.
 func (*Restart) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{23}
+	return file_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Restart) GetPayload() []byte {
@@ -2766,13 +2896,14 @@ type Park struct {
 	Limit         uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                                  // feature.Workflows: so many calls of the group run at once; 0: all
 	NoInherit     bool                   `protobuf:"varint,8,opt,name=no_inherit,json=noInherit,proto3" json:"no_inherit,omitempty"`         // feature.Workflows: the call does not take its caller's priority, labels and trace
 	CancelSignal  string                 `protobuf:"bytes,9,opt,name=cancel_signal,json=cancelSignal,proto3" json:"cancel_signal,omitempty"` // feature.PendingSignals: a called task that has started gets this signal instead of being cancelled
+	InputDigest   uint64                 `protobuf:"fixed64,10,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"` // feature.InputDigests
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Park) Reset() {
 	*x = Park{}
-	mi := &file_log_proto_msgTypes[24]
+	mi := &file_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2784,7 +2915,7 @@ func (x *Park) String() string {
 func (*Park) ProtoMessage() {}
 
 func (x *Park) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[24]
+	mi := &file_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2797,7 +2928,7 @@ func (x *Park) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Park.ProtoReflect.Descriptor instead.
 func (*Park) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{24}
+	return file_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Park) GetKind() uint32 {
@@ -2863,6 +2994,13 @@ func (x *Park) GetCancelSignal() string {
 	return ""
 }
 
+func (x *Park) GetInputDigest() uint64 {
+	if x != nil {
+		return x.InputDigest
+	}
+	return 0
+}
+
 // Checkpoint records steps that attempts of one worker process have done.
 type Checkpoint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2875,7 +3013,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_log_proto_msgTypes[25]
+	mi := &file_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2887,7 +3025,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[25]
+	mi := &file_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2900,7 +3038,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{25}
+	return file_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Checkpoint) GetWorker() string {
@@ -2935,17 +3073,18 @@ type StepDone struct {
 	Index       uint32                 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"` // feature.Workflows: which try, from 0
 	Start       []*Park                `protobuf:"bytes,8,rep,name=start,proto3" json:"start,omitempty"`  // feature.Workflows: instead of a step, waits that begin now
 	// Level 4: the step began before this many of its attempt's latest failed tries were recorded.
-	ConcurrentFailures uint32    `protobuf:"varint,9,opt,name=concurrent_failures,json=concurrentFailures,proto3" json:"concurrent_failures,omitempty"` // feature.Workflows
-	Deferral           *Deferral `protobuf:"bytes,10,opt,name=deferral,proto3" json:"deferral,omitempty"`                                               // feature.Admission: with start, or in place of it
-	Resume             bool      `protobuf:"varint,11,opt,name=resume,proto3" json:"resume,omitempty"`                                                  // feature.KeptHandlers: instead of all that, the handler that the attempt keeps alive can continue
-	ResultBlob         string    `protobuf:"bytes,12,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"`                         // feature.Blobs
+	ConcurrentFailures uint32         `protobuf:"varint,9,opt,name=concurrent_failures,json=concurrentFailures,proto3" json:"concurrent_failures,omitempty"` // feature.Workflows
+	Deferral           *Deferral      `protobuf:"bytes,10,opt,name=deferral,proto3" json:"deferral,omitempty"`                                               // feature.Admission: with start, or in place of it
+	Resume             bool           `protobuf:"varint,11,opt,name=resume,proto3" json:"resume,omitempty"`                                                  // feature.KeptHandlers: instead of all that, the handler that the attempt keeps alive can continue
+	ResultBlob         string         `protobuf:"bytes,12,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"`                         // feature.Blobs
+	Handler            *HandlerReport `protobuf:"bytes,13,opt,name=handler,proto3" json:"handler,omitempty"`                                                 // feature.HandlerReports: instead of a step; with or without resume
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
 
 func (x *StepDone) Reset() {
 	*x = StepDone{}
-	mi := &file_log_proto_msgTypes[26]
+	mi := &file_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2957,7 +3096,7 @@ func (x *StepDone) String() string {
 func (*StepDone) ProtoMessage() {}
 
 func (x *StepDone) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[26]
+	mi := &file_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2970,7 +3109,7 @@ func (x *StepDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepDone.ProtoReflect.Descriptor instead.
 func (*StepDone) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{26}
+	return file_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StepDone) GetTask() uint64 {
@@ -3057,6 +3196,13 @@ func (x *StepDone) GetResultBlob() string {
 	return ""
 }
 
+func (x *StepDone) GetHandler() *HandlerReport {
+	if x != nil {
+		return x.Handler
+	}
+	return nil
+}
+
 // Signal gives a task something that it waits for, or will wait for.
 type Signal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3072,7 +3218,7 @@ type Signal struct {
 
 func (x *Signal) Reset() {
 	*x = Signal{}
-	mi := &file_log_proto_msgTypes[27]
+	mi := &file_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3084,7 +3230,7 @@ func (x *Signal) String() string {
 func (*Signal) ProtoMessage() {}
 
 func (x *Signal) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[27]
+	mi := &file_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3097,7 +3243,7 @@ func (x *Signal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Signal.ProtoReflect.Descriptor instead.
 func (*Signal) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{27}
+	return file_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Signal) GetTask() uint64 {
@@ -3154,7 +3300,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_log_proto_msgTypes[28]
+	mi := &file_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3166,7 +3312,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[28]
+	mi := &file_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3179,7 +3325,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{28}
+	return file_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Release) GetWorker() string {
@@ -3216,7 +3362,7 @@ type Handback struct {
 
 func (x *Handback) Reset() {
 	*x = Handback{}
-	mi := &file_log_proto_msgTypes[29]
+	mi := &file_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3228,7 +3374,7 @@ func (x *Handback) String() string {
 func (*Handback) ProtoMessage() {}
 
 func (x *Handback) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[29]
+	mi := &file_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3241,7 +3387,7 @@ func (x *Handback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handback.ProtoReflect.Descriptor instead.
 func (*Handback) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{29}
+	return file_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Handback) GetTask() uint64 {
@@ -3289,7 +3435,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_log_proto_msgTypes[30]
+	mi := &file_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3301,7 +3447,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[30]
+	mi := &file_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3314,7 +3460,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{30}
+	return file_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Cancel) GetTasks() []uint64 {
@@ -3342,7 +3488,7 @@ type Kill struct {
 
 func (x *Kill) Reset() {
 	*x = Kill{}
-	mi := &file_log_proto_msgTypes[31]
+	mi := &file_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3354,7 +3500,7 @@ func (x *Kill) String() string {
 func (*Kill) ProtoMessage() {}
 
 func (x *Kill) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[31]
+	mi := &file_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3367,7 +3513,7 @@ func (x *Kill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kill.ProtoReflect.Descriptor instead.
 func (*Kill) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{31}
+	return file_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Kill) GetTasks() []uint64 {
@@ -3397,7 +3543,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_log_proto_msgTypes[32]
+	mi := &file_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3409,7 +3555,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[32]
+	mi := &file_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3422,7 +3568,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{32}
+	return file_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Retry) GetTasks() []uint64 {
@@ -3471,7 +3617,7 @@ type Update struct {
 
 func (x *Update) Reset() {
 	*x = Update{}
-	mi := &file_log_proto_msgTypes[33]
+	mi := &file_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3483,7 +3629,7 @@ func (x *Update) String() string {
 func (*Update) ProtoMessage() {}
 
 func (x *Update) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[33]
+	mi := &file_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3496,7 +3642,7 @@ func (x *Update) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Update.ProtoReflect.Descriptor instead.
 func (*Update) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{33}
+	return file_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Update) GetTasks() []uint64 {
@@ -3532,7 +3678,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_log_proto_msgTypes[34]
+	mi := &file_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3544,7 +3690,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[34]
+	mi := &file_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3557,7 +3703,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{34}
+	return file_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Change) GetQueue() string {
@@ -3643,7 +3789,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_log_proto_msgTypes[35]
+	mi := &file_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3655,7 +3801,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[35]
+	mi := &file_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3668,7 +3814,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{35}
+	return file_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Delete) GetTasks() []uint64 {
@@ -3711,7 +3857,7 @@ type ForgetRequests struct {
 
 func (x *ForgetRequests) Reset() {
 	*x = ForgetRequests{}
-	mi := &file_log_proto_msgTypes[36]
+	mi := &file_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3723,7 +3869,7 @@ func (x *ForgetRequests) String() string {
 func (*ForgetRequests) ProtoMessage() {}
 
 func (x *ForgetRequests) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[36]
+	mi := &file_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3736,7 +3882,7 @@ func (x *ForgetRequests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequests.ProtoReflect.Descriptor instead.
 func (*ForgetRequests) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{36}
+	return file_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ForgetRequests) GetRequestIds() []string {
@@ -3775,7 +3921,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_log_proto_msgTypes[37]
+	mi := &file_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3787,7 +3933,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[37]
+	mi := &file_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3800,7 +3946,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{37}
+	return file_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Sweep) GetWhat() *TaskFilter {
@@ -3860,7 +4006,7 @@ type TaskFilter struct {
 
 func (x *TaskFilter) Reset() {
 	*x = TaskFilter{}
-	mi := &file_log_proto_msgTypes[38]
+	mi := &file_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3872,7 +4018,7 @@ func (x *TaskFilter) String() string {
 func (*TaskFilter) ProtoMessage() {}
 
 func (x *TaskFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[38]
+	mi := &file_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3885,7 +4031,7 @@ func (x *TaskFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFilter.ProtoReflect.Descriptor instead.
 func (*TaskFilter) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{38}
+	return file_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TaskFilter) GetStates() []uint32 {
@@ -3989,7 +4135,7 @@ type QueueWeight struct {
 
 func (x *QueueWeight) Reset() {
 	*x = QueueWeight{}
-	mi := &file_log_proto_msgTypes[39]
+	mi := &file_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4001,7 +4147,7 @@ func (x *QueueWeight) String() string {
 func (*QueueWeight) ProtoMessage() {}
 
 func (x *QueueWeight) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[39]
+	mi := &file_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4014,7 +4160,7 @@ func (x *QueueWeight) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueWeight.ProtoReflect.Descriptor instead.
 func (*QueueWeight) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{39}
+	return file_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *QueueWeight) GetQueue() string {
@@ -4060,7 +4206,7 @@ type OpenSession struct {
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_log_proto_msgTypes[40]
+	mi := &file_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4072,7 +4218,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[40]
+	mi := &file_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4085,7 +4231,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{40}
+	return file_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *OpenSession) GetWorker() string {
@@ -4245,7 +4391,7 @@ type UpdateSession struct {
 
 func (x *UpdateSession) Reset() {
 	*x = UpdateSession{}
-	mi := &file_log_proto_msgTypes[41]
+	mi := &file_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4257,7 +4403,7 @@ func (x *UpdateSession) String() string {
 func (*UpdateSession) ProtoMessage() {}
 
 func (x *UpdateSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[41]
+	mi := &file_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4270,7 +4416,7 @@ func (x *UpdateSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSession.ProtoReflect.Descriptor instead.
 func (*UpdateSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{41}
+	return file_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UpdateSession) GetSession() uint64 {
@@ -4353,7 +4499,7 @@ type StuckSlots struct {
 
 func (x *StuckSlots) Reset() {
 	*x = StuckSlots{}
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4365,7 +4511,7 @@ func (x *StuckSlots) String() string {
 func (*StuckSlots) ProtoMessage() {}
 
 func (x *StuckSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4378,7 +4524,7 @@ func (x *StuckSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckSlots.ProtoReflect.Descriptor instead.
 func (*StuckSlots) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{42}
+	return file_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *StuckSlots) GetFences() []uint64 {
@@ -4397,7 +4543,7 @@ type PollHeld struct {
 
 func (x *PollHeld) Reset() {
 	*x = PollHeld{}
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4409,7 +4555,7 @@ func (x *PollHeld) String() string {
 func (*PollHeld) ProtoMessage() {}
 
 func (x *PollHeld) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4422,7 +4568,7 @@ func (x *PollHeld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollHeld.ProtoReflect.Descriptor instead.
 func (*PollHeld) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{43}
+	return file_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PollHeld) GetFences() []uint64 {
@@ -4442,7 +4588,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4454,7 +4600,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4467,7 +4613,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{44}
+	return file_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CloseSession) GetSession() uint64 {
@@ -4487,7 +4633,7 @@ type ExpireSession struct {
 
 func (x *ExpireSession) Reset() {
 	*x = ExpireSession{}
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4499,7 +4645,7 @@ func (x *ExpireSession) String() string {
 func (*ExpireSession) ProtoMessage() {}
 
 func (x *ExpireSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4512,7 +4658,7 @@ func (x *ExpireSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSession.ProtoReflect.Descriptor instead.
 func (*ExpireSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{45}
+	return file_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ExpireSession) GetSession() uint64 {
@@ -4537,7 +4683,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4549,7 +4695,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4562,7 +4708,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{46}
+	return file_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Tick) GetSpareBefore() int64 {
@@ -4606,7 +4752,7 @@ type SetQueue struct {
 
 func (x *SetQueue) Reset() {
 	*x = SetQueue{}
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4618,7 +4764,7 @@ func (x *SetQueue) String() string {
 func (*SetQueue) ProtoMessage() {}
 
 func (x *SetQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4631,7 +4777,7 @@ func (x *SetQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQueue.ProtoReflect.Descriptor instead.
 func (*SetQueue) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{47}
+	return file_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetQueue) GetQueue() string {
@@ -4674,7 +4820,7 @@ type DeleteQueue struct {
 
 func (x *DeleteQueue) Reset() {
 	*x = DeleteQueue{}
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4686,7 +4832,7 @@ func (x *DeleteQueue) String() string {
 func (*DeleteQueue) ProtoMessage() {}
 
 func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4699,7 +4845,7 @@ func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueue.ProtoReflect.Descriptor instead.
 func (*DeleteQueue) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{48}
+	return file_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DeleteQueue) GetQueue() string {
@@ -4761,7 +4907,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4773,7 +4919,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4786,7 +4932,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{49}
+	return file_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *QueueSettings) GetPriority() int32 {
@@ -4998,7 +5144,7 @@ type RateLimit struct {
 
 func (x *RateLimit) Reset() {
 	*x = RateLimit{}
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5010,7 +5156,7 @@ func (x *RateLimit) String() string {
 func (*RateLimit) ProtoMessage() {}
 
 func (x *RateLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5023,7 +5169,7 @@ func (x *RateLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateLimit.ProtoReflect.Descriptor instead.
 func (*RateLimit) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{50}
+	return file_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RateLimit) GetTokens() uint32 {
@@ -5059,7 +5205,7 @@ type DrainWorker struct {
 
 func (x *DrainWorker) Reset() {
 	*x = DrainWorker{}
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5071,7 +5217,7 @@ func (x *DrainWorker) String() string {
 func (*DrainWorker) ProtoMessage() {}
 
 func (x *DrainWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5084,7 +5230,7 @@ func (x *DrainWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorker.ProtoReflect.Descriptor instead.
 func (*DrainWorker) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{51}
+	return file_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DrainWorker) GetWorker() string {
@@ -5113,7 +5259,7 @@ type RemoveWorker struct {
 
 func (x *RemoveWorker) Reset() {
 	*x = RemoveWorker{}
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5125,7 +5271,7 @@ func (x *RemoveWorker) String() string {
 func (*RemoveWorker) ProtoMessage() {}
 
 func (x *RemoveWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5138,7 +5284,7 @@ func (x *RemoveWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorker.ProtoReflect.Descriptor instead.
 func (*RemoveWorker) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52}
+	return file_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RemoveWorker) GetWorker() string {
@@ -5168,7 +5314,7 @@ type SetPush struct {
 
 func (x *SetPush) Reset() {
 	*x = SetPush{}
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5180,7 +5326,7 @@ func (x *SetPush) String() string {
 func (*SetPush) ProtoMessage() {}
 
 func (x *SetPush) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5193,7 +5339,7 @@ func (x *SetPush) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPush.ProtoReflect.Descriptor instead.
 func (*SetPush) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{53}
+	return file_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SetPush) GetAddr() string {
@@ -5232,7 +5378,7 @@ type SetMember struct {
 
 func (x *SetMember) Reset() {
 	*x = SetMember{}
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5244,7 +5390,7 @@ func (x *SetMember) String() string {
 func (*SetMember) ProtoMessage() {}
 
 func (x *SetMember) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5257,7 +5403,7 @@ func (x *SetMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMember.ProtoReflect.Descriptor instead.
 func (*SetMember) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{54}
+	return file_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SetMember) GetName() string {
@@ -5313,7 +5459,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5325,7 +5471,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5338,7 +5484,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{55}
+	return file_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RemoveMember) GetName() string {
@@ -5365,7 +5511,7 @@ type Finalize struct {
 
 func (x *Finalize) Reset() {
 	*x = Finalize{}
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5377,7 +5523,7 @@ func (x *Finalize) String() string {
 func (*Finalize) ProtoMessage() {}
 
 func (x *Finalize) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5390,7 +5536,7 @@ func (x *Finalize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finalize.ProtoReflect.Descriptor instead.
 func (*Finalize) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{56}
+	return file_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Finalize) GetLevel() uint32 {
@@ -5411,7 +5557,7 @@ type SetRetention struct {
 
 func (x *SetRetention) Reset() {
 	*x = SetRetention{}
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5423,7 +5569,7 @@ func (x *SetRetention) String() string {
 func (*SetRetention) ProtoMessage() {}
 
 func (x *SetRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5436,7 +5582,7 @@ func (x *SetRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetention.ProtoReflect.Descriptor instead.
 func (*SetRetention) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{57}
+	return file_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SetRetention) GetCount() uint64 {
@@ -5463,7 +5609,7 @@ type SetArchive struct {
 
 func (x *SetArchive) Reset() {
 	*x = SetArchive{}
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5475,7 +5621,7 @@ func (x *SetArchive) String() string {
 func (*SetArchive) ProtoMessage() {}
 
 func (x *SetArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5488,7 +5634,7 @@ func (x *SetArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchive.ProtoReflect.Descriptor instead.
 func (*SetArchive) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{58}
+	return file_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SetArchive) GetRetain() int64 {
@@ -5508,7 +5654,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5520,7 +5666,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5533,7 +5679,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{59}
+	return file_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SetLock) GetLocked() bool {
@@ -5564,7 +5710,7 @@ type SetToken struct {
 
 func (x *SetToken) Reset() {
 	*x = SetToken{}
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5576,7 +5722,7 @@ func (x *SetToken) String() string {
 func (*SetToken) ProtoMessage() {}
 
 func (x *SetToken) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5589,7 +5735,7 @@ func (x *SetToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetToken.ProtoReflect.Descriptor instead.
 func (*SetToken) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{60}
+	return file_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetToken) GetName() string {
@@ -5669,7 +5815,7 @@ type TokenSecret struct {
 
 func (x *TokenSecret) Reset() {
 	*x = TokenSecret{}
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5681,7 +5827,7 @@ func (x *TokenSecret) String() string {
 func (*TokenSecret) ProtoMessage() {}
 
 func (x *TokenSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5694,7 +5840,7 @@ func (x *TokenSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenSecret.ProtoReflect.Descriptor instead.
 func (*TokenSecret) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{61}
+	return file_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *TokenSecret) GetId() []byte {
@@ -5736,7 +5882,7 @@ type RemoveToken struct {
 
 func (x *RemoveToken) Reset() {
 	*x = RemoveToken{}
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5748,7 +5894,7 @@ func (x *RemoveToken) String() string {
 func (*RemoveToken) ProtoMessage() {}
 
 func (x *RemoveToken) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5761,7 +5907,7 @@ func (x *RemoveToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveToken.ProtoReflect.Descriptor instead.
 func (*RemoveToken) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{62}
+	return file_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RemoveToken) GetName() string {
@@ -5810,7 +5956,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5822,7 +5968,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5835,7 +5981,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{63}
+	return file_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Issuer) GetName() string {
@@ -5954,7 +6100,7 @@ type IssuerRule struct {
 
 func (x *IssuerRule) Reset() {
 	*x = IssuerRule{}
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5966,7 +6112,7 @@ func (x *IssuerRule) String() string {
 func (*IssuerRule) ProtoMessage() {}
 
 func (x *IssuerRule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5979,7 +6125,7 @@ func (x *IssuerRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerRule.ProtoReflect.Descriptor instead.
 func (*IssuerRule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{64}
+	return file_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *IssuerRule) GetClaim() string {
@@ -6007,7 +6153,7 @@ type RemoveIssuer struct {
 
 func (x *RemoveIssuer) Reset() {
 	*x = RemoveIssuer{}
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6019,7 +6165,7 @@ func (x *RemoveIssuer) String() string {
 func (*RemoveIssuer) ProtoMessage() {}
 
 func (x *RemoveIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6032,7 +6178,7 @@ func (x *RemoveIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveIssuer.ProtoReflect.Descriptor instead.
 func (*RemoveIssuer) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{65}
+	return file_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RemoveIssuer) GetName() string {
@@ -6069,7 +6215,7 @@ type Login struct {
 
 func (x *Login) Reset() {
 	*x = Login{}
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6081,7 +6227,7 @@ func (x *Login) String() string {
 func (*Login) ProtoMessage() {}
 
 func (x *Login) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6094,7 +6240,7 @@ func (x *Login) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Login.ProtoReflect.Descriptor instead.
 func (*Login) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{66}
+	return file_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Login) GetIssuer() string {
@@ -6149,7 +6295,7 @@ type Logout struct {
 
 func (x *Logout) Reset() {
 	*x = Logout{}
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6161,7 +6307,7 @@ func (x *Logout) String() string {
 func (*Logout) ProtoMessage() {}
 
 func (x *Logout) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6174,7 +6320,7 @@ func (x *Logout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Logout.ProtoReflect.Descriptor instead.
 func (*Logout) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{67}
+	return file_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Logout) GetSecretId() []byte {
@@ -6203,7 +6349,7 @@ type SetSchedule struct {
 
 func (x *SetSchedule) Reset() {
 	*x = SetSchedule{}
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6215,7 +6361,7 @@ func (x *SetSchedule) String() string {
 func (*SetSchedule) ProtoMessage() {}
 
 func (x *SetSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6228,7 +6374,7 @@ func (x *SetSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSchedule.ProtoReflect.Descriptor instead.
 func (*SetSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{68}
+	return file_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SetSchedule) GetSchedule() string {
@@ -6312,7 +6458,7 @@ type PauseSchedule struct {
 
 func (x *PauseSchedule) Reset() {
 	*x = PauseSchedule{}
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6324,7 +6470,7 @@ func (x *PauseSchedule) String() string {
 func (*PauseSchedule) ProtoMessage() {}
 
 func (x *PauseSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6337,7 +6483,7 @@ func (x *PauseSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseSchedule.ProtoReflect.Descriptor instead.
 func (*PauseSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{69}
+	return file_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PauseSchedule) GetSchedule() string {
@@ -6363,7 +6509,7 @@ type DeleteSchedule struct {
 
 func (x *DeleteSchedule) Reset() {
 	*x = DeleteSchedule{}
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6375,7 +6521,7 @@ func (x *DeleteSchedule) String() string {
 func (*DeleteSchedule) ProtoMessage() {}
 
 func (x *DeleteSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6388,7 +6534,7 @@ func (x *DeleteSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSchedule.ProtoReflect.Descriptor instead.
 func (*DeleteSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{70}
+	return file_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DeleteSchedule) GetSchedule() string {
@@ -6410,7 +6556,7 @@ type TriggerSchedule struct {
 
 func (x *TriggerSchedule) Reset() {
 	*x = TriggerSchedule{}
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6422,7 +6568,7 @@ func (x *TriggerSchedule) String() string {
 func (*TriggerSchedule) ProtoMessage() {}
 
 func (x *TriggerSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6435,7 +6581,7 @@ func (x *TriggerSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSchedule.ProtoReflect.Descriptor instead.
 func (*TriggerSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{71}
+	return file_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TriggerSchedule) GetSchedule() string {
@@ -6470,7 +6616,7 @@ type Fire struct {
 
 func (x *Fire) Reset() {
 	*x = Fire{}
-	mi := &file_log_proto_msgTypes[72]
+	mi := &file_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6482,7 +6628,7 @@ func (x *Fire) String() string {
 func (*Fire) ProtoMessage() {}
 
 func (x *Fire) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[72]
+	mi := &file_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6495,7 +6641,7 @@ func (x *Fire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fire.ProtoReflect.Descriptor instead.
 func (*Fire) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{72}
+	return file_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Fire) GetItems() []*FireItem {
@@ -6518,7 +6664,7 @@ type FireItem struct {
 
 func (x *FireItem) Reset() {
 	*x = FireItem{}
-	mi := &file_log_proto_msgTypes[73]
+	mi := &file_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6530,7 +6676,7 @@ func (x *FireItem) String() string {
 func (*FireItem) ProtoMessage() {}
 
 func (x *FireItem) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[73]
+	mi := &file_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6543,7 +6689,7 @@ func (x *FireItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FireItem.ProtoReflect.Descriptor instead.
 func (*FireItem) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{73}
+	return file_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FireItem) GetSchedule() string {
@@ -6625,7 +6771,7 @@ type OpenBlob struct {
 
 func (x *OpenBlob) Reset() {
 	*x = OpenBlob{}
-	mi := &file_log_proto_msgTypes[74]
+	mi := &file_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6637,7 +6783,7 @@ func (x *OpenBlob) String() string {
 func (*OpenBlob) ProtoMessage() {}
 
 func (x *OpenBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[74]
+	mi := &file_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6650,7 +6796,7 @@ func (x *OpenBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenBlob.ProtoReflect.Descriptor instead.
 func (*OpenBlob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{74}
+	return file_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *OpenBlob) GetSize() uint32 {
@@ -6718,7 +6864,7 @@ type WriteBlob struct {
 
 func (x *WriteBlob) Reset() {
 	*x = WriteBlob{}
-	mi := &file_log_proto_msgTypes[75]
+	mi := &file_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6730,7 +6876,7 @@ func (x *WriteBlob) String() string {
 func (*WriteBlob) ProtoMessage() {}
 
 func (x *WriteBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[75]
+	mi := &file_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6743,7 +6889,7 @@ func (x *WriteBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteBlob.ProtoReflect.Descriptor instead.
 func (*WriteBlob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{75}
+	return file_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *WriteBlob) GetUpload() uint64 {
@@ -6784,7 +6930,7 @@ type ReleaseAttachments struct {
 
 func (x *ReleaseAttachments) Reset() {
 	*x = ReleaseAttachments{}
-	mi := &file_log_proto_msgTypes[76]
+	mi := &file_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6796,7 +6942,7 @@ func (x *ReleaseAttachments) String() string {
 func (*ReleaseAttachments) ProtoMessage() {}
 
 func (x *ReleaseAttachments) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[76]
+	mi := &file_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6809,7 +6955,7 @@ func (x *ReleaseAttachments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseAttachments.ProtoReflect.Descriptor instead.
 func (*ReleaseAttachments) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{76}
+	return file_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ReleaseAttachments) GetTasks() []uint64 {
@@ -7050,12 +7196,21 @@ const file_log_proto_rawDesc = "" +
 	"\arestart\x18\f \x01(\v2\x15.taskraft.fsm.RestartR\arestart\x12\x1c\n" +
 	"\telsewhere\x18\r \x01(\bR\telsewhere\x12\x1f\n" +
 	"\vresult_blob\x18\x0e \x01(\tR\n" +
-	"resultBlob\"\xa7\x01\n" +
+	"resultBlob\"\xe1\x01\n" +
 	"\aSuspend\x12(\n" +
 	"\x05start\x18\x01 \x03(\v2\x12.taskraft.fsm.ParkR\x05start\x12*\n" +
 	"\x06cancel\x18\x02 \x03(\v2\x12.taskraft.fsm.ParkR\x06cancel\x122\n" +
 	"\bdeferral\x18\x03 \x01(\v2\x16.taskraft.fsm.DeferralR\bdeferral\x12\x12\n" +
-	"\x04keep\x18\x04 \x01(\x03R\x04keep\"x\n" +
+	"\x04keep\x18\x04 \x01(\x03R\x04keep\x128\n" +
+	"\ahandler\x18\x05 \x01(\v2\x1e.taskraft.fsm.SuspendedHandlerR\ahandler\"b\n" +
+	"\x10SuspendedHandler\x12\x12\n" +
+	"\x04kept\x18\x01 \x01(\bR\x04kept\x12!\n" +
+	"\freplay_after\x18\x02 \x01(\x03R\vreplayAfter\x12\x17\n" +
+	"\acut_off\x18\x03 \x01(\bR\x06cutOff\"\\\n" +
+	"\rHandlerReport\x12\x18\n" +
+	"\adropped\x18\x01 \x01(\bR\adropped\x12\x18\n" +
+	"\asettled\x18\x02 \x01(\bR\asettled\x12\x17\n" +
+	"\acut_off\x18\x03 \x01(\bR\x06cutOff\"x\n" +
 	"\bDeferral\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\rR\x06reason\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
@@ -7066,7 +7221,7 @@ const file_log_proto_rawDesc = "" +
 	"\apayload\x18\x01 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x02 \x01(\tR\vcontentType\x120\n" +
 	"\breceived\x18\x03 \x03(\v2\x14.taskraft.fsm.AmountR\breceived\x12!\n" +
-	"\fpayload_blob\x18\x04 \x01(\tR\vpayloadBlob\"\xfc\x01\n" +
+	"\fpayload_blob\x18\x04 \x01(\tR\vpayloadBlob\"\x9f\x02\n" +
 	"\x04Park\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -7077,12 +7232,14 @@ const file_log_proto_rawDesc = "" +
 	"\x05limit\x18\a \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
 	"no_inherit\x18\b \x01(\bR\tnoInherit\x12#\n" +
-	"\rcancel_signal\x18\t \x01(\tR\fcancelSignal\"f\n" +
+	"\rcancel_signal\x18\t \x01(\tR\fcancelSignal\x12!\n" +
+	"\finput_digest\x18\n" +
+	" \x01(\x06R\vinputDigest\"f\n" +
 	"\n" +
 	"Checkpoint\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12,\n" +
-	"\x05items\x18\x03 \x03(\v2\x16.taskraft.fsm.StepDoneR\x05items\"\xf7\x02\n" +
+	"\x05items\x18\x03 \x03(\v2\x16.taskraft.fsm.StepDoneR\x05items\"\xae\x03\n" +
 	"\bStepDone\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x12\n" +
@@ -7097,7 +7254,8 @@ const file_log_proto_rawDesc = "" +
 	" \x01(\v2\x16.taskraft.fsm.DeferralR\bdeferral\x12\x16\n" +
 	"\x06resume\x18\v \x01(\bR\x06resume\x12\x1f\n" +
 	"\vresult_blob\x18\f \x01(\tR\n" +
-	"resultBlob\"\xab\x01\n" +
+	"resultBlob\x125\n" +
+	"\ahandler\x18\r \x01(\v2\x1b.taskraft.fsm.HandlerReportR\ahandler\"\xab\x01\n" +
 	"\x06Signal\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -7474,7 +7632,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_log_proto_goTypes = []any{
 	(*Commands)(nil),           // 0: taskraft.fsm.Commands
 	(*Command)(nil),            // 1: taskraft.fsm.Command
@@ -7498,65 +7656,67 @@ var file_log_proto_goTypes = []any{
 	(*Fail)(nil),               // 19: taskraft.fsm.Fail
 	(*Failure)(nil),            // 20: taskraft.fsm.Failure
 	(*Suspend)(nil),            // 21: taskraft.fsm.Suspend
-	(*Deferral)(nil),           // 22: taskraft.fsm.Deferral
-	(*Restart)(nil),            // 23: taskraft.fsm.Restart
-	(*Park)(nil),               // 24: taskraft.fsm.Park
-	(*Checkpoint)(nil),         // 25: taskraft.fsm.Checkpoint
-	(*StepDone)(nil),           // 26: taskraft.fsm.StepDone
-	(*Signal)(nil),             // 27: taskraft.fsm.Signal
-	(*Release)(nil),            // 28: taskraft.fsm.Release
-	(*Handback)(nil),           // 29: taskraft.fsm.Handback
-	(*Cancel)(nil),             // 30: taskraft.fsm.Cancel
-	(*Kill)(nil),               // 31: taskraft.fsm.Kill
-	(*Retry)(nil),              // 32: taskraft.fsm.Retry
-	(*Update)(nil),             // 33: taskraft.fsm.Update
-	(*Change)(nil),             // 34: taskraft.fsm.Change
-	(*Delete)(nil),             // 35: taskraft.fsm.Delete
-	(*ForgetRequests)(nil),     // 36: taskraft.fsm.ForgetRequests
-	(*Sweep)(nil),              // 37: taskraft.fsm.Sweep
-	(*TaskFilter)(nil),         // 38: taskraft.fsm.TaskFilter
-	(*QueueWeight)(nil),        // 39: taskraft.fsm.QueueWeight
-	(*OpenSession)(nil),        // 40: taskraft.fsm.OpenSession
-	(*UpdateSession)(nil),      // 41: taskraft.fsm.UpdateSession
-	(*StuckSlots)(nil),         // 42: taskraft.fsm.StuckSlots
-	(*PollHeld)(nil),           // 43: taskraft.fsm.PollHeld
-	(*CloseSession)(nil),       // 44: taskraft.fsm.CloseSession
-	(*ExpireSession)(nil),      // 45: taskraft.fsm.ExpireSession
-	(*Tick)(nil),               // 46: taskraft.fsm.Tick
-	(*SetQueue)(nil),           // 47: taskraft.fsm.SetQueue
-	(*DeleteQueue)(nil),        // 48: taskraft.fsm.DeleteQueue
-	(*QueueSettings)(nil),      // 49: taskraft.fsm.QueueSettings
-	(*RateLimit)(nil),          // 50: taskraft.fsm.RateLimit
-	(*DrainWorker)(nil),        // 51: taskraft.fsm.DrainWorker
-	(*RemoveWorker)(nil),       // 52: taskraft.fsm.RemoveWorker
-	(*SetPush)(nil),            // 53: taskraft.fsm.SetPush
-	(*SetMember)(nil),          // 54: taskraft.fsm.SetMember
-	(*RemoveMember)(nil),       // 55: taskraft.fsm.RemoveMember
-	(*Finalize)(nil),           // 56: taskraft.fsm.Finalize
-	(*SetRetention)(nil),       // 57: taskraft.fsm.SetRetention
-	(*SetArchive)(nil),         // 58: taskraft.fsm.SetArchive
-	(*SetLock)(nil),            // 59: taskraft.fsm.SetLock
-	(*SetToken)(nil),           // 60: taskraft.fsm.SetToken
-	(*TokenSecret)(nil),        // 61: taskraft.fsm.TokenSecret
-	(*RemoveToken)(nil),        // 62: taskraft.fsm.RemoveToken
-	(*Issuer)(nil),             // 63: taskraft.fsm.Issuer
-	(*IssuerRule)(nil),         // 64: taskraft.fsm.IssuerRule
-	(*RemoveIssuer)(nil),       // 65: taskraft.fsm.RemoveIssuer
-	(*Login)(nil),              // 66: taskraft.fsm.Login
-	(*Logout)(nil),             // 67: taskraft.fsm.Logout
-	(*SetSchedule)(nil),        // 68: taskraft.fsm.SetSchedule
-	(*PauseSchedule)(nil),      // 69: taskraft.fsm.PauseSchedule
-	(*DeleteSchedule)(nil),     // 70: taskraft.fsm.DeleteSchedule
-	(*TriggerSchedule)(nil),    // 71: taskraft.fsm.TriggerSchedule
-	(*Fire)(nil),               // 72: taskraft.fsm.Fire
-	(*FireItem)(nil),           // 73: taskraft.fsm.FireItem
-	(*OpenBlob)(nil),           // 74: taskraft.fsm.OpenBlob
-	(*WriteBlob)(nil),          // 75: taskraft.fsm.WriteBlob
-	(*ReleaseAttachments)(nil), // 76: taskraft.fsm.ReleaseAttachments
-	nil,                        // 77: taskraft.fsm.OpenSession.LabelsEntry
-	nil,                        // 78: taskraft.fsm.UpdateSession.LabelsEntry
-	nil,                        // 79: taskraft.fsm.QueueSettings.WeightsEntry
-	nil,                        // 80: taskraft.fsm.QueueSettings.KeyLimitsEntry
+	(*SuspendedHandler)(nil),   // 22: taskraft.fsm.SuspendedHandler
+	(*HandlerReport)(nil),      // 23: taskraft.fsm.HandlerReport
+	(*Deferral)(nil),           // 24: taskraft.fsm.Deferral
+	(*Restart)(nil),            // 25: taskraft.fsm.Restart
+	(*Park)(nil),               // 26: taskraft.fsm.Park
+	(*Checkpoint)(nil),         // 27: taskraft.fsm.Checkpoint
+	(*StepDone)(nil),           // 28: taskraft.fsm.StepDone
+	(*Signal)(nil),             // 29: taskraft.fsm.Signal
+	(*Release)(nil),            // 30: taskraft.fsm.Release
+	(*Handback)(nil),           // 31: taskraft.fsm.Handback
+	(*Cancel)(nil),             // 32: taskraft.fsm.Cancel
+	(*Kill)(nil),               // 33: taskraft.fsm.Kill
+	(*Retry)(nil),              // 34: taskraft.fsm.Retry
+	(*Update)(nil),             // 35: taskraft.fsm.Update
+	(*Change)(nil),             // 36: taskraft.fsm.Change
+	(*Delete)(nil),             // 37: taskraft.fsm.Delete
+	(*ForgetRequests)(nil),     // 38: taskraft.fsm.ForgetRequests
+	(*Sweep)(nil),              // 39: taskraft.fsm.Sweep
+	(*TaskFilter)(nil),         // 40: taskraft.fsm.TaskFilter
+	(*QueueWeight)(nil),        // 41: taskraft.fsm.QueueWeight
+	(*OpenSession)(nil),        // 42: taskraft.fsm.OpenSession
+	(*UpdateSession)(nil),      // 43: taskraft.fsm.UpdateSession
+	(*StuckSlots)(nil),         // 44: taskraft.fsm.StuckSlots
+	(*PollHeld)(nil),           // 45: taskraft.fsm.PollHeld
+	(*CloseSession)(nil),       // 46: taskraft.fsm.CloseSession
+	(*ExpireSession)(nil),      // 47: taskraft.fsm.ExpireSession
+	(*Tick)(nil),               // 48: taskraft.fsm.Tick
+	(*SetQueue)(nil),           // 49: taskraft.fsm.SetQueue
+	(*DeleteQueue)(nil),        // 50: taskraft.fsm.DeleteQueue
+	(*QueueSettings)(nil),      // 51: taskraft.fsm.QueueSettings
+	(*RateLimit)(nil),          // 52: taskraft.fsm.RateLimit
+	(*DrainWorker)(nil),        // 53: taskraft.fsm.DrainWorker
+	(*RemoveWorker)(nil),       // 54: taskraft.fsm.RemoveWorker
+	(*SetPush)(nil),            // 55: taskraft.fsm.SetPush
+	(*SetMember)(nil),          // 56: taskraft.fsm.SetMember
+	(*RemoveMember)(nil),       // 57: taskraft.fsm.RemoveMember
+	(*Finalize)(nil),           // 58: taskraft.fsm.Finalize
+	(*SetRetention)(nil),       // 59: taskraft.fsm.SetRetention
+	(*SetArchive)(nil),         // 60: taskraft.fsm.SetArchive
+	(*SetLock)(nil),            // 61: taskraft.fsm.SetLock
+	(*SetToken)(nil),           // 62: taskraft.fsm.SetToken
+	(*TokenSecret)(nil),        // 63: taskraft.fsm.TokenSecret
+	(*RemoveToken)(nil),        // 64: taskraft.fsm.RemoveToken
+	(*Issuer)(nil),             // 65: taskraft.fsm.Issuer
+	(*IssuerRule)(nil),         // 66: taskraft.fsm.IssuerRule
+	(*RemoveIssuer)(nil),       // 67: taskraft.fsm.RemoveIssuer
+	(*Login)(nil),              // 68: taskraft.fsm.Login
+	(*Logout)(nil),             // 69: taskraft.fsm.Logout
+	(*SetSchedule)(nil),        // 70: taskraft.fsm.SetSchedule
+	(*PauseSchedule)(nil),      // 71: taskraft.fsm.PauseSchedule
+	(*DeleteSchedule)(nil),     // 72: taskraft.fsm.DeleteSchedule
+	(*TriggerSchedule)(nil),    // 73: taskraft.fsm.TriggerSchedule
+	(*Fire)(nil),               // 74: taskraft.fsm.Fire
+	(*FireItem)(nil),           // 75: taskraft.fsm.FireItem
+	(*OpenBlob)(nil),           // 76: taskraft.fsm.OpenBlob
+	(*WriteBlob)(nil),          // 77: taskraft.fsm.WriteBlob
+	(*ReleaseAttachments)(nil), // 78: taskraft.fsm.ReleaseAttachments
+	nil,                        // 79: taskraft.fsm.OpenSession.LabelsEntry
+	nil,                        // 80: taskraft.fsm.UpdateSession.LabelsEntry
+	nil,                        // 81: taskraft.fsm.QueueSettings.WeightsEntry
+	nil,                        // 82: taskraft.fsm.QueueSettings.KeyLimitsEntry
 }
 var file_log_proto_depIdxs = []int32{
 	1,   // 0: taskraft.fsm.Commands.commands:type_name -> taskraft.fsm.Command
@@ -7565,55 +7725,55 @@ var file_log_proto_depIdxs = []int32{
 	15,  // 3: taskraft.fsm.Command.assign:type_name -> taskraft.fsm.Assign
 	16,  // 4: taskraft.fsm.Command.complete:type_name -> taskraft.fsm.Complete
 	19,  // 5: taskraft.fsm.Command.fail:type_name -> taskraft.fsm.Fail
-	28,  // 6: taskraft.fsm.Command.release:type_name -> taskraft.fsm.Release
-	30,  // 7: taskraft.fsm.Command.cancel:type_name -> taskraft.fsm.Cancel
-	32,  // 8: taskraft.fsm.Command.retry:type_name -> taskraft.fsm.Retry
-	40,  // 9: taskraft.fsm.Command.open_session:type_name -> taskraft.fsm.OpenSession
-	41,  // 10: taskraft.fsm.Command.update_session:type_name -> taskraft.fsm.UpdateSession
-	44,  // 11: taskraft.fsm.Command.close_session:type_name -> taskraft.fsm.CloseSession
-	45,  // 12: taskraft.fsm.Command.expire_session:type_name -> taskraft.fsm.ExpireSession
-	46,  // 13: taskraft.fsm.Command.tick:type_name -> taskraft.fsm.Tick
-	47,  // 14: taskraft.fsm.Command.set_queue:type_name -> taskraft.fsm.SetQueue
-	54,  // 15: taskraft.fsm.Command.set_member:type_name -> taskraft.fsm.SetMember
-	56,  // 16: taskraft.fsm.Command.finalize:type_name -> taskraft.fsm.Finalize
-	35,  // 17: taskraft.fsm.Command.delete:type_name -> taskraft.fsm.Delete
-	37,  // 18: taskraft.fsm.Command.sweep:type_name -> taskraft.fsm.Sweep
+	30,  // 6: taskraft.fsm.Command.release:type_name -> taskraft.fsm.Release
+	32,  // 7: taskraft.fsm.Command.cancel:type_name -> taskraft.fsm.Cancel
+	34,  // 8: taskraft.fsm.Command.retry:type_name -> taskraft.fsm.Retry
+	42,  // 9: taskraft.fsm.Command.open_session:type_name -> taskraft.fsm.OpenSession
+	43,  // 10: taskraft.fsm.Command.update_session:type_name -> taskraft.fsm.UpdateSession
+	46,  // 11: taskraft.fsm.Command.close_session:type_name -> taskraft.fsm.CloseSession
+	47,  // 12: taskraft.fsm.Command.expire_session:type_name -> taskraft.fsm.ExpireSession
+	48,  // 13: taskraft.fsm.Command.tick:type_name -> taskraft.fsm.Tick
+	49,  // 14: taskraft.fsm.Command.set_queue:type_name -> taskraft.fsm.SetQueue
+	56,  // 15: taskraft.fsm.Command.set_member:type_name -> taskraft.fsm.SetMember
+	58,  // 16: taskraft.fsm.Command.finalize:type_name -> taskraft.fsm.Finalize
+	37,  // 17: taskraft.fsm.Command.delete:type_name -> taskraft.fsm.Delete
+	39,  // 18: taskraft.fsm.Command.sweep:type_name -> taskraft.fsm.Sweep
 	7,   // 19: taskraft.fsm.Command.open_batch:type_name -> taskraft.fsm.OpenBatch
 	8,   // 20: taskraft.fsm.Command.stage_batch:type_name -> taskraft.fsm.StageBatch
 	9,   // 21: taskraft.fsm.Command.commit_batch:type_name -> taskraft.fsm.CommitBatch
 	10,  // 22: taskraft.fsm.Command.cancel_batch:type_name -> taskraft.fsm.CancelBatch
 	11,  // 23: taskraft.fsm.Command.retry_dead:type_name -> taskraft.fsm.RetryDead
-	68,  // 24: taskraft.fsm.Command.set_schedule:type_name -> taskraft.fsm.SetSchedule
-	69,  // 25: taskraft.fsm.Command.pause_schedule:type_name -> taskraft.fsm.PauseSchedule
-	70,  // 26: taskraft.fsm.Command.delete_schedule:type_name -> taskraft.fsm.DeleteSchedule
-	71,  // 27: taskraft.fsm.Command.trigger_schedule:type_name -> taskraft.fsm.TriggerSchedule
-	72,  // 28: taskraft.fsm.Command.fire:type_name -> taskraft.fsm.Fire
-	51,  // 29: taskraft.fsm.Command.drain_worker:type_name -> taskraft.fsm.DrainWorker
-	52,  // 30: taskraft.fsm.Command.remove_worker:type_name -> taskraft.fsm.RemoveWorker
-	53,  // 31: taskraft.fsm.Command.set_push:type_name -> taskraft.fsm.SetPush
-	55,  // 32: taskraft.fsm.Command.remove_member:type_name -> taskraft.fsm.RemoveMember
-	48,  // 33: taskraft.fsm.Command.delete_queue:type_name -> taskraft.fsm.DeleteQueue
-	59,  // 34: taskraft.fsm.Command.set_lock:type_name -> taskraft.fsm.SetLock
-	60,  // 35: taskraft.fsm.Command.set_token:type_name -> taskraft.fsm.SetToken
-	62,  // 36: taskraft.fsm.Command.remove_token:type_name -> taskraft.fsm.RemoveToken
-	25,  // 37: taskraft.fsm.Command.checkpoint:type_name -> taskraft.fsm.Checkpoint
-	27,  // 38: taskraft.fsm.Command.signal:type_name -> taskraft.fsm.Signal
-	31,  // 39: taskraft.fsm.Command.kill:type_name -> taskraft.fsm.Kill
-	57,  // 40: taskraft.fsm.Command.set_retention:type_name -> taskraft.fsm.SetRetention
-	36,  // 41: taskraft.fsm.Command.forget_requests:type_name -> taskraft.fsm.ForgetRequests
-	33,  // 42: taskraft.fsm.Command.update:type_name -> taskraft.fsm.Update
-	58,  // 43: taskraft.fsm.Command.set_archive:type_name -> taskraft.fsm.SetArchive
-	63,  // 44: taskraft.fsm.Command.set_issuer:type_name -> taskraft.fsm.Issuer
-	65,  // 45: taskraft.fsm.Command.remove_issuer:type_name -> taskraft.fsm.RemoveIssuer
-	66,  // 46: taskraft.fsm.Command.login:type_name -> taskraft.fsm.Login
-	67,  // 47: taskraft.fsm.Command.logout:type_name -> taskraft.fsm.Logout
-	74,  // 48: taskraft.fsm.Command.open_blob:type_name -> taskraft.fsm.OpenBlob
-	75,  // 49: taskraft.fsm.Command.write_blob:type_name -> taskraft.fsm.WriteBlob
-	76,  // 50: taskraft.fsm.Command.release_attachments:type_name -> taskraft.fsm.ReleaseAttachments
+	70,  // 24: taskraft.fsm.Command.set_schedule:type_name -> taskraft.fsm.SetSchedule
+	71,  // 25: taskraft.fsm.Command.pause_schedule:type_name -> taskraft.fsm.PauseSchedule
+	72,  // 26: taskraft.fsm.Command.delete_schedule:type_name -> taskraft.fsm.DeleteSchedule
+	73,  // 27: taskraft.fsm.Command.trigger_schedule:type_name -> taskraft.fsm.TriggerSchedule
+	74,  // 28: taskraft.fsm.Command.fire:type_name -> taskraft.fsm.Fire
+	53,  // 29: taskraft.fsm.Command.drain_worker:type_name -> taskraft.fsm.DrainWorker
+	54,  // 30: taskraft.fsm.Command.remove_worker:type_name -> taskraft.fsm.RemoveWorker
+	55,  // 31: taskraft.fsm.Command.set_push:type_name -> taskraft.fsm.SetPush
+	57,  // 32: taskraft.fsm.Command.remove_member:type_name -> taskraft.fsm.RemoveMember
+	50,  // 33: taskraft.fsm.Command.delete_queue:type_name -> taskraft.fsm.DeleteQueue
+	61,  // 34: taskraft.fsm.Command.set_lock:type_name -> taskraft.fsm.SetLock
+	62,  // 35: taskraft.fsm.Command.set_token:type_name -> taskraft.fsm.SetToken
+	64,  // 36: taskraft.fsm.Command.remove_token:type_name -> taskraft.fsm.RemoveToken
+	27,  // 37: taskraft.fsm.Command.checkpoint:type_name -> taskraft.fsm.Checkpoint
+	29,  // 38: taskraft.fsm.Command.signal:type_name -> taskraft.fsm.Signal
+	33,  // 39: taskraft.fsm.Command.kill:type_name -> taskraft.fsm.Kill
+	59,  // 40: taskraft.fsm.Command.set_retention:type_name -> taskraft.fsm.SetRetention
+	38,  // 41: taskraft.fsm.Command.forget_requests:type_name -> taskraft.fsm.ForgetRequests
+	35,  // 42: taskraft.fsm.Command.update:type_name -> taskraft.fsm.Update
+	60,  // 43: taskraft.fsm.Command.set_archive:type_name -> taskraft.fsm.SetArchive
+	65,  // 44: taskraft.fsm.Command.set_issuer:type_name -> taskraft.fsm.Issuer
+	67,  // 45: taskraft.fsm.Command.remove_issuer:type_name -> taskraft.fsm.RemoveIssuer
+	68,  // 46: taskraft.fsm.Command.login:type_name -> taskraft.fsm.Login
+	69,  // 47: taskraft.fsm.Command.logout:type_name -> taskraft.fsm.Logout
+	76,  // 48: taskraft.fsm.Command.open_blob:type_name -> taskraft.fsm.OpenBlob
+	77,  // 49: taskraft.fsm.Command.write_blob:type_name -> taskraft.fsm.WriteBlob
+	78,  // 50: taskraft.fsm.Command.release_attachments:type_name -> taskraft.fsm.ReleaseAttachments
 	5,   // 51: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
 	6,   // 52: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
 	4,   // 53: taskraft.fsm.Submit.fan_out:type_name -> taskraft.fsm.FanOutPlace
-	27,  // 54: taskraft.fsm.Submit.signal:type_name -> taskraft.fsm.Signal
+	29,  // 54: taskraft.fsm.Submit.signal:type_name -> taskraft.fsm.Signal
 	12,  // 55: taskraft.fsm.TaskSpec.require:type_name -> taskraft.fsm.Label
 	12,  // 56: taskraft.fsm.TaskSpec.labels:type_name -> taskraft.fsm.Label
 	14,  // 57: taskraft.fsm.TaskSpec.broadcast:type_name -> taskraft.fsm.BroadcastSpec
@@ -7629,46 +7789,48 @@ var file_log_proto_depIdxs = []int32{
 	5,   // 67: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
 	18,  // 68: taskraft.fsm.Completion.signals:type_name -> taskraft.fsm.ReceivedSignals
 	20,  // 69: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
-	24,  // 70: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
+	26,  // 70: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
 	21,  // 71: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
-	23,  // 72: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
-	24,  // 73: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
-	24,  // 74: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
-	22,  // 75: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
-	13,  // 76: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
-	5,   // 77: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
-	26,  // 78: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
-	24,  // 79: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
-	22,  // 80: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
-	29,  // 81: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
-	34,  // 82: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
-	34,  // 83: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
-	38,  // 84: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
-	34,  // 85: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
-	12,  // 86: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
-	39,  // 87: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
-	77,  // 88: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
-	13,  // 89: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
-	39,  // 90: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
-	78,  // 91: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
-	43,  // 92: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
-	42,  // 93: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
-	49,  // 94: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
-	50,  // 95: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
-	79,  // 96: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
-	50,  // 97: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
-	80,  // 98: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
-	61,  // 99: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
-	64,  // 100: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
-	61,  // 101: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
-	5,   // 102: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
-	73,  // 103: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
-	75,  // 104: taskraft.fsm.OpenBlob.first:type_name -> taskraft.fsm.WriteBlob
-	105, // [105:105] is the sub-list for method output_type
-	105, // [105:105] is the sub-list for method input_type
-	105, // [105:105] is the sub-list for extension type_name
-	105, // [105:105] is the sub-list for extension extendee
-	0,   // [0:105] is the sub-list for field type_name
+	25,  // 72: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
+	26,  // 73: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
+	26,  // 74: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
+	24,  // 75: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
+	22,  // 76: taskraft.fsm.Suspend.handler:type_name -> taskraft.fsm.SuspendedHandler
+	13,  // 77: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
+	5,   // 78: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
+	28,  // 79: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
+	26,  // 80: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
+	24,  // 81: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
+	23,  // 82: taskraft.fsm.StepDone.handler:type_name -> taskraft.fsm.HandlerReport
+	31,  // 83: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
+	36,  // 84: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
+	36,  // 85: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
+	40,  // 86: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
+	36,  // 87: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
+	12,  // 88: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
+	41,  // 89: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
+	79,  // 90: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
+	13,  // 91: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
+	41,  // 92: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
+	80,  // 93: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
+	45,  // 94: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
+	44,  // 95: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
+	51,  // 96: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
+	52,  // 97: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
+	81,  // 98: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
+	52,  // 99: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
+	82,  // 100: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
+	63,  // 101: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
+	66,  // 102: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
+	63,  // 103: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
+	5,   // 104: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
+	75,  // 105: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
+	77,  // 106: taskraft.fsm.OpenBlob.first:type_name -> taskraft.fsm.WriteBlob
+	107, // [107:107] is the sub-list for method output_type
+	107, // [107:107] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -7730,17 +7892,17 @@ func file_log_proto_init() {
 	file_log_proto_msgTypes[3].OneofWrappers = []any{}
 	file_log_proto_msgTypes[5].OneofWrappers = []any{}
 	file_log_proto_msgTypes[11].OneofWrappers = []any{}
-	file_log_proto_msgTypes[34].OneofWrappers = []any{}
-	file_log_proto_msgTypes[47].OneofWrappers = []any{}
+	file_log_proto_msgTypes[36].OneofWrappers = []any{}
 	file_log_proto_msgTypes[49].OneofWrappers = []any{}
-	file_log_proto_msgTypes[57].OneofWrappers = []any{}
+	file_log_proto_msgTypes[51].OneofWrappers = []any{}
+	file_log_proto_msgTypes[59].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   81,
+			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

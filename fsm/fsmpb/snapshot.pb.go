@@ -2366,13 +2366,20 @@ func (x *StepRecord) GetBlob() string {
 
 // KeptRecord is fsm.keptHandler.
 type KeptRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Fence         uint64                 `protobuf:"varint,1,opt,name=fence,proto3" json:"fence,omitempty"`
-	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	Reserved      bool                   `protobuf:"varint,3,opt,name=reserved,proto3" json:"reserved,omitempty"`
-	Asked         uint64                 `protobuf:"varint,4,opt,name=asked,proto3" json:"asked,omitempty"`
-	Lapses        uint32                 `protobuf:"varint,5,opt,name=lapses,proto3" json:"lapses,omitempty"`
-	AdvisedFrom   uint32                 `protobuf:"varint,6,opt,name=advised_from,json=advisedFrom,proto3" json:"advised_from,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Fence       uint64                 `protobuf:"varint,1,opt,name=fence,proto3" json:"fence,omitempty"`
+	Session     uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
+	Reserved    bool                   `protobuf:"varint,3,opt,name=reserved,proto3" json:"reserved,omitempty"`
+	Asked       uint64                 `protobuf:"varint,4,opt,name=asked,proto3" json:"asked,omitempty"`
+	Lapses      uint32                 `protobuf:"varint,5,opt,name=lapses,proto3" json:"lapses,omitempty"`
+	AdvisedFrom uint32                 `protobuf:"varint,6,opt,name=advised_from,json=advisedFrom,proto3" json:"advised_from,omitempty"`
+	// Level 6.
+	Reported      bool   `protobuf:"varint,7,opt,name=reported,proto3" json:"reported,omitempty"`
+	Dropped       uint64 `protobuf:"varint,8,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	Settled       uint64 `protobuf:"varint,9,opt,name=settled,proto3" json:"settled,omitempty"`
+	CutOff        uint64 `protobuf:"varint,10,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
+	ReplayAt      int64  `protobuf:"varint,11,opt,name=replay_at,json=replayAt,proto3" json:"replay_at,omitempty"`
+	TimedOut      bool   `protobuf:"varint,12,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2449,6 +2456,48 @@ func (x *KeptRecord) GetAdvisedFrom() uint32 {
 	return 0
 }
 
+func (x *KeptRecord) GetReported() bool {
+	if x != nil {
+		return x.Reported
+	}
+	return false
+}
+
+func (x *KeptRecord) GetDropped() uint64 {
+	if x != nil {
+		return x.Dropped
+	}
+	return 0
+}
+
+func (x *KeptRecord) GetSettled() uint64 {
+	if x != nil {
+		return x.Settled
+	}
+	return 0
+}
+
+func (x *KeptRecord) GetCutOff() uint64 {
+	if x != nil {
+		return x.CutOff
+	}
+	return 0
+}
+
+func (x *KeptRecord) GetReplayAt() int64 {
+	if x != nil {
+		return x.ReplayAt
+	}
+	return 0
+}
+
+func (x *KeptRecord) GetTimedOut() bool {
+	if x != nil {
+		return x.TimedOut
+	}
+	return false
+}
+
 type WaitRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -2462,6 +2511,7 @@ type WaitRecord struct {
 	Group         string `protobuf:"bytes,8,opt,name=group,proto3" json:"group,omitempty"`
 	Limit         uint32 `protobuf:"varint,9,opt,name=limit,proto3" json:"limit,omitempty"`
 	Resume        bool   `protobuf:"varint,10,opt,name=resume,proto3" json:"resume,omitempty"`
+	InputDigest   uint64 `protobuf:"fixed64,11,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"` // level 6
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2564,6 +2614,13 @@ func (x *WaitRecord) GetResume() bool {
 		return x.Resume
 	}
 	return false
+}
+
+func (x *WaitRecord) GetInputDigest() uint64 {
+	if x != nil {
+		return x.InputDigest
+	}
+	return 0
 }
 
 // BatchRecord is a batch, open or committed.
@@ -6060,7 +6117,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"unreceived\x18\x0f \x01(\bR\n" +
 	"unreceived\x12\x12\n" +
-	"\x04blob\x18\x10 \x01(\tR\x04blob\"\xa9\x01\n" +
+	"\x04blob\x18\x10 \x01(\tR\x04blob\"\xcc\x02\n" +
 	"\n" +
 	"KeptRecord\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x18\n" +
@@ -6068,7 +6125,14 @@ const file_snapshot_proto_rawDesc = "" +
 	"\breserved\x18\x03 \x01(\bR\breserved\x12\x14\n" +
 	"\x05asked\x18\x04 \x01(\x04R\x05asked\x12\x16\n" +
 	"\x06lapses\x18\x05 \x01(\rR\x06lapses\x12!\n" +
-	"\fadvised_from\x18\x06 \x01(\rR\vadvisedFrom\"\xe4\x01\n" +
+	"\fadvised_from\x18\x06 \x01(\rR\vadvisedFrom\x12\x1a\n" +
+	"\breported\x18\a \x01(\bR\breported\x12\x18\n" +
+	"\adropped\x18\b \x01(\x04R\adropped\x12\x18\n" +
+	"\asettled\x18\t \x01(\x04R\asettled\x12\x17\n" +
+	"\acut_off\x18\n" +
+	" \x01(\x04R\x06cutOff\x12\x1b\n" +
+	"\treplay_at\x18\v \x01(\x03R\breplayAt\x12\x1b\n" +
+	"\ttimed_out\x18\f \x01(\bR\btimedOut\"\x87\x02\n" +
 	"\n" +
 	"WaitRecord\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
@@ -6081,7 +6145,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05group\x18\b \x01(\tR\x05group\x12\x14\n" +
 	"\x05limit\x18\t \x01(\rR\x05limit\x12\x16\n" +
 	"\x06resume\x18\n" +
-	" \x01(\bR\x06resume\"\x9c\x06\n" +
+	" \x01(\bR\x06resume\x12!\n" +
+	"\finput_digest\x18\v \x01(\x06R\vinputDigest\"\x9c\x06\n" +
 	"\vBatchRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +

@@ -1969,8 +1969,9 @@ type Step struct {
 	Since       *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=since,proto3" json:"since,omitempty"`   // When the wait began that this step ended, if there was one.
 	// The call's result or error did not fit into the steps. Read it with ListInputs.
 	Omitted       bool   `protobuf:"varint,12,opt,name=omitted,proto3" json:"omitted,omitempty"`
-	Unreceived    bool   `protobuf:"varint,13,opt,name=unreceived,proto3" json:"unreceived,omitempty"`                  // The task has succeeded without receiving this signal.
-	ResultBlob    string `protobuf:"bytes,14,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
+	Unreceived    bool   `protobuf:"varint,13,opt,name=unreceived,proto3" json:"unreceived,omitempty"`                       // The task has succeeded without receiving this signal.
+	ResultBlob    string `protobuf:"bytes,14,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"`      // Instead of result: the reference of a blob.
+	InputDigest   uint64 `protobuf:"fixed64,15,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"` // Only in an assignment: the digest with which the call was started.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2103,6 +2104,13 @@ func (x *Step) GetResultBlob() string {
 	return ""
 }
 
+func (x *Step) GetInputDigest() uint64 {
+	if x != nil {
+		return x.InputDigest
+	}
+	return 0
+}
+
 // StepWait is a step that a task is waiting for.
 type StepWait struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2112,6 +2120,7 @@ type StepWait struct {
 	Until         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"` // Unset if there is no timeout.
 	Task          uint64                 `protobuf:"varint,5,opt,name=task,proto3" json:"task,omitempty"`  // The called task.
 	Index         uint32                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
+	InputDigest   uint64                 `protobuf:"fixed64,7,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"` // As in Step.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2184,6 +2193,13 @@ func (x *StepWait) GetTask() uint64 {
 func (x *StepWait) GetIndex() uint32 {
 	if x != nil {
 		return x.Index
+	}
+	return 0
+}
+
+func (x *StepWait) GetInputDigest() uint64 {
+	if x != nil {
+		return x.InputDigest
 	}
 	return 0
 }
@@ -6327,7 +6343,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\vresult_blob\x18\xaa\x01 \x01(\tR\n" +
 	"resultBlob\x12%\n" +
 	"\x0eupload_held_by\x18\xab\x01 \x01(\tR\fuploadHeldBy\x12,\n" +
-	"\x11result_restricted\x18\xac\x01 \x01(\bR\x10resultRestricted\"\xab\x03\n" +
+	"\x11result_restricted\x18\xac\x01 \x01(\bR\x10resultRestricted\"\xce\x03\n" +
 	"\x04Step\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -6346,14 +6362,16 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"unreceived\x18\r \x01(\bR\n" +
 	"unreceived\x12\x1f\n" +
 	"\vresult_blob\x18\x0e \x01(\tR\n" +
-	"resultBlob\"\xd7\x01\n" +
+	"resultBlob\x12!\n" +
+	"\finput_digest\x18\x0f \x01(\x06R\vinputDigest\"\xfa\x01\n" +
 	"\bStepWait\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x12\n" +
 	"\x04task\x18\x05 \x01(\x04R\x04task\x12\x14\n" +
-	"\x05index\x18\x06 \x01(\rR\x05index\"\xc4\x01\n" +
+	"\x05index\x18\x06 \x01(\rR\x05index\x12!\n" +
+	"\finput_digest\x18\a \x01(\x06R\vinputDigest\"\xc4\x01\n" +
 	"\bProgress\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x1a\n" +

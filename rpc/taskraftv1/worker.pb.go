@@ -753,6 +753,7 @@ type Suspend struct {
 	// The worker keeps the handler alive, and can resume it without a replay. The task wakes after this time at
 	// the latest, which is at most 10 minutes, and is offered to this worker first. Needs feature level 5.
 	Keep          *durationpb.Duration `protobuf:"bytes,3,opt,name=keep,proto3" json:"keep,omitempty"`
+	Handler       *SuspendedHandler    `protobuf:"bytes,4,opt,name=handler,proto3" json:"handler,omitempty"` // Instead of keep. Needs feature level 6.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -808,6 +809,281 @@ func (x *Suspend) GetKeep() *durationpb.Duration {
 	return nil
 }
 
+func (x *Suspend) GetHandler() *SuspendedHandler {
+	if x != nil {
+		return x.Handler
+	}
+	return nil
+}
+
+// SuspendedHandler is the state in which a suspension leaves its handler.
+type SuspendedHandler struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kept  bool                   `protobuf:"varint,1,opt,name=kept,proto3" json:"kept,omitempty"` // It stays in memory, so its task is offered to this worker first.
+	// It may have unfinished work outside steps. Unless a wait ends or the handler is reported as settled, the task is
+	// replayed once after this time, behind the tasks that are ready by then. At most 15 minutes.
+	ReplayAfter   *durationpb.Duration `protobuf:"bytes,2,opt,name=replay_after,json=replayAfter,proto3" json:"replay_after,omitempty"`
+	CutOff        bool                 `protobuf:"varint,3,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"` // Instead of kept: dropping it has interrupted such work, so that replay is a second run.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SuspendedHandler) Reset() {
+	*x = SuspendedHandler{}
+	mi := &file_taskraft_v1_worker_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SuspendedHandler) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SuspendedHandler) ProtoMessage() {}
+
+func (x *SuspendedHandler) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_worker_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SuspendedHandler.ProtoReflect.Descriptor instead.
+func (*SuspendedHandler) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SuspendedHandler) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
+}
+
+func (x *SuspendedHandler) GetReplayAfter() *durationpb.Duration {
+	if x != nil {
+		return x.ReplayAfter
+	}
+	return nil
+}
+
+func (x *SuspendedHandler) GetCutOff() bool {
+	if x != nil {
+		return x.CutOff
+	}
+	return false
+}
+
+// HandlerReport is news about the handler of a suspended task. It may overtake the suspension.
+type HandlerReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Task          uint64                 `protobuf:"varint,1,opt,name=task,proto3" json:"task,omitempty"`
+	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"`                 // Of the attempt that was suspended.
+	Dropped       bool                   `protobuf:"varint,3,opt,name=dropped,proto3" json:"dropped,omitempty"`             // The handler is no longer kept, so the next assignment has the whole history.
+	Settled       bool                   `protobuf:"varint,4,opt,name=settled,proto3" json:"settled,omitempty"`             // It has no unfinished work outside steps. This cancels replay_after.
+	CutOff        bool                   `protobuf:"varint,5,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"` // As in SuspendedHandler. Implies dropped.
+	Resume        bool                   `protobuf:"varint,6,opt,name=resume,proto3" json:"resume,omitempty"`               // It has more to do, so the task wakes now. Unless the handler is still kept, that is a second run.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandlerReport) Reset() {
+	*x = HandlerReport{}
+	mi := &file_taskraft_v1_worker_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandlerReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandlerReport) ProtoMessage() {}
+
+func (x *HandlerReport) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_worker_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandlerReport.ProtoReflect.Descriptor instead.
+func (*HandlerReport) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *HandlerReport) GetTask() uint64 {
+	if x != nil {
+		return x.Task
+	}
+	return 0
+}
+
+func (x *HandlerReport) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *HandlerReport) GetDropped() bool {
+	if x != nil {
+		return x.Dropped
+	}
+	return false
+}
+
+func (x *HandlerReport) GetSettled() bool {
+	if x != nil {
+		return x.Settled
+	}
+	return false
+}
+
+func (x *HandlerReport) GetCutOff() bool {
+	if x != nil {
+		return x.CutOff
+	}
+	return false
+}
+
+func (x *HandlerReport) GetResume() bool {
+	if x != nil {
+		return x.Resume
+	}
+	return false
+}
+
+type ReportHandlersRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WorkerId      string                 `protobuf:"bytes,1,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
+	BootId        string                 `protobuf:"bytes,2,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
+	Reports       []*HandlerReport       `protobuf:"bytes,3,rep,name=reports,proto3" json:"reports,omitempty"`   // At most 1,000. Outdated reports are ignored.
+	Kept          []uint64               `protobuf:"varint,4,rep,packed,name=kept,proto3" json:"kept,omitempty"` // At most 1,000 tasks whose handlers the worker keeps. Asking about them writes nothing.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportHandlersRequest) Reset() {
+	*x = ReportHandlersRequest{}
+	mi := &file_taskraft_v1_worker_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportHandlersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportHandlersRequest) ProtoMessage() {}
+
+func (x *ReportHandlersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_worker_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportHandlersRequest.ProtoReflect.Descriptor instead.
+func (*ReportHandlersRequest) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ReportHandlersRequest) GetWorkerId() string {
+	if x != nil {
+		return x.WorkerId
+	}
+	return ""
+}
+
+func (x *ReportHandlersRequest) GetBootId() string {
+	if x != nil {
+		return x.BootId
+	}
+	return ""
+}
+
+func (x *ReportHandlersRequest) GetReports() []*HandlerReport {
+	if x != nil {
+		return x.Reports
+	}
+	return nil
+}
+
+func (x *ReportHandlersRequest) GetKept() []uint64 {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
+type ReportHandlersResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Gone          []uint64               `protobuf:"varint,1,rep,packed,name=gone,proto3" json:"gone,omitempty"` // The tasks of kept that have finished, or are outside the caller's queues.
+	Position      *Position              `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportHandlersResponse) Reset() {
+	*x = ReportHandlersResponse{}
+	mi := &file_taskraft_v1_worker_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportHandlersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportHandlersResponse) ProtoMessage() {}
+
+func (x *ReportHandlersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_worker_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportHandlersResponse.ProtoReflect.Descriptor instead.
+func (*ReportHandlersResponse) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ReportHandlersResponse) GetGone() []uint64 {
+	if x != nil {
+		return x.Gone
+	}
+	return nil
+}
+
+func (x *ReportHandlersResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
 // Restart drops a task's steps and cancels its child tasks, so that a loop can go on for ever
 // (continue-as-new). The task keeps its id, and the signals that it has not received.
 type Restart struct {
@@ -822,7 +1098,7 @@ type Restart struct {
 
 func (x *Restart) Reset() {
 	*x = Restart{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[6]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -834,7 +1110,7 @@ func (x *Restart) String() string {
 func (*Restart) ProtoMessage() {}
 
 func (x *Restart) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[6]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -847,7 +1123,7 @@ func (x *Restart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restart.ProtoReflect.Descriptor instead.
 func (*Restart) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{6}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Restart) GetPayload() []byte {
@@ -897,14 +1173,17 @@ type Park struct {
 	NoInherit bool   `protobuf:"varint,8,opt,name=no_inherit,json=noInherit,proto3" json:"no_inherit,omitempty"` // The child task does not take the caller's priority, labels and trace.
 	// When the caller finishes or cancels the call, a child task that has started gets a signal of this name instead
 	// of being cancelled, so that it can clean up. Needs feature level 5.
-	CancelSignal  string `protobuf:"bytes,9,opt,name=cancel_signal,json=cancelSignal,proto3" json:"cancel_signal,omitempty"`
+	CancelSignal string `protobuf:"bytes,9,opt,name=cancel_signal,json=cancelSignal,proto3" json:"cancel_signal,omitempty"`
+	// For a call: any digest of its input. Later assignments return it, so that a replay can notice that it asks for
+	// another call under this name. Ignored below feature level 6.
+	InputDigest   uint64 `protobuf:"fixed64,10,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Park) Reset() {
 	*x = Park{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[7]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -916,7 +1195,7 @@ func (x *Park) String() string {
 func (*Park) ProtoMessage() {}
 
 func (x *Park) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[7]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -929,7 +1208,7 @@ func (x *Park) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Park.ProtoReflect.Descriptor instead.
 func (*Park) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{7}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Park) GetKind() StepKind {
@@ -995,6 +1274,13 @@ func (x *Park) GetCancelSignal() string {
 	return ""
 }
 
+func (x *Park) GetInputDigest() uint64 {
+	if x != nil {
+		return x.InputDigest
+	}
+	return 0
+}
+
 type StartWaitsRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	WorkerId string                 `protobuf:"bytes,1,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
@@ -1002,7 +1288,7 @@ type StartWaitsRequest struct {
 	Task     uint64                 `protobuf:"varint,3,opt,name=task,proto3" json:"task,omitempty"`
 	Fence    uint64                 `protobuf:"varint,4,opt,name=fence,proto3" json:"fence,omitempty"`
 	Start    []*Park                `protobuf:"bytes,5,rep,name=start,proto3" json:"start,omitempty"` // At most 1,000 and 1 MiB.
-	// Instead of start: the handler that this attempt has kept alive (Suspend.keep) can continue, so wake its task.
+	// Instead of start: the handler that this attempt has kept alive can continue, so wake its task.
 	// The call may overtake the suspension. Needs feature level 5.
 	Resume        bool `protobuf:"varint,6,opt,name=resume,proto3" json:"resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1011,7 +1297,7 @@ type StartWaitsRequest struct {
 
 func (x *StartWaitsRequest) Reset() {
 	*x = StartWaitsRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[8]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1023,7 +1309,7 @@ func (x *StartWaitsRequest) String() string {
 func (*StartWaitsRequest) ProtoMessage() {}
 
 func (x *StartWaitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[8]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1036,7 +1322,7 @@ func (x *StartWaitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartWaitsRequest.ProtoReflect.Descriptor instead.
 func (*StartWaitsRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{8}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StartWaitsRequest) GetWorkerId() string {
@@ -1095,7 +1381,7 @@ type StartWaitsResponse struct {
 
 func (x *StartWaitsResponse) Reset() {
 	*x = StartWaitsResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[9]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1107,7 +1393,7 @@ func (x *StartWaitsResponse) String() string {
 func (*StartWaitsResponse) ProtoMessage() {}
 
 func (x *StartWaitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[9]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1120,7 +1406,7 @@ func (x *StartWaitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartWaitsResponse.ProtoReflect.Descriptor instead.
 func (*StartWaitsResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{9}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StartWaitsResponse) GetOutcome() StepOutcome {
@@ -1165,7 +1451,7 @@ type StepDone struct {
 
 func (x *StepDone) Reset() {
 	*x = StepDone{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[10]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1177,7 +1463,7 @@ func (x *StepDone) String() string {
 func (*StepDone) ProtoMessage() {}
 
 func (x *StepDone) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[10]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1190,7 +1476,7 @@ func (x *StepDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepDone.ProtoReflect.Descriptor instead.
 func (*StepDone) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{10}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StepDone) GetTask() uint64 {
@@ -1267,7 +1553,7 @@ type RecordStepsRequest struct {
 
 func (x *RecordStepsRequest) Reset() {
 	*x = RecordStepsRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[11]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1279,7 +1565,7 @@ func (x *RecordStepsRequest) String() string {
 func (*RecordStepsRequest) ProtoMessage() {}
 
 func (x *RecordStepsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[11]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1292,7 +1578,7 @@ func (x *RecordStepsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordStepsRequest.ProtoReflect.Descriptor instead.
 func (*RecordStepsRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{11}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RecordStepsRequest) GetWorkerId() string {
@@ -1326,7 +1612,7 @@ type RecordStepsResponse struct {
 
 func (x *RecordStepsResponse) Reset() {
 	*x = RecordStepsResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[12]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1624,7 @@ func (x *RecordStepsResponse) String() string {
 func (*RecordStepsResponse) ProtoMessage() {}
 
 func (x *RecordStepsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[12]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1637,7 @@ func (x *RecordStepsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordStepsResponse.ProtoReflect.Descriptor instead.
 func (*RecordStepsResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{12}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RecordStepsResponse) GetOutcomes() []StepOutcome {
@@ -1379,7 +1665,7 @@ type WriteOutputRequest struct {
 
 func (x *WriteOutputRequest) Reset() {
 	*x = WriteOutputRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[13]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1391,7 +1677,7 @@ func (x *WriteOutputRequest) String() string {
 func (*WriteOutputRequest) ProtoMessage() {}
 
 func (x *WriteOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[13]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1404,7 +1690,7 @@ func (x *WriteOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOutputRequest.ProtoReflect.Descriptor instead.
 func (*WriteOutputRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{13}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WriteOutputRequest) GetWorkerId() string {
@@ -1439,7 +1725,7 @@ type WriteOutputResponse struct {
 
 func (x *WriteOutputResponse) Reset() {
 	*x = WriteOutputResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[14]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1737,7 @@ func (x *WriteOutputResponse) String() string {
 func (*WriteOutputResponse) ProtoMessage() {}
 
 func (x *WriteOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[14]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1750,7 @@ func (x *WriteOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOutputResponse.ProtoReflect.Descriptor instead.
 func (*WriteOutputResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{14}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WriteOutputResponse) GetLimits() []*OutputLimit {
@@ -1494,7 +1780,7 @@ type OutputLimit struct {
 
 func (x *OutputLimit) Reset() {
 	*x = OutputLimit{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1792,7 @@ func (x *OutputLimit) String() string {
 func (*OutputLimit) ProtoMessage() {}
 
 func (x *OutputLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1805,7 @@ func (x *OutputLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputLimit.ProtoReflect.Descriptor instead.
 func (*OutputLimit) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{15}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *OutputLimit) GetFence() uint64 {
@@ -1549,7 +1835,7 @@ type Handback struct {
 
 func (x *Handback) Reset() {
 	*x = Handback{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1847,7 @@ func (x *Handback) String() string {
 func (*Handback) ProtoMessage() {}
 
 func (x *Handback) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1860,7 @@ func (x *Handback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handback.ProtoReflect.Descriptor instead.
 func (*Handback) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{16}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Handback) GetTask() uint64 {
@@ -1616,7 +1902,7 @@ type StreamHeartbeat struct {
 
 func (x *StreamHeartbeat) Reset() {
 	*x = StreamHeartbeat{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1628,7 +1914,7 @@ func (x *StreamHeartbeat) String() string {
 func (*StreamHeartbeat) ProtoMessage() {}
 
 func (x *StreamHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1641,7 +1927,7 @@ func (x *StreamHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamHeartbeat.ProtoReflect.Descriptor instead.
 func (*StreamHeartbeat) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{17}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StreamHeartbeat) GetSeq() uint64 {
@@ -1690,7 +1976,7 @@ type WorkerMessage struct {
 
 func (x *WorkerMessage) Reset() {
 	*x = WorkerMessage{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1702,7 +1988,7 @@ func (x *WorkerMessage) String() string {
 func (*WorkerMessage) ProtoMessage() {}
 
 func (x *WorkerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1715,7 +2001,7 @@ func (x *WorkerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerMessage.ProtoReflect.Descriptor instead.
 func (*WorkerMessage) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{18}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WorkerMessage) GetAttach() *Attach {
@@ -1804,7 +2090,7 @@ type StuckSlots struct {
 
 func (x *StuckSlots) Reset() {
 	*x = StuckSlots{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +2102,7 @@ func (x *StuckSlots) String() string {
 func (*StuckSlots) ProtoMessage() {}
 
 func (x *StuckSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +2115,7 @@ func (x *StuckSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckSlots.ProtoReflect.Descriptor instead.
 func (*StuckSlots) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{19}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StuckSlots) GetFences() []uint64 {
@@ -1878,20 +2164,22 @@ type Assignment struct {
 	Failures    uint32            `protobuf:"varint,10,opt,name=failures,proto3" json:"failures,omitempty"`
 	MaxAttempts uint32            `protobuf:"varint,11,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
 	Labels      map[string]string `protobuf:"bytes,12,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // The task's labels.
-	// The fencing token of the attempt whose handler this worker has kept alive (Suspend.keep). steps then has only
+	// The fencing token of the attempt whose handler this worker has kept alive. steps then has only
 	// what was added since that attempt began. A worker that no longer has the handler releases the task.
 	Resumes uint64 `protobuf:"varint,71,opt,name=resumes,proto3" json:"resumes,omitempty"`
 	// For how long it pays to keep the handler alive when this attempt is suspended. Unset if a replay is cheap.
-	Keep          *durationpb.Duration `protobuf:"bytes,72,opt,name=keep,proto3" json:"keep,omitempty"`
-	NoKeep        bool                 `protobuf:"varint,73,opt,name=no_keep,json=noKeep,proto3" json:"no_keep,omitempty"`               // This attempt must not be suspended with keep.
-	PayloadBlob   string               `protobuf:"bytes,74,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"` // Instead of payload: the reference of a blob.
+	Keep        *durationpb.Duration `protobuf:"bytes,72,opt,name=keep,proto3" json:"keep,omitempty"`
+	NoKeep      bool                 `protobuf:"varint,73,opt,name=no_keep,json=noKeep,proto3" json:"no_keep,omitempty"`               // This attempt must not keep its handler.
+	PayloadBlob string               `protobuf:"bytes,74,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"` // Instead of payload: the reference of a blob.
+	// The task is replayed because its last handler was cut off. Let this handler finish its work outside steps.
+	SecondRun     bool `protobuf:"varint,75,opt,name=second_run,json=secondRun,proto3" json:"second_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +2191,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +2204,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{20}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Assignment) GetTask() uint64 {
@@ -2115,6 +2403,13 @@ func (x *Assignment) GetPayloadBlob() string {
 	return ""
 }
 
+func (x *Assignment) GetSecondRun() bool {
+	if x != nil {
+		return x.SecondRun
+	}
+	return false
+}
+
 type OutcomeReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Task          uint64                 `protobuf:"varint,1,opt,name=task,proto3" json:"task,omitempty"`
@@ -2126,7 +2421,7 @@ type OutcomeReply struct {
 
 func (x *OutcomeReply) Reset() {
 	*x = OutcomeReply{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2138,7 +2433,7 @@ func (x *OutcomeReply) String() string {
 func (*OutcomeReply) ProtoMessage() {}
 
 func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2151,7 +2446,7 @@ func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeReply.ProtoReflect.Descriptor instead.
 func (*OutcomeReply) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{21}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *OutcomeReply) GetTask() uint64 {
@@ -2187,7 +2482,7 @@ type Abort struct {
 
 func (x *Abort) Reset() {
 	*x = Abort{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2199,7 +2494,7 @@ func (x *Abort) String() string {
 func (*Abort) ProtoMessage() {}
 
 func (x *Abort) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2212,7 +2507,7 @@ func (x *Abort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Abort.ProtoReflect.Descriptor instead.
 func (*Abort) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{22}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Abort) GetTask() uint64 {
@@ -2248,7 +2543,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2260,7 +2555,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2273,7 +2568,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{23}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Attached) GetSession() uint64 {
@@ -2315,7 +2610,7 @@ type HeartbeatAck struct {
 
 func (x *HeartbeatAck) Reset() {
 	*x = HeartbeatAck{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2327,7 +2622,7 @@ func (x *HeartbeatAck) String() string {
 func (*HeartbeatAck) ProtoMessage() {}
 
 func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2340,7 +2635,7 @@ func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAck.ProtoReflect.Descriptor instead.
 func (*HeartbeatAck) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{24}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HeartbeatAck) GetSeq() uint64 {
@@ -2379,7 +2674,7 @@ type LeaderInfo struct {
 
 func (x *LeaderInfo) Reset() {
 	*x = LeaderInfo{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2391,7 +2686,7 @@ func (x *LeaderInfo) String() string {
 func (*LeaderInfo) ProtoMessage() {}
 
 func (x *LeaderInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2404,7 +2699,7 @@ func (x *LeaderInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderInfo.ProtoReflect.Descriptor instead.
 func (*LeaderInfo) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{25}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LeaderInfo) GetName() string {
@@ -2464,7 +2759,7 @@ type MasterMessage struct {
 
 func (x *MasterMessage) Reset() {
 	*x = MasterMessage{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2476,7 +2771,7 @@ func (x *MasterMessage) String() string {
 func (*MasterMessage) ProtoMessage() {}
 
 func (x *MasterMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2489,7 +2784,7 @@ func (x *MasterMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MasterMessage.ProtoReflect.Descriptor instead.
 func (*MasterMessage) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{26}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *MasterMessage) GetAttached() *Attached {
@@ -2570,7 +2865,7 @@ type RequestTaskRequest struct {
 
 func (x *RequestTaskRequest) Reset() {
 	*x = RequestTaskRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2582,7 +2877,7 @@ func (x *RequestTaskRequest) String() string {
 func (*RequestTaskRequest) ProtoMessage() {}
 
 func (x *RequestTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2595,7 +2890,7 @@ func (x *RequestTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestTaskRequest.ProtoReflect.Descriptor instead.
 func (*RequestTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{27}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RequestTaskRequest) GetWorkerId() string {
@@ -2717,7 +3012,7 @@ type RequestTaskResponse struct {
 
 func (x *RequestTaskResponse) Reset() {
 	*x = RequestTaskResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2729,7 +3024,7 @@ func (x *RequestTaskResponse) String() string {
 func (*RequestTaskResponse) ProtoMessage() {}
 
 func (x *RequestTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2742,7 +3037,7 @@ func (x *RequestTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestTaskResponse.ProtoReflect.Descriptor instead.
 func (*RequestTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{28}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RequestTaskResponse) GetAssignments() []*Assignment {
@@ -2784,7 +3079,7 @@ type CompleteTaskRequest struct {
 
 func (x *CompleteTaskRequest) Reset() {
 	*x = CompleteTaskRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2796,7 +3091,7 @@ func (x *CompleteTaskRequest) String() string {
 func (*CompleteTaskRequest) ProtoMessage() {}
 
 func (x *CompleteTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2809,7 +3104,7 @@ func (x *CompleteTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteTaskRequest.ProtoReflect.Descriptor instead.
 func (*CompleteTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{29}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CompleteTaskRequest) GetWorkerId() string {
@@ -2843,7 +3138,7 @@ type CompleteTaskResponse struct {
 
 func (x *CompleteTaskResponse) Reset() {
 	*x = CompleteTaskResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2855,7 +3150,7 @@ func (x *CompleteTaskResponse) String() string {
 func (*CompleteTaskResponse) ProtoMessage() {}
 
 func (x *CompleteTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2868,7 +3163,7 @@ func (x *CompleteTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteTaskResponse.ProtoReflect.Descriptor instead.
 func (*CompleteTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{30}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CompleteTaskResponse) GetOutcome() Outcome {
@@ -2896,7 +3191,7 @@ type FailTaskRequest struct {
 
 func (x *FailTaskRequest) Reset() {
 	*x = FailTaskRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2908,7 +3203,7 @@ func (x *FailTaskRequest) String() string {
 func (*FailTaskRequest) ProtoMessage() {}
 
 func (x *FailTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2921,7 +3216,7 @@ func (x *FailTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailTaskRequest.ProtoReflect.Descriptor instead.
 func (*FailTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{31}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FailTaskRequest) GetWorkerId() string {
@@ -2955,7 +3250,7 @@ type FailTaskResponse struct {
 
 func (x *FailTaskResponse) Reset() {
 	*x = FailTaskResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2967,7 +3262,7 @@ func (x *FailTaskResponse) String() string {
 func (*FailTaskResponse) ProtoMessage() {}
 
 func (x *FailTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2980,7 +3275,7 @@ func (x *FailTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailTaskResponse.ProtoReflect.Descriptor instead.
 func (*FailTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{32}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FailTaskResponse) GetOutcome() Outcome {
@@ -3011,7 +3306,7 @@ type ReportTasksRequest struct {
 
 func (x *ReportTasksRequest) Reset() {
 	*x = ReportTasksRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3023,7 +3318,7 @@ func (x *ReportTasksRequest) String() string {
 func (*ReportTasksRequest) ProtoMessage() {}
 
 func (x *ReportTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3036,7 +3331,7 @@ func (x *ReportTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasksRequest.ProtoReflect.Descriptor instead.
 func (*ReportTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{33}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReportTasksRequest) GetWorkerId() string {
@@ -3091,7 +3386,7 @@ type ReportTasksResponse struct {
 
 func (x *ReportTasksResponse) Reset() {
 	*x = ReportTasksResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3103,7 +3398,7 @@ func (x *ReportTasksResponse) String() string {
 func (*ReportTasksResponse) ProtoMessage() {}
 
 func (x *ReportTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3116,7 +3411,7 @@ func (x *ReportTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasksResponse.ProtoReflect.Descriptor instead.
 func (*ReportTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{34}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReportTasksResponse) GetOutcomes() []*OutcomeReply {
@@ -3146,7 +3441,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3158,7 +3453,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3171,7 +3466,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{35}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *HeartbeatRequest) GetWorkerId() string {
@@ -3220,7 +3515,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3232,7 +3527,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3245,7 +3540,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{36}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *HeartbeatResponse) GetAborts() []*Abort {
@@ -3307,7 +3602,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3319,7 +3614,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3332,7 +3627,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{37}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Worker) GetWorkerId() string {
@@ -3554,7 +3849,7 @@ type HeldTask struct {
 
 func (x *HeldTask) Reset() {
 	*x = HeldTask{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3566,7 +3861,7 @@ func (x *HeldTask) String() string {
 func (*HeldTask) ProtoMessage() {}
 
 func (x *HeldTask) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3579,7 +3874,7 @@ func (x *HeldTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldTask.ProtoReflect.Descriptor instead.
 func (*HeldTask) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{38}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HeldTask) GetTask() uint64 {
@@ -3644,7 +3939,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3656,7 +3951,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3669,7 +3964,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{39}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListWorkersRequest) GetPageSize() int32 {
@@ -3718,7 +4013,7 @@ type ListWorkersResponse struct {
 
 func (x *ListWorkersResponse) Reset() {
 	*x = ListWorkersResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3730,7 +4025,7 @@ func (x *ListWorkersResponse) String() string {
 func (*ListWorkersResponse) ProtoMessage() {}
 
 func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3743,7 +4038,7 @@ func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{40}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListWorkersResponse) GetWorkers() []*Worker {
@@ -3778,7 +4073,7 @@ type GetWorkerRequest struct {
 
 func (x *GetWorkerRequest) Reset() {
 	*x = GetWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3790,7 +4085,7 @@ func (x *GetWorkerRequest) String() string {
 func (*GetWorkerRequest) ProtoMessage() {}
 
 func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3803,7 +4098,7 @@ func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{41}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GetWorkerRequest) GetWorkerId() string {
@@ -3837,7 +4132,7 @@ type GetWorkerResponse struct {
 
 func (x *GetWorkerResponse) Reset() {
 	*x = GetWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +4144,7 @@ func (x *GetWorkerResponse) String() string {
 func (*GetWorkerResponse) ProtoMessage() {}
 
 func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +4157,7 @@ func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerResponse.ProtoReflect.Descriptor instead.
 func (*GetWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{42}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GetWorkerResponse) GetWorker() *Worker {
@@ -3890,7 +4185,7 @@ type DrainWorkerRequest struct {
 
 func (x *DrainWorkerRequest) Reset() {
 	*x = DrainWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +4197,7 @@ func (x *DrainWorkerRequest) String() string {
 func (*DrainWorkerRequest) ProtoMessage() {}
 
 func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +4210,7 @@ func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerRequest.ProtoReflect.Descriptor instead.
 func (*DrainWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{43}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DrainWorkerRequest) GetWorkerId() string {
@@ -3950,7 +4245,7 @@ type DrainWorkerResponse struct {
 
 func (x *DrainWorkerResponse) Reset() {
 	*x = DrainWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3962,7 +4257,7 @@ func (x *DrainWorkerResponse) String() string {
 func (*DrainWorkerResponse) ProtoMessage() {}
 
 func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3975,7 +4270,7 @@ func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerResponse.ProtoReflect.Descriptor instead.
 func (*DrainWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{44}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DrainWorkerResponse) GetOutcome() Outcome {
@@ -4010,7 +4305,7 @@ type AddWorkerRequest struct {
 
 func (x *AddWorkerRequest) Reset() {
 	*x = AddWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4022,7 +4317,7 @@ func (x *AddWorkerRequest) String() string {
 func (*AddWorkerRequest) ProtoMessage() {}
 
 func (x *AddWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4035,7 +4330,7 @@ func (x *AddWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddWorkerRequest.ProtoReflect.Descriptor instead.
 func (*AddWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{45}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AddWorkerRequest) GetPush() string {
@@ -4069,7 +4364,7 @@ type AddWorkerResponse struct {
 
 func (x *AddWorkerResponse) Reset() {
 	*x = AddWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4081,7 +4376,7 @@ func (x *AddWorkerResponse) String() string {
 func (*AddWorkerResponse) ProtoMessage() {}
 
 func (x *AddWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4094,7 +4389,7 @@ func (x *AddWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddWorkerResponse.ProtoReflect.Descriptor instead.
 func (*AddWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{46}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AddWorkerResponse) GetOutcome() Outcome {
@@ -4122,7 +4417,7 @@ type RemoveWorkerRequest struct {
 
 func (x *RemoveWorkerRequest) Reset() {
 	*x = RemoveWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4134,7 +4429,7 @@ func (x *RemoveWorkerRequest) String() string {
 func (*RemoveWorkerRequest) ProtoMessage() {}
 
 func (x *RemoveWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4147,7 +4442,7 @@ func (x *RemoveWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorkerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{47}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RemoveWorkerRequest) GetWorkerId() string {
@@ -4180,7 +4475,7 @@ type RemoveWorkerResponse struct {
 
 func (x *RemoveWorkerResponse) Reset() {
 	*x = RemoveWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4192,7 +4487,7 @@ func (x *RemoveWorkerResponse) String() string {
 func (*RemoveWorkerResponse) ProtoMessage() {}
 
 func (x *RemoveWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4205,7 +4500,7 @@ func (x *RemoveWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorkerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{48}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RemoveWorkerResponse) GetPosition() *Position {
@@ -4280,11 +4575,31 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\arestart\x18\v \x01(\v2\x14.taskraft.v1.RestartR\arestart\x12\x1c\n" +
 	"\telsewhere\x18\f \x01(\bR\telsewhere\x12\x1f\n" +
 	"\vresult_blob\x18\r \x01(\tR\n" +
-	"resultBlob\"\x8c\x01\n" +
+	"resultBlob\"\xc5\x01\n" +
 	"\aSuspend\x12'\n" +
 	"\x05start\x18\x01 \x03(\v2\x11.taskraft.v1.ParkR\x05start\x12)\n" +
 	"\x06cancel\x18\x02 \x03(\v2\x11.taskraft.v1.ParkR\x06cancel\x12-\n" +
-	"\x04keep\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04keep\"\xe6\x01\n" +
+	"\x04keep\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04keep\x127\n" +
+	"\ahandler\x18\x04 \x01(\v2\x1d.taskraft.v1.SuspendedHandlerR\ahandler\"}\n" +
+	"\x10SuspendedHandler\x12\x12\n" +
+	"\x04kept\x18\x01 \x01(\bR\x04kept\x12<\n" +
+	"\freplay_after\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\vreplayAfter\x12\x17\n" +
+	"\acut_off\x18\x03 \x01(\bR\x06cutOff\"\x9e\x01\n" +
+	"\rHandlerReport\x12\x12\n" +
+	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
+	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x18\n" +
+	"\adropped\x18\x03 \x01(\bR\adropped\x12\x18\n" +
+	"\asettled\x18\x04 \x01(\bR\asettled\x12\x17\n" +
+	"\acut_off\x18\x05 \x01(\bR\x06cutOff\x12\x16\n" +
+	"\x06resume\x18\x06 \x01(\bR\x06resume\"\x97\x01\n" +
+	"\x15ReportHandlersRequest\x12\x1b\n" +
+	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
+	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x124\n" +
+	"\areports\x18\x03 \x03(\v2\x1a.taskraft.v1.HandlerReportR\areports\x12\x12\n" +
+	"\x04kept\x18\x04 \x03(\x04R\x04kept\"_\n" +
+	"\x16ReportHandlersResponse\x12\x12\n" +
+	"\x04gone\x18\x01 \x03(\x04R\x04gone\x121\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xe6\x01\n" +
 	"\aRestart\x12\x18\n" +
 	"\apayload\x18\x01 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x02 \x01(\tR\vcontentType\x12>\n" +
@@ -4292,7 +4607,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\fpayload_blob\x18\x04 \x01(\tR\vpayloadBlob\x1a;\n" +
 	"\rReceivedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xad\x02\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xd0\x02\n" +
 	"\x04Park\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +
@@ -4303,7 +4618,9 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x05limit\x18\a \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
 	"no_inherit\x18\b \x01(\bR\tnoInherit\x12#\n" +
-	"\rcancel_signal\x18\t \x01(\tR\fcancelSignal\"\xb4\x01\n" +
+	"\rcancel_signal\x18\t \x01(\tR\fcancelSignal\x12!\n" +
+	"\finput_digest\x18\n" +
+	" \x01(\x06R\vinputDigest\"\xb4\x01\n" +
 	"\x11StartWaitsRequest\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x12\n" +
@@ -4368,7 +4685,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\t_withheld\"$\n" +
 	"\n" +
 	"StuckSlots\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xfe\a\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\x9d\b\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -4403,7 +4720,9 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\aresumes\x18G \x01(\x04R\aresumes\x12-\n" +
 	"\x04keep\x18H \x01(\v2\x19.google.protobuf.DurationR\x04keep\x12\x17\n" +
 	"\ano_keep\x18I \x01(\bR\x06noKeep\x12!\n" +
-	"\fpayload_blob\x18J \x01(\tR\vpayloadBlob\x1a9\n" +
+	"\fpayload_blob\x18J \x01(\tR\vpayloadBlob\x12\x1d\n" +
+	"\n" +
+	"second_run\x18K \x01(\bR\tsecondRun\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
@@ -4613,7 +4932,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\vWORKER_AWAY\x10\x02\x12\x13\n" +
 	"\x0fWORKER_DRAINING\x10\x03\x12\x12\n" +
 	"\x0eWORKER_DRAINED\x10\x04\x12\x0f\n" +
-	"\vWORKER_GONE\x10\x052\xe5\b\n" +
+	"\vWORKER_GONE\x10\x052\xc0\t\n" +
 	"\rWorkerService\x12B\n" +
 	"\x04Work\x12\x1a.taskraft.v1.WorkerMessage\x1a\x1a.taskraft.v1.MasterMessage(\x010\x01\x12P\n" +
 	"\vRequestTask\x12\x1f.taskraft.v1.RequestTaskRequest\x1a .taskraft.v1.RequestTaskResponse\x12S\n" +
@@ -4623,7 +4942,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\vRecordSteps\x12\x1f.taskraft.v1.RecordStepsRequest\x1a .taskraft.v1.RecordStepsResponse\x12P\n" +
 	"\vWriteOutput\x12\x1f.taskraft.v1.WriteOutputRequest\x1a .taskraft.v1.WriteOutputResponse\x12M\n" +
 	"\n" +
-	"StartWaits\x12\x1e.taskraft.v1.StartWaitsRequest\x1a\x1f.taskraft.v1.StartWaitsResponse\x12P\n" +
+	"StartWaits\x12\x1e.taskraft.v1.StartWaitsRequest\x1a\x1f.taskraft.v1.StartWaitsResponse\x12Y\n" +
+	"\x0eReportHandlers\x12\".taskraft.v1.ReportHandlersRequest\x1a#.taskraft.v1.ReportHandlersResponse\x12P\n" +
 	"\vReportTasks\x12\x1f.taskraft.v1.ReportTasksRequest\x1a .taskraft.v1.ReportTasksResponse\x12P\n" +
 	"\vListWorkers\x12\x1f.taskraft.v1.ListWorkersRequest\x1a .taskraft.v1.ListWorkersResponse\x12J\n" +
 	"\tGetWorker\x12\x1d.taskraft.v1.GetWorkerRequest\x1a\x1e.taskraft.v1.GetWorkerResponse\x12P\n" +
@@ -4645,222 +4965,232 @@ func file_taskraft_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_taskraft_v1_worker_proto_goTypes = []any{
-	(StepOutcome)(0),              // 0: taskraft.v1.StepOutcome
-	(HandbackReason)(0),           // 1: taskraft.v1.HandbackReason
-	(WorkerState)(0),              // 2: taskraft.v1.WorkerState
-	(*QueueWeight)(nil),           // 3: taskraft.v1.QueueWeight
-	(*Attach)(nil),                // 4: taskraft.v1.Attach
-	(*Completion)(nil),            // 5: taskraft.v1.Completion
-	(*ReceivedSignals)(nil),       // 6: taskraft.v1.ReceivedSignals
-	(*Failure)(nil),               // 7: taskraft.v1.Failure
-	(*Suspend)(nil),               // 8: taskraft.v1.Suspend
-	(*Restart)(nil),               // 9: taskraft.v1.Restart
-	(*Park)(nil),                  // 10: taskraft.v1.Park
-	(*StartWaitsRequest)(nil),     // 11: taskraft.v1.StartWaitsRequest
-	(*StartWaitsResponse)(nil),    // 12: taskraft.v1.StartWaitsResponse
-	(*StepDone)(nil),              // 13: taskraft.v1.StepDone
-	(*RecordStepsRequest)(nil),    // 14: taskraft.v1.RecordStepsRequest
-	(*RecordStepsResponse)(nil),   // 15: taskraft.v1.RecordStepsResponse
-	(*WriteOutputRequest)(nil),    // 16: taskraft.v1.WriteOutputRequest
-	(*WriteOutputResponse)(nil),   // 17: taskraft.v1.WriteOutputResponse
-	(*OutputLimit)(nil),           // 18: taskraft.v1.OutputLimit
-	(*Handback)(nil),              // 19: taskraft.v1.Handback
-	(*StreamHeartbeat)(nil),       // 20: taskraft.v1.StreamHeartbeat
-	(*WorkerMessage)(nil),         // 21: taskraft.v1.WorkerMessage
-	(*StuckSlots)(nil),            // 22: taskraft.v1.StuckSlots
-	(*Assignment)(nil),            // 23: taskraft.v1.Assignment
-	(*OutcomeReply)(nil),          // 24: taskraft.v1.OutcomeReply
-	(*Abort)(nil),                 // 25: taskraft.v1.Abort
-	(*Attached)(nil),              // 26: taskraft.v1.Attached
-	(*HeartbeatAck)(nil),          // 27: taskraft.v1.HeartbeatAck
-	(*LeaderInfo)(nil),            // 28: taskraft.v1.LeaderInfo
-	(*MasterMessage)(nil),         // 29: taskraft.v1.MasterMessage
-	(*RequestTaskRequest)(nil),    // 30: taskraft.v1.RequestTaskRequest
-	(*RequestTaskResponse)(nil),   // 31: taskraft.v1.RequestTaskResponse
-	(*CompleteTaskRequest)(nil),   // 32: taskraft.v1.CompleteTaskRequest
-	(*CompleteTaskResponse)(nil),  // 33: taskraft.v1.CompleteTaskResponse
-	(*FailTaskRequest)(nil),       // 34: taskraft.v1.FailTaskRequest
-	(*FailTaskResponse)(nil),      // 35: taskraft.v1.FailTaskResponse
-	(*ReportTasksRequest)(nil),    // 36: taskraft.v1.ReportTasksRequest
-	(*ReportTasksResponse)(nil),   // 37: taskraft.v1.ReportTasksResponse
-	(*HeartbeatRequest)(nil),      // 38: taskraft.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),     // 39: taskraft.v1.HeartbeatResponse
-	(*Worker)(nil),                // 40: taskraft.v1.Worker
-	(*HeldTask)(nil),              // 41: taskraft.v1.HeldTask
-	(*ListWorkersRequest)(nil),    // 42: taskraft.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),   // 43: taskraft.v1.ListWorkersResponse
-	(*GetWorkerRequest)(nil),      // 44: taskraft.v1.GetWorkerRequest
-	(*GetWorkerResponse)(nil),     // 45: taskraft.v1.GetWorkerResponse
-	(*DrainWorkerRequest)(nil),    // 46: taskraft.v1.DrainWorkerRequest
-	(*DrainWorkerResponse)(nil),   // 47: taskraft.v1.DrainWorkerResponse
-	(*AddWorkerRequest)(nil),      // 48: taskraft.v1.AddWorkerRequest
-	(*AddWorkerResponse)(nil),     // 49: taskraft.v1.AddWorkerResponse
-	(*RemoveWorkerRequest)(nil),   // 50: taskraft.v1.RemoveWorkerRequest
-	(*RemoveWorkerResponse)(nil),  // 51: taskraft.v1.RemoveWorkerResponse
-	nil,                           // 52: taskraft.v1.Attach.LabelsEntry
-	nil,                           // 53: taskraft.v1.Attach.HasEntry
-	nil,                           // 54: taskraft.v1.Restart.ReceivedEntry
-	nil,                           // 55: taskraft.v1.Assignment.LabelsEntry
-	nil,                           // 56: taskraft.v1.RequestTaskRequest.LabelsEntry
-	nil,                           // 57: taskraft.v1.RequestTaskRequest.HasEntry
-	nil,                           // 58: taskraft.v1.Worker.LabelsEntry
-	nil,                           // 59: taskraft.v1.Worker.HasEntry
-	nil,                           // 60: taskraft.v1.Worker.TakenEntry
-	(*durationpb.Duration)(nil),   // 61: google.protobuf.Duration
-	(*TaskSpec)(nil),              // 62: taskraft.v1.TaskSpec
-	(StepKind)(0),                 // 63: taskraft.v1.StepKind
-	(*Position)(nil),              // 64: taskraft.v1.Position
-	(*OutputChunk)(nil),           // 65: taskraft.v1.OutputChunk
-	(*Progress)(nil),              // 66: taskraft.v1.Progress
-	(*timestamppb.Timestamp)(nil), // 67: google.protobuf.Timestamp
-	(*Step)(nil),                  // 68: taskraft.v1.Step
-	(*StepWait)(nil),              // 69: taskraft.v1.StepWait
-	(Outcome)(0),                  // 70: taskraft.v1.Outcome
-	(TaskState)(0),                // 71: taskraft.v1.TaskState
-	(Consistency)(0),              // 72: taskraft.v1.Consistency
-	(*Call)(nil),                  // 73: taskraft.v1.Call
+	(StepOutcome)(0),               // 0: taskraft.v1.StepOutcome
+	(HandbackReason)(0),            // 1: taskraft.v1.HandbackReason
+	(WorkerState)(0),               // 2: taskraft.v1.WorkerState
+	(*QueueWeight)(nil),            // 3: taskraft.v1.QueueWeight
+	(*Attach)(nil),                 // 4: taskraft.v1.Attach
+	(*Completion)(nil),             // 5: taskraft.v1.Completion
+	(*ReceivedSignals)(nil),        // 6: taskraft.v1.ReceivedSignals
+	(*Failure)(nil),                // 7: taskraft.v1.Failure
+	(*Suspend)(nil),                // 8: taskraft.v1.Suspend
+	(*SuspendedHandler)(nil),       // 9: taskraft.v1.SuspendedHandler
+	(*HandlerReport)(nil),          // 10: taskraft.v1.HandlerReport
+	(*ReportHandlersRequest)(nil),  // 11: taskraft.v1.ReportHandlersRequest
+	(*ReportHandlersResponse)(nil), // 12: taskraft.v1.ReportHandlersResponse
+	(*Restart)(nil),                // 13: taskraft.v1.Restart
+	(*Park)(nil),                   // 14: taskraft.v1.Park
+	(*StartWaitsRequest)(nil),      // 15: taskraft.v1.StartWaitsRequest
+	(*StartWaitsResponse)(nil),     // 16: taskraft.v1.StartWaitsResponse
+	(*StepDone)(nil),               // 17: taskraft.v1.StepDone
+	(*RecordStepsRequest)(nil),     // 18: taskraft.v1.RecordStepsRequest
+	(*RecordStepsResponse)(nil),    // 19: taskraft.v1.RecordStepsResponse
+	(*WriteOutputRequest)(nil),     // 20: taskraft.v1.WriteOutputRequest
+	(*WriteOutputResponse)(nil),    // 21: taskraft.v1.WriteOutputResponse
+	(*OutputLimit)(nil),            // 22: taskraft.v1.OutputLimit
+	(*Handback)(nil),               // 23: taskraft.v1.Handback
+	(*StreamHeartbeat)(nil),        // 24: taskraft.v1.StreamHeartbeat
+	(*WorkerMessage)(nil),          // 25: taskraft.v1.WorkerMessage
+	(*StuckSlots)(nil),             // 26: taskraft.v1.StuckSlots
+	(*Assignment)(nil),             // 27: taskraft.v1.Assignment
+	(*OutcomeReply)(nil),           // 28: taskraft.v1.OutcomeReply
+	(*Abort)(nil),                  // 29: taskraft.v1.Abort
+	(*Attached)(nil),               // 30: taskraft.v1.Attached
+	(*HeartbeatAck)(nil),           // 31: taskraft.v1.HeartbeatAck
+	(*LeaderInfo)(nil),             // 32: taskraft.v1.LeaderInfo
+	(*MasterMessage)(nil),          // 33: taskraft.v1.MasterMessage
+	(*RequestTaskRequest)(nil),     // 34: taskraft.v1.RequestTaskRequest
+	(*RequestTaskResponse)(nil),    // 35: taskraft.v1.RequestTaskResponse
+	(*CompleteTaskRequest)(nil),    // 36: taskraft.v1.CompleteTaskRequest
+	(*CompleteTaskResponse)(nil),   // 37: taskraft.v1.CompleteTaskResponse
+	(*FailTaskRequest)(nil),        // 38: taskraft.v1.FailTaskRequest
+	(*FailTaskResponse)(nil),       // 39: taskraft.v1.FailTaskResponse
+	(*ReportTasksRequest)(nil),     // 40: taskraft.v1.ReportTasksRequest
+	(*ReportTasksResponse)(nil),    // 41: taskraft.v1.ReportTasksResponse
+	(*HeartbeatRequest)(nil),       // 42: taskraft.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 43: taskraft.v1.HeartbeatResponse
+	(*Worker)(nil),                 // 44: taskraft.v1.Worker
+	(*HeldTask)(nil),               // 45: taskraft.v1.HeldTask
+	(*ListWorkersRequest)(nil),     // 46: taskraft.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),    // 47: taskraft.v1.ListWorkersResponse
+	(*GetWorkerRequest)(nil),       // 48: taskraft.v1.GetWorkerRequest
+	(*GetWorkerResponse)(nil),      // 49: taskraft.v1.GetWorkerResponse
+	(*DrainWorkerRequest)(nil),     // 50: taskraft.v1.DrainWorkerRequest
+	(*DrainWorkerResponse)(nil),    // 51: taskraft.v1.DrainWorkerResponse
+	(*AddWorkerRequest)(nil),       // 52: taskraft.v1.AddWorkerRequest
+	(*AddWorkerResponse)(nil),      // 53: taskraft.v1.AddWorkerResponse
+	(*RemoveWorkerRequest)(nil),    // 54: taskraft.v1.RemoveWorkerRequest
+	(*RemoveWorkerResponse)(nil),   // 55: taskraft.v1.RemoveWorkerResponse
+	nil,                            // 56: taskraft.v1.Attach.LabelsEntry
+	nil,                            // 57: taskraft.v1.Attach.HasEntry
+	nil,                            // 58: taskraft.v1.Restart.ReceivedEntry
+	nil,                            // 59: taskraft.v1.Assignment.LabelsEntry
+	nil,                            // 60: taskraft.v1.RequestTaskRequest.LabelsEntry
+	nil,                            // 61: taskraft.v1.RequestTaskRequest.HasEntry
+	nil,                            // 62: taskraft.v1.Worker.LabelsEntry
+	nil,                            // 63: taskraft.v1.Worker.HasEntry
+	nil,                            // 64: taskraft.v1.Worker.TakenEntry
+	(*durationpb.Duration)(nil),    // 65: google.protobuf.Duration
+	(*TaskSpec)(nil),               // 66: taskraft.v1.TaskSpec
+	(*Position)(nil),               // 67: taskraft.v1.Position
+	(StepKind)(0),                  // 68: taskraft.v1.StepKind
+	(*OutputChunk)(nil),            // 69: taskraft.v1.OutputChunk
+	(*Progress)(nil),               // 70: taskraft.v1.Progress
+	(*timestamppb.Timestamp)(nil),  // 71: google.protobuf.Timestamp
+	(*Step)(nil),                   // 72: taskraft.v1.Step
+	(*StepWait)(nil),               // 73: taskraft.v1.StepWait
+	(Outcome)(0),                   // 74: taskraft.v1.Outcome
+	(TaskState)(0),                 // 75: taskraft.v1.TaskState
+	(Consistency)(0),               // 76: taskraft.v1.Consistency
+	(*Call)(nil),                   // 77: taskraft.v1.Call
 }
 var file_taskraft_v1_worker_proto_depIdxs = []int32{
 	3,   // 0: taskraft.v1.Attach.queues:type_name -> taskraft.v1.QueueWeight
-	52,  // 1: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry
-	61,  // 2: taskraft.v1.Attach.ttl:type_name -> google.protobuf.Duration
-	53,  // 3: taskraft.v1.Attach.has:type_name -> taskraft.v1.Attach.HasEntry
-	62,  // 4: taskraft.v1.Completion.follow_up:type_name -> taskraft.v1.TaskSpec
+	56,  // 1: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry
+	65,  // 2: taskraft.v1.Attach.ttl:type_name -> google.protobuf.Duration
+	57,  // 3: taskraft.v1.Attach.has:type_name -> taskraft.v1.Attach.HasEntry
+	66,  // 4: taskraft.v1.Completion.follow_up:type_name -> taskraft.v1.TaskSpec
 	6,   // 5: taskraft.v1.Completion.signals:type_name -> taskraft.v1.ReceivedSignals
-	61,  // 6: taskraft.v1.Failure.retry_after:type_name -> google.protobuf.Duration
-	10,  // 7: taskraft.v1.Failure.park:type_name -> taskraft.v1.Park
+	65,  // 6: taskraft.v1.Failure.retry_after:type_name -> google.protobuf.Duration
+	14,  // 7: taskraft.v1.Failure.park:type_name -> taskraft.v1.Park
 	8,   // 8: taskraft.v1.Failure.suspend:type_name -> taskraft.v1.Suspend
-	9,   // 9: taskraft.v1.Failure.restart:type_name -> taskraft.v1.Restart
-	10,  // 10: taskraft.v1.Suspend.start:type_name -> taskraft.v1.Park
-	10,  // 11: taskraft.v1.Suspend.cancel:type_name -> taskraft.v1.Park
-	61,  // 12: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
-	54,  // 13: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
-	63,  // 14: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
-	61,  // 15: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
-	62,  // 16: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
-	10,  // 17: taskraft.v1.StartWaitsRequest.start:type_name -> taskraft.v1.Park
-	0,   // 18: taskraft.v1.StartWaitsResponse.outcome:type_name -> taskraft.v1.StepOutcome
-	64,  // 19: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
-	13,  // 20: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
-	0,   // 21: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
-	64,  // 22: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
-	65,  // 23: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
-	18,  // 24: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
-	64,  // 25: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
-	1,   // 26: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
-	4,   // 27: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
-	5,   // 28: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
-	7,   // 29: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
-	19,  // 30: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
-	20,  // 31: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
-	66,  // 32: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
-	65,  // 33: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
-	22,  // 34: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
-	61,  // 35: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
-	67,  // 36: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
-	67,  // 37: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
-	68,  // 38: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
-	69,  // 39: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
-	55,  // 40: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
-	61,  // 41: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
-	70,  // 42: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
-	61,  // 43: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
-	61,  // 44: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
-	64,  // 45: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
-	64,  // 46: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
-	26,  // 47: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
-	23,  // 48: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
-	24,  // 49: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
-	25,  // 50: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
-	27,  // 51: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
-	28,  // 52: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
-	3,   // 53: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
-	56,  // 54: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
-	61,  // 55: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
-	61,  // 56: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
-	57,  // 57: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
-	23,  // 58: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
-	61,  // 59: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
-	64,  // 60: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
-	5,   // 61: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
-	70,  // 62: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	64,  // 63: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 64: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
-	70,  // 65: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	64,  // 66: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
-	5,   // 67: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
-	7,   // 68: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
-	19,  // 69: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
-	24,  // 70: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
-	64,  // 71: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
-	66,  // 72: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
-	65,  // 73: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
-	25,  // 74: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
-	61,  // 75: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
-	64,  // 76: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
-	2,   // 77: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
-	67,  // 78: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
-	3,   // 79: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
-	58,  // 80: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
-	61,  // 81: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
-	61,  // 82: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
-	67,  // 83: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
-	41,  // 84: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
-	59,  // 85: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
-	60,  // 86: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
-	71,  // 87: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
-	67,  // 88: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
-	67,  // 89: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
-	72,  // 90: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
-	40,  // 91: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
-	64,  // 92: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
-	72,  // 93: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
-	40,  // 94: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	64,  // 95: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
-	73,  // 96: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
-	70,  // 97: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	40,  // 98: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	64,  // 99: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
-	73,  // 100: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
-	70,  // 101: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	64,  // 102: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
-	73,  // 103: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
-	64,  // 104: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
-	21,  // 105: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
-	30,  // 106: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
-	32,  // 107: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
-	34,  // 108: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
-	38,  // 109: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
-	14,  // 110: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
-	16,  // 111: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
-	11,  // 112: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
-	36,  // 113: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
-	42,  // 114: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
-	44,  // 115: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
-	46,  // 116: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
-	48,  // 117: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
-	50,  // 118: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
-	29,  // 119: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
-	31,  // 120: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
-	33,  // 121: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
-	35,  // 122: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
-	39,  // 123: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
-	15,  // 124: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
-	17,  // 125: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
-	12,  // 126: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
-	37,  // 127: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
-	43,  // 128: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
-	45,  // 129: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
-	47,  // 130: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
-	49,  // 131: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
-	51,  // 132: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
-	119, // [119:133] is the sub-list for method output_type
-	105, // [105:119] is the sub-list for method input_type
-	105, // [105:105] is the sub-list for extension type_name
-	105, // [105:105] is the sub-list for extension extendee
-	0,   // [0:105] is the sub-list for field type_name
+	13,  // 9: taskraft.v1.Failure.restart:type_name -> taskraft.v1.Restart
+	14,  // 10: taskraft.v1.Suspend.start:type_name -> taskraft.v1.Park
+	14,  // 11: taskraft.v1.Suspend.cancel:type_name -> taskraft.v1.Park
+	65,  // 12: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
+	9,   // 13: taskraft.v1.Suspend.handler:type_name -> taskraft.v1.SuspendedHandler
+	65,  // 14: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
+	10,  // 15: taskraft.v1.ReportHandlersRequest.reports:type_name -> taskraft.v1.HandlerReport
+	67,  // 16: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
+	58,  // 17: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
+	68,  // 18: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
+	65,  // 19: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
+	66,  // 20: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
+	14,  // 21: taskraft.v1.StartWaitsRequest.start:type_name -> taskraft.v1.Park
+	0,   // 22: taskraft.v1.StartWaitsResponse.outcome:type_name -> taskraft.v1.StepOutcome
+	67,  // 23: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
+	17,  // 24: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
+	0,   // 25: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
+	67,  // 26: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
+	69,  // 27: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
+	22,  // 28: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
+	67,  // 29: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
+	1,   // 30: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
+	4,   // 31: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
+	5,   // 32: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
+	7,   // 33: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
+	23,  // 34: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
+	24,  // 35: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
+	70,  // 36: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
+	69,  // 37: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
+	26,  // 38: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
+	65,  // 39: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
+	71,  // 40: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
+	71,  // 41: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
+	72,  // 42: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
+	73,  // 43: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
+	59,  // 44: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
+	65,  // 45: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
+	74,  // 46: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
+	65,  // 47: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
+	65,  // 48: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
+	67,  // 49: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
+	67,  // 50: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
+	30,  // 51: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
+	27,  // 52: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
+	28,  // 53: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
+	29,  // 54: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
+	31,  // 55: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
+	32,  // 56: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
+	3,   // 57: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
+	60,  // 58: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
+	65,  // 59: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
+	65,  // 60: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
+	61,  // 61: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
+	27,  // 62: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
+	65,  // 63: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
+	67,  // 64: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
+	5,   // 65: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
+	74,  // 66: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	67,  // 67: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
+	7,   // 68: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
+	74,  // 69: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	67,  // 70: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
+	5,   // 71: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
+	7,   // 72: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
+	23,  // 73: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
+	28,  // 74: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
+	67,  // 75: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
+	70,  // 76: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
+	69,  // 77: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
+	29,  // 78: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
+	65,  // 79: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
+	67,  // 80: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
+	2,   // 81: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
+	71,  // 82: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
+	3,   // 83: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
+	62,  // 84: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
+	65,  // 85: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
+	65,  // 86: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
+	71,  // 87: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
+	45,  // 88: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
+	63,  // 89: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
+	64,  // 90: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
+	75,  // 91: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
+	71,  // 92: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
+	71,  // 93: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
+	76,  // 94: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
+	44,  // 95: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
+	67,  // 96: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
+	76,  // 97: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
+	44,  // 98: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	67,  // 99: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
+	77,  // 100: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
+	74,  // 101: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	44,  // 102: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	67,  // 103: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
+	77,  // 104: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
+	74,  // 105: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	67,  // 106: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
+	77,  // 107: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
+	67,  // 108: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
+	25,  // 109: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
+	34,  // 110: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
+	36,  // 111: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
+	38,  // 112: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
+	42,  // 113: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
+	18,  // 114: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
+	20,  // 115: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
+	15,  // 116: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
+	11,  // 117: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
+	40,  // 118: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
+	46,  // 119: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
+	48,  // 120: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
+	50,  // 121: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
+	52,  // 122: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
+	54,  // 123: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
+	33,  // 124: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
+	35,  // 125: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
+	37,  // 126: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
+	39,  // 127: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
+	43,  // 128: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
+	19,  // 129: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
+	21,  // 130: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
+	16,  // 131: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
+	12,  // 132: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
+	41,  // 133: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
+	47,  // 134: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
+	49,  // 135: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
+	51,  // 136: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
+	53,  // 137: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
+	55,  // 138: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
+	124, // [124:139] is the sub-list for method output_type
+	109, // [109:124] is the sub-list for method input_type
+	109, // [109:109] is the sub-list for extension type_name
+	109, // [109:109] is the sub-list for extension extendee
+	0,   // [0:109] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_worker_proto_init() }
@@ -4869,14 +5199,14 @@ func file_taskraft_v1_worker_proto_init() {
 		return
 	}
 	file_taskraft_v1_task_proto_init()
-	file_taskraft_v1_worker_proto_msgTypes[18].OneofWrappers = []any{}
+	file_taskraft_v1_worker_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_worker_proto_rawDesc), len(file_taskraft_v1_worker_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   58,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,20 +21,21 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	WorkerService_Work_FullMethodName         = "/taskraft.v1.WorkerService/Work"
-	WorkerService_RequestTask_FullMethodName  = "/taskraft.v1.WorkerService/RequestTask"
-	WorkerService_CompleteTask_FullMethodName = "/taskraft.v1.WorkerService/CompleteTask"
-	WorkerService_FailTask_FullMethodName     = "/taskraft.v1.WorkerService/FailTask"
-	WorkerService_Heartbeat_FullMethodName    = "/taskraft.v1.WorkerService/Heartbeat"
-	WorkerService_RecordSteps_FullMethodName  = "/taskraft.v1.WorkerService/RecordSteps"
-	WorkerService_WriteOutput_FullMethodName  = "/taskraft.v1.WorkerService/WriteOutput"
-	WorkerService_StartWaits_FullMethodName   = "/taskraft.v1.WorkerService/StartWaits"
-	WorkerService_ReportTasks_FullMethodName  = "/taskraft.v1.WorkerService/ReportTasks"
-	WorkerService_ListWorkers_FullMethodName  = "/taskraft.v1.WorkerService/ListWorkers"
-	WorkerService_GetWorker_FullMethodName    = "/taskraft.v1.WorkerService/GetWorker"
-	WorkerService_DrainWorker_FullMethodName  = "/taskraft.v1.WorkerService/DrainWorker"
-	WorkerService_AddWorker_FullMethodName    = "/taskraft.v1.WorkerService/AddWorker"
-	WorkerService_RemoveWorker_FullMethodName = "/taskraft.v1.WorkerService/RemoveWorker"
+	WorkerService_Work_FullMethodName           = "/taskraft.v1.WorkerService/Work"
+	WorkerService_RequestTask_FullMethodName    = "/taskraft.v1.WorkerService/RequestTask"
+	WorkerService_CompleteTask_FullMethodName   = "/taskraft.v1.WorkerService/CompleteTask"
+	WorkerService_FailTask_FullMethodName       = "/taskraft.v1.WorkerService/FailTask"
+	WorkerService_Heartbeat_FullMethodName      = "/taskraft.v1.WorkerService/Heartbeat"
+	WorkerService_RecordSteps_FullMethodName    = "/taskraft.v1.WorkerService/RecordSteps"
+	WorkerService_WriteOutput_FullMethodName    = "/taskraft.v1.WorkerService/WriteOutput"
+	WorkerService_StartWaits_FullMethodName     = "/taskraft.v1.WorkerService/StartWaits"
+	WorkerService_ReportHandlers_FullMethodName = "/taskraft.v1.WorkerService/ReportHandlers"
+	WorkerService_ReportTasks_FullMethodName    = "/taskraft.v1.WorkerService/ReportTasks"
+	WorkerService_ListWorkers_FullMethodName    = "/taskraft.v1.WorkerService/ListWorkers"
+	WorkerService_GetWorker_FullMethodName      = "/taskraft.v1.WorkerService/GetWorker"
+	WorkerService_DrainWorker_FullMethodName    = "/taskraft.v1.WorkerService/DrainWorker"
+	WorkerService_AddWorker_FullMethodName      = "/taskraft.v1.WorkerService/AddWorker"
+	WorkerService_RemoveWorker_FullMethodName   = "/taskraft.v1.WorkerService/RemoveWorker"
 )
 
 // WorkerServiceClient is the client API for WorkerService service.
@@ -66,6 +67,9 @@ type WorkerServiceClient interface {
 	// StartWaits starts sleeps, timeouts of signals and child tasks while the attempt keeps running.
 	// It is safe to retry.
 	StartWaits(ctx context.Context, in *StartWaitsRequest, opts ...grpc.CallOption) (*StartWaitsResponse, error)
+	// ReportHandlers reports what has become of the handlers of suspended tasks, and returns the tasks
+	// whose handlers are no longer needed. It is safe to retry. Needs feature level 6.
+	ReportHandlers(ctx context.Context, in *ReportHandlersRequest, opts ...grpc.CallOption) (*ReportHandlersResponse, error)
 	// ReportTasks reports the results of many attempts in one call. With goodbye, it also closes the
 	// worker's session. It is safe to retry.
 	ReportTasks(ctx context.Context, in *ReportTasksRequest, opts ...grpc.CallOption) (*ReportTasksResponse, error)
@@ -174,6 +178,16 @@ func (c *workerServiceClient) StartWaits(ctx context.Context, in *StartWaitsRequ
 	return out, nil
 }
 
+func (c *workerServiceClient) ReportHandlers(ctx context.Context, in *ReportHandlersRequest, opts ...grpc.CallOption) (*ReportHandlersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportHandlersResponse)
+	err := c.cc.Invoke(ctx, WorkerService_ReportHandlers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *workerServiceClient) ReportTasks(ctx context.Context, in *ReportTasksRequest, opts ...grpc.CallOption) (*ReportTasksResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReportTasksResponse)
@@ -263,6 +277,9 @@ type WorkerServiceServer interface {
 	// StartWaits starts sleeps, timeouts of signals and child tasks while the attempt keeps running.
 	// It is safe to retry.
 	StartWaits(context.Context, *StartWaitsRequest) (*StartWaitsResponse, error)
+	// ReportHandlers reports what has become of the handlers of suspended tasks, and returns the tasks
+	// whose handlers are no longer needed. It is safe to retry. Needs feature level 6.
+	ReportHandlers(context.Context, *ReportHandlersRequest) (*ReportHandlersResponse, error)
 	// ReportTasks reports the results of many attempts in one call. With goodbye, it also closes the
 	// worker's session. It is safe to retry.
 	ReportTasks(context.Context, *ReportTasksRequest) (*ReportTasksResponse, error)
@@ -311,6 +328,9 @@ func (UnimplementedWorkerServiceServer) WriteOutput(context.Context, *WriteOutpu
 }
 func (UnimplementedWorkerServiceServer) StartWaits(context.Context, *StartWaitsRequest) (*StartWaitsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method StartWaits not implemented")
+}
+func (UnimplementedWorkerServiceServer) ReportHandlers(context.Context, *ReportHandlersRequest) (*ReportHandlersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportHandlers not implemented")
 }
 func (UnimplementedWorkerServiceServer) ReportTasks(context.Context, *ReportTasksRequest) (*ReportTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportTasks not implemented")
@@ -484,6 +504,24 @@ func _WorkerService_StartWaits_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _WorkerService_ReportHandlers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportHandlersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WorkerServiceServer).ReportHandlers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: WorkerService_ReportHandlers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WorkerServiceServer).ReportHandlers(ctx, req.(*ReportHandlersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _WorkerService_ReportTasks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReportTasksRequest)
 	if err := dec(in); err != nil {
@@ -626,6 +664,10 @@ var WorkerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "StartWaits",
 			Handler:    _WorkerService_StartWaits_Handler,
+		},
+		{
+			MethodName: "ReportHandlers",
+			Handler:    _WorkerService_ReportHandlers_Handler,
 		},
 		{
 			MethodName: "ReportTasks",

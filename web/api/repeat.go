@@ -81,7 +81,7 @@ func (req *request) idempotent() bool {
 	}
 	path := req.URL.Path
 	switch path[max(strings.LastIndexAny(path, "/:"), 0):] {
-	case ":poll", ":heartbeat", ":complete", ":fail", ":report", ":steps", ":output", ":waits", ":cancel", ":pause", ":resume", ":prepare", ":release":
+	case ":poll", ":heartbeat", ":complete", ":fail", ":report", ":steps", ":output", ":waits", ":handlers", ":cancel", ":pause", ":resume", ":prepare", ":release":
 		return true
 	}
 	return req.deduplicated

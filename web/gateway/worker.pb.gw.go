@@ -394,6 +394,51 @@ func local_request_WorkerService_StartWaits_0(ctx context.Context, marshaler run
 	return msg, metadata, err
 }
 
+func request_WorkerService_ReportHandlers_0(ctx context.Context, marshaler runtime.Marshaler, client extTaskraftv1.WorkerServiceClient, req *http.Request, pathParams map[string]string) (proto.Message, runtime.ServerMetadata, error) {
+	var (
+		protoReq extTaskraftv1.ReportHandlersRequest
+		metadata runtime.ServerMetadata
+		err      error
+	)
+	if err := marshaler.NewDecoder(req.Body).Decode(&protoReq); err != nil && !errors.Is(err, io.EOF) {
+		return nil, metadata, status.Errorf(codes.InvalidArgument, "%v", err)
+	}
+	val, ok := pathParams["worker_id"]
+	if !ok {
+		return nil, metadata, status.Errorf(codes.InvalidArgument, "missing parameter %s", "worker_id")
+	}
+	protoReq.WorkerId, err = runtime.String(val)
+	if err != nil {
+		return nil, metadata, status.Errorf(codes.InvalidArgument, "type mismatch, parameter: %s, error: %v", "worker_id", err)
+	}
+	if req.Body != nil {
+		_, _ = io.Copy(io.Discard, req.Body)
+	}
+	msg, err := client.ReportHandlers(ctx, &protoReq, grpc.Header(&metadata.HeaderMD), grpc.Trailer(&metadata.TrailerMD))
+	return msg, metadata, err
+}
+
+func local_request_WorkerService_ReportHandlers_0(ctx context.Context, marshaler runtime.Marshaler, server extTaskraftv1.WorkerServiceServer, req *http.Request, pathParams map[string]string) (proto.Message, runtime.ServerMetadata, error) {
+	var (
+		protoReq extTaskraftv1.ReportHandlersRequest
+		metadata runtime.ServerMetadata
+		err      error
+	)
+	if err := marshaler.NewDecoder(req.Body).Decode(&protoReq); err != nil && !errors.Is(err, io.EOF) {
+		return nil, metadata, status.Errorf(codes.InvalidArgument, "%v", err)
+	}
+	val, ok := pathParams["worker_id"]
+	if !ok {
+		return nil, metadata, status.Errorf(codes.InvalidArgument, "missing parameter %s", "worker_id")
+	}
+	protoReq.WorkerId, err = runtime.String(val)
+	if err != nil {
+		return nil, metadata, status.Errorf(codes.InvalidArgument, "type mismatch, parameter: %s, error: %v", "worker_id", err)
+	}
+	msg, err := server.ReportHandlers(ctx, &protoReq)
+	return msg, metadata, err
+}
+
 func request_WorkerService_ReportTasks_0(ctx context.Context, marshaler runtime.Marshaler, client extTaskraftv1.WorkerServiceClient, req *http.Request, pathParams map[string]string) (proto.Message, runtime.ServerMetadata, error) {
 	var (
 		protoReq extTaskraftv1.ReportTasksRequest
@@ -804,6 +849,26 @@ func RegisterWorkerServiceHandlerServer(ctx context.Context, mux *runtime.ServeM
 		}
 		forward_WorkerService_StartWaits_0(annotatedContext, mux, outboundMarshaler, w, req, resp, mux.GetForwardResponseOptions()...)
 	})
+	mux.Handle(http.MethodPost, pattern_WorkerService_ReportHandlers_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
+		ctx, cancel := context.WithCancel(req.Context())
+		defer cancel()
+		var stream runtime.ServerTransportStream
+		ctx = grpc.NewContextWithServerTransportStream(ctx, &stream)
+		inboundMarshaler, outboundMarshaler := runtime.MarshalerForRequest(mux, req)
+		annotatedContext, err := runtime.AnnotateIncomingContext(ctx, mux, req, "/taskraft.v1.WorkerService/ReportHandlers", runtime.WithHTTPPathPattern("/v1/workers/{worker_id}:handlers"))
+		if err != nil {
+			runtime.HTTPError(ctx, mux, outboundMarshaler, w, req, err)
+			return
+		}
+		resp, md, err := local_request_WorkerService_ReportHandlers_0(annotatedContext, inboundMarshaler, server, req, pathParams)
+		md.HeaderMD, md.TrailerMD = metadata.Join(md.HeaderMD, stream.Header()), metadata.Join(md.TrailerMD, stream.Trailer())
+		annotatedContext = runtime.NewServerMetadataContext(annotatedContext, md)
+		if err != nil {
+			runtime.HTTPError(annotatedContext, mux, outboundMarshaler, w, req, err)
+			return
+		}
+		forward_WorkerService_ReportHandlers_0(annotatedContext, mux, outboundMarshaler, w, req, resp, mux.GetForwardResponseOptions()...)
+	})
 	mux.Handle(http.MethodPost, pattern_WorkerService_ReportTasks_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
 		defer cancel()
@@ -1100,6 +1165,23 @@ func RegisterWorkerServiceHandlerClient(ctx context.Context, mux *runtime.ServeM
 		}
 		forward_WorkerService_StartWaits_0(annotatedContext, mux, outboundMarshaler, w, req, resp, mux.GetForwardResponseOptions()...)
 	})
+	mux.Handle(http.MethodPost, pattern_WorkerService_ReportHandlers_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
+		ctx, cancel := context.WithCancel(req.Context())
+		defer cancel()
+		inboundMarshaler, outboundMarshaler := runtime.MarshalerForRequest(mux, req)
+		annotatedContext, err := runtime.AnnotateContext(ctx, mux, req, "/taskraft.v1.WorkerService/ReportHandlers", runtime.WithHTTPPathPattern("/v1/workers/{worker_id}:handlers"))
+		if err != nil {
+			runtime.HTTPError(ctx, mux, outboundMarshaler, w, req, err)
+			return
+		}
+		resp, md, err := request_WorkerService_ReportHandlers_0(annotatedContext, inboundMarshaler, client, req, pathParams)
+		annotatedContext = runtime.NewServerMetadataContext(annotatedContext, md)
+		if err != nil {
+			runtime.HTTPError(annotatedContext, mux, outboundMarshaler, w, req, err)
+			return
+		}
+		forward_WorkerService_ReportHandlers_0(annotatedContext, mux, outboundMarshaler, w, req, resp, mux.GetForwardResponseOptions()...)
+	})
 	mux.Handle(http.MethodPost, pattern_WorkerService_ReportTasks_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
 		defer cancel()
@@ -1224,35 +1306,37 @@ func (m response_WorkerService_DrainWorker_0) XXX_ResponseBody() interface{} {
 }
 
 var (
-	pattern_WorkerService_Work_0         = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1}, []string{"v1", "workers"}, "work"))
-	pattern_WorkerService_RequestTask_0  = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "poll"))
-	pattern_WorkerService_CompleteTask_0 = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "complete"))
-	pattern_WorkerService_FailTask_0     = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "fail"))
-	pattern_WorkerService_Heartbeat_0    = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "heartbeat"))
-	pattern_WorkerService_RecordSteps_0  = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "steps"))
-	pattern_WorkerService_WriteOutput_0  = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "output"))
-	pattern_WorkerService_StartWaits_0   = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "waits"))
-	pattern_WorkerService_ReportTasks_0  = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "report"))
-	pattern_WorkerService_ListWorkers_0  = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1}, []string{"v1", "workers"}, ""))
-	pattern_WorkerService_GetWorker_0    = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, ""))
-	pattern_WorkerService_DrainWorker_0  = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "drain"))
-	pattern_WorkerService_AddWorker_0    = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1}, []string{"v1", "workers"}, ""))
-	pattern_WorkerService_RemoveWorker_0 = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, ""))
+	pattern_WorkerService_Work_0           = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1}, []string{"v1", "workers"}, "work"))
+	pattern_WorkerService_RequestTask_0    = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "poll"))
+	pattern_WorkerService_CompleteTask_0   = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "complete"))
+	pattern_WorkerService_FailTask_0       = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "fail"))
+	pattern_WorkerService_Heartbeat_0      = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "heartbeat"))
+	pattern_WorkerService_RecordSteps_0    = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "steps"))
+	pattern_WorkerService_WriteOutput_0    = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "output"))
+	pattern_WorkerService_StartWaits_0     = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "waits"))
+	pattern_WorkerService_ReportHandlers_0 = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "handlers"))
+	pattern_WorkerService_ReportTasks_0    = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "report"))
+	pattern_WorkerService_ListWorkers_0    = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1}, []string{"v1", "workers"}, ""))
+	pattern_WorkerService_GetWorker_0      = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, ""))
+	pattern_WorkerService_DrainWorker_0    = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, "drain"))
+	pattern_WorkerService_AddWorker_0      = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1}, []string{"v1", "workers"}, ""))
+	pattern_WorkerService_RemoveWorker_0   = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "workers", "worker_id"}, ""))
 )
 
 var (
-	forward_WorkerService_Work_0         = runtime.ForwardResponseStream
-	forward_WorkerService_RequestTask_0  = runtime.ForwardResponseMessage
-	forward_WorkerService_CompleteTask_0 = runtime.ForwardResponseMessage
-	forward_WorkerService_FailTask_0     = runtime.ForwardResponseMessage
-	forward_WorkerService_Heartbeat_0    = runtime.ForwardResponseMessage
-	forward_WorkerService_RecordSteps_0  = runtime.ForwardResponseMessage
-	forward_WorkerService_WriteOutput_0  = runtime.ForwardResponseMessage
-	forward_WorkerService_StartWaits_0   = runtime.ForwardResponseMessage
-	forward_WorkerService_ReportTasks_0  = runtime.ForwardResponseMessage
-	forward_WorkerService_ListWorkers_0  = runtime.ForwardResponseMessage
-	forward_WorkerService_GetWorker_0    = runtime.ForwardResponseMessage
-	forward_WorkerService_DrainWorker_0  = runtime.ForwardResponseMessage
-	forward_WorkerService_AddWorker_0    = runtime.ForwardResponseMessage
-	forward_WorkerService_RemoveWorker_0 = runtime.ForwardResponseMessage
+	forward_WorkerService_Work_0           = runtime.ForwardResponseStream
+	forward_WorkerService_RequestTask_0    = runtime.ForwardResponseMessage
+	forward_WorkerService_CompleteTask_0   = runtime.ForwardResponseMessage
+	forward_WorkerService_FailTask_0       = runtime.ForwardResponseMessage
+	forward_WorkerService_Heartbeat_0      = runtime.ForwardResponseMessage
+	forward_WorkerService_RecordSteps_0    = runtime.ForwardResponseMessage
+	forward_WorkerService_WriteOutput_0    = runtime.ForwardResponseMessage
+	forward_WorkerService_StartWaits_0     = runtime.ForwardResponseMessage
+	forward_WorkerService_ReportHandlers_0 = runtime.ForwardResponseMessage
+	forward_WorkerService_ReportTasks_0    = runtime.ForwardResponseMessage
+	forward_WorkerService_ListWorkers_0    = runtime.ForwardResponseMessage
+	forward_WorkerService_GetWorker_0      = runtime.ForwardResponseMessage
+	forward_WorkerService_DrainWorker_0    = runtime.ForwardResponseMessage
+	forward_WorkerService_AddWorker_0      = runtime.ForwardResponseMessage
+	forward_WorkerService_RemoveWorker_0   = runtime.ForwardResponseMessage
 )

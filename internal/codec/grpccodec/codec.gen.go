@@ -171,6 +171,8 @@ func (r *reader) readAssignment(b []byte, m, last *taskraftv1.Assignment) bool {
 			m.NoKeep = f.Number() != 0
 		case 74:
 			m.PayloadBlob = f.Text(last.GetPayloadBlob())
+		case 75:
+			m.SecondRun = f.Number() != 0
 		default:
 			return false
 		}
@@ -213,6 +215,7 @@ func (w *writer) writeAssignment(m *taskraftv1.Assignment) bool {
 	w.duration(72, m.Keep)
 	w.Bool(73, m.NoKeep)
 	w.Text(74, m.PayloadBlob)
+	w.Bool(75, m.SecondRun)
 	return true
 }
 
@@ -244,7 +247,7 @@ func maxSizeAssignment(m *taskraftv1.Assignment) (n int) {
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
 	n += len(m.PayloadBlob)
-	return n + 266
+	return n + 269
 }
 
 // readOutcomeReply decodes b into the empty m. If it returns false, protobuf must decode b.

@@ -226,6 +226,10 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"payload_blob":`)
 		w.text(m.PayloadBlob)
 	}
+	if m.SecondRun {
+		w.key(`"second_run":`)
+		w.flag(m.SecondRun)
+	}
 	w.close('}')
 }
 
@@ -289,6 +293,10 @@ func (w *writer) messageStep(m *taskraftv1.Step) {
 		w.key(`"result_blob":`)
 		w.text(m.ResultBlob)
 	}
+	if m.InputDigest != 0 {
+		w.key(`"input_digest":`)
+		w.failed = true
+	}
 	w.close('}')
 }
 
@@ -319,6 +327,10 @@ func (w *writer) messageStepWait(m *taskraftv1.StepWait) {
 	if m.Index != 0 {
 		w.key(`"index":`)
 		w.uint32(m.Index)
+	}
+	if m.InputDigest != 0 {
+		w.key(`"input_digest":`)
+		w.failed = true
 	}
 	w.close('}')
 }
@@ -1416,6 +1428,29 @@ func (r *reader) messageSuspend(m *taskraftv1.Suspend) *taskraftv1.Suspend {
 		case "keep":
 			r.once(&seen, 2)
 			m.Keep = r.duration()
+		case "handler":
+			r.once(&seen, 3)
+			m.Handler = r.messageSuspendedHandler(new(taskraftv1.SuspendedHandler))
+		default:
+			r.fail()
+		}
+	}
+	return m
+}
+
+func (r *reader) messageSuspendedHandler(m *taskraftv1.SuspendedHandler) *taskraftv1.SuspendedHandler {
+	var seen uint64
+	for more := r.open('{', '}'); more; more = r.next('}') {
+		switch string(r.key()) {
+		case "kept":
+			r.once(&seen, 0)
+			m.Kept = r.flag()
+		case "replay_after", "replayAfter":
+			r.once(&seen, 1)
+			m.ReplayAfter = r.duration()
+		case "cut_off", "cutOff":
+			r.once(&seen, 2)
+			m.CutOff = r.flag()
 		default:
 			r.fail()
 		}

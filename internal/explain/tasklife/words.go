@@ -22,7 +22,7 @@ var reasons = map[string]string{
 	"purged":           "the queue was purged",
 	"parent":           "a dependency did not succeed",
 	"overlapped":       "its schedule fired again",
-	"caller":           "the task that called it was cancelled",
+	"caller":           "the task that called it has finished, or no longer waits for it",
 	"no_targets":       "no worker matched",
 	"too_few_targets":  "too few workers matched",
 	"not_acknowledged": "too few workers acknowledged it",

@@ -10,3 +10,4 @@ BLOBS: Final = 5
 def lacks(feature: str, level: int) -> str:
     """Returns the message for a feature that a cluster does not have yet."""
     return f"{feature} needs feature level {level}: upgrade the masters and run taskraft cluster finalize"
+HANDLER_REPORTS: Final = 6  # also the input digests of calls

@@ -210,6 +210,8 @@ class StepRecord(Record):
     """The task has succeeded without receiving this signal."""
     result_blob: Field[str] = Field(str, "")
     """Instead of result: the reference of a blob."""
+    input_digest: Field[int] = Field(int, 0)
+    """Only in an assignment: the digest with which the call was started."""
 
 
 class StepWait(Record):
@@ -223,6 +225,8 @@ class StepWait(Record):
     task: Field[int] = Field(int, 0)
     """The called task."""
     index: Field[int] = Field(int, 0)
+    input_digest: Field[int] = Field(int, 0)
+    """As in Step."""
 
 
 class TaskRecord(Record):

@@ -4,3 +4,6 @@ export const WORKFLOWS = 4;
 /** The feature level of kept handlers, pending signals, signal-with-start and cancel signals. */
 export const KEPT_HANDLERS = 5;
 export const BLOBS = 5;
+
+/** The feature level of reports on suspended handlers, and of the input digests of calls. */
+export const HANDLER_REPORTS = 6;

@@ -399,6 +399,8 @@ export interface StepRecord {
   unreceived: boolean;
   /** Instead of result: the reference of a blob. */
   resultBlob: string;
+  /** Only in an assignment: the digest with which the call was started. */
+  inputDigest: number;
 }
 
 /** StepWait is a step that a task is waiting for. */
@@ -411,6 +413,8 @@ export interface StepWaitRecord {
   /** The called task. */
   task: number;
   index: number;
+  /** As in Step. */
+  inputDigest: number;
 }
 
 /**
@@ -1192,6 +1196,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     omitted: "boolean",
     unreceived: "boolean",
     result_blob: "string",
+    input_digest: "number",
   },
   StepWait: {
     kind: "string?",
@@ -1200,6 +1205,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     until: "timestamp?",
     task: "number",
     index: "number",
+    input_digest: "number",
   },
   Batch: {
     id: "number",

@@ -1,0 +1,86 @@
+package rpc
+
+import (
+	"context"
+	"time"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// maxHandlers limits both lists of a ReportHandlersRequest.
+const maxHandlers = 1000
+
+// ReportHandlers records news about the handlers of suspended tasks, and returns the kept ones that are no longer needed.
+func (s *Server) ReportHandlers(ctx context.Context, req *taskraftv1.ReportHandlersRequest) (*taskraftv1.ReportHandlersResponse, error) {
+	var v violations
+	v.worker(req.GetWorkerId(), req.GetBootId())
+	if n := len(req.GetReports()); n > maxHandlers {
+		v.add("reports", "got %d, want at most %d", n, maxHandlers)
+	}
+	if n := len(req.GetKept()); n > maxHandlers {
+		v.add("kept", "got %d, want at most %d", n, maxHandlers)
+	}
+	if err := v.err(); err != nil {
+		return nil, err
+	}
+	if !s.atLevel(ctx, feature.HandlerReports) {
+		return nil, tooEarly(feature.HandlerReports, "reporting handlers")
+	}
+	c := &fsmpb.Checkpoint{Worker: req.GetWorkerId(), Boot: req.GetBootId()}
+	for _, r := range req.GetReports() {
+		c.Items = append(c.Items, &fsmpb.StepDone{
+			Task: r.GetTask(), Fence: r.GetFence(), Resume: r.GetResume(),
+			Handler: &fsmpb.HandlerReport{Dropped: r.GetDropped(), Settled: r.GetSettled(), CutOff: r.GetCutOff()},
+		})
+	}
+	if len(c.Items) > 0 {
+		if _, _, err := s.checkpoint(ctx, c); err != nil {
+			return nil, err
+		}
+	}
+	gone, err := s.goneTasks(ctx, req.GetKept())
+	if err != nil {
+		return nil, s.statusOf(err)
+	}
+	return &taskraftv1.ReportHandlersResponse{Gone: gone, Position: s.position(s.node.Position())}, nil
+}
+
+// goneTasks returns the tasks that the caller will not run again. Tasks of other queues look like finished ones.
+func (s *Server) goneTasks(ctx context.Context, ids []uint64) (gone []uint64, err error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	call := callOf(ctx)
+	_, err = s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
+		for _, id := range ids {
+			queue := m.UnfinishedIn(id)
+			if queue == "" || (call != nil && !call.Caller().May(rights.Work, queue)) {
+				gone = append(gone, id)
+			}
+		}
+	})
+	return gone, err
+}
+
+// suspendedHandler checks the handler of a suspension; nil: it has none.
+func (v *violations) suspendedHandler(in *taskraftv1.Suspend) *fsmpb.SuspendedHandler {
+	h := in.GetHandler()
+	if h == nil {
+		return nil
+	}
+	replayAfter := v.duration("suspend.handler.replay_after", h.GetReplayAfter(), 0, time.Duration(fsm.MaxReplayAfter))
+	switch {
+	case in.GetKeep() != nil:
+		v.add("suspend.keep", "cannot be combined with handler")
+	case h.GetCutOff() && h.GetKept():
+		v.add("suspend.handler.cut_off", "cannot be combined with kept")
+	case h.GetCutOff() && replayAfter == 0:
+		v.add("suspend.handler.cut_off", "given without replay_after")
+	}
+	return &fsmpb.SuspendedHandler{Kept: h.GetKept(), ReplayAfter: replayAfter, CutOff: h.GetCutOff()}
+}
