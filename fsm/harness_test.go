@@ -605,7 +605,7 @@ func sameApplied(tb reporter, want, got *Applied) {
 		}
 		return e
 	})
-	if diff := gocmp.Diff(want, got, protocmp.Transform(), cmpopts.EquateEmpty(), whole, due, cmpopts.IgnoreUnexported(Event{}), gocmp.AllowUnexported(Task{}, TaskExtras{}, RareExtras{}, Steps{}, keptHandler{}), cmpopts.IgnoreFields(TaskExtras{}, "shared", "sharedHash")); diff != "" {
+	if diff := gocmp.Diff(want, got, protocmp.Transform(), cmpopts.EquateEmpty(), whole, due, cmpopts.IgnoreUnexported(Event{}), gocmp.AllowUnexported(Task{}, TaskExtras{}, RareExtras{}, Steps{}, keptHandler{}, handlerReports{}), cmpopts.IgnoreFields(TaskExtras{}, "shared", "sharedHash")); diff != "" {
 		tb.Fatalf("two machines answer differently (-one +other):\n%s", diff)
 	}
 }

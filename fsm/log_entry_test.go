@@ -171,6 +171,7 @@ func TestEntryGolden(t *testing.T) {
 			}
 			setLaterFields(whole) // TestLevel4Golden shows them
 			setLevel5Fields(whole)
+			setLevel6Fields(whole)
 			everyFieldSet(t, whole.ProtoReflect(), map[protoreflect.FullName]bool{})
 			checkGolden(t, name, c)
 		})
@@ -335,6 +336,28 @@ func TestLevel5Golden(t *testing.T) {
 		setLaterFields(c)
 		setLevel5Fields(c)
 		checkGolden(t, name+"_level5", c)
+	}
+}
+
+func setLevel6Fields(c *fsmpb.Command) {
+	switch k := c.Kind.(type) {
+	case *fsmpb.Command_Fail:
+		f := k.Fail.Items[0]
+		f.Suspend.Handler = &fsmpb.SuspendedHandler{Kept: true, ReplayAfter: 8, CutOff: true}
+		f.Park.InputDigest, f.Suspend.Start[0].InputDigest, f.Suspend.Cancel[0].InputDigest = 9, 9, 9
+	case *fsmpb.Command_Checkpoint:
+		s := k.Checkpoint.Items[0]
+		s.Handler = &fsmpb.HandlerReport{Dropped: true, Settled: true, CutOff: true}
+		s.Start[0].InputDigest = 9
+	}
+}
+
+func TestLevel6Golden(t *testing.T) {
+	for _, name := range []string{"fail", "checkpoint"} {
+		c := proto.CloneOf(everyCommand()[name])
+		setLaterFields(c)
+		setLevel6Fields(c)
+		checkGolden(t, name+"_level6", c)
 	}
 }
 

@@ -225,3 +225,38 @@ func TestRetryFromAStepAfterCompensation(t *testing.T) {
 		}
 	}
 }
+
+func TestCancelSignalOfARevokedToken(t *testing.T) {
+	for _, restricted := range []bool{false, true} {
+		k := startKeyed(t)
+		if _, err := k.UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{Name: "default", Settings: &taskraftv1.QueueSettings{RequireSignalRole: &restricted}}); err != nil {
+			t.Fatal(err)
+		}
+		worker := k.holder(k.give("blue", "work:default", "submit:default", "signal:default"))
+		trip := submit(t, k.master, &spec{})
+		suspend(t, worker, pullSteps(t, worker, 1), &taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_CALL, Name: "hotel", Call: &spec{}, CancelSignal: "undo"})
+		suspend(t, worker, pullSteps(t, worker, 2), &taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SIGNAL, Name: "undo"})
+		if _, err := k.RemoveToken(t.Context(), &taskraftv1.RemoveTokenRequest{Name: "blue"}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := k.KillTask(t.Context(), &taskraftv1.KillTaskRequest{Id: trip}); err != nil {
+			t.Fatal(err)
+		}
+		got, err := k.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: trip + 1})
+		signalled := got.GetTask().GetState() == taskraftv1.TaskState_READY
+		explained := strings.Contains(got.GetTask().GetError(), "without its cancel signal")
+		if err != nil || signalled == restricted || explained != restricted {
+			t.Errorf("restricted %t: %v, %v", restricted, got, err)
+		}
+	}
+}
+
+func TestTasksOfOtherQueuesAreGone(t *testing.T) {
+	k := startKeyed(t)
+	worker := k.holder(k.give("worker", "work:default"))
+	own, foreign := submit(t, k.master, &spec{}), submit(t, k.master, &spec{Queue: "payments"})
+	got, err := worker.ReportHandlers(t.Context(), &taskraftv1.ReportHandlersRequest{WorkerId: "w1", BootId: "b", Kept: []uint64{own, foreign}})
+	if err != nil || len(got.GetGone()) != 1 || got.GetGone()[0] != foreign {
+		t.Errorf("got %v, %v, want only task %d", got, err, foreign)
+	}
+}

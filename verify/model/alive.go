@@ -12,6 +12,10 @@ type alive struct {
 	under, session uint64 // the attempt that was suspended so
 	eager          uint64 // an attempt whose handler can continue
 	promised       bool   // to that session
+
+	// From level 6 on.
+	gone, quiet uint64 // attempts whose handlers are no longer in memory, and have no work left
+	againAt     int64  // when the task is replayed in case that work was lost; 0: never
 }
 
 // aliveIn returns the attempt whose handler is alive, which can only be the last that has ended.
@@ -20,14 +24,15 @@ func (t *Task) aliveIn() (ended, bool) {
 		return ended{}, false
 	}
 	last := t.ended[len(t.ended)-1]
-	return last, last.fence == t.alive.under
+	return last, last.fence == t.alive.under && last.fence != t.alive.gone
 }
 
 // rouse makes a suspended task ready, but first gives the worker that has its handler a while to take it.
 func (m *Table) rouse(t *Task) {
 	_, isAlive := t.aliveIn()
+	t.alive.againAt = 0
 	switch s := m.sessions[t.alive.session]; {
-	case t.alive.promised && t.wakeAt > m.now:
+	case t.alive.promised && isAlive && t.wakeAt > m.now:
 	case !t.alive.promised && isAlive && s != nil && !s.draining && !m.workers[s.worker].Drained:
 		t.alive.promised, t.wakeAt = true, m.now+second/10+int64(len(t.steps))*second/2000
 	default:
@@ -35,7 +40,29 @@ func (m *Table) rouse(t *Task) {
 	}
 }
 
-func (t *Task) wake() { t.State, t.parked, t.wakeAt, t.alive.promised = Ready, false, 0, false }
+func (t *Task) wake() {
+	t.State, t.parked, t.wakeAt, t.alive.promised = Ready, false, 0, false
+	t.alive.againAt = 0
+}
+
+// rouseUnasked is rouse when no wait has ended. A replay then queues like a new task.
+func (m *Table) rouseUnasked(t *Task) {
+	if _, isAlive := t.aliveIn(); !isAlive {
+		t.Eligible = m.now
+	}
+	m.rouse(t)
+}
+
+// leaveHandler notes how a running attempt describes the handler that it suspends.
+func (m *Table) leaveHandler(t *Task, h *fsmpb.SuspendedHandler) {
+	t.alive.under, t.alive.session = t.Fence, t.Session
+	if !h.GetKept() {
+		t.alive.gone = t.Fence
+	}
+	if h.GetReplayAfter() > 0 && t.alive.quiet != t.Fence {
+		t.alive.againAt = m.now + h.GetReplayAfter()
+	}
+}
 
 // wakePromised makes up to n tasks ready that wait for a session.
 func (m *Table) wakePromised(s *session, n int) {
@@ -52,7 +79,7 @@ func (m *Table) wakePromised(s *session, n int) {
 	}
 }
 
-// continueAlive answers a worker whose kept handler can continue.
+// continueAlive answers a worker that reports on a suspended handler.
 func (m *Table) continueAlive(c *fsmpb.Checkpoint, i *fsmpb.StepDone) string {
 	t, current, outcome := m.checkFence(report{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "step", 0})
 	if t == nil || outcome == "UNKNOWN_TASK" {
@@ -63,10 +90,21 @@ func (m *Table) continueAlive(c *fsmpb.Checkpoint, i *fsmpb.StepDone) string {
 	switch {
 	case isAlive && t.State == Running && t.Worker == last.worker && t.Boot == last.boot:
 		return "DUPLICATE"
-	case current && t.State != Stopping, isAlive && !t.held():
+	case current && t.State != Stopping, last.fence == i.GetFence() && t.alive.under == last.fence && !t.held():
 		m.touch(t)
-		if t.alive.eager = i.GetFence(); t.parked {
+		if i.GetHandler().GetDropped() || i.GetHandler().GetCutOff() {
+			t.alive.gone = i.GetFence()
+		}
+		if i.GetHandler().GetSettled() {
+			t.alive.quiet, t.alive.againAt = i.GetFence(), 0
+		}
+		if i.GetResume() {
+			t.alive.eager = i.GetFence()
+		}
+		if t.alive.promised {
 			m.rouse(t)
+		} else if t.parked && i.GetResume() {
+			m.rouseUnasked(t)
 		}
 		return "ACCEPTED"
 	}

@@ -147,7 +147,14 @@ func (t *Task) leaveSignals(read []*fsmpb.ReceivedSignals) (succeeds bool) {
 func (m *Table) bidFarewell(t *Task) bool {
 	begun := t.Attempts > 0 || len(t.waits) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.kind != aSignal })
 	s, from := step{label: label{kind: aSignal, name: t.farewell}, request: fmt.Sprint("cancellation ", t.Generation)}, m.numbered(t.Maker)
-	if t.farewell == "" || !begun || t.Maker != 0 && from == nil || m.queues[t.Queue].set.GetRequireSignalRole() && !from.may("signal", t.Queue) {
+	if t.farewell == "" || !begun {
+		return false
+	}
+	revoked, guarded := t.Maker != 0 && from == nil, m.queues[t.Queue].set.GetRequireSignalRole()
+	if (revoked && m.level < 6) || (guarded && (revoked || !from.may("signal", t.Queue))) {
+		if m.level >= 6 {
+			t.Error = "cancelled without its cancel signal: its queue requires the role signal, and the token that called it is revoked or lacks that role"
+		}
 		return false
 	}
 	if from != nil {

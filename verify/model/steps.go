@@ -124,7 +124,7 @@ func (m *Table) checkpoint(c *fsmpb.Checkpoint) Result {
 	for _, i := range c.GetItems() {
 		t, current, outcome := m.checkFence(report{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "step", 0})
 		switch {
-		case i.GetResume():
+		case i.GetResume() || i.GetHandler() != nil:
 			outcome = m.continueAlive(c, i)
 		case current && t.State == Stopping:
 			if m.level >= 4 && len(i.GetStart()) == 0 && i.GetDeferral() == nil {

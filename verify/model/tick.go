@@ -263,6 +263,7 @@ func (m *Table) nextDue(spareBefore int64) (first *Task) {
 // due is when something happens to the task by itself; 0: never.
 func (t *Task) due() int64 {
 	at := t.unstartedBy()
+	at = sooner(at, t.alive.againAt)
 	if t.parked && t.deferral != nil {
 		at = sooner(at, t.deferral.from)
 	}

@@ -119,6 +119,9 @@ func (m *Table) catchUp(t *Task) int {
 func (m *Table) wakeFor(t *Task, from int) {
 	if t.parked && m.matter(t, t.steps[from:]) {
 		m.rouse(t)
+	} else if t.parked && t.alive.againAt != 0 && t.alive.againAt <= m.now {
+		t.alive.gone = t.alive.under
+		m.rouseUnasked(t)
 	}
 }
 
@@ -266,6 +269,9 @@ func (m *Table) park(t *Task, digest uint64, c *fsmpb.Suspend) {
 	if c.GetKeep() > 0 {
 		t.alive.under, t.alive.session, t.wakeAt = fence, t.Session, m.now+c.GetKeep()
 	}
+	if c.GetHandler() != nil {
+		m.leaveHandler(t, c.GetHandler())
+	}
 	t.endAttempt("parked", "fail", digest)
 	t.clearAttempt()
 	t.Result, t.ResultBlob, t.Error, t.Reason = nil, "", "", ""
@@ -286,7 +292,7 @@ func (m *Table) park(t *Task, digest uint64, c *fsmpb.Suspend) {
 	if !t.defersUnder(fence) {
 		t.deferral = nil
 	}
-	there = there || wentOn || gaveUp && t.deferral != nil || m.needsNoRoom(t) || c.GetKeep() > 0 && t.alive.eager == fence
+	there = there || wentOn || gaveUp && t.deferral != nil || m.needsNoRoom(t)
 	if m.level >= 4 {
 		if len(all) > 0 {
 			m.progress(t)
@@ -296,6 +302,8 @@ func (m *Table) park(t *Task, digest uint64, c *fsmpb.Suspend) {
 	}
 	if t.State, t.parked = Scheduled, true; there {
 		m.rouse(t)
+	} else if t.alive.under == fence && t.alive.eager == fence {
+		m.rouseUnasked(t)
 	}
 	m.submitCalled(t, all)
 }

@@ -51,7 +51,9 @@ func (o *worker) runWorkflow(j *job, t *fsm.Task) {
 				suspend.Cancel = append(suspend.Cancel, &fsmpb.Park{Kind: uint32(w.Kind), Name: w.Name, Index: w.Index})
 			}
 		}
-		if env.has(feature.KeptHandlers) && env.chance(0.5) {
+		if env.has(feature.HandlerReports) && env.chance(0.5) {
+			suspend.Handler = o.suspendHandler(j)
+		} else if env.has(feature.KeptHandlers) && env.chance(0.5) {
 			if suspend.Keep = 1 + env.rng.Int64N(3*second); env.chance(0.3) {
 				o.in(env.rng.Int64N(second), func() { o.checkpoint(j, &fsmpb.StepDone{Resume: true}, func() {}) })
 			}
@@ -60,6 +62,24 @@ func (o *worker) runWorkflow(j *job, t *fsm.Task) {
 	case env.chance(0.5) && slices.ContainsFunc(s.Done, func(d fsm.Step) bool { return d.Error != "" }):
 		j.verb = "permanent"
 	}
+}
+
+// suspendHandler draws the state of a suspended handler, and reports on it that may overtake the suspension.
+func (o *worker) suspendHandler(j *job) *fsmpb.SuspendedHandler {
+	env := o.env
+	h := &fsmpb.SuspendedHandler{Kept: env.chance(0.7)}
+	if env.chance(0.7) {
+		h.ReplayAfter = 1 + env.rng.Int64N(2*second)
+		h.CutOff = !h.Kept
+	}
+	for range env.rng.IntN(3) {
+		report := &fsmpb.StepDone{
+			Resume:  env.chance(0.2),
+			Handler: &fsmpb.HandlerReport{Dropped: env.chance(0.4), Settled: env.chance(0.4), CutOff: env.chance(0.2)},
+		}
+		o.in(env.rng.Int64N(2*second), func() { o.checkpoint(j, report, func() {}) })
+	}
+	return h
 }
 
 // rateLimited plays the leader, which at times leaves out child tasks because of a token's rate limit.
@@ -121,6 +141,9 @@ func (o *worker) waits(t *fsm.Task) (all []*fsmpb.Park) {
 			}
 			if env.has(feature.PendingSignals) && env.chance(0.25) {
 				p.CancelSignal = "s0"
+			}
+			if env.has(feature.InputDigests) {
+				p.InputDigest = t.Fence
 			}
 			if grouped {
 				p.Group, p.Limit = "g", 1+t.Attempts/2%2 // as if a deployment had changed it
