@@ -32,7 +32,7 @@ func init() {
 	})
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +51,7 @@ type site struct {
 
 func newSite(t *testing.T) *site { return newSiteWith(t, languages) }
 
-func newSiteWith(t *testing.T, languages []string, masterArgs ...string) *site {
+func newSiteWith(t testing.TB, languages []string, masterArgs ...string) *site {
 	t.Helper()
 	s := prepareSite(t, languages, masterArgs...)
 	s.startMasters(t, "")
@@ -60,7 +60,7 @@ func newSiteWith(t *testing.T, languages []string, masterArgs ...string) *site {
 }
 
 // prepareSite returns a site in which nothing runs yet.
-func prepareSite(t *testing.T, languages []string, masterArgs ...string) *site {
+func prepareSite(t testing.TB, languages []string, masterArgs ...string) *site {
 	t.Helper()
 	if os.Getenv("E2E_BINARY") == "" && flag.Lookup("test.run").Value.String() == "" {
 		t.Skip("needs the binary and all SDKs: make sdk-workflows builds them")
@@ -92,7 +92,7 @@ func prepareSite(t *testing.T, languages []string, masterArgs ...string) *site {
 }
 
 // startMasters starts the cluster, with TLS if there is a key file, and connects the client.
-func (s *site) startMasters(t *testing.T, keyFile string) {
+func (s *site) startMasters(t testing.TB, keyFile string) {
 	t.Helper()
 	must(t, s.UseKey(keyFile))
 	must(t, s.Start())
@@ -104,7 +104,7 @@ func (s *site) startMasters(t *testing.T, keyFile string) {
 	must(t, err)
 }
 
-func (s *site) startWorkers(t *testing.T, languages []string) {
+func (s *site) startWorkers(t testing.TB, languages []string) {
 	t.Helper()
 	for _, language := range languages {
 		must(t, s.startWorker(language, repository))

@@ -1,0 +1,59 @@
+package workflows
+
+import (
+	"flag"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/clock/sleep"
+	"github.com/taskraft/taskraft/lab/localcluster"
+)
+
+var (
+	parked = flag.Int("parked", 100_000, "suspended workflows of BenchmarkParked")
+	settle = flag.Duration("settle", 90*time.Second, "how long BenchmarkParked lets them settle")
+)
+
+// BenchmarkParked suspends workflows on a race in one cluster, and compares ordinary tasks of their queues with those of
+// a second cluster, by turns. It also counts the workflows' attempts, of which each needs one.
+func BenchmarkParked(b *testing.B) {
+	crowded, empty := newSiteWith(b, languages), newSiteWith(b, languages)
+	for _, language := range languages {
+		crowded.runMany(b, client.Task{Queue: language, Kind: "race"}, *parked)
+	}
+	must(b, sleep.For(b.Context(), *settle))
+	for _, language := range languages {
+		b.Run(language, func(b *testing.B) {
+			const tasks = 20_000
+			ordinary := client.Task{Queue: language, Kind: "pad", Payload: []byte("1")}
+			var ratios []float64
+			for b.Loop() {
+				ratios = append(ratios, empty.runMany(b, ordinary, tasks).Seconds()/crowded.runMany(b, ordinary, tasks).Seconds())
+			}
+			slices.Sort(ratios)
+			b.ReportMetric(ratios[len(ratios)/2], "throughput-ratio")
+			extra := -*parked
+			for task, err := range crowded.client.List(b.Context(), "queue="+language+" AND kind=race") {
+				must(b, err)
+				extra += int(task.GetAttempts())
+			}
+			b.ReportMetric(float64(extra), "extra-attempts")
+		})
+	}
+}
+
+// runMany returns how long it takes until n copies of a task have finished or are suspended.
+func (s *site) runMany(b *testing.B, task client.Task, n int) time.Duration {
+	began := time.Now()
+	for part := range slices.Chunk(slices.Repeat([]client.Task{task}, n), 1000) {
+		_, err := s.client.SubmitMany(b.Context(), part)
+		must(b, err)
+	}
+	must(b, localcluster.Poll(b.Context(), 5*time.Millisecond, "an idle queue", func() bool {
+		q, err := s.client.Queue(b.Context(), task.Queue)
+		return err == nil && q.GetReady()+q.GetRunning() == 0
+	}))
+	return time.Since(began)
+}
