@@ -14,7 +14,8 @@ type Worker struct {
 }
 
 // Work starts a worker that runs until [Worker.Stop] or [Master.Close]. Unset fields of cfg get
-// defaults: the master's address, an id, eight slots and the master's logger.
+// defaults: the master's address, an id, eight slots and the master's logger. Unless you set MaxKept, a workflow is
+// replayed after every wait, as it can be in production.
 func (m *Master) Work(cfg worker.Config) *Worker {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -26,6 +27,9 @@ func (m *Master) Work(cfg worker.Config) *Worker {
 	}
 	if cfg.Slots == 0 {
 		cfg.Slots = 8
+	}
+	if cfg.MaxKept == 0 {
+		cfg.MaxKept = -1
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = m.cfg.Logger

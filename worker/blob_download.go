@@ -9,6 +9,7 @@ import (
 
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -35,19 +36,21 @@ func valueOf(ctx context.Context, input uint64, inline []byte, ref string) ([]by
 	return download(ctx, input, ref)
 }
 
+func (a *attempt) payloadSize() int { return max(len(a.task.Payload), blobref.Size(a.payloadBlob)) }
+
 // load downloads the payload and the step results before the handler starts, so that the order of a replay does not
 // depend on downloads.
 func (a *attempt) load(ctx context.Context) (err error) {
-	if a.payloadBlob != "" {
+	if a.payloadBlob != "" && len(a.task.Payload) == 0 {
 		a.task.Payload, err = download(ctx, 0, a.payloadBlob)
 	}
-	h := a.steps.Load()
+	h := usedHistory(ctx)
 	if h == nil || err != nil {
 		return err
 	}
 	var large []*taskraftv1.Step
 	for _, s := range h.steps {
-		if s.GetKind() == taskraftv1.StepKind_STEP_RUN && s.GetResultBlob() != "" {
+		if s.GetKind() == taskraftv1.StepKind_STEP_RUN && s.GetResultBlob() != "" && len(s.GetResult()) == 0 {
 			large = append(large, s)
 		}
 	}

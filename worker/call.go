@@ -119,7 +119,12 @@ func (h *history) prepareCall(ctx context.Context, p *taskraftv1.Park) (err erro
 	if _, err := checkCall(ctx, name, p.GetCall()); err != nil {
 		return err
 	}
-	if done, err := h.take(idOf(p)); err != nil || done != nil {
+	done, err := h.take(idOf(p))
+	if err != nil {
+		return err
+	}
+	p.InputDigest = inputDigest(p.GetCall())
+	if err := h.checkInput(ctx, p); err != nil || done != nil {
 		return err
 	}
 	return Permanent(recorderOf(ctx).w.home.checkFollowing(p.GetCall()))
@@ -147,6 +152,9 @@ func (h *history) childResult(ctx context.Context, done *taskraftv1.Step) (Resul
 		return Result{}, &CallError{Task: done.GetTask(), Text: child.GetState().String() + ": " + why}
 	}
 	data, err := valueOf(ctx, child.GetId(), child.GetResult(), child.GetResultBlob())
+	h.mu.Lock()
+	h.childBytes += len(data)
+	h.mu.Unlock()
 	return Result{Data: data, ContentType: child.GetResultContentType()}, err
 }
 

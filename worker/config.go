@@ -81,9 +81,11 @@ type Config struct {
 	// Slots is the worker's concurrency: the number of handlers that run at the same time, at most
 	// 4096. The default is one per CPU.
 	Slots int
-	// MaxKept is how many handlers of long workflows stay alive while their tasks are suspended, so that they need no
+	// MaxKept is how many handlers of workflows stay alive while their tasks are suspended, so that they need no
 	// replay. They occupy no slot. Zero means 1,000, and a negative number none.
 	MaxKept int
+	// MaxKeptBytes limits the total size of their payloads and histories. Zero means 64 MiB.
+	MaxKeptBytes int
 	// Labels describe the worker. Tasks and broadcasts can require them for routing.
 	Labels map[string]string
 	// Has is the worker's capacity of up to 8 resources, such as {"gpu": 2, "mem": 64 << 30}. A
@@ -176,6 +178,9 @@ func (c *Config) complete(boot string) error {
 	}
 	if c.StopGrace == 0 {
 		c.StopGrace = d.StopGrace
+	}
+	if c.MaxKeptBytes == 0 {
+		c.MaxKeptBytes = 64 << 20
 	}
 	if c.MaxKept == 0 {
 		c.MaxKept = 1000

@@ -3,7 +3,6 @@ package worker
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -69,8 +68,11 @@ func (c *taskContext) Err() error                  { return c.get().Err() }
 
 // Value is also called by every context that was derived from this one.
 func (c *taskContext) Value(key any) any {
-	if key == (attemptKey{}) {
+	switch key.(type) {
+	case attemptKey:
 		return c.of
+	case keptKey, operationKey:
+		return nil
 	}
 	return c.get().Value(key)
 }
@@ -79,44 +81,46 @@ func (c *taskContext) Value(key any) any {
 // that attempt, unless that was suspended.
 type relayContext struct {
 	base    context.Context
-	attempt *atomic.Pointer[attempt]
+	handler *keptHandler
 	done    chan struct{}
 }
 
-func (c *relayContext) Deadline() (time.Time, bool) { return c.attempt.Load().ctx.Deadline() }
+func (c *relayContext) Deadline() (time.Time, bool) { return c.handler.attempt.Load().ctx.Deadline() }
 func (c *relayContext) Done() <-chan struct{}       { return c.done }
 
 func (c *relayContext) Err() error {
 	select {
 	case <-c.done:
-		return c.attempt.Load().ctx.Err()
+		return c.handler.attempt.Load().ctx.Err()
 	default:
 		return nil
 	}
 }
 
 func (c *relayContext) Value(key any) any {
+	if key == (keptKey{}) {
+		return c.handler
+	}
 	if key == (attemptKey{}) || c.Err() != nil { // context.Cause looks here too
-		return c.attempt.Load().ctx.Value(key)
+		return c.handler.attempt.Load().ctx.Value(key)
 	}
 	return c.base.Value(key)
 }
 
-// keptHandler returns nil unless the attempt's handler can outlive it.
-func (a *attempt) keptHandler() *keptHandler {
-	if h := a.steps.Load(); h != nil {
-		return h.kept
-	}
-	return nil
+type keptKey struct{}
+
+// keptOf returns nil unless the handler of ctx can outlive its attempt.
+func keptOf(ctx context.Context) *keptHandler {
+	k, _ := ctx.Value(keptKey{}).(*keptHandler)
+	return k
 }
 
 // lifeOf returns the context with which the worker has called the handler of ctx.
 func lifeOf(ctx context.Context) context.Context {
-	a := attemptOf(ctx)
-	if k := a.keptHandler(); k != nil {
+	if k := keptOf(ctx); k != nil {
 		return k.ctx
 	}
-	return &a.ctx
+	return &attemptOf(ctx).ctx
 }
 
 // attemptKey leads from a handler's context to its attempt.
@@ -130,7 +134,7 @@ func attemptOf(ctx context.Context) *attempt {
 // TaskOf returns the running task from a handler's context or any context derived from it. It
 // returns nil outside a handler. Do not retain the task after the handler returns.
 //
-// The handler of a long workflow can continue in a later attempt, so call TaskOf again after a wait for the current
+// The handler of a workflow can continue in a later attempt, so call TaskOf again after a wait for the current
 // fencing token and deadline.
 func TaskOf(ctx context.Context) *Task {
 	if a := attemptOf(ctx); a != nil {

@@ -75,13 +75,20 @@
 //	saga.go           their compensation
 //	marker.go         the steps that the worker adds by itself
 //	history.go        the steps and waits of earlier attempts, and their limits
-//	future.go         waits, and the choice among them
+//	future.go         waits
+//	select.go         the choice among them
+//	order.go          the order in which goroutines get results
 //	sleep.go          timers
 //	signal.go         signals
 //	call.go           child tasks
+//	callcheck.go      mixed-up and forgotten child tasks
+//	idle.go           when a handler only waits
+//	drop.go           how it then unwinds
+//	rerun.go          more time for its slow goroutines
 //	suspend.go        how the masters learn of waits
 //	kept.go           a handler that outlives its attempts
 //	keptset.go        all of them
+//	keptreports.go    what the masters learn of them
 //	restart.go        continuing with an empty history
 //	inputs.go         the tasks that came before
 //	blob_values.go    which results and payloads become blobs

@@ -10,9 +10,33 @@ import (
 
 // execute runs one attempt.
 func (w *worker) execute(a *attempt) report {
-	if h := a.steps.Load(); h != nil {
-		return w.executeWorkflow(a, h)
+	r := w.runOrResume(a)
+	for r.rerun != nil {
+		r = w.runKept(a, r.rerun)
 	}
+	return r
+}
+
+// runOrResume resumes a kept handler, or runs the handler from the top.
+func (w *worker) runOrResume(a *attempt) report {
+	h := a.steps.Load()
+	if h == nil {
+		return w.runHandler(&a.ctx, a)
+	}
+	if k := w.kept.take(a.task.ID); k != nil {
+		if k.resume(a, h) {
+			return k.serve(a)
+		}
+		k.discard()
+		k.cancel(nil)
+	}
+	switch {
+	case h.resumes != 0: // its next assignment has the whole history
+		return release(&a.task)
+	case h.advice > 0 && w.cfg.MaxKept > 0 && !h.secondRun: // a second run may need its attempt while it unwinds
+		return w.runKept(a, h)
+	}
+	h.root = a.goroutine
 	return w.runHandler(&a.ctx, a)
 }
 
@@ -30,8 +54,7 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 	defer func() {
 		if p := recover(); p != nil {
 			w.log.Warn("handler panicked", "worker", w.cfg.ID, "task", t.ID, "attempt", t.Attempt, "err", p)
-			last, _ := a.last()
-			r = reportOf(last, Result{}, panicError(p), w.cfg.MaxResult)
+			r = w.reportReturn(ctx, Result{}, panicError(p))
 		}
 	}()
 	h := w.cfg.Handlers[t.Kind]
@@ -46,20 +69,51 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 		return reportOf(a, Result{}, err, w.cfg.MaxResult)
 	}
 	res, err := h(ctx, t)
-	a, valid := a.last()
-	if !valid {
-		return release(&a.task)
+	return w.reportReturn(ctx, res, err)
+}
+
+// reportReturn returns the report of a handler that has returned.
+func (w *worker) reportReturn(ctx context.Context, res Result, err error) report {
+	h := usedHistory(ctx)
+	if h == nil {
+		return w.reportResult(ctx, res, err)
 	}
-	if verdict := a.steps.Load().verdict(); verdict != nil && (IsPermanent(err) || !errors.Is(err, verdict)) {
+	h.indexed.Do(h.index)
+	verdict := h.verdict()
+	if verdict != nil && (IsPermanent(err) || !errors.Is(err, verdict)) {
 		res, err = Result{}, verdict
 	}
+	e := h.conclude(ctx, err)
+	a := attemptOf(ctx)
+	switch {
+	case e.discarded:
+		h.kept.reportEnding(e)
+		return release(&a.task)
+	case !e.suspend || (verdict != nil && !isParked(verdict)):
+		r := w.reportResult(ctx, res, err)
+		if r.complete != nil {
+			h.reportSignals(ctx, r.complete)
+			h.warnOfUnawaited(ctx)
+		}
+		return r
+	case e.rerun != nil:
+		if next := h.forRerun(ctx, *e.rerun); next != nil {
+			return report{rerun: next}
+		}
+		return release(&a.task)
+	}
+	failure, err := h.suspension(ctx, err, e.doubt)
+	if err != nil {
+		return w.reportResult(ctx, res, err)
+	}
+	return report{fail: failure}
+}
+
+// reportResult is reportReturn for a success or a failure.
+func (w *worker) reportResult(ctx context.Context, res Result, err error) (r report) {
+	a := attemptOf(ctx)
 	if err == nil {
 		err = Permanent(w.home.checkFollowing(res.FollowUp...))
-	}
-	if p, ok := errors.AsType[*parkError](err); ok && !IsPermanent(err) {
-		if r.fail, err = suspension(ctx, p); err == nil {
-			return w.consider(a, r)
-		}
 	}
 	if err != nil {
 		w.table.awaitRepair(a.task.Fence, err)
@@ -72,18 +126,5 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 	} else {
 		r = reportOf(a, res, err, w.cfg.MaxResult)
 	}
-	if steps := a.steps.Load(); steps != nil && r.complete != nil {
-		steps.reportSignals(ctx, r.complete)
-	}
 	return w.consider(a, r)
-}
-
-// last returns the attempt that gets the report of a's handler, which has returned. A discarded handler has no valid one.
-func (a *attempt) last() (last *attempt, valid bool) {
-	k := a.keptHandler()
-	if k == nil {
-		return a, true
-	}
-	err := k.pin()
-	return k.attempt.Load(), err == nil
 }

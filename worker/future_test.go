@@ -64,6 +64,9 @@ func TestFutures(t *testing.T) {
 				return "retried", nil
 			}
 			_, parked := worker.WaitSignal[int](ctx, "never", 0)
+			if !errors.Is(parked, worker.ErrParked) {
+				return nil, parked
+			}
 			_, _ = worker.Step(ctx, "blip", func(context.Context) (int, error) {
 				blips.Add(1)
 				return 0, worker.RetryAfter(errors.New("reset"), time.Millisecond)

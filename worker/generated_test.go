@@ -3,11 +3,13 @@ package worker_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,7 +31,7 @@ type form struct {
 func generate(r *rand.Rand, name string, depth int) form {
 	kinds := []string{"step", "child", "sleep", "signal", "race", "abandoned"}
 	if depth > 0 {
-		kinds = []string{"sequence", "errgroup", "limiter", "channel"}
+		kinds = []string{"sequence", "errgroup", "limiter", "channel", "defer", "ignore", "wrap", "late"}
 	}
 	f := form{kind: kinds[r.IntN(len(kinds))], name: name}
 	for i := 0; depth > 0 && i < 3; i++ {
@@ -46,16 +48,29 @@ func (f form) points() []string {
 	return all
 }
 
+// way is how a generated handler is run. Each has its own queue and worker.
+type way struct {
+	name    string
+	maxKept int
+	helpers bool // every part is called through a goroutine
+}
+
+// With room for two handlers, those of concurrent tasks evict each other at random.
+var ways = []way{{name: "replayed", maxKept: -1}, {name: "kept", maxKept: 1000}, {name: "evicted", maxKept: 2}, {name: "helpers", maxKept: 1000, helpers: true}}
+
 // play is one task of a generated handler, whose run is ended once at a point.
 type play struct {
 	root form
 	c    *client.Client
-	kept bool
+	way  way
+	// Without a kill, every error is a suspension, and its handling must have no effect.
+	undisturbed bool
 
-	mu      sync.Mutex
-	killAt  string
-	killed  bool // in this run
-	effects []string
+	mu       sync.Mutex
+	killAt   string
+	killed   bool // in this run
+	effects  []string
+	attempts int
 }
 
 var errKilled = worker.RetryAfter(errors.New("killed"), time.Millisecond)
@@ -73,7 +88,7 @@ func (p *play) pass(point string) error {
 }
 
 func (p *play) handle(ctx context.Context) (string, error) {
-	if p.kept {
+	if p.way.maxKept > 0 && !p.way.helpers {
 		if err := lengthen(ctx); err != nil {
 			return "", err
 		}
@@ -81,6 +96,7 @@ func (p *play) handle(ctx context.Context) (string, error) {
 	got, err := p.run(ctx, p.root)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.attempts = worker.TaskOf(ctx).Attempt
 	if p.killed {
 		p.killed, err = false, errKilled
 	}
@@ -91,7 +107,15 @@ func (p *play) run(ctx context.Context, f form) (string, error) {
 	if err := p.pass("before " + f.name); err != nil {
 		return "", err
 	}
-	got, err := p.do(ctx, f)
+	var got any
+	var err error
+	if p.way.helpers {
+		var helper sync.WaitGroup
+		helper.Go(func() { got, err = p.do(ctx, f) })
+		helper.Wait()
+	} else {
+		got, err = p.do(ctx, f)
+	}
 	if err == nil {
 		err = p.pass("after " + f.name)
 	}
@@ -134,6 +158,15 @@ func (p *play) do(ctx context.Context, f form) (any, error) {
 
 func (p *play) combine(ctx context.Context, f form) (_ []string, err error) {
 	got, failures := make([]string, len(f.parts)), make(chan error, len(f.parts))
+	defer func() {
+		switch {
+		case err == nil || p.pass("unwinding") != nil:
+		case f.kind == "defer" && p.undisturbed:
+			_, _ = p.do(ctx, form{kind: "step", name: f.name + " refund"})
+		case f.kind == "wrap":
+			err = fmt.Errorf("%s: %v", f.name, err)
+		}
+	}()
 	g, inGroup := errgroup.WithContext(ctx)
 	if f.kind == "limiter" {
 		g.SetLimit(2)
@@ -143,7 +176,14 @@ func (p *play) combine(ctx context.Context, f form) (_ []string, err error) {
 		switch {
 		case f.kind == "channel":
 			go func() { failures <- run() }()
-		case f.kind != "sequence":
+		case f.kind == "ignore" && p.undisturbed:
+			_ = run()
+		case f.kind == "late":
+			g.Go(func() error {
+				<-time.After(time.Duration(i) * 3 * time.Millisecond)
+				return run()
+			})
+		case f.kind == "errgroup" || f.kind == "limiter":
 			g.Go(run)
 		case err == nil:
 			err = run()
@@ -155,35 +195,87 @@ func (p *play) combine(ctx context.Context, f form) (_ []string, err error) {
 	return got, errors.Join(err, g.Wait())
 }
 
-func TestGeneratedHandlersSurviveAKillAtEveryPoint(t *testing.T) {
+// startPlays returns a function that runs a play as a task, and describes its result and effects.
+func startPlays(t *testing.T) func(*play) string {
 	m := tasktest.Start(t)
 	var plays sync.Map
-	m.Work(worker.Config{Slots: 8, Handlers: task.Handlers(twice, task.Handle(flow, func(ctx context.Context, n int) (string, error) {
+	var count atomic.Int64
+	handlers := task.Handlers(twice, task.Handle(flow, func(ctx context.Context, n int) (string, error) {
 		p, _ := plays.Load(n)
 		return p.(*play).handle(ctx)
-	}))})
-	outcome := func(n int, p *play) string {
+	}))
+	m.Work(worker.Config{Handlers: handlers})
+	for _, w := range ways {
+		m.Work(worker.Config{Slots: 64, MaxKept: w.maxKept, Queues: []worker.Queue{{Name: w.name}}, Handlers: handlers})
+	}
+	return func(p *play) string {
+		n := int(count.Add(1))
+		p.c, p.undisturbed = m.Client(), p.killAt == ""
 		plays.Store(n, p)
-		got, err := flow.Run(t.Context(), m.Client(), n)
+		got, err := flow.Run(t.Context(), m.Client(), n, func(t *client.Task) { t.Queue = p.way.name })
 		p.mu.Lock()
 		defer p.mu.Unlock()
+		if most := 3 * len(p.root.points()); p.attempts > most {
+			t.Errorf("%s: %d attempts, want at most %d", p.way.name, p.attempts, most)
+		}
 		slices.Sort(p.effects)
 		return fmt.Sprint(got, " ", err, " ", strings.Join(p.effects, ","))
 	}
+}
+
+// expected returns the result and the effects of a form as ordinary Go code.
+func (f form) expected() (result string, effects []string) {
+	var got any
+	switch f.kind {
+	case "step", "signal":
+		got, effects = f.name, []string{f.name}
+	case "child":
+		got = 2 * len(f.name)
+	case "race":
+		got = 2
+	case "sleep", "abandoned":
+	default:
+		var results []string
+		for _, part := range f.parts {
+			one, more := part.expected()
+			results, effects = append(results, one), append(effects, more...)
+		}
+		got = results
+	}
+	return fmt.Sprint(f.kind, ":", got), effects
+}
+
+func checkPlay(t *testing.T, run func(*play) string, seed uint64, p *play) {
+	result, effects := p.root.expected()
+	want, killAt := fmt.Sprint(result, " <nil> ", strings.Join(effects, ",")), p.killAt
+	if got := run(p); got != want {
+		t.Error(invariant.Violation("S45", "seed %d, %s, killed %q:\n got %s\nwant %s", seed, p.way.name, killAt, got, want))
+	}
+}
+
+var seeds = flag.Uint64("seeds", 30, "how many handlers TestGeneratedHandlersBehaveTheSameInEveryWay generates")
+
+func TestGeneratedHandlersBehaveTheSameInEveryWay(t *testing.T) {
+	run := startPlays(t)
+	var all errgroup.Group
+	all.SetLimit(64)
+	for seed := range *seeds {
+		root := generate(rand.New(rand.NewPCG(seed, 0)), "f", 3)
+		for _, w := range ways {
+			all.Go(func() error { checkPlay(t, run, seed, &play{root: root, way: w}); return nil })
+		}
+	}
+	_ = all.Wait()
+}
+
+func TestGeneratedHandlersSurviveAKillAtEveryPoint(t *testing.T) {
+	run := startPlays(t)
 	for seed := range uint64(6) {
 		root := generate(rand.New(rand.NewPCG(seed, 0)), "f", 2)
-		want := outcome(-1, &play{root: root, c: m.Client()})
-		if !strings.Contains(want, " <nil> ") {
-			t.Fatalf("seed %d fails undisturbed: %s", seed, want)
-		}
 		var all sync.WaitGroup
-		for i, point := range root.points() {
-			for j, kept := range []bool{false, true} {
-				all.Go(func() {
-					if got := outcome(2*i+j, &play{root: root, c: m.Client(), kept: kept, killAt: point}); got != want {
-						t.Error(invariant.Violation("S45", "seed %d, kept %t, killed %s:\n got %s\nwant %s", seed, kept, point, got, want))
-					}
-				})
+		for _, point := range root.points() {
+			for _, w := range ways[:2] {
+				all.Go(func() { checkPlay(t, run, seed, &play{root: root, way: w, killAt: point}) })
 			}
 		}
 		all.Wait()

@@ -39,17 +39,19 @@ func (id stepID) park() *taskraftv1.Park {
 	return &taskraftv1.Park{Kind: id.kind, Name: id.name, Index: id.index}
 }
 
-// history is one attempt's view of its task's steps and waits. The order of steps decides every
+// history is the view that one run of a handler has of its task's steps and waits. The order of steps decides every
 // race, so a replay decides as the first run did.
 type history struct {
 	steps []*taskraftv1.Step     // from earlier attempts
 	waits []*taskraftv1.StepWait // started by earlier attempts
 	round uint32
 
-	// If the handler is kept, its next attempt extends the history. That holds mu, and no operation is pinned.
-	kept    *keptHandler
-	keep    time.Duration // as the latest assignment advises
-	resumes uint64        // the attempt whose history this one continues; 0: it is whole
+	// If the handler is kept, its next attempt extends the history. That holds mu, and no operation is running.
+	kept      *keptHandler
+	advice    time.Duration // how long to keep it
+	secondRun bool          // the masters have marked it so, and the history has not grown since
+	plan      runPlan
+	resumes   uint64 // the attempt whose history this one continues; 0: it is whole
 
 	indexed       sync.Once
 	position      map[stepID]int    // in steps
@@ -62,6 +64,9 @@ type history struct {
 	fetched  map[uint64]*taskraftv1.Input
 
 	mu           sync.Mutex
+	recorded     []*taskraftv1.Step // by this attempt, without their times; nil for one that was rejected
+	childBytes   int                // of the results that were read from child tasks
+	stepErr      error              // the latest error of a step without a policy
 	used         map[stepID]bool
 	count, bytes int               // towards the limits, with open waits and running steps
 	blobBytes    int               // of large results, which bytes does not count
@@ -78,6 +83,10 @@ type history struct {
 	changed      error             // see checkType
 	waiting
 	markers
+	activity
+	unwinding
+	deliveries
+	callChecks
 }
 
 // historyOf returns the history of the attempt whose handler has this context.
@@ -86,13 +95,21 @@ func historyOf(ctx context.Context) (*history, error) {
 	if a == nil {
 		return nil, errNoHandler
 	}
-	h := a.steps.Load()
+	h := usedHistory(ctx)
 	if h == nil {
-		a.steps.CompareAndSwap(nil, new(history))
+		a.steps.CompareAndSwap(nil, &history{activity: activity{root: a.goroutine}})
 		h = a.steps.Load()
 	}
 	h.indexed.Do(h.index)
 	return h, nil
+}
+
+// usedHistory returns nil if a handler has no history so far.
+func usedHistory(ctx context.Context) *history {
+	if k := keptOf(ctx); k != nil {
+		return k.history
+	}
+	return attemptOf(ctx).steps.Load()
 }
 
 func (h *history) index() {
@@ -109,9 +126,16 @@ func (h *history) add(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) {
 		if id.kind == taskraftv1.StepKind_STEP_REPEATED_SIGNAL {
 			id.kind = taskraftv1.StepKind_STEP_SIGNAL
 		}
-		if _, known := h.position[id]; known {
+		if known, _ := h.find(id); known != nil {
+			if known.GetTime() == nil { // an earlier run of the same attempt has recorded it
+				known.Time = s.GetTime()
+			}
 			continue
 		}
+		if s.GetInputDigest() != 0 {
+			put(&h.digests, id.name, s.GetInputDigest())
+		}
+		h.noteAwaited(id)
 		put(&h.position, id, len(h.steps))
 		h.steps = append(h.steps, s)
 		if id.kind == taskraftv1.StepKind_STEP_RUN && s.GetSince() == nil { // else it began before a failure
@@ -136,15 +160,21 @@ func (h *history) add(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) {
 	h.blobBytes = h.stepBlobBytes
 	for _, w := range waits {
 		put(&h.open, stepID{w.GetKind(), w.GetName(), w.GetIndex()}, w)
+		if w.GetInputDigest() != 0 {
+			put(&h.digests, w.GetName(), w.GetInputDigest())
+		}
 	}
 }
 
 // extend continues the history of a kept handler. It reports false if child tasks had no room, because only a replay
 // starts those again. Called with mu held.
 func (h *history) extend(news *history) bool {
-	started := h.open
+	started, length := h.open, len(h.steps)
 	h.add(news.steps, news.waits)
-	h.keep = news.keep
+	h.advice = news.advice
+	h.secondRun = h.secondRun && len(h.steps) == length
+	h.recorded = nil
+	h.sawFailure = false
 	for id := range started {
 		if done, _ := h.find(id); id.kind == taskraftv1.StepKind_STEP_CALL && done == nil && h.open[id] == nil {
 			return false
@@ -153,11 +183,8 @@ func (h *history) extend(news *history) bool {
 	return !h.deferred
 }
 
-// verdict returns the error that the attempt must end with, whatever its handler has returned. h may be nil.
+// verdict returns the error that the attempt must end with, whatever its handler has returned.
 func (h *history) verdict() error {
-	if h == nil {
-		return nil
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return cmp.Or(h.changed, h.sagaErr)
@@ -181,7 +208,9 @@ func (h *history) find(id stepID) (*taskraftv1.Step, int) {
 
 // see notes that the handler gets a step. Called with mu held.
 func (h *history) see(s *taskraftv1.Step) {
-	if at := s.GetTime().AsTime(); at.After(h.seen) {
+	if s.GetTime() == nil {
+		h.lastRun = s.GetName()
+	} else if at := s.GetTime().AsTime(); at.After(h.seen) {
 		h.seen = at
 	}
 }

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"container/list"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -9,23 +10,24 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 const (
-	// resumeGrace is how long after its keep time a handler still expects an assignment.
-	resumeGrace = 10 * time.Second
-	// branchDelay lets the other goroutines of a handler reach their next step. A later one has the task woken again.
-	branchDelay = time.Millisecond
 	// A timeout around a handler was meant for one attempt, so the handler is kept only for this fraction of it.
 	timeoutFraction = 10
+	// unwindLimit is how long the context of a handler lasts once it has been dropped between two attempts.
+	unwindLimit = 10 * time.Second
 )
 
-// keptHandler is a handler that outlives its attempts, because its history is too long to replay after every wait. It has
-// a goroutine of its own, and its waits block. The goroutine of a slot lends it an attempt, and reports the suspension.
+// keptHandler is a handler that can outlive its attempts, because its history is too long to replay after every wait, or
+// because it is a rerun. It has a goroutine of its own. The goroutine of a slot lends it an attempt, and reports the
+// suspension.
 type keptHandler struct {
 	w       *worker
 	history *history
+	level   uint32                  // of the cluster
 	attempt atomic.Pointer[attempt] // the latest
 	relay   relayContext
 	ctx     context.Context
@@ -35,85 +37,119 @@ type keptHandler struct {
 	final   chan report   // of the handler's return
 
 	// Guarded by history.mu.
-	busy, waiting int           // operations that need the attempt, and that are blocked
-	wake          chan struct{} // closed to make the blocked operations busy again
-	suspended     bool
-	asked         bool // the masters know that it can continue
-	discarded     bool
-	branches      bool      // it has had operations in several goroutines
-	until         time.Time // see timeoutFraction; zero: no limit
-	expiry        *time.Timer
+	suspended bool
+	asked     bool      // the masters know that it can continue
+	discarded bool      // it was dropped while it had no attempt
+	until     time.Time // see timeoutFraction; zero: no limit
+	expiry    *time.Timer
+
+	// Guarded by keptSet.mu.
+	place *list.Element
+	bytes int
 }
 
-func newKeptHandler(w *worker, a *attempt, h *history) *keptHandler {
-	k := &keptHandler{w: w, history: h, began: time.Now(), idle: make(chan struct{}, 1), final: make(chan report, 1), wake: make(chan struct{})}
+// runKept runs a handler that can be kept, and returns the report of its first attempt.
+func (w *worker) runKept(a *attempt, h *history) report {
+	k := &keptHandler{w: w, history: h, began: time.Now(), idle: make(chan struct{}, 1), final: make(chan report, 1)}
+	k.level = recorderOf(&a.ctx).recentLevel(&a.ctx)
 	k.attempt.Store(a)
-	k.relay = relayContext{base: a.ctx.base, attempt: &k.attempt, done: make(chan struct{})}
+	k.relay = relayContext{base: a.ctx.base, handler: k, done: make(chan struct{})}
 	k.ctx, k.cancel = context.WithCancelCause(&k.relay)
 	h.kept = k
-	return k
+	w.kept.running.Go(func() {
+		var r report
+		defer func() { // also after runtime.Goexit
+			k.cancel(nil)
+			k.final <- r
+		}()
+		h.root = currentGoroutine()
+		r = w.runHandler(k.ctx, a)
+	})
+	return k.serve(a)
 }
 
-// run is the handler's goroutine.
-func (k *keptHandler) run() {
-	var r report
-	defer func() { // also after runtime.Goexit
-		k.final <- r
-		k.discard()
-	}()
-	r = k.w.runHandler(k.ctx, k.attempt.Load())
-}
-
-// serve waits until the handler returns or is idle, and returns the report of its attempt.
+// serve waits until the handler returns or is suspended, and returns the report of its attempt.
 func (k *keptHandler) serve(a *attempt) report {
-	var settled <-chan time.Time
-	for ended := a.ctx.Done(); ; {
+	a.lent = true
+	for {
 		select {
 		case r := <-k.final:
 			return r
-		case <-ended:
+		case <-a.ctx.Done():
 			close(k.relay.done)
 			return <-k.final
 		case <-k.idle:
-			if k.hasBranches() {
-				settled = time.After(branchDelay)
-				continue
+			if k.beginSuspension(a) {
+				return k.w.consider(a, k.suspension(a))
 			}
-		case <-settled:
-		}
-		if k.beginSuspension() {
-			return k.w.consider(a, k.suspension(a))
+			k.holdSlot(a)
 		}
 	}
 }
 
-func (k *keptHandler) hasBranches() bool {
-	k.history.mu.Lock()
-	defer k.history.mu.Unlock()
-	return k.branches
+// keepTime returns for how long the handler should be kept. Called with history.mu held.
+func (k *keptHandler) keepTime() time.Duration {
+	keep := max(k.history.advice, k.history.plan.keep)
+	if !k.until.IsZero() {
+		return min(keep, time.Until(k.until))
+	}
+	return keep
 }
 
 // beginSuspension takes the attempt from a handler that only waits, and reports whether it has.
-func (k *keptHandler) beginSuspension() bool {
+func (k *keptHandler) beginSuspension(a *attempt) bool {
 	h := k.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if k.busy > 0 || k.waiting == 0 {
+	switch {
+	case h.busy > 0 || !h.waitsInAttempt():
 		return false
-	}
-	if h.deferred || slices.ContainsFunc(h.starts, h.callChangesType) || !k.w.kept.add(k) {
-		h.unwind()
+	case a.noKeep || k.level < feature.KeptHandlers || k.keepTime() <= 0:
+		return false
+	case h.nestedWait || h.deferred: // only a replay continues it
+		return false
+	case h.plan.failing || len(h.hidden)+len(h.unrecorded) > 0: // it may need the attempt for a failure
+		return false
+	case h.changed != nil || slices.ContainsFunc(h.starts, h.callChangesType):
+		return false
+	case !k.w.kept.add(k, a.payloadSize()+h.bytes+h.blobBytes+h.childBytes):
 		return false
 	}
 	k.suspended, k.asked = true, false
 	return true
 }
 
+// holdSlot gives an idle handler that cannot be kept its time in the slot, and then drops it.
+func (k *keptHandler) holdSlot(a *attempt) {
+	h := k.history
+	h.mu.Lock()
+	hold := h.plan.hold
+	if !a.task.Deadline.IsZero() {
+		hold = min(hold, a.task.Deadline.Sub(h.firstBlocked)/2)
+	}
+	left := hold - time.Since(h.firstBlocked)
+	idle := h.busy == 0 && h.waitsInAttempt()
+	if idle && left <= 0 {
+		h.drop()
+	}
+	h.mu.Unlock()
+	if !idle || left <= 0 {
+		return
+	}
+	_ = h.flush(&a.ctx) // the suspension sends what is left
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.busy == 0 {
+		h.idleAfter(left)
+	}
+}
+
 func (k *keptHandler) suspension(a *attempt) report {
+	defer k.w.kept.evict()
 	h := k.history
 	s, err := h.pendingWaits(&a.ctx)
 	if err != nil {
-		k.discard()
+		k.giveUp(a)
 		return reportOf(a, Result{}, err, k.w.cfg.MaxResult)
 	}
 	h.mu.Lock()
@@ -121,12 +157,18 @@ func (k *keptHandler) suspension(a *attempt) report {
 	for _, p := range s.GetStart() {
 		put(&h.open, idOf(p), nil)
 	}
-	s.Keep = durationpb.New(h.keep)
-	left := h.keep + resumeGrace
-	if !k.until.IsZero() {
-		left = min(left, time.Until(k.until))
+	keep := max(k.keepTime(), minWait)
+	if k.level >= feature.HandlerReports {
+		s.Handler = &taskraftv1.SuspendedHandler{Kept: true, ReplayAfter: durationpb.New(keep + secondRunDelay)}
+	} else { // the task wakes after that time, and the handler is dropped in that attempt
+		s.Keep = durationpb.New(keep)
+		if k.until.IsZero() {
+			keep += unwindLimit
+		}
 	}
-	k.expiry = time.AfterFunc(left, func() { k.giveUp(a) })
+	if !k.discarded {
+		k.expiry = time.AfterFunc(keep, func() { k.giveUp(a) })
+	}
 	return report{fail: &taskraftv1.Failure{Task: a.task.ID, Fence: a.task.Fence, Suspend: s}}
 }
 
@@ -135,14 +177,13 @@ func (k *keptHandler) resume(a *attempt, news *history) bool {
 	h := k.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if k.discarded || news.resumes != k.attempt.Load().task.Fence || !h.extend(news) {
+	if news.resumes != k.attempt.Load().task.Fence || k.ctx.Err() != nil || !h.extend(news) {
 		return false
 	}
 	k.expiry.Stop()
-	a.steps.Store(h)
 	k.attempt.Store(a)
 	k.suspended = false
-	k.wakeAll()
+	h.wakeAll()
 	return true
 }
 
@@ -153,68 +194,57 @@ func (k *keptHandler) giveUp(a *attempt) {
 	}
 }
 
-// discard ends the handler without a report. Its waits return ErrParked, and it runs no further step.
+// discard drops a handler that has been taken out of the keptSet. It counts as cut off until it has returned.
 func (k *keptHandler) discard() {
-	k.w.kept.remove(k, k.attempt.Load())
-	k.history.mu.Lock()
-	defer k.history.mu.Unlock()
+	h := k.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	if k.expiry != nil {
 		k.expiry.Stop()
 	}
 	k.discarded, k.suspended = true, false
-	k.history.unwind()
-	k.cancel(nil)
+	k.report(&taskraftv1.HandlerReport{CutOff: true, Settled: h.secondRun})
+	h.drop()
+	limit := time.AfterFunc(unwindLimit, func() { k.cancel(nil) })
+	context.AfterFunc(k.ctx, func() { limit.Stop() })
 }
 
-// wakeAll is called with history.mu held.
-func (k *keptHandler) wakeAll() {
-	close(k.wake)
-	k.busy, k.waiting, k.wake = k.busy+k.waiting, 0, make(chan struct{})
-}
-
-// rest ends a busy operation. Called with history.mu held.
-func (k *keptHandler) rest() {
-	if k.busy--; k.busy == 0 && k.waiting > 0 {
-		select {
-		case k.idle <- struct{}{}:
-		default:
-		}
+// reportEnding tells the masters whether a discarded handler, which has returned, needs a second run.
+func (k *keptHandler) reportEnding(e ending) {
+	slowBranch := e.rerun != nil && e.rerun.lag > lagNoise
+	switch {
+	case k.ctx.Err() != nil:
+	case slowBranch || (!e.suspend && !k.history.secondRun):
+		k.report(&taskraftv1.HandlerReport{Resume: true})
+	case !e.doubt:
+		k.report(&taskraftv1.HandlerReport{Settled: true})
 	}
 }
 
-// pin begins an operation that needs a valid attempt, and has a suspended task woken for it. The caller must call unpin,
-// also after an error. k may be nil.
-func (k *keptHandler) pin() error {
-	if k == nil {
-		return nil
+func (k *keptHandler) report(r *taskraftv1.HandlerReport) {
+	if k.level >= feature.HandlerReports {
+		k.w.handlers.report(&k.attempt.Load().task, r)
+	}
+}
+
+// hasAttempt reports whether the handler can record anything. k may be nil. Called with history.mu held.
+func (k *keptHandler) hasAttempt() bool { return k == nil || !k.discarded }
+
+// awaitAttempt has a suspended task woken, and returns when the handler is resumed or discarded. k may be nil. Called with
+// history.mu held.
+func (k *keptHandler) awaitAttempt() {
+	if k == nil || !k.suspended {
+		return
 	}
 	h := k.history
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if k.branches = k.branches || k.waiting > 0; k.suspended {
-		a, wake, asked := k.attempt.Load(), k.wake, k.asked
-		k.waiting, k.asked = k.waiting+1, true
-		h.mu.Unlock()
-		if !asked && !k.askToResume(a) {
-			k.giveUp(a)
-		}
-		<-wake
-		h.mu.Lock()
-	} else {
-		k.busy++
+	a, wake, asked := k.attempt.Load(), h.wake, k.asked
+	k.asked = true
+	h.mu.Unlock()
+	defer h.mu.Lock()
+	if !asked && !k.askToResume(a) {
+		k.giveUp(a)
 	}
-	if k.discarded {
-		return &parkError{name: "its next attempt"}
-	}
-	return nil
-}
-
-func (k *keptHandler) unpin() {
-	if k != nil {
-		k.history.mu.Lock()
-		defer k.history.mu.Unlock()
-		k.rest()
-	}
+	<-wake
 }
 
 func (k *keptHandler) askToResume(a *attempt) bool {
@@ -226,39 +256,4 @@ func (k *keptHandler) askToResume(a *attempt) bool {
 		return err
 	})
 	return err == nil && resp.GetOutcome() == taskraftv1.StepOutcome_STEP_RECORDED
-}
-
-// await blocks a pinned wait until it should look at the history again. It returns false if the wait must return
-// ErrParked instead. k may be nil. Called with history.mu held.
-func (k *keptHandler) await(ctx context.Context) bool {
-	if k == nil || k.history.keep == 0 || k.history.parked || ctx.Err() != nil || ctx.Value(stepKey{}) != nil || sagaOf(ctx).closed() {
-		return false
-	}
-	if d, ok := ctx.Deadline(); ok && !d.Equal(k.attempt.Load().task.Deadline) {
-		if k.until = k.began.Add(d.Sub(k.began) / timeoutFraction); time.Until(k.until) <= 0 {
-			return false
-		}
-	}
-	wake := k.wake
-	k.waiting++
-	k.rest()
-	k.history.mu.Unlock()
-	defer k.history.mu.Lock()
-	select {
-	case <-wake:
-	case <-ctx.Done():
-		k.unwind()
-	}
-	return true
-}
-
-// unwind makes the blocked waits, if there are any, return ErrParked.
-func (k *keptHandler) unwind() {
-	_ = k.pin() // a discarded handler is unwinding already
-	defer k.unpin()
-	k.history.mu.Lock()
-	defer k.history.mu.Unlock()
-	if k.waiting > 0 {
-		k.history.unwind()
-	}
 }

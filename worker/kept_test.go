@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -58,7 +59,7 @@ func TestALongWorkflowIsNotReplayedAfterEveryWait(t *testing.T) {
 			t.Parallel()
 			m, runs := tasktest.Start(t), new(atomic.Int32)
 			for range workers {
-				m.Work(worker.Config{Slots: 1, Handlers: task.Handlers(loopOf(m.Client(), kind, runs), twice)})
+				m.Work(worker.Config{MaxKept: 1000, Slots: 1, Handlers: task.Handlers(loopOf(m.Client(), kind, runs), twice)})
 			}
 			if _, err := flow.Run(t.Context(), m.Client(), 100); err != nil || runs.Load() > 60 {
 				t.Errorf("%d runs of the handler for 100 waits, want about 20: %v", runs.Load(), err)
@@ -72,7 +73,7 @@ func BenchmarkWorkflowLength(b *testing.B) {
 		for _, n := range []int{3, 1000, 10_000} {
 			b.Run(fmt.Sprint(kind, "/", n), func(b *testing.B) {
 				m := tasktest.Start(b)
-				m.Work(worker.Config{Slots: 1, Handlers: task.Handlers(loopOf(m.Client(), kind, new(atomic.Int32)), twice)})
+				m.Work(worker.Config{MaxKept: 1000, Slots: 1, Handlers: task.Handlers(loopOf(m.Client(), kind, new(atomic.Int32)), twice)})
 				for b.Loop() {
 					if _, err := flow.Run(b.Context(), m.Client(), n); err != nil {
 						b.Fatal(err)
@@ -125,7 +126,7 @@ func TestKeptHandlers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			m := tasktest.Start(t)
-			m.Work(worker.Config{Slots: 2, Handlers: task.Handlers(
+			m.Work(worker.Config{MaxKept: 1000, Slots: 2, Handlers: task.Handlers(
 				task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
 					if err := lengthen(ctx); err != nil {
 						return "", err
@@ -147,7 +148,7 @@ func TestKeptHandlers(t *testing.T) {
 
 func TestAKeptHandlerLearnsOfItsCancellation(t *testing.T) {
 	m, cause := tasktest.Start(t), make(chan error, 1)
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+	m.Work(worker.Config{MaxKept: 1000, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
 		err := lengthen(ctx)
 		if err == nil {
 			err = worker.Sleep(ctx, "nap", time.Millisecond)
@@ -164,5 +165,46 @@ func TestAKeptHandlerLearnsOfItsCancellation(t *testing.T) {
 	}
 	if got := <-cause; got != worker.ErrCancelled {
 		t.Errorf("got %v, want ErrCancelled", got)
+	}
+}
+
+// A history of 4,000 steps keeps a handler for 21 s, after which it would be dropped without a cause.
+func TestASuspendedHandlerIsDropped(t *testing.T) {
+	t.Parallel()
+	m, causes, waiting := tasktest.Start(t), make(chan string, 2), make(chan bool, 2)
+	m.Work(worker.Config{MaxKept: 10, MaxKeptBytes: 3 << 20, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, n int) (string, error) {
+		var steps sync.WaitGroup
+		for i := range 4000 {
+			steps.Go(func() { _, _ = worker.Step(ctx, fmt.Sprint(i), func(context.Context) (int, error) { return 0, nil }) })
+		}
+		steps.Wait()
+		if err := worker.Sleep(ctx, "nap", 0); err != nil {
+			return "", err
+		}
+		if _, err := worker.Step(ctx, "large", func(context.Context) (string, error) { return strings.Repeat("x", 2<<20), nil }); err != nil {
+			return "", err
+		}
+		waiting <- true
+		err := await(ctx, "never")
+		causes <- fmt.Sprint(n, " ", context.Cause(ctx))
+		return "", err
+	}))})
+	var last uint64
+	for n := range 2 {
+		r, err := flow.Submit(t.Context(), m.Client(), n)
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-waiting
+		last = r.ID
+	}
+	if got := <-causes; got != "0 <nil>" {
+		t.Errorf("got %q, want the older handler to make room", got)
+	}
+	if _, _, err := m.Client().Cancel(t.Context(), last, ""); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := <-causes, fmt.Sprint("1 ", worker.ErrCancelled); got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

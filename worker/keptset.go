@@ -1,10 +1,9 @@
 package worker
 
 import (
-	"maps"
-	"slices"
+	"container/list"
+	"context"
 	"sync"
-	"time"
 
 	"github.com/taskraft/taskraft/fsm/feature"
 )
@@ -13,42 +12,48 @@ import (
 type keptSet struct {
 	running sync.WaitGroup // their goroutines
 
-	mu     sync.Mutex
-	byTask map[uint64]*keptHandler
-	closed bool
+	mu                 sync.Mutex
+	maxCount, maxBytes int
+	byTask             map[uint64]*keptHandler
+	byAge              list.List
+	bytes              int
 }
 
-// executeWorkflow runs an attempt that has a history: it resumes a kept handler, or replays.
-func (w *worker) executeWorkflow(a *attempt, h *history) report {
-	if k := w.kept.take(a.task.ID); k != nil {
-		if k.resume(a, h) {
-			return k.serve(a)
-		}
-		k.discard()
-	}
-	if h.resumes != 0 { // its next assignment has the whole history
-		return release(&a.task)
-	}
-	if h.keep > 0 && w.cfg.MaxKept > 0 {
-		if ok, _ := recorderOf(&a.ctx).atLevel(&a.ctx, feature.KeptHandlers); ok { // an error only costs a replay
-			k := newKeptHandler(w, a, h)
-			w.kept.running.Go(k.run)
-			return k.serve(a)
-		}
-	}
-	return w.runHandler(&a.ctx, a)
-}
-
-// add reports whether there is room for a handler.
-func (s *keptSet) add(k *keptHandler) bool {
+// add reports whether a handler of this size can be kept. The caller must then call evict.
+func (s *keptSet) add(k *keptHandler, bytes int) bool {
 	id := k.attempt.Load().task.ID
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || len(s.byTask) >= k.w.cfg.MaxKept || s.byTask[id] != nil {
+	if s.maxCount <= 0 || bytes > s.maxBytes || s.byTask[id] != nil {
 		return false
 	}
 	put(&s.byTask, id, k)
+	k.place = s.byAge.PushBack(k)
+	k.bytes = bytes
+	s.bytes += bytes
 	return true
+}
+
+// evict discards the handlers that have waited longest, until the rest is within the limits.
+func (s *keptSet) evict() {
+	var evicted []*keptHandler
+	s.mu.Lock()
+	for len(s.byTask) > s.maxCount || s.bytes > s.maxBytes {
+		oldest := s.byAge.Front().Value.(*keptHandler)
+		s.unlink(oldest)
+		evicted = append(evicted, oldest)
+	}
+	s.mu.Unlock()
+	for _, k := range evicted {
+		k.discard()
+	}
+}
+
+// unlink is called with mu held.
+func (s *keptSet) unlink(k *keptHandler) {
+	delete(s.byTask, k.attempt.Load().task.ID)
+	s.byAge.Remove(k.place)
+	s.bytes -= k.bytes
 }
 
 // take removes the handler of a task; nil: there is none.
@@ -56,7 +61,9 @@ func (s *keptSet) take(id uint64) *keptHandler {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k := s.byTask[id]
-	delete(s.byTask, id)
+	if k != nil {
+		s.unlink(k)
+	}
 	return k
 }
 
@@ -67,23 +74,32 @@ func (s *keptSet) remove(k *keptHandler, a *attempt) bool {
 	if s.byTask[a.task.ID] != k || k.attempt.Load() != a {
 		return false
 	}
-	delete(s.byTask, a.task.ID)
+	s.unlink(k)
 	return true
+}
+
+// reportedTasks returns the tasks about which the masters can be asked.
+func (s *keptSet) reportedTasks() (ids []uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, k := range s.byTask {
+		if k.level >= feature.HandlerReports {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // close discards all handlers, and accepts no others.
 func (s *keptSet) close() {
 	s.mu.Lock()
-	all := slices.Collect(maps.Values(s.byTask))
-	s.byTask, s.closed = nil, true
+	s.maxCount = 0
 	s.mu.Unlock()
-	for _, k := range all {
-		k.discard()
-	}
+	s.evict()
 }
 
 // wait gives discarded handlers time for their deferred calls.
-func (s *keptSet) wait(limit time.Duration) {
+func (s *keptSet) wait(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {
 		s.running.Wait()
@@ -91,6 +107,6 @@ func (s *keptSet) wait(limit time.Duration) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(limit):
+	case <-ctx.Done():
 	}
 }

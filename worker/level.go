@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -42,6 +43,17 @@ func (r *recorder) atLevel(ctx context.Context, level uint32) (bool, error) {
 		return false, fmt.Errorf("read the cluster's feature level: %w", err)
 	}
 	return r.level.Load() >= level, nil
+}
+
+// recentLevel returns the cluster's feature level for what also works at a lower one. It may be outdated by levelMaxAge.
+func (r *recorder) recentLevel(ctx context.Context) uint32 {
+	const levelMaxAge = 5 * time.Second
+	if at := r.levelAsked.Load(); at == nil || time.Since(*at) > levelMaxAge {
+		if _, err := r.atLevel(ctx, feature.HandlerReports); err == nil {
+			r.levelAsked.Store(new(time.Now()))
+		}
+	}
+	return r.level.Load()
 }
 
 func needWorkflows(ctx context.Context, what string) error {

@@ -49,6 +49,10 @@ func (h *history) freshMarker(kind taskraftv1.StepKind, name, note string) stepI
 
 // seeFailure notes that the handler gets the recorded failure at a position. Called with mu held.
 func (h *history) seeFailure(position int) {
+	h.sawFailure = true
+	if h.dropped && !h.allowAll && h.branches[currentGoroutine()] == branchUnknown { // an errgroup would lose it
+		h.noteLate()
+	}
 	if position >= h.acted {
 		h.failures++
 	}
@@ -97,7 +101,7 @@ func (h *history) mark(ctx context.Context, marker *taskraftv1.StepDone) error {
 	h.mu.Lock()
 	failures := h.failures
 	h.mu.Unlock()
-	if err := h.record(ctx, marker); err != nil {
+	if _, err := h.record(ctx, marker); err != nil {
 		return err
 	}
 	h.mu.Lock()

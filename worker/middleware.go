@@ -53,10 +53,14 @@ func Timeout(d time.Duration) Middleware {
 		return func(ctx context.Context, t *Task) (Result, error) {
 			ctx, cancel := context.WithTimeoutCause(ctx, d, ErrTimedOut)
 			defer cancel()
-			return next(ctx, t)
+			deadline, _ := ctx.Deadline()
+			return next(context.WithValue(ctx, timeoutKey{}, deadline), t)
 		}
 	}
 }
+
+// timeoutKey leads to the deadline that Timeout has set.
+type timeoutKey struct{}
 
 // wrap puts middleware around a handler, the first outermost.
 func wrap(h Handler, all []Middleware) Handler {

@@ -35,6 +35,7 @@ func (t *table) wakeOne(p *pool) {
 
 // work is one slot: it runs what is queued until close.
 func (t *table) work(p *pool) {
+	goroutine := currentGoroutine()
 	t.mu.Lock()
 	p.waking = false
 	defer func() {
@@ -60,6 +61,7 @@ func (t *table) work(p *pool) {
 			continue
 		}
 		a.stage = running
+		a.goroutine = goroutine
 		p.busy++
 		t.wakeOne(p)
 		t.execute(p, a)
@@ -81,7 +83,7 @@ func (t *table) execute(p *pool, a *attempt) {
 		t.mu.Lock()
 		p.busy--
 		t.payBack(p)
-		if a.keptHandler() == nil {
+		if !a.lent {
 			a.task.Payload = nil
 		}
 		if a.stage == running { // else it was handed back already

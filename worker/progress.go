@@ -76,7 +76,7 @@ func Output(ctx context.Context, c Channel) io.Writer {
 	if a == nil {
 		return io.Discard
 	}
-	return channel{a.output(), a.keptHandler(), taskraftv1.OutputStream(c)}
+	return channel{a.output(), keptOf(ctx), taskraftv1.OutputStream(c)}
 }
 
 type channel struct {

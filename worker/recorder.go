@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -26,7 +27,8 @@ type recorder struct {
 	w    *worker
 	life context.Context // ends with the worker
 
-	level atomic.Uint32 // the highest feature level that the cluster is known to have
+	level      atomic.Uint32             // the highest feature level that the cluster is known to have
+	levelAsked atomic.Pointer[time.Time] // by recentLevel
 
 	mu      sync.Mutex
 	waiting []*recording
@@ -44,18 +46,22 @@ type recorderKey struct{}
 
 func recorderOf(ctx context.Context) *recorder { return ctx.Value(recorderKey{}).(*recorder) }
 
-// record returns when a step is on the disks of a majority of the masters. It is sent again until one
-// answers. What is done counts also for a handler that should end soon, or whose own patience with the
-// step is over.
-func (r *recorder) record(ctx context.Context, step *taskraftv1.StepDone) error {
+// enqueue has a step recorded after those that were enqueued before. It is sent again until a master answers.
+func (r *recorder) enqueue(step *taskraftv1.StepDone) *recording {
 	one := &recording{step, make(chan error, 1)}
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.waiting = append(r.waiting, one)
 	if !r.busy {
 		r.busy = true
 		r.sending.Go(r.send)
 	}
-	r.mu.Unlock()
+	return one
+}
+
+// wait returns when the step is on the disks of a majority of the masters. What is done counts also for a handler that
+// should end soon, or whose own patience with the step is over.
+func (one *recording) wait(ctx context.Context) error {
 	attempt := lifeOf(ctx)
 	select {
 	case err := <-one.done:

@@ -34,7 +34,8 @@ type report struct {
 	complete *taskraftv1.Completion
 	fail     *taskraftv1.Failure
 	release  *taskraftv1.Handback
-	unwell   string // why the worker must pause; empty if it need not
+	rerun    *history // instead of a report: the handler runs again in this attempt
+	unwell   string   // why the worker must pause; empty if it need not
 }
 
 func (r *report) verb() Verb {

@@ -31,7 +31,24 @@ func Restart(ctx context.Context, payload []byte, contentType string) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if err := h.admit(ctx, "restart"); err != nil {
+		return err
+	}
 	return &parkError{name: "restart", large: large, restart: &taskraftv1.Restart{
 		Payload: next.GetPayload(), ContentType: next.GetContentType(), Received: maps.Clone(h.received),
 	}}
+}
+
+// restartReport returns the report of a handler that has returned the error of Restart.
+func restartReport(ctx context.Context, e *parkError) (*taskraftv1.Failure, error) {
+	t := TaskOf(ctx)
+	f := &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Restart: e.restart}
+	if e.large {
+		ref, err := uploadBlob(ctx, e.restart.GetPayload(), 0)
+		if err != nil {
+			return nil, err
+		}
+		f.Restart = &taskraftv1.Restart{PayloadBlob: ref, ContentType: e.restart.GetContentType(), Received: e.restart.GetReceived()}
+	}
+	return f, nil
 }

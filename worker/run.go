@@ -39,10 +39,12 @@ type worker struct {
 	blobs  *blobcall.Caller
 	party  *trust.Party // nil: plain text
 	table  *table
-	kept   keptSet
 	tracer trace.Tracer // nil: no spans
 	home   *home        // nil: there is no map of clusters
 	shares *shares      // of the slots; nil: they are all this cluster's
+
+	kept     keptSet
+	handlers handlerReporter
 
 	leave    chan struct{} // closed: send the goodbye
 	done     chan struct{} // closed: there are no more tasks
@@ -110,6 +112,9 @@ func (w *worker) run(ctx context.Context) error {
 	steps := &recorder{w: w, life: life}
 	w.table = newTable(context.WithValue(life, recorderKey{}, steps), cfg.ID, cfg.Slots, w.execute)
 	awaitUploads := w.table.output.startUploads(life, w.writeOutput)
+	w.kept.maxCount, w.kept.maxBytes = max(cfg.MaxKept, 0), max(cfg.MaxKeptBytes, 0)
+	w.handlers = handlerReporter{w: w, news: make(chan struct{}, 1)}
+	steps.sending.Go(func() { w.handlers.run(life) })
 	defer func() {
 		stop()
 		steps.sending.Wait()
@@ -144,12 +149,12 @@ func (w *worker) run(ctx context.Context) error {
 		return err
 	}
 	idle := w.finish(connected)
+	if idle {
+		w.settleKept(life)
+	}
 	w.table.leave(w.leave)
 	err = w.awaitGoodbye(streams, stop)
 	w.table.close(idle)
-	if idle {
-		w.kept.wait(leaveLimit)
-	}
 	return err
 }
 
@@ -170,6 +175,14 @@ func (w *worker) finish(connected context.Context) (idle bool) {
 		w.log.Warn("no master confirmed the last reports", "worker", w.cfg.ID, "tasks", n)
 	}
 	return idle
+}
+
+// settleKept lets discarded handlers unwind, and reports them.
+func (w *worker) settleKept(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
+	defer cancel()
+	w.kept.wait(ctx)
+	w.handlers.flush(ctx)
 }
 
 // awaitGoodbye waits until the goodbye has been sent, if there is a stream for it.

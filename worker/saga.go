@@ -185,6 +185,9 @@ func (s *Saga) compensate(ctx context.Context, cause error) error {
 		s.history.mu.Lock()
 		defer s.history.mu.Unlock()
 		s.history.compensating += n
+		if n > 0 && s.history.dropped {
+			s.history.allow(currentGoroutine())
+		}
 	}
 	count(1)
 	defer count(-1)
@@ -211,8 +214,9 @@ func (s *Saga) cause(err error) error {
 	if s.misuse != nil {
 		err = s.misuse
 	}
+	suspended := s.misuse == nil && s.history.meansSuspension(err)
 	s.history.mu.Unlock()
-	if errors.Is(err, ErrParked) && !IsPermanent(err) {
+	if suspended {
 		err = s.hiddenFailure()
 	} else if _, childFailed := errors.AsType[*CallError](err); !IsPermanent(err) && !childFailed && !errors.Is(err, ErrNotInTime) {
 		err = nil
@@ -270,8 +274,12 @@ func (s *Saga) forget(undos ...*undo) {
 // stop ends the saga's other branches, and records that it is compensating.
 func (s *Saga) stop(ctx context.Context, cause error) error {
 	h := s.history
+	op := h.beginOperation(ctx)
+	defer op.end()
+	ctx = op.enter(ctx)
 	h.mu.Lock()
 	s.stopped = true
+	h.wakeAll()
 	h.mu.Unlock()
 	s.running.Wait()
 	h.mu.Lock()

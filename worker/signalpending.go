@@ -33,7 +33,6 @@ func MayFinish(ctx context.Context, name string) (bool, error) {
 
 // reportSignals adds to a completion how far its handler has read its signals, and warns of the rest.
 func (h *history) reportSignals(ctx context.Context, c *taskraftv1.Completion) {
-	h.indexed.Do(h.index)
 	h.mu.Lock()
 	names := slices.AppendSeq(slices.Collect(maps.Keys(h.sent)), maps.Keys(h.nonePending))
 	slices.Sort(names)

@@ -166,16 +166,16 @@ func (h *history) run(ctx context.Context, name string, timeout time.Duration, d
 
 // interrupted reports whether an error concerns the attempt or the worker, rather than the step.
 func interrupted(ctx context.Context, err error) bool {
-	if ctx.Err() != nil && !errors.Is(context.Cause(ctx), ErrParked) || lifeOf(ctx).Err() != nil {
+	if ctx.Err() != nil && !isParked(context.Cause(ctx)) || lifeOf(ctx).Err() != nil {
 		return true
 	}
 	_, snoozed := errors.AsType[snoozeError](err)
-	return !IsPermanent(err) && (snoozed || errors.Is(err, ErrParked) || errors.Is(err, ErrLost) || handbackReason(err) != 0)
+	return isParked(err) || (!IsPermanent(err) && (snoozed || errors.Is(err, ErrLost) || handbackReason(err) != 0))
 }
 
 // noteFailure keeps a step's error that is not recorded, for a saga and for the suspension.
 func (h *history) noteFailure(name string, index uint32, err error) {
-	if err == nil || errors.Is(err, ErrParked) {
+	if err == nil || isParked(err) {
 		return
 	}
 	h.mu.Lock()
@@ -187,7 +187,9 @@ func (h *history) noteFailure(name string, index uint32, err error) {
 		put(&h.permanent, name, cmp.Or(trim(err.Error(), maxError), "error"))
 		put(&h.tries, name, index)
 	}
-	if h.parked {
+	h.stepErr = err
+	h.sawFailure = true
+	if h.dropped || len(h.blocked) > 0 {
 		put(&h.hidden, name, err)
 	}
 }
@@ -200,7 +202,8 @@ func (h *history) recordFailure(ctx context.Context, name string, index uint32, 
 	h.mu.Lock()
 	h.count++
 	h.mu.Unlock()
-	return h.record(ctx, failure)
+	_, err := h.record(ctx, failure)
+	return err
 }
 
 // giveUp returns the error of a step after its last try. Calling the step again begins a new series.
@@ -210,7 +213,7 @@ func (h *history) giveUp(name string, index uint32, text string, position int) e
 	defer h.mu.Unlock()
 	put(&h.tries, name, index+1)
 	h.seeFailure(position)
-	if h.parked {
+	if h.allowAll {
 		put(&h.hidden, name, err)
 	}
 	return err

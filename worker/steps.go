@@ -3,9 +3,11 @@ package worker
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -31,10 +33,9 @@ func step[T any](ctx context.Context, name string, policy *StepPolicy, do func(c
 	if err != nil {
 		return out, err
 	}
-	defer h.kept.unpin()
-	if err := h.kept.pin(); err != nil {
-		return out, err
-	}
+	op := h.beginOperation(ctx)
+	defer op.end()
+	ctx = op.enter(ctx)
 	id := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}
 	done, err := h.take(id)
 	if err != nil {
@@ -59,9 +60,11 @@ func step[T any](ctx context.Context, name string, policy *StepPolicy, do func(c
 		}
 		return out, err
 	case done == nil:
-		if err := h.recordResult(ctx, name, data); err != nil {
+		position, err := h.recordResult(ctx, name, data)
+		if err != nil {
 			return out, err
 		}
+		defer h.awaitTurn(position)
 		h.mu.Lock()
 		h.lastRun = name
 		h.mu.Unlock()
@@ -69,7 +72,9 @@ func step[T any](ctx context.Context, name string, policy *StepPolicy, do func(c
 	}
 	h.mu.Lock()
 	h.see(done)
+	position := h.position[id]
 	h.mu.Unlock()
+	defer h.awaitTurn(position)
 	left, err := sealerOf(ctx).OpenStep(Result{Data: done.GetResult(), ContentType: done.GetContentType()})
 	return readStep[T](name, left, err)
 }
@@ -91,6 +96,9 @@ func (e *encodeError) Unwrap() error { return e.err }
 // must know first, and starts the timers and child tasks that would otherwise wait for the step. The
 // caller must call end.
 func (h *history) begin(ctx context.Context, name string) error {
+	if err := h.admitStep(ctx, name); err != nil {
+		return err
+	}
 	if err := h.checkType(ctx, stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}, claimWait); err != nil {
 		return err
 	}
@@ -129,6 +137,9 @@ func (h *history) end(name string, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.running--
+	if h.dropped {
+		h.quietSince = time.Now()
+	}
 	delete(h.permanent, name)
 	delete(h.hidden, name)
 	if err != nil {
@@ -136,18 +147,20 @@ func (h *history) end(name string, err error) {
 	}
 }
 
-// record has the masters record a step, or a failed try of one.
-func (h *history) record(ctx context.Context, step *taskraftv1.StepDone) error {
-	defer h.kept.unpin()
-	if err := h.kept.pin(); err != nil {
-		return err
-	}
+// record has the masters record a step, or a failed try of one, and returns its position in the history.
+func (h *history) record(ctx context.Context, step *taskraftv1.StepDone) (position int, err error) {
+	defer h.beginOperation(ctx).end()
+	result := step.GetResult()
 	if err := h.storeStep(ctx, step); err != nil {
-		return err
+		return 0, err
 	}
 	t := TaskOf(ctx)
 	step.Task, step.Fence = t.ID, t.Fence
 	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.kept.hasAttempt() {
+		return 0, h.admit(ctx, step.GetName())
+	}
 	h.bytes += len(step.GetName()) + len(step.GetContentType()) + len(step.GetError())
 	if before, ran := h.failedBefore[step.GetName()]; ran {
 		step.ConcurrentFailures = h.failed - before
@@ -156,18 +169,39 @@ func (h *history) record(ctx context.Context, step *taskraftv1.StepDone) error {
 	if step.GetError() != "" {
 		h.failed++
 	}
+	index := len(h.recorded)
+	h.recorded = append(h.recorded, recordedStep(step, result))
+	pending := recorderOf(ctx).enqueue(step)
 	h.mu.Unlock()
-	err := recorderOf(ctx).record(ctx, step)
-	if err == nil {
-		attemptOf(ctx).progressed.Store(true)
+	err = pending.wait(ctx)
+	h.mu.Lock()
+	if err != nil {
+		h.recorded[index] = nil
+		return 0, err
 	}
-	return err
+	attemptOf(ctx).progressed.Store(true)
+	return len(h.steps) + index, nil
 }
 
-func (h *history) recordResult(ctx context.Context, name string, data []byte) error {
+// recordedStep returns a step as a replay gets it, apart from its times.
+func recordedStep(done *taskraftv1.StepDone, result []byte) *taskraftv1.Step {
+	s := &taskraftv1.Step{
+		Kind: taskraftv1.StepKind_STEP_RUN, Name: done.GetName(), Index: done.GetIndex(), Error: done.GetError(),
+		Result: result, ResultBlob: done.GetResultBlob(), ContentType: done.GetContentType(),
+	}
+	if done.GetError() != "" {
+		s.Kind = taskraftv1.StepKind_STEP_FAILURE
+	}
+	if done.GetConcurrentFailures() > 0 {
+		s.Since = new(timestamppb.Timestamp)
+	}
+	return s
+}
+
+func (h *history) recordResult(ctx context.Context, name string, data []byte) (position int, err error) {
 	left, err := sealerOf(ctx).SealStep(Result{Data: data, ContentType: "application/json"})
 	if err != nil {
-		return Permanent(fmt.Errorf("step %q: %w", name, err))
+		return 0, Permanent(fmt.Errorf("step %q: %w", name, err))
 	}
 	return h.record(ctx, &taskraftv1.StepDone{Name: name, Result: left.Data, ContentType: left.ContentType})
 }
@@ -201,13 +235,13 @@ func despiteSuspension(ctx context.Context) (context.Context, context.CancelFunc
 	}
 	out, cancel := context.WithCancelCause(out)
 	follow := func() {
-		if why := context.Cause(ctx); ctx.Err() == context.Canceled && !errors.Is(why, ErrParked) {
+		if why := context.Cause(ctx); ctx.Err() == context.Canceled && !isParked(why) {
 			cancel(why)
 		}
 	}
 	follow()
 	stop, stopAttempt := context.AfterFunc(ctx, follow), context.AfterFunc(attempt, func() {
-		if errors.Is(context.Cause(ctx), ErrParked) {
+		if isParked(context.Cause(ctx)) {
 			cancel(context.Cause(attempt))
 		}
 	})

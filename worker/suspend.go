@@ -13,14 +13,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
-
-// ErrParked is returned by a wait that has not ended yet. The handler must return it. The task
-// is then suspended, and its handler runs again when one of its waits has ended. In a long workflow
-// a wait first blocks for a while, without occupying a slot; see [Config.MaxKept].
-var ErrParked = errors.New("the task is suspended, and its handler will run again later")
 
 const (
 	// The waits in one StartWaits call, and in a report, which shares its message with others.
@@ -28,16 +25,6 @@ const (
 	maxStartBytes         = 768 << 10
 	maxReportedStartBytes = maxFollowUpBytes + 1<<10
 )
-
-// parkError is an ErrParked.
-type parkError struct {
-	name    string              // of a wait
-	restart *taskraftv1.Restart // instead of waiting
-	large   bool                // the restart's payload has to be a blob
-}
-
-func (e *parkError) Error() string { return ErrParked.Error() + ": " + e.name }
-func (e *parkError) Unwrap() error { return ErrParked }
 
 // waiting is the part of a history that concerns waits. All but flushing is guarded by history.mu.
 type waiting struct {
@@ -55,8 +42,8 @@ type waiting struct {
 	nonePending map[string]bool   // names for which MayFinish has returned true
 	logged      map[*taskraftv1.Step]bool
 
-	parked bool             // the handler has got an ErrParked
-	hidden map[string]error // steps that failed after that, whose errors an errgroup drops
+	hidden        map[string]error // steps that have failed beside a wait, whose errors an errgroup may drop
+	deadlineNoted bool
 
 	sagaErr error // what has interrupted a saga's compensations, which the next attempt continues
 	// compensating counts sagas. A limit may be what has failed them, so their steps use the slack that masters leave beyond it.
@@ -65,10 +52,7 @@ type waiting struct {
 
 // start notes sleeps, backoffs or calls for the masters, unless an earlier attempt has started them.
 func (h *history) start(ctx context.Context, name string, parks ...*taskraftv1.Park) error {
-	defer h.kept.unpin()
-	if err := h.kept.pin(); err != nil {
-		return err
-	}
+	defer h.beginOperation(ctx).end()
 	saga := sagaOf(ctx)
 	h.mu.Lock()
 	parks = slices.DeleteFunc(slices.Clone(parks), func(p *taskraftv1.Park) bool {
@@ -77,11 +61,18 @@ func (h *history) start(ctx context.Context, name string, parks ...*taskraftv1.P
 		for s := range saga.outwards {
 			s.waits = append(s.waits, idOf(p))
 		}
+		if done == nil && p.GetCall() != nil {
+			put(&h.unawaited, p.GetName(), true)
+		}
 		return done != nil || open || saga.closed()
 	})
+	var refused error
+	if len(parks) > 0 {
+		refused = h.admit(ctx, name)
+	}
 	h.mu.Unlock()
-	if len(parks) == 0 {
-		return nil
+	if len(parks) == 0 || refused != nil {
+		return refused
 	}
 	if parks[0].GetNoInherit() {
 		if err := needWorkflows(ctx, "a call without inheritance"); err != nil {
@@ -105,30 +96,24 @@ func (h *history) start(ctx context.Context, name string, parks ...*taskraftv1.P
 	return nil
 }
 
-// suspendFor is a wait of the SDK itself, after which the handler is always replayed.
+// suspendFor is a wait of the SDK itself, inside an operation, after which the handler is always replayed.
 func (h *history) suspendFor(ctx context.Context, p *taskraftv1.Park) error {
 	if err := h.start(ctx, p.GetName(), p); err != nil {
 		return err
 	}
-	_, err := h.future(p).Get(context.WithValue(ctx, stepKey{}, p.GetName()))
+	_, err := h.future(p).Get(ctx)
 	return err
-}
-
-// unwind notes that the handler gets an ErrParked, and so do all its other waits. Called with mu held.
-func (h *history) unwind() {
-	if h.parked = true; h.kept != nil {
-		h.kept.wakeAll()
-	}
 }
 
 func (h *history) cancelPart(p *part) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p.done != nil || p.cancelled {
+	if p.done != nil || p.cancelled || h.admit(context.Background(), p.park.GetName()) != nil {
 		return
 	}
 	p.cancelled = true
 	id := idOf(p.park)
+	h.noteAwaited(id)
 	if p.signal != nil {
 		put(&h.abandoned, id.name, true)
 	} else if _, open := h.open[id]; open {
@@ -137,12 +122,16 @@ func (h *history) cancelPart(p *part) {
 		h.starts = slices.Delete(h.starts, i, i+1)
 		h.count--
 	}
+	if p.awaited && h.waitsInAttempt() {
+		h.wakeAll()
+	}
 }
 
 // cancel gives up those of the waits that have not ended. Called with mu held.
 func (h *history) cancel(ids ...stepID) {
 	wanted := make(map[stepID]bool, len(ids))
 	for _, id := range ids {
+		h.noteAwaited(id)
 		if id.kind == taskraftv1.StepKind_STEP_SIGNAL {
 			delete(h.signals, id)
 			put(&h.abandoned, id.name, true)
@@ -247,29 +236,39 @@ func (h *history) startWaits(ctx context.Context, r *recorder, req *taskraftv1.S
 	return err
 }
 
-// suspension returns the report of a handler that has returned a parkError, or the error that the
-// attempt ends with instead.
-func suspension(ctx context.Context, e *parkError) (*taskraftv1.Failure, error) {
-	t := TaskOf(ctx)
-	f := &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Restart: e.restart}
-	if e.large {
-		ref, err := uploadBlob(ctx, e.restart.GetPayload(), 0)
-		if err != nil {
-			return nil, err
-		}
-		f.Restart = &taskraftv1.Restart{PayloadBlob: ref, ContentType: e.restart.GetContentType(), Received: e.restart.GetReceived()}
-	}
-	if e.restart != nil {
-		return f, nil
-	}
-	h, err := historyOf(ctx)
-	if err != nil {
-		return nil, err
+// suspension returns the report of a dropped handler that has returned an error, which may be nil, or the error that the
+// attempt ends with instead. With doubt, it asks for a second run.
+func (h *history) suspension(ctx context.Context, returned error, doubt bool) (*taskraftv1.Failure, error) {
+	if e, ok := errors.AsType[*parkError](returned); ok && e.restart != nil {
+		return restartReport(ctx, e)
 	}
 	s, err := h.pendingWaits(ctx)
 	if err != nil {
 		return nil, err
 	}
+	h.logRefused(ctx)
+	r, t := recorderOf(ctx), TaskOf(ctx)
+	if r.recentLevel(ctx) < feature.HandlerReports {
+		return h.unreportedSuspension(ctx, s)
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	s.Handler = new(taskraftv1.SuspendedHandler)
+	switch {
+	case h.secondRun:
+	case doubt || h.late:
+		s.Handler.CutOff = true
+		s.Handler.ReplayAfter = durationpb.New(secondRunDelay)
+	default:
+		h.onLate = func() { r.w.handlers.report(t, &taskraftv1.HandlerReport{Resume: true}) }
+	}
+	return &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Suspend: s}, nil
+}
+
+// unreportedSuspension is for clusters below feature.HandlerReports.
+func (h *history) unreportedSuspension(ctx context.Context, s *taskraftv1.Suspend) (*taskraftv1.Failure, error) {
+	t := TaskOf(ctx)
+	f := &taskraftv1.Failure{Task: t.ID, Fence: t.Fence}
 	h.mu.Lock()
 	alone := len(h.open) == 0 && len(s.GetStart()) == 1 && plainPark(s.GetStart()[0])
 	h.mu.Unlock()
@@ -292,7 +291,9 @@ func suspension(ctx context.Context, e *parkError) (*taskraftv1.Failure, error) 
 
 // pendingWaits takes the waits that a suspension has to start and to cancel.
 func (h *history) pendingWaits(ctx context.Context) (*taskraftv1.Suspend, error) {
+	h.flushing.Lock() // a call that fails puts its waits back
 	h.mu.Lock()
+	h.flushing.Unlock()
 	var hidden []error
 	for _, name := range slices.Sorted(maps.Keys(h.hidden)) {
 		hidden = append(hidden, h.hidden[name])

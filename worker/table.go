@@ -28,9 +28,12 @@ const (
 type attempt struct {
 	task           Task
 	ctx            taskContext
-	payloadBlob    string // see load
-	revision       uint32 // of the payload
+	payloadBlob    string      // see load
+	goroutine      goroutineID // of its slot
+	revision       uint32      // of the payload
 	stage          stage
+	noKeep         bool        // its handler must not outlive it
+	lent           bool        // to a keptHandler
 	trace          bool        // ctx names a trace
 	selfFence      bool        // it ends when the self-fence lease does
 	completeOutput bool        // none of its output may be dropped
@@ -133,6 +136,7 @@ func (t *table) assign(in []*taskraftv1.Assignment) {
 			Labels: as.GetLabels(), Failures: int(as.GetFailures()), MaxAttempts: int(as.GetMaxAttempts()),
 		}}
 		a.payloadBlob = as.GetPayloadBlob()
+		a.noKeep = as.GetNoKeep()
 		if as.GetSchedule() != "" {
 			a.task.Schedule = as.GetSchedule()
 			if at := as.GetFireTime(); at != nil {
@@ -143,7 +147,10 @@ func (t *table) assign(in []*taskraftv1.Assignment) {
 			a.task.GPUs = append(a.task.GPUs, int(n))
 		}
 		if len(as.GetSteps())+len(as.GetWaits()) > 0 || as.GetRound() > 0 || as.GetResumes() != 0 {
-			a.steps.Store(&history{steps: as.GetSteps(), waits: as.GetWaits(), round: as.GetRound(), resumes: as.GetResumes(), keep: as.GetKeep().AsDuration()})
+			a.steps.Store(&history{
+				steps: as.GetSteps(), waits: as.GetWaits(), round: as.GetRound(), resumes: as.GetResumes(),
+				advice: as.GetKeep().AsDuration(), secondRun: as.GetSecondRun(),
+			})
 			as.Steps, as.Waits = nil, nil
 		}
 		if as.GetTimeout() != nil {

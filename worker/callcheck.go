@@ -1,0 +1,81 @@
+package worker
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// namedCalls is how many calls a warning lists.
+const namedCalls = 5
+
+// callChecks is the part of a history that notices mixed-up and forgotten child tasks. It is guarded by history.mu.
+type callChecks struct {
+	digests   map[string]uint64 // by name: of the input with which a call was started
+	displaced map[uint64]string // recorded digests of calls that this run has made with another input
+	unawaited map[string]bool   // unfinished calls that the handler has neither waited for nor cancelled
+}
+
+// inputDigest is for a child task as the masters get it. Package sealed encrypts deterministically, so its digests are
+// stable and reveal nothing.
+func inputDigest(t *taskraftv1.TaskSpec) uint64 {
+	sum := sha256.New()
+	sum.Write([]byte(t.GetKind() + "\x00"))
+	sum.Write(t.GetPayload())
+	return binary.BigEndian.Uint64(sum.Sum(nil)) | 1
+}
+
+// checkInput compares a call with the recorded one of its name. Inputs may differ, as timestamps do, but they may not
+// change places. The handler then gets ErrParked, as from checkType.
+func (h *history) checkInput(ctx context.Context, p *taskraftv1.Park) error {
+	warn, err := h.compareInput(p.GetName(), p.GetInputDigest())
+	if warn {
+		fmt.Fprintf(Output(ctx, Stderr), "call %q has another input in this replay, and gets the result of the recorded input\n", p.GetName())
+	}
+	return err
+}
+
+func (h *history) compareInput(name string, digest uint64) (warn bool, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	recorded := h.digests[name]
+	switch first := h.displaced[digest]; {
+	case recorded == digest || h.dropped: // a dropped handler may pass on the zero values of its waits
+	case first != "":
+		h.changed = Permanent(fmt.Errorf("this replay passes call %q the input that is recorded for call %q: "+
+			"name calls after their items instead of their positions, or fix the order in a step", name, first))
+		return false, &parkError{name: name}
+	case recorded == 0:
+		put(&h.digests, name, digest)
+	default:
+		warn = len(h.displaced) == 0
+		put(&h.displaced, recorded, name)
+	}
+	return warn, nil
+}
+
+// noteAwaited is called with mu held.
+func (h *history) noteAwaited(id stepID) {
+	if id.kind == taskraftv1.StepKind_STEP_CALL {
+		delete(h.unawaited, id.name)
+	}
+}
+
+// warnOfUnawaited names the child tasks that the success of their parent takes away.
+func (h *history) warnOfUnawaited(ctx context.Context) {
+	h.mu.Lock()
+	names := slices.Sorted(maps.Keys(h.unawaited))
+	h.mu.Unlock()
+	if len(names) == 0 {
+		return
+	}
+	t, first := TaskOf(ctx), names[:min(len(names), namedCalls)]
+	fmt.Fprintf(Output(ctx, Stderr), "the handler has returned without waiting for %d of its child tasks, which are cancelled or never start: %q; "+
+		"to start a task that outlives its parent, submit it inside a step\n", len(names), first)
+	recorderOf(ctx).w.log.WarnContext(ctx, "child tasks not awaited", "worker", t.Worker, "task", t.ID, "calls", first)
+}

@@ -1,0 +1,170 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// ErrParked is returned by the waits of a handler whose task is being suspended. The handler should return it, and runs
+// again when one of its waits has ended.
+//
+// It is no failure, so the handler's error handling has no durable effect: further steps and waits return ErrParked
+// too, unless the handler has tested for it with errors.Is.
+var ErrParked = errors.New("the task is suspended, and its handler will run again later")
+
+// parkError is an ErrParked.
+type parkError struct {
+	name    string              // of a wait
+	dropped *history            // nil if only one branch ends
+	restart *taskraftv1.Restart // instead of waiting
+	large   bool                // the restart's payload has to be a blob
+}
+
+func (e *parkError) Error() string { return ErrParked.Error() + ": " + e.name }
+func (e *parkError) Unwrap() error { return ErrParked }
+
+// Is notes that the handler knows what the error means. This package therefore uses isParked instead of errors.Is.
+func (e *parkError) Is(target error) bool {
+	if h := e.dropped; h != nil && target == ErrParked {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.allow(currentGoroutine())
+	}
+	return false
+}
+
+// isParked reports whether err is an ErrParked, even one that was wrapped with %v.
+func isParked(err error) bool {
+	if _, ok := errors.AsType[*parkError](err); ok || err == nil {
+		return ok
+	}
+	return !isRecordedFailure(err) && strings.Contains(err.Error(), ErrParked.Error()+": ")
+}
+
+// isRecordedFailure reports whether err has a failure that every replay gets too.
+func isRecordedFailure(err error) bool {
+	_, ofCall := errors.AsType[*CallError](err)
+	_, ofStep := errors.AsType[*StepError](err)
+	return ofCall || ofStep || errors.Is(err, ErrNotInTime)
+}
+
+// branchState is what a goroutine of a dropped handler knows.
+type branchState uint8
+
+const (
+	branchUnknown branchState = iota // it may have been busy outside steps, or have learnt of an ErrParked from another
+	branchParked                     // it has got an ErrParked
+	branchAllowed                    // it has tested for that error
+)
+
+// unwinding is the part of a history that concerns a dropped handler. It is guarded by history.mu.
+type unwinding struct {
+	dropped  bool
+	branches map[goroutineID]branchState
+	allowAll bool              // unknown branches may continue
+	contexts []context.Context // of the waits that have returned ErrParked
+	refused  string            // the first step that was not started
+
+	quietSince time.Time     // the drop, or the end of a step that was running then
+	late       bool          // an unknown branch had more to do
+	lag        time.Duration // the longest time from quietSince until that showed
+	onLate     func()        // for a goroutine that outlives the handler
+}
+
+// drop makes all waits return ErrParked, from now on. Called with mu held.
+func (h *history) drop() {
+	if h.dropped {
+		return
+	}
+	h.dropped = true
+	h.quietSince = time.Now()
+	h.allowAll = len(h.hidden) > 0 || (h.plan.failing && h.sawFailure) // its error handling has a real error
+	h.wakeAll()
+	if h.idleTimer != nil {
+		h.idleTimer.Stop()
+	}
+}
+
+// allow lets a goroutine of a dropped handler continue. The first goroutine speaks for all. Called with mu held.
+func (h *history) allow(caller goroutineID) {
+	if h.dropped {
+		put(&h.branches, caller, branchAllowed)
+		h.allowAll = h.allowAll || caller == h.root
+	}
+}
+
+// park returns the error of a dropped handler's wait. Called with mu held.
+func (h *history) park(ctx context.Context, caller goroutineID, name string) error {
+	put(&h.branches, caller, branchParked)
+	h.contexts = append(h.contexts, ctx)
+	return &parkError{name: name, dropped: h}
+}
+
+// admit returns ErrParked if the handler is dropped, and the calling goroutine may not begin anything. Called with mu held.
+func (h *history) admit(ctx context.Context, name string) error {
+	if !h.dropped {
+		return nil
+	}
+	caller := currentGoroutine()
+	state := h.branches[caller]
+	if state == branchParked {
+		return h.park(ctx, caller, name)
+	}
+	op := operationOf(ctx)
+	inRunningStep := op != nil && op.running && !op.waited
+	unrelated := time.Since(h.quietSince) > outsideSteps // no error handling is that slow
+	if (state == branchAllowed || h.allowAll || inRunningStep || unrelated) && h.kept.hasAttempt() && h.onLate == nil {
+		return nil
+	}
+	h.noteLate()
+	return h.park(ctx, caller, name)
+}
+
+// admitStep is admit for the function of a step.
+func (h *history) admitStep(ctx context.Context, name string) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	op := operationOf(ctx)
+	err := h.admit(op.outer.enter(ctx), name)
+	op.running = err == nil
+	if err != nil && h.refused == "" {
+		h.refused = name
+	}
+	return err
+}
+
+// noteLate is called with mu held.
+func (h *history) noteLate() {
+	if h.onLate != nil && !h.late {
+		h.onLate()
+	}
+	h.late = true
+	h.lag = max(h.lag, time.Since(h.quietSince))
+}
+
+// meansSuspension reports whether an error of the handler, which may be nil, only results from an ErrParked. Called with
+// mu held.
+func (h *history) meansSuspension(err error) bool {
+	if h.branches[h.root] == branchParked && (!h.concurrent || err == nil) {
+		return true
+	}
+	if permanent, ok := errors.AsType[permanentError](err); ok {
+		return h.dropped && !h.allowAll && isParked(permanent) && !isRecordedFailure(permanent)
+	}
+	return isParked(err)
+}
+
+// logRefused names the first step that a suspension has not started.
+func (h *history) logRefused(ctx context.Context) {
+	h.mu.Lock()
+	name := h.refused
+	h.mu.Unlock()
+	if name != "" {
+		fmt.Fprintf(Output(ctx, Stderr), "step %q was not started, because the task is being suspended (ErrParked)\n", name)
+	}
+}

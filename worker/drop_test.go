@@ -1,0 +1,292 @@
+package worker_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/task"
+	"github.com/taskraft/taskraft/tasktest"
+	"github.com/taskraft/taskraft/worker"
+)
+
+// scene is one task of a hand-written workflow, with its effects.
+type scene struct {
+	c    *client.Client
+	runs atomic.Int32
+
+	mu      sync.Mutex
+	effects []string
+}
+
+// step has an effect, and sends the task a signal of the same name.
+func (s *scene) step(ctx context.Context, name string) error {
+	_, err := worker.Step(ctx, name, func(ctx context.Context) (int, error) {
+		s.mu.Lock()
+		s.effects = append(s.effects, name)
+		s.mu.Unlock()
+		return 0, s.c.Signal(ctx, worker.TaskOf(ctx).ID, name, 1)
+	})
+	return err
+}
+
+func (s *scene) refundIf(ctx context.Context, err *error) {
+	if *err != nil {
+		_ = s.step(ctx, "refund")
+	}
+}
+
+func await(ctx context.Context, signal string) error {
+	_, err := worker.WaitSignal[int](ctx, signal, 0)
+	return err
+}
+
+func nap(ctx context.Context, name string) error {
+	return worker.Sleep(ctx, name, 150*time.Millisecond)
+}
+
+func decline(ctx context.Context) error {
+	_, err := worker.StepWith(ctx, "charge", worker.StepPolicy{MaxAttempts: 1}, func(context.Context) (int, error) { return 0, errors.New("declined") })
+	return err
+}
+
+var droppedHandlers = map[string]struct {
+	handler func(context.Context, *scene) error
+	effects string
+	failure string // a part of the task's error
+	level   uint32 // that it needs
+}{
+	"a deferred refund": {handler: func(ctx context.Context, s *scene) (err error) {
+		defer s.refundIf(ctx, &err)
+		return nap(ctx, "a")
+	}},
+	"a deferred refund around a backoff": {handler: func(ctx context.Context, s *scene) (err error) {
+		defer s.refundIf(ctx, &err)
+		_, err = worker.StepWith(ctx, "a", worker.StepPolicy{BackoffBase: time.Millisecond}, func(context.Context) (int, error) {
+			if s.runs.Add(1) == 1 {
+				return 0, errors.New("reset")
+			}
+			return 0, nil
+		})
+		return err
+	}},
+	"a deferred refund around an errgroup": {handler: func(ctx context.Context, s *scene) (err error) {
+		defer s.refundIf(ctx, &err)
+		var g errgroup.Group
+		g.Go(func() error { return nap(ctx, "a") })
+		return g.Wait()
+	}},
+	"a refund for a failure beside a wait": {effects: "refund", failure: "declined", handler: func(ctx context.Context, s *scene) (err error) {
+		defer s.refundIf(ctx, &err)
+		var g errgroup.Group
+		g.Go(func() error { return decline(ctx) })
+		g.Go(func() error { return await(ctx, "never") })
+		return g.Wait()
+	}},
+	"a replaced error in a saga": {handler: func(ctx context.Context, s *scene) (err error) {
+		ctx, saga := worker.NewSaga(ctx, "order")
+		defer func() { err = saga.Finish(err) }()
+		saga.OnFailure("undo", func(ctx context.Context) error { return s.step(ctx, "refund") })
+		if nap(ctx, "a") != nil {
+			return worker.Permanent(errors.New("no answer"))
+		}
+		return nil
+	}},
+	"a panic": {handler: func(ctx context.Context, _ *scene) error {
+		if err := nap(ctx, "a"); err != nil {
+			panic("no answer")
+		}
+		return nil
+	}},
+	"a deferred Cancel": {handler: func(ctx context.Context, _ *scene) error {
+		f := child.Start(ctx, "a", 1)
+		defer f.Cancel()
+		_, err := f.Get(ctx)
+		return err
+	}},
+	"a limit": {effects: "a,a done,b,b done", handler: func(ctx context.Context, s *scene) error {
+		g, ctx := errgroup.WithContext(ctx)
+		g.SetLimit(1)
+		for _, name := range []string{"a", "b"} {
+			g.Go(func() error { return errors.Join(s.step(ctx, name), nap(ctx, name), s.step(ctx, name+" done")) })
+		}
+		return g.Wait()
+	}},
+	"a handler that knows ErrParked": {effects: "ask", handler: func(ctx context.Context, s *scene) error {
+		if err := await(ctx, "never"); !errors.Is(err, worker.ErrParked) {
+			return err
+		}
+		return s.step(ctx, "ask")
+	}},
+	"a wait in the background": {effects: "work", handler: func(ctx context.Context, s *scene) error {
+		go func() { _ = await(ctx, "never") }()
+		<-time.After(100 * time.Millisecond)
+		return s.step(ctx, "work")
+	}},
+	"slow work beside a wait": {effects: "ask", handler: func(ctx context.Context, s *scene) error {
+		var g errgroup.Group
+		g.Go(func() error { return await(ctx, "ask") })
+		g.Go(func() error { <-time.After(100 * time.Millisecond); return s.step(ctx, "ask") })
+		return g.Wait()
+	}},
+	"slow work that an errgroup cancels": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
+		g, ctx := errgroup.WithContext(ctx)
+		g.Go(func() error { return await(ctx, "ask") })
+		g.Go(func() error {
+			select {
+			case <-time.After(100 * time.Millisecond):
+				return s.step(ctx, "ask")
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		})
+		return g.Wait()
+	}},
+	"slow work that outlives the handler": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
+		time.AfterFunc(100*time.Millisecond, func() { _ = s.step(ctx, "ask") })
+		return await(ctx, "ask")
+	}},
+}
+
+func pretendLevel(level uint32) []grpc.DialOption {
+	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		err := call(ctx, method, req, reply, cc, opts...)
+		if status, ok := reply.(*taskraftv1.GetStatusResponse); ok {
+			status.FeatureLevel = level
+		}
+		return err
+	})}
+}
+
+func TestDroppedHandlers(t *testing.T) {
+	t.Parallel()
+	m := tasktest.Start(t)
+	m.Work(worker.Config{Handlers: task.Handlers(twice)})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var all sync.WaitGroup
+	workers := 0
+	for _, mode := range []struct {
+		level   uint32
+		maxKept int
+		long    bool
+	}{{6, 10, false}, {6, 10, true}, {6, -1, false}, {5, 10, false}, {5, 10, true}, {4, 10, false}} {
+		for name, c := range droppedHandlers {
+			if c.level > mode.level {
+				continue
+			}
+			workers++
+			s, queue := &scene{c: m.Client()}, fmt.Sprint("q", workers)
+			m.Work(worker.Config{
+				MaxKept: mode.maxKept, DialOptions: pretendLevel(mode.level), Queues: []worker.Queue{{Name: queue}},
+				Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+					if mode.long {
+						if err := lengthen(ctx); err != nil {
+							return "", err
+						}
+					}
+					return "", c.handler(ctx, s)
+				})),
+			})
+			all.Go(func() {
+				_, err := flow.Run(ctx, m.Client(), 0, func(t *client.Task) { t.Queue, t.MaxAttempts = queue, 1 })
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				if got := strings.Join(s.effects, ","); got != c.effects || (err != nil) != (c.failure != "") || !strings.Contains(fmt.Sprint(err), c.failure) {
+					t.Errorf("%s, %+v: got %q and %v, want %q and %q", name, mode, got, err, c.effects, c.failure)
+				}
+			})
+		}
+	}
+	all.Wait()
+}
+
+// runFlow returns the result or error of a workflow, followed by its output.
+func runFlow(t *testing.T, handler func(context.Context, int) (string, error)) string {
+	m := tasktest.Start(t)
+	m.Work(worker.Config{Handlers: task.Handlers(twice, task.Handle(flow, handler))})
+	r, err := flow.Submit(t.Context(), m.Client(), 0, func(t *client.Task) { t.CompleteOutput = true })
+	if err != nil {
+		t.Fatal(err)
+	}
+	var text strings.Builder
+	got, err := flow.Wait(t.Context(), m.Client(), r.ID)
+	fmt.Fprintln(&text, got, err)
+	for page, err := range m.Client().ReadOutput(t.Context(), r.ID, client.OutputSelector{}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, o := range page.Output {
+			text.Write(o.Data)
+		}
+	}
+	return text.String()
+}
+
+func TestAReplayWaitsForEarlierResults(t *testing.T) {
+	got := runFlow(t, func(ctx context.Context, _ int) (string, error) {
+		var askedForFirst atomic.Bool
+		step := func(name string) { _, _ = worker.Step(ctx, name, func(context.Context) (int, error) { return 0, nil }) }
+		if worker.TaskOf(ctx).Attempt == 1 {
+			step("first")
+			step("second")
+			return "", worker.Sleep(ctx, "nap", 0)
+		}
+		inOrder := make(chan bool)
+		go func() { step("second"); inOrder <- askedForFirst.Load() }()
+		<-time.After(5 * time.Millisecond)
+		askedForFirst.Store(true)
+		step("first")
+		return fmt.Sprint(<-inOrder), nil
+	})
+	if !strings.HasPrefix(got, "true") {
+		t.Errorf("the second result came before the first: %s", got)
+	}
+}
+
+func TestWarningsAboutCalls(t *testing.T) {
+	pay := func(ctx context.Context, invoices ...int) (_ string, err error) {
+		for i := 0; i < len(invoices) && err == nil; i++ {
+			_, err = child.Call(ctx, fmt.Sprint("pay ", i), invoices[i])
+		}
+		return "paid", err
+	}
+	for want, handler := range map[string]func(context.Context, int) (string, error){
+		`DEAD: this replay passes call "pay 1" the input that is recorded for call "pay 0"`: func(ctx context.Context, _ int) (string, error) {
+			invoices := []int{1, 2}
+			if worker.TaskOf(ctx).Attempt > 1 {
+				slices.Reverse(invoices)
+			}
+			return pay(ctx, invoices...)
+		},
+		"paid <nil>\ncall \"pay 0\" has another input": func(ctx context.Context, _ int) (string, error) {
+			now := worker.TaskOf(ctx).Attempt
+			return pay(ctx, now, now, now)
+		},
+		`never start: ["forgotten"]`: func(ctx context.Context, _ int) (string, error) {
+			child.Start(ctx, "forgotten", 1)
+			child.Start(ctx, "cancelled", 1).Cancel()
+			return "", nil
+		},
+		`the deadline of a context does not end the wait "never"`: func(ctx context.Context, _ int) (string, error) {
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			return fmt.Sprint(errors.Is(await(ctx, "never"), worker.ErrParked)), nil
+		},
+	} {
+		if got := runFlow(t, handler); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -1,0 +1,93 @@
+package worker
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+const (
+	maxHandlerReports = 1000            // in one call
+	keptCheckEvery    = 2 * time.Second // how often the masters are asked which kept handlers are still needed
+)
+
+// handlerReporter exchanges news about suspended handlers with the masters. A lost report only costs a replay.
+type handlerReporter struct {
+	w    *worker
+	news chan struct{} // holds a token when there are reports
+
+	mu      sync.Mutex
+	reports []*taskraftv1.HandlerReport // not confirmed yet
+}
+
+// report queues a report on the handler that an attempt has suspended.
+func (r *handlerReporter) report(t *Task, report *taskraftv1.HandlerReport) {
+	report.Task, report.Fence = t.ID, t.Fence
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.reports = append(r.reports, report)
+	select {
+	case r.news <- struct{}{}:
+	default:
+	}
+}
+
+// run works until ctx ends.
+func (r *handlerReporter) run(ctx context.Context) {
+	check := time.NewTicker(keptCheckEvery)
+	defer check.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.news:
+			sent := r.flush(ctx)
+			r.mu.Lock()
+			r.reports = r.reports[sent:]
+			r.mu.Unlock()
+		case <-check.C:
+			r.dropFinished(ctx)
+		}
+	}
+}
+
+// flush sends the queued reports, and returns their number. Repeating a report changes nothing.
+func (r *handlerReporter) flush(ctx context.Context) int {
+	r.mu.Lock()
+	reports := r.reports
+	r.mu.Unlock()
+	for part := range slices.Chunk(reports, maxHandlerReports) {
+		r.call(ctx, &taskraftv1.ReportHandlersRequest{Reports: part})
+	}
+	return len(reports)
+}
+
+// dropFinished ends the kept handlers whose tasks were cancelled, or have passed their deadlines.
+func (r *handlerReporter) dropFinished(ctx context.Context) {
+	for part := range slices.Chunk(r.w.kept.reportedTasks(), maxHandlerReports) {
+		for _, id := range r.call(ctx, &taskraftv1.ReportHandlersRequest{Kept: part}).GetGone() {
+			if k := r.w.kept.take(id); k != nil {
+				k.cancel(ErrCancelled)
+				k.discard()
+			}
+		}
+	}
+}
+
+// call returns nil after an error.
+func (r *handlerReporter) call(ctx context.Context, req *taskraftv1.ReportHandlersRequest) (resp *taskraftv1.ReportHandlersResponse) {
+	req.WorkerId, req.BootId = r.w.cfg.ID, r.w.boot
+	err := r.w.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		resp, err = taskraftv1.NewWorkerServiceClient(conn).ReportHandlers(ctx, req)
+		return err
+	})
+	if err != nil {
+		r.w.log.Debug("handlers not reported", "worker", r.w.cfg.ID, "err", err)
+	}
+	return resp
+}
