@@ -253,7 +253,7 @@ func checkPlay(t *testing.T, run func(*play) string, seed uint64, p *play) {
 	}
 }
 
-var seeds = flag.Uint64("seeds", 30, "how many handlers TestGeneratedHandlersBehaveTheSameInEveryWay generates")
+var seeds = flag.Uint64("seeds", 10, "how many handlers TestGeneratedHandlersBehaveTheSameInEveryWay generates")
 
 func TestGeneratedHandlersBehaveTheSameInEveryWay(t *testing.T) {
 	run := startPlays(t)

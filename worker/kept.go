@@ -44,14 +44,15 @@ type keptHandler struct {
 	expiry    *time.Timer
 
 	// Guarded by keptSet.mu.
-	place *list.Element
-	bytes int
+	place          *list.Element
+	bytes          int
+	protectedUntil time.Time
 }
 
 // runKept runs a handler that can be kept, and returns the report of its first attempt.
 func (w *worker) runKept(a *attempt, h *history) report {
 	k := &keptHandler{w: w, history: h, began: time.Now(), idle: make(chan struct{}, 1), final: make(chan report, 1)}
-	k.level = recorderOf(&a.ctx).recentLevel(&a.ctx)
+	k.level = recorderOf(&a.ctx).recentLevel()
 	k.attempt.Store(a)
 	k.relay = relayContext{base: a.ctx.base, handler: k, done: make(chan struct{})}
 	k.ctx, k.cancel = context.WithCancelCause(&k.relay)
@@ -112,7 +113,7 @@ func (k *keptHandler) beginSuspension(a *attempt) bool {
 		return false
 	case h.changed != nil || slices.ContainsFunc(h.starts, h.callChangesType):
 		return false
-	case !k.w.kept.add(k, a.payloadSize()+h.bytes+h.blobBytes+h.childBytes):
+	case !k.w.kept.add(k, a.payloadSize()+h.bytes+h.blobBytes+h.childBytes, h.secondRun):
 		return false
 	}
 	k.suspended, k.asked = true, false
@@ -203,6 +204,9 @@ func (k *keptHandler) discard() {
 		k.expiry.Stop()
 	}
 	k.discarded, k.suspended = true, false
+	if time.Now().Before(k.protectedUntil) { // a shutdown has cut it short, so it does not count
+		h.secondRun = false
+	}
 	k.report(&taskraftv1.HandlerReport{CutOff: true, Settled: h.secondRun})
 	h.drop()
 	limit := time.AfterFunc(unwindLimit, func() { k.cancel(nil) })

@@ -4,9 +4,13 @@ import (
 	"container/list"
 	"context"
 	"sync"
+	"time"
 
 	"github.com/taskraft/taskraft/fsm/feature"
 )
+
+// minKeptBytes stands for the goroutines of a handler.
+const minKeptBytes = 8 << 10
 
 // keptSet has a worker's kept handlers while their tasks are suspended. Whoever takes one out must resume or discard it.
 type keptSet struct {
@@ -19,13 +23,22 @@ type keptSet struct {
 	bytes              int
 }
 
-// add reports whether a handler of this size can be kept. The caller must then call evict.
-func (s *keptSet) add(k *keptHandler, bytes int) bool {
+// add reports whether a handler of this size can be kept. The caller must then call evict. A second run is not
+// evicted at first, and may exceed the count.
+func (s *keptSet) add(k *keptHandler, bytes int, secondRun bool) bool {
+	bytes = max(bytes, minKeptBytes)
 	id := k.attempt.Load().task.ID
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.maxCount <= 0 || bytes > s.maxBytes || s.byTask[id] != nil {
 		return false
+	}
+	full := s.bytes+bytes > s.maxBytes || (len(s.byTask) >= s.maxCount && !secondRun)
+	if full && s.evictable() == nil {
+		return false
+	}
+	if secondRun {
+		k.protectedUntil = time.Now().Add(secondRunHold)
 	}
 	put(&s.byTask, id, k)
 	k.place = s.byAge.PushBack(k)
@@ -39,7 +52,10 @@ func (s *keptSet) evict() {
 	var evicted []*keptHandler
 	s.mu.Lock()
 	for len(s.byTask) > s.maxCount || s.bytes > s.maxBytes {
-		oldest := s.byAge.Front().Value.(*keptHandler)
+		oldest := s.evictable()
+		if oldest == nil {
+			break
+		}
 		s.unlink(oldest)
 		evicted = append(evicted, oldest)
 	}
@@ -47,6 +63,15 @@ func (s *keptSet) evict() {
 	for _, k := range evicted {
 		k.discard()
 	}
+}
+
+// evictable returns the oldest handler of a set that has some, or nil if it has to stay. Called with mu held.
+func (s *keptSet) evictable() *keptHandler {
+	oldest := s.byAge.Front().Value.(*keptHandler)
+	if s.maxCount > 0 && time.Now().Before(oldest.protectedUntil) {
+		return nil
+	}
+	return oldest
 }
 
 // unlink is called with mu held.

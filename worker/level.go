@@ -32,26 +32,28 @@ func (r *recorder) atLevel(ctx context.Context, level uint32) (bool, error) {
 	if r.level.Load() >= level {
 		return true, nil
 	}
-	err := r.ask(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		status, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
-		if status.GetFeatureLevel() > r.level.Load() {
-			r.level.Store(status.GetFeatureLevel())
-		}
-		return err
-	})
-	if err != nil {
+	if err := r.ask(ctx, r.readLevel); err != nil {
 		return false, fmt.Errorf("read the cluster's feature level: %w", err)
 	}
 	return r.level.Load() >= level, nil
 }
 
-// recentLevel returns the cluster's feature level for what also works at a lower one. It may be outdated by levelMaxAge.
-func (r *recorder) recentLevel(ctx context.Context) uint32 {
-	const levelMaxAge = 5 * time.Second
-	if at := r.levelAsked.Load(); at == nil || time.Since(*at) > levelMaxAge {
-		if _, err := r.atLevel(ctx, feature.HandlerReports); err == nil {
-			r.levelAsked.Store(new(time.Now()))
-		}
+func (r *recorder) readLevel(ctx context.Context, conn grpc.ClientConnInterface) error {
+	status, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
+	if status.GetFeatureLevel() > r.level.Load() {
+		r.level.Store(status.GetFeatureLevel())
+	}
+	return err
+}
+
+// recentLevel returns the cluster's feature level for what also works at a lower one. It may be outdated.
+func (r *recorder) recentLevel() uint32 {
+	const maxAge, timeout = 5 * time.Second, 3 * time.Second
+	if at := r.levelAsked.Load(); r.level.Load() < feature.HandlerReports && (at == nil || time.Since(*at) > maxAge) {
+		ctx, cancel := context.WithTimeout(r.life, timeout)
+		defer cancel()
+		_ = r.w.follow.Do(ctx, r.readLevel) // a suspension must not wait for the masters
+		r.levelAsked.Store(new(time.Now()))
 	}
 	return r.level.Load()
 }

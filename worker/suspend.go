@@ -248,7 +248,7 @@ func (h *history) suspension(ctx context.Context, returned error, doubt bool) (*
 	}
 	h.logRefused(ctx)
 	r, t := recorderOf(ctx), TaskOf(ctx)
-	if r.recentLevel(ctx) < feature.HandlerReports {
+	if r.recentLevel() < feature.HandlerReports {
 		return h.unreportedSuspension(ctx, s)
 	}
 	h.mu.Lock()

@@ -35,7 +35,7 @@ func BenchmarkParked(b *testing.B) {
 			slices.Sort(ratios)
 			b.ReportMetric(ratios[len(ratios)/2], "throughput-ratio")
 			extra := -*parked
-			for task, err := range crowded.client.List(b.Context(), "queue="+language+" AND kind=race") {
+			for task, err := range crowded.client.List(b.Context(), client.TaskFilter{Queue: language, Kind: "race"}.String()) {
 				must(b, err)
 				extra += int(task.GetAttempts())
 			}
