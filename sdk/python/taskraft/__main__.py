@@ -119,6 +119,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         help="how many handlers of suspended workflows stay alive to avoid replays (default 1000; 0: none)",
     )
+    parser.add_argument(
+        "--max-kept-bytes",
+        default="64MiB",
+        metavar="SIZE",
+        help="the total size of the payloads and histories of kept handlers (default 64MiB)",
+    )
 
 
 def make_worker(args: argparse.Namespace, setup_modules: Sequence[str] = ()) -> Worker:
@@ -136,6 +142,7 @@ def make_worker(args: argparse.Namespace, setup_modules: Sequence[str] = ()) -> 
         max_memory_per_process=args.max_memory_per_process,
         kill_grace=args.kill_grace,
         max_kept=args.max_kept,
+        max_kept_bytes=args.max_kept_bytes,
     )
 
 

@@ -5,9 +5,9 @@ from typing import Final
 WORKFLOWS: Final = 4  # several waits, retry policies of steps, repeated signals, inputs and restarts
 KEPT_HANDLERS: Final = 5  # also pending signals, signal-with-start and cancel signals
 BLOBS: Final = 5
+HANDLER_REPORTS: Final = 6  # also the input digests of calls
 
 
 def lacks(feature: str, level: int) -> str:
     """Returns the message for a feature that a cluster does not have yet."""
     return f"{feature} needs feature level {level}: upgrade the masters and run taskraft cluster finalize"
-HANDLER_REPORTS: Final = 6  # also the input digests of calls

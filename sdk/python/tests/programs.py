@@ -1,6 +1,7 @@
 """Random workflow handlers, made of the forms that asyncio programs use."""
 
 import asyncio
+import contextlib
 import itertools
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -67,6 +68,11 @@ async def semaphore(parts: list[Part]) -> Any:
     return order
 
 
+async def helper(part: Part, depth: int) -> Any:
+    async with contextlib.AsyncExitStack():
+        return await (helper(part, depth - 1) if depth else part())
+
+
 FORMS = [sequence, gather, race, abandon_losers, background, generator, future, semaphore]
 
 
@@ -75,6 +81,7 @@ class Program:
 
     def __init__(self, seed: int, timed: bool, forms: list[Any]) -> None:
         self.effects: list[str] = []
+        self.in_helpers = False  # each wait is inside helper functions
         self.io = 0  # branches that do I/O outside steps
         self._random, self._timed, self._forms = random.Random(seed), timed, forms
         self._names = (f"n{i}" for i in itertools.count())
@@ -131,4 +138,4 @@ class Program:
                 return await taskraft.call("child").step(name)
             return await taskraft.fan_out(name, [taskraft.call("child")] * 2)
 
-        return wait
+        return lambda: helper(wait, depth=2) if self.in_helpers else wait()

@@ -9,12 +9,15 @@ import random
 from collections import Counter
 from concurrent.futures import Future
 from typing import Any
+from unittest import mock
 
 from programs import FORMS, Program
 
 import taskraft
 from taskraft.worker import handler
+from taskraft.workflow.allowance import Allowance
 from taskraft.workflow.history import CALL, FAILURE, RUN, Json, Key, key_of, park_of
+from taskraft.workflow.idle import Activity
 
 
 class Masters:
@@ -42,7 +45,8 @@ class Masters:
         for park in waits["start"]:
             key = key_of(park)
             takes = 0 if park.get("patience") == "0s" else random.Random(f"{self._seed} {key}").random()
-            self.open.setdefault(key, {**park_of(key), "task": "2", "since": since, "due": self._clock + takes})
+            wait = {**park_of(key), "input_digest": park.get("input_digest", 0)}
+            self.open.setdefault(key, {**wait, "task": "2", "since": since, "due": self._clock + takes})
 
     def pass_time(self) -> None:
         assert self.open, "the task is suspended for nothing"
@@ -54,14 +58,20 @@ class Masters:
 class Run:
     """One task from its submit to its result. Unless it is kept, each end of a wait causes a replay."""
 
-    def __init__(self, program: Program, masters: Masters, kept: bool, kill_at: int = -1) -> None:
+    def __init__(self, program: Program, masters: Masters, kept: bool, kill_at: int = -1, drops: random.Random | None = None) -> None:
+        self.drops = drops  # decides which kept handlers are dropped, even in the middle of their I/O
+        self.second_run = False
+        self.can_keep = True
+        self.attempts = 0
         self.program, self.masters, self.kept, self.kill_at = program, masters, kept, kill_at
         self.points = 0  # at which it could have been killed
         self.unrecorded: Counter[str] = Counter()  # the effects that the kill has kept from being recorded
         self.output = b""
 
     def assignment(self, known: int = 0) -> Json:
-        history = {"steps": self.masters.steps[known:], "waits": list(self.masters.open.values())}
+        history = {"steps": self.masters.steps[known:], "waits": list(self.masters.open.values()), "second_run": self.second_run}
+        self.second_run = False
+        self.attempts += 1
         return {"task": "1", "fence": "1", "payload": "e30=", **history, **({"keep": "10s"} if self.kept else {})}
 
     async def result(self) -> Any:
@@ -85,6 +95,7 @@ class Run:
                 self.unrecorded = Counter(self.program.effects) - recorded
             elif to == "completions":
                 assert b"not asked for" not in self.output
+                assert b"another input" not in self.output
                 return json.loads(base64.b64decode(body.get("result", "")) or "null")
             elif not attempt.steps.suspension.discarded:
                 assert "error" not in body, body["error"]
@@ -117,14 +128,14 @@ class Simulated(taskraft.Attempt):
                 self._run.masters.add({"kind": FAILURE if "error" in step else RUN, **step})
             self.dies()
         outcome = "STEP_VOID" if self._dead else "STEP_RECORDED"
-        answer.set_result(json.dumps({"level": 5, "outcome": outcome}) if "ask" in step else outcome)
+        answer.set_result(json.dumps({"level": 6, "outcome": outcome}) if "ask" in step else outcome)
         return answer
 
     def _write(self, data: bytes, stderr: bool) -> None:
         self._run.output += data
 
     def _can_keep(self) -> bool:
-        return True
+        return self._run.can_keep
 
     def _keep(self, suspend: Json) -> bool:
         if not self.dies():
@@ -133,7 +144,13 @@ class Simulated(taskraft.Attempt):
         return True
 
     def _wake(self) -> None:
-        run = self._run
+        run, suspension = self._run, self.steps.suspension
+        if run.drops and not suspension.allowance.second_run and run.drops.random() < 0.4:
+            run.second_run = "cut_off" in suspension.drop_report(expired=False)
+            suspension.discard()
+            if not run.second_run:
+                run.masters.pass_time()
+            return
         if run.program.io or self.steps.replay().asking:
             asyncio.get_running_loop().call_later(0.001, self._wake)
             return
@@ -147,15 +164,37 @@ class Simulated(taskraft.Attempt):
             self.steps.suspension.discard()
 
 
+async def outcome(run: Run) -> Any:
+    result = await run.result()
+    cancelled = {step["name"] for step in run.masters.steps if step["kind"] == CALL and "error" in step}
+    return result, Counter(run.program.effects) - run.unrecorded, cancelled
+
+
+async def check_four_ways(seed: int, forms: list[Any] = FORMS) -> None:
+    """It makes no difference whether a handler is kept or dropped, or where its waits are."""
+    program = Program(seed, True, forms)
+
+    def time_in_slot(self: Allowance, activity: Activity) -> float:
+        """Lets the time in a slot pass at once, unless there is real I/O."""
+        return in_slot(self, activity) if program.io else 0
+
+    in_slot = Allowance.in_slot
+    outcomes = {}
+    for way in ("always kept", "never kept", "dropped at random", "in helpers"):
+        drops = random.Random(seed) if way == "dropped at random" else None
+        run = Run(program, Masters(seed, 1), kept=way in ("always kept", "dropped at random"), drops=drops)
+        run.can_keep = way != "never kept"
+        program.in_helpers = way == "in helpers"
+        with mock.patch.object(Allowance, "in_slot", time_in_slot):
+            outcomes[way] = await outcome(run)
+        assert outcomes[way] == outcomes["always kept"], f"seed {seed}, {way}"
+        waits = len(run.masters.open) + sum("since" in step for step in run.masters.steps)
+        assert run.attempts <= 1 + 3 * waits, f"seed {seed}, {way}"  # to start it after I/O, a second run, and its end
+
+
 async def check_kills(seed: int, forms: list[Any] = FORMS) -> None:
     """Results, effects and cancelled children are those of an undisturbed run, wherever the worker dies."""
     program = Program(seed, True, forms)
-
-    async def outcome(run: Run) -> Any:
-        result = await run.result()
-        cancelled = {step["name"] for step in run.masters.steps if step["kind"] == CALL and "error" in step}
-        return result, Counter(program.effects) - run.unrecorded, cancelled
-
     want = await outcome(Run(program, Masters(seed, 1), kept=True))
     assert set(want[1].values()) == {1}, f"seed {seed}"
     for kept in (False, True):

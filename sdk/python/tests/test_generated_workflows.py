@@ -5,7 +5,7 @@ import os
 
 import pytest
 from programs import FORMS, Program
-from simulation import Masters, Run, check_kills, check_replay
+from simulation import Masters, Run, check_four_ways, check_kills, check_replay
 
 import taskraft
 
@@ -15,6 +15,11 @@ SEEDS = 20 if os.environ.get("TIER") == "all" else 2
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_a_kill_changes_nothing(seed: int) -> None:
     asyncio.run(check_kills(seed))
+
+
+def test_keeping_and_dropping_change_nothing() -> None:
+    for seed in range(5 * SEEDS):
+        asyncio.run(check_four_ways(seed))
 
 
 def test_a_replay_decides_as_the_first_run() -> None:

@@ -14,8 +14,8 @@ from workers import until
 import taskraft
 from taskraft.client import use
 from taskraft.testing import Master
-from taskraft.worker.requests import Requests
-from taskraft.workflow import idle
+from taskraft.worker.handler_reports import HandlerReporter
+from taskraft.workflow import replay
 
 LONG = 30  # waits. The masters advise keeping a handler from 20 on.
 
@@ -150,11 +150,11 @@ def test_a_branch_that_moves_on_wakes_its_task() -> None:
 
 
 def test_a_shutdown_leaves_no_branch_waiting(monkeypatch) -> None:
-    def slowly(self, ask=Requests._ask, /, **request):
-        self._interrupt.event.wait(0.3)
-        return ask(self, **request)
+    def slowly(self, body, send=HandlerReporter._send):
+        self._interrupt.event.wait(0.1)
+        return send(self, body)
 
-    monkeypatch.setattr(Requests, "_ask", slowly)
+    monkeypatch.setattr(HandlerReporter, "_send", slowly)
     with working() as worker:
         task = beside_io.submit_sync("step")
         waits_for(task, "never")
@@ -182,16 +182,6 @@ def test_a_resumed_handler_can_be_cancelled() -> None:
         until(lambda: task.record_sync().state == "RUNNING", "the handler continues")
         task.cancel_sync()
         until(lambda: did["ends"], "the handler ends")
-
-
-def test_a_long_wait_occupies_no_worker(monkeypatch) -> None:
-    monkeypatch.setattr(idle, "AWAITED_IO", 0.2)
-    monkeypatch.setattr(idle, "BACKGROUND_IO", 0.1)
-    with working():
-        task = beside_io.submit_sync("return")
-        until(lambda: did["ends"], "the handler unwinds")
-        waits_for(task, "never")
-        task.cancel_sync()
 
 
 def test_a_discarded_handler_is_replayed() -> None:
@@ -242,7 +232,9 @@ async def limited(permits: int, items: int, caught: bool) -> list[Any]:
 
 @pytest.mark.parametrize("caught", [False, True])
 @pytest.mark.parametrize(("permits", "items"), [(1, 3), (4, 20)])
-def test_a_failure_under_a_semaphore_delays_no_replay(permits: int, items: int, caught: bool, caplog) -> None:
+def test_a_failure_under_a_semaphore_delays_no_replay(permits: int, items: int, caught: bool, caplog, monkeypatch) -> None:
+    monkeypatch.setattr(replay, "_LOCK_GAP", 0.01)
+    monkeypatch.setattr(replay, "_LATER_GAPS", 0.01)
     with working(max_kept=0):
         assert limited.submit_sync(permits, items, caught).result_sync(30) == list(range(items))
     assert ("give it a retry policy" in caplog.text) == caught
@@ -275,30 +267,6 @@ def test_a_stopped_attempt_starts_only_cleanup_steps(task: taskraft.Task[Any, An
         task.using(timeout=0.2).submit_sync()
         until(lambda: did["ends"], "the handler ends")
         assert (did["effect"], did["cleanup"]) == (0, 1)
-
-
-shared: dict[str, asyncio.Semaphore] = {}
-
-
-@define
-async def queued() -> int:
-    async def branch() -> None:
-        async with shared["limit"]:
-            await taskraft.step("a", int)
-
-    with counted():
-        return (await taskraft.wait_any(branch(), taskraft.wait_signal("never")))[0]
-
-
-@pytest.mark.parametrize("max_kept", [0, 10])
-def test_a_queued_branch_gets_another_chance(max_kept: int, monkeypatch) -> None:
-    monkeypatch.setattr(idle, "BACKGROUND_IO", 0.05)
-    shared["limit"] = asyncio.Semaphore(0)
-    with working(max_kept=max_kept):
-        task = queued.submit_sync()
-        until(lambda: did["ends"] >= 2, "the handler unwinds twice")
-        shared["limit"] = asyncio.Semaphore(1)
-        assert task.result_sync(30) == 0
 
 
 def test_a_kept_handler_gives_up_the_permit_of_its_middleware() -> None:

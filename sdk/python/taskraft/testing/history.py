@@ -44,7 +44,8 @@ class History:
 
     def end(self, wait: Json, outcome: Json) -> None:
         """Records the step that ends a wait."""
-        self.add(dict(zip(("kind", "name", "index"), _key(wait), strict=True)) | outcome)
+        kind, name, index = _key(wait)
+        self.add({"kind": kind, "name": name, "index": index, "input_digest": wait.get("input_digest", "0"), **outcome})
 
     def signal(self, name: str, outcome: Json) -> None:
         """Records the next signal with this name."""

@@ -44,7 +44,8 @@ class Keeper(Protocol):
 
     def has_room(self, attempt: Attempt) -> bool: ...
     def keep(self, attempt: Attempt, suspend: dict[str, Any]) -> bool: ...
-    def discard(self, task: int, fence: int) -> None: ...
+    def may_hold_slot(self, attempt: Attempt) -> bool: ...
+    def drop(self, task: int, fence: int, expired: bool) -> None: ...
 
 
 class Host(Protocol):
@@ -112,9 +113,12 @@ class Attempt:
     def _keep(self, suspend: dict[str, Any]) -> bool:
         return self.link is not None and self.link.kept.keep(self, suspend)
 
-    def _discard(self, fence: int) -> None:
+    def _may_hold_slot(self) -> bool:
+        return self.link is None or self.link.kept.may_hold_slot(self)
+
+    def _drop(self, fence: int) -> None:
         if self.link is not None:
-            self.link.kept.discard(self.task, fence)
+            self.link.kept.drop(self.task, fence, expired=True)
 
     def _detach(self) -> None:
         """Ends the attempt of a kept handler. Its further output waits for the next one."""

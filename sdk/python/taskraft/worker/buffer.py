@@ -96,6 +96,11 @@ class OutputBuffer:
         return not self.done and bool(self._closed or self._queue.all or self._tail.all)
 
     @property
+    def buffered(self) -> int:
+        """The bytes that wait to be sent."""
+        return self._queue.size + self._tail.size
+
+    @property
     def urgent(self) -> bool:
         """Whether a handler or a report may be waiting for the next request."""
         return not self.done and (self._closed or self._queue.size >= CHUNK)

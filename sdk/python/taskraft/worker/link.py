@@ -14,7 +14,7 @@ from .buffer import OutputBuffer
 from .clock import Clock
 from .heart import Heart
 from .identity import Identity
-from .kept import Kept
+from .kept import Kept, KeptLimits
 from .poller import Poller
 from .recorder import Recorder
 from .report import released
@@ -41,7 +41,7 @@ class Link:
         slots: Slots,
         begin: Callable[[Link, list[Attempt]], None],
         ended: Callable[[Exception | None], None],
-        max_kept: int,
+        kept_limits: KeptLimits,
     ) -> None:
         self.me = me
         self.closed = False
@@ -49,7 +49,7 @@ class Link:
         self.heart = Heart(me, table)
         self.recorder = Recorder(me)
         self.transfers = Transfers(me.masters, table, self.recorder, lambda a, report: self.uploader(a).finish(a, report))
-        self.kept = Kept(me, table, self.heart, self.transfers.finish, max_kept)
+        self.kept = Kept(me, table, self.heart, self.recorder.requests, self.transfers.finish, kept_limits)
         session = Session(me, table)
         start = functools.partial(self.transfers.fetch, begin=lambda some: begin(self, self.kept.resume(some)))
         self.poller = Poller(me, table, start, ended, self.heart, session)
@@ -71,7 +71,7 @@ class Link:
 
     def start(self) -> None:
         """Begins to take tasks."""
-        for thread in (self.heart, self._clock, self.recorder, *self._uploaders, self._reporter, self.poller):
+        for thread in (self.heart, self._clock, self.recorder, *self._uploaders, self._reporter, self.kept.reporter, self.poller):
             thread.start()
 
     def release_all(self) -> None:
@@ -88,7 +88,9 @@ class Link:
         self.closed = True
         if self.table.wait_settled(SETTLE):
             self.recorder.requests.settle(SETTLE)
+            self.kept.reporter.close(SETTLE)
         else:
+            self.kept.reporter.close(0)
             log.warning("no master has confirmed the last reports")
         self.poller.close()
         self.recorder.close()

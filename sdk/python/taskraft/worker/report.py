@@ -87,13 +87,13 @@ def parked(attempt: Attempt) -> Report:
 
 
 def suspended(attempt: Attempt, suspend: dict[str, Any]) -> Report:
-    """The handler waits for something, and is kept alive."""
+    """The handler waits for something, and may be kept alive."""
     return Report("failures", {**_name(attempt), "suspend": suspend})
 
 
 def note_outcome(attempt: Attempt, report: Report, outcome: str) -> None:
     """Stops a kept handler if the masters have rejected its suspension."""
-    if outcome not in ("ACCEPTED", "DUPLICATE") and "keep" in report.body.get("suspend", ()):
+    if outcome not in ("ACCEPTED", "DUPLICATE") and {"keep", "handler"}.intersection(report.body.get("suspend", ())):
         attempt.stop("lost")
 
 

@@ -23,11 +23,13 @@ from . import logs
 from .attempt import Attempt
 from .handler import log_failure
 from .identity import Identity, queues_of
+from .kept import KeptLimits
 from .lanes import Loop, ThreadLane
 from .link import Link
 from .processes import Limits, Processes
 from .report import Report, failed, released
 from .signals import handled
+from .sizes import parse_size
 from .table import Slots
 
 log = logging.getLogger("taskraft")
@@ -45,6 +47,7 @@ class Worker:
     and stop are for programs that do something else, too; run is all of it, until SIGTERM. With
     `async with` its `async def` handlers run on the caller's event loop. max_kept is how many
     handlers of suspended workflows stay alive, so that they need no replay; 0 keeps none.
+    max_kept_bytes limits the total size of their payloads, histories and buffered output.
 
     The other options are for handlers with process=True. A pool process imports setup_modules
     first, and is replaced after max_tasks_per_process tasks or when it holds more than
@@ -68,7 +71,11 @@ class Worker:
         max_memory_per_process: int | str = 0,
         kill_grace: float = 5.0,
         max_kept: int = 1000,
+        max_kept_bytes: int | str = "64MiB",
     ) -> None:
+        self._max_kept_bytes = parse_size(max_kept_bytes)
+        if self._max_kept_bytes <= 0:
+            raise ValueError(f"max_kept_bytes: got {max_kept_bytes!r}, want a size such as 64MiB")
         if max_kept < 0:
             raise ValueError(f"max_kept: got {max_kept}, want 0 or more")
         if isinstance(setup_modules, str):
@@ -160,7 +167,8 @@ class Worker:
             )
             id, me.generated = me.id, not self._given_id
             me.check_queue = functools.partial(self._of.check_following, me.cluster)
-            self._links.append(Link(me, slots, self._begin, self._ended, self._max_kept // len(places)))
+            kept_limits = KeptLimits(self._max_kept // len(places), self._max_kept_bytes // len(places))
+            self._links.append(Link(me, slots, self._begin, self._ended, kept_limits))
         self._loop = Loop(self._tasks, self._finish, self._host)
         self._threads = ThreadLane(self._tasks, self._finish, self.slots)
         self._processes = Processes(self._tasks, self._finish, self._modules, self._limits)
@@ -335,6 +343,8 @@ class Worker:
             if foreign := link.me.check_children(parks):
                 report = failed(attempt, foreign, permanent=True)
                 log_failure(attempt, report)
+            elif "suspend" in report.body:
+                report = link.kept.suspension_report(attempt, report.body["suspend"])
         if report.to == "completions":
             link.poller.well()
         elif report.body.get("reason") == "UNWELL":

@@ -7,10 +7,12 @@
     waits.py      sleeps, calls and signal waits
     replay.py     hands results to an async handler in their recorded order
     idle.py       whether an async handler can continue by itself
+    allowance.py  how long its work outside steps may take
     suspension.py suspends a task, and keeps its handler alive or has it unwind
     resources.py  database connections and transactions
     execute.py    runs a step, with its retry policy
     children.py   child tasks and their results
+    digests.py    notices calls whose inputs have changed places
     combine.py    several waits at once
     saga.py       compensation
     inputs.py     the tasks that came before

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar
@@ -10,8 +11,10 @@ from .. import blobs, values
 from ..background import may_block
 from ..errors import TaskCancelled, TaskDead, TaskFailed
 from ..feature import KEPT_HANDLERS, WORKFLOWS
+from ..limits import decoded_size
 from ..twins import finish
 from . import execute, waits
+from .digests import input_digest
 from .history import CALL, SIGNAL, Json
 from .needs import Child
 from .state import Steps, current
@@ -46,6 +49,9 @@ def call_options(inherit: bool, cancel_signal: str) -> Json:
 async def call_all(name: str, calls: Mapping[str, Child[R]], options: Json, blocking: bool) -> Sequence[Json]:
     """Submits child tasks by their step names, and returns their steps when all have finished."""
     steps = current()
+    if steps.returned and not blocking:
+        steps.abandon_calls([each for each in calls if steps.history.find((CALL, each, 0)) is None])
+        raise asyncio.CancelledError
     if "cancel_signal" in options:
         steps.check(SIGNAL, options["cancel_signal"])
         await steps.need_level(KEPT_HANDLERS, "cancel_signal", blocking)
@@ -55,15 +61,30 @@ async def call_all(name: str, calls: Mapping[str, Child[R]], options: Json, bloc
     parks = []
     for each, call in calls.items():
         steps.take(CALL, each)
-        started = steps.history.has((CALL, each, 0))
-        parks.append({"kind": CALL, "name": each} | ({} if started else {"call": call.spec(), **options}))
+        digest = input_digest(call.kind, call.payload)
+        await _check_input(steps, each, digest, blocking)
+        park: Json = {"kind": CALL, "name": each}
+        if not steps.history.has((CALL, each, 0)):
+            park |= {"call": call.spec(), "input_digest": str(digest), **options}
+        parks.append(park)
     done = await waits.wait(steps, name, parks, blocking)
     for one in done:
         if one.get("omitted"):
             await fetch_omitted(steps, one, blocking)
-        if one.get("result_blob") and not one.get("error") and not await fetch_blob(steps, one["task"], one, "result", blocking):
-            one["error"] = "its result is not available: the task is deleted"
+        if one.get("result_blob") and not one.get("error"):
+            found = await fetch_blob(steps, one["task"], one, "result", blocking)
+            steps.history.fetched_size += decoded_size(one.get("result", ""))
+            if not found:
+                one["error"] = "its result is not available: the task is deleted"
     return done
+
+
+async def _check_input(steps: Steps, name: str, digest: int, blocking: bool) -> None:
+    """Fails the task, whatever the handler catches, if a replay has mixed up its calls."""
+    with steps.lock:
+        error = steps.input_check.compare(name, digest, steps.history.digest_of((CALL, name, 0)))
+    if error is not None:
+        await steps.fail(error, blocking)
 
 
 def called(done: Json, call: Child[R]) -> R:
@@ -106,6 +127,7 @@ async def fetch_omitted(steps: Steps, done: Json, blocking: bool) -> None:
                 error = f"its result is not available: the task is {child['unavailable']}"
             with steps.lock:
                 steps.history.omitted.pop(child["id"], None)
+                steps.history.fetched_size += decoded_size(child.get("result", ""))
             batch[child["id"]].update(
                 omitted=False,
                 error="" if child.get("state") == "SUCCEEDED" else error,

@@ -120,6 +120,7 @@ class History:
         self._sent: dict[Key, Json] = {}  # the waits that this attempt has tried to start
         self._cursor = 0  # no earlier step holds up the replay
         self._bytes = self._blob_bytes = 0  # of steps
+        self.fetched_size = 0  # bytes of the results of child tasks that were not in an assignment
         self.extend(assignment)
         waits = (w for w in (*self.steps, *self.open.values()) if "since" in w and w["kind"] not in (RUN, FAILURE) and _is_replayed(w))
         self._begun = sorted(((_sortable(w["since"]), key_of(w)) for w in waits), reverse=True)  # by earlier runs
@@ -156,12 +157,19 @@ class History:
         """Reports whether a step is recorded, or a wait was started."""
         return key in self.positions or key in self.open
 
-    def age(self) -> float:
-        """Returns the seconds since the last step or new wait. It compares two clocks, so use it only for a backoff."""
-        times = [step.get("time", "") for step in self.steps[-1:]] + [wait.get("since", "") for wait in self.open.values()]
-        if self.recorded or not times or not all(times):
-            return 0.0
-        return time.time() - nanoseconds(max(times)) / 1e9
+    def memory(self) -> int:
+        """Returns the bytes of the results and of the payloads of new calls, including large values."""
+        calls = (park["call"] for park in (*self.starts.values(), *self._sent.values()) if "call" in park)
+        return self.size + self.blob_size + self.fetched_size + sum(decoded_size(call.get("payload", "")) for call in calls)
+
+    def count_calls(self) -> int:
+        """Returns the number of child tasks that the handler waits for."""
+        return sum(key[0] == CALL and key not in self.cancels for key in (*self.open, *self.starts))
+
+    def digest_of(self, key: Key) -> int | None:
+        """Returns the input digest of a call, 0 if it has none, or None if the call is new."""
+        call = self.find(key) or self.open.get(key)
+        return None if call is None else int(call.get("input_digest", 0))
 
     def unasked_before(self, position: int) -> Key | None:
         """Returns a step or a wait that earlier runs asked for before they got to a position, and this one has not."""

@@ -1,4 +1,4 @@
-"""Whether a handler is surely idle: none of its asyncio tasks can continue by itself.
+"""What the asyncio tasks of a handler await besides durable waits.
 
 asyncio has no public way to ask that, so this module, and no other, reads its internals. It
 changes nothing. Whatever it does not recognise counts as work in progress.
@@ -8,38 +8,33 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import enum
 import gc
 import math
 import sys
 from collections.abc import Collection, Container, Iterator
-from dataclasses import dataclass
 from typing import Any
 
 from .context import inside, of_attempt
 
-# For how long I/O outside a step may last before the handler is suspended without it, in seconds.
-AWAITED_IO = 60.0
-BACKGROUND_IO = 5.0  # in a task that nothing awaits, and for an Event, which may not be I/O at all
-
 _CROWD = 64  # callbacks, beyond which a handler does not look at them alone
-_AWAITERS = ("gather", "_wait", "TaskGroup", "as_completed", "_AsCompleted", "shield", "task_wakeup")
 
 Task = asyncio.Task[Any]
 
 
-@dataclass
-class Verdict:
-    """What the tasks of a handler are doing besides their durable waits."""
+class Activity(enum.IntEnum):
+    """What may let a handler continue although no durable wait ends, from the least likely to the most."""
 
-    sure: bool = True  # nothing
-    io: float = 0.0  # the bound for their I/O; 0 if they seem to wait only for each other, as at a lock
-    branch: str = ""  # the name of an awaited task that does I/O
-    timeout: bool = False  # an asyncio timeout surrounds a durable wait
+    IDLE = 0
+    LOCK = 1  # or a semaphore, or a queue
+    EVENT = 2
+    BACKGROUND_IO = 3  # in a task that no other task awaits
+    AWAITED_IO = 4
 
     @property
-    def patience(self) -> float:
-        """For how many seconds the handler may still move on."""
-        return 0.0 if self.sure else max(self.io, BACKGROUND_IO)
+    def is_io(self) -> bool:
+        """Whether dropping the handler would cancel work in progress."""
+        return self >= Activity.BACKGROUND_IO
 
 
 class View:
@@ -75,27 +70,51 @@ def is_quiet(loop: asyncio.AbstractEventLoop, handler: object) -> bool:
     return len(getattr(loop, "_ready", ())) <= _CROWD and View().is_busy(handler) is False
 
 
-def glance(root: Task, waiting: Container[Task]) -> Verdict:
-    """Judges a handler by its main task alone, in constant time. It is never sure."""
-    if root in waiting:
-        return Verdict(sure=False, timeout=has_timeout(root))
-    return Verdict(sure=False, io=AWAITED_IO)
+def has_just_scheduled(loop: asyncio.AbstractEventLoop, handler: object) -> bool | None:
+    """Reports in constant time whether a handler has just scheduled a callback. None: the loop does not show it."""
+    ready = getattr(loop, "_ready", None)
+    if ready is None:
+        return None
+    for handle in (ready[-1], ready[-2]) if len(ready) > 1 else ready.copy():  # another thread may have added the last
+        if handle._context.get(of_attempt) is handler:
+            return True
+    return False
 
 
-def survey(view: View, handler: object, root: Task | None, waiting: Collection[Task]) -> Verdict:
-    """Judges all tasks of a handler. waiting has those that are in a durable wait."""
-    tasks, busy = {*view.tasks_of(handler), *waiting, *filter(None, [root])}, view.is_busy(handler)
-    verdict = Verdict(sure=not (view.anonymous if busy is None else busy), io=BACKGROUND_IO if busy else 0.0)
-    parts = {task: [] if task in waiting else _parts(task) for task in tasks}
-    for task, awaited in parts.items():
-        if awaited is None or not tasks.issuperset(awaited):
-            bound = _bound(task, task is root)
-            verdict.sure, verdict.io = False, max(verdict.io, bound)
-            if bound == AWAITED_IO:
-                verdict.branch = getattr(task.get_coro(), "__qualname__", "a branch")
-        elif has_timeout(task):
-            verdict.timeout |= _reaches(task, parts, waiting)
-    return verdict
+def probe(view: View, handler: object, root: Task | None, waiting: Collection[Task]) -> Activity:
+    """Returns the activity of a handler. waiting has its tasks that are in a durable wait."""
+    tasks = {*view.tasks_of(handler), *waiting, *filter(None, [root])}
+    parts = {task: _parts(task) for task in tasks if task not in waiting}
+    awaited = {root}.union(*filter(None, parts.values()))
+    blocked = {task: _innermost(task)[0] for task, futures in parts.items() if futures is None or not tasks.issuperset(futures)}
+    if any(function.startswith("queues.") and task in awaited for task, function in blocked.items()):
+        awaited.update(tasks)  # any task may feed that queue, as in as_completed
+    busy = view.is_busy(handler)
+    found = {Activity.IDLE}
+    if busy:
+        found.add(Activity.BACKGROUND_IO)
+    elif busy is None and view.anonymous:
+        found.add(Activity.LOCK)  # not surely idle
+    for task, function in blocked.items():
+        if function.startswith(("locks.acquire", "queues.")):
+            found.add(Activity.LOCK)
+        elif function == "locks.wait":
+            found.add(Activity.EVENT)
+        else:
+            found.add(Activity.AWAITED_IO if task in awaited else Activity.BACKGROUND_IO)
+    return max(found)
+
+
+def times_a_wait(task: Task, waiting: Container[Task]) -> bool:
+    """Reports whether a task has an asyncio timeout around a durable wait."""
+    return has_timeout(task) and _reaches(task, waiting)
+
+
+def _reaches(task: Task, waiting: Container[Task]) -> bool:
+    if task in waiting:
+        return True
+    parts = _parts(task, through_shields=False) or []
+    return all(isinstance(part, asyncio.Task) for part in parts) and any(_reaches(part, waiting) for part in parts)
 
 
 def has_timeout(task: Task) -> bool:
@@ -105,7 +124,7 @@ def has_timeout(task: Task) -> bool:
             if coroutine.cr_frame.f_locals.get("timeout") is not None:
                 return True
         elif not module.startswith("taskraft."):
-            for value in _referents(coroutine):
+            for value in gc.get_referents(coroutine, coroutine.cr_frame):  # __aexit__ is the only trace of `async with`
                 owner = value.__self__ if type(value).__name__ == "method" else value
                 if type(owner).__module__ == "asyncio.timeouts" and getattr(owner, "_timeout_handler", None):
                     return True
@@ -119,37 +138,6 @@ def has_anyio_timeout(task: Task | None) -> bool:
     while scope is not None and scope.deadline == math.inf:
         scope = None if scope.shield else getattr(scope, "_parent_scope", None)
     return scope is not None
-
-
-def awaits_foreign_lock(tasks: Collection[Task]) -> bool:
-    """Reports whether one of these tasks is queued in `async with` at a lock or a semaphore that none of them holds."""
-    wanted: set[int] = set()
-    held: set[int] = set()
-    for task in tasks:
-        chain = list(_chain(task))
-        queued = {id(c.cr_frame.f_locals.get("self")) for module, c in chain if (module, c.__name__) == ("asyncio.locks", "__aenter__")}
-        held |= {id(manager) for _, c in chain for manager in _entered(c)} - queued
-        wanted |= queued
-    return not wanted <= held
-
-
-def _referents(coroutine: Any) -> list[Any]:
-    """Returns the values of a coroutine. The __aexit__ among them is the only trace of an `async with`."""
-    return gc.get_referents(coroutine, coroutine.cr_frame)
-
-
-def _entered(coroutine: Any) -> Iterator[object]:
-    """Yields the context managers that a coroutine is in. From Python 3.14 on, each follows its unbound __aexit__."""
-    values = _referents(coroutine)
-    for value, following in zip(values, [*values[1:], None], strict=True):
-        if type(value).__name__ == "method":
-            yield value.__self__
-        elif type(value).__name__ == "function" and value.__name__ == "__aexit__":
-            yield following
-
-
-def _reaches(task: Task, parts: dict[Task, list[Any] | None], waiting: Container[Task]) -> bool:
-    return task in waiting or any(_reaches(part, parts, waiting) for part in parts.get(task) or ())
 
 
 def _context_of(task: Any) -> contextvars.Context | None:
@@ -177,7 +165,7 @@ def _innermost(task: Task) -> tuple[str, dict[str, Any]]:
     return "", {}
 
 
-def _parts(task: Task) -> list[Any] | None:
+def _parts(task: Task, through_shields: bool = True) -> list[Any] | None:
     """Returns the futures that can wake a task. None: it is awake."""
     future = getattr(task, "_fut_waiter", None)
     if future is None or future.done():
@@ -190,19 +178,22 @@ def _parts(task: Task) -> list[Any] | None:
         parts = [variables["fut"]] if asyncio.isfuture(variables.get("fut")) else parts
     elif function.startswith("taskgroups."):
         parts = list(getattr(variables.get("self"), "_tasks", parts))
-    for part in parts:  # which grows by the members of each gather
-        parts += getattr(part, "_children", ())
-    return [part for part in parts if not hasattr(part, "_children") and not part.done()] or None
+    leaves = []
+    for part in parts:  # which grows by the members of each gather and shield
+        if hasattr(part, "_children"):
+            parts += part._children
+        elif through_shields and (inner := _shielded_by(part)):
+            parts.append(inner)
+        elif not part.done():
+            leaves.append(part)
+    return leaves or None
 
 
-def _bound(task: Task, is_root: bool) -> float:
-    function, _ = _innermost(task)
-    if function.startswith(("locks.acquire", "queues.")) or "shield" in _callbacks(getattr(task, "_fut_waiter", None)):
-        return 0.0
-    awaited = is_root or any(name in _callbacks(task) for name in _AWAITERS)
-    return AWAITED_IO if awaited and function != "locks.wait" else BACKGROUND_IO
-
-
-def _callbacks(future: Any) -> str:
-    functions = (getattr(f, "func", f) for f, _ in getattr(future, "_callbacks", None) or ())
-    return " ".join(getattr(f, "__qualname__", "") for f in functions)
+def _shielded_by(future: Any) -> Any:
+    """Returns the argument of the asyncio.shield that has returned a future, or None."""
+    for callback, _ in getattr(future, "_callbacks", None) or ():
+        if getattr(callback, "__module__", "") == "asyncio.tasks" and getattr(callback, "__closure__", None):
+            cell = dict(zip(callback.__code__.co_freevars, callback.__closure__, strict=True)).get("inner")
+            if cell is not None and cell.cell_contents is not future:
+                return cell.cell_contents
+    return None

@@ -11,19 +11,20 @@ import asyncio
 import contextvars
 import heapq
 import itertools
+import math
 import sys
 import threading
 import time
 from collections.abc import Coroutine
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 from ..errors import Parked, Permanent
-from . import idle
+from . import allowance, idle
 from .block import Block, block_of
 from .context import inside
-from .history import Json, Key, Match, SignalWait, key_of, moved
-from .idle import Task
+from .history import CALL, Json, Key, Match, SignalWait, key_of, moved
+from .idle import Activity, Task
 
 if TYPE_CHECKING:
     from .state import Steps
@@ -33,6 +34,7 @@ _TURNS = 100
 _TURNS_UNBRANCHED = 4  # if the loop does not show it, and only the main task has made steps and waits
 
 MOVED = 5.0  # seconds in which a handler must ask for a step that has the name of a new call, and vice versa
+_LOCK_GAP = 1.0  # seconds for a step that is not asked for, if its branch may be queued behind the branch that waits
 _LATER_GAPS = 0.05  # seconds for a step that is not asked for, once the code is known to have changed
 
 _FIRST = -1  # a position before all steps
@@ -103,7 +105,9 @@ class Replay:
         self._turns = 0  # since then
         self._prepared: bool | None = None  # the result of Suspension.prepare since then
         self._flushed = 0.0  # _progress when the waits were last started
-        self._gap = idle.AWAITED_IO  # the longest wait for a step that is not asked for
+        self._gap = allowance.MINUTE  # the longest wait for a step that is not asked for
+        self._lock_gap = _LOCK_GAP
+        self._review_is_due = False
         self._timer: asyncio.TimerHandle | None = None
         self.asking = 0  # requests to the masters whose answers a branch awaits
         self.errand: Task | None = None  # the latest request of its own
@@ -117,6 +121,18 @@ class Replay:
     def has_open_wait(self) -> bool:
         """Whether a branch awaits something that has not happened."""
         return bool(self._blocked or self._signals)
+
+    def awaited_calls(self) -> list[str]:
+        """Returns the names of the unfinished child tasks that a branch still awaits."""
+        return [name for (kind, name, _), waiter in self._blocked.items() if kind == CALL and not waiter.future.done()]
+
+    async def fail(self, error: BaseException) -> NoReturn:
+        """Ends the attempt with an error that no branch can catch."""
+        self._abort(error)
+        if self.root is None:
+            raise Parked(self._steps.park or {})
+        await asyncio.sleep(0)  # the main task gets its cancellation here
+        raise asyncio.CancelledError
 
     async def compensate(self, work: Coroutine[Any, Any, R]) -> R:
         """Runs a saga's compensations. A cancellation waits for them, unless it ends the attempt."""
@@ -269,6 +285,8 @@ class Replay:
 
     def _turn(self, view: idle.View) -> None:
         steps, self._turn_is_due = self._steps, False
+        if self._review_is_due:
+            self._review(view)
         if steps.park or self.asking or steps.suspension.kept or self._drained is not None or not self._waiting:
             return  # the end of each of these pokes
         self._turns += 1
@@ -323,16 +341,19 @@ class Replay:
         twin = None if waiter.twin in history.asked else waiter.twin
         if (unasked := twin or history.unasked_before(position)) is None:
             return True
-        verdict = idle.survey(view, self._steps, self.root, self._waiting)
-        if history.without_policy and not verdict.io and not twin and not idle.awaits_foreign_lock(view.tasks_of(self._steps)):
+        activity = idle.probe(view, self._steps, self.root, self._waiting)
+        if history.without_policy and activity is Activity.LOCK and not twin:
             # Such a step may hold the lock at which the others wait, and have released it in an earlier run by failing.
+            if self._linger(self._lock_gap):
+                return False
+            self._lock_gap = _LATER_GAPS
             history.skip_to(position)
             return True
-        if self._linger(min(verdict.patience, MOVED if twin else self._gap)):
+        if self._linger(min(allowance.usual(activity), MOVED if twin else self._gap)):
             return False
         if twin:
             raise moved(twin)
-        if not verdict.sure and self._gap > _LATER_GAPS:
+        if activity is not Activity.IDLE and self._gap > _LATER_GAPS:
             self._gap = _LATER_GAPS
             self._steps.warn(f"the replay continues without {unasked[1]!r}, which is recorded but was not asked for")
         history.skip_to(position)
@@ -344,35 +365,68 @@ class Replay:
         if self._timer is not None:
             self._timer.cancel()
         if passed < bound:  # a branch can also end without a word
-            self._timer = self._loop.call_later(min(0.005 + passed / 8, bound - passed), self.poke)
+            self._timer = self._loop.call_later(min(0.005 + passed / 8, allowance.BRIEF, bound - passed), self.poke)
         return passed < bound
 
     def _suspend(self, view: idle.View, signals: list[Match]) -> None:
         steps, suspension = self._steps, self._steps.suspension
         can_keep = self._prepared is not False and suspension.can_keep
         if can_keep and suspension.advice and self.root is not None:
-            verdict = idle.glance(self.root, self._waiting)
-        else:
-            verdict = idle.survey(view, steps, self.root, self._waiting)
-        if verdict.timeout:
+            # A probe at every wait of a wide workflow would take quadratic time.
+            if self.root in self._waiting and idle.has_timeout(self.root):
+                raise Permanent(_NATIVE_TIMEOUT)
+            self._keep(signals, None)
+            return
+        if self._has_timed_wait(view):
             raise Permanent(_NATIVE_TIMEOUT)
-        patience = max(verdict.patience, idle.BACKGROUND_IO if steps.catching_up else 0)
-        if can_keep and (patience or suspension.advice):
-            if self._prepared is None:
-                self._run_errand(self._prepare())
-            else:
-                self._prepared = None if suspension.keep(signals, patience) else False
-                self._next_turn()
-        elif not steps.catching_up and self._linger(verdict.io):
-            self._flush()
+        activity = idle.probe(view, steps, self.root, self._waiting)
+        if can_keep and (activity is not Activity.IDLE or suspension.advice or steps.catching_up):
+            self._keep(signals, activity)
+            return
+        if not steps.catching_up:
+            if self._linger(suspension.time_in_slot(activity, self._progress)):
+                self._flush()
+                return
+            suspension.cut_off(activity)
+        suspension.unwind(next(iter(self._blocked), None), signals)
+        self._unwind()
+
+    def _has_timed_wait(self, view: idle.View) -> bool:
+        return any(idle.times_a_wait(task, self._waiting) for task in view.tasks_of(self._steps))
+
+    def _keep(self, signals: list[Match], activity: Activity | None) -> None:
+        suspension = self._steps.suspension
+        if self._prepared is None:
+            self._run_errand(self._prepare())
+            return
+        kept = suspension.keep(signals, activity)
+        if kept:
+            self._prepared = None
+            self._plan_review(suspension.advice or allowance.BRIEF, grid=allowance.BRIEF / 20)
         else:
-            if verdict.branch and not steps.catching_up:
-                steps.warn(f"suspended while {verdict.branch} awaits I/O outside a step: move it into a step")
-            elif steps.attempt.assignment.get("resumes") and 0 < steps.history.age() < 2 * verdict.patience:
-                steps.warn("suspended while a branch awaits a lock, a queue or an event: the task is replayed at growing intervals")
-            suspension.retry_after = 0.0 if steps.catching_up else patience
-            suspension.unwind(next(iter(self._blocked), None), signals)
-            self._unwind()
+            self._prepared = False
+            self._next_turn()
+
+    def _plan_review(self, delay: float, grid: float) -> None:
+        """Has the kept handler probed later. The time is rounded up to the grid, so that handlers share an idle.View."""
+
+        def due() -> None:
+            self._review_is_due = True
+            self._next_turn()
+
+        self._review_is_due = False
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = self._loop.call_at(math.ceil((self._loop.time() + delay) / grid) * grid, due)
+
+    def _review(self, view: idle.View) -> None:
+        suspension = self._steps.suspension
+        self._review_is_due = False
+        if suspension.kept:
+            self._plan_review(allowance.BRIEF / 20, grid=allowance.BRIEF)
+            # A drop would lose an asyncio timeout in silence, so it counts as work. The second run reports it.
+            timed = self._has_timed_wait(view)
+            suspension.review(Activity.AWAITED_IO if timed else idle.probe(view, self._steps, self.root, self._waiting))
 
     async def _prepare(self) -> None:
         progress = self._progress

@@ -22,8 +22,9 @@ from ..feature import BLOBS, KEPT_HANDLERS, WORKFLOWS, lacks
 from ..limits import DEFAULT_SIZE, decoded_size
 from ..twins import finish
 from .context import inside, of_attempt
+from .digests import InputCheck
 from .history import MAX_NAME, RUN, History, Json, Match, blob_size_of, size_of
-from .idle import Task
+from .idle import Task, has_just_scheduled
 from .needs import Running, Sealing
 from .replay import Replay
 from .resources import Transactions
@@ -64,6 +65,8 @@ class Steps:
     thread = 0  # of the handler
     receipts: list[Json] | None = None  # of signals, for the completion
     cancelled_root = False
+    returned = False  # the handler has succeeded
+    _abandoned: list[str] | None = None  # the calls for a warning that is about to be written
     marking: tuple[int, Future[str]] | None = None  # the latest marker: History.failures then, and the answer
     _root: Task | None = None
     _replays: dict[asyncio.AbstractEventLoop, Replay] | None = None
@@ -83,6 +86,7 @@ class Steps:
                     self.unconfirmed: dict[str, int] = {}  # positions of steps that are being recorded
                     self.suspension = Suspension(self)
                     self.transactions = Transactions(self.warn)
+                    self.input_check = InputCheck(self.warn)
                     self._skipped: set[tuple[str, int]] = set()
                     self._history = History(self.attempt.assignment)
         return self._history
@@ -130,6 +134,9 @@ class Steps:
             if not self.park and self.undo_error is None:
                 if self._has_history:
                     await self._account_for_signals(blocking=False)
+                self.returned = True
+                if self._replays or has_just_scheduled(root.get_loop(), self):
+                    await self._account_for_calls()
                 return value
         except BaseException as e:
             if isinstance(e, Exception) and self._history is not None:
@@ -176,10 +183,41 @@ class Steps:
         if receipts and await self.has_level(KEPT_HANDLERS, blocking):
             self.receipts = receipts
 
+    async def _account_for_calls(self) -> None:
+        """Warns of the calls that the handler leaves behind, including those of asyncio tasks that have yet to start."""
+        names: list[str] = []
+        self._abandoned = names
+        if self._replays:
+            names += self.replay().awaited_calls()
+            self.replay().close()
+        if has_just_scheduled(asyncio.get_running_loop(), self) is not False:
+            await asyncio.sleep(0)
+        self._abandoned = None
+        self.abandon_calls(names)
+
+    def abandon_calls(self, names: list[str]) -> None:
+        """Warns of calls that the handler has not awaited before it returned."""
+        if self._abandoned is not None:
+            self._abandoned += names
+        elif names:
+            listed = ", ".join(map(repr, names[:3])) + (f" and {len(names) - 3} more" if len(names) > 3 else "")
+            self.warn(
+                f"the handler has returned without awaiting the child tasks {listed}, which are cancelled or never start: "
+                "to start a task that outlives its parent, submit it inside a step"
+            )
+
     def abort(self, error: BaseException) -> None:
         """Ends the attempt with an error that the handler cannot catch. The caller unwinds the handler."""
         self.error = self.error or error
         self.park = self.park or {"name": ""}
+
+    async def fail(self, error: BaseException, blocking: bool) -> NoReturn:
+        """Aborts the attempt, and unwinds the handler."""
+        await self.awake(blocking)
+        if not blocking:
+            await self.replay().fail(error)
+        self.abort(error)
+        raise Parked(self.park or {})
 
     def _prevails(self, error: BaseException) -> bool:
         """Reports whether the attempt ends with what the handler has raised."""

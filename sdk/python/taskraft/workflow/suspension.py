@@ -1,19 +1,22 @@
 """Suspending a task. Its handler either unwinds, or is kept alive and continues in a later attempt.
 
-The methods that are not coroutines need Steps.lock, except for resume and discard.
+unwind, keep, wake and block need Steps.lock.
 """
 
 from __future__ import annotations
 
 import json
 import threading
+import time
 from concurrent.futures import Future
 from typing import TYPE_CHECKING
 
 from ..durations import duration, seconds
 from ..errors import Parked
-from ..feature import KEPT_HANDLERS, WORKFLOWS
+from ..feature import HANDLER_REPORTS, KEPT_HANDLERS, WORKFLOWS
+from . import allowance
 from .history import BACKOFF, Json, Key, Match, key_of, park_of
+from .idle import Activity
 from .resources import libraries
 
 if TYPE_CHECKING:
@@ -22,8 +25,8 @@ if TYPE_CHECKING:
 MAX_STARTS = 1000  # waits in one request
 MAX_START_BYTES = 768 << 10
 MAX_REPORTED_BYTES = 192 << 10  # of the waits in a report, which shares its request with others
-MAX_KEEP = 600.0  # seconds
 
+_CUT_OFF = "suspended while the handler awaits I/O outside a step: move it into a step"
 _NEWER_FIELDS = {"index", "group", "no_inherit", "cancel_signal"}  # fields of a wait
 
 
@@ -35,8 +38,15 @@ class Suspension:
         self.kept = False  # the handler is alive without an attempt
         self.discarded = False  # no attempt will continue it
         self.unwinding = {steps.thread}  # the threads that may start nothing once Steps.park is set
-        self.retry_after = 0.0  # the least seconds until a handler that unwinds is replayed; 0: it is surely idle
-        self._fence = 0  # of the attempt that has kept the handler, until it has asked for the next
+        self.allowance = allowance.Allowance(steps.attempt.assignment, steps.attempt.inline)
+        self.since = 0.0  # when the handler was last kept
+        self._until = 0.0  # when it is dropped at the latest
+        self._activity: Activity | None = None  # of the kept handler, if it has been probed
+        self._fence = 0  # of the attempt that has kept the handler
+        self._woken = False  # the kept handler has asked for the next attempt
+        self._replay_after = 0.0  # the seconds until the second run of a handler that unwinds; 0: it needs none
+        self._postponed = False  # this is a second run, and the worker has no room for it
+        self._sends_digests = False
         self._signals: list[Match] = []  # that an unwinding handler has waited for
 
     @property
@@ -54,12 +64,13 @@ class Suspension:
         steps, history = self._steps, self._steps.history
         if not history.starts or not await steps.has_level(WORKFLOWS, blocking):
             return
+        await self._learn_level(blocking)
         while history.starts:
             with steps.lock:
                 start = _fitting(list(history.starts.values()), MAX_START_BYTES)
                 history.send(start)
             try:
-                said = await steps.ask({"ask": "waits", "start": start}, blocking)
+                said = await steps.ask({"ask": "waits", "start": self._for_masters(start)}, blocking)
                 steps.confirm("", said.get("outcome", ""))
             except BaseException:
                 with steps.lock:  # sending them again does no harm
@@ -69,10 +80,43 @@ class Suspension:
                 with steps.lock:
                     history.send([park for park in history.starts.values() if "call" in park])
 
+    async def _learn_level(self, blocking: bool) -> None:
+        self._sends_digests = self._sends_digests or await self._steps.has_level(HANDLER_REPORTS, blocking)
+
+    def _for_masters(self, start: list[Json]) -> list[Json]:
+        """Returns waits without the field that older masters would reject."""
+        if self._sends_digests:
+            return start
+        return [{field: value for field, value in park.items() if field != "input_digest"} for park in start]
+
     async def _fit_into_report(self, blocking: bool) -> None:
         starts = list(self._steps.history.starts.values())
+        if any("call" in park for park in starts):
+            await self._learn_level(blocking)
         if len(starts) > 1 and len(_fitting(starts, MAX_REPORTED_BYTES)) < len(starts):
             await self.flush(blocking)
+
+    def time_in_slot(self, activity: Activity, since: float) -> float:
+        """Returns the seconds from since for which a handler that cannot be kept holds its slot."""
+        attempt = self._steps.attempt
+        if activity is not Activity.IDLE and self.allowance.second_run and not attempt._may_hold_slot():
+            self._postponed = True
+            return 0.0
+        left = attempt.deadline - since
+        return min(self.allowance.in_slot(activity), max(0.9 * left, left - allowance.BRIEF))
+
+    def cut_off(self, activity: Activity) -> None:
+        """Plans the second run of a handler that unwinds after its time in a slot."""
+        if self._postponed:
+            self._replay_after = allowance.POSTPONED
+        elif activity is Activity.IDLE or self.allowance.second_run:
+            self._replay_after = 0.0
+        elif activity is Activity.AWAITED_IO:
+            self._replay_after = allowance.SLACK
+        else:
+            self._replay_after = allowance.MINUTE + allowance.SLACK
+        if activity is Activity.AWAITED_IO and not self._postponed:
+            self._steps.warn(_CUT_OFF)
 
     def unwind(self, key: Key | None, signals: list[Match]) -> None:
         """Decides that the handler ends for this wait and these signals, and is replayed later."""
@@ -90,9 +134,10 @@ class Suspension:
         steps.transactions.check()
         await self._fit_into_report(blocking)
         start, cancel = history.changes(self._signals)
-        if self.retry_after and not steps.attempt.inline and await steps.has_level(KEPT_HANDLERS, blocking):
-            # No handler is kept, so its locks are free. The masters wake the task when the time lapses.
-            return {"suspend": self._timed(start, cancel, self.retry_after)}
+        start = self._for_masters(start)
+        if self._replay_after and await steps.has_level(KEPT_HANDLERS, blocking):
+            handler = {"cut_off": True, "replay_after": duration(self._replay_after)}
+            return {"suspend": {"start": start, "cancel": list(map(park_of, cancel)), "handler": handler}}
         plain = bool(start) and start[0]["kind"] != BACKOFF and not _NEWER_FIELDS & start[0].keys()
         if plain and len(start) == 1 and not history.open and not cancel:
             return {"park": start[0]}
@@ -103,44 +148,73 @@ class Suspension:
             return {"park": start[0]}
         return {"suspend": {"start": start, "cancel": list(map(park_of, cancel))}}
 
-    def _timed(self, start: list[Json], cancel: list[Key], patience: float, advice: float = 0.0) -> Json:
-        """Returns a suspension that lapses. Patience grows to the time without progress, so it doubles with each lapse."""
-        if patience and not start:
-            patience = min(max(patience, self._steps.history.age()), MAX_KEEP)
-        return {"start": start, "cancel": list(map(park_of, cancel)), "keep": duration(max(patience, advice))}
-
     async def prepare(self, blocking: bool) -> bool:
         """Does the part of keep that may have to wait. False: the handler cannot be kept."""
         if not self.can_keep or not await self._steps.has_level(KEPT_HANDLERS, blocking):
             return False
+        await self._learn_level(blocking)
         await self._fit_into_report(blocking)
         for library in libraries:
             if not await library.release(self._steps, blocking):
                 return False
         return True
 
-    def keep(self, signals: list[Match], at_least: float) -> bool:
-        """Suspends the task and keeps its handler alive, if the worker has room for it."""
+    def keep(self, signals: list[Match], activity: Activity | None) -> bool:
+        """Suspends the task and keeps its handler alive, if the worker has room for it. None: it was not probed."""
         steps, history = self._steps, self._steps.history
         start, cancel = history.changes(signals)
         steps.log_skipped(signals)
-        suspend = self._timed(start, cancel, at_least, self.advice)
+        handler: Json = {"kept": True}
+        self.since = time.monotonic()
+        if activity is Activity.IDLE:
+            self._until = self.since + (self.advice or allowance.BRIEF)
+        else:
+            given = max(self.advice + allowance.BRIEF, self.allowance.longest)  # it is probed after the advice
+            self._until = self.since + given
+            handler["replay_after"] = duration(given + allowance.SLACK)
+        self._activity = activity
         self._fence = steps.attempt.fence
+        self._woken = False
+        suspend = {"start": self._for_masters(start), "cancel": list(map(park_of, cancel)), "handler": handler}
         if steps.running or not self.can_keep or not steps.attempt._keep(suspend):
             return False
         history.send(start, cancel)
         self.kept = True
         return True
 
+    def review(self, activity: Activity) -> None:
+        """Drops a kept handler that has had the time for its present activity."""
+        self._activity = activity
+        if not self._woken and time.monotonic() - self.since >= self.allowance.kept(activity):
+            self._steps.attempt._drop(self._fence)
+
+    def is_overdue(self, now: float, blocks_others: bool) -> bool:
+        """Reports whether the worker should drop the kept handler."""
+        if blocks_others and not self.allowance.second_run:
+            return True
+        if blocks_others and self._activity is not None:  # it does as much harm as in a slot
+            return now - self.since >= self.allowance.in_slot(self._activity)
+        return now >= self._until
+
+    def drop_report(self, expired: bool) -> dict[str, bool]:
+        """Returns the fields of the HandlerReport for dropping the kept handler. expired: it has had all its time."""
+        if self._woken:
+            return {"cut_off": True, "resume": True}
+        if self._activity is Activity.IDLE or self._steps.catching_up or (expired and self.allowance.second_run):
+            return {"dropped": True, "settled": True}
+        return {"cut_off": True, "resume": self._activity is Activity.AWAITED_IO}
+
     def wake(self) -> None:
         """Asks for a new attempt if the handler is kept, because it has moved on."""
-        if not self.kept or not self._fence:
+        if not self.kept or self._woken:
             return
-        attempt, fence, self._fence = self._steps.attempt, self._fence, 0
+        self._woken = True
+        self._until = max(self._until, time.monotonic() + allowance.SLACK)
+        attempt, fence = self._steps.attempt, self._fence
 
         def answered(answer: Future[str]) -> None:
             if json.loads(answer.result()).get("outcome") != "STEP_RECORDED":
-                attempt._discard(fence)
+                attempt._drop(fence)
 
         attempt.record({"ask": "waits", "fence": str(fence), "start": [], "resume": True}).add_done_callback(answered)
 

@@ -10,6 +10,7 @@ from ..errors import Parked
 from .block import Compensating, block_of
 from .context import inside
 from .history import CALL, SIGNAL, SLEEP, Json, Key, Match, SignalWait, key_of, moved, park_of
+from .idle import Activity
 from .replay import MOVED
 from .state import Steps
 
@@ -134,7 +135,7 @@ async def _suspend_thread(steps: Steps, key: Key | None, signals: list[Match]) -
     prepared = suspension.advice and not inside.get() and await suspension.prepare(blocking=True)
     with steps.lock:
         steps.lock.wait_for(lambda: not steps.running or bool(inside.get()))
-        if prepared and suspension.keep(signals, 0):
+        if prepared and suspension.keep(signals, Activity.IDLE):
             suspension.block()
             return
         suspension.unwind(key, signals)

@@ -7,7 +7,7 @@ from typing import Any
 import anyio
 import pytest
 from programs import FORMS, Part
-from simulation import check_kills, check_replay
+from simulation import check_four_ways, check_kills, check_replay
 
 SEEDS = 4 if os.environ.get("TIER") == "all" else 1
 
@@ -33,6 +33,8 @@ def test_generated_workflows(loop: str) -> None:
         asyncio.get_running_loop().set_task_factory(factory)
         for seed in range(SEEDS):
             await check_kills(seed, forms)
+        for seed in range(5 * SEEDS):
+            await check_four_ways(seed, forms)
         for seed in range(15 * SEEDS):
             await check_replay(seed, forms)
         assert asyncio.get_running_loop().get_task_factory() is factory

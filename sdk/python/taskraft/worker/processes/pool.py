@@ -10,7 +10,6 @@ import logging
 import math
 import multiprocessing
 import queue
-import re
 import sys
 import threading
 import time
@@ -28,6 +27,7 @@ from ..attempt import Attempt
 from ..handler import log_failure, observe_failure
 from ..lanes import Finish
 from ..report import Report, failed, raised, released
+from ..sizes import parse_size
 from . import child, forward
 from .setup import Setup
 from .tree import Tree
@@ -39,7 +39,6 @@ EXIT_TIME = 5.0  # seconds for a retired process to run its exit handlers
 
 # Not fork: a copy of a process with threads may find a lock that nobody will open.
 _spawn = multiprocessing.get_context("spawn")
-_SIZE = re.compile(r"(\d+(?:\.\d+)?) ?(?:([KMGT])(i?))?B?", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -57,10 +56,7 @@ class Limits:
             raise ValueError(f"max_tasks_per_process: got {tasks}, want 0 (no limit) or more")
         if not 0 <= grace < threading.TIMEOUT_MAX:
             raise ValueError(f"kill_grace: got {grace}, want seconds")
-        size = -1
-        if found := _SIZE.fullmatch(str(memory).strip()):
-            power = " KMGT".index((found[2] or " ").upper())
-            size = int(float(found[1]) * (1024 if found[3] else 1000) ** power)
+        size = parse_size(memory)
         if size != 0 and size < 1_000_000:  # a bare number may be meant as kilobytes
             want = "0 (no limit) or a size of at least 1MB, such as 512MiB"
             raise ValueError(f"max_memory_per_process: got {memory!r}, want {want}")

@@ -1,0 +1,54 @@
+"""The second runs that cannot be kept, and hold their slots instead."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+
+from ..workflow import allowance
+from .attempt import Attempt
+
+
+class SlotHolders:
+    """Leaves half of the slots to other tasks. Further second runs are postponed, and woken one by one."""
+
+    def __init__(self, slots: int, wake: Callable[[int, int], None]) -> None:
+        self._most = max(slots // 2, 1)
+        self._wake = wake
+        self._lock = threading.Lock()
+        self._holders: set[Attempt] = set()
+        self._rejected: set[Attempt] = set()  # still unwinding
+        self._postponed: deque[tuple[float, int, int]] = deque()  # the end of the masters' timer, task and fence
+
+    def admit(self, attempt: Attempt) -> bool:
+        """Reports whether a second run may hold its slot."""
+        with self._lock:
+            if attempt in self._holders or len(self._holders) < self._most:
+                self._holders.add(attempt)
+                return True
+            self._rejected.add(attempt)
+            return False
+
+    def leave(self, attempt: Attempt) -> None:
+        """Notes that an attempt frees its slot."""
+        if attempt not in self._holders and attempt not in self._rejected:
+            return
+        with self._lock:
+            if attempt in self._rejected:
+                self._rejected.remove(attempt)
+                self._postponed.append((time.monotonic() + allowance.POSTPONED, attempt.task, attempt.fence))
+                return
+            self._holders.remove(attempt)
+        self.wake_next()
+
+    def wake_next(self) -> None:
+        """Wakes the oldest postponed task, if there is room for it."""
+        with self._lock:
+            while self._postponed and self._postponed[0][0] < time.monotonic():
+                self._postponed.popleft()
+            if not self._postponed or len(self._holders) >= self._most:
+                return
+            _, task, fence = self._postponed.popleft()
+        self._wake(task, fence)
