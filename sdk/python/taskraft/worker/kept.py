@@ -151,7 +151,7 @@ class Kept:
     def _evict(self) -> list[Attempt]:
         """Removes the oldest handlers until the limits hold. The caller has the lock, and discards them without it."""
         first, second = self._first_runs, self._second_runs
-        evicted = []
+        evicted: list[Attempt] = []
         while True:
             if len(first.by_task) > self._limits.handlers or first.size + second.size > self._limits.size:
                 oldest = next(iter((first.by_task or second.by_task).values()))  # only output makes second runs grow so far
