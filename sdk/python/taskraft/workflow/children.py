@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from .. import blobs, values
 from ..background import may_block
-from ..errors import TaskCancelled, TaskDead, TaskFailed
+from ..errors import Permanent, TaskCancelled, TaskDead, TaskFailed
 from ..feature import KEPT_HANDLERS, WORKFLOWS
 from ..limits import decoded_size
 from ..twins import finish
@@ -82,9 +82,14 @@ async def call_all(name: str, calls: Mapping[str, Child[R]], options: Json, bloc
 async def _check_input(steps: Steps, name: str, digest: int, blocking: bool) -> None:
     """Fails the task, whatever the handler catches, if a replay has mixed up its calls."""
     with steps.lock:
-        error = steps.input_check.compare(name, digest, steps.history.digest_of((CALL, name, 0)))
-    if error is not None:
-        await steps.fail(error, blocking)
+        warned = bool(steps.input_check.displaced)
+        other = steps.input_check.mixed_up_with(name, digest, steps.history.digest_of((CALL, name, 0)))
+    if other is not None:
+        problem = f"in this replay, call {name!r} has the input that is recorded for call {other!r}, so their results would be mixed up"
+        remedy = "name calls after their items instead of their positions, or fix the order in a step"
+        await steps.fail(Permanent(f"{problem}: {remedy}"), blocking)
+    if steps.input_check.displaced and not warned:
+        steps.warn(f"call {name!r} has another input in this replay, and gets the result of its recorded input")
 
 
 def called(done: Json, call: Child[R]) -> R:

@@ -39,6 +39,8 @@ R = TypeVar("R")
 MAX_RESULT = 64 << 10  # bytes of an inline result; released programs may import it
 MAX_TRACED = 256 << 10  # bytes of history from which on failed tries have no stack traces
 TRACE = "\n\nStack trace:\n"  # separates the error of a failed try from its trace
+DETAILS = "\n\nDetails for a replay: "  # begins the last line of such an error, if it has details
+MAX_DETAILS = 3 << 10  # bytes
 YEAR = 365 * 86400.0
 
 # The result of the failed try after which a step gave up. All SDKs write it alike.
@@ -104,12 +106,21 @@ async def patience(steps: Steps, name: str, wanted: Duration, blocking: bool) ->
 
 
 async def run(
-    name: str, do: functools.partial[Any], policy: StepPolicy | None, blocking: bool, discard: bool = False
+    name: str,
+    do: functools.partial[Any],
+    policy: StepPolicy | None,
+    blocking: bool,
+    discard: bool = False,
+    details: Callable[[], str] | None = None,
 ) -> Any:
-    """Returns the recorded result of a step, and runs it first if there is none. discard records None."""
+    """Returns the recorded result of a step, and runs it first if there is none.
+
+    discard records None. details returns a line of ASCII that is recorded with a failed try: see details_of.
+    """
     steps = current()
     steps.take(RUN, name)
     step = _Step(steps, name, do, policy, blocking, discard)
+    step.details = details
     try:
         if policy is None:
             steps.history.without_policy.add(name)
@@ -124,6 +135,8 @@ async def run(
 
 class _Step:
     """One call of a step."""
+
+    details: Callable[[], str] | None = None
 
     def __init__(
         self, steps: Steps, name: str, do: functools.partial[Any], policy: StepPolicy | None, blocking: bool, discard: bool
@@ -238,7 +251,7 @@ class _Step:
 
     def _give_up(self, failure: Json, cause: Exception | None = None) -> NoReturn:
         self._steps.history.tries[self._name] = failure.get("index", 0) + 1
-        raise StepFailed(self._name, failure["error"].partition(TRACE)[0]) from cause
+        raise StepFailed(self._name, failure["error"].partition(TRACE)[0].partition(DETAILS)[0]) from cause
 
     async def _back_off(self, index: int, seconds: float) -> None:
         seconds = await patience(self._steps, self._name, seconds, self._blocking)
@@ -290,11 +303,12 @@ class _Step:
 
     def _traced(self, error: Exception) -> str:
         """Returns the error of a failed try. Errors are not sealed, so that of a sealed task has no trace."""
-        text = _text(error)
-        room = MAX_ERROR - len((text + TRACE).encode())
+        details = "" if self.details is None else DETAILS + self.details()
+        text = cut(_text(error), MAX_ERROR - len(details))
+        room = MAX_ERROR - len((text + TRACE + details).encode())
         if room < 256 or self._steps.keys is not None or self._steps.history.size >= MAX_TRACED:
-            return text
-        return text + TRACE + cut(describe(error, size=room), room)
+            return text + details
+        return text + TRACE + cut(describe(error, size=room), room) + details
 
     def _warn_of_timeout(self) -> None:
         """Warns if an asyncio timeout has cancelled the step, which a replay will not see."""
@@ -377,16 +391,27 @@ class _Step:
 
     def read(self, step: Json) -> Any:
         """Returns a recorded result, as the function's annotation wants it."""
-        data, content_type = base64.b64decode(step.get("result", "")), step.get("content_type", "")
-        attempt, keys = self._steps.attempt, self._steps.keys
-        if keys is not None:
-            data, content_type = keys.open("result", attempt.queue, attempt.kind, data, content_type)
+        data, content_type = open_result(self._steps, step)
         read = values.reader(self._annotation)
         try:
             value = values.decode(data, content_type)
             return value if read is None else read(value)
         except ValueError as e:
             raise unreadable(step, e) from None
+
+
+def open_result(steps: Steps, step: Json) -> tuple[bytes, str]:
+    """Returns the decrypted result of a step, and its content type."""
+    data, content_type = base64.b64decode(step.get("result", "")), step.get("content_type", "")
+    if steps.keys is None:
+        return data, content_type
+    return steps.keys.open("result", steps.attempt.queue, steps.attempt.kind, data, content_type)
+
+
+def details_of(failure: Json) -> str:
+    """Returns the details that were recorded with a failed try, or ""."""
+    _, found, details = str(failure["error"]).rpartition(DETAILS)
+    return details if found else ""
 
 
 async def record(steps: Steps, step: Json, blocking: bool) -> Json:

@@ -39,6 +39,10 @@ REJECTED = "rejected: "  # begins the worker's answer to a step whose result can
 STALE = 1.0  # seconds. Each look at the waits costs a suspension, so quick steps share one.
 
 
+class NotALeaf(BaseException):
+    """Ends the function of a step in Steps.leaves, which has asked for a step or a wait."""
+
+
 def current() -> Steps:
     """Returns the steps of the running handler."""
     try:
@@ -86,7 +90,8 @@ class Steps:
                     self.unconfirmed: dict[str, int] = {}  # positions of steps that are being recorded
                     self.suspension = Suspension(self)
                     self.transactions = Transactions(self.warn)
-                    self.input_check = InputCheck(self.warn)
+                    self.input_check = InputCheck()
+                    self.leaves: dict[str, bool] = {}  # steps that must contain no step or wait; False once one has tried
                     self._skipped: set[tuple[str, int]] = set()
                     self._history = History(self.attempt.assignment)
         return self._history
@@ -254,6 +259,9 @@ class Steps:
             raise Permanent(f"a step's name has 1 to {MAX_NAME} bytes, got {size}")
         if not name.isprintable() and any(c < " " or c == "\x7f" for c in name):
             raise Permanent(f"a step's name has no control characters, got {name!r}")
+        if inside.get() and inside.get() in self.leaves:
+            self.leaves[inside.get()] = False
+            raise NotALeaf
         if kind != RUN and inside.get():
             raise Permanent(f"{name!r} waits inside of step {inside.get()!r}: wait between steps")
         if self.history and self.park and (threading.get_ident() in self.suspension.unwinding or self.suspension.discarded):

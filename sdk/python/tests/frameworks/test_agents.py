@@ -53,6 +53,13 @@ def replayed(master, body, **options):
     return results[0]
 
 
+def compared(master, body):
+    """Is replayed, and also checks that the function returns the same outside a task."""
+    outside = asyncio.run(body())
+    assert replayed(master, body) == outside
+    return outside
+
+
 def calling(tool, call_id="call"):
     """Returns an agent that passes its prompt to a tool, and answers with the tool's answer."""
 
@@ -91,7 +98,7 @@ def test_the_model_sees_aliases(master):
     async def body():
         return (await Agent(EchoModel(), name="orders", tools=[find], capabilities=[Durability()]).run("a")).output
 
-    assert json.loads(replayed(master, body)) == {"find": {"orderId": 1}}
+    assert json.loads(compared(master, body)) == {"find": {"orderId": 1}}
 
 
 def test_an_agent_runs_outside_a_handler():
@@ -127,7 +134,7 @@ def test_errors_of_a_tool_are_recorded(master, error, tries, want, max_kept):
     ("error", "tries"),
     [
         (exceptions.ModelHTTPError.for_category(exceptions.ModelRateLimitError, status_code=429, model_name="a:b", retry_after=999), 3),
-        (exceptions.ModelHTTPError(500, "a:b"), 3),
+        (exceptions.ModelHTTPError(500, "a:b", {"code": "busy"}, headers={"x-request-id": "7"}), 3),
         (exceptions.ModelConnectionError("a:b", "reset"), 3),
         (exceptions.ModelContextWindowExceededError("a:b", "too long"), 1),
     ],
@@ -142,10 +149,11 @@ def test_errors_of_a_model_keep_their_class(master, error, tries):
     async def body():
         with pytest.raises(type(error)) as raised:
             await Agent(FunctionModel(respond), name="down", capabilities=[Durability(model_policy=QUICK)]).run("a")
-        return isinstance(raised.value, taskraft.Permanent), raised.value.model_name, getattr(raised.value, "status_code", None)
+        assert raised.value is error or isinstance(raised.value, taskraft.Permanent)
+        return str(raised.value), {name: getattr(raised.value, name) for name in vars(error) if not name.startswith("_")}
 
-    assert replayed(master, body) == (True, "a:b", getattr(error, "status_code", None))
-    assert len(calls) == tries
+    compared(master, body)
+    assert len(calls) == 1 + tries
 
 
 @contextlib.contextmanager

@@ -1,0 +1,76 @@
+"""The errors of an agent's steps: whether they are retried, and what the handler gets after the last try."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from typing import Any
+
+from pydantic_ai import durable_exec, exceptions
+
+from ..durations import to_seconds
+from ..errors import Permanent, RetryAfter, StepFailed
+from ..workflow.execute import StepPolicy
+from ..workflow.history import Json
+from . import objects
+
+PARTIAL_RESPONSE = "_pydantic_ai_streamed_before_failing"  # the library's attribute of an error in the middle of a stream
+
+_MODEL_ERROR = re.compile(r"(?:ModelAPIError: )?(\w+) from model (.*?)(?: with status (\d+))?: (.*)", re.DOTALL)
+
+
+def classify(error: Exception, policy: StepPolicy, final: bool) -> Exception:
+    """Returns the error that tells a step whether and when to try again."""
+    final = final or durable_exec.is_non_retryable(error)
+    if not isinstance(error, exceptions.ModelAPIError):
+        return Permanent(f"{type(error).__name__}: {error}") if final else error
+    text = f"{type(error).__name__} from model {error.model_name}"
+    if isinstance(error, exceptions.ModelHTTPError):
+        text += f" with status {error.status_code}: {error.body}"
+    else:
+        text += f": {error}"
+    if final or isinstance(error, exceptions.ModelRequestRejectedError):
+        return Permanent(text)
+    delay = durable_exec.model_error_retry_after(error, maximum=to_seconds(policy.backoff[1]))
+    failure: Exception = exceptions.ModelAPIError(error.model_name, text) if delay is None else RetryAfter(delay, text)
+    return failure
+
+
+def rebuild(failure: StepFailed, notes: Json) -> Exception | None:
+    """Returns the original error of a step, if it can be rebuilt.
+
+    It is also a StepFailed, or for a model a Permanent, because another attempt would only replay it.
+    """
+    encoded = notes.get("error")
+    if encoded is None and (found := _MODEL_ERROR.fullmatch(failure.error)):
+        encoded = objects.encode(_to_model_error(*found.groups()))
+    if encoded is None:
+        return None
+    try:
+        kind = objects.find_class(encoded["class"])
+        if issubclass(kind, (RetryAfter, StepFailed)):
+            return None
+        base = Permanent if issubclass(kind, exceptions.ModelAPIError) else StepFailed
+        error = objects.build_error(type(kind.__name__, (kind, base), {}), encoded["state"])
+        str(error)  # it may need a field that was left out
+        if notes.get("partial"):
+            setattr(error, PARTIAL_RESPONSE, objects.decode(notes["partial"]))
+    except Exception:  # the class is gone, is a base of StepFailed, or allows no subclass
+        return None
+    vars(error).setdefault("step", failure.step)
+    vars(error).setdefault("error", failure.error)
+    return error
+
+
+def _to_model_error(kind: str, model: str, status: str | None, message: str) -> exceptions.ModelAPIError:
+    """Rebuilds a model's error from the text that earlier SDKs have recorded."""
+    category: Any = getattr(exceptions, kind, None)
+    if status:
+        with contextlib.suppress(KeyError, TypeError, ValueError):  # it is no category of HTTP errors
+            return exceptions.ModelHTTPError.for_category(category, status_code=int(status), model_name=model, body=message)
+        return exceptions.ModelHTTPError(int(status), model, message)
+    with contextlib.suppress(TypeError):  # the class is unknown, or needs more arguments
+        if issubclass(category, exceptions.ModelAPIError):
+            error: exceptions.ModelAPIError = category(model_name=model, message=message)
+            return error
+    return exceptions.ModelAPIError(model, message)

@@ -1,0 +1,56 @@
+"""Output functions as steps."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pydantic import ValidationError
+from pydantic_ai import RunContext, exceptions
+
+from ..errors import Permanent
+from ..workflow.execute import StepPolicy
+from ..workflow.history import Json
+from ..workflow.state import current
+from . import objects
+from .operations import Body, Operation
+from .runs import current_runs
+
+_FOR_THE_MODEL = (exceptions.ModelRetry, exceptions.ToolRetryError, exceptions.ToolFailed, ValidationError)
+
+
+async def process_output(ctx: RunContext[Any], operation: str, function: Body, policy: StepPolicy) -> Any:
+    """Calls an output function once for its task.
+
+    It is called in every replay instead if it has steps or waits of its own, or if its result cannot be recorded.
+    """
+    steps, runs = current(), current_runs()
+    if runs.of(ctx).from_earlier_sdk:  # the steps of an agent inside the function may be recorded
+        return await function()
+    name = runs.step_name(operation, (ctx,))
+    outcome: Json = {}  # "returned" or "raised"
+
+    async def call() -> Json:
+        try:
+            outcome["returned"] = await function()
+        except _FOR_THE_MODEL as e:
+            outcome["raised"] = e
+        except BaseException:  # NotALeaf, which may be in an exception group
+            if steps.leaves[name]:
+                raise
+        if not steps.leaves[name]:
+            outcome.clear()
+        try:
+            return {key: objects.encode(value) for key, value in outcome.items()}
+        except objects.UNRECORDABLE as e:
+            steps.warn(f"the output function of step {name!r} runs again in every replay, because {e}")
+            return {}
+
+    steps.leaves[name] = True
+    recorded = await Operation(name, call, policy, metered=ctx.usage).run()
+    try:
+        outcome = outcome or {key: objects.decode(value) for key, value in recorded.items()}
+    except LookupError as e:
+        raise Permanent(f"read what step {name!r} has left: {e}") from None
+    if "raised" in outcome:
+        raise outcome["raised"]
+    return outcome["returned"] if outcome else await function()
