@@ -154,7 +154,7 @@ def test_slow_io_finishes_beside_short_waits_of_a_handler_that_is_never_kept() -
 
 
 @taskraft.task(queue="suspension", max_attempts=1, process=True)
-def in_process() -> int:
+def queued_in_process() -> int:
     async def branch() -> None:
         await asyncio.Semaphore(is_second_run()).acquire()
 
@@ -164,7 +164,7 @@ def in_process() -> int:
 
 def test_a_pool_process_gets_a_second_run() -> None:
     with working():
-        assert in_process.submit_sync().result_sync(60) == 0
+        assert queued_in_process.submit_sync().result_sync(60) == 0
 
 
 def test_a_cancellation_drops_a_kept_handler() -> None:
