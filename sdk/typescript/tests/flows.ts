@@ -1,10 +1,15 @@
 /** Workflows for the tests of handlers that are kept alive. */
 
+import { execFileSync } from "node:child_process";
+import { mkdtempSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { after, before, type TestContext } from "node:test";
 
-import { type Attempt, connect, type HandlingOptions, type Options, type Task, task, Worker, type WorkerOptions } from "taskraft";
+import { type Attempt, connect, type HandlingOptions, Keys, type Options, type Submitted, type Task, task, Worker, type WorkerOptions } from "taskraft";
 import { Master } from "taskraft/testing";
 import { echo } from "./generated.js";
+import { all, until } from "./mocks.js";
 import { MASTER, TASKRAFT } from "./places.js";
 
 export const PATIENCE = { timeout: 60 };
@@ -33,6 +38,23 @@ export function serve(t: TestContext, tasks: Task<any, unknown>[], options: Work
   const worker = new Worker([...tasks, echo], { log: (line) => lines.push(line), drainTimeout: "1s", ...options });
   t.after(() => worker.stop());
   return Object.assign(worker, { lines });
+}
+
+/** Submits a task, and waits until it is suspended. */
+export async function park<Result>(waiting: Task<undefined, Result>): Promise<Submitted<unknown>> {
+  const sent = await waiting.submit();
+  await until(() => sent.parkedFor(), "the suspension");
+  return sent;
+}
+
+export async function outputOf(sent: Submitted<unknown>): Promise<string> {
+  return (await all(sent.output())).map(({ text }) => text).join("");
+}
+
+export function newKeys(): Keys {
+  const file = join(mkdtempSync(join(tmpdir(), "taskraft-keys-")), "keys.json");
+  execFileSync(TASKRAFT, ["key", "sealing", file], { stdio: "ignore" });
+  return Keys.read(file);
 }
 
 /** Hides a wait behind a promise that could be I/O. */

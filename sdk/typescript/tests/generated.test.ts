@@ -4,18 +4,31 @@
  */
 
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { after, before, test } from "node:test";
 
 import { type Attempt, connect, type Middleware, Snooze, task, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
+import { TIMES } from "../dist/workflow/times.js";
 import { echo, generate, type Part } from "./generated.js";
 import { MASTER, TASKRAFT } from "./places.js";
 
 const [first = 1, last = first] = (process.env.SEEDS ?? "1-40").split("-").map(Number);
 const DEPTH = Number(process.env.DEPTH ?? 2);
 
-/** "kept": alive in every wait, as with a long history. "replayed": killed whenever it is resumed with new steps. */
-type Mode = "default" | "kept" | "replayed";
+const MODES = ["always kept", "never kept", "dropped at random", "in helpers"] as const;
+type Mode = (typeof MODES)[number];
+
+/** Each leaf and each form has few waits, and each wait can cost a release, a second run and its own attempt. */
+const MAX_ATTEMPTS = 12 * 2 ** DEPTH;
+
+TIMES.stall = 0.3; // a hand-made promise around a wait holds the slot of a second run for so long
+
+async function inHelpers(leaf: () => Promise<unknown>): Promise<unknown> {
+  const inner = async (): Promise<unknown[]> => [await leaf()];
+  const [value] = await inner();
+  return value;
+}
 
 /** One task. */
 class Trial {
@@ -31,7 +44,11 @@ class Trial {
   ) {}
 
   async run(): Promise<unknown> {
-    const result = await generated.run(trials.push(this) - 1, { timeout: 60 });
+    const queue = this.mode === "never kept" ? "unkept" : "generated";
+    const sent = await generated.using({ queue }).submit(trials.push(this) - 1);
+    const result = await sent.result({ timeout: 60 });
+    const { attempts } = await sent.get();
+    assert.ok(attempts <= MAX_ATTEMPTS, `${this.mode}: ${attempts} attempts`);
     return { result, effects: [...this.effects].sort(), violations: this.violations };
   }
 
@@ -40,6 +57,7 @@ class Trial {
     const done = new Set<string>(attempt.assignment.steps?.map(({ name }: { name: string }) => name));
     return this.part({
       attempt,
+      call: (leaf) => (this.mode === "in helpers" ? inHelpers(leaf) : leaf()),
       point: () => void (++this.points === this.killAt && runs.get(attempt)!.kill()),
       effect: (name) => {
         if (done.has(name)) {
@@ -66,16 +84,20 @@ const generated = task("generated", { queue: "generated", maxAttempts: 1 }, (tri
 const killer: Middleware = (trial, attempt, next) =>
   new Promise((resolve, reject) => {
     runs.set(attempt, { mode: trials[trial as number]!.mode, kill: () => reject(new Snooze(0)) });
-    started({ attempt });
     next().then(resolve, reject);
   });
 
-function started({ attempt }: { attempt: Attempt }): void {
-  const run = runs.get(attempt);
-  if (run?.mode === "kept") {
-    attempt.assignment.keep = "60s";
-  } else if (run?.mode === "replayed" && attempt.assignment.resumes && attempt.assignment.steps?.length > 0) {
-    run.kill();
+/** Evicts half of the handlers, immediately or a little later. */
+function suspended({ attempt }: { attempt: Attempt }): void {
+  const dice = createHash("sha256").update(`${attempt.task} ${attempt.number}`).digest().readUInt8() % 4;
+  const drop = (): void => Reflect.get(attempt, "kept")?.drop();
+  if (runs.get(attempt)?.mode !== "dropped at random") {
+    return;
+  }
+  if (dice === 0) {
+    queueMicrotask(drop);
+  } else if (dice === 1) {
+    setTimeout(drop, 3);
   }
 }
 
@@ -85,7 +107,11 @@ before(async () => {
   master = await Master.open({ program: TASKRAFT, port: MASTER });
   connect({ masters: [master.http] });
   const options = { slots: 256, log: () => undefined };
-  workers = [new Worker([generated], { ...options, middleware: [killer], on: { started } }), new Worker([echo], options)];
+  workers = [
+    new Worker([generated], { ...options, middleware: [killer], on: { suspended } }),
+    new Worker([generated], { ...options, middleware: [killer], queues: { unkept: 1 }, maxKept: 0 }),
+    new Worker([echo], options),
+  ];
 });
 after(async () => {
   await Promise.all(workers.map((worker) => worker.stop(AbortSignal.abort())));
@@ -95,7 +121,7 @@ after(async () => {
 for (let seed = first; seed <= last; seed++) {
   const [part, shape] = generate(seed, DEPTH);
   test(`seed ${seed}: ${shape}`, async () => {
-    const undisturbed = new Trial(part, "kept");
+    const undisturbed = new Trial(part, "always kept");
     const want = await undisturbed.run();
     assert.deepEqual(undisturbed.violations, []);
     const compare = async (trial: Trial): Promise<void> => {
@@ -107,6 +133,6 @@ for (let seed = first; seed <= last; seed++) {
       await compare(whole);
       await Promise.all(Array.from({ length: whole.points }, (_, i) => compare(new Trial(part, mode, i + 1))));
     };
-    await Promise.all((["default", "kept", "replayed"] as const).map(killEverywhere));
+    await Promise.all(MODES.map(killEverywhere));
   });
 }

@@ -10,6 +10,8 @@ export const echo = task("echo", { queue: "echo" }, (name: string) => name);
 /** What a generated handler tells its test. */
 export interface Probe {
   attempt: Attempt;
+  /** Calls a step or a wait, directly or inside helper functions. */
+  call(leaf: () => Promise<unknown>): Promise<unknown>;
   /** A place where the handler can be killed. */
   point(): void;
   effect(name: string): void;
@@ -123,7 +125,7 @@ export function generate(seed: number, depth: number): [Part, string] {
     const name = `n${count++}`;
     if (left === 0) {
       const [shape, leaf] = pick(Object.entries(leaves));
-      return [(p) => (p.point(), leaf(p, name).then((value) => (p.point(), value))), shape];
+      return [(p) => (p.point(), p.call(() => leaf(p, name)).then((value) => (p.point(), value))), shape];
     }
     const [shape, form] = pick(Object.entries(forms));
     const [[a, first], [b, second]] = [build(left - 1), build(pick([0, left - 1]))];

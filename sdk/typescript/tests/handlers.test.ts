@@ -1,24 +1,18 @@
 /** The life of a workflow's handler: kept alive, replayed, changed and finished. */
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import { mkdtempSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
-import { type Attempt, client, Keys, Permanent, signal, Snooze, type StepFailed, type Submitted, type Task, task, TaskCancelled } from "taskraft";
+import { type Attempt, client, Permanent, signal, Snooze, type StepFailed, type Task, task, TaskCancelled } from "taskraft";
 import { inline } from "taskraft/testing";
-import { eagerLimiter, flow, handMade, PATIENCE, serve, useMaster } from "./flows.js";
+import { TIMES } from "../dist/workflow/times.js";
+import { eagerLimiter, flow, handMade, newKeys, outputOf, PATIENCE, serve, useMaster } from "./flows.js";
 import { echo, limiter } from "./generated.js";
 import { loop } from "./looping.js";
-import { all, until } from "./mocks.js";
-import { TASKRAFT } from "./places.js";
+import { until } from "./mocks.js";
 
 useMaster();
-
-const outputOf = async (sent: Submitted<unknown>): Promise<string> => (await all(sent.output())).map(({ text }) => text).join("");
 
 /** Runs a test with a worker that has one slot, and in inline mode. */
 function both(name: string, body: (start: (...tasks: Task<any, unknown>[]) => void) => Promise<void>): void {
@@ -26,9 +20,9 @@ function both(name: string, body: (start: (...tasks: Task<any, unknown>[]) => vo
   test(`${name}, inline`, (t) => body((...tasks) => t.after(inline([...tasks, echo]).close)));
 }
 
-function run(t: TestContext, handler: (attempt: Attempt) => unknown): Promise<unknown> {
+function run(t: TestContext, handler: (attempt: Attempt) => unknown, maxKept = 1000): Promise<unknown> {
   const one = flow(handler);
-  serve(t, [one]);
+  serve(t, [one], { maxKept });
   return one.run(undefined, PATIENCE);
 }
 
@@ -83,9 +77,7 @@ test("another worker replays an encrypted task whose handler was kept", async (t
     await handMade(sleep("nap", 0));
     return paid + (await handMade(waitSignal<number>("go")));
   };
-  const file = join(mkdtempSync(join(tmpdir(), "taskraft-keys-")), "keys.json");
-  execFileSync(TASKRAFT, ["key", "sealing", file], { stdio: "ignore" });
-  const sealed = flow(handler, { keys: Keys.read(file) });
+  const sealed = flow(handler, { keys: newKeys() });
   const first = serve(t, [sealed]);
   const sent = await sealed.submit();
   await until(async () => (await sent.parkedFor())?.name === "go", "the wait");
@@ -164,12 +156,15 @@ for (const [was, is] of [["step", "child task"], ["child task", "step"]] as cons
   const charge = (how: string, a: Attempt): Promise<string> => (how === "step" ? a.step("charge", () => how) : a.callTask("charge", echo.call(how)));
 
   test(`a ${was} that has become a ${is} fails the task`, async (t) => {
-    const moved = run(t, (a) => charge(a.number === 1 ? was : is, a).then(() => a.number === 1 && Promise.reject(new Snooze(0)), () => "caught"));
+    const { stall } = TIMES;
+    TIMES.stall = 0.02;
+    t.after(() => (TIMES.stall = stall));
+    const moved = run(t, (a) => charge(a.number === 1 ? was : is, a).then(() => a.number === 1 && Promise.reject(new Snooze(0)), () => "caught"), 0);
     await assert.rejects(moved, new RegExp(`"charge" is recorded as a ${was}, but the handler now uses it for a ${is}`));
   });
 
   test(`a ${was} and a ${is} can share a name`, async (t) => {
-    assert.deepEqual(await run(t, async (a) => [await charge(was, a), await a.sleep("nap", 0), await charge(is, a)]), [was, null, is]);
+    assert.deepEqual(await run(t, async (a) => [await charge(was, a), await a.sleep("nap", 0), await charge(is, a)], 0), [was, null, is]);
   });
 }
 

@@ -9,9 +9,15 @@ const next = task("next", { queue: "hello" }, async (n: number, { step, sleep, w
   await Promise.all([sleep("nap", 0.05), new Promise((resolve) => setTimeout(resolve, 10)).then(() => step("after I/O", () => 0))]);
   return more;
 });
+const late = task("late", { queue: "hello" }, (_: undefined, { waitSignal }) =>
+  Promise.race([waitSignal("never"), new Promise((resolve) => setTimeout(resolve, 100))]),
+);
 const first = await client.submit(next.call(1));
 const worker = new Worker([next], { client });
 const others = await client.submitMany([2, 3].map((n) => next.call(n)));
 const results = await Promise.all([first, ...others].map((task) => task.result({ timeout: 30 })));
 await worker.stop();
+const forgetful = new Worker([late], { client, maxKept: 0 });
+await (await client.submit(late.call())).result({ timeout: 30 });
+await forgetful.stop();
 console.log(`results ${results}`);

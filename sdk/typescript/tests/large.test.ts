@@ -139,11 +139,10 @@ for (const [size, maxKept] of [[64 * KIB, 0], [16 * MIB, 10]] as const) {
     let stored: Uint8Array = Buffer.alloc(0);
     const secret = task("secret", options, async (value: string, { task: id, step, fanOut }) => {
       runs++;
-      const busy = maxKept ? [new Promise(() => undefined)] : []; // such a handler is kept
       same(await step("make", () => effect(size, "s")), text(size, "s"));
       // The children start in a report, and ahead of it.
       for (const values of [1, 4].map((count) => range(count).map((i) => text(90_000, i)))) {
-        same(await Promise.race([fanOut(String(values.length), values.map((one) => child.call(one))), ...busy]), values.map(upper));
+        same(await fanOut(String(values.length), values.map((one) => child.call(one))), values.map(upper));
       }
       stored = (await client.task(id).get()).steps[0]!.result; // success removes it
       return upper(value);

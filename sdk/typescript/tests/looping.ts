@@ -1,5 +1,7 @@
 /** A long workflow, which threads and processes import. */
 
+import { setTimeout } from "node:timers/promises";
+
 import { type Attempt, task } from "taskraft";
 import { echo } from "./generated.js";
 
@@ -17,4 +19,11 @@ export async function loop(attempt: Attempt): Promise<number> {
 
 export const isolatedLoops = (["thread", "process"] as const).map((isolate) =>
   task(isolate, { queue: isolate, isolate, module: import.meta.url, maxAttempts: 1 }, (_: undefined, attempt) => loop(attempt)),
+);
+
+/** Their I/O ends after they have begun to wait. */
+export const isolatedLatecomers = (["thread", "process"] as const).map((isolate) =>
+  task(`late-${isolate}`, { queue: `late-${isolate}`, isolate, module: import.meta.url, maxAttempts: 1 }, (_: undefined, { step, waitSignal }) =>
+    Promise.race([waitSignal("never"), setTimeout(300).then(() => step("work", () => "done"))]),
+  ),
 );

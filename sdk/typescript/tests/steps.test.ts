@@ -156,7 +156,7 @@ let worker: Worker;
 before(async () => {
   master = await Master.open({ program: TASKRAFT, port: MASTER });
   connect({ masters: [master.http] });
-  worker = new Worker([label, order, wrong, stubborn, beside, form], { log: () => undefined });
+  worker = new Worker([label, order, wrong, stubborn, beside, form], { maxKept: 0, log: () => undefined });
 });
 after(async () => {
   await worker.stop();
@@ -334,7 +334,7 @@ for (const [name, [act, effects]] of Object.entries(failures)) {
   test(name, async () => {
     did.length = 0;
     const failing = task("failing", { queue: "failures", maxAttempts: 2, backoff: [0.01, 0.01] }, (_: undefined, attempt) => act(attempt).then(() => 0));
-    const own = new Worker([failing], { log: () => undefined });
+    const own = new Worker([failing], { maxKept: name.includes("replay") ? 0 : 1000, log: () => undefined });
     try {
       await (await failing.submit()).result({ timeout: 60 }).catch((e) => assert.match(e.message, /sold out/));
     } finally {

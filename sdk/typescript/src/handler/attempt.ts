@@ -7,6 +7,7 @@ import type { Content, Keys } from "../sealed/keys.js";
 import type { Call } from "../tasks/call.js";
 import { type Duration, seconds } from "../tasks/options.js";
 import type { Input } from "../workflow/inputs.js";
+import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
 import { openStep, Sealer } from "../workflow/sealer.js";
 import type { Act, StepPolicy } from "../workflow/step.js";
 import type { Wait } from "../workflow/wait.js";
@@ -27,7 +28,7 @@ export interface Teller {
 /** @internal A handler that its worker keeps alive during a wait: see KeptHandler. */
 export interface Suspended extends Teller {
   wake(): Promise<void>;
-  discard(): void;
+  drop(): void;
 }
 
 /** @internal All that an attempt needs from its worker, which may be in another thread or process. */
@@ -35,12 +36,13 @@ export interface Host {
   readonly cluster: string;
   /** Has a step recorded. Returns a StepOutcome, or why the masters refuse it. Also takes the requests of requests.ts. */
   record(step: Json): Promise<string>;
-  /** See Kept.keep. Without it, the requests "keep" and "wake" go to `record`. */
-  keep?(attempt: Attempt, request: Json): Promise<Json>;
-  /** Whether the promises of plain tasks are watched too. */
-  readonly watchesAll?: boolean;
-  /** Whether timers take no real time, as in inline mode. */
-  readonly skipsTime?: boolean;
+  /** See Suspensions.suspend. Without it, the requests "suspend", "wake" and "watch" go to `record`. */
+  suspend?(attempt: Attempt, request: SuspendRequest): SuspendAnswer | Promise<SuspendAnswer>;
+  late(request: LateRequest): void;
+  /** Reports whether a handler needs an IoWatch from its start. */
+  watchesIo(attempt: Attempt): boolean;
+  /** Makes `watchesIo` true for a kind, or only for its replays. */
+  watchKind?(kind: string, replays: boolean): void;
   log(text: string): void;
   stepFailed(attempt: Attempt, step: string, error: unknown): void;
   /** Default: the attempt keeps progress and output until they are sent. */
@@ -89,6 +91,8 @@ export class Attempt {
   running: Execution | undefined;
   /** @internal Set from a suspension that keeps the handler alive until the handler is resumed. */
   kept: Suspended | undefined;
+  /** @internal The thread or process of an isolated handler. */
+  isolate: { readonly usable: boolean } | undefined;
   /** @internal Whether the handler and its middleware have ended. */
   finished = false;
   /** @internal When the handler was started or resumed. */
@@ -344,8 +348,8 @@ export class Attempt {
   request(request: Json): Promise<string> {
     const { host, assignment } = this;
     const { ask } = request;
-    if (host.keep && (ask === "keep" || ask === "wake")) {
-      return Promise.resolve<unknown>(ask === "keep" ? host.keep(this, request) : this.kept?.wake()).then((answer) => JSON.stringify(answer ?? {}));
+    if (host.suspend && (ask === "suspend" || ask === "wake" || ask === "watch")) {
+      return this.#askWorker(request);
     }
     const reset = (answer: string): string => {
       if ((ask === "waits" ? JSON.parse(answer).outcome : answer) === "STEP_RECORDED") {
@@ -357,18 +361,29 @@ export class Attempt {
     return this.#failures > 0 ? answered.then(reset) : answered;
   }
 
+  async #askWorker(request: Json): Promise<string> {
+    if (request.ask === "suspend") {
+      return JSON.stringify(await this.host.suspend!(this, request as SuspendRequest));
+    }
+    if (request.ask === "watch") {
+      this.host.watchKind?.(this.kind, request.replays === true);
+    } else {
+      await this.kept?.wake();
+    }
+    return "{}";
+  }
+
   /** @internal Reports a failed try of a step to the worker. */
   stepFailed(step: string, error: unknown): void {
     this.host.stepFailed(this, step, error);
   }
 
-  /** @internal Ends the run after its middleware. If the handler is being kept, the task is woken for a replay. */
+  /** @internal Ends the run after its middleware. A handler that is being kept is dropped. */
   finish(): void {
     this.finished = true;
     this.running?.leave();
     this.workflow?.close();
-    void this.kept?.wake();
-    this.kept?.discard();
+    this.kept?.drop();
   }
 
   /** @internal Tells the handler to end. The first reason stays. */

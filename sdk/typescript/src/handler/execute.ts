@@ -3,9 +3,9 @@
 import { CannotDecrypt, Parked, Permanent } from "../core/errors.js";
 import { type Checked, isPending, listIssues } from "../core/schema.js";
 import { decode, type Json } from "../core/values.js";
-import { Idleness } from "../workflow/idle.js";
+import { IoWatch } from "../workflow/io.js";
 import { insideHandler } from "../workflow/place.js";
-import { Prelude } from "../workflow/promises.js";
+import { useHooks } from "../workflow/promises.js";
 import type { Attempt } from "./attempt.js";
 import type { Task } from "./task.js";
 
@@ -22,8 +22,10 @@ export function execute(task: AnyTask, input: unknown, attempt: Attempt): Promis
 export class Execution {
   /** Whether its outcome is decided. */
   settled = false;
-  #idleness: Idleness | undefined;
-  #prelude: Prelude | undefined;
+  /** Set if all of the handler's I/O is watched. */
+  io: IoWatch | undefined;
+  #sagaIo: IoWatch | undefined;
+  #unhook: (() => void) | undefined;
 
   constructor(
     readonly attempt: Attempt,
@@ -31,45 +33,36 @@ export class Execution {
     readonly reject: Settle,
   ) {}
 
-  get idleness(): Idleness {
-    if (!this.#idleness) {
-      this.#idleness = this.#watch();
-      this.#idleness.complete = false;
-    }
-    return this.#idleness;
+  /** Watches the functions of the handler's sagas. */
+  get sagaIo(): IoWatch {
+    this.#sagaIo ??= this.io ?? this.#watch();
+    return this.#sagaIo;
   }
 
-  /**
-   * Watching slows down promises, so in a first attempt it begins when the handler takes a wait's function from its second
-   * argument. It is complete if that happens before the handler's first `await` or step.
-   */
   start(task: AnyTask, input: unknown): void {
     const { attempt } = this;
     const call = async (): Promise<unknown> => task.handler(input, attempt);
     attempt.running = this;
-    if (attempt.number > 1 || attempt.host.watchesAll || attempt.assignment.steps?.length > 0) {
-      this.#idleness = this.#watch();
-    } else if (task.handler.length !== 1) {
-      this.#prelude = new Prelude();
+    if (attempt.host.watchesIo(attempt)) {
+      this.io = this.#watch();
     }
-    insideHandler(() => this.#idleness?.watch(call) ?? this.#prelude?.run(call) ?? call()).then(
+    insideHandler(() => this.io?.watch(call) ?? call()).then(
       (value) => this.#conclude(true, value),
       (error) => this.#conclude(false, error),
     );
-    this.#prelude = undefined;
   }
 
-  /** Begins to watch the handler, unless that has happened. */
-  expectWaits(): Idleness {
-    if (this.#prelude && !this.#idleness && !this.attempt.workflow) {
-      this.#idleness = this.#watch();
-      this.#idleness.takeOver(this.#prelude);
+  /** Begins to follow the races between waits. That slows down promises, so plain tasks do without it. */
+  expectWaits(): void {
+    this.#unhook ??= useHooks();
+  }
+
+  #watch(): IoWatch {
+    const watch = new IoWatch(() => this.attempt.workflow?.replay.review());
+    if (this.attempt.running !== this) {
+      watch.close();
     }
-    return this.idleness;
-  }
-
-  #watch(): Idleness {
-    return new Idleness(() => this.attempt.workflow?.replay.poke());
+    return watch;
   }
 
   /** Ends the run without its handler. `failure` has the fields of the report. */
@@ -95,7 +88,10 @@ export class Execution {
     if (running) {
       this.attempt.running = undefined;
     }
-    this.#idleness?.close();
+    this.io?.close();
+    this.#sagaIo?.close();
+    this.#unhook?.();
+    this.#unhook = undefined;
     return running;
   }
 
@@ -103,10 +99,11 @@ export class Execution {
     const { attempt } = this;
     const flow = attempt.assignment.steps?.length > 0 ? attempt.flow : attempt.workflow;
     const again = (): void => this.#conclude(returned, outcome);
+    flow?.replay.suspender.noteActivity();
     if (!flow || attempt.finished) {
       this.leave();
       this.#settle(returned, outcome);
-    } else if (flow.replay.suspender.kept) {
+    } else if (flow.replay.suspender.suspended) {
       void flow.replay.until(() => true).then(again);
     } else if (flow.sagas.compensating) {
       void flow.finishSagas().then(again);
@@ -116,6 +113,7 @@ export class Execution {
       if (failure) {
         void flow.drain().then(() => this.#settle(false, failure.error));
       } else if (!this.settled) {
+        flow.reportOpenCalls();
         this.#settle(true, flow.replay.signals.reportable ? flow.reportSignals().then(() => outcome) : outcome);
       }
     }

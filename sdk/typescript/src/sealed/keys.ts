@@ -1,5 +1,6 @@
 /** End-to-end payload encryption, in the format of Go's package sealed. */
 
+import { createHmac } from "node:crypto";
 import { resolve } from "node:path";
 
 import { CannotDecrypt } from "../core/errors.js";
@@ -8,6 +9,8 @@ import { type Keyring, readKeyring } from "./keyfile.js";
 import type { Siv } from "./siv.js";
 
 const PREFIX = 5; // bytes: a 1 and the key's id
+
+const digestKeys = new WeakMap<Siv, Buffer>();
 
 /** @internal A payload or a result as the API's JSON has it, in base64. */
 export interface Content {
@@ -73,6 +76,17 @@ export class Keys {
     }
     const end = 1 + plain[0]!;
     return { data: plain.toString("base64", end), type: plain.toString("utf8", 1, end), key };
+  }
+
+  /** @internal Starts the digest of a call's input, under a key that is derived from the one that `seal` would use. */
+  inputHmac(key = -1): ReturnType<typeof createHmac> {
+    const { byId, primary } = this.#ring;
+    const cipher = byId.get(key) ?? byId.get(primary)!;
+    if (!digestKeys.has(cipher)) {
+      // No payload or result has this associated data, so the ciphertext is never stored.
+      digestKeys.set(cipher, cipher.encrypt(Buffer.alloc(16), Buffer.from("input digest")));
+    }
+    return createHmac("sha256", digestKeys.get(cipher)!);
   }
 
   #find(role: Role, id: number): Siv {

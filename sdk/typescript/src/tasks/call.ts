@@ -1,5 +1,7 @@
 /** A task that is not submitted yet. */
 
+import { createHash } from "node:crypto";
+
 import { type Shape, warnOfOptions } from "../core/checks.js";
 import { InvalidInput } from "../core/errors.js";
 import { type Checked, describeIssues, isPending, type StandardSchema } from "../core/schema.js";
@@ -46,6 +48,14 @@ export class Call<Result> {
   /** Returns the task as the API's JSON has it. */
   spec(): Json {
     return this.specWith(this.keys);
+  }
+
+  /** @internal Returns a non-zero uint64 for its kind and plaintext input. With keys, only their owners can compute it. */
+  digest(keys: Keys | undefined, key?: number): string {
+    const hash = keys ? keys.inputHmac(key) : createHash("sha256");
+    hash.update(`${this.kind}\0`);
+    hash.update(this.#payload ?? "", "base64");
+    return String(hash.digest().readBigUInt64BE() || 1n);
   }
 
   /** @internal Encrypts with these keys, and the callbacks that have none of their own too. `key` is one's id. */

@@ -1,17 +1,19 @@
 /** The life of tasks in inline mode: a small model of the masters, whose clock jumps instead of waiting. */
 
 import { Refused, TaskraftError } from "../core/errors.js";
-import { KEPT_HANDLERS } from "../core/feature.js";
+import { HANDLER_REPORTS } from "../core/feature.js";
 import { log } from "../core/log.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { Attempt, type Host } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
 import { hasEnded } from "../transport/watcher.js";
-import { Kept } from "../worker/kept.js";
-import type { Report } from "../worker/report.js";
+import { KeptHandler } from "../worker/kept.js";
+import { parked, type Report } from "../worker/report.js";
 import type { Runner } from "../worker/runner.js";
-import { IO_LIMIT } from "../workflow/suspender.js";
+import type { SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
+import { hasHooks } from "../workflow/promises.js";
+import { TIMES } from "../workflow/times.js";
 import { Clock, InlineTask } from "./inline-task.js";
 
 const LINGER = 1; // seconds for a busy handler to reach its next step, before its submit or signal returns
@@ -22,17 +24,14 @@ const MAX_RUNS = 10_000; // of one task: without time, a workflow that loops wou
 export class InlineCluster {
   readonly #tasks: InlineTask[] = [];
   readonly #clock = new Clock();
-  readonly #kept: Kept;
+  readonly #kept = new Map<number, KeptHandler>();
   readonly #cancelSignals = new Map<number, string | undefined>(); // by child task
   #fence = 0;
 
   constructor(
     readonly handlers: ReadonlyMap<string, AnyTask>,
     readonly runner: Runner,
-  ) {
-    // Other handlers are replayed after every wait, which tests more.
-    this.#kept = new Kept({ events: runner.events, admits: (_, busy) => busy, report: ({ task }, report) => this.#task(task).reported(report) });
-  }
+  ) {}
 
   get records(): Json[] {
     return this.#tasks.map(({ record }) => record);
@@ -130,8 +129,8 @@ export class InlineCluster {
       } else {
         const expires = task.onlySleeps || (impatient && task.timer !== undefined);
         impatient = false;
-        const seconds = expires ? Math.min((task.timer!.due - this.#clock.milliseconds) / 1000, IO_LIMIT) : LINGER;
-        if (this.#kept.handlers.has(record.id) && (await this.#linger(task, seconds))) {
+        const seconds = expires ? Math.min((task.timer!.due - this.#clock.milliseconds) / 1000, TIMES.stall) : LINGER;
+        if (this.#kept.has(record.id) && (await this.#linger(task, seconds))) {
           continue;
         }
         if (!expires) {
@@ -145,7 +144,7 @@ export class InlineCluster {
 
   /** Gives a kept handler real time for its I/O, and reports whether the task has moved on. */
   async #linger(task: InlineTask, seconds: number): Promise<boolean> {
-    const busy = (): unknown => this.#kept.handlers.get(task.record.id)?.attempt.running?.idleness.busy;
+    const busy = (): unknown => this.#kept.get(task.record.id)?.attempt.running?.io?.busy;
     // A handler asks to be resumed one turn of the event loop after its I/O has ended.
     const end = now() + seconds;
     for (let idleTurns = 0; !task.woken && idleTurns < 3 && now() < end; idleTurns = busy() ? 0 : idleTurns + 1) {
@@ -155,12 +154,14 @@ export class InlineCluster {
   }
 
   async #attempt(task: InlineTask, handler: AnyTask): Promise<void> {
-    const resumes = this.#kept.handlers.get(task.record.id)?.attempt.assignment.fence;
-    const assignment = { ...task.assign(++this.#fence), resumes };
+    const kept = this.#kept.get(task.record.id);
+    const assignment = { ...task.assign(++this.#fence), resumes: kept?.attempt.assignment.fence };
     const report = await new Promise<Report>((resolve) => {
       task.reported = resolve;
-      task.attempt = this.#kept.resume(assignment);
-      if (!task.attempt) {
+      if (kept) {
+        task.attempt = kept.attempt;
+        kept.resume(assignment);
+      } else {
         task.attempt = new Attempt(assignment, this.#hostOf(task));
         void this.runner.run(handler, task.attempt, "inline").then((last) => last && task.reported(last));
       }
@@ -175,21 +176,48 @@ export class InlineCluster {
   #hostOf(task: InlineTask): Host {
     return {
       cluster: "",
-      watchesAll: true,
-      skipsTime: true,
+      watchesIo: () => true,
       record: async (sent) => (sent.ask ? JSON.stringify(this.#answer(task, sent)) : task.keep(sent)),
-      keep: (attempt, request) => this.#kept.keep(attempt, request),
+      suspend: (attempt, request) => this.#suspend(task, attempt, request),
+      late: () => {
+        task.secondRun = true;
+        this.#wake(task);
+      },
       log,
       stepFailed: () => undefined,
     };
   }
 
-  /** Answers a request of a workflow. */
-  #answer(task: InlineTask, { ask, start = [], resume }: Json): Json {
-    if (resume) {
-      task.woken = true;
-      queueMicrotask(() => void this.#run(task));
+  /** Drops a handler, so that tests meet replays, unless that may cut off its work. */
+  #suspend(task: InlineTask, attempt: Attempt, { changes, mayStay }: SuspendRequest): SuspendAnswer | Promise<SuspendAnswer> {
+    const working = task.secondRun || (hasHooks() && !attempt.running?.io?.idle);
+    if (!working || !mayStay || attempt.stopping || attempt.finished) {
+      return { dropped: {} };
     }
+    return new Promise((resolve) => {
+      const handler = new KeptHandler(attempt, {
+        wake: async () => {
+          this.#wake(task);
+          return true;
+        },
+        ended: (answer) => {
+          this.#kept.delete(attempt.task);
+          resolve(answer);
+        },
+      });
+      attempt.kept = handler;
+      this.#kept.set(attempt.task, handler);
+      task.reported(parked(attempt, { suspend: changes }));
+    });
+  }
+
+  #wake(task: InlineTask): void {
+    task.woken = true;
+    queueMicrotask(() => void this.#run(task));
+  }
+
+  /** Answers a request of a workflow. */
+  #answer(task: InlineTask, { ask, start = [] }: Json): Json {
     if (ask === "waits") {
       this.#start(task, start);
       return { outcome: "STEP_RECORDED" };
@@ -199,7 +227,7 @@ export class InlineCluster {
       const inputs = ((follows ? [follows] : (spec.after ?? [])) as string[]).map((id) => this.record(Number(id)));
       return { inputs: inputs.map((input) => ({ ...input.spec, ...input })) };
     }
-    return { level: KEPT_HANDLERS };
+    return { level: HANDLER_REPORTS };
   }
 
   #start(task: InlineTask, parks: Json[]): void {
@@ -249,7 +277,7 @@ export class InlineCluster {
   async #finish(task: InlineTask, outcome: Json): Promise<void> {
     const record = Object.assign(task.record, outcome, { parked_for: undefined, finish_time: this.#clock.read() });
     const { state, id, spec } = record;
-    this.#kept.handlers.get(id)?.discard();
+    this.#kept.get(id)?.drop();
     await this.#cancelAll(task.giveUp(record.waits));
     for (const callback of (state === "SUCCEEDED" ? spec.on_success : state === "DEAD" ? spec.on_dead : []) ?? []) {
       await this.submit(callback, id);

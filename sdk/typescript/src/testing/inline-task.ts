@@ -31,6 +31,8 @@ export class InlineTask {
   busy = false;
   /** Its handler has to run. */
   woken = true;
+  /** A dropped handler has asked for more, so later ones are kept. */
+  secondRun = false;
   snoozes = 0;
   /** The child tasks that have not been run yet. */
   readonly unstarted: number[] = [];
@@ -96,14 +98,14 @@ export class InlineTask {
 
   /** Starts a wait, unless it has been started before. `addChild` creates the task that it calls. */
   start(park: Json, addChild: () => number): void {
-    const { kind, name, index, patience, call } = park;
+    const { kind, name, index, patience, call, input_digest } = park;
     if (!call && this.#history.some((step) => same(step, park))) {
       this.woken = true;
     } else if (!this.#waits.some((wait) => same(wait, park))) {
       const since = this.clock.read();
       const due = patience && this.clock.milliseconds + 1000 * seconds(patience);
       const task = call && addChild();
-      this.#waits.push({ kind, name, index, since, due, until: due && new Date(due).toISOString(), task });
+      this.#waits.push({ kind, name, index, since, due, until: due && new Date(due).toISOString(), task, input_digest });
       this.unstarted.push(...(task ? [task] : []));
       this.record.failures = 0;
     }
@@ -176,7 +178,7 @@ export class InlineTask {
     const step = { kind: recorded, name, index, task, time: this.clock.read(), ...content };
     const wait = this.#waits.find((one) => same(one, step));
     this.record.waits = this.#waits.filter((one) => one !== wait);
-    this.#arrived.push({ ...step, since: wait?.since });
+    this.#arrived.push({ ...step, since: wait?.since, input_digest: wait?.input_digest });
     this.woken ||= wait !== undefined;
   }
 }

@@ -4,9 +4,10 @@ import { spawn } from "node:child_process";
 import * as threads from "node:worker_threads";
 
 import { Stopped } from "../core/errors.js";
-import { after, onAbort } from "../core/pause.js";
+import { after, now, onAbort } from "../core/pause.js";
 import { decode, type Json } from "../core/values.js";
-import type { Attempt } from "../handler/attempt.js";
+import type { Attempt, Host } from "../handler/attempt.js";
+import { TIMES } from "../workflow/times.js";
 import { EMBEDDED } from "./embedded.js";
 import { revive } from "./flat-error.js";
 import type { Finished, FromIsolate, ToIsolate } from "./isolated.js";
@@ -60,7 +61,10 @@ export class Isolate {
   readonly exited: Promise<Error>;
   /** It can take another attempt. */
   usable = true;
+  /** Until when a handler that was dropped in it may make a late request. */
+  neededUntil = 0;
   readonly #remote: Remote;
+  readonly #hosts = new Map<string, Host>(); // by cluster, for the late requests of dropped handlers
   #tainted = false; // by an uncaught error
   #receive: ((message: FromIsolate) => void) | undefined;
   #interrupt: ((why: Error) => void) | undefined;
@@ -78,6 +82,9 @@ export class Isolate {
       if (typeof message !== "object" || !message?.fence) {
         return; // a handler or its libraries may use the channel too, as in process.send("ready")
       }
+      if ("late" in message) {
+        return this.#hosts.get(message.cluster)?.late(message.late);
+      }
       if (!("stray" in message)) {
         return this.#receive?.(message);
       }
@@ -91,6 +98,8 @@ export class Isolate {
 
   /** Runs the handler of an attempt, and returns or throws what it does. */
   async execute(attempt: Attempt, assignment: Json): Promise<unknown> {
+    attempt.isolate = this;
+    this.#hosts.set(attempt.cluster, attempt.host);
     const { result, error, park, signals, broken, outputFailure } = await this.#run(attempt, assignment);
     if (outputFailure && attempt.output) {
       attempt.output.failure ||= outputFailure;
@@ -98,6 +107,9 @@ export class Isolate {
     }
     if (broken) {
       this.#kill();
+    }
+    if (park?.suspend) {
+      this.neededUntil = now() + TIMES.secondRun;
     }
     attempt.park = park;
     attempt.signals = signals;
@@ -138,7 +150,7 @@ export class Isolate {
           reject(attempt.signal.reason ?? why);
         };
         this.#receive = (message) => message.fence === assignment.fence && this.#handle(attempt, message, resolve);
-        this.#send({ run: assignment, cluster: attempt.cluster });
+        this.#send({ run: assignment, cluster: attempt.cluster, watchesIo: attempt.host.watchesIo(attempt) });
       });
     } finally {
       this.#receive = this.#interrupt = undefined;

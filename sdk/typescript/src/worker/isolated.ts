@@ -8,12 +8,13 @@ import { shared } from "../core/shared.js";
 import { encode, type Json } from "../core/values.js";
 import { Attempt, type Host } from "../handler/attempt.js";
 import { type AnyTask, execute, inputOf } from "../handler/execute.js";
+import type { LateRequest } from "../workflow/needs.js";
 import { flatten, type FlatError } from "./flat-error.js";
 import { Relay, type Relayed } from "./relay.js";
 
 /** A message from the worker. */
 export type ToIsolate =
-  | { run: Json; cluster: string }
+  | { run: Json; cluster: string; watchesIo: boolean }
   | { stop: StopReason }
   | { recorded: number; outcome: string }
   | { credit: number; fence: string }
@@ -24,6 +25,7 @@ export type FromIsolate = { fence: string } & (
   | { progress: Json; message: string }
   | Relayed
   | { record: Json; number: number }
+  | { late: LateRequest; cluster: string }
   | { log: string }
   | { step: string; error: FlatError }
   | { stray: string }
@@ -63,9 +65,10 @@ export function serve(port: Port, module: string, load: (url: string) => Promise
   let presentFence = "";
   let presentRelay: Relay | undefined;
 
-  const hostOf = (fence: string, cluster: string, relay: Relay): Host => ({
+  const hostOf = (fence: string, cluster: string, watchesIo: boolean, relay: Relay): Host => ({
     cluster,
-    watchesAll: true,
+    watchesIo: () => watchesIo,
+    late: (late) => port.send({ fence, late, cluster }),
     log: (log) => port.send({ fence, log }),
     stepFailed: (_, step, error) => port.send({ fence, step, error: flatten(error) }),
     record: (record) =>
@@ -91,7 +94,7 @@ export function serve(port: Port, module: string, load: (url: string) => Promise
     if ("run" in message) {
       const fence: string = (presentFence = message.run.fence);
       const relay = (presentRelay = new Relay(message.run.complete_output === true, (output) => port.send({ fence, ...output })));
-      present = new Attempt(message.run, hostOf(fence, message.cluster, relay));
+      present = new Attempt(message.run, hostOf(fence, message.cluster, message.watchesIo, relay));
       present.output = relay.buffer;
       const own = { fence, task: present.task, kind: present.kind, finished: false };
       void origin.run(own, run, find(present.kind), present).then(async (finished) => {

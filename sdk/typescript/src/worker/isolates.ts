@@ -3,7 +3,7 @@
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 
-import { after, pause } from "../core/pause.js";
+import { after, now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
@@ -32,7 +32,8 @@ export class Isolates {
       return await isolate.execute(attempt, assignment);
     } finally {
       if (isolate.usable) {
-        this.#idle.get(key)?.push({ isolate, disarm: after(KEEP_IDLE, () => void isolate.close()) });
+        const idleTime = Math.max(KEEP_IDLE, isolate.neededUntil - now());
+        this.#idle.get(key)?.push({ isolate, disarm: after(idleTime, () => void isolate.close()) });
       }
     }
   }

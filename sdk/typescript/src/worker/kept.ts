@@ -1,42 +1,32 @@
-/** The handlers that stay alive while their tasks are suspended. docs/sdks/http-workflows.md has the protocol. */
+/** A handler that stays in memory while its task is suspended. */
 
-import { clearTimeout, setTimeout } from "node:timers";
-
-import { duration } from "../core/durations.js";
-import { now } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import type { Attempt, Teller } from "../handler/attempt.js";
+import type { Attempt, Suspended, Teller } from "../handler/attempt.js";
 import { WINDOW } from "../handler/buffer.js";
-import type { Emitter } from "./events.js";
-import { parked, type Report } from "./report.js";
+import type { SuspendAnswer } from "../workflow/needs.js";
 
-const GRACE = 10; // seconds after the keep time for which an assignment is still expected
-
-/** @internal The worker that keeps handlers. */
+/** @internal The keeper of a handler. */
 export interface KeptOwner {
-  readonly events: Emitter;
-  /** Reports whether a handler can be kept. `busy`: it awaits something besides its waits. `unbounded`: it may never continue. */
-  admits(attempt: Attempt, busy: boolean, unbounded: boolean): boolean;
-  report(attempt: Attempt, report: Report): void;
+  /** Asks for the next attempt, and reports whether one will follow. */
+  wake(): Promise<boolean>;
+  /** The handler has written so many more bytes. */
+  buffered?(bytes: number): void;
+  /** The handler is resumed or dropped. */
+  ended(answer: SuspendAnswer): void;
 }
 
 /** @internal A handler between two attempts. It holds the handler's progress and output for the next one. */
-export class KeptHandler implements Teller {
-  /** Whether the masters have been asked to wake the task. */
-  waking = false;
+export class KeptHandler implements Suspended {
   #progress: [state: Json, message: string] | undefined;
   readonly #output: Parameters<Teller["write"]>[] = [];
-  #size = 0;
+  #outputSize = 0;
+  #waking = false;
   #ended = false;
-  readonly #timer: NodeJS.Timeout;
 
   constructor(
     readonly attempt: Attempt,
-    seconds: number,
-    readonly answer: (answer: Json) => void,
-  ) {
-    this.#timer = setTimeout(() => this.discard(), 1000 * (seconds + GRACE)).unref();
-  }
+    readonly owner: KeptOwner,
+  ) {}
 
   progress(state: Json, message: string): void {
     this.#progress = [state, message];
@@ -45,28 +35,28 @@ export class KeptHandler implements Teller {
   write(data: Uint8Array, stderr: boolean, skipped?: number): void {
     if (!this.#ended) {
       this.#output.push([Buffer.from(data), stderr, skipped]);
-      this.#size += data.length;
-      if (this.#size > WINDOW) {
+      this.#outputSize += data.length;
+      if (this.#outputSize > WINDOW) {
         void this.wake();
       }
+      this.owner.buffered?.(data.length);
     }
   }
 
   /** Asks for the next attempt. */
   async wake(): Promise<void> {
-    if (!this.waking && !this.#ended) {
-      this.waking = true;
-      const { task, fence } = this.attempt.assignment;
-      const { outcome } = JSON.parse(await this.attempt.host.record({ ask: "waits", task, fence, resume: true }));
-      if (outcome !== "STEP_RECORDED") {
-        this.discard();
+    if (!this.#waking && !this.#ended) {
+      this.#waking = true;
+      const follows = await this.owner.wake();
+      if (!follows) {
+        this.drop();
       }
     }
   }
 
-  /** Ends the handler without a report, unless it has been resumed. */
-  discard(): void {
-    this.#end({ discarded: true });
+  /** Ends the handler, unless it has been resumed. */
+  drop(): void {
+    this.#end({ dropped: {} });
   }
 
   resume(assignment: Json): void {
@@ -81,53 +71,11 @@ export class KeptHandler implements Teller {
     this.#end({ assignment });
   }
 
-  #end(answer: Json): void {
+  #end(answer: SuspendAnswer): void {
     if (!this.#ended) {
       this.#ended = true;
-      clearTimeout(this.#timer);
-      this.answer(answer);
+      this.#output.length = 0;
+      this.owner.ended(answer);
     }
-  }
-}
-
-/** @internal The kept handlers of a worker in one cluster. */
-export class Kept {
-  /** By task. */
-  readonly handlers = new Map<number, KeptHandler>();
-
-  constructor(readonly owner: KeptOwner) {}
-
-  /** Suspends a task. The answer has the next `assignment`, or `discarded`, or neither if the attempt continues. */
-  async keep(attempt: Attempt, { suspend, keep, busy, unbounded }: Json): Promise<Json> {
-    if (attempt.stopping || attempt.finished || !this.owner.admits(attempt, busy, unbounded)) {
-      return {};
-    }
-    this.handlers.get(attempt.task)?.discard();
-    return new Promise((resolve) => {
-      const handler = new KeptHandler(attempt, keep, (answer) => {
-        this.handlers.delete(attempt.task);
-        resolve(answer);
-      });
-      this.handlers.set(attempt.task, handler);
-      this.owner.events.emit("suspended", { attempt, seconds: now() - attempt.began });
-      attempt.kept = handler;
-      this.owner.report(attempt, parked(attempt, { suspend: { ...suspend, keep: duration(keep) } }));
-    });
-  }
-
-  /** Continues the handler that an assignment resumes, and returns its attempt. Any other handler of the task is discarded. */
-  resume(assignment: Json): Attempt | undefined {
-    const handler = this.handlers.get(Number(assignment.task));
-    if (!handler || handler.attempt.assignment.fence !== assignment.resumes || handler.attempt.stopping) {
-      handler?.discard();
-      return undefined;
-    }
-    handler.resume(assignment);
-    this.owner.events.emit("started", { attempt: handler.attempt });
-    return handler.attempt;
-  }
-
-  discardAll(): void {
-    this.handlers.forEach((handler) => handler.discard());
   }
 }

@@ -5,16 +5,17 @@ import { Refused } from "../core/errors.js";
 import type { Json } from "../core/values.js";
 import type { Attempt, Host } from "../handler/attempt.js";
 import type { OutputBuffer } from "../handler/buffer.js";
+import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
 import { Clock } from "./clock.js";
 import { Heart } from "./heart.js";
 import type { Identity } from "./identity.js";
 import { Intake } from "./intake.js";
-import type { Kept } from "./kept.js";
 import { Poller } from "./poller.js";
 import { Recorder } from "./recorder.js";
 import { GONE, Reporter } from "./reporter.js";
 import type { Slots } from "./slots.js";
 import { Stream } from "./stream.js";
+import type { Suspensions } from "./suspensions.js";
 import { Table } from "./table.js";
 import { Transfers } from "./transfers.js";
 import { Uploader } from "./uploader.js";
@@ -42,10 +43,12 @@ export class Link implements Host {
   readonly #recorder: Recorder;
   readonly #reporter: Reporter;
   readonly #uploaders: [ordinary: Uploader, complete: Uploader];
+  readonly #level4Kinds = new Set<string>(); // workflows, until the cluster has a higher level
+  readonly #changedKinds = new Set<string>(); // workflows whose code no longer asks for a recorded step
 
   constructor(
     readonly me: Identity,
-    readonly kept: Kept,
+    readonly suspensions: Suspensions,
     slots: Slots,
     start: (link: Link, attempts: Attempt[]) => void,
     { exitWhenDone, streams }: LinkOptions,
@@ -75,8 +78,22 @@ export class Link implements Host {
     return this.transfers.record(step);
   }
 
-  keep(attempt: Attempt, request: Json): Promise<Json> {
-    return this.kept.keep(attempt, request);
+  suspend(attempt: Attempt, request: SuspendRequest): SuspendAnswer | Promise<SuspendAnswer> {
+    this.#level4Kinds.clear();
+    return this.suspensions.suspend(attempt, request);
+  }
+
+  late(request: LateRequest): void {
+    this.suspensions.late(request);
+  }
+
+  watchesIo(attempt: Attempt): boolean {
+    const { kind, assignment } = attempt;
+    return this.#level4Kinds.has(kind) || (assignment.steps?.length > 0 && this.#changedKinds.has(kind)) || this.suspensions.isSecondRun(attempt);
+  }
+
+  watchKind(kind: string, replays: boolean): void {
+    (replays ? this.#changedKinds : this.#level4Kinds).add(kind);
   }
 
   log(text: string): void {
@@ -111,7 +128,7 @@ export class Link implements Host {
 
   /** Takes no more tasks. */
   async drain(): Promise<void> {
-    this.kept.discardAll();
+    this.suspensions.drain();
     this.#stream?.drain();
     this.#poller.close();
     await this.done.catch(() => undefined);
@@ -124,7 +141,8 @@ export class Link implements Host {
     for (const { task, kind } of this.table.releaseAll()) {
       this.me.log(`the handler of task ${task}, kind ${kind}, did not end: the task is handed back`);
     }
-    if (!(await this.table.quiet(SETTLE))) {
+    const [confirmed] = await Promise.all([this.table.quiet(SETTLE), this.suspensions.close(SETTLE)]);
+    if (!confirmed) {
       this.me.log("no master has confirmed the last reports");
     }
     this.#reporter.close();

@@ -104,7 +104,7 @@ export class Reporter {
     }
     // A result or a wait would be refused again. A failure that may pass must stay one.
     const { permanent = report.to === "completions" || Boolean(attempt.park ?? attempt.kept) } = report.body;
-    attempt.kept?.discard();
+    attempt.kept?.drop();
     await this.#send([[attempt, failed(attempt, `the masters refused the report: ${why.message}`, { permanent })]], true);
   }
 }

@@ -9,17 +9,19 @@ import type { Attempt } from "../handler/attempt.js";
 import { type AnyTask, execute, inputOf } from "../handler/execute.js";
 import type { Emitter } from "./events.js";
 import type { Isolates } from "./isolates.js";
+import type { KeptLimits } from "./kept-limits.js";
 import { type Middleware, wrap } from "./middleware.js";
 import { parked, type Report, returned, threw } from "./report.js";
 import type { Transfers } from "./transfers.js";
 
 /** @internal Runs the attempts of a worker. */
 export class Runner {
-  /** Without `isolates`, all handlers run on this thread. */
+  /** Without `isolates`, all handlers run on this thread. `limits` is told for how long middleware delays them. */
   constructor(
     readonly middleware: readonly Middleware[],
     readonly events: Emitter,
     readonly isolates?: Isolates,
+    readonly limits?: KeptLimits,
   ) {}
 
   /**
@@ -40,6 +42,7 @@ export class Runner {
       error = e;
       report = threw(attempt, e);
     }
+    this.limits?.leaveMiddleware(attempt);
     attempt.finish();
     if (attempt.kept) {
       span?.end();
@@ -79,8 +82,10 @@ export class Runner {
     const assignment = isolates && { ...attempt.assignment, ...trace }; // still encrypted: an isolate has its own keys
     const from = (i: number, input: unknown): unknown => {
       if (i < this.middleware.length) {
+        this.limits?.enterMiddleware(attempt);
         return wrap(this.middleware[i]!, input, attempt, () => from(i + 1, input));
       }
+      this.limits?.leaveMiddleware(attempt);
       return isolates ? isolates.execute(task, attempt, assignment!) : execute(task, input, attempt);
     };
     const input = inputOf(task, attempt);

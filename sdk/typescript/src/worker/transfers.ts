@@ -111,7 +111,7 @@ export class Transfers {
       const tooLarge = unchecked && (await this.#resultLimit.check(body.task, body.result));
       return tooLarge ? failed(attempt, tooLarge, { permanent: true }) : { to: report.to, body };
     } catch (e) {
-      attempt.kept?.discard();
+      attempt.kept?.drop();
       return failure(attempt, e, "upload a large value", e instanceof Permanent);
     }
   }

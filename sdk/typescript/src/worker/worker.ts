@@ -12,13 +12,14 @@ import type { Amounts } from "../tasks/options.js";
 import { Emitter, type Listener, type Listeners, type WorkerEvents } from "./events.js";
 import { Identity } from "./identity.js";
 import { Isolates } from "./isolates.js";
-import { Kept } from "./kept.js";
+import { KeptLimits } from "./kept-limits.js";
 import { Link } from "./link.js";
 import type { Middleware } from "./middleware.js";
 import { failed, released, type Report } from "./report.js";
 import { Runner } from "./runner.js";
 import { Slots } from "./slots.js";
 import { Starter } from "./starter.js";
+import { Suspensions } from "./suspensions.js";
 
 const STOP_GRACE = 5; // seconds for handlers that were told to stop
 
@@ -31,6 +32,8 @@ export interface WorkerOptions<Time extends Duration = number> {
    * turns it off. They take no slot. At most `slots` of them are isolated.
    */
   maxKept?: number;
+  /** The total size of their payloads, histories and buffered output; default 64 MiB. The oldest are dropped first. */
+  maxKeptBytes?: number;
   /** Queues with their weights; default: those that its tasks are submitted to. */
   queues?: Readonly<Record<string, number>>;
   /** The worker's name; default: the host's with a random part. */
@@ -54,11 +57,13 @@ export interface WorkerOptions<Time extends Duration = number> {
 }
 
 const WEIGHTS = is.objectOf("queue names with their weights, such as { mail: 1 }", "number");
+const LIMIT = is.rule("a whole number, 0 or more", (value) => Number.isInteger(value) && value >= 0);
 const NAMES = is.listOf("an array of queue names", is.text);
 
 const WORKER: is.Shape<WorkerOptions> = {
   slots: is.integer,
-  maxKept: is.rule("a whole number, 0 or more", (value) => Number.isInteger(value) && value >= 0),
+  maxKept: LIMIT,
+  maxKeptBytes: LIMIT,
   queues: is.rule(`${NAMES.want}, or ${WEIGHTS.want}`, (value) => NAMES.accepts(value) || WEIGHTS.accepts(value)),
   id: is.text,
   labels: is.objectOf("an object of strings", "string", "undefined"),
@@ -96,12 +101,13 @@ export class Worker {
       throw new TypeError("the module of an isolated task creates a Worker: define the task in a module of its own, or use work()");
     }
     this.#tasks = byKind(tasks);
-    const { slots = 16, maxKept = 1000, labels = {}, drainTimeout = 30, exitWhenDone = false, middleware = [], on = {} } = options;
+    const { slots = 16, labels = {}, drainTimeout = 30, exitWhenDone = false, middleware = [], on = {} } = options;
+    const { maxKept = 1000, maxKeptBytes = 64 << 20 } = options;
     const ttl = options.ttl === undefined ? undefined : toSeconds(options.ttl);
     if (ttl !== undefined && !(ttl >= 1 && ttl <= 600)) {
       throw new RangeError(`ttl: got ${ttl}, want 1 to 600 seconds`);
     }
-    is.requireOptions("Worker", { middleware, on, maxKept }, WORKER);
+    is.requireOptions("Worker", { middleware, on, maxKept, maxKeptBytes }, WORKER);
     if (!Number.isInteger(slots) || slots < 1 || slots > 4096) {
       throw new RangeError(`slots: got ${is.show(slots)}, want ${typeof slots === "number" ? "" : "a number from "}1 to 4096`);
     }
@@ -111,7 +117,8 @@ export class Worker {
     this.#drainTimeout = parseSeconds(drainTimeout) || 0;
     this.#events = new Emitter(this.#log);
     Object.entries(on).forEach(([name, listener]) => listener && this.#events.on(name as keyof WorkerEvents, listener));
-    this.#runner = new Runner(middleware, this.#events, this.#isolates);
+    const limits = new KeptLimits(maxKept, maxKeptBytes, slots, middleware.length > 0);
+    this.#runner = new Runner(middleware, this.#events, this.#isolates, limits.hasMiddleware ? limits : undefined);
     this.#of = options.client ?? client();
     const places = this.#of.forQueues(Object.keys(queues));
     if (places.length > 1 && (exitWhenDone || options.has)) {
@@ -133,13 +140,11 @@ export class Worker {
       id = me.id;
       me.generated = !options.id;
       this.#log(`worker ${id} takes tasks of ${some.join(", ")}${masters.cluster && ` in cluster ${masters.cluster}`}`);
-      const kept = new Kept({
-        events: this.#events,
-        // Middleware may hold a lock that a child task needs, and releases it only when the handler is dropped.
-        admits: (attempt, _busy, unbounded) => !(unbounded && middleware.length > 0) && this.#mayKeep(attempt, maxKept, slots),
+      const suspensions = new Suspensions(me, limits, {
+        record: (request) => link.record(request),
         report: (attempt, report) => link.transfers.shrink(attempt, report)?.then((small) => this.#finish(link, attempt, small)) ?? this.#finish(link, attempt, report),
       });
-      const link: Link = new Link(me, kept, room, (to, attempts) => this.#start(to, attempts), { exitWhenDone, streams: places.length === 1 });
+      const link: Link = new Link(me, suspensions, room, (to, attempts) => this.#start(to, attempts), { exitWhenDone, streams: places.length === 1 });
       return link;
     });
     // It ends with the first cluster that gives no more tasks: who starts it should know why.
@@ -209,15 +214,6 @@ export class Worker {
     return this.#links.flatMap((link) => link.table.running());
   }
 
-  #mayKeep(attempt: Attempt, most: number, mostIsolated: number): boolean {
-    const all = this.#links.map((link) => link.kept.handlers);
-    const isolated = ({ kind }: Attempt): unknown => this.#tasks.get(kind)!.handling.isolate;
-    if (this.#stopped || all.reduce((sum, { size }) => sum + size, 0) >= most) {
-      return false;
-    }
-    return !isolated(attempt) || all.flatMap((some) => [...some.values()]).filter((kept) => isolated(kept.attempt)).length < mostIsolated;
-  }
-
   #start(link: Link, attempts: Attempt[]): void {
     this.#starter.start(attempts.map((attempt) => () => this.#run(link, attempt)));
   }
@@ -233,9 +229,11 @@ export class Worker {
       void downloading.then((failure) => (failure ? this.#finish(link, attempt, failure) : this.#run(link, attempt)));
       return;
     }
-    const resumed = link.kept.resume(attempt.assignment);
-    if (resumed) {
-      link.table.replace(resumed);
+    const continued = link.suspensions.assigned(attempt);
+    if (continued?.resumed) {
+      link.table.replace(continued.resumed);
+    } else if (continued?.report) {
+      link.table.finish(attempt, continued.report);
     } else if (attempt.assignment.resumes) {
       link.table.finish(attempt, released(attempt)); // the next assignment has the whole history
     } else if (task) {
@@ -250,7 +248,7 @@ export class Worker {
     const { park, suspend } = report.body;
     const foreign = (park || suspend) && link.me.checkChildren(suspend?.start ?? [park]);
     if (foreign) {
-      attempt.kept?.discard();
+      attempt.kept?.drop();
       report = failed(attempt, foreign, { permanent: true });
     }
     if (report.to === "completions") {
@@ -262,6 +260,7 @@ export class Worker {
       const causes = more.filter((line) => /^(Caused by:|  \[\d)/.test(line)).map((line) => `; ${line.trim()}`);
       this.#log(`task ${attempt.task}, attempt ${attempt.number}: ${first}${causes.join("")}`);
     }
+    link.suspensions.finished(attempt);
     link.uploader(attempt).finish(attempt, report);
   }
 }

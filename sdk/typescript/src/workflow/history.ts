@@ -48,6 +48,10 @@ export class History {
   count = 0;
   size = 0;
   blobSize = 0;
+  /** The memory of the payload, of `steps`, and of the values that were downloaded later. */
+  loadedBytes = 0;
+  /** The memory of the steps that this attempt has recorded. */
+  recordedBytes = 0;
   /** How many steps this attempt has recorded. They join `steps` in the next one. */
   recorded = 0;
   /** Not sent yet. */
@@ -79,12 +83,14 @@ export class History {
     this.size = this.#stepsSize;
     this.blobSize = this.#stepsBlobSize;
     this.recorded = 0;
+    this.recordedBytes = 0;
   }
 
   #add(step: Json): void {
     const position = this.steps.push(step) - 1;
     const { kind, name, index = 0 } = step;
     this.positions.set(keyOf(step), position);
+    this.loadedBytes += memoryOf(step);
     this.#stepsSize += sizeOf(step);
     this.#stepsBlobSize += blobSizeOf(step);
     if (kind === "STEP_RUN" && !this.positions.has(keyOf({ kind: "STEP_FAILURE", name }))) {
@@ -100,6 +106,7 @@ export class History {
     if (decodedSize(step.result) > (this.size > LONG_HISTORY ? SMALL_RESULT : DEFAULT_SIZE)) {
       step = { ...step, result_blob: "" };
     }
+    this.recordedBytes += memoryOf(step);
     this.size += sizeOf(step);
     this.blobSize += blobSizeOf(step);
     return step;
@@ -143,6 +150,10 @@ export class History {
       this.cancels.push({ kind, name, index });
     }
   }
+}
+
+function memoryOf({ name = "", result, error = "" }: Json): number {
+  return name.length + error.length + decodedSize(result);
 }
 
 /** Returns the bytes that a step counts towards the limit. */

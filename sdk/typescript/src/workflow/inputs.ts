@@ -1,7 +1,7 @@
 /** Reading the tasks that came before the running one, and child results that its history omits. */
 
 import { Permanent, TaskCancelled, TaskDead } from "../core/errors.js";
-import { absent, inline } from "../core/sizes.js";
+import { absent, decodedSize, inline } from "../core/sizes.js";
 import { decode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { keyOf } from "./history.js";
@@ -93,6 +93,7 @@ export async function fetchOmitted(session: Session, done: Json): Promise<void> 
     const { records, next } = await listInputs(session, token, [...batch.keys()]);
     for (const { id, state, error, reason = "", unavailable, result, result_blob, result_content_type } of records) {
       const why = unavailable ? `its result is not available: the task is ${unavailable}` : `${state}: ${error || reason}`;
+      session.history.loadedBytes += decodedSize(result);
       Object.assign(batch.get(id)!, { omitted: false, error: state === "SUCCEEDED" ? "" : why, result, result_blob, content_type: result_content_type });
     }
     token = next;

@@ -18,13 +18,14 @@ export class Leftovers {
   #repeats = 0;
   #closed = false;
 
+  /** Reports whether one of these waits is the backoff of a step that `close` would reject. */
+  includesAny(waits: Iterable<Durable<unknown>>): boolean {
+    return [...waits].some((wait) => this.#names.has(wait));
+  }
+
   add(step: Durable<unknown>, name: string): void {
     this.#names.set(step, name);
     this.#reject(step);
-  }
-
-  has(promise: Durable<unknown>): boolean {
-    return this.#names.has(promise);
   }
 
   delete(step: Durable<unknown>): void {

@@ -3,13 +3,44 @@
 import type { StopReason } from "../core/errors.js";
 import type { Json } from "../core/values.js";
 import type { Call } from "../tasks/call.js";
-import type { Idleness } from "./idle.js";
+import type { IoWatch } from "./io.js";
 import type { Sealer } from "./sealer.js";
+
+/** Asks the worker to suspend a task. */
+export interface SuspendRequest {
+  /** The waits to start and to cancel. */
+  changes: { start: Json[]; cancel: Json[] };
+  /** The size of the handler's payload and history. */
+  bytes: number;
+  /** Whether the handler may be kept, or hold its slot. */
+  mayStay: boolean;
+  /** Whether the masters take reports on handlers. */
+  reporting: boolean;
+}
+
+/** The worker's answer has one of these fields. */
+export interface SuspendAnswer {
+  /** The handler was kept, and continues in this attempt. */
+  assignment?: Json;
+  /** The handler has to end. Unless it was kept, its report needs these fields in `suspend`. */
+  dropped?: Json;
+  /** The attempt continues, for I/O that is expected to take so many seconds. */
+  hold?: number;
+}
+
+/** A dropped handler has asked for something, or has returned. */
+export interface LateRequest {
+  task: number;
+  fence: string;
+  /** Seconds since it began to wait. */
+  delay: number;
+}
 
 /** @internal One run of a handler. */
 export interface Run {
   readonly settled: boolean;
-  readonly idleness: Idleness;
+  readonly io: IoWatch | undefined;
+  readonly sagaIo: IoWatch;
   suspend(name: string, failure: Json): void;
   fail(error: unknown): void;
 }
@@ -34,7 +65,7 @@ export interface Owner {
   callSpec(call: Call<unknown>): Json;
   openCall(done: Json, call: Call<unknown>): Json;
 
-  readonly host: { readonly skipsTime?: boolean; log(text: string): void };
+  readonly host: { late(request: LateRequest): void; log(text: string): void };
   signals: Json[] | undefined;
   request(request: Json): Promise<string>;
   stepFailed(step: string, error: unknown): void;

@@ -3,7 +3,7 @@
  *
  * A result is delivered once the handler has asked for it and for all earlier ones. The handler's microtasks run before
  * it gets the next. An earlier result that it has not asked for is a gap. Only changed code leaves a gap open, so a gap
- * is passed when the handler is idle, or after a bounded wait.
+ * is passed after a bounded wait.
  */
 
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
@@ -14,10 +14,8 @@ import { isSignal } from "./history.js";
 import type { Leftovers } from "./leftovers.js";
 import type { Session } from "./session.js";
 import { type Match, Signals } from "./signals.js";
-import { IO_LIMIT, Suspender } from "./suspender.js";
-
-/** Seconds for a gap if the handler is neither busy nor surely idle. */
-const UNSURE_LIMIT = 1;
+import { Suspender } from "./suspender.js";
+import { TIMES } from "./times.js";
 
 interface Result {
   position: number;
@@ -62,16 +60,17 @@ export class Replay {
     return this.#running === 0 && this.suspender.awaited(this.signals.match()) !== undefined;
   }
 
-  /** Whether the handler awaits nothing but steps and waits. Outside the handler there is nothing else to wait for. */
+  /** Whether the handler is known to await only steps and waits. Outside the handler there is nothing else to wait for. */
   get idle(): boolean {
-    return this.session.attempt.running?.idleness.idle ?? true;
+    const { running } = this.session.attempt;
+    return !running || running.io?.idle === true;
   }
 
   /** Whether `caughtUp` may have anything to wait for. */
   get behind(): boolean {
     const { length } = this.session.history.steps;
-    if (this.suspender.kept || length === 0) {
-      return this.suspender.kept;
+    if (this.suspender.suspended || length === 0) {
+      return this.suspender.suspended;
     }
     const matches = this.signals.match();
     return this.#preparing > 0 || (this.#earliest(matches)?.position ?? length) < length || this.#gap(length, matches) !== undefined;
@@ -104,11 +103,15 @@ export class Replay {
 
   /** For conditions: reports whether the handler has made no progress for so long. If not, they are checked again then. */
   stalled(seconds: number): boolean {
-    const end = this.#progressed + seconds;
-    if (now() >= end) {
+    return this.reached(this.#progressed + seconds);
+  }
+
+  /** Is `stalled` for a point in time. */
+  reached(time: number): boolean {
+    if (now() >= time) {
       return true;
     }
-    this.#alarm = Math.min(this.#alarm, end);
+    this.#alarm = Math.min(this.#alarm, time);
     return false;
   }
 
@@ -124,8 +127,15 @@ export class Replay {
         return true;
       }
     }
-    const { running, began, deadline } = this.session.attempt;
-    return this.idle || (this.#codeChanged ||= this.stalled(Math.min(running?.idleness.busy ? IO_LIMIT : UNSURE_LIMIT, (deadline - began) / 2)));
+    if (this.idle || this.#codeChanged) {
+      return true;
+    }
+    const { began, deadline } = this.session.attempt;
+    this.#codeChanged = this.stalled(Math.min(TIMES.stall, (deadline - began) / 2));
+    if (this.#codeChanged) {
+      this.session.ask({ ask: "watch", replays: true }).catch(() => undefined); // so that others need not wait as long
+    }
+    return this.#codeChanged;
   }
 
   /** Holds back all results, because the handler is about to get or to await an earlier one. */
@@ -141,7 +151,7 @@ export class Replay {
 
   /** Keeps the task from being suspended during a step or a request. */
   async running<T>(work: () => Promise<T>): Promise<T> {
-    if (this.suspender.kept) {
+    if (this.suspender.suspended) {
       await this.until(() => true);
     }
     this.#running++;
@@ -154,8 +164,14 @@ export class Replay {
     }
   }
 
-  /** Has the handler's state looked at again, after all microtasks. */
+  /** Notes that the handler's steps or waits have changed. */
   readonly poke = (): void => {
+    this.suspender.noteActivity();
+    this.review();
+  };
+
+  /** Has the handler's state looked at again, after all microtasks. */
+  readonly review = (): void => {
     if (!this.#turnIsDue && !this.over) {
       this.#turnIsDue = true;
       setImmediate(() => {
@@ -163,13 +179,19 @@ export class Replay {
         this.#alarm = Infinity;
         clearTimeout(this.#timer);
         if (!this.over && this.#advance()) {
-          this.poke();
-        } else if (this.#alarm < Infinity) {
-          this.#timer = setTimeout(this.poke, Math.max(1000 * (this.#alarm - now()), 1));
+          this.review();
+        } else if (this.#alarm < Infinity && !this.over && !this.suspender.suspended) {
+          this.#timer = setTimeout(this.review, Math.max(1000 * (this.#alarm - now()), 1));
         }
       });
     }
   };
+
+  /** Ends the run. */
+  close(): void {
+    this.over = true;
+    clearTimeout(this.#timer);
+  }
 
   /** Lets the handler continue in one place, and reports whether it could. */
   #advance(): boolean {
@@ -180,7 +202,7 @@ export class Replay {
     }
     const next = this.#earliest(matches);
     const pending = next !== undefined || this.#behind.length + this.#conditions.size > 0;
-    if (suspender.kept) {
+    if (suspender.suspended) {
       suspender.resumeIfNeeded(pending, matches);
       return false;
     }

@@ -10,7 +10,7 @@ import { markerName } from "./markers.js";
 import { insideBlock, keepPlaces, runningBlock, runningStep } from "./place.js";
 import { unobserved } from "./promises.js";
 import { read, record } from "./step.js";
-import { IO_LIMIT } from "./suspender.js";
+import { TIMES } from "./times.js";
 import type { OnFailure, Workflow } from "./workflow.js";
 
 /** @internal The unfinished sagas of one run of a handler. It does not end while one of them is compensating. */
@@ -70,7 +70,7 @@ export class Saga {
       const result = await new Promise<Result | undefined>((resolve, reject) => {
         // In a replay of a failed saga, the function may be left waiting for steps that must not start.
         block.resume = () => void unobserved(() => this.#settled().then(() => resolve(undefined)));
-        insideBlock(block, () => (running && !this.#nested ? running.idleness.watch(call) : call())).then(resolve, reject);
+        insideBlock(block, () => (running && !this.#nested ? running.sagaIo.watch(call) : call())).then(resolve, reject);
       });
       if (block.recorded === undefined) {
         if (!block.closed) {
@@ -152,7 +152,7 @@ export class Saga {
       if (this.#compensating || passedBefore) {
         return true;
       }
-      return quiet && (!gap || replay.passesGaps()) && (!attempt.running?.idleness.busyIn(this.#block) || replay.stalled(IO_LIMIT));
+      return quiet && (!gap || replay.passesGaps()) && (!attempt.running?.sagaIo.busyIn(this.#block) || replay.stalled(TIMES.stall));
     });
   }
 
@@ -161,7 +161,7 @@ export class Saga {
     const { session, replay, markers, permanent } = this.flow;
     const block = this.#block;
     block.stopped = true;
-    if (replay.suspender.kept) {
+    if (replay.suspender.suspended) {
       await replay.until(() => true);
     }
     block.waits.forEach((wait) => wait.abandon());

@@ -1,9 +1,9 @@
 /** What a workflow asks of the masters, and the limits that it checks beforehand. */
 
-import { duration } from "../core/durations.js";
 import { Permanent, Stopped, TaskraftError } from "../core/errors.js";
-import { BLOBS, KEPT_HANDLERS, WORKFLOWS } from "../core/feature.js";
+import { BLOBS, WORKFLOWS } from "../core/feature.js";
 import { now } from "../core/pause.js";
+import { decodedSize } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
 import { History, keyOf } from "./history.js";
 import type { Owner } from "./needs.js";
@@ -32,6 +32,7 @@ export class Session {
 
   constructor(readonly attempt: Owner) {
     this.history.extend(attempt.assignment);
+    this.history.loadedBytes += decodedSize(attempt.assignment.payload);
   }
 
   /** Continues in the next attempt. */
@@ -152,25 +153,6 @@ export class Session {
     const { starts } = this.history;
     const tooMany = this.#sendsAhead && fitting(starts, MAX_REPORTED_BYTES).length < starts.size;
     return tooMany ? this.flush()!.then(() => (this.#sendsAhead = this.knows())) : this.#flushing;
-  }
-
-  /** Returns the fields of the report that suspends the task, in a form that the feature level allows. */
-  async suspension({ start, cancel }: { start: Json[]; cancel: Json[] }, racing: boolean, wakeAfter: number): Promise<Json> {
-    if (wakeAfter > 0 && (await this.has(KEPT_HANDLERS, true).catch(() => false))) {
-      return { suspend: { start, cancel, keep: duration(wakeAfter) } }; // without a kept handler, it is only a timer
-    }
-    const [first] = start;
-    const plain = first && first.kind !== "STEP_BACKOFF" && !first.index && !first.group && !first.no_inherit;
-    if (plain && start.length === 1 && this.history.open.size + cancel.length === 0) {
-      return { park: first };
-    }
-    if (!plain || racing) {
-      await this.need(racing ? "a race between waits" : "waiting for a second signal of one name");
-    } else if (!(await this.has())) {
-      this.attempt.write(`several waits at once need feature level ${WORKFLOWS}: they take turns, in order\n`);
-      return { park: first };
-    }
-    return { suspend: { start, cancel } };
   }
 }
 

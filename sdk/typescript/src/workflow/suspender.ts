@@ -1,30 +1,25 @@
 /**
  * Suspending a task whose handler awaits something that has not happened.
  *
- * An idle handler with a short history is dropped: its promises never settle. Any other is kept alive, and continues
- * in the next attempt. If a busy handler cannot be kept, it holds its slot for a bounded time. A handler that is not
- * surely idle always gets another attempt, with exponential backoff, even if none of its waits ends.
+ * The worker decides whether the handler is kept, and continues in the next attempt, or is dropped. The waits of a
+ * dropped handler never settle, but its I/O continues. If it then asks for anything, the task gets a second run.
  */
 
-import { duration, seconds } from "../core/durations.js";
 import { Permanent } from "../core/errors.js";
-import { KEPT_HANDLERS } from "../core/feature.js";
+import { HANDLER_REPORTS, KEPT_HANDLERS } from "../core/feature.js";
+import { now, onAbort } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { keyOf } from "./history.js";
 import type { Leftovers } from "./leftovers.js";
-import type { Run } from "./needs.js";
-import { hasHooks } from "./promises.js";
+import * as level4 from "./level4.js";
+import type { Run, SuspendAnswer, SuspendRequest } from "./needs.js";
 import type { Session } from "./session.js";
 import type { Match, Signals } from "./signals.js";
+import { TIMES } from "./times.js";
 import type { Durable } from "./wait.js";
 
-/** For how many seconds after its last progress a handler may await ordinary I/O beside a wait. */
-export const IO_LIMIT = 10;
-
-const MAX_KEEP = 600; // seconds
-
-/** Ends a first attempt that was watched too late and cannot be kept. Later attempts are watched from their start. */
-const AGAIN = { snooze: true, retry_after: "0.001s", error: "runs again as a workflow" };
+/** The part of an attempt's timeout for which a waiting handler may hold its slot. */
+const HOLD_SHARE = 0.9;
 
 interface Blocked {
   name: string;
@@ -38,20 +33,26 @@ interface Scheduler {
   over: boolean;
   readonly signals: Signals;
   readonly poke: () => void;
+  readonly review: () => void;
   preparing<T>(work: Promise<T>): Promise<T>;
   stalled(seconds: number): boolean;
+  reached(time: number): boolean;
 }
 
 /** @internal The open sleeps and calls of one run of a handler, and its suspensions. */
 export class Suspender {
   /** Whether the task is suspended, and the handler has no valid attempt. */
-  kept = false;
+  suspended = false;
   /** Whether the handler must not be kept. */
   mustReplay = false;
   readonly #blocked = new Map<Durable<any>, Blocked>();
-  #refused = false; // the worker or the cluster cannot keep the handler in this attempt
+  #levelChecked = false; // in this attempt
+  #waitingSince = 0;
+  #hold: number | undefined; // see SuspendAnswer
   #resuming = false;
-  #warned = false;
+  #active = false; // the suspended handler may have asked for something
+  #dropped = false;
+  #mayRunAgain = true;
 
   constructor(
     readonly session: Session,
@@ -61,7 +62,7 @@ export class Suspender {
 
   /** Starts waits, and resolves when the history has all their steps. */
   block(promise: Durable<any>, name: string, parks: Json[]): Promise<void> {
-    promise.changed = this.replay.poke;
+    promise.changed = this.replay.review; // to await a wait again is no new request
     this.replay.poke();
     return new Promise((ended) => this.#update({ name, promise, parks, ended }));
   }
@@ -90,42 +91,28 @@ export class Suspender {
   /** Is called when no step runs and no result is due. It returns false if the attempt continues with I/O. */
   suspend(matches: Match[]): boolean {
     const { session, replay } = this;
-    const { attempt } = session;
-    const { running, assignment } = attempt;
+    const { running } = session.attempt;
     const first = this.awaited(matches);
     if (!first) {
-      return session.history.starts.size === 0 || !running?.idleness.busy;
+      return false;
     }
     if (!running) {
       first.promise.cancel();
       first.promise.fail(new Permanent("a middleware can run steps, but only the handler can wait"));
       return true;
     }
-    const { idle, busy, complete } = running.idleness;
-    // After a lapse, a replay can tell whether a handler that was watched too late is idle.
-    const extensible = this.#lapsed && (complete || busy || this.#midStep || !hasHooks());
-    const possible = (!assignment.no_keep || extensible) && !this.#refused && !this.mustReplay;
-    const keep = possible ? Math.max(seconds(assignment.keep) || 0, idle && !this.#midStep ? 0 : this.#patience(matches)) : 0;
-    if (busy && this.#lapsed) {
-      this.#warn();
-    }
     const sending = session.sendAhead();
     if (sending) {
       replay.preparing(sending).catch((e) => running.fail(e));
-    } else if (keep > 0 && !session.knows(KEPT_HANDLERS)) {
-      void replay.preparing(session.has(KEPT_HANDLERS, true).catch(() => false)).then((has) => (this.#refused = !has));
-    } else if (keep > 0) {
-      this.#keep(running, first.name, matches, keep).catch((e) => running.fail(e));
-    } else if ((complete && !busy) || this.#brief || !hasHooks() || ((complete || busy) && replay.stalled(IO_LIMIT))) {
-      if (busy && !this.#brief) {
-        this.#warn();
-      }
-      this.#drop(running, first.name, matches);
-    } else if (complete) {
+    } else if (!this.#levelChecked && !session.knows(HANDLER_REPORTS)) {
+      this.#levelChecked = true;
+      void replay.preparing(session.has(HANDLER_REPORTS, true).catch(() => false));
+    } else if (!session.knows(KEPT_HANDLERS)) {
+      return this.#suspendAtLevel4(running, first.name, matches);
+    } else if (this.#holdsSlot(running)) {
       return false;
     } else {
-      this.leftovers.spare(() => true);
-      running.suspend(first.name, AGAIN);
+      this.#askWorker(running, first.name, matches).catch((e) => running.fail(e));
     }
     return true;
   }
@@ -133,89 +120,132 @@ export class Suspender {
   /** Has the task woken if its kept handler needs an attempt. */
   resumeIfNeeded(needed: boolean, matches: readonly Match[]): void {
     const { starts, cancels, open } = this.session.history;
-    if (!this.#resuming && (needed || starts.size + cancels.length > 0 || matches.some(({ park }) => !open.has(keyOf(park!))))) {
+    this.#active = needed || starts.size + cancels.length > 0 || matches.some(({ park }) => !open.has(keyOf(park!)));
+    if (this.#active && !this.#resuming) {
       this.#resuming = true;
       this.session.ask({ ask: "wake" }).catch((e) => this.session.fail(e));
     }
   }
 
-  /** Whether a suspension would wake the task immediately, so that it cannot leave a branch behind. */
-  get #brief(): boolean {
-    return [...this.#blocked.values()].some(({ parks }) => parks[0]!.patience === duration(0));
-  }
-
-  /** Whether a step is suspended, as for its backoff. It may hold the permit of a limiter that other tasks share. */
-  get #midStep(): boolean {
-    return [...this.#blocked.keys()].some((promise) => this.leftovers.has(promise));
-  }
-
-  /** Whether the handler was kept, and nothing happened. A task with `needs` has `no_keep` too, but never resumes. */
-  get #lapsed(): boolean {
-    const { no_keep, resumes } = this.session.attempt.assignment;
-    return Boolean(no_keep && resumes);
-  }
-
-  /** Returns the seconds until the next attempt. They grow with the age of the history, so they double on any worker. */
-  #patience(matches: Match[]): number {
-    const { steps, open, starts, recorded } = this.session.history;
-    if (recorded + starts.size > 0 || matches.some(({ park }) => !open.has(keyOf(park!)))) {
-      return IO_LIMIT;
-    }
-    const changed = [...open.values()].reduce((latest: number, { since }) => Math.max(latest, Date.parse(since) || Date.now()), Date.parse(steps.at(-1)?.time) || 0);
-    return Math.min(IO_LIMIT + Math.max(Date.now() - changed, 0) / 1000, MAX_KEEP);
-  }
-
-  #warn(): void {
-    if (!this.#warned) {
-      this.#warned = true;
-      this.session.attempt.write(`suspended while a promise outside a step was pending for ${IO_LIMIT} s: move slow I/O into a step\n`);
+  /** Notes that the handler has asked for something, or has ended. After a drop, that causes a second run. */
+  noteActivity(): void {
+    this.#active = true;
+    if (this.#dropped && this.#mayRunAgain) {
+      this.#mayRunAgain = false;
+      const { host, task, assignment } = this.session.attempt;
+      const delay = now() - this.#waitingSince;
+      if (delay < TIMES.secondRun) {
+        host.late({ task, fence: assignment.fence, delay });
+      }
     }
   }
 
-  #changes(matches: Match[]): { start: Json[]; cancel: Json[] } {
+  /**
+   * Reports whether a second run that cannot be kept goes on waiting for its I/O. It cannot see its waits end meanwhile,
+   * so it stops once that I/O should be over. If that is too early, its late request earns the next run more time.
+   */
+  #holdsSlot(running: Run): boolean {
+    const { replay } = this;
+    const { attempt } = this.session;
+    if (this.#hold === undefined || attempt.stopping) {
+      return false;
+    }
+    const beforeTimeout = attempt.began + HOLD_SHARE * (attempt.deadline - attempt.began);
+    if (replay.reached(Math.min(this.#waitingSince + TIMES.secondRun, beforeTimeout))) {
+      this.#mayRunAgain = this.session.history.recorded > 0; // otherwise another run would get no further
+      this.#warnOfCutOff(running);
+      return false;
+    }
+    if (!replay.reached(this.#waitingSince + this.#hold)) {
+      return true;
+    }
+    return running.io?.busy === true && !replay.stalled(Math.max(TIMES.stall, 2 * this.#hold));
+  }
+
+  #warnOfCutOff({ io }: Run): void {
+    if (!io?.idle) {
+      this.session.attempt.write("suspended while a promise outside a step was pending: move slow I/O into a step\n");
+    }
+  }
+
+  #changes(matches: Match[]): SuspendRequest["changes"] {
     const { starts, cancels } = this.session.history;
     const { start, cancel } = this.replay.signals.changes(matches);
     return { start: [...starts.values(), ...start], cancel: [...cancels, ...cancel] };
   }
 
-  #drop(running: Run, name: string, matches: Match[]): void {
+  #suspendAtLevel4(running: Run, name: string, matches: Match[]): boolean {
+    if (level4.wouldCutOff(running, [...this.#blocked.values()].map(({ parks }) => parks[0]!))) {
+      if (!this.replay.stalled(TIMES.stall)) {
+        return false;
+      }
+      this.#warnOfCutOff(running);
+    }
     const racing = [...this.#blocked.keys(), ...matches.map(({ wait }) => wait.promise)].some((promise) => promise.racing);
     this.replay.over = true;
-    this.leftovers.spare((step) => !step.forwarded || !running.idleness.busy);
-    const wakeAfter = running.idleness.idle || this.#brief || this.session.attempt.host.skipsTime ? 0 : this.#patience(matches);
-    this.session.suspension(this.#changes(matches), racing, wakeAfter).then(
+    this.#spareSteps(running);
+    level4.suspension(this.session, running, this.#changes(matches), racing).then(
       (failure) => running.suspend(name, failure),
       (e) => running.fail(e),
     );
+    return true;
   }
 
-  async #keep(running: Run, name: string, matches: Match[], keep: number): Promise<void> {
+  async #askWorker(running: Run, name: string, matches: Match[]): Promise<void> {
     const { session, replay } = this;
     const { history } = session;
-    const suspend = this.#changes(matches);
+    const request: SuspendRequest = {
+      changes: this.#changes(matches),
+      bytes: history.loadedBytes + history.recordedBytes,
+      mayStay: !this.mustReplay && this.#hold === undefined,
+      reporting: session.knows(HANDLER_REPORTS),
+    };
     const cancels = history.cancels.splice(0);
-    const started = suspend.start.filter((park) => !history.open.has(keyOf(park)));
+    const started = request.changes.start.filter((park) => !history.open.has(keyOf(park)));
     started.forEach((park) => history.open.set(keyOf(park), park));
     history.starts.clear();
-    this.kept = true;
-    const unbounded = this.#lapsed && !this.#midStep;
-    const { assignment, discarded } = await session.ask({ ask: "keep", suspend, keep, busy: running.idleness.busy, unbounded });
-    if (discarded) {
-      this.leftovers.spare((step) => !step.forwarded);
-      return running.suspend(name, { suspend });
+    this.suspended = true;
+    this.#active = false;
+    if (this.#hold === undefined) {
+      this.#waitingSince = now();
     }
-    this.kept = this.#resuming = false;
-    this.#refused = !assignment;
+    const { assignment, dropped, hold }: SuspendAnswer = await session.ask({ ask: "suspend", ...request });
+    if (dropped) {
+      this.#drop(running, name, { ...request.changes, ...dropped });
+      return;
+    }
+    this.suspended = false;
+    this.#resuming = false;
+    this.#hold = hold;
     if (assignment) {
+      this.#levelChecked = false;
       session.resume(assignment);
     } else {
       started.forEach((park) => history.open.delete(keyOf(park)));
       history.cancels.push(...cancels);
+      onAbort(session.attempt.signal, replay.review);
     }
     const unsent = history.starts.size;
     this.#blocked.forEach((blocked) => this.#update(blocked));
     history.count += assignment ? history.starts.size - unsent : 0;
     replay.poke();
+  }
+
+  #drop(running: Run, name: string, suspend: Json): void {
+    this.#spareSteps(running);
+    if (!this.#active && this.leftovers.includesAny(this.#blocked.keys())) {
+      this.#mayRunAgain = false; // the handler will react to the step's rejection, and the backoff wakes the task
+    }
+    running.suspend(name, { suspend });
+    this.#dropped = true;
+    if (this.#active) {
+      this.noteActivity();
+    }
+  }
+
+  /** Leaves the steps of a dropped handler unsettled, unless they may hold the permit of a limiter. */
+  #spareSteps({ io }: Run): void {
+    this.leftovers.spare((step) => !step.forwarded || io?.idle === true);
   }
 
   /** Ends a wait, or starts those of its parts that the masters do not have, such as calls that had no room. */

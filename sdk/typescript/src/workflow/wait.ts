@@ -2,7 +2,7 @@
 
 import type { Block } from "./block.js";
 import { Combined, isResolver } from "./combined.js";
-import { combinator, own, subscribed, unobserved } from "./promises.js";
+import { combinator, own, unobserved } from "./promises.js";
 import { expectRejection } from "./rejections.js";
 
 /** A durable wait. It is an ordinary promise that can also be given up. */
@@ -124,7 +124,6 @@ export class Durable<T> extends Promise<T> implements Wait<T> {
         throw error;
       };
       const derived = this.#subscribe(fulfilled, rejected ?? passOn);
-      subscribed(derived);
       void unobserved(() => derived.then(next.resolve, next.reject));
       return next;
     }

@@ -2,11 +2,13 @@
 
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { NotInTime, Permanent, Stopped, TaskCancelled, TaskDead, TaskFailed } from "../core/errors.js";
-import { KEPT_HANDLERS } from "../core/feature.js";
+import { HANDLER_REPORTS, KEPT_HANDLERS } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { type Checked, isPending, listIssues, type StandardSchema } from "../core/schema.js";
+import { decodedSize } from "../core/sizes.js";
 import { decode, type Json } from "../core/values.js";
 import { Call, type Definition } from "../tasks/call.js";
+import { InputDigests } from "./digests.js";
 import { keyOf, MAX_NAME, SIGNAL } from "./history.js";
 import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
 import { Leftovers } from "./leftovers.js";
@@ -20,12 +22,13 @@ import { Saga, Sagas } from "./saga.js";
 import { Session } from "./session.js";
 import type { Decoded } from "./signals.js";
 import { type Act, read, Step, type StepPolicy } from "./step.js";
+import { TIMES } from "./times.js";
 import { Durable, never } from "./wait.js";
 
 /** In seconds. Each look at the waits costs a suspension, so quick steps share one. */
 const STALE = 1;
-/** Seconds for a handler to show that it uses a name both for a step and for a child task. */
-const TYPE_LIMIT = 5;
+/** How many calls a warning names. */
+const MAX_NAMED = 5;
 
 /** How to wait for a signal. */
 export interface SignalOptions<Value> {
@@ -89,9 +92,13 @@ export class Workflow {
   readonly #nested = new Set<Durable<unknown>>();
   readonly #used = new Set<string>();
   readonly #compensations = new Map<string, number>();
+  readonly #digests: InputDigests;
+  /** The calls and fan-outs that have neither ended nor been cancelled. Each function returns the unfinished calls. */
+  readonly #openCalls = new Map<Durable<unknown>, () => Json[]>();
 
   constructor(readonly attempt: Owner) {
     this.session = new Session(attempt);
+    this.#digests = new InputDigests(this.session);
     this.replay = new Replay(this.session, this.leftovers);
     this.replay.over = attempt.finished;
   }
@@ -166,13 +173,27 @@ export class Workflow {
     const { attempt, session } = this;
     const { signals, dropped } = this.replay.signals.summary();
     if (dropped.length > 0) {
-      const warning = `the handler has returned without receiving the signals ${JSON.stringify(dropped)}`;
-      attempt.writeError(`${warning}\n`);
-      attempt.host.log(`task ${attempt.task}: ${warning}`);
+      this.#warn(`the handler has returned without receiving the signals ${JSON.stringify(dropped)}`);
     }
     if (await session.has(KEPT_HANDLERS, true).catch(() => false)) {
       attempt.signals = signals;
     }
+  }
+
+  /** Warns of the child calls that a successful handler leaves behind, apart from the losers of races. */
+  reportOpenCalls(): void {
+    const calls = [...this.#openCalls].flatMap(([promise, unfinished]) => (promise.lost ? [] : unfinished()));
+    if (calls.length > 0) {
+      const names = JSON.stringify(calls.slice(0, MAX_NAMED).map(({ name }) => name));
+      const more = calls.length > MAX_NAMED ? ` and ${calls.length - MAX_NAMED} more` : "";
+      const remedy = "to start a task that outlives its parent, submit it inside a step";
+      this.#warn(`the handler has returned without awaiting the child tasks ${names}${more}, which are cancelled or never start: ${remedy}`);
+    }
+  }
+
+  #warn(text: string): void {
+    this.attempt.writeError(`${text}\n`);
+    this.attempt.host.log(`task ${this.attempt.task}: ${text}`);
   }
 
   /** Puts a signal's value, or its problem, into a map. A schema that throws fails the attempt. */
@@ -220,12 +241,22 @@ export class Workflow {
 
   async #call(promise: Durable<any>, name: string, calls: [string, Call<unknown>][], options: Json, feature?: string): Promise<Json[]> {
     const { session, replay } = this;
-    const parks = calls.map(([each, call]) => {
+    const { sealer } = this.attempt;
+    const parks = calls.map(([each, call]): Json => {
       const key = this.#take("STEP_CALL", each);
-      return { kind: "STEP_CALL", name: each, ...(session.history.has(key) ? {} : { call: this.attempt.callSpec(call), ...options }) };
+      const input_digest = call.digest(call.keys ?? sealer?.keys, sealer?.key);
+      this.#digests.check(each, input_digest);
+      return { kind: "STEP_CALL", name: each, ...(session.history.has(key) ? {} : { call: this.attempt.callSpec(call), input_digest, ...options }) };
     });
     const checked = options.cancel_signal ? session.need("cancelSignal", KEPT_HANDLERS) : feature ? session.need(feature) : undefined;
-    const steps = await this.wait(promise, name, parks, checked);
+    const prepared = session.knows(HANDLER_REPORTS) ? checked : Promise.resolve(checked).then(() => this.#omitUnknownDigests(parks));
+    this.#openCalls.set(promise, () => parks.filter((park) => !session.history.positions.has(keyOf(park))));
+    let steps: Json[];
+    try {
+      steps = await this.wait(promise, name, parks, prepared);
+    } finally {
+      this.#openCalls.delete(promise);
+    }
     for (const done of steps) {
       if (done.omitted) {
         await replay.preparing(fetchOmitted(session, done));
@@ -233,8 +264,17 @@ export class Workflow {
       if (done.result_blob && !done.error && !(await replay.preparing(fetchBlobs(session, done.task, done))).result) {
         done.error = "its result is not available: the task is deleted";
       }
+      session.history.loadedBytes += done.result_blob ? decodedSize(done.result) : 0;
     }
     return steps;
+  }
+
+  /** Removes the digests of calls if the masters would reject that field. */
+  async #omitUnknownDigests(parks: Json[]): Promise<void> {
+    const known = await this.session.has(HANDLER_REPORTS, true).catch(() => false);
+    if (!known) {
+      parks.forEach((park) => delete park.input_digest);
+    }
   }
 
   /** Returns the result of a child task, or throws why it has none. */
@@ -261,6 +301,7 @@ export class Workflow {
         missing().forEach((park) => history.cancel(park));
       }
       cancelled = true;
+      this.#openCalls.delete(promise);
       replay.suspender.cancel(promise);
     };
     promise.abandon = () => void (missing().length > 0 && promise.cancel());
@@ -297,7 +338,8 @@ export class Workflow {
       const key = keyOf({ kind: other, name });
       const unasked = (): boolean => session.history.has(key) && !session.history.asked.has(key);
       if (unasked() && this.attempt.running) {
-        await replay.until(({ quiet }) => !unasked() || (quiet && replay.idle) || replay.stalled(TYPE_LIMIT));
+        // The handler may use the name for both.
+        await replay.until(({ quiet }) => !unasked() || (quiet && replay.idle) || replay.stalled(TIMES.stall / 2));
         if (unasked()) {
           const advice = "restore the old code for this task, or use another name to do it again";
           session.fail(new Permanent(`"${name}" is recorded as a ${was}, but the handler now uses it for a ${is}: ${advice}`));
@@ -359,7 +401,7 @@ export class Workflow {
       if (this.sagas.compensating) {
         await this.finishSagas();
       }
-      if (replay.suspender.kept) {
+      if (replay.suspender.suspended) {
         await replay.until(() => true);
       }
       const { payload, contentType } = attempt.callSpec(new Call(attempt.kind, input, { queue: attempt.queue }));
@@ -382,6 +424,7 @@ export class Workflow {
   }
 
   saga<Result>(body: (onFailure: OnFailure) => Result | Promise<Result>): Promise<Result> {
+    this.replay.suspender.noteActivity();
     if (this.replay.over) {
       return never();
     }
@@ -394,7 +437,7 @@ export class Workflow {
 
   /** Ends the run, after its middleware. */
   close(): void {
-    this.replay.over = true;
+    this.replay.close();
     this.#nested.forEach((promise) => promise.fail(new Stopped("lost")));
     this.#nested.clear();
     this.leftovers.close();
@@ -417,6 +460,7 @@ export class Workflow {
     if (runningStep()) {
       this.#nested.add(promise);
     }
+    this.replay.suspender.noteActivity();
     if (this.replay.over) {
       this.close();
       return promise;

@@ -5,7 +5,7 @@ import { EventEmitter, once } from "node:events";
 import { test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
 
-import { Idleness } from "../dist/workflow/idle.js";
+import { IoWatch } from "../dist/workflow/io.js";
 import * as waits from "../dist/workflow/wait.js";
 
 const wait = (): Promise<unknown> => Reflect.get(waits, "Durable").make();
@@ -71,11 +71,11 @@ const others: Record<string, () => Promise<unknown>> = {
 };
 
 async function judge(handler: () => unknown): Promise<string> {
-  const idleness = new Idleness();
-  void idleness.watch(async () => handler());
+  const watch = new IoWatch();
+  void watch.watch(async () => handler());
   await inTurn(setImmediate, setImmediate, setImmediate);
-  const { idle, busy } = idleness;
-  idleness.close();
+  const { idle, busy } = watch;
+  watch.close();
   return idle ? "idle" : busy ? "busy" : "unsure";
 }
 
@@ -84,7 +84,7 @@ for (const [name, form] of Object.entries(forms)) {
     assert.notEqual(await judge(() => form(wait)), "busy");
     assert.notEqual(await judge(() => form(branch)), "busy");
     for (const [what, other] of Object.entries(others)) {
-      assert.match(await judge(() => form(other)), name === "awaited after a background branch" ? /busy|unsure/ : /busy/, what);
+      assert.match(await judge(() => form(other)), /busy/, what);
     }
   });
 }

@@ -1,0 +1,269 @@
+/**
+ * The worker's side of the suspension rule. docs/sdks/http-workflows.md has the protocol.
+ *
+ * Every handler is kept if the limits allow it. The I/O of a dropped handler continues, so the worker need not guess
+ * whether it had any: a late request causes a second run, and a handler that makes none settles.
+ */
+
+import { clearInterval, setInterval } from "node:timers";
+
+import { duration, seconds } from "../core/durations.js";
+import { now } from "../core/pause.js";
+import type { Json } from "../core/values.js";
+import type { Attempt } from "../handler/attempt.js";
+import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
+import { TIMES } from "../workflow/times.js";
+import { ExpiringNotes } from "./expiring.js";
+import { HandlerReports } from "./handler-reports.js";
+import type { Identity } from "./identity.js";
+import type { Claim, KeptLimits } from "./kept-limits.js";
+import { KeptHandler } from "./kept.js";
+import { KeepTimes } from "./level5.js";
+import { parked, type Report } from "./report.js";
+
+/** @internal How suspensions reach the masters. */
+export interface SuspensionSender {
+  /** As Host.record. */
+  record(request: Json): Promise<string>;
+  report(attempt: Attempt, report: Report): void;
+}
+
+/** A suspension whose handler may still work outside steps. It must not refer to the handler. */
+interface Unsettled {
+  fence: string;
+  secondRun: boolean;
+  isolate: Attempt["isolate"];
+}
+
+/** @internal The suspended tasks of a worker in one cluster. */
+export class Suspensions {
+  readonly #kept = new Map<number, KeptHandler>();
+  readonly #unsettled = new ExpiringNotes<Unsettled>((task, note) => this.#settle(task, note));
+  /** The delays of late requests. The masters ignore such a request if a wait has ended before it. */
+  readonly #delays = new ExpiringNotes<number>();
+  /** The fences of second runs that wait for their turn to hold a slot. */
+  readonly #postponed = new ExpiringNotes<string>();
+  /** The seconds that the I/O of each second run is expected to take. */
+  readonly #secondRuns = new WeakMap<Attempt, number>();
+  readonly #keepTimes = new KeepTimes((task) => this.#forget(task));
+  readonly #reports: HandlerReports;
+  readonly #checker = setInterval(() => this.#check(), 1000 * TIMES.check).unref();
+  #reporting = false; // whether the masters take reports
+  #draining = false;
+
+  constructor(
+    readonly me: Identity,
+    readonly limits: KeptLimits,
+    readonly sender: SuspensionSender,
+  ) {
+    this.#reports = new HandlerReports(me, (task) => this.#forget(task));
+  }
+
+  /** Reports whether the task's last handler is known to have been cut off. */
+  isSecondRun(attempt: Attempt): boolean {
+    return attempt.assignment.second_run === true || this.#delays.get(attempt.task) !== undefined;
+  }
+
+  /** Keeps a waiting handler, drops it, or lets it hold its slot. */
+  suspend(attempt: Attempt, request: SuspendRequest): SuspendAnswer | Promise<SuspendAnswer> {
+    const { task, assignment, isolate } = attempt;
+    this.#reporting ||= request.reporting;
+    const ioTime = this.#expectedIoTime(attempt);
+    const secondRun = ioTime !== undefined;
+    const advice = seconds(assignment.keep) || 0;
+    const claim = { bytes: request.bytes, isolated: isolate !== undefined, yieldsAt: now() + Math.max(advice, ioTime ?? 0) };
+    const mayStay = request.mayStay && !attempt.stopping && !attempt.finished && !this.#draining;
+    const allowed = !assignment.no_keep || Boolean(assignment.resumes); // at level 5, a lapse sets no_keep too
+    const kept = mayStay && allowed && this.limits.admits(claim, secondRun);
+    if (secondRun && mayStay && !kept) {
+      return this.#holdSlot(attempt, request, ioTime);
+    }
+    this.#delays.delete(task);
+    const time = secondRun && kept ? TIMES.secondRun : Math.max(TIMES.firstRun, advice);
+    const fields = this.#describe(attempt, request, time, { kept });
+    if (!attempt.finished) {
+      this.#unsettled.set(task, { fence: assignment.fence, secondRun, isolate }, time);
+    }
+    return kept ? this.#keep(attempt, { ...request.changes, ...fields }, claim, secondRun) : { dropped: fields };
+  }
+
+  /** Causes the second run of a task whose dropped handler has asked for more. */
+  late({ task, fence, delay }: LateRequest): void {
+    this.#delays.set(task, Math.max(delay, this.#delays.get(task) ?? 0), TIMES.secondRun);
+    if (this.#unsettled.get(task)?.fence === fence) {
+      this.#unsettled.delete(task);
+    }
+    if (this.#postponed.get(task) === undefined) {
+      this.#replay(task, fence);
+    }
+  }
+
+  /** Ends the suspension of an assigned task. It returns the attempt of a resumed handler, or a report that needs none. */
+  assigned(attempt: Attempt): { resumed?: Attempt; report?: Report } | undefined {
+    const { task, assignment } = attempt;
+    if (attempt.number === 1 && !this.#kept.has(task)) {
+      return undefined; // as for most plain tasks
+    }
+    const handler = this.#kept.get(task);
+    const resumes = handler !== undefined && handler.attempt.assignment.fence === assignment.resumes && !handler.attempt.stopping;
+    if (this.#postponed.get(task) !== undefined) {
+      this.#keepTimes.interrupt(task);
+    }
+    const suspend = this.#keepTimes.end(attempt, resumes);
+    if (suspend || !resumes) {
+      this.#forget(task);
+      return suspend && { report: parked(attempt, { suspend }) };
+    }
+    this.#unsettled.delete(task);
+    handler.resume(assignment);
+    this.me.events.emit("started", { attempt: handler.attempt });
+    return { resumed: handler.attempt };
+  }
+
+  /** Notes that an attempt has freed its slot. */
+  finished(attempt: Attempt): void {
+    const held = this.limits.slotHolders.delete(attempt);
+    if (held) {
+      this.#replayPostponed(1);
+    }
+  }
+
+  /** Drops all handlers, and keeps no more. */
+  drain(): void {
+    this.#draining = true;
+    this.#kept.forEach((handler) => handler.drop());
+  }
+
+  /** Sends the last reports. The masters' timers replay the handlers that have not settled. */
+  async close(patience: number): Promise<void> {
+    clearInterval(this.#checker);
+    this.#replayPostponed(Infinity);
+    for (const task of this.#unsettled.tasks()) {
+      const { fence, secondRun } = this.#unsettled.get(task)!;
+      if (secondRun) {
+        this.#replay(task, fence); // its timer is long
+      }
+    }
+    this.#unsettled.clear();
+    this.#delays.clear();
+    this.#keepTimes.clear();
+    await this.#reports.close(patience);
+  }
+
+  /** Returns undefined unless the handler is in a second run. */
+  #expectedIoTime(attempt: Attempt): number | undefined {
+    if (this.isSecondRun(attempt)) {
+      const delay = this.#delays.get(attempt.task) ?? 0;
+      this.#secondRuns.set(attempt, 1.25 * delay + 0.05); // I/O varies
+    }
+    return this.#secondRuns.get(attempt);
+  }
+
+  /** Returns the fields of a suspension that gives its handler so many seconds. */
+  #describe(attempt: Attempt, { changes }: SuspendRequest, time: number, handler: Json): Json {
+    if (!this.#reporting) {
+      return this.#keepTimes.begin(attempt, changes.start, time === TIMES.secondRun);
+    }
+    return { handler: { ...handler, replay_after: duration(time + TIMES.grace) } };
+  }
+
+  #keep(attempt: Attempt, suspend: Json, claim: Claim, secondRun: boolean): Promise<SuspendAnswer> {
+    const { task, assignment } = attempt;
+    this.#kept.get(task)?.drop();
+    this.me.events.emit("suspended", { attempt, seconds: now() - attempt.began });
+    return new Promise((resolve) => {
+      const handler: KeptHandler = new KeptHandler(attempt, {
+        wake: () => this.#resume(task, assignment.fence),
+        buffered: (bytes) => this.limits.grow(handler, bytes),
+        ended: (answer) => {
+          const needed = this.#kept.delete(task);
+          this.limits.remove(handler);
+          if (needed && answer.dropped) {
+            this.#report(task, assignment.fence, { dropped: true });
+          }
+          resolve(answer);
+        },
+      });
+      attempt.kept = handler;
+      this.#kept.set(task, handler);
+      this.limits.add(handler, claim, secondRun);
+      this.sender.report(attempt, parked(attempt, { suspend }));
+      if (this.#draining) {
+        handler.drop(); // a listener has stopped the worker
+      }
+    });
+  }
+
+  #holdSlot(attempt: Attempt, request: SuspendRequest, ioTime: number): SuspendAnswer {
+    if (this.limits.freeHolds > 0) {
+      this.limits.slotHolders.add(attempt);
+      return { hold: ioTime };
+    }
+    this.#postponed.set(attempt.task, attempt.assignment.fence, TIMES.secondRun + TIMES.grace);
+    return { dropped: this.#describe(attempt, request, TIMES.secondRun, { cut_off: true }) };
+  }
+
+  #replayPostponed(count: number): void {
+    for (const task of this.#postponed.tasks()) {
+      if (count <= 0) {
+        break;
+      }
+      count--;
+      this.#replay(task, this.#postponed.get(task)!);
+      this.#postponed.delete(task);
+    }
+  }
+
+  #settle(task: number, { fence, secondRun, isolate }: Unsettled): void {
+    if (isolate?.usable === false && !secondRun) {
+      this.late({ task, fence, delay: 0 }); // the handler's I/O has ended with its thread or process
+      return;
+    }
+    this.#report(task, fence, { settled: true });
+    const handler = this.#kept.get(task);
+    if (isolate || this.limits.hasMiddleware) {
+      handler?.drop(); // it holds more than memory
+    } else if (handler) {
+      this.limits.settle(handler);
+    }
+  }
+
+  /** Drops everything of a suspension that is over, without a report. */
+  #forget(task: number): void {
+    const handler = this.#kept.get(task);
+    this.#kept.delete(task);
+    this.#unsettled.delete(task);
+    this.#postponed.delete(task);
+    handler?.drop();
+  }
+
+  #check(): void {
+    if (this.#reporting && this.#kept.size > 0) {
+      this.#reports.check(this.#kept.keys());
+    }
+    this.#replayPostponed(this.limits.freeHolds); // the last ones may have gone to other workers
+  }
+
+  /** Wakes a task whose handler was dropped. */
+  #replay(task: number, fence: string): void {
+    const level5Fence = this.#keepTimes.interrupt(task);
+    if (level5Fence) {
+      void this.#resume(task, level5Fence);
+    } else {
+      this.#report(task, fence, { cut_off: true, resume: true });
+    }
+  }
+
+  /** Wakes a task, and reports whether an assignment will follow. */
+  async #resume(task: number, fence: string): Promise<boolean> {
+    this.#keepTimes.interrupt(task);
+    const answer = await this.sender.record({ ask: "waits", task, fence, resume: true });
+    return JSON.parse(answer).outcome === "STEP_RECORDED";
+  }
+
+  #report(task: number, fence: string, news: Json): void {
+    if (this.#reporting) {
+      this.#reports.add(task, fence, news);
+    }
+  }
+}

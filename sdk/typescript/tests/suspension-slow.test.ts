@@ -1,0 +1,113 @@
+/** Suspensions that take seconds: their timers, and isolates. */
+
+import assert from "node:assert/strict";
+import { describe, test, type TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
+
+import { Client, Parked } from "taskraft";
+import { TIMES } from "../dist/workflow/times.js";
+import { flow, handMade, park, PATIENCE, serve, useMaster } from "./flows.js";
+import { echo } from "./generated.js";
+import { isolatedLatecomers, isolatedLoops } from "./looping.js";
+import { until } from "./mocks.js";
+import { MASTER } from "./places.js";
+
+useMaster();
+Object.assign(TIMES, { firstRun: 0.5, secondRun: 8, grace: 3 });
+
+const outlastTimer = (): Promise<void> => setTimeout(1000 * (TIMES.firstRun + TIMES.grace + 1));
+
+/** Returns a client for which the master seems to have a lower feature level. */
+function atLevel(t: TestContext, level: number): Client {
+  const client = new Client({ masters: [`127.0.0.1:${MASTER + 2}`] });
+  const { masters } = client;
+  const get = masters.get.bind(masters);
+  t.mock.method(masters, "get", async (...args: Parameters<typeof get>) => ({ ...(await get(...args)), feature_level: level }));
+  return client;
+}
+
+describe("timers", { concurrency: true }, () => {
+  for (const maxKept of [0, 1]) {
+    test(`a waiting workflow starts once, with maxKept ${maxKept}`, async (t) => {
+      const waiting = flow(({ waitSignal }) => handMade(waitSignal("never")));
+      serve(t, [waiting], { maxKept });
+      const sent = [await park(waiting), await park(waiting)];
+      await outlastTimer();
+      assert.deepEqual(await Promise.all(sent.map(async (one) => (await one.get()).attempts)), [1, 1]);
+    });
+
+    test(`I/O that ends after its handler has settled continues, with maxKept ${maxKept}`, async (t) => {
+      const io = outlastTimer();
+      const slow = flow(({ number, waitSignal }) => Promise.race([waitSignal("never"), io.then(() => number === 1)]));
+      serve(t, [slow], { maxKept });
+      assert.equal(await slow.run(undefined, PATIENCE), maxKept > 0);
+    });
+  }
+
+  for (const [level, maxKept, attempts] of [[4, 1, 2], [5, 1, 3], [5, 0, 3]] as const) {
+    test(`level ${level}, maxKept ${maxKept}: a long wait costs ${attempts} attempts`, async (t) => {
+      const waiting = flow(({ waitSignal }) => waitSignal("go"));
+      serve(t, [waiting], { maxKept, client: atLevel(t, level) });
+      const sent = await waiting.submit();
+      await until(async () => (await sent.get()).attempts === attempts, "the last attempt");
+      await outlastTimer();
+      assert.equal((await sent.get()).attempts, attempts);
+      await sent.signal("go", 1);
+      assert.equal(await sent.result(PATIENCE), 1);
+    });
+
+    test(`level ${level}, maxKept ${maxKept}: slow I/O beside a wait finishes`, async (t) => {
+      const io = outlastTimer();
+      const slow = flow(({ callTask, waitSignal }) => Promise.race([waitSignal("never"), io.then(() => callTask("child", echo.call("done")))]));
+      serve(t, [slow], { maxKept, client: atLevel(t, level) });
+      assert.equal(await slow.run(undefined, PATIENCE), "done");
+    });
+  }
+
+  test("a worker with middleware drops a handler that has settled", async (t) => {
+    let dropped = false;
+    const waiting = flow(({ waitSignal }) => waitSignal("go"));
+    serve(t, [waiting], { middleware: [(_input, _attempt, next) => next().catch((e) => (dropped = e instanceof Parked))] });
+    const sent = await waiting.submit();
+    await until(() => dropped, "the handler is dropped");
+    await sent.signal("go", 1);
+    assert.equal(await sent.result(PATIENCE), 1);
+  });
+
+  test("a task is replayed if its worker stops before the handler has settled", async (t) => {
+    const slow = flow(({ number, waitSignal }) => Promise.race([waitSignal("never"), new Promise((resolve) => number > 1 && resolve("done"))]));
+    const first = serve(t, [slow]);
+    const stopped = new Promise((resolve) => first.on("suspended", () => resolve(first.stop())));
+    const sent = await slow.submit();
+    await stopped;
+    serve(t, [slow]);
+    assert.equal(await sent.result(PATIENCE), "done");
+  });
+
+  test("a handler passes a step that was removed from its code, before its timeout", async (t) => {
+    const changed = flow(async ({ number, sleep, step }) => {
+      await (number === 1 ? step("old", () => 0).then(() => sleep("nap", 0)) : handMade(sleep("nap", 0)));
+      return step("new", () => 1);
+    }, { timeout: 9 });
+    serve(t, [changed], { maxKept: 0 });
+    assert.equal(await changed.run(undefined, PATIENCE), 1);
+  });
+});
+
+for (const late of isolatedLatecomers) {
+  test(`${late.kind}: a dropped handler causes a second run`, async (t) => {
+    serve(t, [late], { maxKept: 0 });
+    assert.equal(await late.run(undefined, PATIENCE), "done");
+  });
+}
+
+for (const looping of isolatedLoops) {
+  test(`a handler in a ${looping.kind} is kept alive`, async (t) => {
+    const { lines } = serve(t, [looping], { slots: 1 });
+    const sent = await looping.submit();
+    await sent.signal("spare");
+    assert.ok((await sent.result(PATIENCE)) > 1);
+    assert.match(lines.join("\n"), /step "last": RangeError: too far.*without receiving the signals \["spare"\]/s);
+    assert.ok((await sent.get()).steps.find(({ name }) => name === "spare")!.unreceived);
+  });
+}

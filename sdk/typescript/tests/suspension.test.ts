@@ -1,0 +1,175 @@
+/** The suspension rule, the limits on kept handlers, and the checks of child calls. */
+
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+
+import { type Attempt, type Middleware, Parked, Permanent } from "taskraft";
+import { inline } from "taskraft/testing";
+import { TIMES } from "../dist/workflow/times.js";
+import { flow, newKeys, outputOf, park, PATIENCE, serve, useMaster } from "./flows.js";
+import { echo, limiter } from "./generated.js";
+import { until } from "./mocks.js";
+
+useMaster();
+Object.assign(TIMES, { firstRun: 300, check: 0.02 }); // no timer comes to a test's rescue
+
+describe("second runs", { concurrency: true }, () => {
+  for (const how of ["evicted", "never kept", "too large", "with needs"]) {
+    test(`I/O beside a wait finishes in a handler that is ${how}`, async (t) => {
+      let runs = 0;
+      let answered = false;
+      const handler = ({ step, waitSignal }: Attempt): Promise<unknown> => {
+        runs++;
+        const io = until(() => answered, "the answer").then(() => setTimeout(20));
+        return Promise.race([step("first", () => 0).then(() => waitSignal("never")), io.then(() => step("work", () => "done"))]);
+      };
+      const slow = flow(handler, how === "with needs" ? { needs: { gpu: 1 } } : {});
+      const other = flow(({ waitSignal }) => waitSignal("never"));
+      serve(t, [slow, other], { maxKept: how === "never kept" ? 0 : 1, maxKeptBytes: how === "too large" ? 1 : 1000, has: { gpu: 1 } });
+      const sent = await park(slow);
+      if (how === "evicted") {
+        await park(other);
+      }
+      answered = true;
+      assert.deepEqual([await sent.result(PATIENCE), runs], ["done", 2]);
+    });
+  }
+
+  test("slow I/O beside frequent waits finishes although no handler is kept", async (t) => {
+    const ticking = flow(({ sleep }) => {
+      const tick = (i: number): Promise<never> => sleep(`tick ${i}`, 0.01).then(() => tick(i + 1));
+      return Promise.race([tick(0), setTimeout(150, "done")]);
+    });
+    serve(t, [ticking], { maxKept: 0 });
+    assert.equal(await ticking.run(undefined, PATIENCE), "done");
+  });
+
+  test("second runs leave slots for other tasks", async (t) => {
+    let secondRuns = 0;
+    let allParked = false;
+    let answered = false;
+    const slow = flow(({ number, waitSignal }) => {
+      secondRuns += number === 2 ? 1 : 0;
+      return Promise.race([waitSignal("never"), until(() => (number === 1 ? allParked : answered), "the answer")]);
+    });
+    serve(t, [slow], { maxKept: 0, slots: 2 });
+    const sent = await Promise.all([slow, slow, slow].map(park));
+    allParked = true;
+    await until(() => secondRuns === 3, "all have had a slot");
+    const attempts = await Promise.all(sent.map(async (one) => (await one.get()).attempts));
+    assert.deepEqual(attempts, [2, 2, 2]);
+    answered = true;
+    await Promise.all(sent.map((one) => one.result(PATIENCE)));
+  });
+});
+
+describe("kept handlers", { concurrency: true }, () => {
+  for (const source of ["history", "output"]) {
+    test(`the oldest is evicted for the size of its ${source}`, async (t) => {
+      const text = "x".repeat(6000);
+      let writeLater = (_text: string): void => undefined;
+      const large = flow(async ({ number, step, waitSignal, write }) => {
+        writeLater = write;
+        await step("load", () => (source === "history" ? text : ""));
+        await waitSignal("go");
+        return number === 1 ? "kept" : "replayed";
+      });
+      serve(t, [large], { maxKeptBytes: 10_000 });
+      const sent = [];
+      for (let i = 0; i < 2; i++) {
+        sent.push(await park(large));
+        writeLater(source === "output" ? text : "");
+      }
+      await Promise.all(sent.map((one) => one.signal("go")));
+      assert.deepEqual(await Promise.all(sent.map((one) => one.result(PATIENCE))), ["replayed", "kept"]);
+    });
+  }
+
+  test("a cancellation drops the handler", async (t) => {
+    let error: unknown;
+    const waiting = flow(({ waitSignal }) => waitSignal("never"));
+    serve(t, [waiting], { middleware: [(_input, _attempt, next) => next().catch((e) => void (error = e))] });
+    const sent = await park(waiting);
+    await sent.cancel();
+    await until(() => error instanceof Parked, "the drop");
+  });
+
+  test("a child gets the lock of its parent's middleware", async (t) => {
+    const limit = limiter();
+    const locking: Middleware = (_input, _attempt, next) => limit(next);
+    const child = flow(() => "done");
+    const parent = flow(({ callTask }) => callTask("child", child.call()));
+    serve(t, [parent, child], { middleware: [locking] });
+    assert.equal(await parent.run(undefined, PATIENCE), "done");
+  });
+
+  test("a saga waits for a compensation that follows I/O", async (t) => {
+    let refunded = false;
+    const failing = flow(({ saga, step }) =>
+      saga(async (onFailure) => {
+        await step("charge", () => 0);
+        void setTimeout(30).then(() => onFailure("refund", () => (refunded = true)));
+        throw new Permanent("sold out");
+      }),
+    );
+    serve(t, [failing]);
+    await assert.rejects(failing.run(undefined, PATIENCE), /sold out/);
+    assert.ok(refunded);
+  });
+});
+
+async function payInAnyOrder({ callTask, number }: Attempt): Promise<void> {
+  for (const [i, invoice] of (number === 1 ? ["a", "b"] : ["b", "a"]).entries()) {
+    await callTask(`pay ${i}`, echo.call(invoice)).catch(() => undefined);
+  }
+}
+
+const MIXED_UP = /replay.*"pay 1".*"pay 0".*name calls after their items/;
+
+describe("child calls", { concurrency: true }, () => {
+  test("an input that moves to another name fails the task", async (t) => {
+    const paying = flow(payInAnyOrder);
+    serve(t, [paying], { maxKept: 0 });
+    await assert.rejects(paying.run(undefined, PATIENCE), MIXED_UP);
+  });
+
+  test("inputs that merely change get their recorded results, and one warning", async (t) => {
+    const stamped = flow(({ fanOut, number }) => fanOut("stamp", [echo.call(`a${number}`), echo.call(`b${number}`)]));
+    serve(t, [stamped], { maxKept: 0 });
+    const sent = await stamped.submit();
+    assert.deepEqual(await sent.result(PATIENCE), ["a1", "b1"]);
+    assert.match(await outputOf(sent), /^(call "stamp\/0" has another input.*\n)+$/);
+  });
+
+  test("the digest of an encrypted input depends on the key", async (t) => {
+    const digests = [undefined, newKeys(), newKeys()].map((keys) => {
+      const calling = flow(async ({ assignment, callTask }) => {
+        await callTask("child", echo.using({ maxAttempts: 1 }).call("a")).catch(() => undefined);
+        return String(assignment.steps[0].input_digest);
+      }, { keys });
+      serve(t, [calling], { maxKept: 0 });
+      return calling.run(undefined, PATIENCE);
+    });
+    assert.equal(new Set(await Promise.all(digests)).size, 3);
+  });
+
+  test("a child that is left behind is named in the output and the log", async (t) => {
+    const unserved = flow(() => 0);
+    const hasty = flow(async ({ callTask, sleep }) => {
+      await Promise.race([callTask("loser", unserved.call()), sleep("limit", 0)]);
+      callTask("cancelled", unserved.call()).cancel();
+      void callTask("mail", unserved.call());
+    });
+    const { lines } = serve(t, [hasty]);
+    const sent = await hasty.submit();
+    await sent.result(PATIENCE);
+    [lines.join(), await outputOf(sent)].forEach((text) => assert.match(text, /\["mail"\], which are cancelled or never start.*inside a step/));
+  });
+});
+
+test("inline mode replays at every wait, and notices mixed-up calls", async (t) => {
+  const paying = flow(payInAnyOrder);
+  t.after(inline([paying, echo]).close);
+  await assert.rejects(paying.run(), MIXED_UP);
+});
