@@ -72,12 +72,12 @@ async def leaves_children(form: str) -> None:
             child.cancel()
 
 
-@pytest.mark.parametrize(("form", "lines"), [("unstarted", 1), ("started", 1), ("cancelled", 0), ("race", 0)])
-def test_abandoned_children_are_named(taskraft_master, form: str, lines: int) -> None:
-    task = leaves_children.submit_sync(form)
-    task.result_sync(30)
-    output = b"".join(chunk.data for chunk in task.output_sync())
-    assert output.count(b"\n") == output.count(b"'a', 'b', 'c' and 2 more, which are cancelled or never start") == lines
+def test_abandoned_children_are_named(taskraft_master) -> None:
+    for form, lines in {"unstarted": 1, "started": 1, "cancelled": 0, "race": 0}.items():
+        task = leaves_children.submit_sync(form)
+        task.result_sync(30)
+        output = b"".join(chunk.data for chunk in task.output_sync())
+        assert output.count(b"\n") == output.count(b"'a', 'b', 'c' and 2 more, which are cancelled or never start") == lines, form
 
 
 @define

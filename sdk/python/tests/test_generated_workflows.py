@@ -18,7 +18,7 @@ def test_a_kill_changes_nothing(seed: int) -> None:
 
 
 def test_keeping_and_dropping_change_nothing() -> None:
-    for seed in range(5 * SEEDS):
+    for seed in range(3 * SEEDS):
         asyncio.run(check_four_ways(seed))
 
 

@@ -84,12 +84,14 @@ def has_just_scheduled(loop: asyncio.AbstractEventLoop, handler: object) -> bool
 def probe(view: View, handler: object, root: Task | None, waiting: Collection[Task]) -> Activity:
     """Returns the activity of a handler. waiting has its tasks that are in a durable wait."""
     tasks = {*view.tasks_of(handler), *waiting, *filter(None, [root])}
+    busy = view.is_busy(handler)
+    if busy is False and len(tasks) == len(waiting):
+        return Activity.IDLE
     parts = {task: _parts(task) for task in tasks if task not in waiting}
     awaited = {root}.union(*filter(None, parts.values()))
     blocked = {task: _innermost(task)[0] for task, futures in parts.items() if futures is None or not tasks.issuperset(futures)}
     if any(function.startswith("queues.") and task in awaited for task, function in blocked.items()):
         awaited.update(tasks)  # any task may feed that queue, as in as_completed
-    busy = view.is_busy(handler)
     found = {Activity.IDLE}
     if busy:
         found.add(Activity.BACKGROUND_IO)

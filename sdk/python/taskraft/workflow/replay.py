@@ -383,7 +383,7 @@ class Replay:
         if can_keep and (activity is not Activity.IDLE or suspension.advice or steps.catching_up):
             self._keep(signals, activity)
             return
-        if not steps.catching_up:
+        if activity is not Activity.IDLE and not steps.catching_up:
             if self._linger(suspension.time_in_slot(activity, self._progress)):
                 self._flush()
                 return

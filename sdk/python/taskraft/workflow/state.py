@@ -140,7 +140,7 @@ class Steps:
                 if self._has_history:
                     await self._account_for_signals(blocking=False)
                 self.returned = True
-                if self._replays or has_just_scheduled(root.get_loop(), self):
+                if self._may_leave_calls(root):
                     await self._account_for_calls()
                 return value
         except BaseException as e:
@@ -187,6 +187,12 @@ class Steps:
             self.warn(f"the handler has returned without receiving all signals named {', '.join(names)}: see may_finish")
         if receipts and await self.has_level(KEPT_HANDLERS, blocking):
             self.receipts = receipts
+
+    def _may_leave_calls(self, root: Task) -> bool:
+        scheduled = has_just_scheduled(root.get_loop(), self)
+        if not self._replays:
+            return bool(scheduled)
+        return scheduled is not False or self.replay().has_open_wait
 
     async def _account_for_calls(self) -> None:
         """Warns of the calls that the handler leaves behind, including those of asyncio tasks that have yet to start."""

@@ -99,7 +99,7 @@ class Suspension:
     def time_in_slot(self, activity: Activity, since: float) -> float:
         """Returns the seconds from since for which a handler that cannot be kept holds its slot."""
         attempt = self._steps.attempt
-        if activity is not Activity.IDLE and self.allowance.second_run and not attempt._may_hold_slot():
+        if self.allowance.second_run and not attempt._may_hold_slot():
             self._postponed = True
             return 0.0
         left = attempt.deadline - since
@@ -109,7 +109,7 @@ class Suspension:
         """Plans the second run of a handler that unwinds after its time in a slot."""
         if self._postponed:
             self._replay_after = allowance.POSTPONED
-        elif activity is Activity.IDLE or self.allowance.second_run:
+        elif self.allowance.second_run:
             self._replay_after = 0.0
         elif activity is Activity.AWAITED_IO:
             self._replay_after = allowance.SLACK
