@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"github.com/taskraft/taskraft/internal/command/stepport"
@@ -22,9 +23,15 @@ type stepPort struct {
 	open map[net.Conn]struct{}
 }
 
+// maxSocketPath is the longest path of a Unix socket on all systems. A long TMPDIR exceeds it.
+const maxSocketPath = 103
+
 // openSteps makes the port of a program, nil if there can be none: the program may need none.
 func (r *runner) openSteps(ctx context.Context, mark string) *stepPort {
 	path := directoryOf(mark) + ".steps"
+	if len(path) > maxSocketPath {
+		path = filepath.Join("/tmp", filepath.Base(path))
+	}
 	socket, err := net.Listen("unix", path)
 	if err == nil && r.as != nil { // the mark keeps others out
 		err = os.Chmod(path, 0o666)

@@ -1,0 +1,17 @@
+package command
+
+import (
+	"crypto/rand"
+	"log/slog"
+	"strings"
+	"testing"
+)
+
+func TestStepsWithALongTMPDIR(t *testing.T) {
+	t.Setenv("TMPDIR", "/"+strings.Repeat("x", maxSocketPath))
+	port := (&runner{log: slog.Default()}).openSteps(t.Context(), rand.Text())
+	if port == nil {
+		t.Fatal("commands cannot record steps")
+	}
+	port.close()
+}
