@@ -85,8 +85,15 @@ type relayContext struct {
 	done    chan struct{}
 }
 
-func (c *relayContext) Deadline() (time.Time, bool) { return c.handler.attempt.Load().ctx.Deadline() }
-func (c *relayContext) Done() <-chan struct{}       { return c.done }
+func (c *relayContext) Deadline() (time.Time, bool) {
+	a := c.handler.attempt.Load()
+	if a.ctx.endCause() == context.Canceled { // between two attempts, a passed deadline would fail all network calls
+		return time.Time{}, false
+	}
+	return a.ctx.Deadline()
+}
+
+func (c *relayContext) Done() <-chan struct{} { return c.done }
 
 func (c *relayContext) Err() error {
 	select {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -117,8 +118,7 @@ func (h *history) admit(ctx context.Context, name string) error {
 	}
 	op := operationOf(ctx)
 	inRunningStep := op != nil && op.running && !op.waited
-	unrelated := time.Since(h.quietSince) > outsideSteps // no error handling is that slow
-	if (state == branchAllowed || h.allowAll || inRunningStep || unrelated) && h.kept.hasAttempt() && h.onLate == nil {
+	if (state == branchAllowed || h.allowAll || inRunningStep) && h.kept.hasAttempt() && h.onLate == nil {
 		return nil
 	}
 	h.noteLate()
@@ -153,10 +153,18 @@ func (h *history) meansSuspension(err error) bool {
 	if h.branches[h.root] == branchParked && (!h.concurrent || err == nil) {
 		return true
 	}
+	if errors.Is(err, context.Canceled) && !isRecordedFailure(err) && h.parkingHasCancelled() {
+		return true
+	}
 	if permanent, ok := errors.AsType[permanentError](err); ok {
 		return h.dropped && !h.allowAll && isParked(permanent) && !isRecordedFailure(permanent)
 	}
 	return isParked(err)
+}
+
+// parkingHasCancelled reports whether an errgroup has cancelled its other branches for an ErrParked. Called with mu held.
+func (h *history) parkingHasCancelled() bool {
+	return slices.ContainsFunc(h.contexts, func(ctx context.Context) bool { return isParked(context.Cause(ctx)) })
 }
 
 // logRefused names the first step that a suspension has not started.

@@ -153,6 +153,46 @@ var droppedHandlers = map[string]struct {
 		})
 		return g.Wait()
 	}},
+	"slow work under a timeout": {effects: "ask", handler: func(ctx context.Context, s *scene) error {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		var g errgroup.Group
+		g.Go(func() error { return await(ctx, "ask") })
+		g.Go(func() error { <-time.After(1200 * time.Millisecond); return s.step(context.WithoutCancel(ctx), "ask") })
+		return g.Wait()
+	}},
+	"a feeder that returns the error of its context": {handler: func(ctx context.Context, _ *scene) error {
+		g, ctx := errgroup.WithContext(ctx)
+		done := make(chan bool, 1)
+		g.Go(func() error {
+			err := nap(ctx, "a")
+			if err == nil {
+				done <- true
+			}
+			return err
+		})
+		select {
+		case <-done:
+			return g.Wait()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}},
+	"an errgroup that is left behind": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
+		g, ctx := errgroup.WithContext(ctx)
+		g.Go(func() error {
+			select {
+			case <-time.After(100 * time.Millisecond):
+				return s.step(ctx, "ask")
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		})
+		if err := await(ctx, "ask"); err != nil {
+			return err
+		}
+		return g.Wait()
+	}},
 	"slow work that outlives the handler": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
 		time.AfterFunc(100*time.Millisecond, func() { _ = s.step(ctx, "ask") })
 		return await(ctx, "ask")
@@ -210,6 +250,40 @@ func TestDroppedHandlers(t *testing.T) {
 		}
 	}
 	all.Wait()
+}
+
+func TestOneSecondRunUnderATimeout(t *testing.T) {
+	t.Parallel()
+	m := tasktest.Start(t)
+	m.Work(worker.Config{
+		MaxKept: 10, Middleware: []worker.Middleware{worker.Timeout(time.Second)},
+		Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+			g, ctx := errgroup.WithContext(ctx)
+			g.Go(func() error { return worker.Sleep(ctx, "nap", 3*time.Second) })
+			err := g.Wait()
+			return fmt.Sprint(worker.TaskOf(ctx).Attempt <= 4), err // one more if a report is late
+		})),
+	})
+	if got, err := flow.Run(t.Context(), m.Client(), 0); got != "true" {
+		t.Errorf("the task has woken again and again: %v", err)
+	}
+}
+
+func TestAKeptRerunOutlastsItsAttempt(t *testing.T) {
+	t.Parallel()
+	m := tasktest.Start(t)
+	s := &scene{c: m.Client()}
+	m.Work(worker.Config{MaxKept: 10, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+		var g errgroup.Group
+		g.Go(func() error { return await(ctx, "ask") })
+		g.Go(func() error { <-time.After(1600 * time.Millisecond); return s.step(ctx, "ask") })
+		return "", g.Wait()
+	}))})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if _, err := flow.Run(ctx, m.Client(), 0, func(t *client.Task) { t.Timeout = 3 * time.Second }); err != nil {
+		t.Error(err)
+	}
 }
 
 // runFlow returns the result or error of a workflow, followed by its output.

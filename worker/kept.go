@@ -92,7 +92,10 @@ func (k *keptHandler) serve(a *attempt) report {
 func (k *keptHandler) keepTime() time.Duration {
 	keep := max(k.history.advice, k.history.plan.keep)
 	if !k.until.IsZero() {
-		return min(keep, time.Until(k.until))
+		keep = min(keep, time.Until(k.until))
+	}
+	if h := k.history; keep < 2*h.plan.lag && h.count <= h.plan.count { // its slow goroutine needs the time in a slot
+		return 0
 	}
 	return keep
 }
@@ -125,6 +128,9 @@ func (k *keptHandler) holdSlot(a *attempt) {
 	h := k.history
 	h.mu.Lock()
 	hold := h.plan.hold
+	if h.count > h.plan.count { // a slow goroutine has come in time
+		hold -= (lagFactor - 1) * h.plan.lag
+	}
 	if !a.task.Deadline.IsZero() {
 		hold = min(hold, a.task.Deadline.Sub(h.firstBlocked)/2)
 	}
@@ -165,6 +171,8 @@ func (k *keptHandler) suspension(a *attempt) report {
 		s.Keep = durationpb.New(keep)
 		if k.until.IsZero() {
 			keep += unwindLimit
+		} else {
+			keep += min(unwindLimit, k.until.Sub(k.began))
 		}
 	}
 	if !k.discarded {
@@ -204,7 +212,7 @@ func (k *keptHandler) discard() {
 		k.expiry.Stop()
 	}
 	k.discarded, k.suspended = true, false
-	if time.Now().Before(k.protectedUntil) { // a shutdown has cut it short, so it does not count
+	if k.w.kept.isClosed() && time.Now().Before(k.protectedUntil) { // this second run was too short to count
 		h.secondRun = false
 	}
 	k.report(&taskraftv1.HandlerReport{CutOff: true, Settled: h.secondRun})

@@ -123,6 +123,12 @@ func (s *keptSet) close() {
 	s.evict()
 }
 
+func (s *keptSet) isClosed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.maxCount == 0
+}
+
 // wait gives discarded handlers time for their deferred calls.
 func (s *keptSet) wait(ctx context.Context) {
 	done := make(chan struct{})

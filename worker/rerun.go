@@ -58,9 +58,9 @@ func (h *history) conclude(ctx context.Context, err error) ending {
 	failing := !suspend && (isRecordedFailure(err) || (h.stepErr != nil && errors.Is(err, h.stepErr)))
 	e := ending{discarded: !h.kept.hasAttempt(), suspend: suspend || (h.late && !h.allowAll)}
 	if h.dropped && e.suspend {
-		e.doubt = !h.secondRun && h.mayBeCutOff()
+		e.doubt = !h.secondRun && h.mayBeCutOff(lifeOf(ctx))
 		if h.needsRerun() || (failing && !h.plan.failing) {
-			e.rerun = h.planRerun(failing)
+			e.rerun = h.planRerun(ctx, failing)
 		}
 	}
 	if e.discarded && h.late && h.allowAll { // it would have continued
@@ -71,10 +71,13 @@ func (h *history) conclude(ctx context.Context, err error) ending {
 	return e
 }
 
-// mayBeCutOff is called with mu held. An errgroup cancels the I/O of all branches when one returns ErrParked.
-func (h *history) mayBeCutOff() bool {
-	cancelled := slices.ContainsFunc(h.contexts, func(ctx context.Context) bool { return isParked(context.Cause(ctx)) })
-	return h.late || cancelled || (h.concurrent && h.sawFailure)
+// mayBeCutOff is for a handler that has returned. Called with mu held.
+func (h *history) mayBeCutOff(life context.Context) bool {
+	// The context of a group ends when the handler has waited for its goroutines.
+	unjoined := slices.ContainsFunc(h.contexts, func(ctx context.Context) bool {
+		return ctx.Err() == nil && ctx.Done() != nil && ctx.Done() != life.Done()
+	})
+	return h.late || unjoined || h.parkingHasCancelled() || (h.concurrent && h.sawFailure)
 }
 
 // needsRerun reports whether more time could bring the handler further. Called with mu held.
@@ -89,14 +92,17 @@ func (h *history) needsRerun() bool {
 }
 
 // planRerun is called with mu held.
-func (h *history) planRerun(failing bool) *runPlan {
+func (h *history) planRerun(ctx context.Context, failing bool) *runPlan {
 	keep, hold := rerunPatience, rerunPatience
 	if h.secondRun {
 		keep, hold = outsideSteps, secondRunHold
 	}
+	if len(recorderOf(ctx).w.cfg.Middleware) > 0 { // it may hold a lock that other tasks need
+		keep = hold
+	}
 	return &runPlan{
 		keep:    min(max(keep, h.plan.keep)+lagFactor*h.lag, maxPatience),
-		hold:    min(max(hold, h.plan.hold)+lagFactor*h.lag, maxPatience),
+		hold:    max(hold, h.plan.hold) + lagFactor*h.lag,
 		lag:     max(h.lag, h.plan.lag),
 		count:   max(h.count, h.plan.count),
 		failing: failing || h.plan.failing,
