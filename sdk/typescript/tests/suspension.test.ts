@@ -88,11 +88,15 @@ describe("kept handlers", { concurrency: true }, () => {
 
   test("a cancellation drops the handler", async (t) => {
     let error: unknown;
-    const waiting = flow(({ waitSignal }) => waitSignal("never"));
+    let aborted = false;
+    const waiting = flow(({ waitSignal, signal }) => {
+      signal.addEventListener("abort", () => (aborted = true));
+      return waitSignal("never");
+    });
     serve(t, [waiting], { middleware: [(_input, _attempt, next) => next().catch((e) => void (error = e))] });
     const sent = await park(waiting);
     await sent.cancel();
-    await until(() => error instanceof Parked, "the drop");
+    await until(() => error instanceof Parked && aborted, "the drop");
   });
 
   test("a child gets the lock of its parent's middleware", async (t) => {

@@ -5,7 +5,7 @@
  * whether it had any: a late request causes a second run, and a handler that makes none settles.
  */
 
-import { clearInterval, setInterval } from "node:timers";
+import { clearInterval, setImmediate, setInterval } from "node:timers";
 
 import { duration, seconds } from "../core/durations.js";
 import { now } from "../core/pause.js";
@@ -56,7 +56,7 @@ export class Suspensions {
     readonly limits: KeptLimits,
     readonly sender: SuspensionSender,
   ) {
-    this.#reports = new HandlerReports(me, (task) => this.#forget(task));
+    this.#reports = new HandlerReports(me, (task) => this.#cancel(task));
   }
 
   /** Reports whether the task's last handler is known to have been cut off. */
@@ -226,6 +226,13 @@ export class Suspensions {
     } else if (handler) {
       this.limits.settle(handler);
     }
+  }
+
+  /** Drops the handler of a task that has finished, and aborts its I/O. */
+  #cancel(task: number): void {
+    const handler = this.#kept.get(task);
+    this.#forget(task);
+    setImmediate(() => handler?.attempt.stop("cancelled")); // after the drop, so that it can start nothing
   }
 
   /** Drops everything of a suspension that is over, without a report. */
