@@ -197,7 +197,7 @@ unit: ## Go tests in random order, with the race detector (PACKAGES=./rpc TESTAR
 .PHONY: kill-leader
 kill-leader: test-build ## three real masters lose their leader under load, as in make demo
 	$(TOOLS) gotestsum
-	$(RUN) kill-leader env E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh kill-leader -count=1 ./e2e/demo $(TESTARGS)
+	$(RUN) kill-leader env E2E_BINARY="$(CURDIR)/$(BIN)" scripts/gotest.sh kill-leader -count=1 ./e2e/demo $(TESTARGS)
 
 # The SDK suites mostly wait, on ports of their own. -O keeps the output of each stage together.
 .PHONY: sdks
@@ -234,13 +234,13 @@ openapi: test-build ## requests generated from the OpenAPI document, against a r
 .PHONY: outbox
 outbox: test-build ## the transactional outbox on PostgreSQL, PgBouncer, MariaDB and SQLite, with kills
 	$(TOOLS) outbox
-	$(RUN) outbox env E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -C outbox/taskraft-outbox outbox -count=1 ./... $(TESTARGS)
+	$(RUN) outbox env E2E_BINARY="$(CURDIR)/$(BIN)" scripts/gotest.sh -C outbox/taskraft-outbox outbox -count=1 ./... $(TESTARGS)
 
 # PGO=off is for the pages whose examples call make build.
 .PHONY: e2e
 e2e: test-build ## real masters and workers, real kills (TESTARGS='-run Failover' PARALLEL=1)
 	$(TOOLS) e2e
-	$(RUN) e2e env PGO=off E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -v e2e -count=1 -parallel $(PARALLEL) ./e2e $(TESTARGS)
+	$(RUN) e2e env PGO=off E2E_BINARY="$(CURDIR)/$(BIN)" scripts/gotest.sh -v e2e -count=1 -parallel $(PARALLEL) ./e2e $(TESTARGS)
 
 .PHONY: chaos-build
 chaos-build:
@@ -267,7 +267,7 @@ failover-build:
 .PHONY: sdk-workflows
 sdk-workflows: test-build failover-build ## the same workflow cases in every SDK, with kills (TESTARGS='-children 10000')
 	$(TOOLS) gotestsum
-	$(RUN) sdk-workflows $(WITH_NODE) E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh workflows -count=1 ./e2e/workflows $(TESTARGS)
+	$(RUN) sdk-workflows $(WITH_NODE) E2E_BINARY="$(CURDIR)/$(BIN)" scripts/gotest.sh workflows -count=1 ./e2e/workflows $(TESTARGS)
 
 ##@ Stages that make test-all adds
 
@@ -279,7 +279,7 @@ python314: test-build ## the Python SDK's annotations and workflows on Python 3.
 .PHONY: sdk-variants
 sdk-variants: test-build failover-build ## the workflow cases bundled with esbuild, under anyio and uvloop, and on Python 3.14
 	$(TOOLS) gotestsum frameworks python314
-	$(RUN) sdk-variants $(WITH_NODE) E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh variants -count=1 ./e2e/workflows -run TestWorkflows \
+	$(RUN) sdk-variants $(WITH_NODE) E2E_BINARY="$(CURDIR)/$(BIN)" scripts/gotest.sh variants -count=1 ./e2e/workflows -run TestWorkflows \
 		-languages bundled,anyio,uvloop$$([[ ! -x .tools/python314/bin/python ]] || echo ,python314) $(TESTARGS)
 
 .PHONY: sdk-failover
@@ -289,13 +289,13 @@ sdk-failover: test-build failover-build ## no call fails in any SDK when masters
 .PHONY: sso-providers
 sso-providers: test-build ## single sign-on with real Keycloak, and workloads with a real Kubernetes API server (about 13 minutes)
 	$(TOOLS) gotestsum keycloak kubernetes
-	$(RUN) sso-providers env SLOW_TESTS= E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -v sso-providers -count=1 ./e2e \
+	$(RUN) sso-providers env SLOW_TESTS= E2E_BINARY="$(CURDIR)/$(BIN)" scripts/gotest.sh -v sso-providers -count=1 ./e2e \
 		-run 'TestKeycloakSignIn|TestKubernetesWorkloadIdentity' $(TESTARGS)
 
 .PHONY: package-test
 package-test: build ## install the packages of a release and run its images, in memory only (as root)
 	$(TOOLS) gotestsum
-	$(RUN) package-test env E2E_BINARY=$(CURDIR)/$(BIN) scripts/package-test.sh
+	$(RUN) package-test env E2E_BINARY="$(CURDIR)/$(BIN)" scripts/package-test.sh
 
 .PHONY: guest
 guest: test-build ## the package under a real kernel and systemd: crashes, OOM kills, reboots and power cuts (as root)
@@ -311,7 +311,7 @@ cases: export PACKAGE_TIMEOUT ?= 90m
 cases: build ## the known failure cases of other queues at full size (about half an hour)
 	$(TOOLS) gotestsum
 	$(LONG) cases sh -c 'scripts/gotest.sh -v cases-fsm ./fsm -count=1 -full -run "FencesNeverRepeat|ThoughAnswersAreLost|RetentionBounds|CountersEqual" && \
-		E2E_BINARY=$(CURDIR)/$(BIN) scripts/gotest.sh -v cases-e2e ./e2e -count=1 -changes 1000 -run ConsumeThroughLeaderChanges'
+		E2E_BINARY="$(CURDIR)/$(BIN)" scripts/gotest.sh -v cases-e2e ./e2e -count=1 -changes 1000 -run ConsumeThroughLeaderChanges'
 
 .PHONY: mutants
 mutants: ## seed known bugs one at a time; the simulators must find each (TESTARGS='M5 S9')
@@ -376,7 +376,7 @@ bench-idle: build ## what an idle cluster with 100 workers uses: 20 s of CPU, an
 .PHONY: bench-dashboard
 bench-dashboard: build ## how soon an open dashboard page shows a change, in Chromium
 	$(TOOLS) e2e
-	$(TIMED) bench-dashboard env E2E_BINARY=$(CURDIR)/$(BIN) go test ./e2e -run '^$$' -bench DashboardUpdate -benchtime 20x $(BENCHARGS)
+	$(TIMED) bench-dashboard env E2E_BINARY="$(CURDIR)/$(BIN)" go test ./e2e -run '^$$' -bench DashboardUpdate -benchtime 20x $(BENCHARGS)
 
 .PHONY: bench-compare
 bench-compare: ## Go benchmarks of the tree against BASE (default HEAD), by benchstat
@@ -408,7 +408,7 @@ recheck: ## check a recorded history again (DIR=.data/chaos/…)
 
 .PHONY: outbox-relay
 outbox-relay: ## build bin/taskraft-outbox, the relay of the transactional outbox
-	$(TIMED) outbox-relay go -C outbox/taskraft-outbox build -ldflags '$(LDFLAGS)' -o $(CURDIR)/bin/taskraft-outbox .
+	$(TIMED) outbox-relay go -C outbox/taskraft-outbox build -ldflags '$(LDFLAGS)' -o "$(CURDIR)/bin/taskraft-outbox" .
 
 .PHONY: release
 release: ## fill dist/ with archives, packages, wheels, npm packages, images and the chart (VERSION=v1.0.0, MINISIGN_KEY=FILE to sign them)

@@ -19,7 +19,7 @@ func TestCrashesAreCopied(t *testing.T) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
-	cmd.Env = append(os.Environ(), "CRASH_LOG_OF_CHILD="+file)
+	cmd.Env = append(os.Environ(), "CRASH_LOG_OF_CHILD="+file, "TMPDIR="+t.TempDir())
 	stderr, _ := cmd.CombinedOutput()
 	copied, err := os.ReadFile(file)
 	if err != nil || !strings.HasPrefix(string(copied), "earlier\npanic: on purpose") || !strings.Contains(string(stderr), "panic: on purpose") {

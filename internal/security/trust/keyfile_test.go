@@ -50,7 +50,7 @@ func TestTokenFile(t *testing.T) {
 		{"another file", strings.Repeat("x", 100_000), "too large", 0o600},
 	} {
 		path := filepath.Join(t.TempDir(), "token")
-		if err := os.WriteFile(path, []byte(x.text), x.mode); err != nil {
+		if err := writeWithMode(path, []byte(x.text), x.mode); err != nil {
 			t.Fatal(err)
 		}
 		_, err := ReadHolder(path, "")
@@ -82,4 +82,12 @@ func TestKeyFileContents(t *testing.T) {
 			t.Errorf("%s: %d keys, %v; want %d, %q", x.name, len(has.keys), err, x.keys, x.want)
 		}
 	}
+}
+
+// writeWithMode is os.WriteFile without the umask.
+func writeWithMode(path string, data []byte, mode os.FileMode) error {
+	if err := os.WriteFile(path, data, mode); err != nil {
+		return err
+	}
+	return os.Chmod(path, mode)
 }

@@ -26,7 +26,7 @@ func TestReadPasswords(t *testing.T) {
 		{name: "for everybody", text: "a", mode: 0o644, why: "chmod 600"},
 	} {
 		path := filepath.Join(t.TempDir(), "passwords")
-		if err := os.WriteFile(path, []byte(c.text), max(c.mode, 0o600)); err != nil {
+		if err := writeWithMode(path, []byte(c.text), max(c.mode, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		got, err := ReadPasswords(path, c.tokens)

@@ -135,7 +135,7 @@ func TestPublicPairsThatAreNoUse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(open, text, 0o644); err != nil {
+	if err := writeWithMode(open, text, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ name, cert, key, want string }{

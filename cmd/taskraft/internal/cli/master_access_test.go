@@ -46,9 +46,10 @@ func startSolo(t *testing.T, args ...string) *soloMaster {
 	m := &soloMaster{grpc: at(0), raft: at(1), http: at(2)}
 	ctx, stop := context.WithCancel(context.Background())
 	code := make(chan int, 1)
+	dir := filepath.Join(t.TempDir(), "data")
 	go func() {
 		code <- Run(ctx, append([]string{
-			"master", "--name", "n1", "--data-dir", filepath.Join(t.TempDir(), "data"), "--peers", "n1=" + m.raft,
+			"master", "--name", "n1", "--data-dir", dir, "--peers", "n1=" + m.raft,
 			"--grpc-addr", m.grpc, "--raft-addr", m.raft, "--http-addr", m.http,
 		}, args...), app.IO{Out: &m.log, Err: &m.log}, "v0-test")
 	}()

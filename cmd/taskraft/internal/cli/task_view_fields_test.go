@@ -104,6 +104,7 @@ func unseen(root proto.Message, print func(proto.Message) string) []string {
 // until it does, or until it is named with the reason why not.
 func TestGetShowsEveryField(t *testing.T) {
 	elsewhere := map[string]string{
+		"input_digest":   "only assignments have it",
 		"after_items":    "the masters turn it into after",
 		"eligible_time":  "shown while the task is SCHEDULED",
 		"spec.retain":    "shown unless kept_until takes its place",
