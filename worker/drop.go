@@ -95,7 +95,7 @@ func (h *history) drop() {
 func (h *history) allow(caller goroutineID) {
 	if h.dropped {
 		put(&h.branches, caller, branchAllowed)
-		h.allowAll = h.allowAll || caller == h.root
+		h.allowAll = h.allowAll || caller == rootGoroutine
 	}
 }
 
@@ -150,7 +150,7 @@ func (h *history) noteLate() {
 // meansSuspension reports whether an error of the handler, which may be nil, only results from an ErrParked. Called with
 // mu held.
 func (h *history) meansSuspension(err error) bool {
-	if h.branches[h.root] == branchParked && (!h.concurrent || err == nil) {
+	if h.branches[rootGoroutine] == branchParked && (!h.concurrent || err == nil) {
 		return true
 	}
 	if errors.Is(err, context.Canceled) && !isRecordedFailure(err) && h.parkingHasCancelled() {

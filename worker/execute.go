@@ -36,7 +36,6 @@ func (w *worker) runOrResume(a *attempt) report {
 	case h.advice > 0 && w.cfg.MaxKept > 0 && !h.secondRun: // a second run may need its attempt while it unwinds
 		return w.runKept(a, h)
 	}
-	h.root = a.goroutine
 	return w.runHandler(&a.ctx, a)
 }
 

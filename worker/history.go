@@ -97,7 +97,7 @@ func historyOf(ctx context.Context) (*history, error) {
 	}
 	h := usedHistory(ctx)
 	if h == nil {
-		a.steps.CompareAndSwap(nil, &history{activity: activity{root: a.goroutine}})
+		a.steps.CompareAndSwap(nil, new(history))
 		h = a.steps.Load()
 	}
 	h.indexed.Do(h.index)

@@ -35,12 +35,11 @@ func operationOf(ctx context.Context) *operation {
 	return op
 }
 
-// activity is the part of a history that tells when its handler is idle. All but root is guarded by history.mu.
+// activity is the part of a history that tells when its handler is idle. It is guarded by history.mu.
 type activity struct {
-	root       goroutineID // that has called the handler
-	concurrent bool        // the handler is known to have other goroutines
-	nestedWait bool        // it has waited inside a step, which only a replay continues
-	sawFailure bool        // it has got one in this attempt
+	concurrent bool // the handler is known to have other goroutines
+	nestedWait bool // it has waited inside a step, which only a replay continues
+	sawFailure bool // it has got one in this attempt
 
 	busy         int // operations that are not blocked
 	blocked      map[*operation]bool
@@ -95,7 +94,7 @@ func (op *operation) countWait(delta int) {
 // block returns when a wait should look at the history and at its context again. Called with mu held.
 func (op *operation) block(ctx context.Context, caller goroutineID) {
 	h := op.history
-	h.concurrent = h.concurrent || caller != h.root
+	h.concurrent = h.concurrent || caller != rootGoroutine
 	h.nestedWait = h.nestedWait || op.outer != nil
 	if h.wake == nil {
 		h.wake = make(chan struct{})

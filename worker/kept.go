@@ -63,7 +63,6 @@ func (w *worker) runKept(a *attempt, h *history) report {
 			k.cancel(nil)
 			k.final <- r
 		}()
-		h.root = currentGoroutine()
 		r = w.runHandler(k.ctx, a)
 	})
 	return k.serve(a)

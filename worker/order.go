@@ -39,7 +39,7 @@ func (h *history) awaitTurn(position int) {
 	caller := currentGoroutine()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if caller == h.root {
+	if caller == rootGoroutine {
 		h.noteDelivered(position)
 		return
 	}

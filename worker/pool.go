@@ -35,7 +35,6 @@ func (t *table) wakeOne(p *pool) {
 
 // work is one slot: it runs what is queued until close.
 func (t *table) work(p *pool) {
-	goroutine := currentGoroutine()
 	t.mu.Lock()
 	p.waking = false
 	defer func() {
@@ -61,7 +60,6 @@ func (t *table) work(p *pool) {
 			continue
 		}
 		a.stage = running
-		a.goroutine = goroutine
 		p.busy++
 		t.wakeOne(p)
 		t.execute(p, a)

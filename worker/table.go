@@ -28,9 +28,8 @@ const (
 type attempt struct {
 	task           Task
 	ctx            taskContext
-	payloadBlob    string      // see load
-	goroutine      goroutineID // of its slot
-	revision       uint32      // of the payload
+	payloadBlob    string // see load
+	revision       uint32 // of the payload
 	stage          stage
 	noKeep         bool        // its handler must not outlive it
 	lent           bool        // to a keptHandler
