@@ -71,10 +71,12 @@ type unwinding struct {
 	contexts []context.Context // of the waits that have returned ErrParked
 	refused  string            // the first step that was not started
 
-	quietSince time.Time     // the drop, or the end of a step that was running then
-	late       bool          // an unknown branch had more to do
-	lag        time.Duration // the longest time from quietSince until that showed
-	onLate     func()        // for a goroutine that outlives the handler
+	idleFor     time.Duration // before the drop
+	quietSince  time.Time     // the drop, or the end of a step that was running then
+	late        bool          // an unknown branch had more to do
+	lag         time.Duration // the longest time from quietSince until that showed
+	lateFailure bool          // such a branch has got a recorded failure
+	onLate      func()        // for a goroutine that outlives the handler
 }
 
 // drop makes all waits return ErrParked, from now on. Called with mu held.
@@ -84,6 +86,9 @@ func (h *history) drop() {
 	}
 	h.dropped = true
 	h.quietSince = time.Now()
+	if h.busy == 0 {
+		h.idleFor = time.Since(h.lastActive)
+	}
 	h.allowAll = len(h.hidden) > 0 || (h.plan.failing && h.sawFailure) // its error handling has a real error
 	h.wakeAll()
 	if h.idleTimer != nil {

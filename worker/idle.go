@@ -45,6 +45,7 @@ type activity struct {
 	blocked      map[*operation]bool
 	wake         chan struct{} // closed to unblock them
 	firstBlocked time.Time
+	lastActive   time.Time // when an operation last began or ended
 	idleAt       time.Time
 	idleTimer    *time.Timer
 }
@@ -58,6 +59,7 @@ func (h *history) beginOperation(ctx context.Context) *operation {
 		h.concurrent = true
 	}
 	h.busy++
+	h.lastActive = time.Now()
 	h.kept.awaitAttempt()
 	h.checkIdle()
 	return op
@@ -73,6 +75,7 @@ func (op *operation) end() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	op.ended = true
+	h.lastActive = time.Now()
 	if op.waits == 0 {
 		h.busy--
 	}

@@ -111,7 +111,7 @@ func (k *keptHandler) beginSuspension(a *attempt) bool {
 		return false
 	case h.nestedWait || h.deferred: // only a replay continues it
 		return false
-	case h.plan.failing || len(h.hidden)+len(h.unrecorded) > 0: // it may need the attempt for a failure
+	case h.plan.mayFail || len(h.hidden)+len(h.unrecorded) > 0: // it may need the attempt for a failure
 		return false
 	case h.changed != nil || slices.ContainsFunc(h.starts, h.callChangesType):
 		return false

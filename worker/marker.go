@@ -51,6 +51,7 @@ func (h *history) freshMarker(kind taskraftv1.StepKind, name, note string) stepI
 func (h *history) seeFailure(position int) {
 	h.sawFailure = true
 	if h.dropped && !h.allowAll && h.branches[currentGoroutine()] == branchUnknown { // an errgroup would lose it
+		h.lateFailure = true
 		h.noteLate()
 	}
 	if position >= h.acted {

@@ -36,6 +36,7 @@ type runPlan struct {
 	lag        time.Duration
 	count      int  // of steps and waits
 	failing    bool // it has failed in one branch while another one waited
+	mayFail    bool // it may do so, which needs an attempt
 }
 
 // ending is what follows the return of a handler.
@@ -100,12 +101,17 @@ func (h *history) planRerun(ctx context.Context, failing bool) *runPlan {
 	if len(recorderOf(ctx).w.cfg.Middleware) > 0 { // it may hold a lock that other tasks need
 		keep = hold
 	}
+	if h.plan.keep == 0 && h.lag > lagNoise { // a kept first run has already given it some time
+		keep += h.idleFor
+		hold += h.idleFor
+	}
 	return &runPlan{
 		keep:    min(max(keep, h.plan.keep)+lagFactor*h.lag, maxPatience),
 		hold:    max(hold, h.plan.hold) + lagFactor*h.lag,
 		lag:     max(h.lag, h.plan.lag),
 		count:   max(h.count, h.plan.count),
 		failing: failing || h.plan.failing,
+		mayFail: failing || h.lateFailure || h.plan.mayFail,
 	}
 }
 
