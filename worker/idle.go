@@ -160,6 +160,7 @@ func (h *history) checkIdle() {
 	case h.concurrent:
 		h.idleAfter(branchDelay)
 	default:
+		h.idleAt = time.Time{}
 		h.becomeIdle()
 	}
 }

@@ -134,7 +134,7 @@ func (k *keptHandler) holdSlot(a *attempt) {
 		hold = min(hold, a.task.Deadline.Sub(h.firstBlocked)/2)
 	}
 	left := hold - time.Since(h.firstBlocked)
-	idle := h.busy == 0 && h.waitsInAttempt()
+	idle := h.busy == 0 && h.waitsInAttempt() && !time.Now().Before(h.idleAt) // else it has moved on since it was idle
 	if idle && left <= 0 {
 		h.drop()
 	}
@@ -146,7 +146,7 @@ func (k *keptHandler) holdSlot(a *attempt) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.busy == 0 {
-		h.idleAfter(left)
+		h.idleAfter(max(left, time.Until(h.idleAt)))
 	}
 }
 
