@@ -12,6 +12,7 @@ type taskContext struct {
 	base     context.Context
 	of       *attempt
 	deadline time.Time // zero: none
+	watch    contextWatch
 
 	mu     sync.Mutex
 	real   context.Context
@@ -63,17 +64,22 @@ func (c *taskContext) endCause() error {
 }
 
 func (c *taskContext) Deadline() (time.Time, bool) { return c.deadline, !c.deadline.IsZero() }
-func (c *taskContext) Done() <-chan struct{}       { return c.get().Done() }
 func (c *taskContext) Err() error                  { return c.get().Err() }
+
+func (c *taskContext) Done() <-chan struct{} {
+	c.watch.noteUse(c)
+	return c.get().Done()
+}
 
 // Value is also called by every context that was derived from this one.
 func (c *taskContext) Value(key any) any {
 	switch key.(type) {
 	case attemptKey:
 		return c.of
-	case keptKey, operationKey:
+	case keptKey, operationKey, sagaKey, timeoutKey:
 		return nil
 	}
+	c.watch.noteUse(c)
 	return c.get().Value(key)
 }
 

@@ -70,6 +70,7 @@ type unwinding struct {
 	allowAll bool              // unknown branches may continue
 	contexts []context.Context // of the waits that have returned ErrParked
 	refused  string            // the first step that was not started
+	overdue  *time.Timer       // for warnIfOverdue
 
 	idleFor     time.Duration // before the drop
 	quietSince  time.Time     // the drop, or the end of a step that was running then
@@ -108,6 +109,9 @@ func (h *history) allow(caller goroutineID) {
 func (h *history) park(ctx context.Context, caller goroutineID, name string) error {
 	put(&h.branches, caller, branchParked)
 	h.contexts = append(h.contexts, ctx)
+	if h.concurrent && h.overdue == nil && h.onLate == nil {
+		h.overdue = time.AfterFunc(overdueAfter, func() { h.warnIfOverdue(ctx, name) })
+	}
 	return &parkError{name: name, dropped: h}
 }
 
@@ -150,6 +154,26 @@ func (h *history) noteLate() {
 	}
 	h.late = true
 	h.lag = max(h.lag, time.Since(h.quietSince))
+}
+
+// noteLeftBehind is for a goroutine that is busy outside steps. It is late if the handler has already returned.
+func (h *history) noteLeftBehind() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.onLate != nil {
+		h.noteLate()
+	}
+}
+
+// warnIfOverdue explains a slot that a dropped handler does not free.
+func (h *history) warnIfOverdue(ctx context.Context, wait string) {
+	h.mu.Lock()
+	overdue := h.busy == 0 && !h.allowAll && h.onLate == nil
+	h.mu.Unlock()
+	if overdue {
+		fmt.Fprintf(Output(ctx, Stderr), "the wait %q returned ErrParked %v ago, but the task cannot be suspended until its handler returns: "+
+			"every goroutine must end when another one returns an error, as with errgroup.WithContext\n", wait, overdueAfter)
+	}
 }
 
 // meansSuspension reports whether an error of the handler, which may be nil, only results from an ErrParked. Called with

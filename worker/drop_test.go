@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http/httptrace"
 	"slices"
 	"strings"
 	"sync"
@@ -39,6 +40,16 @@ func (s *scene) step(ctx context.Context, name string) error {
 		return 0, s.c.Signal(ctx, worker.TaskOf(ctx).ID, name, 1)
 	})
 	return err
+}
+
+// askAfterIO uses its context as a network client does.
+func (s *scene) askAfterIO(ctx context.Context) {
+	_ = httptrace.ContextClientTrace(ctx)
+	select {
+	case <-time.After(100 * time.Millisecond):
+		_ = s.step(ctx, "ask")
+	case <-ctx.Done():
+	}
 }
 
 func (s *scene) refundIf(ctx context.Context, err *error) {
@@ -193,6 +204,20 @@ var droppedHandlers = map[string]struct {
 		}
 		return g.Wait()
 	}},
+	"I/O in a goroutine that is not joined": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
+		go s.askAfterIO(ctx)
+		return await(ctx, "ask")
+	}},
+	"such I/O under a context of the handler's own": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		go s.askAfterIO(ctx)
+		return await(ctx, "ask")
+	}},
+	"such I/O that begins after the suspension": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
+		time.AfterFunc(100*time.Millisecond, func() { s.askAfterIO(ctx) })
+		return await(ctx, "ask")
+	}},
 	"slow work that outlives the handler": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
 		time.AfterFunc(100*time.Millisecond, func() { _ = s.step(ctx, "ask") })
 		return await(ctx, "ask")
@@ -269,11 +294,37 @@ func TestOneSecondRunUnderATimeout(t *testing.T) {
 	}
 }
 
-func TestAKeptRerunOutlastsItsAttempt(t *testing.T) {
+func TestNoSecondRunForTheGoroutinesOfAStep(t *testing.T) {
+	t.Parallel()
+	got := runFlow(t, func(ctx context.Context, _ int) (string, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		_, _ = worker.Step(ctx, "fetch", func(ctx context.Context) (int, error) {
+			var g sync.WaitGroup
+			g.Go(func() { _ = httptrace.ContextClientTrace(ctx) })
+			g.Wait()
+			return 0, nil
+		})
+		err := worker.Sleep(ctx, "nap", time.Second)
+		return fmt.Sprint(worker.TaskOf(ctx).Attempt), err
+	})
+	if !strings.HasPrefix(got, "2 ") {
+		t.Errorf("want 2 attempts, got %s", got)
+	}
+}
+
+func TestARerunGetsAWholeTimeout(t *testing.T) {
+	t.Parallel()
+	for _, maxKept := range []int{10, -1} {
+		t.Run(fmt.Sprint(maxKept), func(t *testing.T) { testSlowRerun(t, maxKept) })
+	}
+}
+
+func testSlowRerun(t *testing.T, maxKept int) {
 	t.Parallel()
 	m := tasktest.Start(t)
 	s := &scene{c: m.Client()}
-	m.Work(worker.Config{MaxKept: 10, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+	m.Work(worker.Config{MaxKept: maxKept, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
 		var g errgroup.Group
 		g.Go(func() error { return await(ctx, "ask") })
 		g.Go(func() error { <-time.After(1600 * time.Millisecond); return s.step(ctx, "ask") })
@@ -347,6 +398,15 @@ func TestWarningsAboutCalls(t *testing.T) {
 		"paid <nil>\ncall \"pay 0\" has another input": func(ctx context.Context, _ int) (string, error) {
 			now := worker.TaskOf(ctx).Attempt
 			return pay(ctx, now, now, now)
+		},
+		"cannot be suspended until its handler returns": func(ctx context.Context, _ int) (string, error) {
+			var g errgroup.Group
+			g.Go(func() error { return worker.Sleep(ctx, "nap", 0) })
+			err := g.Wait()
+			if err != nil {
+				<-time.After(time.Second)
+			}
+			return "", err
 		},
 		`never start: ["forgotten"]`: func(ctx context.Context, _ int) (string, error) {
 			child.Start(ctx, "forgotten", 1)

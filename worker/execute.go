@@ -12,6 +12,10 @@ import (
 func (w *worker) execute(a *attempt) report {
 	r := w.runOrResume(a)
 	for r.rerun != nil {
+		if !a.hasTimeForRerun() {
+			w.reruns.add(a.task.ID, r.rerun)
+			return release(&a.task)
+		}
 		r = w.runKept(a, r.rerun)
 	}
 	return r
@@ -19,6 +23,9 @@ func (w *worker) execute(a *attempt) report {
 
 // runOrResume resumes a kept handler, or runs the handler from the top.
 func (w *worker) runOrResume(a *attempt) report {
+	if h := w.reruns.take(a); h != nil {
+		return w.runKept(a, h)
+	}
 	h := a.steps.Load()
 	if h == nil {
 		return w.runHandler(&a.ctx, a)

@@ -21,6 +21,7 @@ const (
 // operation is a call of a handler that needs a valid attempt. It is guarded by history.mu.
 type operation struct {
 	history *history
+	watch   *contextWatch
 	outer   *operation // the step that it is a part of
 	waits   int        // blocked operations: itself, and those inside it
 	waited  bool       // it has had such an operation
@@ -52,7 +53,7 @@ type activity struct {
 
 // beginOperation waits for an attempt if the task is suspended. The caller must call end.
 func (h *history) beginOperation(ctx context.Context) *operation {
-	op := &operation{history: h, outer: operationOf(ctx)}
+	op := &operation{history: h, watch: watchOf(ctx), outer: operationOf(ctx)}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if op.outer == nil && h.busy+len(h.blocked) > 0 {
@@ -67,7 +68,7 @@ func (h *history) beginOperation(ctx context.Context) *operation {
 
 // enter returns the context for the operations inside op.
 func (op *operation) enter(ctx context.Context) context.Context {
-	return context.WithValue(ctx, operationKey{}, op)
+	return &operationContext{Context: ctx, op: op}
 }
 
 func (op *operation) end() {
@@ -75,6 +76,7 @@ func (op *operation) end() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	op.ended = true
+	op.watch.uses.Store(0)
 	h.lastActive = time.Now()
 	if op.waits == 0 {
 		h.busy--

@@ -30,6 +30,7 @@ type keptHandler struct {
 	level   uint32                  // of the cluster
 	attempt atomic.Pointer[attempt] // the latest
 	relay   relayContext
+	watch   contextWatch
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	began   time.Time
@@ -63,7 +64,7 @@ func (w *worker) runKept(a *attempt, h *history) report {
 			k.cancel(nil)
 			k.final <- r
 		}()
-		r = w.runHandler(k.ctx, a)
+		r = w.runHandler(watched(k.ctx), a)
 	})
 	return k.serve(a)
 }
@@ -131,7 +132,9 @@ func (k *keptHandler) holdSlot(a *attempt) {
 		hold -= (lagFactor - 1) * h.plan.lag
 	}
 	if !a.task.Deadline.IsZero() {
-		hold = min(hold, a.task.Deadline.Sub(h.firstBlocked)/2)
+		available := a.task.Deadline.Sub(h.firstBlocked)
+		needed := min(h.plan.lag*3/2, available/10*9)
+		hold = min(hold, max(available/2, needed))
 	}
 	left := hold - time.Since(h.firstBlocked)
 	idle := h.busy == 0 && h.waitsInAttempt() && !time.Now().Before(h.idleAt) // else it has moved on since it was idle

@@ -54,7 +54,7 @@ func Timeout(d time.Duration) Middleware {
 			ctx, cancel := context.WithTimeoutCause(ctx, d, ErrTimedOut)
 			defer cancel()
 			deadline, _ := ctx.Deadline()
-			return next(context.WithValue(ctx, timeoutKey{}, deadline), t)
+			return next(watched(context.WithValue(ctx, timeoutKey{}, deadline)), t)
 		}
 	}
 }

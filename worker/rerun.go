@@ -28,6 +28,7 @@ const (
 var (
 	rerunPatience  = 500 * time.Millisecond // the least time for which the waits of a rerun block
 	secondRunDelay = 10 * time.Second       // from a drop to the second run
+	overdueAfter   = outsideSteps           // from an ErrParked to the warning that the handler has not returned
 )
 
 // runPlan is what a rerun has learnt from the run before it. It is zero in the first run of an attempt.
@@ -69,6 +70,9 @@ func (h *history) conclude(ctx context.Context, err error) ending {
 	}
 	h.drop()
 	h.onLate = func() {}
+	if h.overdue != nil {
+		h.overdue.Stop()
+	}
 	return e
 }
 
@@ -78,7 +82,7 @@ func (h *history) mayBeCutOff(life context.Context) bool {
 	unjoined := slices.ContainsFunc(h.contexts, func(ctx context.Context) bool {
 		return ctx.Err() == nil && ctx.Done() != nil && ctx.Done() != life.Done()
 	})
-	return h.late || unjoined || h.parkingHasCancelled() || (h.concurrent && h.sawFailure)
+	return h.late || unjoined || watchOf(life).shared.Load() || h.parkingHasCancelled() || (h.concurrent && h.sawFailure)
 }
 
 // needsRerun reports whether more time could bring the handler further. Called with mu held.

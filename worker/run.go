@@ -44,6 +44,7 @@ type worker struct {
 	shares *shares      // of the slots; nil: they are all this cluster's
 
 	kept     keptSet
+	reruns   postponedReruns
 	handlers handlerReporter
 
 	leave    chan struct{} // closed: send the goodbye

@@ -256,7 +256,7 @@ func (h *history) suspension(ctx context.Context, returned error, doubt bool) (*
 	s.Handler = new(taskraftv1.SuspendedHandler)
 	switch {
 	case h.secondRun:
-	case doubt || h.late:
+	case doubt || h.late || watchOf(ctx).shared.Load():
 		s.Handler.CutOff = true
 		s.Handler.ReplayAfter = durationpb.New(secondRunDelay)
 	default:

@@ -26,8 +26,10 @@ const (
 
 // attempt is one assignment without a seen outcome.
 type attempt struct {
-	task           Task
-	ctx            taskContext
+	task    Task
+	ctx     taskContext
+	timeout time.Duration // 0: none
+
 	payloadBlob    string // see load
 	revision       uint32 // of the payload
 	stage          stage
@@ -153,7 +155,8 @@ func (t *table) assign(in []*taskraftv1.Assignment) {
 			as.Steps, as.Waits = nil, nil
 		}
 		if as.GetTimeout() != nil {
-			a.task.Deadline = now.Add(as.GetTimeout().AsDuration())
+			a.timeout = as.GetTimeout().AsDuration()
+			a.task.Deadline = now.Add(a.timeout)
 		}
 		a.ctx.base, a.ctx.of, a.ctx.deadline = t.base, a, a.task.Deadline
 		if as.GetTraceparent() != "" {
