@@ -17,6 +17,8 @@ type simEnv struct {
 	trace io.Writer // nil: no trace
 	cover Coverage
 
+	lastLevel uint32 // the feature level to which the table is raised
+
 	now        int64
 	timers     timers
 	seq        uint64
@@ -66,8 +68,12 @@ type Report struct {
 }
 
 // Run runs the simulation of a seed. Every entry is written to trace unless that is nil.
-func Run(seed uint64, trace io.Writer) (r Report) {
+func Run(seed uint64, trace io.Writer) Report { return runUpTo(fsm.Level, seed, trace) }
+
+// runUpTo is Run as the release of a feature level plays it. Later levels draw other random numbers.
+func runUpTo(level uint32, seed uint64, trace io.Writer) (r Report) {
 	env := newSimEnv(seed, trace)
+	env.lastLevel = level
 	r = Report{Seed: seed, Cover: env.cover}
 	defer func() {
 		r.Entries, r.Simulated = env.index, env.now-epoch
@@ -92,7 +98,7 @@ func Run(seed uint64, trace io.Writer) (r Report) {
 func newSimEnv(seed uint64, trace io.Writer) *simEnv {
 	rng := rand.New(rand.NewPCG(seed, 0x7461736b72616674))
 	env := &simEnv{
-		rng: rng, cfg: drawSwarm(rng), trace: trace, cover: make(Coverage), now: epoch,
+		rng: rng, cfg: drawSwarm(rng), trace: trace, cover: make(Coverage), now: epoch, lastLevel: fsm.Level,
 		table: fsm.New(), model: model.New(), follower: &follower{table: fsm.New()},
 		options: make(map[uint64][]string), signIns: newSignIns(),
 		recorded: make(map[uint64][]recorded), effects: make(map[string]uint64), readers: make(map[uint64][]uint64), rules: make(map[string]*model.Rule), byName: make(map[string]*worker),

@@ -19,9 +19,9 @@ func (env *simEnv) raise() {
 		after = env.rng.Int64N(env.cfg.length)
 	}
 	if after%4 != 0 {
-		env.after(after/8, func() { env.finalize(fsm.Level - 1) })
+		env.after(after/8, func() { env.finalize(env.lastLevel - 1) })
 	}
-	env.after(after, func() { env.finalize(fsm.Level) })
+	env.after(after, func() { env.finalize(env.lastLevel) })
 }
 
 func (env *simEnv) finalize(level uint32) {

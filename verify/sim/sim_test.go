@@ -17,6 +17,7 @@ func TestSeeds(t *testing.T) {
 
 // TestSeedsThatDisagreed plays the seeds in which the model once differed from the state machine.
 func TestSeedsThatDisagreed(t *testing.T) {
+	const foundAtLevel = 5
 	for what, seed := range map[string]uint64{
 		"an empty batch has no first task":                              2467010165,
 		"a retry in a batch whose results are released":                 2275321140,
@@ -41,7 +42,7 @@ func TestSeedsThatDisagreed(t *testing.T) {
 		"a timer of a kept handler in an entry that leaves work":        251967681,
 	} {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
-			if r := Run(seed, nil); r.Err != nil {
+			if r := runUpTo(foundAtLevel, seed, nil); r.Err != nil {
 				t.Errorf("%s: after %d entries: %v", what, r.Entries, r.Err)
 			}
 		})
