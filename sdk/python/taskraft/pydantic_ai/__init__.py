@@ -41,7 +41,7 @@ __all__ = ["Durability", "write_tokens"]
 
 _DEFAULT = StepPolicy()
 
-# Whether a response is streamed only for the event_stream_handler in its step, so that it can be retried at any point.
+# Whether a response is streamed only for the event_stream_handler in its step, so that a retry needs no replay.
 _has_no_reader = contextvars.ContextVar("taskraft_no_reader", default=False)
 
 

@@ -19,9 +19,9 @@ PARTIAL_RESPONSE = "_pydantic_ai_streamed_before_failing"  # the library's attri
 _MODEL_ERROR = re.compile(r"(?:ModelAPIError: )?(\w+) from model (.*?)(?: with status (\d+))?: (.*)", re.DOTALL)
 
 
-def classify(error: Exception, policy: StepPolicy, final: bool) -> Exception:
+def classify(error: Exception, policy: StepPolicy) -> Exception:
     """Returns the error that tells a step whether and when to try again."""
-    final = final or durable_exec.is_non_retryable(error)
+    final = durable_exec.is_non_retryable(error)
     if not isinstance(error, exceptions.ModelAPIError):
         return Permanent(f"{type(error).__name__}: {error}") if final else error
     text = f"{type(error).__name__} from model {error.model_name}"

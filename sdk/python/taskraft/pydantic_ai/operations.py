@@ -10,7 +10,7 @@ from typing import Any
 from pydantic_ai import RunContext, RunUsage, durable_exec
 
 from .. import values
-from ..errors import Permanent, StepFailed
+from ..errors import StepFailed
 from ..workflow import execute
 from ..workflow.execute import StepPolicy
 from ..workflow.history import FAILURE, RUN, Json
@@ -62,8 +62,10 @@ async def _request(ctx: RunContext[Any], name: str, history: list[Any], body: Bo
     run.from_earlier_sdk = recorded == {} and operation.is_recorded
     if recorded != {}:
         await runs.check(run, digests, None if recorded is None else Digests(*recorded["request"]))
-    if operation.relay is not None and recorded and "opened_at" in recorded:
-        return await operation.reopen(operation.relay, recorded["opened_at"])
+    opened_at = recorded.get("opened_at") if recorded and operation.is_recorded else None
+    await operation.skip_failed_streams(opened_at)
+    if operation.relay is not None and opened_at is not None:
+        return await operation.reopen(operation.relay, opened_at)
     return await operation.run()
 
 
@@ -104,7 +106,8 @@ class Operation:
             self._replay_usage(failed)
         try:
             with self._steps.suspending_promptly():  # for a backoff: the tasks of the library never look idle
-                result = await execute.run(self._name, functools.partial(self._try), self._policy, blocking=False, details=self._details)
+                do = functools.partial(self._try)
+                result = await execute.run(self._name, do, self._policy, blocking=False, details=self._note_failure)
         except StepFailed as e:
             error = failures.rebuild(e, self._failed_tries[-1])
             if error is None:
@@ -116,6 +119,24 @@ class Operation:
         if not self._executed:
             self._replay_usage(recorded)
         return result
+
+    async def skip_failed_streams(self, opened_at: int | None) -> None:
+        """Stops the replay from waiting for the steps of the readers of failed tries, which need a stream first.
+
+        opened_at is the note of the try that has succeeded.
+        """
+        start = next((failed["opened_at"] for failed in self._failed_tries if "opened_at" in failed), None)
+        if start is None:
+            return
+        history = self._steps.history
+        last_failure = history.positions[FAILURE, self._name, len(self._failed_tries) - 1]
+        await self._steps.replay().turn(min(start, last_failure) - 1)
+        if history.steps[last_failure].get("result") == execute.FINAL:
+            end = last_failure
+        else:
+            end = history.positions.get((RUN, self._name, 0), len(history.steps))
+        with self._steps.lock:
+            history.skip_to(end if opened_at is None else min(opened_at, end))
 
     async def reopen(self, relay: Relay, opened_at: int) -> Any:
         """Returns a recorded response ahead of its turn, because its reader may have made steps while it streamed."""
@@ -137,27 +158,30 @@ class Operation:
         self._executed = True
         self._spent = RunUsage()
         self._error = None
-        if self._opened_at is not None:
-            raise Permanent("the response has timed out while the handler was reading it")
         try:
             with contextlib.nullcontext() if self._metered is None else metering(self._metered, self._spent):
                 result = await self._body()
         except Exception as e:
             self._error = e
-            failure = failures.classify(e, self._policy, final=self._opened_at is not None)  # events cannot be taken back
+            failure = failures.classify(e, self._policy)
             if failure is e:
                 raise
             raise failure from e
-        return notes.attach(result, self._notes_of_try() | ({} if self._opened_at is None else {"opened_at": self._opened_at}))
+        return notes.attach(result, self._notes_of_try())
 
     def _notes_of_try(self) -> Json:
-        if not self._spent.has_values():
-            return self.notes
-        return self.notes | {"usage": durable_exec.JSON_CODEC.dump(RunUsage, self._spent)}
+        noted = dict(self.notes)
+        if self._spent.has_values():
+            noted["usage"] = durable_exec.JSON_CODEC.dump(RunUsage, self._spent)
+        if self._opened_at is not None:
+            noted["opened_at"] = self._opened_at
+        return noted
 
-    def _details(self) -> str:
-        """Returns the notes of the try that has just failed."""
-        failed = dict(self._notes_of_try())
+    def _note_failure(self) -> str:
+        """Notes that a try has just failed, and returns its packed notes."""
+        if self._opened_at is not None:
+            self._steps.keepable = False  # events cannot be taken back, so the backoff must end in a replay
+        failed = self._notes_of_try()
         if self._error is not None:
             with contextlib.suppress(*objects.UNRECORDABLE):
                 failed["error"] = objects.encode(self._error)

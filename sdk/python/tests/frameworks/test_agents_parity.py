@@ -180,7 +180,7 @@ def test_a_stream_is_delivered_as_it_goes(ending, events):
                 raise exceptions.ModelConnectionError("a:b", "reset")
 
         try:
-            async with durable(FunctionModel(stream_function=stream), taskraft.StepPolicy(), events).run_stream("a") as result:
+            async with durable(FunctionModel(stream_function=stream), ONCE, events).run_stream("a") as result:
                 async for delta in result.stream_text(delta=True, debounce_by=None):
                     text += delta
                     was_read.set()
@@ -208,6 +208,40 @@ def test_the_reader_of_a_stream_can_make_a_step(caplog):
             return await result.get_output()
 
     assert in_task(body) == ["one two"] * 2
+    assert "not asked for" not in caplog.text
+
+
+@pytest.mark.parametrize(("fault", "failures"), [("error", 1), ("error", 2), ("timeout", 1)])
+def test_a_stream_that_fails_midway_is_read_again(fault, failures, caplog):
+    policy = taskraft.StepPolicy(max_attempts=2, timeout=0.5 if fault == "timeout" else None)
+    keepable = []
+
+    async def body():
+        notified = asyncio.Event()
+
+        async def stream(messages, info):
+            effects.append("request")
+            number = effects.count("request")
+            yield f"try {number}"
+            await notified.wait()
+            if number <= failures:
+                await asyncio.sleep(3600 if fault == "timeout" else 0)
+                raise exceptions.ModelConnectionError("a:b", "reset")
+            yield " ends"
+
+        try:
+            async with durable(FunctionModel(stream_function=stream), policy).run_stream("a") as result:
+                await taskraft.step("notify", effects.append, "notify")
+                notified.set()
+                return "".join([delta async for delta in result.stream_text(delta=True)])
+        except exceptions.ModelConnectionError as e:
+            return e.message
+        finally:
+            keepable.append(taskraft.attempt().steps.keepable)
+
+    assert in_task(body) == ["try 2 ends" if failures == 1 else "reset"] * 2
+    assert effects == ["request", "notify", "request"]
+    assert not keepable[0], "a worker would keep the reader of the failed try"
     assert "not asked for" not in caplog.text
 
 
