@@ -15,7 +15,6 @@ import taskraft
 from taskraft.client import use
 from taskraft.testing import Master
 from taskraft.worker.handler_reports import HandlerReporter
-from taskraft.workflow import replay
 
 LONG = 30  # waits. The masters advise keeping a handler from 20 on.
 
@@ -232,9 +231,7 @@ async def limited(permits: int, items: int, caught: bool) -> list[Any]:
 
 @pytest.mark.parametrize("caught", [False, True])
 @pytest.mark.parametrize(("permits", "items"), [(1, 3), (4, 20)])
-def test_a_failure_under_a_semaphore_delays_no_replay(permits: int, items: int, caught: bool, caplog, monkeypatch) -> None:
-    monkeypatch.setattr(replay, "_LOCK_GAP", 0.01)
-    monkeypatch.setattr(replay, "_LATER_GAPS", 0.01)
+def test_a_failure_under_a_semaphore_delays_no_replay(permits: int, items: int, caught: bool, caplog) -> None:
     with working(max_kept=0):
         assert limited.submit_sync(permits, items, caught).result_sync(30) == list(range(items))
     assert ("give it a retry policy" in caplog.text) == caught
@@ -296,7 +293,7 @@ async def races_under_a_shared_lock() -> int:
             await taskraft.step("winner", int)
 
     limit = asyncio.Semaphore(taskraft.attempt().number == 1)
-    asyncio.get_running_loop().call_later(0.1, limit.release)  # as another task would
+    asyncio.get_running_loop().call_later(1.2, limit.release)  # as another task would
     delay = 3600 if taskraft.attempt().number == 1 else 0
     winner, _ = await taskraft.wait_any(branch(), taskraft.step("loser", asyncio.sleep, delay))
     await taskraft.sleep("replay", 0)

@@ -126,7 +126,7 @@ def has_timeout(task: Task) -> bool:
             if coroutine.cr_frame.f_locals.get("timeout") is not None:
                 return True
         elif not module.startswith("taskraft."):
-            for value in gc.get_referents(coroutine, coroutine.cr_frame):  # __aexit__ is the only trace of `async with`
+            for value in _referents(coroutine):
                 owner = value.__self__ if type(value).__name__ == "method" else value
                 if type(owner).__module__ == "asyncio.timeouts" and getattr(owner, "_timeout_handler", None):
                     return True
@@ -140,6 +140,33 @@ def has_anyio_timeout(task: Task | None) -> bool:
     while scope is not None and scope.deadline == math.inf:
         scope = None if scope.shield else getattr(scope, "_parent_scope", None)
     return scope is not None
+
+
+def awaits_foreign_lock(tasks: Collection[Task]) -> bool:
+    """Reports whether one of these tasks is queued in `async with` at a lock or a semaphore that none of them holds."""
+    wanted: set[int] = set()
+    held: set[int] = set()
+    for task in tasks:
+        chain = list(_chain(task))
+        queued = {id(c.cr_frame.f_locals.get("self")) for module, c in chain if (module, c.__name__) == ("asyncio.locks", "__aenter__")}
+        held |= {id(manager) for _, c in chain for manager in _entered(c)} - queued
+        wanted |= queued
+    return not wanted <= held
+
+
+def _referents(coroutine: Any) -> list[Any]:
+    """Returns the values of a coroutine. The __aexit__ among them is the only trace of an `async with`."""
+    return gc.get_referents(coroutine, coroutine.cr_frame)
+
+
+def _entered(coroutine: Any) -> Iterator[object]:
+    """Yields the context managers that a coroutine is in. From Python 3.14 on, each follows its unbound __aexit__."""
+    values = _referents(coroutine)
+    for value, following in zip(values, [*values[1:], None], strict=True):
+        if type(value).__name__ == "method":
+            yield value.__self__
+        elif type(value).__name__ == "function" and value.__name__ == "__aexit__":
+            yield following
 
 
 def _context_of(task: Any) -> contextvars.Context | None:

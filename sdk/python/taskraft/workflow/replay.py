@@ -34,7 +34,6 @@ _TURNS = 100
 _TURNS_UNBRANCHED = 4  # if the loop does not show it, and only the main task has made steps and waits
 
 MOVED = 5.0  # seconds in which a handler must ask for a step that has the name of a new call, and vice versa
-_LOCK_GAP = 1.0  # seconds for a step that is not asked for, if its branch may be queued behind the branch that waits
 _LATER_GAPS = 0.05  # seconds for a step that is not asked for, once the code is known to have changed
 
 _FIRST = -1  # a position before all steps
@@ -106,7 +105,6 @@ class Replay:
         self._prepared: bool | None = None  # the result of Suspension.prepare since then
         self._flushed = 0.0  # _progress when the waits were last started
         self._gap = allowance.MINUTE  # the longest wait for a step that is not asked for
-        self._lock_gap = _LOCK_GAP
         self._review_is_due = False
         self._timer: asyncio.TimerHandle | None = None
         self.asking = 0  # requests to the masters whose answers a branch awaits
@@ -342,11 +340,8 @@ class Replay:
         if (unasked := twin or history.unasked_before(position)) is None:
             return True
         activity = idle.probe(view, self._steps, self.root, self._waiting)
-        if history.without_policy and activity is Activity.LOCK and not twin:
+        if history.without_policy and activity is Activity.LOCK and not twin and not idle.awaits_foreign_lock(view.tasks_of(self._steps)):
             # Such a step may hold the lock at which the others wait, and have released it in an earlier run by failing.
-            if self._linger(self._lock_gap):
-                return False
-            self._lock_gap = _LATER_GAPS
             history.skip_to(position)
             return True
         if self._linger(min(allowance.usual(activity), MOVED if twin else self._gap)):
