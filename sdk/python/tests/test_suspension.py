@@ -16,7 +16,7 @@ from workers import until
 import taskraft
 from taskraft.client import use
 from taskraft.testing import Master
-from taskraft.worker import clock, kept
+from taskraft.worker import clock, kept, slot_holders
 from taskraft.workflow import allowance
 
 define = taskraft.task(queue="suspension", max_attempts=1)
@@ -130,6 +130,36 @@ def test_second_runs_leave_slots_to_other_tasks() -> None:
         ordinary.submit_sync().result_sync(30)
         may_continue.set()
         assert [task.result_sync(30) for task in tasks] == [0, 0, 0]
+
+
+def test_postponed_second_runs_all_settle(monkeypatch) -> None:
+    monkeypatch.setattr(allowance, "POSTPONED", 0.15)
+    with working(second_run=0.1, slots=2, max_kept=0):
+        tasks = [beside_signal.submit_sync("io") for _ in range(4)]
+
+        def are_left_alone() -> bool:
+            before = runs.total()
+            time.sleep(0.3)  # longer than all timers
+            return runs.total() == before and not alive
+
+        until(lambda: all(runs[task.id] >= 2 for task in tasks), "all second runs begin")
+        until(are_left_alone, "all tasks settle")
+
+
+@define
+async def long_step_after_io() -> None:
+    await taskraft.wait_any(asyncio.sleep(0.02 if is_second_run() else 3600), taskraft.wait_signal("never"))
+    may_continue.set()
+    await taskraft.step("long", asyncio.sleep, 3600)
+
+
+def test_a_second_run_in_a_long_step_postpones_no_other(monkeypatch) -> None:
+    monkeypatch.setattr(slot_holders, "ABSENCE", 0.05)
+    with working(slots=2, max_kept=0):
+        for _ in range(2):
+            may_continue.clear()
+            long_step_after_io.submit_sync()
+            until(may_continue.is_set, "the second run finishes its I/O")
 
 
 @define
