@@ -14,7 +14,8 @@ import sentry_sdk
 from sentry_sdk.integrations.logging import EventHandler, LoggingIntegration
 
 from . import hooks, middleware
-from .errors import CannotRun, Permanent, RetryAfter, Snooze, Unwell
+from .errors import CannotRun, RetryAfter, Snooze, Unwell
+from .tracebacks import is_permanent
 from .worker.attempt import Attempt, current
 
 
@@ -45,7 +46,7 @@ class Reporting(middleware.Middleware):
             except (CannotRun, RetryAfter, Snooze, Unwell):
                 raise
             except BaseException as e:
-                waits = attempt.steps.park and not isinstance(e, Permanent)
+                waits = attempt.steps.park and not is_permanent(e)
                 if attempt.stopping in ("", "timed_out") and not waits and not attempt.inline:
                     sentry_sdk.capture_exception(e)
                 raise

@@ -7,6 +7,8 @@ import re
 import traceback
 from collections.abc import Iterator
 
+from .errors import Permanent
+
 MAX_ERROR = 4 << 10  # bytes that masters keep
 MAX_EXCEPTIONS = 16  # in one error
 
@@ -51,6 +53,18 @@ def members(error: BaseException) -> tuple[BaseException, ...]:
     if any(c.__name__ == "BaseExceptionGroup" for c in type(error).__mro__):
         return tuple(getattr(error, "exceptions", ()))
     return ()
+
+
+def permanent_in(error: BaseException) -> Permanent | None:
+    """Returns the error if it is a Permanent, or the first such member of an exception group."""
+    if isinstance(error, Permanent):
+        return error
+    return next((found for found in map(permanent_in, members(error)) if found is not None), None)
+
+
+def is_permanent(error: BaseException) -> bool:
+    """Reports whether an error rules out a retry."""
+    return permanent_in(error) is not None
 
 
 def cut(text: str, most: int) -> str:

@@ -162,3 +162,32 @@ def test_a_child_compensates_when_its_parent_fails() -> None:
     task.signal_sync("strike", "no flights")
     until(lambda: did["release"], "the compensation")
     assert task.wait_sync(60).state == "DEAD"
+
+
+async def decline_in_groups(depth: int = 2) -> None:
+    if not depth:
+        did["declined"] += 1
+        raise taskraft.Permanent("card declined")
+    async with asyncio.TaskGroup() as group:  # type: ignore[attr-defined]
+        group.create_task(decline_in_groups(depth - 1))
+
+
+@define
+async def fails_in_group(where: str) -> None:
+    if where == "handler":
+        await decline_in_groups()
+    if where == "step":
+        await taskraft.StepPolicy(backoff=(0, 0)).step("charge", decline_in_groups)
+    async with taskraft.Saga() as saga:
+        saga.on_failure("release", did.update, ["released"])
+        saga.on_failure("refund", decline_in_groups)
+        raise taskraft.Permanent("sold out")
+
+
+@pytest.mark.skipif(not hasattr(asyncio, "TaskGroup"), reason="this Python has no TaskGroup")
+@pytest.mark.parametrize("where", ["handler", "step", "compensation"])
+def test_permanent_is_final_in_a_task_group(where: str) -> None:
+    with pytest.raises(taskraft.TaskDead) as dead:
+        fails_in_group.submit_sync(where).result_sync(30)
+    assert "card declined" in dead.value.error
+    assert (did["declined"], did["released"]) == (1, where == "compensation")

@@ -31,6 +31,7 @@ from ..errors import CannotRun, Permanent, ProcessDied, Snooze, Stopped, Taskraf
 from ..options import Options
 from ..submitted import Submitted
 from ..task import Task, registry
+from ..tracebacks import is_permanent
 from ..worker import Attempt, attempt
 from ..worker.handler import read_arguments
 from . import results
@@ -202,7 +203,7 @@ def _succeed(running: Attempt, value: Any) -> None:
 def _fail(running: Attempt, error: BaseException) -> None:
     """Records an exception in the result, which has failed if the task will not run again."""
     result = _started.pop(running, None)
-    again = (running.steps.failure and not isinstance(error, Permanent)) or running.stopping in ("draining", "lost")
+    again = (running.steps.failure and not is_permanent(error)) or running.stopping in ("draining", "lost")
     if again or isinstance(error, (Snooze, CannotRun, Unwell)):
         return
     if result is None and running.kind in declared and isinstance(error, (ProcessDied, Stopped)):
@@ -212,7 +213,7 @@ def _fail(running: Attempt, error: BaseException) -> None:
     if result is None:
         return
     result.errors.append(results.stop_error(running.stopping) or results.error_of(error))
-    if running.is_last or isinstance(error, Permanent) or running.stopping == "cancelled":
+    if running.is_last or is_permanent(error) or running.stopping == "cancelled":
         results.update(result, status=TaskResultStatus.FAILED, finished_at=timezone.now())
         _send(signals.task_finished, result)
 

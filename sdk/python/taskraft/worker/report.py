@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from .. import values
 from ..durations import duration
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, Stopped, Unwell
-from ..tracebacks import MAX_ERROR, cut, describe
+from ..tracebacks import MAX_ERROR, cut, describe, is_permanent
 from .attempt import Attempt
 
 if TYPE_CHECKING:
@@ -56,8 +56,8 @@ def returned(attempt: Attempt, value: Any, keys: Keys | None = None) -> Report:
 
 def raised(attempt: Attempt, error: BaseException) -> Report:
     """The handler raised an exception."""
-    if isinstance(error, Permanent):
-        return failed(attempt, describe(error, plain=True), permanent=True)
+    if is_permanent(error):
+        return failed(attempt, describe(error, plain=isinstance(error, Permanent)), permanent=True)
     if attempt.steps.failure:
         return parked(attempt)
     if attempt.stopping in ("draining", "lost"):  # it did not fail by itself

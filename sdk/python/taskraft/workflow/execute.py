@@ -23,7 +23,7 @@ from ..durations import Duration, duration, to_seconds
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, TaskraftError, Unwell
 from ..feature import WORKFLOWS
 from ..limits import largest
-from ..tracebacks import MAX_ERROR, cut, describe, text_of
+from ..tracebacks import MAX_ERROR, cut, describe, is_permanent, permanent_in, text_of
 from ..twins import finish
 from . import idle, resources, waits
 from .block import Compensating, block_of
@@ -276,7 +276,7 @@ class _Step:
             self._warn_of_timeout()
             raise
         except Exception as e:
-            last = policy is None or isinstance(e, Permanent) or earlier + 1 >= policy.max_attempts
+            last = policy is None or is_permanent(e) or earlier + 1 >= policy.max_attempts
             failure = {"name": self._name, "index": index, "error": _text(e), "result": FINAL * last}
             if self._nested:
                 failure["content_type"] = values.CONTENT_TYPE + NESTED
@@ -286,7 +286,7 @@ class _Step:
                     steps.history.count -= 1
                     if policy is None:
                         steps.history.unrecorded.add(self._name)
-                if isinstance(e, Permanent):
+                if is_permanent(e):
                     steps.history.permanent[self._name] = failure
                 raise
             self._log_failure(e, earlier + 1)
@@ -466,6 +466,7 @@ def _delay(policy: StepPolicy, earlier: int) -> float:
 
 
 def _text(error: Exception) -> str:
+    error = permanent_in(error) or error
     name = type(error).__name__
     text = text_of(error) if isinstance(error, (Permanent, RetryAfter)) else f"{name}: {text_of(error)}"
     return cut(text, MAX_ERROR) or name

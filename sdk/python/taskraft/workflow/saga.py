@@ -14,7 +14,7 @@ from typing import Any, ParamSpec
 from ..background import may_block
 from ..errors import Permanent, TaskFailed, WaitTimeout
 from ..feature import WORKFLOWS
-from ..tracebacks import MAX_ERROR, cut
+from ..tracebacks import MAX_ERROR, cut, is_permanent, permanent_in
 from ..twins import finish
 from . import execute, waits
 from .block import Block, block_of
@@ -129,11 +129,11 @@ class Saga:
                 steps.history.unrecorded.clear()  # a failed saga does not continue
             try:
                 await execute.run(name, undo, None, blocking, discard=True)
-            except Permanent as e:
-                failures.append(f"compensation {name!r} failed: {e}")
             except Exception as e:
-                steps.undo_error = e
-                raise
+                if not is_permanent(e):
+                    steps.undo_error = e
+                    raise
+                failures.append(f"compensation {name!r} failed: {permanent_in(e)}")
             self._block.forget(name)
         return failures
 

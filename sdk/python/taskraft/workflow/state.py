@@ -20,6 +20,7 @@ from typing import Any, NoReturn
 from ..errors import Parked, Permanent, Stopped, TaskraftError
 from ..feature import BLOBS, KEPT_HANDLERS, WORKFLOWS, lacks
 from ..limits import DEFAULT_SIZE, decoded_size
+from ..tracebacks import is_permanent
 from ..twins import finish
 from .context import inside, of_attempt
 from .digests import InputCheck
@@ -234,7 +235,7 @@ class Steps:
         """Reports whether the attempt ends with what the handler has raised."""
         if self.undo_error is not None and isinstance(error, Exception):
             return error is self.undo_error
-        return not self.park or isinstance(error, Permanent)
+        return not self.park or is_permanent(error)
 
     def replay(self) -> Replay:
         """Returns the Replay of the running loop, which a `def` handler may have started itself."""
