@@ -29,6 +29,7 @@ from .digests import Digests
 CLAIM_TIME = 2.0  # seconds for which a recorded run is reserved for a concurrent run that fits it better
 
 _FIRST_REQUEST = re.compile(r"__model\.request\S* (.+) 1$")
+_REMEDY = "give each run a run_id that names its item"
 
 
 class RecordedRun(NamedTuple):
@@ -67,7 +68,8 @@ class Runs:
         self._without_notes: set[str] = set()  # the escaped labels of runs of earlier SDKs
         self._doubt_began: float | None = None
         self._checks = InputCheck(), InputCheck()  # for each of the Digests
-        self._warned = False
+        self._furthest: Counter[str] = Counter()  # by agent: the highest position of a claimed run
+        self._warned: set[str] = set()
         self._read_history(steps)
 
     def _read_history(self, steps: Steps) -> None:
@@ -87,7 +89,7 @@ class Runs:
 
     def _alike(self, label: str, digests: Digests | RecordedRun) -> tuple[dict[str, RecordedRun], dict[str, RecordedRun]]:
         """Returns the unclaimed runs of an agent that have the same input, and those that have it apart from timestamps."""
-        agent = label.rpartition("-")[0]
+        agent, _ = _split(label)
         return self._by_digest[agent, "exact", digests.exact], self._by_digest[agent, "timeless", digests.timeless]
 
     def start(self, agent: str) -> str:
@@ -106,7 +108,7 @@ class Runs:
     async def claim(self, run: Run, digests: Digests) -> None:
         """Gives a numbered run its final label."""
         while run.record is None:
-            label, delay = self._choose(run.label, digests)
+            label, delay = self._choose(run, digests)
             if delay and run.concurrent:
                 self._doubt_began = self._doubt_began or time.monotonic()
                 if time.monotonic() < self._doubt_began + delay:
@@ -116,12 +118,15 @@ class Runs:
             if recorded := self._unclaimed.pop(label, None):
                 for alike in self._alike(label, recorded):
                     del alike[label]
+            agent, position = _split(label)
+            self._furthest[agent] = max(self._furthest[agent], position)
             run.label = label
             run.branch.append(label)
             run.record = RecordedRun(label, run.branch[0], *digests)
 
-    def _choose(self, own: str, digests: Digests) -> tuple[str, float]:
+    def _choose(self, run: Run, digests: Digests) -> tuple[str, float]:
         """Returns the best label for a run, and the seconds for which another run may still have a better claim."""
+        own = run.label
         same, similar = self._alike(own, digests)
         if own in same or (_escape(own) in self._without_notes and own not in self._claimed):
             return own, 0
@@ -131,22 +136,34 @@ class Runs:
             return (own if own in similar and similar[own].branch == other.branch else other.label), 0
         if similar:
             return (own if own in similar else next(iter(similar))), CLAIM_TIME
-        if own in self._unclaimed:
+        agent, position = _split(own)
+        # If an earlier run has continued a later recorded run, the items have moved, and this position is another item's.
+        if own in self._unclaimed and (run.concurrent or position >= self._furthest[agent]):
             return own, 2 * CLAIM_TIME
         labels = itertools.chain([own], (f"{own}.{n}" for n in itertools.count(1)))
         return next(label for label in labels if label not in self._claimed and label not in self._unclaimed), 0
 
     async def check(self, run: Run, digests: Digests, recorded: Digests | None) -> None:
         """Warns of a request that has changed, and fails the task if another run has got the answer to it."""
-        if recorded is not None and recorded.exact != digests.exact and not self._warned:
-            self._warned = True
-            current().warn(f"agent run {run.label!r} makes another request in this replay, and gets the answer to its recorded request")
+        if recorded is not None and recorded.exact != digests.exact:
+            self._warn(run, only_times=recorded.timeless == digests.timeless)
         if run.requests > 1:
             return
         for check, digest, before in zip(self._checks, digests, recorded or (None, None), strict=True):
             if other := check.mixed_up_with(run.label, digest, before):
                 problem = f"in this replay, agent run {other!r} has got the answers that are recorded for the request of run {run.label!r}"
-                await current().fail(Permanent(f"{problem}: give each run a run_id that names its item"), blocking=False)
+                await current().fail(Permanent(f"{problem}: {_REMEDY}"), blocking=False)
+
+    def _warn(self, run: Run, only_times: bool) -> None:
+        """Writes each warning once, so that a timestamp does not hide a changed item."""
+        if only_times:
+            advice = f"only dates or times differ, so read the clock in a step, or {_REMEDY}"
+        else:
+            advice = f"that may be another item's answer, so compute the items and prompts in a step, or {_REMEDY}"
+        if advice not in self._warned:
+            self._warned.add(advice)
+            problem = f"agent run {run.label!r} makes another request in this replay, and gets the answer to its recorded request"
+            current().warn(f"{problem}: {advice}")
 
     def step_name(self, operation: str, inputs: tuple[object, ...]) -> str:
         """Returns "OPERATION RUN CALL NUMBER". Unfinished tasks have recorded these names, so they must not change.
@@ -168,6 +185,12 @@ class Runs:
     def _count(self, name: str) -> int:
         self._counts[name] += 1
         return self._counts[name]
+
+
+def _split(label: str) -> tuple[str, int]:
+    """Returns the agent and the position of a numbered run, such as "reader-2" or "reader-2.1"."""
+    agent, _, number = label.rpartition("-")
+    return agent, int(number.partition(".")[0])
 
 
 def _escape(text: str) -> str:

@@ -319,6 +319,25 @@ def test_changed_prompts_get_their_recorded_answers(prompts, caplog):
     assert caplog.text.count("makes another request") == 1
 
 
+def answers_to(first, replayed):
+    async def body():
+        prompts = first if taskraft.attempt().number == 1 else replayed
+        return [(await durable(FunctionModel(echo)).run(prompt)).output for prompt in prompts]
+
+    return in_task(body)[1]
+
+
+@pytest.mark.parametrize(("replayed", "answers"), [("cba", "cba"), ("cd", "cd"), ("cdb", "cdb"), ("bad", "bac")])
+def test_a_position_counts_only_where_the_items_have_not_moved(replayed, answers):
+    assert answers_to("abc", replayed) == list(answers)
+
+
+def test_a_timestamp_does_not_hide_the_warning_of_another_item(caplog):
+    answers_to(["12:00", "ada"], ["12:01", "bob"])
+    assert "another item's answer" in caplog.text
+    assert caplog.text.count("give each run a run_id") == 2
+
+
 def test_run_ids_that_change_places_fail_the_task():
     async def body():
         for i, name in enumerate(names()):
