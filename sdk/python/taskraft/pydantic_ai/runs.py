@@ -65,6 +65,7 @@ class Runs:
         self._claimed: set[str] = set()
         self._unclaimed: dict[str, RecordedRun] = {}
         self._by_digest: defaultdict[tuple[str, str, int], dict[str, RecordedRun]] = defaultdict(dict)  # the same runs
+        self._beginnings: dict[str, tuple[str, int]] = {}  # by recorded run: its branch, and its first request in the history
         self._without_notes: set[str] = set()  # the escaped labels of runs of earlier SDKs
         self._doubt_began: float | None = None
         self._checks = InputCheck(), InputCheck()  # for each of the Digests
@@ -73,7 +74,7 @@ class Runs:
         self._read_history(steps)
 
     def _read_history(self, steps: Steps) -> None:
-        for step in steps.history.steps:
+        for position, step in enumerate(steps.history.steps):
             first = _FIRST_REQUEST.search(step.get("name", ""))
             shortened = len(step.get("name", "")) == MAX_NAME
             if step["kind"] not in (RUN, FAILURE) or not (first or shortened):
@@ -81,6 +82,7 @@ class Runs:
             if note := notes.of_step(steps, step).get("run"):
                 recorded = RecordedRun(*note)
                 self._unclaimed.setdefault(recorded.label, recorded)
+                self._beginnings.setdefault(recorded.label, (recorded.branch, position))
             elif first:
                 self._without_notes.add(first[1])
         for recorded in self._unclaimed.values():
@@ -118,11 +120,21 @@ class Runs:
             if recorded := self._unclaimed.pop(label, None):
                 for alike in self._alike(label, recorded):
                     del alike[label]
+                self._overtake(run, label)
             agent, position = _split(label)
             self._furthest[agent] = max(self._furthest[agent], position)
             run.label = label
             run.branch.append(label)
             run.record = RecordedRun(label, run.branch[0], *digests)
+
+    def _overtake(self, run: Run, label: str) -> None:
+        """Stops the replay from waiting for the runs that a sequential run has overtaken, which cannot start before it ends."""
+        branch, position = self._beginnings[label]
+        displaced_branch, displaced_position = self._beginnings.get(run.label, ("", 0))
+        if not run.concurrent and displaced_branch == branch and displaced_position < position:
+            steps = current()
+            with steps.lock:
+                steps.history.skip_to(position)
 
     def _choose(self, run: Run, digests: Digests) -> tuple[str, float]:
         """Returns the best label for a run, and the seconds for which another run may still have a better claim."""
