@@ -10,6 +10,7 @@ import dataclasses
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
 from typing import Any
 
+import anyio
 from pydantic_ai import RunContext, messages
 from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.models import CompletedStreamedResponse, StreamedResponse
@@ -58,6 +59,7 @@ class LiveModel(WrapperModel):
         self, messages: Any, model_settings: Any, model_request_parameters: Any, run_context: Any = None
     ) -> AsyncIterator[StreamedResponse]:
         relay = Relay()
+        reader = asyncio.current_task()
 
         async def request() -> StreamedResponse:
             current_relay.set(relay)
@@ -76,10 +78,22 @@ class LiveModel(WrapperModel):
                 _, parameters = self.wrapped.prepare_request(model_settings, model_request_parameters)
             yield _LiveResponse(self.model_name, parameters, relay, first, step)
         except asyncio.CancelledError:
-            step.cancel()
+            _cancel_with(reader, step)
             raise
         finally:
-            await asyncio.gather(step, return_exceptions=True)  # a reader that stops early must find the response in a replay
+            with anyio.CancelScope(shield=True):  # a reader that stops early must find the response in a replay
+                await asyncio.gather(step, return_exceptions=True)
+
+
+def _cancel_with(reader: Any, step: asyncio.Task[StreamedResponse]) -> None:
+    """Cancels a step once its reader's task is cancelled.
+
+    The library also cancels a stream whose reader has only stopped early, and then passes no cancellation on.
+    """
+    if reader.cancelling():
+        step.cancel()
+    elif not step.done():
+        step.get_loop().call_later(0.1, _cancel_with, reader, step)
 
 
 class _LiveResponse(CompletedStreamedResponse):

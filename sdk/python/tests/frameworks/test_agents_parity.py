@@ -193,6 +193,28 @@ def test_a_stream_is_delivered_as_it_goes(ending, events):
     compared(body)
 
 
+@pytest.mark.parametrize("cancelled", [False, True])
+def test_a_debounced_stream_is_completed_unless_its_reader_is_cancelled(cancelled):
+    async def read():
+        was_read = asyncio.Event()
+
+        async def stream(messages, info):
+            yield "one "
+            await was_read.wait()
+            await asyncio.sleep(3600 if cancelled else 0.05)
+            effects.append("completed")
+
+        async with durable(FunctionModel(stream_function=stream)).run_stream("a") as result:
+            async for _ in result.stream_text(debounce_by=0.001):
+                was_read.set()
+                if not cancelled:
+                    break
+                asyncio.current_task().cancel()
+
+    in_task(lambda: asyncio.gather(read(), return_exceptions=True))
+    assert effects == ([] if cancelled else ["completed"])
+
+
 def test_the_reader_of_a_stream_can_make_a_step(caplog):
     async def body():
         notified = asyncio.Event()
