@@ -94,6 +94,21 @@ describe("timers", { concurrency: true }, () => {
   });
 });
 
+test("second runs that are postponed for several rounds all finish", async (t) => {
+  const times = { ...TIMES };
+  t.after(() => Object.assign(TIMES, times));
+  Object.assign(TIMES, { secondRun: 1, grace: 0.3, stall: 0.05, check: 0.1 });
+  const count = 10;
+  const slow = flow(({ waitSignal }) => Promise.race([waitSignal("never"), setTimeout(300)]));
+  serve(t, [slow], { maxKept: 0, slots: 2 });
+  const sent = await Promise.all(Array.from({ length: count }, () => slow.submit()));
+  for (const one of sent) {
+    await one.result(PATIENCE);
+    const { attempts } = await one.get();
+    assert.ok(attempts <= count + 2, `${attempts} attempts`); // each round finishes at least one task
+  }
+});
+
 for (const late of isolatedLatecomers) {
   test(`${late.kind}: a dropped handler causes a second run`, async (t) => {
     serve(t, [late], { maxKept: 0 });

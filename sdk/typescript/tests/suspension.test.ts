@@ -45,6 +45,27 @@ describe("second runs", { concurrency: true }, () => {
     assert.equal(await ticking.run(undefined, PATIENCE), "done");
   });
 
+  test("a second run that middleware ends before its I/O is the last", async (t) => {
+    const runs: { timeOut(): void; answer?(): void }[] = [];
+    const timeout: Middleware = (_input, _attempt, next) => {
+      const limit = new Promise((_, reject) => runs.push({ timeOut: () => reject(new Error("too slow")) }));
+      return Promise.race([next(), limit]);
+    };
+    const slow = flow(({ waitSignal }) => Promise.race([waitSignal("go"), new Promise<void>((resolve) => (runs.at(-1)!.answer = resolve))]));
+    const { lines } = serve(t, [slow], { middleware: [timeout] });
+    const sent = await slow.submit();
+    for (const i of [0, 1]) {
+      await until(async () => runs[i] && (await sent.parkedFor()), "the suspension");
+      runs[i]!.timeOut();
+      await setTimeout(1);
+      runs[i]!.answer!();
+    }
+    await until(() => runs.length > 2 || lines.join().includes("stays suspended"), "the late request");
+    assert.equal(runs.length, 2);
+    await sent.signal("go", 1);
+    assert.equal(await sent.result(PATIENCE), 1);
+  });
+
   test("second runs leave slots for other tasks", async (t) => {
     let secondRuns = 0;
     let allParked = false;

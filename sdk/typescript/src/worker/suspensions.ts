@@ -89,7 +89,7 @@ export class Suspensions {
 
   /** Causes the second run of a task whose dropped handler has asked for more. */
   late({ task, fence, delay }: LateRequest): void {
-    this.#delays.set(task, Math.max(delay, this.#delays.get(task) ?? 0), TIMES.secondRun);
+    this.#rememberDelay(task, delay);
     if (this.#unsettled.get(task)?.fence === fence) {
       this.#unsettled.delete(task);
     }
@@ -150,6 +150,11 @@ export class Suspensions {
     await this.#reports.close(patience);
   }
 
+  /** The note has to outlast a postponement. Without it, the next run would get too little time again. */
+  #rememberDelay(task: number, delay: number): void {
+    this.#delays.set(task, Math.max(delay, this.#delays.get(task) ?? 0), TIMES.secondRun + TIMES.backlog);
+  }
+
   /** Returns undefined unless the handler is in a second run. */
   #expectedIoTime(attempt: Attempt): number | undefined {
     if (this.isSecondRun(attempt)) {
@@ -181,7 +186,7 @@ export class Suspensions {
           if (needed && answer.dropped) {
             this.#report(task, assignment.fence, { dropped: true });
           }
-          resolve(answer);
+          resolve({ ...answer, outOfTime: secondRun && attempt.finished });
         },
       });
       attempt.kept = handler;
@@ -199,6 +204,7 @@ export class Suspensions {
       this.limits.slotHolders.add(attempt);
       return { hold: ioTime };
     }
+    this.#rememberDelay(attempt.task, 0);
     this.#postponed.set(attempt.task, attempt.assignment.fence, TIMES.secondRun + TIMES.grace);
     return { dropped: this.#describe(attempt, request, TIMES.secondRun, { cut_off: true }) };
   }

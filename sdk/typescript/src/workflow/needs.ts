@@ -18,12 +18,14 @@ export interface SuspendRequest {
   reporting: boolean;
 }
 
-/** The worker's answer has one of these fields. */
+/** The worker's answer has `assignment`, `dropped` or `hold`. */
 export interface SuspendAnswer {
   /** The handler was kept, and continues in this attempt. */
   assignment?: Json;
   /** The handler has to end. Unless it was kept, its report needs these fields in `suspend`. */
   dropped?: Json;
+  /** Middleware has ended this second run, and would give another no more time. */
+  outOfTime?: boolean;
   /** The attempt continues, for I/O that is expected to take so many seconds. */
   hold?: number;
 }

@@ -53,12 +53,16 @@ export class Suspender {
   #active = false; // the suspended handler may have asked for something
   #dropped = false;
   #mayRunAgain = true;
+  #outOfTime = false; // the run has had all the time that a second run can get
+  readonly #stepsAtStart: number;
 
   constructor(
     readonly session: Session,
     readonly replay: Scheduler,
     readonly leftovers: Leftovers,
-  ) {}
+  ) {
+    this.#stepsAtStart = session.history.steps.length;
+  }
 
   /** Starts waits, and resolves when the history has all their steps. */
   block(promise: Durable<any>, name: string, parks: Json[]): Promise<void> {
@@ -134,7 +138,11 @@ export class Suspender {
       this.#mayRunAgain = false;
       const { host, task, assignment } = this.session.attempt;
       const delay = now() - this.#waitingSince;
-      if (delay < TIMES.secondRun) {
+      const { steps, recorded } = this.session.history;
+      const progressed = steps.length + recorded > this.#stepsAtStart;
+      if (this.#outOfTime && !progressed) {
+        host.log(`task ${task} stays suspended, because its second run ended before its I/O: move slow I/O into a step`);
+      } else if (delay < TIMES.secondRun) {
         host.late({ task, fence: assignment.fence, delay });
       }
     }
@@ -152,7 +160,7 @@ export class Suspender {
     }
     const beforeTimeout = attempt.began + HOLD_SHARE * (attempt.deadline - attempt.began);
     if (replay.reached(Math.min(this.#waitingSince + TIMES.secondRun, beforeTimeout))) {
-      this.#mayRunAgain = this.session.history.recorded > 0; // otherwise another run would get no further
+      this.#outOfTime = true;
       this.#warnOfCutOff(running);
       return false;
     }
@@ -209,8 +217,9 @@ export class Suspender {
     if (this.#hold === undefined) {
       this.#waitingSince = now();
     }
-    const { assignment, dropped, hold }: SuspendAnswer = await session.ask({ ask: "suspend", ...request });
+    const { assignment, dropped, outOfTime = false, hold }: SuspendAnswer = await session.ask({ ask: "suspend", ...request });
     if (dropped) {
+      this.#outOfTime ||= outOfTime;
       this.#drop(running, name, { ...request.changes, ...dropped });
       return;
     }

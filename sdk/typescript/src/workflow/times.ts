@@ -4,6 +4,8 @@ export const TIMES = {
   firstRun: 60,
   /** For such work in a second run. */
   secondRun: 600,
+  /** For a second run to get through its queue. */
+  backlog: 3600,
   /** For the masters to learn that a handler has settled. */
   grace: 10,
   /** Between two checks whether kept handlers are still needed. */
