@@ -42,7 +42,7 @@ func (k keptHandler) addTo(h hash) hash {
 	if k.handlerReports == (handlerReports{}) {
 		return h
 	}
-	return h.pair(k.dropped, k.settled).pair(k.cutOff, uint64(k.replayAt)).pair(bit(k.reported), bit(k.timedOut))
+	return h.pair(k.dropped, k.settled).pair(k.cutOff, uint64(k.replayAt)).pair(bit(k.reported), bit(k.timedOut)).word(uint64(k.replayLimit))
 }
 
 func (k keptHandler) record() *fsmpb.KeptRecord {
@@ -52,6 +52,7 @@ func (k keptHandler) record() *fsmpb.KeptRecord {
 	return &fsmpb.KeptRecord{
 		Fence: k.fence, Session: k.session, Asked: k.asked, Reserved: k.reserved, Lapses: k.lapses, AdvisedFrom: k.advisedFrom,
 		Reported: k.reported, Dropped: k.dropped, Settled: k.settled, CutOff: k.cutOff, ReplayAt: k.replayAt, TimedOut: k.timedOut,
+		ReplayLimit: k.replayLimit,
 	}
 }
 
@@ -63,6 +64,7 @@ func keptHandlerOf(r *fsmpb.KeptRecord) keptHandler {
 		fence: r.Fence, session: r.Session, asked: r.Asked, reserved: r.Reserved, lapses: r.Lapses, advisedFrom: r.AdvisedFrom,
 		handlerReports: handlerReports{
 			reported: r.Reported, dropped: r.Dropped, settled: r.Settled, cutOff: r.CutOff, replayAt: r.ReplayAt, timedOut: r.TimedOut,
+			replayLimit: r.ReplayLimit,
 		},
 	}
 }

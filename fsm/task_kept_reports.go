@@ -9,21 +9,26 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 // MaxReplayAfter is the longest such timer.
 const MaxReplayAfter = 15 * Minute
 
+// workerCheckEvery is how often a long timer checks that the worker still has its session. If not, it ends early.
+const workerCheckEvery = 75 * Second
+
 // handlerReports is the part of a keptHandler that exists from level 6 on.
 type handlerReports struct {
 	reported bool // the task's latest suspension has described its handler
 	// The latest attempts with these reports. They are fences, because a report can overtake the suspension.
 	dropped, settled, cutOff uint64
 
-	replayAt int64 // when the timer ends; 0: there is none
-	timedOut bool  // the timer has woken the task
+	replayAt    int64 // when the timer fires next; 0: there is none
+	replayLimit int64 // until then the timer is renewed while the session exists
+	timedOut    bool  // the timer has woken the task
 }
 
 // awaitReports notes the state in which the attempt with this fence leaves its handler.
 func (m *Machine) awaitReports(k *keptHandler, fence uint64, c *fsmpb.SuspendedHandler) {
 	k.note(fence, &fsmpb.HandlerReport{Dropped: !c.GetKept(), CutOff: c.GetCutOff()})
 	if c.GetReplayAfter() > 0 && k.settled != fence {
-		k.replayAt = addTime(m.now, min(c.GetReplayAfter(), MaxReplayAfter))
+		k.replayLimit = addTime(m.now, min(c.GetReplayAfter(), MaxReplayAfter))
+		k.replayAt = min(k.replayLimit, addTime(m.now, workerCheckEvery))
 	}
 }
 
@@ -87,6 +92,10 @@ func (m *Machine) yieldPlace(t *Task) {
 func (m *Machine) endReplayTimer(t *Task) bool {
 	k := &t.Steps().handler
 	if k.replayAt == 0 || k.replayAt > m.now {
+		return false
+	}
+	if k.replayLimit > m.now && m.sessionStates[k.session] != nil {
+		k.replayAt = min(k.replayLimit, addTime(m.now, workerCheckEvery))
 		return false
 	}
 	k.dropped = k.fence

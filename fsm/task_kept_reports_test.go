@@ -60,3 +60,24 @@ func TestHandlerReports(t *testing.T) {
 		}
 	}
 }
+
+func TestALongReplayTimerEndsWithItsWorker(t *testing.T) {
+	for lost, want := range map[bool]int{false: 8, true: 3} {
+		w, id := longWorkflow(t)
+		w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: w.attempt(id), Suspend: &fsmpb.Suspend{
+			Start:   []*fsmpb.Park{{Kind: uint32(StepSignal), Name: "a"}},
+			Handler: &fsmpb.SuspendedHandler{Kept: true, ReplayAfter: 8 * workerCheckEvery},
+		}}))
+		checks := 0
+		for ; w.task(id).Steps().Parked && checks < 20; checks++ {
+			if lost && checks == 2 {
+				w.do(expireCmd(1))
+			}
+			w.m = restored(t, snapshotBytes(t, w.m))
+			w.advance(workerCheckEvery)
+		}
+		if checks != want {
+			t.Errorf("worker lost: %t: the task has woken at check %d, want %d", lost, checks, want)
+		}
+	}
+}

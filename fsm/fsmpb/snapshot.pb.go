@@ -2380,6 +2380,7 @@ type KeptRecord struct {
 	CutOff        uint64 `protobuf:"varint,10,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
 	ReplayAt      int64  `protobuf:"varint,11,opt,name=replay_at,json=replayAt,proto3" json:"replay_at,omitempty"`
 	TimedOut      bool   `protobuf:"varint,12,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
+	ReplayLimit   int64  `protobuf:"varint,13,opt,name=replay_limit,json=replayLimit,proto3" json:"replay_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2496,6 +2497,13 @@ func (x *KeptRecord) GetTimedOut() bool {
 		return x.TimedOut
 	}
 	return false
+}
+
+func (x *KeptRecord) GetReplayLimit() int64 {
+	if x != nil {
+		return x.ReplayLimit
+	}
+	return 0
 }
 
 type WaitRecord struct {
@@ -6117,7 +6125,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"unreceived\x18\x0f \x01(\bR\n" +
 	"unreceived\x12\x12\n" +
-	"\x04blob\x18\x10 \x01(\tR\x04blob\"\xcc\x02\n" +
+	"\x04blob\x18\x10 \x01(\tR\x04blob\"\xef\x02\n" +
 	"\n" +
 	"KeptRecord\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x18\n" +
@@ -6132,7 +6140,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\acut_off\x18\n" +
 	" \x01(\x04R\x06cutOff\x12\x1b\n" +
 	"\treplay_at\x18\v \x01(\x03R\breplayAt\x12\x1b\n" +
-	"\ttimed_out\x18\f \x01(\bR\btimedOut\"\x87\x02\n" +
+	"\ttimed_out\x18\f \x01(\bR\btimedOut\x12!\n" +
+	"\freplay_limit\x18\r \x01(\x03R\vreplayLimit\"\x87\x02\n" +
 	"\n" +
 	"WaitRecord\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +

@@ -16,6 +16,7 @@ type alive struct {
 	// From level 6 on.
 	gone, quiet uint64 // attempts whose handlers are no longer in memory, and have no work left
 	againAt     int64  // when the task is replayed in case that work was lost; 0: never
+	extra       int64  // the time until which againAt is put off, for as long as the session exists
 }
 
 // aliveIn returns the attempt whose handler is alive, which can only be the last that has ended.
@@ -60,9 +61,13 @@ func (m *Table) leaveHandler(t *Task, h *fsmpb.SuspendedHandler) {
 		t.alive.gone = t.Fence
 	}
 	if h.GetReplayAfter() > 0 && t.alive.quiet != t.Fence {
-		t.alive.againAt = m.now + h.GetReplayAfter()
+		t.alive.extra = m.now + h.GetReplayAfter()
+		m.putOff(t)
 	}
 }
+
+// putOff sets the time of a replay, at most 75 s ahead.
+func (m *Table) putOff(t *Task) { t.alive.againAt = min(t.alive.extra, m.now+75e9) }
 
 // wakePromised makes up to n tasks ready that wait for a session.
 func (m *Table) wakePromised(s *session, n int) {

@@ -120,6 +120,10 @@ func (m *Table) wakeFor(t *Task, from int) {
 	if t.parked && m.matter(t, t.steps[from:]) {
 		m.rouse(t)
 	} else if t.parked && t.alive.againAt != 0 && t.alive.againAt <= m.now {
+		if m.now < t.alive.extra && m.sessions[t.alive.session] != nil {
+			m.putOff(t)
+			return
+		}
 		t.alive.gone = t.alive.under
 		m.rouseUnasked(t)
 	}

@@ -70,6 +70,9 @@ func (o *worker) suspendHandler(j *job) *fsmpb.SuspendedHandler {
 	h := &fsmpb.SuspendedHandler{Kept: env.chance(0.7)}
 	if env.chance(0.7) {
 		h.ReplayAfter = 1 + env.rng.Int64N(2*second)
+		if env.chance(0.2) {
+			h.ReplayAfter *= 100
+		}
 		h.CutOff = !h.Kept
 	}
 	for range env.rng.IntN(3) {
