@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // A batch is a set of tasks submitted together, with a counter. Its tasks have the ids first …
@@ -129,15 +130,15 @@ func (b *batchState) view() *Batch {
 func (m *Machine) batchDueAt(b *batchState) int64 {
 	switch r := b.rec; {
 	case r.committedAt == 0:
-		return addTime(r.touchedAt, KeepStaging)
+		return base.AddTime(r.touchedAt, KeepStaging)
 	case r.finishedAt == 0:
 		return 0
 	case b.counts[Dead]+b.counts[Cancelled] == 0 || !m.atLevel(feature.LateRetries):
-		return addTime(r.finishedAt, max(KeepBatch, r.keepResults))
+		return base.AddTime(r.finishedAt, max(KeepBatch, r.keepResults))
 	case len(r.onSuccess) > 0 && r.cancelledAt == 0 && r.trimmed[Dead]+r.trimmed[Cancelled] == 0:
 		return 0
 	default:
-		return addTime(r.finishedAt, whileNeeded)
+		return base.AddTime(r.finishedAt, whileNeeded)
 	}
 }
 
@@ -282,7 +283,7 @@ func (m *Machine) finishBatch(b *batchState, q *queueState) {
 	rec := m.editBatch(b)
 	rec.finishedAt = m.now
 	specs := rec.followUp
-	if !mutated("S16") {
+	if !base.Mutated("S16") {
 		rec.followUp = nil
 	}
 	if b.ended(Succeeded) == rec.total {

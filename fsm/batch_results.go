@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/fsmpb"
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
 
 // A batch can hold its results for the client that collects them. It pins the records of its tasks firmly
 // (task_inputs.go) while it is unfinished, and for keepResults afterwards. A retry that makes a finished batch
@@ -13,7 +16,7 @@ func (r *batchRecord) resultsDueAt() int64 {
 	if !r.holdsResults() || r.finishedAt == 0 {
 		return 0
 	}
-	return addTime(r.finishedAt, r.keepResults)
+	return base.AddTime(r.finishedAt, r.keepResults)
 }
 
 // releaseResults leaves the records of a batch's tasks to the retention of their queues.

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
@@ -97,10 +98,10 @@ func (m *Machine) putBlob(old, b *fsmpb.BlobRecord) {
 	}
 }
 
-func hashBlob(b *fsmpb.BlobRecord) hash {
-	h := hash(b.Upload).text(b.Blob).pair(uint64(b.Size), uint64(b.Written)).word(uint64(b.Deadline)).pair(b.Task, b.Fence)
+func hashBlob(b *fsmpb.BlobRecord) base.Hash {
+	h := base.Hash(b.Upload).Text(b.Blob).Pair(uint64(b.Size), uint64(b.Written)).Word(uint64(b.Deadline)).Pair(b.Task, b.Fence)
 	for _, n := range slices.Concat(b.Tokens, b.Fences) {
-		h = h.word(n)
+		h = h.Word(n)
 	}
 	return h
 }

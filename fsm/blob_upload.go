@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -33,7 +34,7 @@ func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 	}
 	m.blobs.lastUpload++
 	b := &fsmpb.BlobRecord{
-		Upload: m.blobs.lastUpload, Size: c.Size, Tokens: []uint64{m.maker()}, Task: c.Task, Fence: fence, Deadline: addTime(m.now, KeepUpload),
+		Upload: m.blobs.lastUpload, Size: c.Size, Tokens: []uint64{m.maker()}, Task: c.Task, Fence: fence, Deadline: base.AddTime(m.now, KeepUpload),
 	}
 	m.putBlob(nil, b)
 	r := Result{Outcome: Accepted, IDs: []uint64{b.Upload}}
@@ -63,7 +64,7 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
 	default:
 		id, b := chunkID(upload, c.Offset), proto.CloneOf(old)
 		m.blobs.chunks.Set(id, &blobChunk{id, c.Data})
-		if b.Written, b.Deadline = b.Written+n, addTime(m.now, KeepUpload); last {
+		if b.Written, b.Deadline = b.Written+n, base.AddTime(m.now, KeepUpload); last {
 			b.Blob, b.Deadline, b.Task, b.Fence = c.Blob, 0, 0, 0
 		}
 		m.putBlob(old, b)
@@ -81,7 +82,7 @@ func (m *Machine) noteUpload(ref string, fence uint64) {
 			b.Tokens = slices.Insert(b.Tokens, i, m.maker())
 		}
 		if i, known := slices.BinarySearch(b.Fences, fence); fence == 0 {
-			b.Deadline = addTime(m.now, KeepBlob)
+			b.Deadline = base.AddTime(m.now, KeepBlob)
 		} else if !known {
 			b.Fences = slices.Insert(b.Fences, i, fence)
 			m.blobs.attempts[fence] = append(m.blobs.attempts[fence], ref)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // A broadcast is a task that every matching worker carries out. It is never assigned itself. When
@@ -91,7 +92,7 @@ func (b *Broadcast) complete() bool {
 // met reports whether enough targets have acknowledged.
 func (b *Broadcast) met() bool {
 	if b.Require > 0 {
-		return b.Acked >= b.Require || mutated("B2") && b.Acked+1 == b.Require
+		return b.Acked >= b.Require || base.Mutated("B2") && b.Acked+1 == b.Require
 	}
 	return b.Targets > 0 && b.Acked == b.Targets
 }

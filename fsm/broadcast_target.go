@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -42,7 +43,7 @@ func (t *Task) editTarget() *Target {
 // joinLate makes a worker whose session opened, or whose labels changed, a target of the
 // broadcasts that accept late joiners, unless the worker is draining.
 func (m *Machine) joinLate(s *sessionState) {
-	if s.rec.Draining || mutated("B1") {
+	if s.rec.Draining || base.Mutated("B1") {
 		return
 	}
 	var ids []uint64
@@ -93,7 +94,7 @@ func (m *Machine) startTarget(s *sessionState) []*Task {
 
 // nextTarget returns the first target that may start in the session now.
 func (m *Machine) nextTarget(s *sessionState) (q *queueState, t *Task) {
-	if s.targets > 0 || s.solo > 0 || s.rec.Draining || s.rec.Ending != CauseNone || mutated("B3") && s.freeSlots() == 0 {
+	if s.targets > 0 || s.solo > 0 || s.rec.Draining || s.rec.Ending != CauseNone || base.Mutated("B3") && s.freeSlots() == 0 {
 		return nil, nil
 	}
 	lane := m.readyTargets[s.rec.Worker]

@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // This file decides every change of a task's state. Other files set Task.State only to decode a
@@ -228,9 +229,9 @@ func (m *Machine) reschedule(q *queueState, old *Task, at int64) *Task {
 func (m *Machine) open(q *queueState, old, t *Task, kind EventKind) {
 	b := t.editBroadcast()
 	if b.Patience <= 0 {
-		b.Patience = max(DefaultPatience, addTime(t.Timeout, t.Timeout))
+		b.Patience = max(DefaultPatience, base.AddTime(t.Timeout, t.Timeout))
 	}
-	b.Until = addTime(m.now, b.Patience)
+	b.Until = base.AddTime(m.now, b.Patience)
 	t.State, t.Attempt = Running, &Attempt{StartedAt: m.now, Deadline: b.Until}
 	if b.Targets > 0 {
 		b.Action, b.ActionDone = ActionRetry, 0
@@ -267,12 +268,12 @@ func (m *Machine) addTarget(q *queueState, t *Task, worker string) {
 // redeemed expires.
 func (m *Machine) start(s *sessionState, q *queueState, old *Task, alone bool) *Task {
 	m.voidLost(old)
-	if !mutated("M6") || old.Attempts == 0 {
+	if !base.Mutated("M6") || old.Attempts == 0 {
 		m.lastFence++ // S6: never reused
 	}
 	t := old.withAttempt(Attempt{
 		Fence: m.lastFence, Session: s.rec.ID, Worker: s.rec.Worker, Boot: s.rec.Boot,
-		StartedAt: m.now, Deadline: addTime(m.now, old.Timeout), Solo: alone,
+		StartedAt: m.now, Deadline: base.AddTime(m.now, old.Timeout), Solo: alone,
 		SelfFence: q.rec.settings.GetSelfFence(),
 	})
 	t.State = Running
@@ -283,7 +284,7 @@ func (m *Machine) start(s *sessionState, q *queueState, old *Task, alone bool) *
 	if x := t.target(); x != nil {
 		t.Deadline = min(t.Deadline, x.Until)
 	}
-	t.Deadline = earliest(t.Deadline, t.timeLimitAt())
+	t.Deadline = base.Earliest(t.Deadline, t.timeLimitAt())
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskAssigned, Task: t, Fence: t.Fence, Session: t.Session})
 	if t.Generation > 1 && t.Attempts == 1 && m.atLevel(feature.Cascades) {
@@ -359,13 +360,13 @@ func (m *Machine) fail(q *queueState, old *Task, f failure) {
 	switch {
 	case f.permanent:
 		m.finish(q, old, &t, Dead, cause, ReasonPermanent)
-	case t.Failures >= t.MaxAttempts && !(mutated("S8") && t.Failures == t.MaxAttempts):
+	case t.Failures >= t.MaxAttempts && !(base.Mutated("S8") && t.Failures == t.MaxAttempts):
 		m.finish(q, old, &t, Dead, cause, ReasonFailed)
 	case f.retryAfter > 0:
 		m.wait(q, old, &t, f.retryAfter, cause)
 	default:
 		burnt := t.Failures
-		if mutated("S10") {
+		if base.Mutated("S10") {
 			burnt = 1
 		}
 		m.wait(q, old, &t, backoff(t.ID, burnt, t.BackoffBase, t.BackoffMax), cause)
@@ -424,7 +425,7 @@ func (m *Machine) stop(q *queueState, old, t *Task, cause Cause, reason string) 
 	t.State = Stopping
 	t.setReason(reason)
 	a := t.editAttempt()
-	a.StopCause, a.Deadline = cause, addTime(m.now, StopGrace)
+	a.StopCause, a.Deadline = cause, base.AddTime(m.now, StopGrace)
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskStopping, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
 }
@@ -458,7 +459,7 @@ func (m *Machine) lose(q *queueState, old *Task, cause Cause) {
 		return
 	}
 	t := *old
-	if cause != CauseClosed && cause != CauseRemoved && cause != CauseLeft && cause != CauseRevoked && !mutated("M15") { // a session that was closed in order is no crash
+	if cause != CauseClosed && cause != CauseRemoved && cause != CauseLeft && cause != CauseRevoked && !base.Mutated("M15") { // a session that was closed in order is no crash
 		t.Crashes++
 		if t.Solo {
 			t.SoloCrashes++
@@ -594,7 +595,7 @@ func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 	t := *old
 	b := t.editBroadcast()
 	b.Failed--
-	until := addTime(m.now, b.Patience)
+	until := base.AddTime(m.now, b.Patience)
 	switch t.State {
 	case Running:
 		until = b.Until
@@ -626,7 +627,7 @@ func (t *Task) startGeneration(now int64) {
 	}
 	if t.timeLimitAt() != 0 {
 		x := t.editExtras()
-		x.TimeLimitAt = addTime(now, x.TimeLimit)
+		x.TimeLimitAt = base.AddTime(now, x.TimeLimit)
 	}
 }
 
@@ -653,7 +654,7 @@ func (m *Machine) wait(q *queueState, old, t *Task, d int64, cause Cause) {
 		m.finish(q, old, t, Cancelled, cause, ReasonReplaced)
 		return
 	}
-	t.EligibleAt = addTime(m.now, d)
+	t.EligibleAt = base.AddTime(m.now, d)
 	if t.EligibleAt <= m.now {
 		m.requeue(q, old, t, cause)
 		return

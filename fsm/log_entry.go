@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -15,13 +14,6 @@ const Format = 1
 
 // headerSize is the length of the encoded Header; frozen.
 const headerSize = 1 + 2 + 8 + 8
-
-// ErrNewer is returned for an entry or snapshot that a newer version wrote: the
-// node must stop before applying it ("upgrade this node").
-var ErrNewer = errors.New("written by a newer version: upgrade this node")
-
-// ErrCorrupt is returned for bytes that no version has written.
-var ErrCorrupt = errors.New("corrupt")
 
 // Header opens every entry. Its encoding is frozen: 1 byte format, 2 bytes
 // feature level, 8 bytes term, 8 bytes now, all big-endian.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
@@ -40,7 +41,7 @@ type Machine struct {
 	growth      growth
 	roomReview  *fsmpb.RoomPlace // see queue_room_review.go; replaced, not changed
 	oldCallers  uint64           // see task_fanout_upgrade.go
-	chain, sum  hash
+	chain, sum  base.Hash
 
 	// The primary tables: Snapshot copies them in O(1). Tasks, requests, members, schedules and
 	// ended parents are frozen; the others may be changed in place by the epoch that created them.
@@ -226,8 +227,8 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 		return a
 	}
 	m.now = max(m.now, e.Now)
-	if mutated("M12") {
-		m.now = ownClock()
+	if base.Mutated("M12") {
+		m.now = base.MutantClock()
 	}
 	m.holdStores(true)
 	defer m.holdStores(false)

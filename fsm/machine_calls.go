@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // client stores the results of an SDK client's calls, so that a repeated call gets the first
@@ -28,8 +29,8 @@ type call struct {
 // due is when an idle client is dropped, rounded up to a minute: a busy one does not move in the
 // index with every call.
 func (c *client) due() int64 {
-	at := addTime(c.usedAt, KeepClient)
-	return addTime(at, (Minute-at%Minute)%Minute)
+	at := base.AddTime(c.usedAt, KeepClient)
+	return base.AddTime(at, (Minute-at%Minute)%Minute)
 }
 
 // applyOnce applies a command that its caller may repeat, at most once. A forked process or a cloned

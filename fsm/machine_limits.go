@@ -1,18 +1,8 @@
 package fsm
 
-// Units of the table's clock: durations are nanoseconds, as everywhere in the log.
-const (
-	Millisecond = 1_000_000
-	Second      = 1000 * Millisecond
-	Minute      = 60 * Second
-	Hour        = 60 * Minute
-)
-
 // Limits of the table. They are part of the state machine: every master has the
 // same, whatever its configuration. Durations are nanoseconds, sizes bytes.
 const (
-	MaxEntry          = 4 << 20 // one encoded entry
-	MaxPayload        = 1 << 20
 	MaxResult         = 1 << 20
 	MaxBatch          = 1000 // tasks in one atomic submit
 	MaxTransitions    = 4096 // per applied entry; larger work goes on in ticks
@@ -24,11 +14,9 @@ const (
 	MaxWeights        = 1000 // keys of a queue with a weight of their own, and with a limit of their own
 	MaxWeight         = 1000
 	MaxPushes         = 10_000 // addresses of workers that the leader dials
-	MaxTokens         = 4096   // and as many removed ones are remembered
 	MaxIssuers        = 8
 	MaxLogins         = 8 // live secrets of one person
 	MaxCallsPerClient = 1024
-	KeepEnded         = 16
 	KeepSuperseded    = 4
 	MaxSuperseded     = 4 << 10 // bytes kept of a superseded result
 	MaxError          = 4 << 10 // bytes kept of an error
@@ -68,14 +56,13 @@ const (
 	SoloAfterCrashes = 2 // from then on a task runs alone in its session
 	PoisonCrashes    = 3 // crashes while alone that make it Dead
 
-	StopGrace        = 10 * Second
-	KeepRequestID    = 24 * Hour
-	KeepClient       = Hour
-	KeepWorker       = 24 * Hour
-	KeepBatch        = 24 * Hour   // from its end
-	KeepStaging      = 10 * Minute // an open batch, from its last chunk
-	KeepQueue        = 10 * Minute // that nothing uses
-	KeepRemovedToken = 30 * 24 * Hour
+	StopGrace     = 10 * Second
+	KeepRequestID = 24 * Hour
+	KeepClient    = Hour
+	KeepWorker    = 24 * Hour
+	KeepBatch     = 24 * Hour   // from its end
+	KeepStaging   = 10 * Minute // an open batch, from its last chunk
+	KeepQueue     = 10 * Minute // that nothing uses
 	// KeepPerson is how long a person's token outlives the last login.
 	KeepPerson      = 90 * 24 * Hour
 	SessionTTL      = 10 * Second
@@ -110,7 +97,6 @@ const (
 	DefaultRetain      = 24 * Hour
 	DefaultPatience    = 10 * Minute
 	DefaultRetainCount = 100_000
-	DefaultRetainBytes = 64 << 20
 	DefaultRetainAll   = 1_000_000      // over all queues, or as many as one of them may keep
 	DefaultRetainDead  = 14 * 24 * Hour // dead letters have the same default count and bytes as other records
 

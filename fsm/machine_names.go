@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/taskraft/taskraft/fsm/internal/base"
+
 // The words of the closed sets, as every log line, event and command prints them.
 var (
 	stateNames = [...]string{"", "SCHEDULED", "READY", "RUNNING", "STOPPING", "SUCCEEDED", "DEAD", "CANCELLED"}
@@ -42,26 +44,19 @@ var (
 )
 
 // String returns the state's name, as in "READY".
-func (s State) String() string { return name(stateNames[:], int(s)) }
+func (s State) String() string { return base.EnumName(stateNames[:], int(s)) }
 
 // String returns the outcome's name, as in "STALE_TIMED_OUT".
-func (o Outcome) String() string { return name(outcomeNames[:], int(o)) }
+func (o Outcome) String() string { return base.EnumName(outcomeNames[:], int(o)) }
 
 // String returns the cause's name, as in "timed_out"; CauseNone is empty.
-func (c Cause) String() string { return name(causeNames[:], int(c)) }
+func (c Cause) String() string { return base.EnumName(causeNames[:], int(c)) }
 
 // String returns the event kind's name, as in "assigned".
-func (k EventKind) String() string { return name(eventNames[:], int(k)) }
+func (k EventKind) String() string { return base.EnumName(eventNames[:], int(k)) }
 
 // String returns the reason's name, as in "rate"; NotHeld is empty.
-func (h HoldReason) String() string { return name(holdReasonNames[:], int(h)) }
+func (h HoldReason) String() string { return base.EnumName(holdReasonNames[:], int(h)) }
 
 // String returns the reason's name, as in "count".
-func (r TrimReason) String() string { return name(trimReasonNames[:], int(r)) }
-
-func name(names []string, i int) string {
-	if i < len(names) {
-		return names[i]
-	}
-	return "unknown"
-}
+func (r TrimReason) String() string { return base.EnumName(trimReasonNames[:], int(r)) }

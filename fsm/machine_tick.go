@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -119,7 +120,7 @@ func (m *Machine) nextTask(spareBefore int64) (index.Key, bool) {
 // task has no attempt, and is no broadcast.
 func (m *Machine) packedToStart(it index.Key) *Task {
 	switch o, packed := m.tasks.outlineOf(it.ID); {
-	case !packed || !m.atLevel(feature.MarkedRows) || mutated("M25"):
+	case !packed || !m.atLevel(feature.MarkedRows) || base.Mutated("M25"):
 		return nil
 	case o != nil:
 		return new(delayedTask(it.ID, it.At, o))
@@ -150,7 +151,7 @@ func (m *Machine) handleDueTask(it index.Key) {
 		m.expire(q, t)
 	case t.Steps().Parked:
 		m.wakeDue(t)
-	case mutated("M25") && addTime(t.SubmittedAt, t.Retain) <= m.now:
+	case base.Mutated("M25") && base.AddTime(t.SubmittedAt, t.Retain) <= m.now:
 		m.cancelTask(q, t, ReasonExpired)
 		m.trim(q, ordinaryRecord)
 	default:
@@ -193,8 +194,8 @@ func (m *Machine) NextDueSparing(before int64) int64 {
 	if it, ok := m.nextDueName(); ok && (next == 0 || it.at < next) {
 		next = it.at
 	}
-	next = earliest(next, m.requests.firstDue)
-	next = earliest(next, m.admissionDue())
+	next = base.Earliest(next, m.requests.firstDue)
+	next = base.Earliest(next, m.admissionDue())
 	if it, ok := m.dryKeys.Min(); ok && (next == 0 || it.at < next) {
 		next = it.at
 	}
@@ -202,10 +203,10 @@ func (m *Machine) NextDueSparing(before int64) int64 {
 		next = it.At
 	}
 	if it, ok := m.resultsDue.First(); ok {
-		next = earliest(next, it.At)
+		next = base.Earliest(next, it.At)
 	}
 	if it, ok := m.blobs.unowned.First(); ok {
-		next = earliest(next, it.At)
+		next = base.Earliest(next, it.At)
 	}
 	if at := m.allTokens.due; at != 0 && (next == 0 || at < next) {
 		next = at

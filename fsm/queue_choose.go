@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -164,7 +165,7 @@ func (m *Machine) startsBefore(s *sessionState, a, b candidate) bool {
 	switch {
 	case a.queue == nil || b.queue == nil:
 		return a.queue != nil
-	case mutated("M13") && a.queue != b.queue:
+	case base.Mutated("M13") && a.queue != b.queue:
 		for _, q := range m.queueStates { // order-free: in no product, see mutated
 			if q == a.queue || q == b.queue {
 				return q == a.queue
@@ -201,7 +202,7 @@ const stride = 1 << 20
 // turnOf returns when it is a queue's turn, on the session's own scale: the least comes first. A
 // queue that had no tasks for a while does not catch up.
 func (rec *sessionRecord) turnOf(seat int) uint64 {
-	if mutated("W5") {
+	if base.Mutated("W5") {
 		return rec.served[seat]
 	}
 	return max(rec.served[seat], rec.servedAll)
@@ -280,7 +281,7 @@ func (m *Machine) Assignable(session uint64, limit int) int {
 		return 0
 	}
 	best, solo, soloWaits, makeRoom := m.candidates(s, m.heads(s, make([]queueHead, 0, 4)))
-	least := int(bit(makeRoom != makingRoom{s.rec.MakesRoom, s.rec.RoomFor}))
+	least := int(base.Bit(makeRoom != makingRoom{s.rec.MakesRoom, s.rec.RoomFor}))
 	switch {
 	case !soloWaits:
 	case s.held.Len() == 0 && m.startsBefore(s, solo, best):

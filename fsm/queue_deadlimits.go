@@ -6,6 +6,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -32,9 +33,9 @@ func (q *queueState) deadLimits() deadLimits { return deadLimitsOf(q.rec.setting
 // expiry is when a dead letter is too old.
 func (l deadLimits) expiry(t *Task) int64 {
 	if t.QueueRetain {
-		return addTime(t.FinishedAt, l.age)
+		return base.AddTime(t.FinishedAt, l.age)
 	}
-	return addTime(t.FinishedAt, t.Retain)
+	return base.AddTime(t.FinishedAt, t.Retain)
 }
 
 // The rest of this file predicts how many dead letters a change deletes. It changes nothing. It counts a called
@@ -55,7 +56,7 @@ func (m *Machine) addDeadLetter(to *deadLetters, t *Task, l deadLimits) {
 			r.count, r.bytes = r.count+1, r.bytes+uint64(target.size())
 		}
 	}
-	list := &to[bit(t.State != Dead)]
+	list := &to[base.Bit(t.State != Dead)]
 	*list = append(*list, r)
 }
 

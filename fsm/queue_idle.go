@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // A queue that nothing uses is removed after KeepQueue: names may come and go, one for each
@@ -90,7 +91,7 @@ func (m *Machine) nextIdleDue() int64 {
 	if !ok {
 		return 0
 	}
-	return addTime(it.at, KeepQueue)
+	return base.AddTime(it.at, KeepQueue)
 }
 
 // dropIdleQueues removes the queues that have been idle for KeepQueue, within the entry's budget.

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -73,7 +74,7 @@ func (q *queueState) keptKey(class recordClass, t *Task) index.Key {
 	default: // it must expire: a cancelled task and its batch keep each other
 		retain = max(retain, q.deadLimitsFor(t).age)
 	}
-	return index.Key{At: addTime(t.FinishedAt, retain), ID: t.ID}
+	return index.Key{At: base.AddTime(t.FinishedAt, retain), ID: t.ID}
 }
 
 // awaitsRetry reports whether a record has no age limit while the task that needs it can be retried: it is

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
@@ -49,7 +50,7 @@ func (m *Machine) takeKeyToken(q *queueState, t *Task) {
 		rec.spent = ordered.NewMap[string, int64]()
 	}
 	at, _ := rec.spent.Get(key)
-	m.setSpent(q, key, addTime(max(at, m.now), q.keyRate.every))
+	m.setSpent(q, key, base.AddTime(max(at, m.now), q.keyRate.every))
 }
 
 // setSpent changes when the tokens that a key has taken are earned. From then on, or with 0, it is
@@ -71,8 +72,8 @@ func (m *Machine) noteSpent(q *queueState, key string, at int64) {
 	m.fullKeys.Set(keyTime{at, q.rec.name, key})
 }
 
-func (q *queueState) spentHash(key string, at int64) hash {
-	return hash(2).text(q.rec.name).text(key).word(uint64(at))
+func (q *queueState) spentHash(key string, at int64) base.Hash {
+	return base.Hash(2).Text(q.rec.name).Text(key).Word(uint64(at))
 }
 
 // setKeyDue updates when a key opens for which tasks wait.
@@ -134,7 +135,7 @@ func (m *Machine) changeKeyRate(q *queueState, r rate) bool {
 		if r.every == 0 {
 			at = 0
 		}
-		m.setSpent(q, key, min(at, addTime(addTime(m.now, r.ahead), r.every)))
+		m.setSpent(q, key, min(at, base.AddTime(base.AddTime(m.now, r.ahead), r.every)))
 	}
 	return true
 }
@@ -156,7 +157,7 @@ func (m *Machine) loadSpent(q *queueState, records []*fsmpb.KeyTimeRecord) error
 	}
 	for i, r := range records {
 		if i > 0 && records[i-1].Key >= r.Key || r.Key == "" || q.keyRate.every == 0 {
-			return errInconsistent
+			return base.ErrInconsistent
 		}
 		m.noteSpent(q, r.Key, r.At)
 	}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"math"
 
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -143,7 +144,7 @@ func (ln *lane) eachFirst(f func(index.Key)) {
 // ready lists. A key that is no longer used is dropped.
 func (q *queueState) updateKey(k *concurrencyKey) {
 	room := max(q.limitOf(k.name)-k.held, 0)
-	if mutated("S9") {
+	if base.Mutated("S9") {
 		room = max(q.limitOf(k.name)+1-k.held, 0)
 	}
 	opensAt := q.keyOpensAt(k.name)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -27,7 +28,7 @@ const (
 )
 
 // String returns the setting's value, as in "strict".
-func (o Ordering) String() string { return name([]string{"off", "on", "strict"}, int(o)) }
+func (o Ordering) String() string { return base.EnumName([]string{"off", "on", "strict"}, int(o)) }
 
 // takesTurns reports whether t has a place in a line if its queue is ordered. A nested child
 // (queue_order_nested.go) has none: its caller would wait for it, and it for its caller.
@@ -50,7 +51,7 @@ func (m *Machine) blocksKey(t *Task) bool {
 // that a newer version has replaced blocks nothing, since nobody can retry it.
 func (q *queueState) placeInLine(t *Task) index.Key {
 	switch {
-	case q.ordering == Unordered, mutated("S27") && t.State == Scheduled && t.Attempts > 0:
+	case q.ordering == Unordered, base.Mutated("S27") && t.State == Scheduled && t.Attempts > 0:
 	case t.unfinished() && t.Attempts > 0:
 		return index.Key{Priority: 1, ID: t.ID}
 	case t.unfinished(), t.State == Dead && q.ordering == OrderedStrictly && !t.outdated():

@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/feature"
+import (
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
 
 // A child task is nested while a caller of its queue and key has begun and waits for it, directly or through other
 // children. It then runs in that caller's turn. At any other time it has its own place in its key's line (S27).
@@ -18,7 +21,7 @@ func (m *Machine) lendsTurn(caller *Task, queue, key string) bool {
 
 // renest decides again whether an unfinished task is nested, after it or a caller was retried or moved.
 func (m *Machine) renest(old *Task) {
-	if !old.called() || old.concurrencyKey() == "" || old.broadcast() != nil || !m.atLevel(feature.Cascades) || mutated("S27b") {
+	if !old.called() || old.concurrencyKey() == "" || old.broadcast() != nil || !m.atLevel(feature.Cascades) || base.Mutated("S27b") {
 		return
 	}
 	caller, _ := m.openCall(old.Extras.Follows, old.ID)

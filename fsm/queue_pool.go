@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -66,7 +67,7 @@ type lane struct {
 // readyAt is a task's key among the ready tasks.
 func readyAt(t *Task) index.Key {
 	p := index.Key{Priority: t.Priority, At: t.EligibleAt, ID: t.ID}
-	if mutated("M26") && p.Priority < 0 {
+	if base.Mutated("M26") && p.Priority < 0 {
 		p.Priority = -p.Priority
 	}
 	return p
@@ -309,7 +310,7 @@ func (q *queueState) ageingCredit(priority int32) int64 {
 
 // agedPriority is a priority raised by waiting.
 func (q *queueState) agedPriority(it index.Key, now int64) int64 {
-	if q.ageing == 0 || mutated("W4") {
+	if q.ageing == 0 || base.Mutated("W4") {
 		return int64(it.Priority)
 	}
 	return int64(it.Priority) + (now-it.At)/q.ageing

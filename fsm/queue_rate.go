@@ -5,6 +5,7 @@ import (
 	"math/bits"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // The rate limit of a queue is a token bucket on the table's clock, stored as one time (GCRA).
@@ -28,7 +29,7 @@ func rateOf(r *fsmpb.RateLimit) rate {
 
 // tokens returns how many tasks may start now by a queue's rate limit.
 func (m *Machine) tokens(q *queueState) int {
-	left := addTime(m.now, q.rate.ahead) - max(q.rec.rateAt, m.now)
+	left := base.AddTime(m.now, q.rate.ahead) - max(q.rec.rateAt, m.now)
 	if left < 0 {
 		return 0
 	}
@@ -39,7 +40,7 @@ func (m *Machine) tokens(q *queueState) int {
 // without it, nothing else might make the leader look at the queue again.
 func (m *Machine) takeToken(q *queueState) {
 	rec := m.editQueue(q)
-	rec.rateAt = addTime(max(rec.rateAt, m.now), q.rate.every)
+	rec.rateAt = base.AddTime(max(rec.rateAt, m.now), q.rate.every)
 	m.setTokenDue(q)
 }
 
@@ -70,7 +71,7 @@ func (m *Machine) changeRate(q *queueState, r rate) {
 	}
 	q.rate = r
 	if r.every != 0 {
-		m.editQueue(q).rateAt = min(q.rec.rateAt, addTime(addTime(m.now, r.ahead), r.every))
+		m.editQueue(q).rateAt = min(q.rec.rateAt, base.AddTime(base.AddTime(m.now, r.ahead), r.every))
 	}
 	m.setTokenDue(q)
 }

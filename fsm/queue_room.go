@@ -1,6 +1,10 @@
 package fsm
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
 
 // Tasks with a deferral wait for room in lines, oldest id first: suspended callers for their next child, and
 // finished children that a retried caller resumes. The lines are an index, a function of the records.
@@ -43,7 +47,7 @@ func (m *Machine) lacksRoom(line roomLine, more queueLength, shortage HoldReason
 		all.bytes = 0
 	}
 	switch {
-	case q != nil && !q.allows(all) && !mutated("S35"):
+	case q != nil && !q.allows(all) && !base.Mutated("S35"):
 		return HeldByLength
 	case all.tasks > shortageTasks || all.bytes > shortageBytes:
 		return shortage
@@ -77,7 +81,7 @@ func (t *Task) roomRequest() roomRequest {
 	if d == nil || t.Extras.Deferral.Until != 0 {
 		return roomRequest{}
 	}
-	return roomRequest{roomLine{d.Queue, t.depth() + uint32(bit(t.unfinished()))}, t.ID, d.Bytes}
+	return roomRequest{roomLine{d.Queue, t.depth() + uint32(base.Bit(t.unfinished()))}, t.ID, d.Bytes}
 }
 
 // indexDeferral updates the lines from old to t; either may be absent.
@@ -145,7 +149,7 @@ func (m *Machine) admitDeferred() {
 			if offered = offered.plus(queueLength{1, r.bytes}); m.lacksRoom(r.roomLine, offered, m.shortage) != NotHeld {
 				break
 			}
-			m.admitAt = addTime(m.now, admitEvery)
+			m.admitAt = base.AddTime(m.now, admitEvery)
 			t, _ := m.tasks.Get(r.task)
 			m.endWaitForRoom(t)
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
@@ -94,12 +95,12 @@ func (q *queueState) setTurn(r *rounds, key string, at int64) {
 	q.m.sum += q.turnHash(r.priority, key, at)
 }
 
-func (q *queueState) turnHash(priority int32, key string, at int64) hash {
-	return hash(0).text(q.rec.name).word(uint64(uint32(priority))).text(key).word(uint64(at))
+func (q *queueState) turnHash(priority int32, key string, at int64) base.Hash {
+	return base.Hash(0).Text(q.rec.name).Word(uint64(uint32(priority))).Text(key).Word(uint64(at))
 }
 
-func (q *queueState) roundsHash(r *rounds) hash {
-	return hash(1).text(q.rec.name).word(uint64(uint32(r.priority))).word(uint64(r.at))
+func (q *queueState) roundsHash(r *rounds) base.Hash {
+	return base.Hash(1).Text(q.rec.name).Word(uint64(uint32(r.priority))).Word(uint64(r.at))
 }
 
 // noteLeft notes that a key may have no waiting task of that priority any more. It keeps its turn
@@ -265,11 +266,11 @@ func (q *queueState) loadRounds(records []*fsmpb.RoundsRecord) error {
 	for i, from := range records {
 		r := rounds{priority: from.Priority, at: from.At, turns: ordered.NewMap[string, int64]()}
 		if i > 0 && records[i-1].Priority <= r.priority || r.at < 0 || len(from.Turns) == 0 || !q.shares {
-			return errInconsistent
+			return base.ErrInconsistent
 		}
 		for j, t := range from.Turns {
 			if j > 0 && from.Turns[j-1].Key >= t.Key || t.At <= 0 {
-				return errInconsistent
+				return base.ErrInconsistent
 			}
 			q.setTurn(&r, t.Key, t.At)
 		}

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // logChecks checks what must hold over a whole log.
@@ -163,7 +164,7 @@ func checkNextDue(t *rapid.T, w *table, spare int64) []Event {
 	before := records(w.m)
 	a := w.apply(spareCmd(spare))
 	for _, e := range a.Events {
-		if e.Kind == TaskStopping && addTime(e.Task.StartedAt, e.Task.Timeout) <= spare {
+		if e.Kind == TaskStopping && base.AddTime(e.Task.StartedAt, e.Task.Timeout) <= spare {
 			t.Fatalf("task %d timed out, though what fell due until %d is spared", e.Task.ID, spare)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // fire applies the fire times that the leader found due. Each item is a compare-and-set on
@@ -26,7 +27,7 @@ func (m *Machine) fireOne(it *fsmpb.FireItem) (Outcome, uint64) {
 	switch {
 	case !ok:
 		return NoSchedule, 0
-	case old.Paused, old.Version != it.GetSpecVersion(), old.NextFire != at && !(mutated("M16") && at == old.LastFire), old.Planned != (at != 0):
+	case old.Paused, old.Version != it.GetSpecVersion(), old.NextFire != at && !(base.Mutated("M16") && at == old.LastFire), old.Planned != (at != 0):
 		return FireStale, 0
 	case next != 0 && next <= max(at, old.PlanFrom), at > m.now:
 		return FireRefused, 0
@@ -46,7 +47,7 @@ func (m *Machine) fireOne(it *fsmpb.FireItem) (Outcome, uint64) {
 		s.MisfiresTotal++
 		m.recordSkip(&s, at, SkippedMisfire)
 		o = Accepted
-	case mutated("M17") && m.now-at > 5*Second:
+	case base.Mutated("M17") && m.now-at > 5*Second:
 		o = Accepted
 	default:
 		// Times that are caught up fire together, so the policy skip would leave only one of them.
@@ -150,7 +151,7 @@ func (s *Schedule) runSpec(jitter int64, backfill bool) *fsmpb.TaskSpec {
 		return s.Task
 	}
 	spec := proto.CloneOf(s.Task)
-	spec.Delay = addTime(max(spec.Delay, 0), jitter)
+	spec.Delay = base.AddTime(max(spec.Delay, 0), jitter)
 	if backfill {
 		spec.ExpiresIn = 0
 	}

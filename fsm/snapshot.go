@@ -9,6 +9,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
@@ -56,8 +57,6 @@ const (
 )
 
 func (k recordKind) counted() recordKind { return min(k, countedKinds-1) }
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Snapshot is a frozen copy of the table, taken in an instant under the write lock
 // and written outside it.
@@ -269,7 +268,7 @@ func (b *snapshotWriter) flush() {
 
 func (b *snapshotWriter) frame(length uint32, payload []byte) {
 	head := binary.BigEndian.AppendUint32(make([]byte, 0, 8), length)
-	b.write(binary.BigEndian.AppendUint32(head, crc32.Checksum(payload, castagnoli)))
+	b.write(binary.BigEndian.AppendUint32(head, crc32.Checksum(payload, base.Castagnoli)))
 	b.write(payload)
 }
 

@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/fsmpb"
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
 
 // blobChunk adds the record of a chunk.
 func (b *snapshotWriter) blobChunk(c *blobChunk) bool {
@@ -12,7 +15,7 @@ func (l *loader) blob(b *fsmpb.BlobRecord) error {
 	last, _, _ := x.records.Max()
 	if b.Upload <= last || b.Upload > x.lastUpload || b.Size > MaxBlob || b.Written > b.Size || len(b.Tokens) == 0 ||
 		(b.Blob != "") != (b.Written == b.Size) || x.byRef[b.Blob] != nil {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	l.m.putBlob(nil, b)
 	l.missingBytes += int64(b.Written)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // Clients outlive a cluster, and bring its ids, fences, cursors and calls to the cluster that is restored
@@ -29,9 +30,9 @@ func (l lineage) latest() *fsmpb.RestoreRecord {
 	return l[len(l)-1]
 }
 
-func (l lineage) addTo(h hash) hash {
+func (l lineage) addTo(h base.Hash) base.Hash {
 	for _, r := range l {
-		h = h.pair(r.LastTask, r.SkippedTo).pair(uint64(r.At), uint64(r.Mark))
+		h = h.Pair(r.LastTask, r.SkippedTo).Pair(uint64(r.At), uint64(r.Mark))
 	}
 	return h
 }
@@ -68,13 +69,13 @@ func (m *Machine) issued(id uint64) bool {
 // unknown client is then newer than the backup, and none of its calls is in this table.
 func (m *Machine) recentlyRestored() bool {
 	r := m.restores.latest()
-	return r != nil && m.now < addTime(r.At, KeepClient)
+	return r != nil && m.now < base.AddTime(r.At, KeepClient)
 }
 
 // beginLineage moves all counters past the numbers of the lost cluster and of earlier restores, and records
 // the restore.
 func (m *Machine) beginLineage(f RebasePoint) {
-	taken, random := max(m.now, m.restores.latest().GetAt()), uint64(hash(0).text(f.RestoreID))
+	taken, random := max(m.now, m.restores.latest().GetAt()), uint64(base.Hash(0).Text(f.RestoreID))
 	r := &fsmpb.RestoreRecord{
 		At: max(m.now, f.Now), LastTask: m.lastTask,
 		Mark: (m.RestoreMark()+uint32(random%(restoreMarks-1)))%restoreMarks + 1,

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // A local snapshot is for the master that has written it. It has the format of snapshots with another
@@ -162,7 +163,7 @@ func (w *localWriter) keep(b *block) io.ReaderAt {
 	w.scratch = append(append(w.scratch[:0], b.heads...), b.payloads...)
 	piece := w.Keep(w.scratch)
 	if b.kept = nil; piece != nil {
-		b.kept = &keptBlock{piece, crc32.Checksum(w.scratch, castagnoli)}
+		b.kept = &keptBlock{piece, crc32.Checksum(w.scratch, base.Castagnoli)}
 	}
 	return piece
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // The records that only local snapshots have. Of the blocks that they name, the heads are read to build
@@ -27,7 +28,7 @@ func damagedFile(err error) error {
 // storedBlock takes up a block, to which later records point.
 func (l *loader) storedBlock(r *fsmpb.BlockRecord) (err error) {
 	if l.version != localVersion || r.Items == 0 || r.Items > blockItems || r.Heads == 0 || r.Heads > r.Size || r.Size > maxFrame {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	b := &block{headBytes: r.Heads, size: r.Size, items: uint16(r.Items)}
 	if r.Finished {
@@ -41,7 +42,7 @@ func (l *loader) storedBlock(r *fsmpb.BlockRecord) (err error) {
 			return err
 		}
 	default:
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	l.m.stores()[storeOf(r)].addBlock(b)
 	return nil
@@ -51,7 +52,7 @@ func (l *loader) storedBlock(r *fsmpb.BlockRecord) (err error) {
 func (l *loader) rows(r *fsmpb.RowsRecord) error {
 	switch {
 	case l.version != localVersion:
-		return errInconsistent
+		return base.ErrInconsistent
 	case r.Requests:
 		return loadRows(l, &l.m.requests.store, r.Rows, &l.m.requests.last, l.addRequest)
 	case r.Blobs:
@@ -66,7 +67,7 @@ func (l *loader) addPackedTask(t *Task) error {
 		return l.addTask(t)
 	}
 	if (taskFormat{}).weigh(t) == 0 || !l.acceptTask(t) {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	l.m.sum += t.submittedHash + t.hashChanging()
 	return l.index(t)

@@ -1,6 +1,10 @@
 package fsm
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
 
 // Reading and decoding the heads of a local snapshot takes nearly as long as building the indexes from them. So the
 // next rows are read while the last ones are added.
@@ -36,7 +40,7 @@ func (r *rowReader[T, F]) read(out []readRow[T], buffers []taskBuffer) []readRow
 		r.id += c.number()
 		number, offset := c.number(), c.number()
 		if c.bad || number >= uint64(len(blocks)) || blocks[number] == nil || offset&^rowMark >= blockBytes {
-			r.err = errInconsistent
+			r.err = base.ErrInconsistent
 			break
 		}
 		r.loader.prefetch(blocks, int(number))
@@ -93,7 +97,7 @@ func loadRows[T any, F format[T]](l *loader, s *store[T, F], rows []byte, last *
 		for i := 0; i < len(ready) && err == nil; i++ {
 			it := &ready[i]
 			if it.id <= *last {
-				err = errInconsistent
+				err = base.ErrInconsistent
 				return
 			}
 			if l.whole == nil {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // localVersion2 is the version of the local snapshots that format 2 has. They are only read, and all their
@@ -66,7 +67,7 @@ func (v *v2Loader) spilled(l *loader, r *fsmpb.SpilledRecord) error {
 	const offsets, each = 4 * (pageIDs + 1), 8 + 8 + 4
 	const tailBytes = offsets + each*pageIDs + 4
 	if v == nil || r.First%pageIDs != 0 || len(r.Tasks) != pageIDs/8 || r.Payloads > maxFrame || l.m.queueStates[r.Like.GetQueue()] == nil {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	piece, err := l.open(r.Piece)
 	if err != nil {
@@ -87,7 +88,7 @@ func (v *v2Loader) spilled(l *loader, r *fsmpb.SpilledRecord) error {
 		}
 		from, to, own := le.Uint32(tail[4*i:]), le.Uint32(tail[4*i+4:]), tail[offsets+each*i:]
 		if from > to || to > r.Payloads {
-			return errInconsistent
+			return base.ErrInconsistent
 		}
 		if err := verify(b[from:to], le.Uint32(own[16:])); err != nil {
 			return damagedFile(err)
@@ -106,7 +107,7 @@ func (v *v2Loader) spilled(l *loader, r *fsmpb.SpilledRecord) error {
 // group takes up a group, of which the next records name the tasks.
 func (v *v2Loader) group(r *fsmpb.GroupRecord) error {
 	if v == nil || r.Size > maxFrame {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	v.groups = append(v.groups, r)
 	return nil
@@ -115,7 +116,7 @@ func (v *v2Loader) group(r *fsmpb.GroupRecord) error {
 // grouped loads the tasks of one page that are in groups.
 func (v *v2Loader) grouped(l *loader, r *fsmpb.GroupedRecord) error {
 	if v == nil || r.First%pageIDs != 0 || len(r.Groups) > pageIDs {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	indexes := r.At
 	for i, number := range r.Groups {
@@ -123,7 +124,7 @@ func (v *v2Loader) grouped(l *loader, r *fsmpb.GroupedRecord) error {
 			continue
 		}
 		if int(number) > len(v.groups) || len(indexes) == 0 {
-			return errInconsistent
+			return base.ErrInconsistent
 		}
 		g, err := v.load(l, number)
 		if err != nil {
@@ -131,7 +132,7 @@ func (v *v2Loader) grouped(l *loader, r *fsmpb.GroupedRecord) error {
 		}
 		t := g.task(int(indexes[0]), r.First+uint64(i))
 		if indexes = indexes[1:]; t == nil {
-			return errInconsistent
+			return base.ErrInconsistent
 		}
 		if err := v.add(l, t); err != nil {
 			return err
@@ -174,11 +175,11 @@ func decodeV2Group(m *Machine, b []byte) (*v2Group, error) {
 		return nil, fmt.Errorf("ended tasks: unknown field: %w", ErrNewer)
 	}
 	if len(g.Common) == 0 || len(g.Packed) < 2*int(g.Tasks) || len(g.ExtrasOf) != 0 && len(g.ExtrasOf) != int(g.Tasks) {
-		return nil, errInconsistent
+		return nil, base.ErrInconsistent
 	}
 	q := m.queueStates[g.Common[0].Queue]
 	if q == nil {
-		return nil, errInconsistent
+		return nil, base.ErrInconsistent
 	}
 	for _, c := range g.Common {
 		g.common = append(g.common, taskOf(c, q))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -28,7 +29,7 @@ type loader struct {
 
 	broadcasts []*Task
 
-	sum hash // of all tasks and blobs, from the snapshot
+	sum base.Hash // of all tasks and blobs, from the snapshot
 
 	unfinished  index.IDSet // tasks with a request id that have not ended
 	replaceable index.IDSet // those of them with a unique key
@@ -249,13 +250,13 @@ func (l *loader) meta(r *fsmpb.Meta) error {
 	m.growth.load(r)
 	m.blobs.lastUpload, m.blobs.limit, m.blobs.rejected = r.LastUpload, r.BlobLimit, r.BlobsRejected
 	m.roomReview, m.oldCallers = r.RoomReview, r.OldCallers
-	m.chain, l.sum = hash(r.HashChain), hash(r.HashSum)
+	m.chain, l.sum = base.Hash(r.HashChain), base.Hash(r.HashSum)
 	return consistentIf(r.Level > 0 && r.Now >= 0 && len(r.DeadRetries) <= MaxDeadRetries && l.restores(r.Restores) && l.tokens(r) && l.archive(r.Archive))
 }
 
 func (l *loader) member(r *fsmpb.MemberRecord) error {
 	if r.Member == nil {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	last, _, some := l.m.members.Max()
 	l.m.members.Set(r.Member.GetName(), r.Member)
@@ -265,7 +266,7 @@ func (l *loader) member(r *fsmpb.MemberRecord) error {
 func (l *loader) queue(r *fsmpb.QueueRecord) error {
 	last, _, some := l.m.queues.Max()
 	if some && last >= r.Name || r.Name == "" || r.Settings == nil || l.m.queues.Len() >= l.m.maxQueues() {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	q := l.m.ensureQueue(r.Name)
 	if q.rec.named && !r.Named {
@@ -311,7 +312,7 @@ func (l *loader) session(r *fsmpb.SessionRecord) error {
 	last, _, _ := l.m.sessions.Max()
 	if r.Id <= last || r.Id > l.m.lastSession || r.Slots > MaxSlots || w == nil || w.session != nil ||
 		w.rec.boot != r.Boot || r.Ending != (r.EndingCause != 0) {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	s := &sessionState{drained: w.rec.drained, token: w.rec.token, rec: sessionOf(r, l.m.epoch)}
 	s.queues = make([]*queueState, len(s.rec.Queues))
@@ -320,7 +321,7 @@ func (l *loader) session(r *fsmpb.SessionRecord) error {
 	s.ability = abilityOf(s.rec)
 	s.taken = make([]uint64, len(s.rec.Has))
 	if s.weighted != (len(r.Served) > 0) || s.weighted && len(r.Served) != len(r.Queues) {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	for _, q := range s.rec.Queues {
 		l.m.queueUsers[q.Queue]++
@@ -344,11 +345,11 @@ func (l *loader) client(r *fsmpb.ClientRecord) error {
 	last, _, some := l.m.clients.Max()
 	c := &client{epoch: l.m.epoch, id: string(r.Client), ackedBelow: r.AckedBelow, usedAt: r.UsedAt}
 	if some && last >= c.id || r.UsedAt < 0 || len(r.Calls) > MaxCallsPerClient {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	for i, a := range r.Calls {
 		if i > 0 && r.Calls[i-1].Seq >= a.Seq {
-			return errInconsistent
+			return base.ErrInconsistent
 		}
 		if err := outcomeFault(a.Outcome); err != nil {
 			return err
@@ -369,7 +370,7 @@ func (l *loader) schedule(r *fsmpb.ScheduleRecord) error {
 	s := scheduleOf(r)
 	if some && last >= s.Name || s.Name == "" || s.Task == nil || s.Version == 0 || s.Version > l.m.lastVersion ||
 		s.Jitter < 0 || len(s.History) > KeepRuns || s.NextFire < 0 || s.NextFire > 0 && !s.Planned || s.cancelBelow > l.m.lastTask+1 || l.m.schedules.Len() >= MaxSchedules {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	l.m.schedules.Set(s.Name, s)
 	l.m.indexSchedule(nil, s)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 func (l *loader) batch(r *fsmpb.BatchRecord) error {
@@ -18,7 +19,7 @@ func (l *loader) batch(r *fsmpb.BatchRecord) error {
 		committed != (r.First != 0) || !committed && (r.Unpacked != 0 || r.FinishedAt != 0 || r.CancelledAt != 0) ||
 		committed && (r.Total == 0 && !l.m.atLevel(feature.EmptyBatches) || end > l.m.lastTask+1 || r.Widest > r.Total) ||
 		r.CancelledAt != 0 && (r.CancelFrom < r.First || r.CancelFrom > end) {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	b := &batchState{rec: batchOf(r, l.m.epoch)}
 	l.m.batches.Set(r.Id, b.rec)
@@ -31,7 +32,7 @@ func (l *loader) batch(r *fsmpb.BatchRecord) error {
 func (l *loader) chunk(r *fsmpb.ChunkRecord) error {
 	b := l.m.batchStates[r.Batch]
 	if b == nil {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	if len(r.Tasks) == 0 { // old snapshots have some
 		return nil
@@ -44,15 +45,15 @@ func (l *loader) chunk(r *fsmpb.ChunkRecord) error {
 		next = r.Offset
 	}
 	if r.Offset != next || c.end() <= b.rec.created || c.end() > b.rec.total {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	for _, spec := range r.Tasks {
 		if l.m.queueStates[queueName(spec.GetQueue())] == nil || spec.GetRequestId() != "" {
-			return errInconsistent
+			return base.ErrInconsistent
 		}
 		for _, item := range spec.GetAfterItems() {
 			if uint64(item) >= b.rec.maxParentItem {
-				return errInconsistent
+				return base.ErrInconsistent
 			}
 		}
 	}

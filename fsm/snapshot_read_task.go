@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // task loads the record of a task.
@@ -15,7 +16,7 @@ func (l *loader) task(r *fsmpb.TaskRecord) error {
 	case r.Next && l.lastTask.asSubmitted():
 		l.lastTask = nextTask(l.lastTask, r)
 	case r.Next || q == nil:
-		return errInconsistent
+		return base.ErrInconsistent
 	default:
 		l.lastTask = taskOf(r, q)
 	}
@@ -43,9 +44,9 @@ func (l *loader) addTask(t *Task) error {
 		return nil
 	}
 	if !l.acceptTask(t) {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
-	if mutated("M3") && t.State == Ready && t.ID == l.m.lastTask {
+	if base.Mutated("M3") && t.State == Ready && t.ID == l.m.lastTask {
 		return nil
 	}
 	l.m.rehash(nil, t)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // A whole snapshot has the request ids in alphabetical order up to level 3, so writing and reading it
@@ -62,7 +63,7 @@ func (l *loader) request(record *fsmpb.RequestRecord) error {
 		return consistentIf(sorted)
 	}
 	if last := l.lastRequest; l.version != localVersion && last != nil && last.createdAt == r.createdAt && last.id >= r.id {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	return l.addRequest(r)
 }
@@ -86,15 +87,15 @@ func (l *loader) addRequest(r *request) error {
 	l.lastRequest = r
 	switch {
 	case r.id == "" || r.task == 0 || r.task > l.m.lastTask || r.createdAt < 0 || last != nil && last.createdAt > r.createdAt:
-		return errInconsistent
+		return base.ErrInconsistent
 	case l.whole != nil:
 		l.whole.requests.add(r)
 		return nil
 	case r.number != 0:
 		all.index(r)
 	case !l.consistentRequest(r):
-		return errInconsistent
-	case mutated("M14") && r.task%7 == 0:
+		return base.ErrInconsistent
+	case base.Mutated("M14") && r.task%7 == 0:
 		return nil
 	default:
 		all.add(r)

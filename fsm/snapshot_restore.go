@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // Restore reads a snapshot into a new table. On any error the result is nil. ErrNewer: a newer
@@ -90,7 +92,7 @@ func readBlock(r io.Reader, b *bytes.Buffer) (payload []byte, end bool, err erro
 	if _, err := io.CopyN(b, r, int64(n)); err != nil {
 		return nil, false, endsEarly(err)
 	}
-	if crc32.Checksum(b.Bytes(), castagnoli) != sum {
+	if crc32.Checksum(b.Bytes(), base.Castagnoli) != sum {
 		return nil, false, fmt.Errorf("snapshot block checksum: %w", ErrCorrupt)
 	}
 	return b.Bytes(), end, nil

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // TestRestoreRefuses flips every bit pattern that matters and cuts at every length.
@@ -99,7 +100,7 @@ func snapshotOf(tb reporter, records []*fsmpb.Record) []byte {
 			n = 0
 		}
 		b = binary.BigEndian.AppendUint32(b, n)
-		b = binary.BigEndian.AppendUint32(b, crc32.Checksum(p, castagnoli))
+		b = binary.BigEndian.AppendUint32(b, crc32.Checksum(p, base.Castagnoli))
 		b = append(b, p...)
 	}
 	return b

@@ -5,15 +5,14 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // Checks of a snapshot's records, beyond their checksums.
 
-var errInconsistent = fmt.Errorf("inconsistent: %w", ErrCorrupt)
-
 func consistentIf(ok bool) error {
 	if !ok {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"io"
 
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/internal/codec/protofast"
 )
 
@@ -69,7 +70,7 @@ func (w *blockWriter) begin(id uint64, payload []byte) {
 	w.number(id)
 	w.number(uint64(w.payloadBytes))
 	w.number(uint64(len(payload)))
-	w.Buf = binary.LittleEndian.AppendUint32(w.Buf, crc32.Checksum(payload, castagnoli))
+	w.Buf = binary.LittleEndian.AppendUint32(w.Buf, crc32.Checksum(payload, base.Castagnoli))
 	w.payloads = append(w.payloads, payload)
 	w.payloadBytes += len(payload)
 }
@@ -77,7 +78,7 @@ func (w *blockWriter) begin(id uint64, payload []byte) {
 func (w *blockWriter) end() {
 	head := w.Buf[w.items[len(w.items)-1].at:]
 	binary.LittleEndian.PutUint32(head, uint32(len(head)-headPrefix))
-	binary.LittleEndian.PutUint32(head[4:], crc32.Checksum(head[headPrefix:], castagnoli))
+	binary.LittleEndian.PutUint32(head[4:], crc32.Checksum(head[headPrefix:], base.Castagnoli))
 }
 
 // number appends in place, which unlike binary.AppendUvarint stores only the new length.

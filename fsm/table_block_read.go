@@ -8,6 +8,8 @@ import (
 	"hash/crc32"
 	"io"
 	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // itemPart is how much of a packed item is read.
@@ -203,7 +205,7 @@ func readChecked(r io.ReaderAt, b []byte, at int64, sum uint32) error {
 }
 
 func verify(b []byte, sum uint32) error {
-	if got := crc32.Checksum(b, castagnoli); got != sum {
+	if got := crc32.Checksum(b, base.Castagnoli); got != sum {
 		return fmt.Errorf("checksum %x, want %x", got, sum)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // unhashed are fields that follow from hashed ones: the worker of an attempt follows from the
@@ -83,7 +84,7 @@ func TestHashSeesEveryField(t *testing.T) {
 
 // TestHashSeesSteps changes each field of a recorded step, and of what a task waits for.
 func TestHashSeesSteps(t *testing.T) {
-	record := func(done Step, wait Wait) hash {
+	record := func(done Step, wait Wait) base.Hash {
 		s := &Steps{Parked: true}
 		done.LastFence++
 		wait.Fence++
@@ -125,25 +126,6 @@ func TestHashSeesSteps(t *testing.T) {
 		}
 		if change(reflect.ValueOf(&w).Elem().FieldByIndex(field.Index)); record(Step{}, w) == base {
 			t.Errorf("another Wait.%s has the same hash", field.Name)
-		}
-	}
-}
-
-// TestHashOfBytes: neither lengths nor the bytes behind the last whole word are lost.
-func TestHashOfBytes(t *testing.T) {
-	seen := map[hash]int{}
-	for n := range 40 {
-		h := hash(0).bytes(make([]byte, n))
-		if at, ok := seen[h]; ok {
-			t.Errorf("%d and %d zero bytes have the same hash", at, n)
-		}
-		seen[h] = n
-		for i := range n {
-			b := make([]byte, n)
-			b[i] = 1
-			if hash(0).bytes(b) == h {
-				t.Errorf("byte %d of %d does not count", i, n)
-			}
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
@@ -24,7 +25,7 @@ func (m *Machine) changed(q *queueState, old, t *Task) {
 	}
 	m.rehash(old, t)
 	m.reindex(q, old, t)
-	if len(m.blobs.attempts) > 0 && old != nil && old.Fence != t.Fence && !(mutated("S49") && t.State == Ready) {
+	if len(m.blobs.attempts) > 0 && old != nil && old.Fence != t.Fence && !(base.Mutated("S49") && t.State == Ready) {
 		m.releaseUploads(old.Fence)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // DiskBlock is a block of packed tasks, idempotency keys or blobs that is on disk. It can be checked without the
@@ -100,7 +101,7 @@ func (s *Spill) Check(r io.Reader, read func(bytes int) error) error {
 		for version == localVersion && len(records) > 0 {
 			raw, n := protowire.ConsumeBytes(records)
 			if n < 0 {
-				return errInconsistent
+				return base.ErrInconsistent
 			}
 			records = records[n:]
 			size, err := s.checkRecord(raw, &buf)
@@ -128,7 +129,7 @@ func (s *Spill) checkRecord(raw []byte, buf *[]byte) (size int, err error) {
 	case len(b.GetBytes()) > 0:
 		return 0, nil
 	case s.Open == nil || b.GetHeads() > b.GetSize() || b.GetSize() > maxFrame:
-		return 0, errInconsistent
+		return 0, base.ErrInconsistent
 	}
 	piece, err := s.Open(b.GetPiece())
 	if err == nil {

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"testing"
 	"weak"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // TestTaskTable compares a table and the copies taken of it with maps.
@@ -53,7 +55,7 @@ func TestTaskTable(t *testing.T) {
 func someTask(id uint64, rnd *rand.Rand) *Task {
 	t := &Task{
 		ID: id, Generation: 1, State: Ready, Options: &Options{Queue: "q", Priority: rnd.Int32N(3) - 1}, Attempt: &noAttempt, ResultFields: &noResultFields,
-		Payload: bytes.Repeat([]byte{byte(id)}, int(1+id%4)), SubmittedAt: 1 + rnd.Int64N(9), EligibleAt: rnd.Int64N(9), submittedHash: hash(rnd.Uint64()),
+		Payload: bytes.Repeat([]byte{byte(id)}, int(1+id%4)), SubmittedAt: 1 + rnd.Int64N(9), EligibleAt: rnd.Int64N(9), submittedHash: base.Hash(rnd.Uint64()),
 	}
 	switch rnd.IntN(200) {
 	case 0:

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // taskTable holds the tasks by id.
@@ -159,7 +160,7 @@ func (taskFormat) decode(r *blockReader, id uint64, head, payload []byte) *Task 
 	t := &own.Task
 	*t = Task{ID: id, State: State(has >> 3), Payload: payload, Attempt: &noAttempt, ResultFields: &noResultFields}
 	t.Options = r.optionsOf(c.bytes())
-	t.submittedHash, t.SubmittedAt = hash(c.fixed()), int64(c.fixed())
+	t.submittedHash, t.SubmittedAt = base.Hash(c.fixed()), int64(c.fixed())
 	t.EligibleAt, t.ExpiresAt, t.FinishedAt = t.SubmittedAt+c.signed(), c.signed(), c.signed()
 	t.Generation, t.Attempts, t.Failures = uint32(c.number()), uint32(c.number()), uint32(c.number())
 	t.Crashes, t.SoloCrashes = uint32(c.number()), uint32(c.number())

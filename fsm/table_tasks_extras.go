@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/fsmpb"
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
 
 // Ordinary extras are those that applications give to any task: keys, labels, a trace, a batch and a
 // deadline. They are packed without protobuf.
@@ -32,7 +35,7 @@ func (x *TaskExtras) appendOrdinary(w *blockWriter) {
 		trace = *x.Trace
 	}
 	w.number(x.Batch)
-	w.number(bit(x.UntilStart))
+	w.number(base.Bit(x.UntilStart))
 	w.signed(x.TimeLimit)
 	w.signed(x.TimeLimitAt)
 	w.bytes(trace.Parent)

@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/taskraft/taskraft/fsm/internal/base"
+
 // State is a task's state; lifecycle.go decides every change.
 type State uint8
 
@@ -86,7 +88,7 @@ type Task struct {
 
 	Ended []EndedAttempt // oldest first, at most KeepEnded
 
-	submittedHash hash // hashSubmitted's result, from put on: a trimmed task's payload need not be read again
+	submittedHash base.Hash // hashSubmitted's result, from put on: a trimmed task's payload need not be read again
 }
 
 // Attempt is the attempt that runs a task (Running, Stopping) or, if Redeemable, the last one: it
@@ -253,7 +255,7 @@ func (t *Task) expiry() int64 {
 	if t.Attempts > 0 {
 		return t.timeLimitAt()
 	}
-	return earliest(t.ExpiresAt, t.timeLimitAt())
+	return base.Earliest(t.ExpiresAt, t.timeLimitAt())
 }
 
 // timeLimitAt is the deadline of the whole task; 0: it has none.
@@ -271,7 +273,7 @@ func (t *Task) due() int64 {
 	switch t.State {
 	case Scheduled:
 		if s := t.Steps(); s.Parked {
-			return earliest(earliest(s.due(), t.Extras.Deferral.GetUntil()), t.expiry())
+			return base.Earliest(base.Earliest(s.due(), t.Extras.Deferral.GetUntil()), t.expiry())
 		}
 		if at := t.expiry(); at != 0 && at < t.EligibleAt || t.waiting() {
 			return at

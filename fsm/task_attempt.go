@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -34,7 +35,7 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 		case o == Accepted:
 			o = m.succeed(m.queueNamed(t.Queue), t, it)
 		case o == SignalPending:
-		case mutated("M18") && o == AlreadyTerminal:
+		case base.Mutated("M18") && o == AlreadyTerminal:
 			late := *t
 			late.editResultFields().Result = it.GetResult()
 			m.tasks.Set(t.ID, &late)
@@ -110,7 +111,7 @@ func (m *Machine) checkFence(r attemptReport) (t *Task, o Outcome) {
 	if r.fence == 0 {
 		return nil, UnknownTask
 	}
-	if r.fence == t.Fence || mutated("M5") && t.State == Running && r.worker == t.Worker {
+	if r.fence == t.Fence || base.Mutated("M5") && t.State == Running && r.worker == t.Worker {
 		switch {
 		case r.worker != t.Worker || r.boot != t.Boot:
 			return nil, UnknownTask

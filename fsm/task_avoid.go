@@ -3,6 +3,8 @@ package fsm
 import (
 	"encoding/binary"
 	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // A worker can report that the cause of a failure may be its own machine. The task then avoids that session, as long as
@@ -59,7 +61,7 @@ func (m *Machine) avoid(q *queueState, t *Task) bool {
 
 // passesOver reports whether tasks wait for another session than s.
 func (q *queueState) passesOver(s *sessionState, a avoidance, require []Label, needs []Amount) bool {
-	return slices.Contains(a.sessions, s.rec.ID) && q.hasOtherSession(s, a, require, needs) && !mutated("S47")
+	return slices.Contains(a.sessions, s.rec.ID) && q.hasOtherSession(s, a, require, needs) && !base.Mutated("S47")
 }
 
 func (q *queueState) hasOtherSession(avoided *sessionState, a avoidance, require []Label, needs []Amount) bool {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -115,7 +116,7 @@ func (m *Machine) indexBlobs(old, t *Task) {
 		m.blobs.own(refsIn(is), 1)
 		m.blobs.own(refsIn(was), -1)
 	}
-	if mutated("S49b") {
+	if base.Mutated("S49b") {
 		return
 	}
 	gone, added := sinceAppend(old.Steps().blobs, t.Steps().blobs)
@@ -135,14 +136,14 @@ func (t *Task) spareKey(class recordClass) (_ index.Key, ok bool) {
 	if t.Extras.Plain() || class != ordinaryRecord && (class != retryInput || !t.Extras.Called) || t.Blobs() == nil && len(t.Steps().blobs) == 0 {
 		return index.Key{}, false
 	}
-	return index.Key{At: addTime(t.FinishedAt, KeepResultBlob*int64(bit(t.Blobs().GetResult() != ""))), ID: t.ID}, true
+	return index.Key{At: base.AddTime(t.FinishedAt, KeepResultBlob*int64(base.Bit(t.Blobs().GetResult() != ""))), ID: t.ID}, true
 }
 
 // discardBlobs sets the deadlines of the blobs of a record that is removed. A client that has waited for the task
 // still has to download its result.
 func (m *Machine) discardBlobs(t *Task, why TrimReason) {
 	if why != TrimDeleted {
-		m.editBlob(t.Blobs().GetResult(), func(b *fsmpb.BlobRecord) { b.Deadline = max(b.Deadline, addTime(t.FinishedAt, KeepResultBlob)) })
+		m.editBlob(t.Blobs().GetResult(), func(b *fsmpb.BlobRecord) { b.Deadline = max(b.Deadline, base.AddTime(t.FinishedAt, KeepResultBlob)) })
 		return
 	}
 	for _, ref := range t.OwnedBlobs() {

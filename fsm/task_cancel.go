@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/fsmpb"
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
 
 // cancel cancels tasks (S14): waiting ones at once, running ones as soon as they have stopped.
 func (m *Machine) cancel(c *fsmpb.Cancel) Result {
@@ -18,7 +21,7 @@ func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 			outcomes[i] = Duplicate
 		case t.State.Terminal():
 			outcomes[i] = AlreadyTerminal
-		case mutated("M19") && t.State == Ready:
+		case base.Mutated("M19") && t.State == Ready:
 			outcomes[i] = Accepted
 		default:
 			m.cancelTask(m.queueStates[t.Queue], t, reason)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // When a caller finishes, moves, or starts after a retry, each of its children gets a visit, which may plan
@@ -79,7 +80,7 @@ func (m *Machine) settleCalls() {
 	for i := 0; i < len(m.callWork); i++ { // it grows meanwhile
 		if work := m.callWork[i]; work.what != visitCalled {
 			m.doCallWork(work)
-		} else if m.budget > 0 || mutated("S36") {
+		} else if m.budget > 0 || base.Mutated("S36") {
 			m.visit(work.task)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // A workflow has been accepted, so a child task without room cannot be rejected as a submit is. It is
@@ -85,10 +86,10 @@ func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferr
 	}
 	d := &fsmpb.DeferralRecord{What: why, Fence: t.Fence, Tries: t.deferral().GetTries() + 1, FirstFence: began.fence, Since: began.at}
 	if len(t.Steps().Calls)+len(fsmpb.CallsOf(admitted)) > 0 {
-		d.Until, d.Tries = addTime(m.now, deferralDelay), 1
+		d.Until, d.Tries = base.AddTime(m.now, deferralDelay), 1
 	}
 	if why.Wait > 0 {
-		d.Until = addTime(addTime(m.now, why.Wait), backoff(t.ID, d.Tries, rateBackoffBase, rateBackoffMax))
+		d.Until = base.AddTime(base.AddTime(m.now, why.Wait), backoff(t.ID, d.Tries, rateBackoffBase, rateBackoffMax))
 	}
 	t.editExtras().Deferral = d
 	return admitted, true

@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // TaskExtras holds the fields that most tasks do not use: a task without any of them has a nil
@@ -17,8 +18,8 @@ type TaskExtras struct {
 	Trace          *Trace  // nil: it is not traced
 	*RareExtras            // never nil: noRareExtras if there are none
 
-	shared     uint16 // its number in Machine.keyExtras, where it is or was; 0: it may have more than a key
-	sharedHash hash   // hashSubmitted's result, if it is shared
+	shared     uint16    // its number in Machine.keyExtras, where it is or was; 0: it may have more than a key
+	sharedHash base.Hash // hashSubmitted's result, if it is shared
 }
 
 // RareExtras are the extras that tie a task to other tasks, or to indexes of their own.
@@ -212,7 +213,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *
 			x.BatchFirst, x.BatchTotal = b.first, uint32(b.total)
 		}
 		if spec.GetDeadline() > 0 && x.Broadcast == nil {
-			x.TimeLimit, x.TimeLimitAt = spec.GetDeadline(), addTime(cmp.Or(from.at, m.now), spec.GetDeadline())
+			x.TimeLimit, x.TimeLimitAt = spec.GetDeadline(), base.AddTime(cmp.Or(from.at, m.now), spec.GetDeadline())
 		}
 	}
 	return q.internExtras(x)

@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
@@ -76,7 +77,7 @@ func (m *Machine) fanOutIsFull(caller uint64, f *FanOut) bool {
 }
 
 func (m *Machine) retriedCallMustWait(t *Task) bool {
-	return t.called() && m.fanOutIsFull(t.Extras.Follows, t.Extras.FanOut) && !mutated("S37")
+	return t.called() && m.fanOutIsFull(t.Extras.Follows, t.Extras.FanOut) && !base.Mutated("S37")
 }
 
 // indexFanOut updates the fan-out of a task from old, which may be absent, to t.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -106,7 +107,7 @@ func (m *Machine) indexPins(old, t *Task) {
 	if was != is {
 		m.spend((len(x.After) + old.Steps().Len()) / partsPerTransition)
 	}
-	if x.ReadsInputs && was != is && !mutated("S26") {
+	if x.ReadsInputs && was != is && !base.Mutated("S26") {
 		for _, p := range x.After {
 			m.repinTask(p.Task, was, is)
 		}

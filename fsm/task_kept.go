@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -34,15 +35,15 @@ type keptHandler struct {
 	handlerReports
 }
 
-func (k keptHandler) addTo(h hash) hash {
+func (k keptHandler) addTo(h base.Hash) base.Hash {
 	if k == (keptHandler{}) {
 		return h
 	}
-	h = h.pair(k.fence, k.session).pair(k.asked, bit(k.reserved)).pair(uint64(k.lapses), uint64(k.advisedFrom))
+	h = h.Pair(k.fence, k.session).Pair(k.asked, base.Bit(k.reserved)).Pair(uint64(k.lapses), uint64(k.advisedFrom))
 	if k.handlerReports == (handlerReports{}) {
 		return h
 	}
-	return h.pair(k.dropped, k.settled).pair(k.cutOff, uint64(k.replayAt)).pair(bit(k.reported), bit(k.timedOut)).word(uint64(k.replayLimit))
+	return h.Pair(k.dropped, k.settled).Pair(k.cutOff, uint64(k.replayAt)).Pair(base.Bit(k.reported), base.Bit(k.timedOut)).Word(uint64(k.replayLimit))
 }
 
 func (k keptHandler) record() *fsmpb.KeptRecord {
@@ -148,7 +149,7 @@ func (m *Machine) reserve(t *Task) bool {
 	if t.keeper() == nil || session == nil || session.rec.Draining || session.drained {
 		return false
 	}
-	s.handler.reserved, s.WakeAt = true, addTime(m.now, reserveBase+reservePerStep*int64(len(s.Done)))
+	s.handler.reserved, s.WakeAt = true, base.AddTime(m.now, reserveBase+reservePerStep*int64(len(s.Done)))
 	m.emit(Event{Kind: SessionAwaited, Session: s.handler.session})
 	return true
 }

@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
 
 // A worker of level 5 reports nothing about a handler that it keeps. Its task therefore wakes when the keep time lapses.
 
@@ -8,8 +12,8 @@ import "slices"
 const MaxKeep = 600 * Second
 
 func (m *Machine) wakeAfterKeep(s *Steps, keep int64) {
-	if !mutated("S45") {
-		s.WakeAt = addTime(m.now, min(keep, MaxKeep))
+	if !base.Mutated("S45") {
+		s.WakeAt = base.AddTime(m.now, min(keep, MaxKeep))
 	}
 }
 

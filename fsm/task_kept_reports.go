@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/fsmpb"
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
 
 // A handler that may have unfinished work outside steps is suspended with a timer, which its worker cancels by reporting
 // it as settled. If the worker is lost or has cut that work off, the task is replayed once. No wait has ended then, so it
@@ -27,8 +30,8 @@ type handlerReports struct {
 func (m *Machine) awaitReports(k *keptHandler, fence uint64, c *fsmpb.SuspendedHandler) {
 	k.note(fence, &fsmpb.HandlerReport{Dropped: !c.GetKept(), CutOff: c.GetCutOff()})
 	if c.GetReplayAfter() > 0 && k.settled != fence {
-		k.replayLimit = addTime(m.now, min(c.GetReplayAfter(), MaxReplayAfter))
-		k.replayAt = min(k.replayLimit, addTime(m.now, workerCheckEvery))
+		k.replayLimit = base.AddTime(m.now, min(c.GetReplayAfter(), MaxReplayAfter))
+		k.replayAt = min(k.replayLimit, base.AddTime(m.now, workerCheckEvery))
 	}
 }
 
@@ -95,7 +98,7 @@ func (m *Machine) endReplayTimer(t *Task) bool {
 		return false
 	}
 	if k.replayLimit > m.now && m.sessionStates[k.session] != nil {
-		k.replayAt = min(k.replayLimit, addTime(m.now, workerCheckEvery))
+		k.replayAt = min(k.replayLimit, base.AddTime(m.now, workerCheckEvery))
 		return false
 	}
 	k.dropped = k.fence

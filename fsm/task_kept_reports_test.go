@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 func TestHandlerReports(t *testing.T) {
@@ -34,8 +35,8 @@ func TestHandlerReports(t *testing.T) {
 				}}),
 				stepCmd("w01", &fsmpb.StepDone{Task: id, Fence: fence, Handler: c.report, Resume: c.resume}),
 			}
-			w.do(commands[bit(overtakes)])
-			w.do(commands[bit(!overtakes)])
+			w.do(commands[base.Bit(overtakes)])
+			w.do(commands[base.Bit(!overtakes)])
 			w.m = restored(t, snapshotBytes(t, w.m))
 			if c.signal {
 				w.send(id, "a")

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // A task must not run because the record of a parent that failed is gone (S34). So the table keeps the ids
@@ -54,7 +55,7 @@ func (m *Machine) hasFailed(parent uint64) bool {
 		return t.State.Terminal() && t.State != Succeeded
 	}
 	_, lost := m.lostParents.Get(parent)
-	return lost && !mutated("S34")
+	return lost && !base.Mutated("S34")
 }
 
 // parentsOfRetry returns the parents that must not have failed if t is to be retried. Before level 2 a

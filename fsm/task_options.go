@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/internal/codec/protofast"
 )
 
@@ -63,18 +64,18 @@ func (o *Options) Describe(s *fsmpb.TaskSpec) {
 }
 
 // hashLater adds the options that feature level 1 lacks. Each counts only if it is set, so that older hashes hold.
-func (o *Options) hashLater(h hash) hash {
+func (o *Options) hashLater(h base.Hash) base.Hash {
 	if o.Program != "" {
-		h = h.text(o.Program)
+		h = h.Text(o.Program)
 	}
 	if o.Maker != 0 {
-		h = h.word(o.Maker)
+		h = h.Word(o.Maker)
 	}
 	if o.QueueRetain {
-		h = h.word(1)
+		h = h.Word(1)
 	}
 	if o.CompleteOutput {
-		h = h.word(2)
+		h = h.Word(2)
 	}
 	return h
 }

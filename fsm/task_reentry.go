@@ -5,6 +5,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -15,7 +16,7 @@ func (m *Machine) reentryOutcome(t *Task, c *fsmpb.Change, mover uint64) Outcome
 	if c != nil && c.Payload != nil {
 		size += int64(len(c.Payload)-len(t.Payload)) + blobSize(c.PayloadBlob) - blobSize(t.Blobs().GetPayload())
 	}
-	if o := m.TrustOutcome(t, name, mover); o != Accepted && m.atLevel(feature.TrustedMoves) && !mutated("S38") {
+	if o := m.TrustOutcome(t, name, mover); o != Accepted && m.atLevel(feature.TrustedMoves) && !base.Mutated("S38") {
 		return o
 	}
 	switch q := m.queueStates[name]; {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -205,5 +206,5 @@ func notAfter(start, submitted int64, spec *fsmpb.TaskSpec) int64 {
 	if spec.GetAtLatest() <= 0 {
 		return start
 	}
-	return min(start, addTime(submitted, spec.GetAtLatest()))
+	return min(start, base.AddTime(submitted, spec.GetAtLatest()))
 }

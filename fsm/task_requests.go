@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -18,7 +19,7 @@ type request struct {
 
 // expiry is when a request id may be dropped, if its task has ended or is trimmed by then: the
 // later of KeepRequestID and the task's end.
-func (r *request) expiry() int64 { return addTime(r.createdAt, KeepRequestID) }
+func (r *request) expiry() int64 { return base.AddTime(r.createdAt, KeepRequestID) }
 
 func (m *Machine) maxRequestIDs() int {
 	if !m.atLevel(feature.PackedStorage) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -52,7 +53,7 @@ func (m *Machine) retryOne(t *Task, how retrying) Outcome {
 	case !how.atOnce && m.unsuccessfulParent(t) != 0:
 		return ParentFailed
 	}
-	if o := m.retryOutcomeWith(t, how); o != Accepted && !(mutated("W3") && o == UniqueKeyTaken) {
+	if o := m.retryOutcomeWith(t, how); o != Accepted && !(base.Mutated("W3") && o == UniqueKeyTaken) {
 		return o
 	}
 	if !m.callerMayName(newBlobs(how.change.GetPayloadBlob(), "", nil)) {
@@ -79,7 +80,7 @@ func (m *Machine) retryOutcome(t *Task) Outcome { return m.retryOutcomeWith(t, r
 // retryOutcomeWith is retryOutcome for a retry that may also change the task.
 func (m *Machine) retryOutcomeWith(t *Task, how retrying) Outcome {
 	switch {
-	case t.outdated() && !mutated("S28"):
+	case t.outdated() && !base.Mutated("S28"):
 		return Outdated
 	case how.change != nil && !t.allows(how.change):
 		return NotChangeable

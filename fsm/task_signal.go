@@ -9,6 +9,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -81,7 +82,7 @@ func (m *Machine) signalled(c *fsmpb.Signal, permitted func(*Task) bool) uint64 
 	switch {
 	case c.GetUniqueKey() == "" || !m.atLevel(feature.Workflows):
 		return c.GetTask()
-	case !m.atLevel(feature.VersionSignals) || mutated("W7"):
+	case !m.atLevel(feature.VersionSignals) || base.Mutated("W7"):
 		return m.TaskOfUniqueKey(c.GetUniqueKey())
 	}
 	return m.recipientOf(c, permitted)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -56,7 +57,7 @@ func (m *Machine) unreceived(t *Task, listed []*fsmpb.ReceivedSignals) (position
 	for i := range done {
 		if d := &done[i]; d.sent() {
 			if r := received[d.Name]; r == nil && d.LastFence >= t.Fence || r != nil && d.Index >= r.Count {
-				positions, pending = append(positions, i), pending || r.GetNonePending() && !mutated("S46")
+				positions, pending = append(positions, i), pending || r.GetNonePending() && !base.Mutated("S46")
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // A task's handler may record steps: whatever dies, the next attempt does not do them again, but
@@ -79,8 +80,8 @@ type Steps struct {
 	marks    []byte   // of Done: each new step is searched for, and comparing all names would be most of its cost
 	signals  int      // in Done, with their timeouts
 	bytes    int
-	hash     hash // of Done: no other change of the task hashes it anew
-	openHash hash // of Waits and Calls
+	hash     base.Hash // of Done: no other change of the task hashes it anew
+	openHash base.Hash // of Waits and Calls
 
 	blobs      []string // that steps own
 	blobBytes  int64
@@ -165,7 +166,7 @@ func (s *Steps) find(key StepKey) *Step {
 }
 
 // mark is a byte of the key's hash.
-func (k StepKey) mark() byte { return byte(hash(k.Kind).word(uint64(k.Index)).text(k.Name)) }
+func (k StepKey) mark() byte { return byte(base.Hash(k.Kind).Word(uint64(k.Index)).Text(k.Name)) }
 
 // editSteps gives t, a copy, steps of its own to change.
 func (t *Task) editSteps() *Steps {
@@ -179,23 +180,23 @@ func (t *Task) editSteps() *Steps {
 func (s *Steps) add(step Step) {
 	s.Done, s.marks = append(s.Done, step), append(s.marks, step.mark())
 	s.bytes += step.size()
-	s.signals += int(bit(step.Kind == StepSignal))
-	s.hash = s.hash.word(uint64(step.Kind)).text(step.Name).bytes(step.Result).text(step.ContentType).
-		text(step.Error).word(uint64(step.At)).word(step.Fence).word(step.Task)
+	s.signals += int(base.Bit(step.Kind == StepSignal))
+	s.hash = s.hash.Word(uint64(step.Kind)).Text(step.Name).Bytes(step.Result).Text(step.ContentType).
+		Text(step.Error).Word(uint64(step.At)).Word(step.Fence).Word(step.Task)
 	if step.LastFence != 0 || step.Index != 0 || step.Sender != "" || step.RequestID != "" {
-		s.hash = s.hash.word(step.LastFence).word(uint64(step.Index) | bit(step.Omitted)<<32).text(step.Sender).text(step.RequestID)
+		s.hash = s.hash.Word(step.LastFence).Word(uint64(step.Index) | base.Bit(step.Omitted)<<32).Text(step.Sender).Text(step.RequestID)
 	}
 	if step.Blob != "" {
-		s.hash, s.namesBlobs = s.hash.text(step.Blob), true
+		s.hash, s.namesBlobs = s.hash.Text(step.Blob), true
 		if !step.Omitted {
 			s.blobs, s.blobBytes = append(s.blobs, step.Blob), s.blobBytes+blobSize(step.Blob)
 		}
 	}
 	if step.Unreceived {
-		s.hash = s.hash.word(1)
+		s.hash = s.hash.Word(1)
 	}
 	if step.Ends != nil {
-		s.hash = s.hash.word(uint64(step.Ends.hash()))
+		s.hash = s.hash.Word(uint64(step.Ends.hash()))
 		if step.Task != 0 && step.Fence == 0 && (step.Omitted || step.Error != "") {
 			s.kept = append(s.kept, step.Task)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // The three ways in which a task loses steps. A retry drops the failures that would only fail it
@@ -23,7 +24,7 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 		q.classSteps(t)
 		return
 	}
-	if mutated("S25") && t.called() {
+	if base.Mutated("S25") && t.called() {
 		t.rewrite(nil, nil)
 	}
 	if from != "" {

@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // submit adds all tasks of the command or none of them.
@@ -170,7 +171,7 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 				digest, seen, r.IDs[i] = req.digest, true, req.task
 			}
 			if seen {
-				if digest != spec.GetContentDigest() && !mutated("S3") {
+				if digest != spec.GetContentDigest() && !base.Mutated("S3") {
 					r.Outcomes[i], whole = RequestIDConflict, RequestIDConflict
 				}
 				continue
@@ -251,11 +252,11 @@ func (m *Machine) build(id uint64, spec *fsmpb.TaskSpec, q *queueState, from *or
 	case spec.GetRunAt() > at:
 		t.EligibleAt = spec.GetRunAt()
 	case spec.GetRunAt() == 0 && spec.GetDelay() > 0:
-		t.EligibleAt = addTime(at, spec.GetDelay())
+		t.EligibleAt = base.AddTime(at, spec.GetDelay())
 	}
 	t.EligibleAt = notAfter(t.EligibleAt, at, spec)
 	if spec.GetExpiresIn() > 0 {
-		t.ExpiresAt = addTime(at, spec.GetExpiresIn())
+		t.ExpiresAt = base.AddTime(at, spec.GetExpiresIn())
 	}
 	if !t.Extras.Plain() && len(t.Extras.After) > 0 {
 		t.Extras.Waiting = m.countPendingEdges(t) > 0

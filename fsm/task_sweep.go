@@ -6,6 +6,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
@@ -27,7 +28,9 @@ const (
 )
 
 // String returns the action's name, as in "retry".
-func (a SweepAction) String() string { return name([]string{"cancel", "update", "retry"}, int(a)) }
+func (a SweepAction) String() string {
+	return base.EnumName([]string{"cancel", "update", "retry"}, int(a))
+}
 
 // Sweep is the progress of a sweep; a copy. Matched is the sum of the other three counters.
 type Sweep struct {
@@ -144,7 +147,7 @@ func (m *Machine) changeOne(rec *sweepRecord, t *Task) bool {
 // sweepOne cancels one task of a sweep, unless it has ended or is gone.
 func (m *Machine) sweepOne(rec *sweepRecord, id uint64, t *Task) {
 	rec.left.Remove(id)
-	if t == nil || t.State.Terminal() || t.cancelling() || mutated("W2") && t.State == Running {
+	if t == nil || t.State.Terminal() || t.cancelling() || base.Mutated("W2") && t.State == Running {
 		m.budget--
 		rec.ended++
 		return
@@ -243,7 +246,7 @@ func (l *loader) sweep(r *fsmpb.SweepRecord) error {
 	}
 	if !ok || r.Id <= last || r.Id > m.lastSweep || r.Matched != r.Cancelled+r.Ended+uint64(left.Len()) ||
 		r.FinishedAt != 0 && left.Len() > 0 {
-		return errInconsistent
+		return base.ErrInconsistent
 	}
 	m.sweeps.Set(r.Id, rec)
 	if r.FinishedAt == 0 {

@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/internal/index"
+import (
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/index"
+)
 
 // Unique keys: at most one unfinished task has a given key. The index is a function of the tasks,
 // so a key is free again in the very entry in which its task ends, for whatever reason, starts, or is
@@ -9,7 +12,7 @@ import "github.com/taskraft/taskraft/fsm/internal/index"
 // uniqueKey is the unique key that t holds now; "": none.
 func (t *Task) uniqueKey() string {
 	x := t.Extras
-	if x == nil || x.UniqueKey == "" || !t.unfinished() || x.ReplacedBy != 0 || x.UntilStart && t.hasStarted() || mutated("S20") && t.State == Running {
+	if x == nil || x.UniqueKey == "" || !t.unfinished() || x.ReplacedBy != 0 || x.UntilStart && t.hasStarted() || base.Mutated("S20") && t.State == Running {
 		return ""
 	}
 	return x.UniqueKey

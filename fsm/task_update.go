@@ -6,6 +6,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // An update changes a waiting task, and a retry may change the generation that it starts. The task keeps
@@ -69,7 +70,7 @@ func moves(t *Task, c *fsmpb.Change) bool { return c.Queue != nil && queueName(*
 // change applies a change to a waiting task, or to a finished child, whose start is left to its caller.
 func (m *Machine) change(old *Task, c *fsmpb.Change) {
 	from := m.queueStates[old.Queue]
-	q, start := from, cmp.Or(c.RunAt, addTime(m.now, max(c.GetDelay(), 0)))
+	q, start := from, cmp.Or(c.RunAt, base.AddTime(m.now, max(c.GetDelay(), 0)))
 	if moves(old, c) {
 		q = m.ensureQueue(queueName(*c.Queue))
 	}
@@ -84,7 +85,7 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 	if t.State.Terminal() && c.MaxAttempts != nil {
 		t.Failures = min(t.Failures, max(*c.MaxAttempts, 1))
 	}
-	o.MaxAttempts = max(firstSet(c.MaxAttempts, nil, o.MaxAttempts), t.Failures+uint32(bit(t.unfinished())), 1)
+	o.MaxAttempts = max(firstSet(c.MaxAttempts, nil, o.MaxAttempts), t.Failures+uint32(base.Bit(t.unfinished())), 1)
 	if c.Payload != nil {
 		if input, _ := t.Input(); m.atLevel(feature.Revisions) && (!bytes.Equal(input, c.Payload) || t.InputBlob() != c.PayloadBlob) {
 			t.editExtras().Revision++
@@ -118,8 +119,8 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 			m.reviewRoomBelow(t)
 		}
 	}
-	set := bit(q != from) | bit(c.Priority != nil)<<1 | bit(c.Timeout != nil)<<2 | bit(c.MaxAttempts != nil)<<3 |
-		bit(starts)<<4 | bit(c.Payload != nil)<<5
+	set := base.Bit(q != from) | base.Bit(c.Priority != nil)<<1 | base.Bit(c.Timeout != nil)<<2 | base.Bit(c.MaxAttempts != nil)<<3 |
+		base.Bit(starts)<<4 | base.Bit(c.Payload != nil)<<5
 	m.emit(Event{Kind: TaskUpdated, Task: t, Changed: Changed(set), Name: from.rec.name})
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // A handler may wait for times, signals and called tasks. A wait is open from when an attempt starts
@@ -46,12 +47,12 @@ func (w *Wait) size() int {
 	return len(w.Name) + len(w.Group)
 }
 
-func (w *Wait) hash() hash {
+func (w *Wait) hash() base.Hash {
 	if w.Fence == 0 && !w.Resume {
 		return 0
 	}
-	return hash(w.Fence ^ w.InputDigest).word(uint64(w.Kind) | uint64(w.Index)<<8 | bit(w.Resume)<<40).word(w.Task).word(uint64(w.Limit)).
-		word(uint64(w.Since)).word(uint64(w.Until)).text(w.Name).text(w.Group)
+	return base.Hash(w.Fence ^ w.InputDigest).Word(uint64(w.Kind) | uint64(w.Index)<<8 | base.Bit(w.Resume)<<40).Word(w.Task).Word(uint64(w.Limit)).
+		Word(uint64(w.Since)).Word(uint64(w.Until)).Text(w.Name).Text(w.Group)
 }
 
 // Open yields the open waits: those for times and signals, then the calls.
@@ -133,19 +134,11 @@ func (s *Steps) nextTimer() (next *Wait) {
 
 // due is when a tick must wake a parked task; 0: never.
 func (s *Steps) due() int64 {
-	at := earliest(s.WakeAt, s.handler.replayAt)
+	at := base.Earliest(s.WakeAt, s.handler.replayAt)
 	if w := s.nextTimer(); w != nil {
-		return earliest(w.Until, at)
+		return base.Earliest(w.Until, at)
 	}
 	return at
-}
-
-// earliest returns the earlier of two times, of which 0 is never.
-func earliest(a, b int64) int64 {
-	if a == 0 || b != 0 && b < a {
-		return b
-	}
-	return a
 }
 
 // arrive records a step from outside, and closes the wait for it, which may be nil.
@@ -215,7 +208,7 @@ func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 				sent = len(s.Calls)
 			}
 			if !s.handler.reserved && (s.WakeAt == 0 || t.keeper() != nil) {
-				s.WakeAt = earliest(s.WakeAt, addTime(m.now, wakeDelay*int64(sent)))
+				s.WakeAt = base.Earliest(s.WakeAt, base.AddTime(m.now, wakeDelay*int64(sent)))
 			}
 		default:
 			return true
@@ -316,7 +309,7 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBe
 			m.lastTask++
 			w.Task = m.lastTask
 		case p.GetPatience() > 0 || w.Kind != StepSignal:
-			w.Until = addTime(m.now, max(p.GetPatience(), 0))
+			w.Until = base.AddTime(m.now, max(p.GetPatience(), 0))
 		}
 		if m.atLevel(feature.Workflows) {
 			w.Fence, t.Failures = fence, 0

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -61,8 +62,8 @@ type Tokens struct {
 	removed     []*RemovedToken // oldest first, at most MaxTokens
 	removedID   map[[16]byte]*RemovedToken
 	removedSum  map[[32]byte]*RemovedToken
-	due         int64 // when a tick must look at them; 0: never
-	contentHash hash  // the sum of all of their hashes
+	due         int64     // when a tick must look at them; 0: never
+	contentHash base.Hash // the sum of all of their hashes
 }
 
 // All returns the tokens by name.
@@ -204,6 +205,6 @@ func (t *Tokens) setDue() {
 		}
 	}
 	if len(t.removed) > 0 {
-		soonest(addTime(t.removed[0].At, KeepRemovedToken))
+		soonest(base.AddTime(t.removed[0].At, KeepRemovedToken))
 	}
 }

@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
 
 // expireTokens removes what has expired: tokens, secrets that others have replaced, and what is
 // remembered of removed tokens. A token without a secret that is taken has expired, too, unless it is a
@@ -22,7 +26,7 @@ func (m *Machine) expireTokens() {
 		case p == nil:
 			gone = gone || len(next.Secrets) == 0 && len(t.Secrets) > 0
 		case over(p.KeepUntil) && owners[t.Number]:
-			next.Person = &Person{Claims: p.Claims, LoginAt: p.LoginAt, KeepUntil: addTime(m.now, 24*Hour)}
+			next.Person = &Person{Claims: p.Claims, LoginAt: p.LoginAt, KeepUntil: base.AddTime(m.now, 24*Hour)}
 			tokens.put(new(next))
 		case over(p.KeepUntil):
 			gone = true
@@ -44,7 +48,7 @@ func (m *Machine) expireTokens() {
 		}
 		touched, changed = append(touched, t), append(changed, Event{Kind: kind, Name: t.Name})
 	}
-	for len(tokens.removed) > 0 && over(addTime(tokens.removed[0].At, KeepRemovedToken)) {
+	for len(tokens.removed) > 0 && over(base.AddTime(tokens.removed[0].At, KeepRemovedToken)) {
 		tokens.forgetOldest()
 	}
 	m.replaceTokens(tokens)

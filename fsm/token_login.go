@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -67,9 +68,9 @@ func (m *Machine) login(c *fsmpb.Login) Result {
 		m.lastToken++
 		next.Number, next.Name = m.lastToken, m.allTokens.freeName(c.GetName())
 	}
-	secret.Expires = addTime(m.now, issuer.LoginFor)
+	secret.Expires = base.AddTime(m.now, issuer.LoginFor)
 	next.Secrets = append(slices.Clone(old.Secrets[max(len(old.Secrets)-MaxLogins+1, 0):]), secret)
-	next.Person.LoginAt, next.Person.KeepUntil = m.now, addTime(m.now, KeepPerson)
+	next.Person.LoginAt, next.Person.KeepUntil = m.now, base.AddTime(m.now, KeepPerson)
 	m.storeTokens(m.allTokens.clone(), next)
 	return Result{Outcome: Accepted}
 }

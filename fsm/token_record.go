@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // Tokens are a part of a snapshot's first record: older versions know no other place for them, and
@@ -104,49 +105,42 @@ func (t *Tokens) loadBinding(v *Token, in *fsmpb.TokenRecord) *Token {
 }
 
 // issuerHash is the hash of the whole record.
-func issuerHash(i *fsmpb.Issuer) hash {
-	h := hash(2).word(i.Revision).word(uint64(i.LoginFor)).word(uint64(i.KeysFetched)).list(i.Scopes).list(i.Keys).
-		list([]string{i.Name, i.Url, i.Audience, i.ClientId, i.RedirectUrl, i.Ca, i.AuthorizationUrl, i.TokenUrl, i.UserinfoUrl})
+func issuerHash(i *fsmpb.Issuer) base.Hash {
+	h := base.Hash(2).Word(i.Revision).Word(uint64(i.LoginFor)).Word(uint64(i.KeysFetched)).List(i.Scopes).List(i.Keys).
+		List([]string{i.Name, i.Url, i.Audience, i.ClientId, i.RedirectUrl, i.Ca, i.AuthorizationUrl, i.TokenUrl, i.UserinfoUrl})
 	for _, r := range i.Rules {
-		h = h.text(r.Claim).list(r.Rights)
+		h = h.Text(r.Claim).List(r.Rights)
 	}
 	return h
 }
 
-func (h hash) list(texts []string) hash {
-	for _, s := range texts {
-		h = h.text(s)
-	}
-	return h.word(uint64(len(texts)))
-}
-
 // hash is the hash of the whole record.
-func (t *Token) hash() hash {
-	h := hash(0).word(t.Number).word(t.Revision).text(t.Name).word(uint64(t.Expires)).word(uint64(t.MadeAt)).text(t.MadeBy)
+func (t *Token) hash() base.Hash {
+	h := base.Hash(0).Word(t.Number).Word(t.Revision).Text(t.Name).Word(uint64(t.Expires)).Word(uint64(t.MadeAt)).Text(t.MadeBy)
 	for _, s := range t.Secrets {
-		h = h.bytes(s.ID[:]).bytes(s.Sum[:]).bytes(s.ClusterKey[:]).word(uint64(s.Expires))
+		h = h.Bytes(s.ID[:]).Bytes(s.Sum[:]).Bytes(s.ClusterKey[:]).Word(uint64(s.Expires))
 	}
-	h = h.list(t.Rights.Strings()).list(t.From)
+	h = h.List(t.Rights.Strings()).List(t.From)
 	if t.Rate != 0 { // so that a token without one has the hash that it always had
-		h = h.word(uint64(t.Rate))
+		h = h.Word(uint64(t.Rate))
 	}
 	if t.Issuer != "" {
-		h = h.text(t.Issuer).text(t.Subject)
+		h = h.Text(t.Issuer).Text(t.Subject)
 	}
 	if p := t.Person; p != nil {
-		h = h.list(p.Claims).word(uint64(p.LoginAt)).word(uint64(p.KeepUntil))
+		h = h.List(p.Claims).Word(uint64(p.LoginAt)).Word(uint64(p.KeepUntil))
 	}
 	return h
 }
 
 // hash is the hash of the whole record.
-func (r *RemovedToken) hash() hash {
-	h := hash(1).text(r.Name).word(uint64(r.At)).text(r.By).word(bit(r.Expired) | bit(r.Renewed)<<1)
+func (r *RemovedToken) hash() base.Hash {
+	h := base.Hash(1).Text(r.Name).Word(uint64(r.At)).Text(r.By).Word(base.Bit(r.Expired) | base.Bit(r.Renewed)<<1)
 	for _, id := range r.IDs {
-		h = h.bytes(id[:])
+		h = h.Bytes(id[:])
 	}
 	for _, sum := range r.Sums {
-		h = h.bytes(sum[:])
+		h = h.Bytes(sum[:])
 	}
 	return h
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // Worker is what the table knows about a worker id. A copy.
@@ -48,7 +49,7 @@ func (w *workerState) due() int64 {
 	if w.session != nil {
 		return 0
 	}
-	return addTime(w.rec.seenAt, KeepWorker)
+	return base.AddTime(w.rec.seenAt, KeepWorker)
 }
 
 // setWorker changes a worker's record (a copy if a snapshot shares it) and updates the index.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // KindCommand is the kind of tasks whose payload names a program.
@@ -82,7 +83,7 @@ func (a *Ability) Key() string {
 // Runs reports whether tasks of this class can be run. A task whose program is not known goes to
 // every session that runs commands.
 func (a *Ability) Runs(c Class) bool {
-	return a == nil || (a.steps || !c.Steps) && (a.blobs || !c.Blobs || mutated("S49c")) && contains(a.kinds, c.Kind) &&
+	return a == nil || (a.steps || !c.Steps) && (a.blobs || !c.Blobs || base.Mutated("S49c")) && contains(a.kinds, c.Kind) &&
 		(c.Program == "" || contains(a.programs, c.Program)) && !a.refused[Class{Kind: c.Kind, Program: c.Program}]
 }
 

@@ -3,6 +3,8 @@ package fsm
 import (
 	"cmp"
 	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // From level 4 on, a session makes room by reserving itself for one task (S31). A reservation lasts
@@ -98,7 +100,7 @@ func (m *Machine) makesRoomSooner(s *sessionState, t *Task) bool {
 	m.makingRoom.Scan(func(_ uint64, o *sessionState) bool {
 		if o != s && o.rec.RoomFor == t.ID && m.reservationOf(o).queue != nil {
 			others++
-			soonest = earliest(soonest, m.timeToRoom(o, t.needs()))
+			soonest = base.Earliest(soonest, m.timeToRoom(o, t.needs()))
 		}
 		return true
 	})
@@ -163,7 +165,7 @@ func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 // ClearAfter. Other tasks could take every token the moment it comes.
 func (m *Machine) opensSoon(q *queueState) bool {
 	return !q.rec.paused && !m.heldForGrowth(q) && q.running() < q.maxRunning &&
-		(q.rate.every == 0 || q.rec.rateAt-q.rate.ahead <= addTime(m.now, ClearAfter))
+		(q.rate.every == 0 || q.rec.rateAt-q.rate.ahead <= base.AddTime(m.now, ClearAfter))
 }
 
 func (q *queueState) limitsStarts() bool {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
@@ -149,7 +150,7 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	}
 	w = m.registerProcess(w, c.GetWorker(), c.GetBoot())
 	m.lastSession++
-	s := &sessionState{drained: w.rec.drained && !mutated("W1"), rec: &sessionRecord{epoch: m.epoch, Session: Session{
+	s := &sessionState{drained: w.rec.drained && !base.Mutated("W1"), rec: &sessionRecord{epoch: m.epoch, Session: Session{
 		ID: m.lastSession, Worker: w.rec.name, Boot: w.rec.boot, OpenedAt: m.now,
 	}}}
 	m.sessions.Set(s.rec.ID, s.rec)

@@ -116,7 +116,7 @@ module=github.com/taskraft/taskraft
 for line in "${mutants[@]}"; do
 	IFS='|' read -r id what <<<"$line"
 	chosen "$id" || continue
-	go build -tags mutant -ldflags "-X $module/fsm.mutant=$id" -o "$scratch/simulate" ./verify/sim/simulate
+	go build -tags mutant -ldflags "-X $module/fsm/internal/base.mutant=$id" -o "$scratch/simulate" ./verify/sim/simulate
 	status=0
 	# The limit is in CPU time. By the clock, a busy machine would look like an endless loop.
 	(ulimit -t 180 && exec "$scratch/simulate" -first 1 -seeds 40 -for 0s -first-failure) >"$scratch/out" 2>&1 || status=$?

@@ -1,0 +1,26 @@
+package base
+
+// Units of the table's clock: durations are nanoseconds, as everywhere in the log.
+const (
+	Millisecond = 1_000_000
+	Second      = 1000 * Millisecond
+	Minute      = 60 * Second
+	Hour        = 60 * Minute
+)
+
+// AddTime adds a duration to a time. Both must be at least 0. The sum saturates instead of overflowing.
+func AddTime(at, d int64) int64 {
+	const last = 1<<63 - 1
+	if d > last-at {
+		return last
+	}
+	return at + d
+}
+
+// Earliest returns the earlier of two deadlines. A deadline of 0 means never.
+func Earliest(a, b int64) int64 {
+	if a == 0 || (b != 0 && b < a) {
+		return b
+	}
+	return a
+}
