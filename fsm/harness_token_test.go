@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"crypto/sha256"
+	"fmt"
+	"reflect"
 	"strings"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -39,42 +41,26 @@ func (w *table) as(c *fsmpb.Command, name string, revision uint64) *fsmpb.Comman
 // tokenIndexes is what Restore rebuilds of the tokens, comparable.
 type tokenIndexes struct {
 	Names, Removed []string
-	ByNumber       map[uint64]string
-	ByID           map[[16]byte]string
-	BySum          map[[32]byte]string
-	ByBinding      map[Binding]string
+	Lookups        map[string]string // every key of every map of the table → the name of its token
 	Workers        map[string]uint64 // worker → the token of its session
 	Due            int64
 }
 
 func tokenIndexesOf(m *Machine) tokenIndexes {
-	x := tokenIndexes{
-		ByNumber: map[uint64]string{}, ByID: map[[16]byte]string{}, BySum: map[[32]byte]string{}, Workers: map[string]uint64{},
-		ByBinding: map[Binding]string{}, Due: m.allTokens.due,
-	}
+	x := tokenIndexes{Lookups: map[string]string{}, Workers: map[string]uint64{}, Due: m.allTokens.NextExpiry()}
 	for t := range m.Tokens().All() {
 		x.Names = append(x.Names, t.Name+" "+strings.Join(t.Rights.Strings(), " "))
 	}
-	for _, r := range m.allTokens.removed {
+	for _, r := range m.allTokens.Tombstones() {
 		x.Removed = append(x.Removed, r.Name)
 	}
-	for n, t := range m.allTokens.byNumber {
-		x.ByNumber[n] = t.Name
-	}
-	for id, t := range m.allTokens.byID {
-		x.ByID[id] = t.Name
-	}
-	for sum, t := range m.allTokens.bySum {
-		x.BySum[sum] = t.Name
-	}
-	for b, t := range m.allTokens.byBinding {
-		x.ByBinding[b] = t.Name
-	}
-	for id, r := range m.allTokens.removedID {
-		x.ByID[id] += " removed " + r.Name
-	}
-	for sum, r := range m.allTokens.removedSum {
-		x.BySum[sum] += " removed " + r.Name
+	for field, index := range reflect.ValueOf(m.allTokens).Elem().Fields() {
+		if index.Kind() != reflect.Map {
+			continue
+		}
+		for key, token := range index.Seq2() {
+			x.Lookups[fmt.Sprint(field.Name, key)] = token.Elem().FieldByName("Name").String()
+		}
 	}
 	for _, s := range m.sessionStates {
 		x.Workers[s.rec.Worker] = s.token

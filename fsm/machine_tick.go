@@ -208,7 +208,7 @@ func (m *Machine) NextDueSparing(before int64) int64 {
 	if it, ok := m.blobs.unowned.First(); ok {
 		next = base.Earliest(next, it.At)
 	}
-	if at := m.allTokens.due; at != 0 && (next == 0 || at < next) {
+	if at := m.allTokens.NextExpiry(); at != 0 && (next == 0 || at < next) {
 		next = at
 	}
 	if at := m.nextIdleDue(); at != 0 && (next == 0 || at < next) {

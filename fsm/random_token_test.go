@@ -140,18 +140,18 @@ func TestManyTokens(t *testing.T) {
 		t.Errorf("one more token: %v", o)
 	}
 	w.advance(2 * Hour)
-	if n := len(w.m.allTokens.removed); w.m.Tokens().Len() != 0 || n != MaxTokens {
+	if n := len(w.m.allTokens.Tombstones()); w.m.Tokens().Len() != 0 || n != MaxTokens {
 		t.Errorf("after their end there are %d tokens, and %d are remembered", w.m.Tokens().Len(), n)
 	}
 	if set(MaxTokens) != Accepted || w.do(removeTokenCmd(tokenName(MaxTokens), false)).Outcome != Accepted {
 		t.Error("another token was not made or not removed")
 	}
-	if n := len(w.m.allTokens.removed); n != MaxTokens {
+	if n := len(w.m.allTokens.Tombstones()); n != MaxTokens {
 		t.Errorf("%d removed tokens are remembered, want %d", n, MaxTokens)
 	}
 	check(t, w.m)
 	w.advance(KeepRemovedToken + Hour)
-	if n := len(w.m.allTokens.removed); n != 0 || w.m.NextDue() != 0 {
+	if n := len(w.m.allTokens.Tombstones()); n != 0 || w.m.NextDue() != 0 {
 		t.Errorf("after 30 days %d removed tokens are remembered", n)
 	}
 }

@@ -140,7 +140,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (n int64, err error) {
 func (s *Snapshot) write(b *snapshotWriter, version uint16, stores func()) {
 	b.write(binary.BigEndian.AppendUint16([]byte(snapshotMagic), version))
 	meta := proto.CloneOf(s.meta)
-	s.tokens.record(meta)
+	s.tokens.AddToSnapshot(meta)
 	meta.LostParents = s.lost.Keys()
 	for id, resumer := range s.visits.Scan {
 		meta.Visits = append(meta.Visits, id, resumer)

@@ -15,6 +15,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/tokens"
 )
 
 // loader builds a machine from the records of a snapshot.
@@ -250,8 +251,10 @@ func (l *loader) meta(r *fsmpb.Meta) error {
 	m.growth.load(r)
 	m.blobs.lastUpload, m.blobs.limit, m.blobs.rejected = r.LastUpload, r.BlobLimit, r.BlobsRejected
 	m.roomReview, m.oldCallers = r.RoomReview, r.OldCallers
+	allTokens, tokensOK := tokens.FromSnapshot(r)
+	m.allTokens = allTokens
 	m.chain, l.sum = base.Hash(r.HashChain), base.Hash(r.HashSum)
-	return consistentIf(r.Level > 0 && r.Now >= 0 && len(r.DeadRetries) <= MaxDeadRetries && l.restores(r.Restores) && l.tokens(r) && l.archive(r.Archive))
+	return consistentIf(r.Level > 0 && r.Now >= 0 && len(r.DeadRetries) <= MaxDeadRetries && l.restores(r.Restores) && tokensOK && l.archive(r.Archive))
 }
 
 func (l *loader) member(r *fsmpb.MemberRecord) error {

@@ -118,40 +118,40 @@ func (m *Machine) pauseAll() {
 // the copy are dropped, since some of them may have been removed later, unless they are to be kept.
 // Numbers of the copy stand in its tasks and mean nobody else.
 func (m *Machine) rebaseTokens(own *Tokens, keep bool) {
-	if m.lastToken == 0 && (own == nil || own.Len()+len(own.issuers) == 0) {
+	if m.lastToken == 0 && (own == nil || own.Len()+len(own.Issuers()) == 0) {
 		return
 	}
 	m.lastToken = (m.lastToken/rebaseIDStep + 1) * rebaseIDStep
-	tokens := new(Tokens).clone()
+	draft := new(Tokens).Clone()
 	if keep {
-		tokens = m.allTokens.clone()
+		draft = m.allTokens.Clone()
 	}
 	if own != nil {
-		for _, issuer := range own.issuers {
-			m.rebaseIssuer(tokens, issuer)
+		for _, issuer := range own.Issuers() {
+			m.rebaseIssuer(draft, issuer)
 		}
 		for t := range own.All() {
-			if other := tokens.BoundTo(t.Binding); other != nil {
-				tokens.drop(other.Name)
+			if other := draft.BoundTo(t.Binding); other != nil {
+				draft.Remove(other.Name)
 			}
 			for _, s := range t.Secrets {
-				if other := cmp.Or(tokens.WithID(s.ID), tokens.WithSum(s.Sum)); other != nil {
-					tokens.drop(other.Name)
+				if other := cmp.Or(draft.WithID(s.ID), draft.WithSum(s.Sum)); other != nil {
+					draft.Remove(other.Name)
 				}
 			}
 			m.lastToken++
 			next := *t
 			next.Number = m.lastToken
-			tokens.put(&next)
+			draft.Put(&next)
 		}
 	}
 	owners := m.scheduleOwners()
 	for t := range m.allTokens.All() {
-		if m.atLevel(feature.RestoredRoles) && owners[t.Number] && tokens.Numbered(t.Number) == nil { // as in dropTokens
+		if m.atLevel(feature.RestoredRoles) && owners[t.Number] && draft.Numbered(t.Number) == nil { // as in dropTokens
 			m.pauseSchedulesOf(t, false)
 		}
 	}
-	m.replaceTokens(tokens)
+	m.replaceTokens(draft)
 }
 
 func (m *Machine) sessionsByID() []*sessionState {

@@ -170,7 +170,7 @@ func (m *Machine) Hash() uint64 {
 		h = h.Word(uint64(n))
 	}
 	if m.lastToken != 0 {
-		h = h.Word(m.lastToken).Word(uint64(m.allTokens.contentHash))
+		h = h.Word(m.lastToken).Word(uint64(m.allTokens.Hash()))
 	}
 	h = m.restores.addTo(h)
 	if n := m.lostParents.Len(); n > 0 {

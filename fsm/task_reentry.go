@@ -50,7 +50,7 @@ func (m *Machine) TrustOutcome(t *Task, queue string, mover uint64) Outcome {
 	switch {
 	case queue == t.Queue:
 	case m.requiresSignalRole(queue) && slices.ContainsFunc(t.Steps().Done, func(d Step) bool {
-		return d.Sender != "" && !m.allTokens.Named(d.Sender).may(rights.Signal, queue)
+		return d.Sender != "" && !m.allTokens.Named(d.Sender).May(rights.Signal, queue)
 	}):
 		return UntrustedSignal
 	case t.isWorkflow() && !m.vouchesForSteps(mover, queue):
@@ -68,11 +68,6 @@ func (m *Machine) TrustsEveryMove(queue string, mover uint64) bool {
 // forged step can skip an approval, so the operator must also be allowed to signal there.
 func (m *Machine) vouchesForSteps(token uint64, queue string) bool {
 	t := m.allTokens.Numbered(token)
-	return token == 0 || t.may(rights.Work, queue) ||
-		t.may(rights.Operate, queue) && (!m.requiresSignalRole(queue) || t.may(rights.Signal, queue))
-}
-
-// may reports whether a token, which is nil if it was revoked, has a role in a queue.
-func (t *Token) may(role rights.Role, queue string) bool {
-	return t != nil && t.Rights.May(role, queue)
+	return token == 0 || t.May(rights.Work, queue) ||
+		t.May(rights.Operate, queue) && (!m.requiresSignalRole(queue) || t.May(rights.Signal, queue))
 }

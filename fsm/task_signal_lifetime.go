@@ -88,7 +88,7 @@ func (m *Machine) dismissChild(t *Task) {
 	step := signalStep(&fsmpb.Signal{Name: t.Extras.CancelSignal, RequestId: "cancellation " + strconv.Itoa(int(t.Generation))}, sender)
 	switch {
 	case t.Maker != 0 && sender == nil && (restricted || !m.atLevel(feature.CancelSenders)),
-		sender != nil && restricted && !sender.may(rights.Signal, t.Queue):
+		sender != nil && restricted && !sender.May(rights.Signal, t.Queue):
 		m.cancelUnsignalled(t, "its queue requires the role signal, and the token that called it is revoked or lacks that role")
 	case s.hasSignal(step.Name, step.RequestID):
 		m.renestTree(t)

@@ -4,17 +4,18 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/tokens"
 )
 
 // expireTokens removes what has expired: tokens, secrets that others have replaced, and what is
 // remembered of removed tokens. A token without a secret that is taken has expired, too, unless it is a
 // person's.
 func (m *Machine) expireTokens() {
-	if at := m.allTokens.due; at == 0 || at > m.now {
+	if at := m.allTokens.NextExpiry(); at == 0 || at > m.now {
 		return
 	}
 	over := func(at int64) bool { return at != 0 && at <= m.now }
-	tokens := m.allTokens.clone()
+	draft := m.allTokens.Clone()
 	var changed []Event
 	var touched, expired []*Token
 	owners := m.scheduleOwners()
@@ -27,7 +28,7 @@ func (m *Machine) expireTokens() {
 			gone = gone || len(next.Secrets) == 0 && len(t.Secrets) > 0
 		case over(p.KeepUntil) && owners[t.Number]:
 			next.Person = &Person{Claims: p.Claims, LoginAt: p.LoginAt, KeepUntil: base.AddTime(m.now, 24*Hour)}
-			tokens.put(new(next))
+			draft.Put(new(next))
 		case over(p.KeepUntil):
 			gone = true
 		}
@@ -37,21 +38,19 @@ func (m *Machine) expireTokens() {
 		kind, ended := TokenExpired, t.Secrets
 		if gone {
 			expired = append(expired, t)
-			tokens.drop(t.Name)
+			draft.Remove(t.Name)
 		} else {
-			kind, ended = TokenSet, slices.DeleteFunc(slices.Clone(t.Secrets), next.hasSecret)
+			kind, ended = TokenSet, slices.DeleteFunc(slices.Clone(t.Secrets), next.HasSecret)
 			next.Revision++
-			tokens.put(&next)
+			draft.Put(&next)
 		}
 		if t.Person == nil { // daily logins would push revoked tokens out of the list
-			tokens.remember(removedToken(t.Name, ended, RemovedToken{At: m.now, By: m.principal, Expired: true, Renewed: !gone}))
+			draft.AddTombstone(tokens.NewTombstone(t.Name, ended, RemovedToken{At: m.now, By: m.principal, Expired: true, Renewed: !gone}))
 		}
 		touched, changed = append(touched, t), append(changed, Event{Kind: kind, Name: t.Name})
 	}
-	for len(tokens.removed) > 0 && over(base.AddTime(tokens.removed[0].At, KeepRemovedToken)) {
-		tokens.forgetOldest()
-	}
-	m.replaceTokens(tokens)
+	draft.DropExpiredTombstones(m.now)
+	m.replaceTokens(draft)
 	for i, e := range changed {
 		m.emit(e)
 		m.endUnrightful(touched[i])

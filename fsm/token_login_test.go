@@ -57,10 +57,10 @@ func TestSignedOutPeopleMakeRoom(t *testing.T) {
 		}
 	}
 	w.scheduleOf("owner")
-	tokens := w.m.allTokens.clone() // thousands of commands would take seconds
+	tokens := w.m.allTokens.Clone() // thousands of commands would take seconds
 	for i := tokens.Len(); i < MaxTokens; i++ {
 		w.m.lastToken++
-		tokens.put(&Token{Number: w.m.lastToken, Revision: 1, Name: tokenName(i), Binding: Binding{"corp", tokenName(i)}})
+		tokens.Put(&Token{Number: w.m.lastToken, Revision: 1, Name: tokenName(i), Binding: Binding{Issuer: "corp", Subject: tokenName(i)}})
 	}
 	w.m.replaceTokens(tokens)
 	workload := func(name string) *fsmpb.Command {
@@ -122,7 +122,7 @@ func TestEndedLoginsAreNotRemembered(t *testing.T) {
 	w.wantOutcome(Accepted, issuerCmd(w.m, "corp", "ops/submit"))
 	w.wantOutcome(Accepted, loginCmd("corp", "ada", "b", "ops"))
 	w.wantOutcome(Accepted, removeIssuerCmd("corp"))
-	if removed := w.m.allTokens.removed; len(removed) != 1 || removed[0].Name != "revoked" {
+	if removed := w.m.allTokens.Tombstones(); len(removed) != 1 || removed[0].Name != "revoked" {
 		t.Errorf("%d tokens are remembered, want only the revoked one", len(removed))
 	}
 }

@@ -1,0 +1,41 @@
+package tokens
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/rights"
+)
+
+// Person is the part of a token that single sign-on maintains. It is immutable.
+type Person struct {
+	Claims    []string // the claims of the last login that still match a rule of the issuer; sorted
+	LoginAt   int64    // Unix nanoseconds
+	KeepUntil int64    // when the token is removed, unless it owns a schedule
+}
+
+func (p *Person) hasClaim(claim string) bool {
+	_, found := slices.BinarySearch(p.Claims, claim)
+	return found
+}
+
+// WithClaims returns a copy of a person's token with the roles that an issuer's rules grant for claims. Nothing else
+// gives a person a role. Without a matching rule the copy has no secrets either, which ends the person's logins.
+func (t *Token) WithClaims(issuer *fsmpb.Issuer, claims []string) *Token {
+	next, offered := *t, Person{Claims: slices.Sorted(slices.Values(claims))}
+	next.Person = &Person{LoginAt: t.Person.LoginAt, KeepUntil: t.Person.KeepUntil}
+	var grants []rights.Grant
+	for _, rule := range issuer.Rules {
+		if offered.hasClaim(rule.Claim) {
+			granted, _ := rights.Parse(rule.Rights) // as in FromSpec
+			grants = append(grants, granted...)
+			next.Person.Claims = append(next.Person.Claims, rule.Claim)
+		}
+	}
+	slices.Sort(next.Person.Claims)
+	next.Rights = rights.Union(grants)
+	if len(next.Person.Claims) == 0 {
+		next.Secrets = nil
+	}
+	return &next
+}

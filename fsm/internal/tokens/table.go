@@ -1,0 +1,152 @@
+package tokens
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
+
+// Table holds all tokens and issuers at one position of the log. To change it, edit a Clone and call UpdateNextExpiry.
+// After that it is immutable, and any goroutine may read it.
+type Table struct {
+	all         []*Token // by name
+	byNumber    map[uint64]*Token
+	byID        map[[16]byte]*Token
+	bySum       map[[32]byte]*Token
+	byBinding   map[Binding]*Token
+	issuers     []*fsmpb.Issuer // by name
+	removed     []*Tombstone    // oldest first, at most MaxTokens
+	removedID   map[[16]byte]*Tombstone
+	removedSum  map[[32]byte]*Tombstone
+	nextExpiry  int64     // see NextExpiry
+	contentHash base.Hash // see Hash
+}
+
+// All yields the tokens, sorted by name.
+func (t *Table) All() iter.Seq[*Token] { return slices.Values(t.all) }
+
+// Len returns how many tokens there are.
+func (t *Table) Len() int { return len(t.all) }
+
+// Named returns the token with this name, or nil.
+func (t *Table) Named(name string) *Token {
+	if i, ok := t.position(name); ok {
+		return t.all[i]
+	}
+	return nil
+}
+
+// Numbered returns the token with this number, or nil if it was removed.
+func (t *Table) Numbered(n uint64) *Token { return t.byNumber[n] }
+
+// WithID returns the token that has a secret with this key ID, or nil.
+func (t *Table) WithID(id [16]byte) *Token { return t.byID[id] }
+
+// WithSum returns the token that has a credential with this SHA-256, or nil.
+func (t *Table) WithSum(sum [32]byte) *Token { return t.bySum[sum] }
+
+// BoundTo returns the token of an account at an identity provider, or nil.
+func (t *Table) BoundTo(b Binding) *Token { return t.byBinding[b] }
+
+// position returns the index in t.all that a name has or would get, and whether it is there.
+func (t *Table) position(name string) (int, bool) {
+	return slices.BinarySearchFunc(t.all, name, func(v *Token, name string) int { return cmp.Compare(v.Name, name) })
+}
+
+// UnusedName returns wanted, with a suffix such as "-2" if a token already has that name.
+func (t *Table) UnusedName(wanted string) string {
+	name := wanted
+	for n := 2; t.Named(name) != nil; n++ {
+		name = wanted + "-" + strconv.Itoa(n)
+	}
+	return name
+}
+
+// SecretTaken reports whether one of the secrets belongs to a token other than old, or has a tombstone. A late retry of
+// a command must not bring a removed token back.
+func (t *Table) SecretTaken(secrets []Secret, old *Token) bool {
+	return slices.ContainsFunc(secrets, func(s Secret) bool {
+		a, b := t.byID[s.ID], t.bySum[s.Sum]
+		return (a != nil && a != old) || (b != nil && b != old) || t.removedID[s.ID] != nil || t.removedSum[s.Sum] != nil
+	})
+}
+
+// Clone returns a copy that may be changed until it is shared with other goroutines.
+func (t *Table) Clone() *Table {
+	return &Table{
+		all: slices.Clone(t.all), removed: slices.Clone(t.removed), contentHash: t.contentHash,
+		byNumber: cloneMap(t.byNumber), byID: cloneMap(t.byID), bySum: cloneMap(t.bySum),
+		removedID: cloneMap(t.removedID), removedSum: cloneMap(t.removedSum),
+		byBinding: cloneMap(t.byBinding), issuers: slices.Clone(t.issuers),
+	}
+}
+
+// cloneMap is maps.Clone, except that its result is never nil.
+func cloneMap[K comparable, V any](m map[K]V) map[K]V {
+	if m == nil {
+		return make(map[K]V)
+	}
+	return maps.Clone(m)
+}
+
+// Put adds a token, or replaces the token with the same name.
+func (t *Table) Put(v *Token) {
+	t.Remove(v.Name)
+	i, _ := t.position(v.Name)
+	t.all = slices.Insert(t.all, i, v)
+	t.byNumber[v.Number] = v
+	if v.Issuer != "" {
+		t.byBinding[v.Binding] = v
+	}
+	for _, s := range v.Secrets {
+		t.byID[s.ID] = v
+		t.bySum[s.Sum] = v
+	}
+	t.contentHash += v.hash()
+}
+
+// Remove removes the token with this name, if there is one. It adds no tombstone.
+func (t *Table) Remove(name string) {
+	i, ok := t.position(name)
+	if !ok {
+		return
+	}
+	old := t.all[i]
+	t.all = slices.Delete(t.all, i, i+1)
+	delete(t.byNumber, old.Number)
+	delete(t.byBinding, old.Binding)
+	for _, s := range old.Secrets {
+		delete(t.byID, s.ID)
+		delete(t.bySum, s.Sum)
+	}
+	t.contentHash -= old.hash()
+}
+
+// UpdateNextExpiry recomputes NextExpiry after changes.
+func (t *Table) UpdateNextExpiry() {
+	t.nextExpiry = 0
+	soonest := func(at int64) { t.nextExpiry = base.Earliest(t.nextExpiry, at) }
+	for _, v := range t.all {
+		soonest(v.Expires)
+		if v.Person != nil {
+			soonest(v.Person.KeepUntil)
+		}
+		for _, s := range v.Secrets {
+			soonest(s.Expires)
+		}
+	}
+	if len(t.removed) > 0 {
+		soonest(base.AddTime(t.removed[0].At, base.KeepRemovedToken))
+	}
+}
+
+// NextExpiry returns when the first token, secret or tombstone expires, or 0 if none does.
+func (t *Table) NextExpiry() int64 { return t.nextExpiry }
+
+// Hash returns the sum of the hashes of all tokens, issuers and tombstones.
+func (t *Table) Hash() base.Hash { return t.contentHash }

@@ -1,0 +1,88 @@
+package tokens
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
+
+// Tombstone records a token or secret that was revoked, rotated or has expired, so that a client that still presents it
+// can be told why it is rejected.
+type Tombstone struct {
+	Name    string
+	At      int64
+	By      string // the principal that removed it; for an expiry, the leader
+	Expired bool
+	Renewed bool // only these secrets were removed, and the token had another one
+	IDs     [][16]byte
+	Sums    [][32]byte
+}
+
+// NewTombstone completes r, which gives the time and the cause, with a token's name and removed secrets.
+func NewTombstone(name string, secrets []Secret, r Tombstone) *Tombstone {
+	r.Name = name
+	for _, s := range secrets {
+		r.IDs = append(r.IDs, s.ID)
+		r.Sums = append(r.Sums, s.Sum)
+	}
+	return &r
+}
+
+// hash covers all fields of the tombstone.
+func (r *Tombstone) hash() base.Hash {
+	h := base.Hash(1).Text(r.Name).Word(uint64(r.At)).Text(r.By).Word(base.Bit(r.Expired) | base.Bit(r.Renewed)<<1)
+	for _, id := range r.IDs {
+		h = h.Bytes(id[:])
+	}
+	for _, sum := range r.Sums {
+		h = h.Bytes(sum[:])
+	}
+	return h
+}
+
+// Tombstones returns the tombstones, oldest first. The caller must not change them.
+func (t *Table) Tombstones() []*Tombstone { return t.removed }
+
+// RemovedWithID returns the tombstone of the secret with this key ID, or nil.
+func (t *Table) RemovedWithID(id [16]byte) *Tombstone { return t.removedID[id] }
+
+// RemovedWithSum returns the tombstone of the credential with this SHA-256, or nil.
+func (t *Table) RemovedWithSum(sum [32]byte) *Tombstone { return t.removedSum[sum] }
+
+// AddTombstone adds the newest tombstone. Beyond base.MaxTokens the oldest is dropped.
+func (t *Table) AddTombstone(r *Tombstone) {
+	if len(t.removed) >= base.MaxTokens {
+		t.dropOldestTombstone()
+	}
+	t.removed = append(t.removed, r)
+	for _, id := range r.IDs {
+		t.removedID[id] = r
+	}
+	for _, sum := range r.Sums {
+		t.removedSum[sum] = r
+	}
+	t.contentHash += r.hash()
+}
+
+func (t *Table) dropOldestTombstone() {
+	r := t.removed[0]
+	t.removed = slices.Delete(t.removed, 0, 1)
+	for _, id := range r.IDs {
+		if t.removedID[id] == r {
+			delete(t.removedID, id)
+		}
+	}
+	for _, sum := range r.Sums {
+		if t.removedSum[sum] == r {
+			delete(t.removedSum, sum)
+		}
+	}
+	t.contentHash -= r.hash()
+}
+
+// DropExpiredTombstones drops the tombstones that are at least base.KeepRemovedToken old.
+func (t *Table) DropExpiredTombstones(now int64) {
+	for len(t.removed) > 0 && base.AddTime(t.removed[0].At, base.KeepRemovedToken) <= now {
+		t.dropOldestTombstone()
+	}
+}
