@@ -12,6 +12,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // A blob is a large value that tasks name by a reference. It exists while it has an owner or a deadline (S49).
@@ -38,7 +39,7 @@ type blobTable struct {
 
 func newBlobTable() blobTable {
 	return blobTable{
-		records: ordered.NewMap[uint64, *fsmpb.BlobRecord](), chunks: chunkStore{packer: &packer{part: noMemory}},
+		records: ordered.NewMap[uint64, *fsmpb.BlobRecord](), chunks: packed.New[blobChunk](chunkFormat{}, packed.NoMemory),
 		byRef: make(map[string]*fsmpb.BlobRecord), owners: make(map[string]int), attempts: make(map[uint64][]string),
 	}
 }

@@ -144,7 +144,7 @@ func (w *blobTest) has(want ...string) {
 func TestBlobsGoWithTheirLastOwner(t *testing.T) {
 	w := newBlobTest(t)
 	shared, unused := w.upload(nil), w.upload(nil)
-	if n := w.m.blobs.chunks.packer.inMemory[waitingBlock]; n > 0 || w.m.blobs.chunks.packed() != 6 {
+	if n := w.m.blobs.chunks.Stats().MemoryBytes; n > 0 || w.m.blobs.chunks.Stats().Items != 6 {
 		t.Errorf("%d bytes of chunks are in memory", n)
 	}
 	w.want(Accepted, submitCmd(&fsmpb.TaskSpec{PayloadBlob: shared}))

@@ -195,8 +195,8 @@ func (m *Machine) startWaiting(q *queueState, old *Task) {
 // startWaitingPacked is startWaiting for the head of a packed task, which stays where it is.
 func (m *Machine) startWaitingPacked(q *queueState, t *Task) {
 	old := *t
-	m.tasks.mark(t.ID)
-	taskFormat{}.marked(t)
+	m.tasks.Mark(t.ID)
+	taskFormat{}.ApplyMark(t)
 	m.changed(q, &old, t)
 	m.emit(Event{Kind: TaskReady, Task: t, Due: true})
 }
@@ -206,7 +206,7 @@ func delayedTask(id uint64, due int64, o *Options) Task {
 	return Task{ID: id, Generation: 1, State: Scheduled, Options: o, Attempt: &noAttempt, ResultFields: &noResultFields, EligibleAt: due}
 }
 
-func (taskFormat) marked(t *Task) { t.State = Ready }
+func (taskFormat) ApplyMark(t *Task) { t.State = Ready }
 
 // reschedule gives a waiting task that is not parked another start time, and returns it. A task that is
 // due before and after keeps its place in the queue.

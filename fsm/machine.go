@@ -9,6 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // Machine is the replicated task table. It is not safe for concurrent use: the
@@ -150,11 +151,11 @@ func New() *Machine {
 		level:            1,
 		epoch:            1,
 		allTokens:        new(Tokens),
-		tasks:            taskTable{packer: &packer{part: 1}},
+		tasks:            packed.New[Task](taskFormat{}, 1),
 		queues:           ordered.NewMap[string, *queueRecord](),
 		sessions:         ordered.NewMap[uint64, *sessionRecord](),
 		workers:          ordered.NewMap[string, *workerRecord](),
-		requests:         requestTable{store: store[request, requestFormat]{packer: &packer{part: requestPart}}},
+		requests:         requestTable{Store: packed.New[request](requestFormat{}, requestPart)},
 		clients:          ordered.NewMap[string, *client](),
 		members:          ordered.NewMap[string, *fsmpb.SetMember](),
 		pushes:           ordered.NewMap[string, *Push](),
@@ -233,7 +234,8 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	m.holdStores(true)
 	defer m.holdStores(false)
 	m.entryBuffers.reset()
-	m.budget, m.tasks.packer.accesses = MaxTransitions, 0
+	m.budget = MaxTransitions
+	accesses := m.tasks.Accesses()
 	m.visited, m.balanced = 0, 0
 	stale := len(m.events)
 	m.events = slices.Grow(m.events[:0], expectedEvents(e))
@@ -256,7 +258,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	}
 	clear(m.events[len(m.events):max(len(m.events), stale)]) // they would keep old records
 	a.Events = m.events
-	m.touched = m.tasks.packer.accesses
+	m.touched = m.tasks.Accesses() - accesses
 	m.extendChain(a)
 	m.tidyStores()
 	return a

@@ -239,8 +239,9 @@ func BenchmarkShapes(b *testing.B) {
 	for _, shape := range []string{"bare", "ordinary", "keyed"} {
 		b.Run(shape, func(b *testing.B) {
 			w := benchTable(b, 0)
-			w.m.Spill(fileSpill(b))
-			w.m.tasks.packer.spill.Above = 32 << 20
+			spill := fileSpill(b)
+			spill.Above = 32 << 20
+			w.m.Spill(spill)
 			var d Decoder
 			var spent time.Duration
 			apply := func(c *fsmpb.Command) *Applied {
@@ -325,14 +326,14 @@ func BenchmarkStore(b *testing.B) {
 				m.holdStores(true)
 				for id := range uint64(tasks) {
 					if m.tasks.Set(id, &like); id%entry == 0 {
-						m.tasks.tidy()
+						m.tasks.PackAndCompact()
 					}
 				}
 				written := time.Now()
 				for i, id := range ids {
 					m.tasks.Get(uint64(id))
 					if m.tasks.Delete(uint64(id)); i%entry == 0 {
-						m.tasks.tidy()
+						m.tasks.PackAndCompact()
 					}
 				}
 				b.ReportMetric(float64(written.Sub(began))/tasks, "write-ns/task")

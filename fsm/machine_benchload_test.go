@@ -113,8 +113,9 @@ func BenchmarkLoad(b *testing.B) {
 func benchmarkLoad(b *testing.B, backlog, queues, keys int) {
 	w := newTable(b)
 	w.raise()
-	w.m.Spill(fileSpill(b))
-	w.m.tasks.packer.spill.Above = 32 << 20
+	spill := fileSpill(b)
+	spill.Above = 32 << 20
+	w.m.Spill(spill)
 	l := newLoad(w, queues, keys)
 	queued := encoded(b, epochStart, submitCmd(l.submit.GetSubmit().Tasks...))
 	for range backlog / benchBatch {

@@ -152,7 +152,7 @@ func TestRequestIDsAreBounded(t *testing.T) {
 	w.do(submitCmd(&fsmpb.TaskSpec{RequestId: "z"}))
 	for i := range maxUnpackedRequestIDs - 2 {
 		w.m.requests.add(&request{id: "r" + strconv.Itoa(i), task: 1, createdAt: w.now})
-		w.m.requests.tidy()
+		w.m.requests.PackAndCompact()
 	}
 	if r := w.do(submitCmd(&fsmpb.TaskSpec{RequestId: "s1"}, &fsmpb.TaskSpec{RequestId: "s2"})); r.Outcome != RequestIDsFull || w.m.lastTask != 1 {
 		t.Errorf("two more: %+v", r)

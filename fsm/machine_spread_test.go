@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // spread is a load in batches of 500 over several queues and concurrency keys. Its payloads cannot
@@ -147,7 +148,7 @@ func TestFinishedMemory(t *testing.T) {
 		}
 		runtime.KeepAlive(s)
 		r := restored(t, snapshotBytes(t, s.m))
-		if left := r.tasks.Len() - r.tasks.packed(); left > blockBytes/(taskBytes+256) {
+		if left := r.tasks.Len() - r.tasks.Stats().Items; left > packed.BlockBytes/(taskBytes+256) {
 			t.Errorf("after a restart %d tasks in %d queues are not packed", left, tt.queues)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // tick does all that is due, and what becomes due by that: the end of a task may end the tasks
@@ -119,13 +120,13 @@ func (m *Machine) nextTask(spareBefore int64) (index.Key, bool) {
 // packedToStart returns the head of a due task if it is packed and only has to become ready, or else nil. A packed
 // task has no attempt, and is no broadcast.
 func (m *Machine) packedToStart(it index.Key) *Task {
-	switch o, packed := m.tasks.outlineOf(it.ID); {
-	case !packed || !m.atLevel(feature.MarkedRows) || base.Mutated("M25"):
+	switch outline, isPacked := m.tasks.Outline(it.ID); {
+	case !isPacked || !m.atLevel(feature.MarkedRows) || base.Mutated("M25"):
 		return nil
-	case o != nil:
-		return new(delayedTask(it.ID, it.At, o))
+	case outline != nil:
+		return new(delayedTask(it.ID, it.At, outline.(*Options)))
 	}
-	if t := m.entryBuffers.read(&m.tasks, it.ID, withoutPayload); !t.hasExpired(m.now) && !t.Steps().Parked {
+	if t := m.entryBuffers.read(&m.tasks, it.ID, packed.WithoutPayload); !t.hasExpired(m.now) && !t.Steps().Parked {
 		return t
 	}
 	return nil

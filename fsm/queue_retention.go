@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/feature"
+import (
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
+)
 
 // trimsPerFinish is how many old records the end of a task may remove in the same entry; ticks
 // remove the rest. It is above 1 so that a queue at its limit in bytes shrinks even under load.
@@ -66,7 +69,7 @@ func (q *queueState) hasTrimmable() bool {
 // one by one, then the broadcast.
 func (m *Machine) trim(q *queueState, class recordClass) {
 	it, _ := q.kept[class].order.First()
-	t := m.entryBuffers.read(&m.tasks, it.ID, withPayload)
+	t := m.entryBuffers.read(&m.tasks, it.ID, packed.WithPayload)
 	if last := m.lastTarget(t); last != nil {
 		t = last
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // The snapshot's format, version 1. Integers are big-endian.
@@ -74,7 +75,7 @@ type Snapshot struct {
 	visits    ordered.Map[uint64, uint64]
 	deleted   ordered.Map[uint64, uint64]
 	tasks     taskTable
-	requests  store[request, requestFormat]
+	requests  packed.Store[request]
 	clients   ordered.Map[string, *client]
 	schedules ordered.Map[string, *Schedule]
 	sweeps    ordered.Map[uint64, *sweepRecord]

@@ -30,7 +30,7 @@ func (l *loader) blobChunk(r *fsmpb.BlobChunkRecord) error {
 	err := l.addBlobChunk(c)
 	if err == nil && l.whole == nil {
 		l.m.blobs.chunks.Set(c.id, c)
-		l.m.blobs.chunks.tidy()
+		l.m.blobs.chunks.PackAndCompact()
 	}
 	return err
 }

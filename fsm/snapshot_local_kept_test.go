@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // finishedTable returns a table of succeeded tasks, a few with a label.
@@ -63,7 +64,7 @@ func TestDamagedBlocksAreKeptAnew(t *testing.T) {
 		piece[100] ^= 1
 		damaged += len(piece)
 	}
-	for disk.turn = range checkTurns {
+	for disk.turn = range packed.CheckTurns {
 		disk.read = 0
 		if disk.local(t, w.m); disk.read > size/4 {
 			t.Errorf("snapshot %d read %d of %d bytes", disk.turn, disk.read, size)

@@ -1,11 +1,11 @@
 package fsm
 
 import (
-	"fmt"
 	"io"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // The records that only local snapshots have. Of the blocks that they name, the heads are read to build
@@ -14,38 +14,31 @@ import (
 // open opens a piece.
 func (l *loader) open(name []byte) (io.ReaderAt, error) {
 	piece, err := l.spill.Open(name)
-	return piece, damagedFile(err)
+	return piece, packed.DamagedFile(err)
 }
 
-// damagedFile returns the error for a piece that cannot be read; nil for nil.
-func damagedFile(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("a file of the snapshot: %w: %w", ErrCorrupt, err)
+// packedLoaders load the packed items of the three stores.
+type packedLoaders struct {
+	tasks    *packed.Loader[Task]
+	requests *packed.Loader[request]
+	chunks   *packed.Loader[blobChunk]
 }
 
-// storedBlock takes up a block, to which later records point.
-func (l *loader) storedBlock(r *fsmpb.BlockRecord) (err error) {
-	if l.version != localVersion || r.Items == 0 || r.Items > blockItems || r.Heads == 0 || r.Heads > r.Size || r.Size > maxFrame {
+func (l *loader) newPackedLoaders() packedLoaders {
+	options := packed.LoadOptions{Stream: l.whole != nil, Beside: l.spill.Beside, Prefetch: l.spill.Prefetch}
+	return packedLoaders{
+		tasks:    packed.NewLoader(&l.m.tasks, options),
+		requests: packed.NewLoader(&l.m.requests.Store, options),
+		chunks:   packed.NewLoader(&l.m.blobs.chunks, options),
+	}
+}
+
+// storedBlock loads a block, to which later records point.
+func (l *loader) storedBlock(r *fsmpb.BlockRecord) error {
+	if l.version != localVersion || r.Size > maxFrame {
 		return base.ErrInconsistent
 	}
-	b := &block{headBytes: r.Heads, size: r.Size, items: uint16(r.Items)}
-	if r.Finished {
-		b.class = finishedBlock
-	}
-	switch len(r.Bytes) {
-	case int(r.Size):
-		b.heads, b.payloads = r.Bytes[:r.Heads], r.Bytes[r.Heads:]
-	case 0:
-		if b.piece, err = l.open(r.Piece); err != nil {
-			return err
-		}
-	default:
-		return base.ErrInconsistent
-	}
-	l.m.stores()[storeOf(r)].addBlock(b)
-	return nil
+	return l.m.stores()[storeOf(r)].LoadBlock(r, l.open)
 }
 
 // rows loads the packed items of a store.
@@ -54,11 +47,11 @@ func (l *loader) rows(r *fsmpb.RowsRecord) error {
 	case l.version != localVersion:
 		return base.ErrInconsistent
 	case r.Requests:
-		return loadRows(l, &l.m.requests.store, r.Rows, &l.m.requests.last, l.addRequest)
+		return l.packed.requests.LoadRun(r.Rows, &l.m.requests.last, l.addRequest)
 	case r.Blobs:
-		return loadRows(l, &l.m.blobs.chunks, r.Rows, &l.lastChunk, l.addBlobChunk)
+		return l.packed.chunks.LoadRun(r.Rows, &l.lastChunk, l.addBlobChunk)
 	}
-	return loadRows(l, &l.m.tasks, r.Rows, &l.lastID, l.addPackedTask)
+	return l.packed.tasks.LoadRun(r.Rows, &l.lastID, l.addPackedTask)
 }
 
 // addPackedTask is addTask for a task that has its row. t is valid until the next one is read.
@@ -66,18 +59,9 @@ func (l *loader) addPackedTask(t *Task) error {
 	if l.whole != nil {
 		return l.addTask(t)
 	}
-	if (taskFormat{}).weigh(t) == 0 || !l.acceptTask(t) {
+	if (taskFormat{}).MemorySize(t) == 0 || !l.acceptTask(t) {
 		return base.ErrInconsistent
 	}
 	l.m.sum += t.submittedHash + t.hashChanging()
 	return l.index(t)
-}
-
-// findSparse notes the blocks that were half empty when the snapshot was written.
-func (s *store[T, F]) findSparse() {
-	for number, b := range s.blocks {
-		if b != nil && 2*b.live <= b.items {
-			s.packer.sparse = append(s.packer.sparse, uint32(number))
-		}
-	}
 }

@@ -9,16 +9,20 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // localVersion2 is the version of the local snapshots that format 2 has. They are only read, and all their
 // tasks become records, which are packed anew.
 const localVersion2 = 2
 
+// v2PageIDs is how many consecutive task IDs form a page in that version.
+const v2PageIDs = 256
+
 // v2Loader loads them. The records of one page do not come in the order of their tasks' ids.
 type v2Loader struct {
-	page   [pageIDs]*Task // what has come of the present page
-	number uint64         // of that page
+	page   [v2PageIDs]*Task // what has come of the present page
+	number uint64           // of that page
 	groups []*fsmpb.GroupRecord
 	cached map[uint32]*v2Group // by number
 }
@@ -32,11 +36,11 @@ type v2Group struct {
 
 // add takes a task in any order within its page.
 func (v *v2Loader) add(l *loader, t *Task) error {
-	if t.ID>>idBits != v.number {
+	if t.ID/v2PageIDs != v.number {
 		if err := v.flush(l); err != nil {
 			return err
 		}
-		v.number = t.ID >> idBits
+		v.number = t.ID / v2PageIDs
 	}
 	twice := v.page[uint8(t.ID)] != nil
 	v.page[uint8(t.ID)] = t
@@ -64,9 +68,9 @@ func (v *v2Loader) flush(l *loader) error {
 // then 257 offsets of 4 bytes, then for each task its time, its hash and the CRC32C of its payload, and
 // last the CRC32C of all that is behind the payloads.
 func (v *v2Loader) spilled(l *loader, r *fsmpb.SpilledRecord) error {
-	const offsets, each = 4 * (pageIDs + 1), 8 + 8 + 4
-	const tailBytes = offsets + each*pageIDs + 4
-	if v == nil || r.First%pageIDs != 0 || len(r.Tasks) != pageIDs/8 || r.Payloads > maxFrame || l.m.queueStates[r.Like.GetQueue()] == nil {
+	const offsets, each = 4 * (v2PageIDs + 1), 8 + 8 + 4
+	const tailBytes = offsets + each*v2PageIDs + 4
+	if v == nil || r.First%v2PageIDs != 0 || len(r.Tasks) != v2PageIDs/8 || r.Payloads > maxFrame || l.m.queueStates[r.Like.GetQueue()] == nil {
 		return base.ErrInconsistent
 	}
 	piece, err := l.open(r.Piece)
@@ -74,15 +78,15 @@ func (v *v2Loader) spilled(l *loader, r *fsmpb.SpilledRecord) error {
 		return err
 	}
 	b := make([]byte, r.Payloads+tailBytes)
-	if err := readAll(piece, b, 0); err != nil {
-		return damagedFile(err)
+	if err := packed.ReadAll(piece, b, 0); err != nil {
+		return packed.DamagedFile(err)
 	}
 	tail, le := b[r.Payloads:], binary.LittleEndian
-	if err := verify(tail[:tailBytes-4], le.Uint32(tail[tailBytes-4:])); err != nil {
-		return damagedFile(err)
+	if err := packed.VerifyChecksum(tail[:tailBytes-4], le.Uint32(tail[tailBytes-4:])); err != nil {
+		return packed.DamagedFile(err)
 	}
 	options := taskOf(r.Like, l.m.queueStates[r.Like.Queue]).Options
-	for i := range pageIDs {
+	for i := range v2PageIDs {
 		if r.Tasks[i/8]>>(i%8)&1 == 0 {
 			continue
 		}
@@ -90,8 +94,8 @@ func (v *v2Loader) spilled(l *loader, r *fsmpb.SpilledRecord) error {
 		if from > to || to > r.Payloads {
 			return base.ErrInconsistent
 		}
-		if err := verify(b[from:to], le.Uint32(own[16:])); err != nil {
-			return damagedFile(err)
+		if err := packed.VerifyChecksum(b[from:to], le.Uint32(own[16:])); err != nil {
+			return packed.DamagedFile(err)
 		}
 		at := int64(le.Uint64(own))
 		if err := v.add(l, &Task{
@@ -115,7 +119,7 @@ func (v *v2Loader) group(r *fsmpb.GroupRecord) error {
 
 // grouped loads the tasks of one page that are in groups.
 func (v *v2Loader) grouped(l *loader, r *fsmpb.GroupedRecord) error {
-	if v == nil || r.First%pageIDs != 0 || len(r.Groups) > pageIDs {
+	if v == nil || r.First%v2PageIDs != 0 || len(r.Groups) > v2PageIDs {
 		return base.ErrInconsistent
 	}
 	indexes := r.At
@@ -154,12 +158,12 @@ func (v *v2Loader) load(l *loader, number uint32) (*v2Group, error) {
 			return nil, err
 		}
 		b = make([]byte, r.Size)
-		if err := readChecked(piece, b, 0, r.Sum); err != nil {
-			return nil, damagedFile(err)
+		if err := packed.ReadChecked(piece, b, 0, r.Sum); err != nil {
+			return nil, packed.DamagedFile(err)
 		}
 	}
 	g, err := decodeV2Group(l.m, b)
-	if v.cached == nil || len(v.cached) == pageIDs {
+	if v.cached == nil || len(v.cached) == v2PageIDs {
 		v.cached = make(map[uint32]*v2Group)
 	}
 	v.cached[number] = g
@@ -169,7 +173,7 @@ func (v *v2Loader) load(l *loader, number uint32) (*v2Group, error) {
 func decodeV2Group(m *Machine, b []byte) (*v2Group, error) {
 	g := &v2Group{Group: new(fsmpb.Group), extras: []*TaskExtras{nil}}
 	if err := proto.Unmarshal(b, g.Group); err != nil {
-		return nil, damagedFile(err)
+		return nil, packed.DamagedFile(err)
 	}
 	if hasUnknownFields(g.Group) || anyHasUnknownFields(g.Common) || anyHasUnknownFields(g.Extras) || slices.ContainsFunc(g.Extras, unknownInExtras) {
 		return nil, fmt.Errorf("ended tasks: unknown field: %w", ErrNewer)
@@ -203,24 +207,24 @@ func (g *v2Group) task(at int, id uint64) *Task {
 	if at >= n || start(at) >= start(at+1) || start(at+1) > len(g.Packed) || int(g.Packed[start(at)]) >= len(g.common) {
 		return nil
 	}
-	like, c := g.common[g.Packed[start(at)]], cursor{b: g.Packed[start(at)+1 : start(at+1)]}
+	like, c := g.common[g.Packed[start(at)]], packed.NewHeadReader(g.Packed[start(at)+1:start(at+1)])
 	t := &Task{ID: id, Generation: 1, State: Succeeded, Attempts: 1, Options: like.Options, Attempt: &noAttempt, ResultFields: &noResultFields}
 	e := EndedAttempt{Worker: like.Worker, Boot: like.Boot, Cause: CauseCompleted, Verb: VerbComplete}
-	t.SubmittedAt = g.At + c.signed()
-	t.EligibleAt = t.SubmittedAt + c.signed()
-	e.StartedAt = t.EligibleAt + c.signed()
-	e.At = e.StartedAt + c.signed()
-	e.Fence, t.ExpiresAt = g.Fence+uint64(c.signed()), c.signed()
-	requestID, result := c.signed(), c.signed()
-	e.Digest, _ = c.fixed(), c.fixed() // the second is the task's hash
-	if c.bad || min(requestID, result) < 0 || uint64(requestID)+uint64(result) > uint64(len(c.b)-c.at) {
+	t.SubmittedAt = g.At + c.Varint()
+	t.EligibleAt = t.SubmittedAt + c.Varint()
+	e.StartedAt = t.EligibleAt + c.Varint()
+	e.At = e.StartedAt + c.Varint()
+	e.Fence, t.ExpiresAt = g.Fence+uint64(c.Varint()), c.Varint()
+	requestID, result := c.Varint(), c.Varint()
+	e.Digest, _ = c.Uint64(), c.Uint64() // the second is the task's hash
+	if c.Failed() || min(requestID, result) < 0 || uint64(requestID)+uint64(result) > uint64(len(c.Rest())) {
 		return nil
 	}
-	t.FinishedAt, t.Ended, t.RequestID = e.At, []EndedAttempt{e}, string(c.take(int(requestID)))
+	t.FinishedAt, t.Ended, t.RequestID = e.At, []EndedAttempt{e}, string(c.Take(int(requestID)))
 	if result > 0 || like.ResultContentType != "" {
-		t.ResultFields = &ResultFields{Result: ownBytes(c.take(int(result))), ResultContentType: like.ResultContentType}
+		t.ResultFields = &ResultFields{Result: ownBytes(c.Take(int(result))), ResultContentType: like.ResultContentType}
 	}
-	t.Payload = ownBytes(c.b[c.at:])
+	t.Payload = ownBytes(c.Rest())
 	if len(g.ExtrasOf) > 0 {
 		if int(g.ExtrasOf[at]) >= len(g.extras) {
 			return nil

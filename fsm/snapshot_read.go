@@ -40,14 +40,11 @@ type loader struct {
 	lastChunk    uint64
 	missingBytes int64 // of blobs, which later chunks must have
 
-	version    uint16
-	spill      *Spill
-	reader     *blockReader    // of rows
-	buffers    []taskBuffer    // for their tasks
-	lastBlock  *block          // of the last row
-	prefetched map[*block]bool // the first blocks of the groups that were requested
-	v2         *v2Loader       // nil: the snapshot has another version
-	whole      *wholeWriter    // nil: the table is wanted
+	version uint16
+	spill   *Spill
+	packed  packedLoaders // only for a local snapshot
+	v2      *v2Loader     // nil: the snapshot has another version
+	whole   *wholeWriter  // nil: the table is wanted
 
 	// Every record is decoded into these messages. Nearly all records are tasks, and a new message
 	// for each would be most of what a restore allocates. The table keeps what the fields point
@@ -65,7 +62,7 @@ func newLoader(s *Spill) *loader {
 	m.holdStores(true)
 	m.due.loading = new(dueLoad)
 	return &loader{
-		m: m, last: -1, lastTask: new(Task), spill: s, reader: new(blockReader),
+		m: m, last: -1, lastTask: new(Task), spill: s,
 		taskRecord: &fsmpb.Record_Task{Task: new(fsmpb.TaskRecord)},
 	}
 }
@@ -414,7 +411,7 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 	l.m.due.loading.mergeInto(&l.m.due.Sorted)
 	l.m.due.loading = nil
 	for _, s := range l.m.stores() {
-		s.findSparse()
+		s.FinishLoad()
 	}
 	if l.missingBytes != 0 {
 		return fmt.Errorf("snapshot's blobs miss chunks: %w", ErrCorrupt) // S49

@@ -52,7 +52,7 @@ func (l *loader) addTask(t *Task) error {
 	l.m.rehash(nil, t)
 	l.m.tasks.Set(t.ID, t)
 	err := l.index(t)
-	l.m.tasks.tidy()
+	l.m.tasks.PackAndCompact()
 	return err
 }
 

@@ -99,7 +99,7 @@ func (l *loader) addRequest(r *request) error {
 		return nil
 	default:
 		all.add(r)
-		all.tidy()
+		all.PackAndCompact()
 	}
 	if !l.holdsRequest(r) {
 		all.setFree(r)

@@ -9,6 +9,7 @@ import (
 	"io"
 
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // Restore reads a snapshot into a new table. On any error the result is nil. ErrNewer: a newer
@@ -20,7 +21,7 @@ func Restore(r io.Reader) (*Machine, error) { return (*Spill)(nil).Restore(r) }
 func (s *Spill) Restore(r io.Reader) (_ *Machine, err error) {
 	defer func() {
 		if lost := recovered(recover()); lost != nil {
-			err = damagedFile(lost.Err)
+			err = packed.DamagedFile(lost.Err)
 		}
 	}()
 	l := newLoader(s)
@@ -39,6 +40,7 @@ func (l *loader) read(r io.Reader) (err error) {
 	}
 	switch v, local := l.version, l.spill != nil && l.spill.Open != nil; {
 	case v == localVersion && local:
+		l.packed = l.newPackedLoaders()
 	case v == localVersion2 && local:
 		l.v2 = new(v2Loader)
 	case v > snapshotVersion:

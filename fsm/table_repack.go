@@ -3,6 +3,8 @@ package fsm
 import (
 	"cmp"
 	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // A block keeps the bytes of the items that have left it. To get their space back, or to erase them, a master
@@ -20,19 +22,12 @@ type StaleBlock struct {
 func (m *Machine) StaleBlocks() []StaleBlock {
 	var list []StaleBlock
 	for kind, s := range m.stores() {
-		k, blocks := s.parts()
-		for number, b := range blocks {
-			if k.stale(b) {
-				list = append(list, StaleBlock{uint32(number), storeKind(kind), 100 * int(b.live) / int(b.items)})
-			}
+		for number, live := range s.StaleBlocks {
+			list = append(list, StaleBlock{number, storeKind(kind), live})
 		}
 	}
 	slices.SortStableFunc(list, func(a, b StaleBlock) int { return cmp.Compare(a.live, b.live) })
 	return list
-}
-
-func (k *packer) stale(b *block) bool {
-	return b != nil && (b.live < b.items || b.piece == nil && k.spills(b.class, k.inMemory[b.class]-2*MaxPayload))
 }
 
 // Repack replaces those of the blocks that are still stale, and packs all records. It needs the write lock. A
@@ -41,14 +36,11 @@ func (m *Machine) Repack(blocks []StaleBlock) (err error) {
 	m.holdStores(true)
 	defer m.holdStores(false)
 	for _, b := range blocks {
-		s := m.stores()[b.store]
-		if k, all := s.parts(); int(b.number) < len(all) && k.stale(all[b.number]) {
-			err = cmp.Or(s.compact(b.number), err)
-		}
+		err = cmp.Or(m.stores()[b.store].CompactIfStale(b.number), err)
 	}
-	for class := range blockClasses {
+	for class := range packed.Classes {
 		for _, s := range m.stores() {
-			s.packDownTo(class, 0)
+			s.PackAll(class)
 		}
 	}
 	return err

@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"bytes"
-	"encoding/binary"
 	"fmt"
 	"slices"
 	"sort"
@@ -16,7 +14,7 @@ import (
 //	another one   Supply at an index j ≥ i
 //	this table    Repair at an index k ≥ j
 //
-// Every change of an item removes or marks its row. An item that still has its row at k is therefore, but for
+// Every change of an item removes or marks its location. An item that still has its location at k is therefore, but for
 // the mark, the item that the other table had at j (C1). Nothing that can be observed changes.
 
 // Wanted names items that a table cannot read. Masters exchange it as JSON.
@@ -37,11 +35,11 @@ func (m *Machine) Salvage(d DiskBlock) *Wanted {
 	w := &Wanted{Format: localVersion}
 	switch d.store {
 	case storeOfTasks:
-		w.Tasks = m.tasks.salvage(d)
+		w.Tasks = m.tasks.Salvage(d.DiskBlock)
 	case storeOfChunks:
-		w.Chunks = m.blobs.chunks.salvage(d)
+		w.Chunks = m.blobs.chunks.Salvage(d.DiskBlock)
 	default:
-		for _, number := range m.requests.salvage(d) {
+		for _, number := range m.requests.Salvage(d.DiskBlock) {
 			w.Keys = append(w.Keys, m.requests.createdAround(number, m.now))
 		}
 		w.Keys = slices.Compact(w.Keys)
@@ -49,50 +47,9 @@ func (m *Machine) Salvage(d DiskBlock) *Wanted {
 	return w
 }
 
-// rowsIn returns the items that are still in a block.
-func (s *store[T, F]) rowsIn(d DiskBlock) (items []blockItem) {
-	if int(d.number) >= len(s.blocks) || s.blocks[d.number] != d.block {
-		return nil
-	}
-	for _, p := range s.pages { // the ids in the block itself may be damaged
-		if !slices.ContainsFunc(p.rows.items, func(at row) bool { return at.block == d.number }) {
-			continue
-		}
-		for low := range uint64(pageIDs) {
-			if at, ok := p.rows.get(uint8(low)); ok && at.block == d.number {
-				items = append(items, blockItem{p.number<<idBits | low, at.at})
-			}
-		}
-	}
-	return items
-}
-
-func (s *store[T, F]) salvage(d DiskBlock) (lost []uint64) {
-	r := new(blockReader)
-	for _, it := range s.rowsIn(d) {
-		if item, err := s.unpack(r, it.id, row{d.number, it.at}, withPayload); err == nil {
-			s.Set(it.id, item)
-		} else {
-			lost = append(lost, it.id)
-		}
-	}
-	return lost
-}
-
-// intact calls f with each item from an id on that can be read, until it returns false.
-func (s *store[T, F]) intact(from uint64, f func(id uint64, item *T) bool) {
-	r := new(blockReader)
-	s.each(from, func(id uint64, item *T, at row) bool {
-		if item == nil {
-			item, _ = s.unpack(r, id, at, withPayload)
-		}
-		return item == nil || f(id, item)
-	})
-}
-
 // createdFrom returns when the first readable request from a number on was created, or else now.
 func (x *requestTable) createdFrom(number uint64, now int64) int64 {
-	x.intact(number, func(_ uint64, r *request) bool {
+	x.ScanIntact(number, func(_ uint64, r *request) bool {
 		now = r.createdAt
 		return false
 	})
@@ -103,7 +60,7 @@ func (x *requestTable) createdFrom(number uint64, now int64) int64 {
 func (x *requestTable) createdAround(number uint64, now int64) (span [2]int64) {
 	span[1] = x.createdFrom(number, now)
 	for back := uint64(1); span[0] == 0 && back/2 < number; back *= 2 {
-		x.intact(number-min(back, number), func(n uint64, r *request) bool {
+		x.ScanIntact(number-min(back, number), func(n uint64, r *request) bool {
 			if n < number {
 				span[0] = r.createdAt
 			}
@@ -119,62 +76,18 @@ func (m *Machine) Supply(w *Wanted) ([]byte, error) {
 	if w.Format != localVersion {
 		return nil, fmt.Errorf("packed items of format %d are wanted, this version has format %d", w.Format, localVersion)
 	}
-	out := m.blobs.chunks.supply(m.tasks.supply(nil, w.Tasks), w.Chunks)
+	out := m.blobs.chunks.Export(m.tasks.Export(nil, w.Tasks), w.Chunks)
 	x := &m.requests
 	for _, span := range w.Keys {
 		first := sort.Search(int(x.last)+1, func(n int) bool { return x.createdFrom(uint64(n), m.now) >= span[0] })
-		x.intact(uint64(first), func(number uint64, r *request) bool {
+		x.ScanIntact(uint64(first), func(number uint64, r *request) bool {
 			if r.createdAt <= span[1] {
-				out = x.appendAlone(out, number, r)
+				out = x.ExportItem(out, number, r)
 			}
 			return r.createdAt <= span[1]
 		})
 	}
 	return out, nil
-}
-
-// supply appends those of the items that it can read.
-func (s *store[T, F]) supply(out []byte, ids []uint64) []byte {
-	for _, id := range ids {
-		s.intact(id, func(found uint64, item *T) bool {
-			if found == id {
-				out = s.appendAlone(out, id, item)
-			}
-			return false
-		})
-	}
-	return out
-}
-
-// appendAlone appends an item, unless it cannot be packed. Then it has changed since it was.
-func (s *store[T, F]) appendAlone(out []byte, id uint64, item *T) []byte {
-	var f F
-	if f.weigh(item) == 0 {
-		return out
-	}
-	var w blockWriter
-	w.begin(id, f.payload(item))
-	f.appendHead(&w, item)
-	w.end()
-	b := w.describe()
-	for _, n := range [...]uint64{id, uint64(b.headBytes), uint64(b.size)} {
-		out = binary.AppendUvarint(out, n)
-	}
-	return append(append(out, w.Buf...), f.payload(item)...)
-}
-
-// supplied calls f with each intact item that appendAlone has written.
-func (s *store[T, F]) supplied(items []byte, f func(id uint64, item *T)) {
-	for c := (cursor{b: items}); !c.done(); {
-		id, headBytes, size := c.number(), c.number(), c.count()
-		if c.bad || headBytes > uint64(size) {
-			return
-		}
-		alone := store[T, F]{blocks: []*block{{piece: bytes.NewReader(c.take(size)), headBytes: uint32(headBytes), size: uint32(size), items: 1}}}
-		if item, err := alone.unpack(new(blockReader), id, row{}, withPayload); err == nil {
-			f(id, item)
-		}
-	}
 }
 
 // Repair replaces the items that are left in a block by those that another table has supplied, and reports
@@ -183,44 +96,29 @@ func (s *store[T, F]) supplied(items []byte, f func(id uint64, item *T)) {
 func (m *Machine) Repair(d DiskBlock, items []byte) bool {
 	switch d.store {
 	case storeOfTasks:
-		return m.tasks.repairByID(d, items)
+		return m.tasks.Repair(d.DiskBlock, items)
 	case storeOfChunks:
-		return m.blobs.chunks.repairByID(d, items)
+		return m.blobs.chunks.Repair(d.DiskBlock, items)
 	}
 	m.requests.repair(d, items)
-	return len(m.requests.rowsIn(d)) == 0
-}
-
-// repairByID is Repair for a store whose ids are the same on every master.
-func (s *store[T, F]) repairByID(d DiskBlock, items []byte) bool {
-	var f F
-	lost := s.rowsIn(d)
-	s.supplied(items, func(id uint64, item *T) {
-		if i := slices.IndexFunc(lost, func(it blockItem) bool { return it.id == id }); i >= 0 {
-			if (row{at: lost[i].at}).marked() {
-				f.marked(item)
-			}
-			s.Set(id, item)
-		}
-	})
-	return len(s.rowsIn(d)) == 0
+	return len(m.requests.LiveIDs(d.DiskBlock)) == 0
 }
 
 // repair recognizes a lost request by the part of its hash that the index has. If two match, it takes neither.
 func (x *requestTable) repair(d DiskBlock, items []byte) {
-	lost := x.rowsIn(d)
+	lost := x.LiveIDs(d.DiskBlock)
 	matches := make([][]request, len(lost))
-	x.supplied(items, func(_ uint64, r *request) {
+	x.ScanExported(items, func(_ uint64, r *request) {
 		for number := range x.byID.Find(index.HashOf(r.id)) {
-			i := slices.IndexFunc(lost, func(it blockItem) bool { return it.id == number })
+			i := slices.Index(lost, number)
 			if r.number = number; i >= 0 && !slices.Contains(matches[i], *r) {
 				matches[i] = append(matches[i], *r)
 			}
 		}
 	})
-	for i, it := range lost {
+	for i, number := range lost {
 		if len(matches[i]) == 1 {
-			x.Set(it.id, &matches[i][0])
+			x.Set(number, &matches[i][0])
 		}
 	}
 }

@@ -1,12 +1,15 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/internal/index"
+import (
+	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
+)
 
 // requestTable holds the request ids, which the API calls idempotency keys. It numbers them in the order
 // in which they were created, which is also the order in which they expire. The numbers are this master's
 // own: no result depends on them.
 type requestTable struct {
-	store[request, requestFormat]
+	packed.Store[request]
 	last uint64       // the last number
 	byID index.Hashed // numbers
 
@@ -69,24 +72,27 @@ func (x *requestTable) unsetFree(r *request) {
 // requestFormat packs requests.
 type requestFormat struct{}
 
-func (requestFormat) weigh(r *request) int      { return 96 + len(r.id) }
-func (requestFormat) class(*request) blockClass { return waitingBlock }
-func (requestFormat) marked(*request)           {}
-func (requestFormat) outline(*request) *Options { return nil }
-func (requestFormat) payload(*request) []byte   { return nil }
+func (requestFormat) MemorySize(r *request) int   { return 96 + len(r.id) }
+func (requestFormat) Class(*request) packed.Class { return packed.Waiting }
+func (requestFormat) ApplyMark(*request)          {}
+func (requestFormat) Outline(*request) any        { return nil }
+func (requestFormat) Payload(*request) []byte     { return nil }
 
-func (requestFormat) appendHead(w *blockWriter, r *request) {
-	w.text(r.id)
-	w.number(r.task)
-	w.fixed(r.digest)
-	w.fixed(uint64(r.createdAt))
-	w.number(r.maker)
+func (f requestFormat) NewEncoder() packed.Encoder[request] { return f }
+func (f requestFormat) NewDecoder() packed.Decoder[request] { return f }
+
+func (requestFormat) AppendHead(w *packed.HeadWriter, r *request) {
+	w.String(r.id)
+	w.Uvarint(r.task)
+	w.Uint64(r.digest)
+	w.Uint64(uint64(r.createdAt))
+	w.Uvarint(r.maker)
 }
 
-func (requestFormat) decode(_ *blockReader, number uint64, head, _ []byte) *request {
-	c := cursor{b: head}
-	r := &request{number: number, id: c.text(""), task: c.number(), digest: c.fixed(), createdAt: int64(c.fixed()), maker: c.number()}
-	if !c.done() {
+func (requestFormat) Decode(number uint64, head, _ []byte, _ int) *request {
+	c := packed.NewHeadReader(head)
+	r := &request{number: number, id: c.String(""), task: c.Uvarint(), digest: c.Uint64(), createdAt: int64(c.Uint64()), maker: c.Uvarint()}
+	if !c.Done() {
 		return nil
 	}
 	return r

@@ -1,10 +1,10 @@
 package fsm
 
 import (
-	"fmt"
 	"io"
 
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // Spill keeps blocks of packed tasks, idempotency keys and blobs outside of memory. Only this master sees it:
@@ -35,40 +35,33 @@ type Spill struct {
 
 // Spill has the table spill from now on.
 func (m *Machine) Spill(s *Spill) {
-	for _, one := range m.stores() {
-		k, _ := one.parts()
-		k.spill = s
+	var config *packed.Config
+	if s != nil {
+		config = &packed.Config{Above: s.Above, Eager: s.Eager, Keep: s.Keep, Join: s.Join, Lost: s.Lost}
+	}
+	for _, store := range m.stores() {
+		store.Configure(config)
 	}
 }
 
 // holdStores says whether the caller has the table to itself, so that reads may share buffers.
 func (m *Machine) holdStores(exclusive bool) {
-	k := m.tasks.packer
-	k.exclusive, m.requests.packer.exclusive = exclusive, exclusive
-	k.shares = k.spill != nil && k.spill.Join != nil && m.atLevel(feature.LargePayloads) // older versions cannot open joined pieces
+	m.tasks.SetExclusive(exclusive)
+	m.requests.SetExclusive(exclusive)
+	m.tasks.SharePayloads(m.atLevel(feature.LargePayloads)) // older versions cannot open joined pieces
 }
 
 // tidyStores packs and compacts what is due. It changes nothing that can be observed.
 func (m *Machine) tidyStores() {
-	k := m.tasks.packer
-	k.now, k.finished = m.now, 0
+	finished := int64(0)
 	for _, n := range m.kept {
-		k.finished += n
+		finished += n
 	}
-	m.tasks.tidy()
-	m.requests.tidy()
-	m.blobs.chunks.tidy()
+	m.tasks.SetFinished(m.now, finished)
+	m.tasks.PackAndCompact()
+	m.requests.PackAndCompact()
+	m.blobs.chunks.PackAndCompact()
 }
-
-// SpillError is what the table panics with when it cannot read back what was spilled, since it cannot
-// go on without that. What no snapshot names the next process has from the log.
-type SpillError struct{ Err error }
-
-func (e *SpillError) Error() string {
-	return fmt.Sprintf("tasks cannot be read back from disk: %v: restart this master, which then copies them from another master; if it keeps exiting, empty its data directory and start it with --rejoin", e.Err)
-}
-
-func (e *SpillError) Unwrap() error { return e.Err }
 
 // recovered returns the result of recover if that is a *SpillError or nil. Any other panic goes on.
 func recovered(p any) *SpillError {

@@ -16,6 +16,7 @@ import (
 	"weak"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // fakeDisk keeps payloads for a Spill.
@@ -94,17 +95,26 @@ func (r countingReader) ReadAt(b []byte, at int64) (int, error) {
 
 // packAll packs all records that can be packed.
 func packAll(m *Machine) {
-	m.tasks.packDownTo(waitingBlock, 0)
-	m.tasks.packDownTo(finishedBlock, 0)
-	m.requests.packDownTo(waitingBlock, 0)
+	m.tasks.PackAll(packed.Waiting)
+	m.tasks.PackAll(packed.Finished)
+	m.requests.PackAll(packed.Waiting)
 }
 
-// packed counts the items that are packed.
-func (s *store[T, F]) packed() (n int) {
-	for _, p := range s.pages {
-		n += len(p.rows.items)
-	}
-	return n
+// The tests place their sizes around these thresholds of package packed.
+const (
+	pageIDs            = 256
+	leastRead          = 320
+	leastSharedPayload = 512
+	rowsAhead          = 512
+	readGap            = 8 << 10
+	largePayload       = 32 << 10
+	sparseBlocks       = 64
+	finishedGrace      = 5 * Second
+)
+
+// watchFirstBlock returns a pointer that becomes nil when nothing refers to the first block of a store any more.
+func watchFirstBlock[T any](s *packed.Store[T]) weak.Pointer[byte] {
+	return weak.Make((*byte)(reflect.ValueOf(s).Elem().FieldByName("blocks").Index(0).UnsafePointer()))
 }
 
 // shapedSpecs returns tasks from the n-th on as applications write them. A payload begins with the
@@ -193,8 +203,8 @@ func TestLongQueue(t *testing.T) {
 			if w.m, err = restore(w.m); err != nil {
 				t.Fatal(err)
 			}
-			if w.m.tasks.packed() < tasks/2 || w.m.requests.packed() < tasks/2 {
-				t.Fatalf("%d tasks and %d request ids are packed, want most", w.m.tasks.packed(), w.m.requests.packed())
+			if w.m.tasks.Stats().Items < tasks/2 || w.m.requests.Stats().Items < tasks/2 {
+				t.Fatalf("%d tasks and %d request ids are packed, want most", w.m.tasks.Stats().Items, w.m.requests.Stats().Items)
 			}
 			frozen, before := w.m.Snapshot(), snapshotBytes(t, w.m)
 			again := w.apply(submitCmd(shapedSpecs("keyed", benchBatch, benchBatch)...)).Results[0]
@@ -220,8 +230,8 @@ func TestSpilledPayloads(t *testing.T) {
 		for _, full := range []bool{false, true} {
 			disk := &fakeDisk{full: full}
 			w := spilledTable(t, disk, size)
-			if full != (disk.kept < pageIDs*size) || w.m.tasks.packed() != pageIDs {
-				t.Errorf("%d bytes of %d packed tasks are on disk, full: %t", disk.kept, w.m.tasks.packed(), full)
+			if full != (disk.kept < pageIDs*size) || w.m.tasks.Stats().Items != pageIDs {
+				t.Errorf("%d bytes of %d packed tasks are on disk, full: %t", disk.kept, w.m.tasks.Stats().Items, full)
 			}
 			ids := []uint64{100, 17, 101, 250}
 			for _, id := range ids {
@@ -296,7 +306,7 @@ func TestLostPayloads(t *testing.T) {
 	disk.pieces[0][len(disk.pieces[0])-1] ^= 1
 	w.task(17)
 	var lost *SpillError
-	w.m.tasks.packer.spill.Lost = func(err *SpillError) { lost = err }
+	w.m.Spill(&Spill{Keep: disk.keep, Lost: func(err *SpillError) { lost = err }})
 	if _, err := w.m.Snapshot().WriteTo(io.Discard); !errors.As(err, new(*SpillError)) || lost != nil {
 		t.Errorf("a snapshot of a damaged payload: %v, the table is told %v", err, lost)
 	}
@@ -308,32 +318,16 @@ func TestLostPayloads(t *testing.T) {
 	w.task(pageIDs)
 }
 
-// TestEachBitIsChecked: whichever bit of a task has changed on disk, the task is not read.
-func TestEachBitIsChecked(t *testing.T) {
-	disk, w := new(fakeDisk), newTable(t)
-	w.m.Spill(disk.spill(0))
-	w.apply(submitCmd(shapedSpecs("ordinary", 0, 1)...))
-	packAll(w.m)
-	b := w.m.tasks.blocks[0]
-	for bit := range 8 * len(disk.pieces[0]) {
-		disk.pieces[0][bit/8] ^= 1 << (bit % 8)
-		if _, _, err := new(blockReader).item(b, 1, 0, withPayload); err == nil {
-			t.Errorf("bit %d has changed unnoticed", bit)
-		}
-		disk.pieces[0][bit/8] ^= 1 << (bit % 8)
-	}
-}
-
 // TestStragglersKeepNoBlocks: a few tasks that stay among many that go do not keep the blocks of those.
 func TestStragglersKeepNoBlocks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	const tasks, stays = 4 * sparseBlocks * blockItems, 50
+	const tasks, stays = 4 * sparseBlocks * packed.BlockItems, 50
 	w := newTable(t)
 	w.m.Spill(new(Spill))
-	for n := 0; n < tasks; n += blockItems {
-		specs := shapedSpecs("bare", n, blockItems)
+	for n := 0; n < tasks; n += packed.BlockItems {
+		specs := shapedSpecs("bare", n, packed.BlockItems)
 		for i, s := range specs {
 			if s.Payload, s.Retain = s.Payload[:8], new(int64(0)); (n+i)%stays == 0 {
 				s.Queue = "later"
@@ -342,12 +336,12 @@ func TestStragglersKeepNoBlocks(t *testing.T) {
 		w.apply(submitCmd(specs...))
 	}
 	packAll(w.m)
-	first := weak.Make(w.m.tasks.blocks[0])
+	first := watchFirstBlock(&w.m.tasks)
 	w.drain("bench")
 	for w.m.tasks.Len() > tasks/stays+1 {
 		w.apply(tickCmd())
 	}
-	if left := len(w.m.tasks.blocks) - len(w.m.tasks.packer.unused); left > sparseBlocks+tasks/stays/blockItems*4 {
+	if left := w.m.tasks.Stats().Blocks; left > sparseBlocks+tasks/stays/packed.BlockItems*4 {
 		t.Errorf("%d blocks are left for %d tasks", left, w.m.tasks.Len())
 	}
 	if runtime.GC(); first.Value() != nil {
@@ -366,10 +360,10 @@ func TestFinishedTasksArePacked(t *testing.T) {
 	w.drain("bench")
 	before := snapshotBytes(t, w.m)
 	packAll(w.m)
-	if w.m.tasks.packed() != 200 || !bytes.Equal(before, snapshotBytes(t, w.m)) {
-		t.Errorf("%d tasks are packed, or that has changed the snapshot", w.m.tasks.packed())
+	if w.m.tasks.Stats().Items != 200 || !bytes.Equal(before, snapshotBytes(t, w.m)) {
+		t.Errorf("%d tasks are packed, or that has changed the snapshot", w.m.tasks.Stats().Items)
 	}
-	blocks := []weak.Pointer[block]{weak.Make(w.m.tasks.blocks[0]), weak.Make(w.m.requests.blocks[0])}
+	blocks := []weak.Pointer[byte]{watchFirstBlock(&w.m.tasks), watchFirstBlock(&w.m.requests.Store)}
 	for outcome, digest := range map[Outcome]uint64{Duplicate: 1, Conflict: 2} {
 		if got := w.do(completeCmd("bench/a", &fsmpb.Completion{Task: 100, Fence: 100, Digest: digest})).Outcomes[0]; got != outcome {
 			t.Errorf("a repeated completion with digest %d is %s, want %s", digest, got, outcome)
@@ -413,10 +407,10 @@ func TestFinishedTasksGetAGrace(t *testing.T) {
 			w.apply(submitCmd(shapedSpecs("ordinary", n, 1000)...))
 		}
 		w.drain("bench")
-		first := w.m.tasks.packed()
+		first := w.m.tasks.Stats().Items
 		w.now += 2 * finishedGrace
 		w.apply(tickCmd())
-		if later := w.m.tasks.packed(); first != atOnce || later < 2700 {
+		if later := w.m.tasks.Stats().Items; first != atOnce || later < 2700 {
 			t.Errorf("with %d bytes, %d tasks are packed at once and %d later, want %d and nearly all", above, first, later, atOnce)
 		}
 	}

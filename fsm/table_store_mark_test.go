@@ -50,8 +50,8 @@ func TestDueTasksStayPacked(t *testing.T) {
 			packed.m = disk.restore(t, packed.m, 0)
 			read, kept := disk.read, disk.kept
 			both(tickCommand())
-			if reads, writes := disk.read > read, disk.kept > kept; reads != tt.reads || writes != tt.writes || len(packed.m.tasks.packer.outlines.numbers) > 0 {
-				t.Errorf("read: %t, written: %t, outlines: %v", reads, writes, packed.m.tasks.packer.outlines.numbers)
+			if reads, writes := disk.read > read, disk.kept > kept; reads != tt.reads || writes != tt.writes || packed.m.tasks.Stats().Outlines > 0 {
+				t.Errorf("read: %t, written: %t, outlines: %v", reads, writes, packed.m.tasks.Stats().Outlines)
 			}
 			packed.m = disk.restore(t, packed.m, 0)
 			both(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: 100, Queues: []*fsmpb.QueueWeight{{Queue: specs[0].Queue}}}))
@@ -86,20 +86,7 @@ func TestNoMarksBelowTheirLevel(t *testing.T) {
 	s.level = feature.MarkedRows - 1
 	s.apply(submitCmd(&fsmpb.TaskSpec{Delay: 1}))
 	s.apply(tickCommand())
-	if at, _ := s.tasks.pages[0].rows.get(1); at.marked() || s.head(1).State != Ready {
-		t.Errorf("the row is %+v", at)
-	}
-}
-
-func TestOutlinesRunOut(t *testing.T) {
-	var x outlines
-	for n := range uint32(rowOutline / blockBytes) {
-		if r := (row{at: blockBytes - 1 | x.acquire(new(Options))*blockBytes}); r.outline() != n+1 || r.marked() || r.offset() != blockBytes-1 {
-			t.Fatalf("outline %d makes the row %+v", n+1, r)
-		}
-	}
-	full := x.acquire(new(Options))
-	if x.release(7); full != 0 || x.acquire(new(Options)) != 7 {
-		t.Errorf("a full table gave the number %d, or did not reuse one", full)
+	if len(s.pieces) != 2 || s.head(1).State != Ready {
+		t.Errorf("the task is %s after %d writes, want that it is rewritten as ready", s.head(1).State, len(s.pieces))
 	}
 }

@@ -25,7 +25,8 @@ func TestChangesSharePayloads(t *testing.T) {
 		for _, raised := range []bool{false, true} {
 			disk := new(fakeDisk)
 			w := spilledTable(t, disk, size)
-			if w.m.tasks.packer.spill.Join = disk.join; raised {
+			w.m.Spill(&Spill{Keep: disk.keep, Join: disk.join})
+			if raised {
 				w.raise()
 			}
 			w.m.holdStores(true)
@@ -40,7 +41,7 @@ func TestChangesSharePayloads(t *testing.T) {
 					want[id] = task.Payload
 				}
 			}
-			if err := w.m.Repack(w.m.StaleBlocks()); err != nil || len(w.m.StaleBlocks())+len(w.m.tasks.packer.origins) > 0 {
+			if err := w.m.Repack(w.m.StaleBlocks()); err != nil || len(w.m.StaleBlocks())+w.m.tasks.Stats().SharedPayloads > 0 {
 				t.Errorf("stale blocks or origins are left: %v", err)
 			}
 			if written := disk.kept - before; raised != (written < pageIDs*size/2) {
@@ -60,8 +61,8 @@ func TestRepackEmptiesMemory(t *testing.T) {
 	disk := &fakeDisk{full: true}
 	w := spilledTable(t, disk, largePayload)
 	disk.full = false
-	if err := w.m.Repack(w.m.StaleBlocks()); err != nil || w.m.tasks.packer.inMemory[waitingBlock] > 2*MaxPayload {
-		t.Errorf("%d bytes are still in memory: %v", w.m.tasks.packer.inMemory[waitingBlock], err)
+	if err := w.m.Repack(w.m.StaleBlocks()); err != nil || w.m.tasks.Stats().MemoryBytes > 2*MaxPayload {
+		t.Errorf("%d bytes are still in memory: %v", w.m.tasks.Stats().MemoryBytes, err)
 	}
 }
 

@@ -5,13 +5,12 @@ import (
 	"maps"
 	"math/rand/v2"
 	"reflect"
-	"runtime"
 	"slices"
 	"strconv"
 	"testing"
-	"weak"
 
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // TestTaskTable compares a table and the copies taken of it with maps.
@@ -19,7 +18,7 @@ func TestTaskTable(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	spills := []*Spill{nil, {Keep: new(fakeDisk).keep}}
+	configs := []*packed.Config{nil, {Keep: new(fakeDisk).keep}}
 	for _, ids := range []uint64{40, 3 * pageIDs, 100_000} {
 		rnd := rand.New(rand.NewPCG(2, ids))
 		table, want := &New().tasks, map[uint64]*Task{}
@@ -33,10 +32,11 @@ func TestTaskTable(t *testing.T) {
 			case i%2000 == 1999:
 				copies[new(table.Copy())] = maps.Clone(want)
 			case i%20 == 19:
-				table.packer.spill, table.packer.exclusive = spills[rnd.IntN(2)], rnd.IntN(2) == 0
-				class := blockClass(rnd.IntN(int(blockClasses)))
-				table.packDownTo(class, rnd.Int64N(table.packer.recent[class].bytes+1))
-				table.tidy()
+				table.Configure(configs[rnd.IntN(2)])
+				table.SetExclusive(rnd.IntN(2) == 0)
+				class := packed.Class(rnd.IntN(int(packed.Classes)))
+				table.PackAll(class)
+				table.PackAndCompact()
 			case rnd.IntN(5) > 0:
 				want[id] = someTask(id, rnd)
 				table.Set(id, want[id])
@@ -106,43 +106,11 @@ func compareTable(t *testing.T, table *taskTable, want map[uint64]*Task, from ui
 	}
 }
 
-// TestTableForgets: replaced tasks are garbage, even if a copy was taken and dropped before the
-// table grew.
-func TestTableForgets(t *testing.T) {
-	const old, more = 100_000, 50_000
-	table := &New().tasks
-	replaced := make([]weak.Pointer[Task], 0, old)
-	for id := range uint64(old) {
-		task := &Task{ID: id, Attempt: &Attempt{Fence: 1}}
-		replaced = append(replaced, weak.Make(task))
-		table.Set(id, task)
-	}
-	table.Copy()
-	next := &Task{Attempt: &Attempt{Fence: 1}}
-	for id := range uint64(more) {
-		table.Set(old+id, next)
-	}
-	for id := range uint64(old) {
-		table.Set(id, next)
-	}
-	runtime.GC()
-	kept := 0
-	for _, p := range replaced {
-		if p.Value() != nil {
-			kept++
-		}
-	}
-	if kept > 0 {
-		t.Errorf("%d of %d tasks that were replaced are still in memory", kept, old)
-	}
-	runtime.KeepAlive(table)
-}
-
 // TestBlockInNoOrder: retention over many queues does not read a block task by task.
 func TestBlockInNoOrder(t *testing.T) {
 	w, disk := newTable(t), new(fakeDisk)
 	w.m.Spill(disk.spill(0))
-	w.do(submitCmd(shapedSpecs("ordinary", 0, blockItems)...))
+	w.do(submitCmd(shapedSpecs("ordinary", 0, packed.BlockItems)...))
 	want := slices.Collect(w.m.TasksBefore(0))
 	packAll(w.m)
 	w.m.holdStores(true)

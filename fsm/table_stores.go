@@ -1,5 +1,12 @@
 package fsm
 
+import (
+	"io"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
+)
+
 // storeKind numbers the stores of a table.
 type storeKind uint8
 
@@ -12,18 +19,26 @@ const (
 
 // anyStore is what can be done to a store without knowing its items.
 type anyStore interface {
-	parts() (*packer, []*block)
-	addBlock(*block) uint32
-	findSparse()
-	compact(number uint32) error
-	packDownTo(class blockClass, bytes int64)
+	Configure(*packed.Config)
+	Stats() packed.Stats
+	PackAll(packed.Class)
+	StaleBlocks(yield func(number uint32, livePercent int) bool)
+	CompactIfStale(number uint32) error
+	BlockNumbers() int
+	DiskBlock(number int) (packed.DiskBlock, bool)
+	Extents(yield func(io.ReaderAt) bool)
+	ForgetDiskCopies()
+	LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (io.ReaderAt, error)) error
+	FinishLoad()
 }
 
 func (m *Machine) stores() [storeKinds]anyStore {
 	return [...]anyStore{&m.tasks, &m.requests, &m.blobs.chunks}
 }
 
-func (s *store[T, F]) parts() (*packer, []*block) { return s.packer, s.blocks }
+func (s *Snapshot) stores() [storeKinds]anyStore {
+	return [...]anyStore{&s.tasks, &s.requests, &s.chunks}
+}
 
 // storeOf returns the store that a fsmpb.BlockRecord or a fsmpb.RowsRecord belongs to.
 func storeOf(r interface {

@@ -7,10 +7,11 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // taskTable holds the tasks by id.
-type taskTable = store[Task, taskFormat]
+type taskTable = packed.Store[Task]
 
 // taskFormat packs tasks. Fields that ordinary tasks have are written one after the other. All others
 // are written as a snapshot has them, so a new one needs nothing here.
@@ -33,8 +34,8 @@ const (
 	hasOtherExtras
 )
 
-// weigh keeps those tasks as records that are about to change, and those that share a payload.
-func (taskFormat) weigh(t *Task) int {
+// MemorySize keeps those tasks as records that are about to change, and those that share a payload.
+func (taskFormat) MemorySize(t *Task) int {
 	if t.Attempt != &noAttempt && *t.Attempt != noAttempt {
 		return 0
 	}
@@ -52,14 +53,14 @@ func (taskFormat) weigh(t *Task) int {
 	return n + rareBytes + s.bytes
 }
 
-func (taskFormat) class(t *Task) blockClass {
+func (taskFormat) Class(t *Task) packed.Class {
 	if t.State.Terminal() {
-		return finishedBlock
+		return packed.Finished
 	}
-	return waitingBlock
+	return packed.Waiting
 }
 
-func (taskFormat) outline(t *Task) *Options {
+func (taskFormat) Outline(t *Task) any {
 	if t.State != Scheduled || !t.Extras.Plain() || t.concurrencyKey() != "" || len(t.Payload) >= bytesPerTransition {
 		return nil
 	}
@@ -69,9 +70,28 @@ func (taskFormat) outline(t *Task) *Options {
 	return t.Options
 }
 
-func (taskFormat) payload(t *Task) []byte { return t.Payload }
+func (taskFormat) Payload(t *Task) []byte { return t.Payload }
 
-func (taskFormat) appendHead(w *blockWriter, t *Task) {
+func (taskFormat) NewEncoder() packed.Encoder[Task] { return new(headEncoder) }
+func (taskFormat) NewDecoder() packed.Decoder[Task] { return new(taskDecoder) }
+
+// taskDecoder implements packed.Decoder for tasks.
+type taskDecoder struct {
+	unpacker taskReader
+	buffers  []taskBuffer
+}
+
+func (d *taskDecoder) Decode(id uint64, head, payload []byte, buffer int) *Task {
+	if buffer == packed.NoBuffer {
+		return d.unpacker.unpack(id, head, payload, nil)
+	}
+	if buffer >= len(d.buffers) { // earlier tasks stay valid in the old array
+		d.buffers = make([]taskBuffer, 2*buffer+1)
+	}
+	return d.unpacker.unpack(id, head, payload, &d.buffers[buffer])
+}
+
+func (p *headEncoder) AppendHead(w *packed.HeadWriter, t *Task) {
 	var has uint64
 	if !t.noResult() {
 		has |= hasResult
@@ -83,35 +103,35 @@ func (taskFormat) appendHead(w *blockWriter, t *Task) {
 	default:
 		has |= hasOtherExtras
 	}
-	w.number(uint64(t.State)<<3 | has)
-	w.bytes(w.options.of(t.Options))
-	w.fixed(uint64(t.submittedHash))
-	w.fixed(uint64(t.SubmittedAt))
-	w.signed(t.EligibleAt - t.SubmittedAt)
-	w.signed(t.ExpiresAt)
-	w.signed(t.FinishedAt)
+	w.Uvarint(uint64(t.State)<<3 | has)
+	w.Bytes(p.of(t.Options))
+	w.Uint64(uint64(t.submittedHash))
+	w.Uint64(uint64(t.SubmittedAt))
+	w.Varint(t.EligibleAt - t.SubmittedAt)
+	w.Varint(t.ExpiresAt)
+	w.Varint(t.FinishedAt)
 	for _, n := range [...]uint32{t.Generation, t.Attempts, t.Failures, t.Crashes, t.SoloCrashes} {
-		w.number(uint64(n))
+		w.Uvarint(uint64(n))
 	}
-	w.text(t.RequestID)
-	w.number(uint64(len(t.Ended)))
+	w.String(t.RequestID)
+	w.Uvarint(uint64(len(t.Ended)))
 	for i := range t.Ended {
 		e := &t.Ended[i]
-		w.number(e.Fence)
-		w.text(e.Worker)
-		w.text(e.Boot)
-		w.number(uint64(e.Cause))
-		w.number(uint64(e.Verb))
-		w.fixed(e.Digest)
-		w.signed(e.StartedAt - t.SubmittedAt)
-		w.signed(e.At - e.StartedAt)
-		w.text(e.Error)
+		w.Uvarint(e.Fence)
+		w.String(e.Worker)
+		w.String(e.Boot)
+		w.Uvarint(uint64(e.Cause))
+		w.Uvarint(uint64(e.Verb))
+		w.Uint64(e.Digest)
+		w.Varint(e.StartedAt - t.SubmittedAt)
+		w.Varint(e.At - e.StartedAt)
+		w.String(e.Error)
 	}
 	if has&hasResult != 0 {
-		w.bytes(t.Result)
-		w.text(t.ResultContentType)
-		w.text(t.Error)
-		w.text(t.Reason)
+		w.Bytes(t.Result)
+		w.String(t.ResultContentType)
+		w.String(t.Error)
+		w.String(t.Reason)
 	}
 	switch x := t.Extras; {
 	case has&hasOrdinaryExtras != 0:
@@ -125,7 +145,6 @@ func (taskFormat) appendHead(w *blockWriter, t *Task) {
 
 // taskReader is what decoding tasks remembers, so that neighbours share memory.
 type taskReader struct {
-	into                     *taskBuffer // nil: each task gets new memory
 	options                  map[string]*Options
 	last                     *Options
 	lastBytes                []byte
@@ -135,9 +154,7 @@ type taskReader struct {
 // taskBuffer is the memory of an ordinary task.
 type taskBuffer struct {
 	endedTask
-	extras    ordinaryExtras
-	keepsHead bool
-	head      []byte // as it was packed
+	extras ordinaryExtras
 }
 
 // endedTask is a task with room for one ended attempt.
@@ -146,52 +163,52 @@ type endedTask struct {
 	ended [1]EndedAttempt
 }
 
-func (taskFormat) decode(r *blockReader, id uint64, head, payload []byte) *Task {
-	c := &cursor{b: head}
-	has := c.number()
+func (r *taskReader) unpack(id uint64, head, payload []byte, into *taskBuffer) *Task {
+	c := packed.NewHeadReader(head)
+	has := c.Uvarint()
 	var own *endedTask
-	if r.into != nil {
-		if own = &r.into.endedTask; r.into.keepsHead {
-			r.into.head = append(r.into.head[:0], head...)
-		}
+	if into != nil {
+		own = &into.endedTask
 	} else {
 		own = new(endedTask)
 	}
 	t := &own.Task
 	*t = Task{ID: id, State: State(has >> 3), Payload: payload, Attempt: &noAttempt, ResultFields: &noResultFields}
-	t.Options = r.optionsOf(c.bytes())
-	t.submittedHash, t.SubmittedAt = base.Hash(c.fixed()), int64(c.fixed())
-	t.EligibleAt, t.ExpiresAt, t.FinishedAt = t.SubmittedAt+c.signed(), c.signed(), c.signed()
-	t.Generation, t.Attempts, t.Failures = uint32(c.number()), uint32(c.number()), uint32(c.number())
-	t.Crashes, t.SoloCrashes = uint32(c.number()), uint32(c.number())
-	t.RequestID = c.text("")
-	if n := c.count(); n == 1 {
+	t.Options = r.optionsOf(c.Bytes())
+	t.submittedHash, t.SubmittedAt = base.Hash(c.Uint64()), int64(c.Uint64())
+	t.EligibleAt, t.ExpiresAt, t.FinishedAt = t.SubmittedAt+c.Varint(), c.Varint(), c.Varint()
+	t.Generation, t.Attempts, t.Failures = uint32(c.Uvarint()), uint32(c.Uvarint()), uint32(c.Uvarint())
+	t.Crashes, t.SoloCrashes = uint32(c.Uvarint()), uint32(c.Uvarint())
+	t.RequestID = c.String("")
+	if n := c.Count(); n == 1 {
 		t.Ended = own.ended[:]
 	} else if n > 1 {
 		t.Ended = make([]EndedAttempt, n)
 	}
 	for i := range t.Ended {
 		e := &t.Ended[i]
-		e.Fence, e.Worker, e.Boot = c.number(), c.text(r.worker), c.text(r.boot)
-		e.Cause, e.Verb, e.Digest, e.StartedAt = Cause(c.number()), Verb(c.number()), c.fixed(), t.SubmittedAt+c.signed()
-		e.At, e.Error = e.StartedAt+c.signed(), c.text("")
+		e.Fence, e.Worker, e.Boot = c.Uvarint(), c.String(r.worker), c.String(r.boot)
+		e.Cause, e.Verb, e.Digest, e.StartedAt = Cause(c.Uvarint()), Verb(c.Uvarint()), c.Uint64(), t.SubmittedAt+c.Varint()
+		e.At, e.Error = e.StartedAt+c.Varint(), c.String("")
 		r.worker, r.boot = e.Worker, e.Boot
 	}
 	if has&hasResult != 0 {
-		t.ResultFields = &ResultFields{Result: ownBytes(c.bytes()), ResultContentType: c.text(r.resultType), Error: c.text(""), Reason: c.text("")}
+		t.ResultFields = &ResultFields{Result: ownBytes(c.Bytes()), ResultContentType: c.String(r.resultType), Error: c.String(""), Reason: c.String("")}
 		r.resultType = t.ResultContentType
 	}
 	switch {
-	case has&hasOrdinaryExtras != 0 && r.into != nil:
-		t.Extras = r.into.extras.decode(c)
+	case has&hasOrdinaryExtras != 0 && into != nil:
+		t.Extras = into.extras.decode(&c)
 	case has&hasOrdinaryExtras != 0:
-		t.Extras = new(ordinaryExtras).decode(c)
+		t.Extras = new(ordinaryExtras).decode(&c)
 	case has&hasOtherExtras != 0:
 		var record fsmpb.TaskRecord
-		c.bad = proto.Unmarshal(c.take(len(c.b)-c.at), &record) != nil || c.bad
+		if proto.Unmarshal(c.Take(len(c.Rest())), &record) != nil {
+			return nil
+		}
 		t.Extras = extrasIn(&record)
 	}
-	if !c.done() || t.Options == nil || t.State > Cancelled {
+	if !c.Done() || t.Options == nil || t.State > Cancelled {
 		return nil
 	}
 	return t
@@ -226,14 +243,14 @@ func (r *taskReader) optionsOf(b []byte) *Options {
 	return o
 }
 
-// packedOptions is Options.append with memory. The zero value is ready for use.
-type packedOptions struct {
+// headEncoder is Options.append with memory. The zero value is ready for use.
+type headEncoder struct {
 	last  *Options
 	bytes []byte
 	all   map[*Options][]byte
 }
 
-func (p *packedOptions) of(o *Options) []byte {
+func (p *headEncoder) of(o *Options) []byte {
 	if o == p.last {
 		return p.bytes
 	}

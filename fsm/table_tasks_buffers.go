@@ -1,31 +1,47 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/packed"
+)
 
 // entryBuffers is the memory into which packed tasks are read only to be removed, or to become ready. Under load
 // that happens to every task, and nothing keeps them but the events of that entry.
 type entryBuffers struct {
-	all  []*taskBuffer
-	used int
+	all      []*entryBuffer
+	used     int
+	unpacker taskReader
 }
 
-const maxEntryBuffers = MaxTransitions
+// entryBuffer holds a task, and its packed head for the archive.
+type entryBuffer struct {
+	taskBuffer
+	head []byte
+}
 
-// read is store.read for a task that is valid until the next entry is applied.
-func (b *entryBuffers) read(tasks *taskTable, id uint64, part itemPart) *Task {
-	if b.used == len(b.all) && b.used < maxEntryBuffers {
-		b.all = append(b.all, &taskBuffer{keepsHead: true})
+const (
+	maxEntryBuffers = MaxTransitions
+	maxReusedHead   = 640 // bytes
+)
+
+// read returns a task that is valid until the next entry is applied.
+func (b *entryBuffers) read(tasks *taskTable, id uint64, part packed.Part) *Task {
+	return tasks.ReadWith(b, id, part)
+}
+
+// Decode implements packed.Decoder with the next free buffer.
+func (b *entryBuffers) Decode(id uint64, head, payload []byte, _ int) *Task {
+	if b.used == maxEntryBuffers {
+		return b.unpacker.unpack(id, head, payload, nil)
 	}
-	r := &tasks.packer.reader
-	if b.used < len(b.all) {
-		r.into = b.all[b.used]
+	if b.used == len(b.all) {
+		b.all = append(b.all, new(entryBuffer))
 	}
-	t := tasks.read(id, part)
-	if r.into != nil && t == &r.into.Task {
-		b.used++
-	}
-	r.into = nil
-	return t
+	buffer := b.all[b.used]
+	b.used++
+	buffer.head = append(buffer.head[:0], head...)
+	return b.unpacker.unpack(id, head, payload, &buffer.taskBuffer)
 }
 
 // headOf returns the packed head of t, if t was read last.
@@ -39,7 +55,7 @@ func (b *entryBuffers) headOf(t *Task) *[]byte {
 // reset takes the buffers back. Their payloads would keep blocks in memory.
 func (b *entryBuffers) reset() {
 	for _, buffer := range b.all[:b.used] {
-		if buffer.Task = (Task{}); cap(buffer.head) > 2*leastRead {
+		if buffer.Task = (Task{}); cap(buffer.head) > maxReusedHead {
 			buffer.head = nil
 		}
 	}

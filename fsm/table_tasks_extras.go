@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // Ordinary extras are those that applications give to any task: keys, labels, a trace, a batch and a
@@ -29,35 +30,36 @@ func (x *RareExtras) isEmpty() bool {
 	return x.Batch == 0 && x.UniqueKey == "" && !x.UntilStart && x.TimeLimit|x.TimeLimitAt == 0 && x.isOrdinary()
 }
 
-func (x *TaskExtras) appendOrdinary(w *blockWriter) {
+func (x *TaskExtras) appendOrdinary(w *packed.HeadWriter) {
 	var trace Trace
 	if x.Trace != nil {
 		trace = *x.Trace
 	}
-	w.number(x.Batch)
-	w.number(base.Bit(x.UntilStart))
-	w.signed(x.TimeLimit)
-	w.signed(x.TimeLimitAt)
-	w.bytes(trace.Parent)
-	w.text(trace.State)
-	w.text(x.ConcurrencyKey)
-	w.text(x.UniqueKey)
-	w.number(uint64(len(x.Labels)))
+	w.Uvarint(x.Batch)
+	w.Uvarint(base.Bit(x.UntilStart))
+	w.Varint(x.TimeLimit)
+	w.Varint(x.TimeLimitAt)
+	w.Bytes(trace.Parent)
+	w.String(trace.State)
+	w.String(x.ConcurrencyKey)
+	w.String(x.UniqueKey)
+	w.Uvarint(uint64(len(x.Labels)))
 	for _, label := range x.Labels {
-		w.text(label.Key)
-		w.text(label.Value)
+		w.String(label.Key)
+		w.String(label.Value)
 	}
 }
 
 // decode is the inverse of appendOrdinary, for the end of a head.
-func (o *ordinaryExtras) decode(c *cursor) *TaskExtras {
+func (o *ordinaryExtras) decode(c *packed.HeadReader) *TaskExtras {
 	x := &o.TaskExtras
-	batch, untilStart, limit, limitAt := c.number(), c.number() != 0, c.signed(), c.signed()
-	o.trace.Parent = append(o.parent[:0], c.bytes()...)
-	begin, all := c.at, string(c.b[c.at:]) // the strings are parts of one
+	batch, untilStart, limit, limitAt := c.Uvarint(), c.Uvarint() != 0, c.Varint(), c.Varint()
+	o.trace.Parent = append(o.parent[:0], c.Bytes()...)
+	all := string(c.Rest()) // the strings share one allocation
 	text := func() string {
-		n := len(c.bytes())
-		return all[c.at-begin-n : c.at-begin]
+		n := len(c.Bytes())
+		end := len(all) - len(c.Rest())
+		return all[end-n : end]
 	}
 	o.trace.State, x.ConcurrencyKey, x.Trace, x.Labels, x.RareExtras = text(), text(), nil, nil, &noRareExtras
 	if key := text(); key != "" || batch != 0 || untilStart || limit|limitAt != 0 {
@@ -70,7 +72,7 @@ func (o *ordinaryExtras) decode(c *cursor) *TaskExtras {
 	if len(o.trace.Parent) > 0 {
 		x.Trace = &o.trace
 	}
-	if n := c.count(); n > 0 {
+	if n := c.Count(); n > 0 {
 		x.Labels = o.roomForLabels(n)
 	}
 	for i := range x.Labels {

@@ -1,23 +1,12 @@
-package fsm
+package packed
 
 import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
-	"hash/crc32"
-	"io"
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/internal/base"
-)
-
-// itemPart is how much of a packed item is read.
-type itemPart bool
-
-const (
-	withPayload    itemPart = true
-	withoutPayload itemPart = false // zeros of the same length stand for it
 )
 
 const (
@@ -37,57 +26,56 @@ const (
 
 var errMalformed = errors.New("a block is malformed")
 
-// zeros is never written, and so takes no memory.
-var zeros [MaxPayload]byte
+// zeros stands for payloads that are not read. It is never written, and so takes no physical memory.
+var zeros [base.MaxPayload]byte
 
 // blockReader reads packed items, for one goroutine. The zero value is ready for use.
 type blockReader struct {
-	heads, payloads windows // apart, because a head is still in use while its payload is read
-	taskReader
+	heads, payloads readCache // apart, because a head is still in use while its payload is read
 }
 
-// windows are what was last read of a few blocks on disk.
-type windows struct {
-	all    [8]window
+// readCache holds the bytes that were last read from each of a few blocks on disk.
+type readCache struct {
+	all    [8]readWindow
 	oldest int
 }
 
-type window struct {
-	of    *block
+// readWindow is the cached range of one block.
+type readWindow struct {
+	block *block
 	at    int // the offset of b
 	b     []byte
 	reads int
 }
 
-// scanningReader returns one whose items are valid only until it reads the next.
-func scanningReader() *blockReader {
-	return &blockReader{taskReader: taskReader{into: new(taskBuffer)}}
-}
-
-// forget lets go of a block, so that its file can go.
+// forget drops a block from the caches, so that its file can be deleted.
 func (r *blockReader) forget(b *block) {
-	for _, part := range [...]*windows{&r.heads, &r.payloads} {
+	for _, part := range [...]*readCache{&r.heads, &r.payloads} {
 		if w := part.find(b); w != nil {
-			w.of = nil
+			w.block = nil
 		}
 	}
 }
 
-// item returns what the format has written for an item. The head is valid until the next call.
-func (r *blockReader) item(b *block, id uint64, at int, part itemPart) (head, payload []byte, err error) {
+// item returns the fields and the payload of the item whose head is at an offset. The head is valid until the next
+// call.
+func (r *blockReader) item(b *block, id uint64, at int, part Part) (head, payload []byte, err error) {
 	if head, err = r.head(b, at); err != nil {
 		return nil, nil, err
 	}
-	c := cursor{b: head}
-	found, from, size, sum := c.number(), c.number(), c.number(), binary.LittleEndian.Uint32(c.take(4))
+	c := HeadReader{b: head}
+	found := c.Uvarint()
+	from := c.Uvarint()
+	size := c.Uvarint()
+	sum := binary.LittleEndian.Uint32(c.Take(4))
 	if all := uint64(b.size - b.headBytes); c.bad || found != id || from > all || size > all-from {
 		return nil, nil, errMalformed
 	}
 	switch {
 	case size == 0:
-	case part == withoutPayload && size <= MaxPayload:
+	case part == WithoutPayload && size <= base.MaxPayload:
 		payload = zeros[:size]
-	case b.piece != nil:
+	case b.extent != nil:
 		payload, err = r.payload(b, int(b.headBytes)+int(from), int(size), sum)
 	case len(b.payloads) <= sharedPayloads || b.items == 1:
 		payload = b.payloads[from : from+size : from+size]
@@ -99,26 +87,28 @@ func (r *blockReader) item(b *block, id uint64, at int, part itemPart) (head, pa
 
 // head returns the head at an offset, without its prefix.
 func (r *blockReader) head(b *block, at int) ([]byte, error) {
-	prefix, err := r.ofHeads(b, at, headPrefix)
+	prefix, err := r.headBytes(b, at, headPrefix)
 	if err != nil {
 		return nil, err
 	}
 	size, sum := binary.LittleEndian.Uint32(prefix), binary.LittleEndian.Uint32(prefix[4:])
-	head, err := r.ofHeads(b, at, headPrefix+int(size))
+	head, err := r.headBytes(b, at, headPrefix+int(size))
 	if err != nil {
 		return nil, err
 	}
-	if head = head[headPrefix:]; b.piece != nil {
-		err = verify(head, sum)
+	head = head[headPrefix:]
+	if b.extent != nil {
+		err = VerifyChecksum(head, sum)
 	}
 	return head, err
 }
 
-func (r *blockReader) ofHeads(b *block, at, size int) ([]byte, error) {
+// headBytes returns a range of the heads of a block, from memory or from disk.
+func (r *blockReader) headBytes(b *block, at, size int) ([]byte, error) {
 	switch {
 	case at+size > int(b.headBytes):
 		return nil, errMalformed
-	case b.piece == nil:
+	case b.extent == nil:
 		return b.heads[at : at+size], nil
 	}
 	return r.heads.read(b, at, size, 0, int(b.headBytes))
@@ -128,16 +118,16 @@ func (r *blockReader) ofHeads(b *block, at, size int) ([]byte, error) {
 func (r *blockReader) payload(b *block, at, size int, sum uint32) ([]byte, error) {
 	if size >= readGap {
 		own := make([]byte, size)
-		return own, readChecked(b.piece, own, int64(at), sum)
+		return own, ReadChecked(b.extent, own, int64(at), sum)
 	}
 	payload, err := r.payloads.read(b, at, size, int(b.headBytes), int(b.size))
 	if err != nil {
 		return nil, err
 	}
-	return bytes.Clone(payload), verify(payload, sum)
+	return bytes.Clone(payload), VerifyChecksum(payload, sum)
 }
 
-// items lists the items that a block was written with.
+// items lists all items that a block was written with, including those that have since left it.
 func (r *blockReader) items(b *block) ([]blockItem, error) {
 	all := make([]blockItem, 0, b.items)
 	for at := 0; at < int(b.headBytes); {
@@ -152,61 +142,44 @@ func (r *blockReader) items(b *block) ([]blockItem, error) {
 	return all, nil
 }
 
-func (x *windows) find(b *block) *window {
+func (x *readCache) find(b *block) *readWindow {
 	for i := range x.all {
-		if w := &x.all[i]; w.of == b {
+		if w := &x.all[i]; w.block == b {
 			return w
 		}
 	}
 	return nil
 }
 
-// read returns bytes of the part of a block from begin to end. They are valid until the next call.
-func (x *windows) read(b *block, at, size, begin, end int) ([]byte, error) {
+// read returns size bytes from offset at of a block. It may read ahead within the range from begin to end. The bytes
+// are valid until the next call.
+func (x *readCache) read(b *block, at, size, begin, end int) ([]byte, error) {
 	w := x.find(b)
 	if w == nil {
-		w, x.oldest = &x.all[x.oldest], (x.oldest+1)%len(x.all)
-		if *w = (window{of: b, at: end, b: w.b[:0]}); cap(w.b) > 2*blockBytes {
+		w = &x.all[x.oldest]
+		x.oldest = (x.oldest + 1) % len(x.all)
+		*w = (readWindow{block: b, at: end, b: w.b[:0]})
+		if cap(w.b) > 2*BlockBytes {
 			w.b = nil
 		}
 	}
 	if at < w.at || at+size > w.at+len(w.b) {
 		from, n := at, leastRead
-		switch w.reads++; {
+		w.reads++
+		switch {
 		case at > w.at && at <= w.at+len(w.b)+readGap:
 			n = readAhead
 		case (w.reads-2)*readCost >= end-begin:
-			from, n = begin, end-begin
+			from = begin
+			n = end - begin
 		}
 		n = max(size, min(n, end-from))
-		w.at, w.b = from, slices.Grow(w.b[:0], n)[:n]
-		if err := readAll(w.of.piece, w.b, int64(from)); err != nil {
-			w.of = nil
+		w.at = from
+		w.b = slices.Grow(w.b[:0], n)[:n]
+		if err := ReadAll(w.block.extent, w.b, int64(from)); err != nil {
+			w.block = nil
 			return nil, err
 		}
 	}
 	return w.b[at-w.at:][:size], nil
-}
-
-// readAll reads b at an offset.
-func readAll(r io.ReaderAt, b []byte, at int64) error {
-	if n, err := r.ReadAt(b, at); n < len(b) {
-		return fmt.Errorf("%d of %d bytes: %w", n, len(b), err)
-	}
-	return nil
-}
-
-// readChecked is readAll for bytes that must have this CRC32C.
-func readChecked(r io.ReaderAt, b []byte, at int64, sum uint32) error {
-	if err := readAll(r, b, at); err != nil {
-		return err
-	}
-	return verify(b, sum)
-}
-
-func verify(b []byte, sum uint32) error {
-	if got := crc32.Checksum(b, base.Castagnoli); got != sum {
-		return fmt.Errorf("checksum %x, want %x", got, sum)
-	}
-	return nil
 }

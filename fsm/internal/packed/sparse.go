@@ -1,4 +1,4 @@
-package fsm
+package packed
 
 import (
 	"math/bits"
@@ -12,7 +12,7 @@ func (p *pageBits) has(i uint8) bool { return p[i/64]>>(i%64)&1 != 0 }
 func (p *pageBits) set(i uint8)      { p[i/64] |= 1 << (i % 64) }
 func (p *pageBits) clear(i uint8)    { p[i/64] &^= 1 << (i % 64) }
 
-// rank counts the bits below i.
+// rank counts the set bits below i.
 func (p *pageBits) rank(i uint8) int {
 	n := bits.OnesCount64(p[i/64] & (1<<(i%64) - 1))
 	for _, word := range p[:i/64] {
@@ -21,37 +21,38 @@ func (p *pageBits) rank(i uint8) int {
 	return n
 }
 
-// sparse is an array with 256 places that takes memory only for those in use. One task that
-// outlives its neighbours must not keep their memory.
-type sparse[T any] struct {
+// sparseArray is an array of 256 slots that takes memory only for the slots in use. One task that outlives its
+// neighbours must not keep their memory.
+type sparseArray[T any] struct {
 	used  pageBits
-	items []T // in the order of their places
+	items []T // in the order of their slots
 }
 
-func (s *sparse[T]) get(i uint8) (item T, ok bool) {
+func (s *sparseArray[T]) get(i uint8) (item T, ok bool) {
 	if !s.used.has(i) {
 		return item, false
 	}
 	return s.items[s.used.rank(i)], true
 }
 
-// set fills a place, and reports whether it was in use.
-func (s *sparse[T]) set(i uint8, item T) (used bool) {
+// set fills a slot, and reports whether it was already in use.
+func (s *sparseArray[T]) set(i uint8, item T) (used bool) {
 	at := s.used.rank(i)
 	if s.used.has(i) {
 		s.items[at] = item
 		return true
 	}
 	s.used.set(i)
-	if s.items = append(s.items, item); at < len(s.items)-1 {
+	s.items = append(s.items, item)
+	if at < len(s.items)-1 {
 		copy(s.items[at+1:], s.items[at:])
 		s.items[at] = item
 	}
 	return false
 }
 
-// take empties a place, and returns what it had.
-func (s *sparse[T]) take(i uint8) (item T, ok bool) {
+// take empties a slot, and returns the item that it held.
+func (s *sparseArray[T]) take(i uint8) (item T, ok bool) {
 	if !s.used.has(i) {
 		return item, false
 	}
@@ -73,4 +74,4 @@ func (s *sparse[T]) take(i uint8) (item T, ok bool) {
 	return item, true
 }
 
-func (s *sparse[T]) clone() sparse[T] { return sparse[T]{s.used, slices.Clone(s.items)} }
+func (s *sparseArray[T]) clone() sparseArray[T] { return sparseArray[T]{s.used, slices.Clone(s.items)} }

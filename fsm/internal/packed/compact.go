@@ -1,0 +1,53 @@
+package packed
+
+import "github.com/taskraft/taskraft/fsm/internal/base"
+
+// A block keeps the bytes of the items that have left it. Compaction frees that space, and erases those bytes.
+
+// compact decodes a block's live items and frees the block. The items are packed again later.
+func (s *Store[T]) compact(number uint32) error {
+	items, err := s.sharedReader.items(s.blocks[number])
+	if err != nil {
+		return err
+	}
+	for _, it := range items {
+		i, ok := s.findPage(it.id >> idBits)
+		if !ok {
+			continue
+		}
+		if at, ok := s.pages[i].locations.get(uint8(it.id)); ok && at.block == number && at.offset() == it.at {
+			item, err := s.unpack(s.sharedReader, it.id, at, WithPayload)
+			if err != nil {
+				return err
+			}
+			s.Set(it.id, item)
+		}
+	}
+	return nil
+}
+
+// isStale reports whether items have left a block, or whether it is in memory only because the disk was full.
+func (k *packer) isStale(b *block) bool {
+	if b == nil {
+		return false
+	}
+	return b.live < b.items || (b.extent == nil && k.spills(b.class, k.inMemory[b.class]-2*base.MaxPayload))
+}
+
+// StaleBlocks yields the number of each block that is worth compacting, and the percentage of its items that are live.
+func (s *Store[T]) StaleBlocks(yield func(number uint32, livePercent int) bool) {
+	for number, b := range s.blocks {
+		if s.packer.isStale(b) && !yield(uint32(number), 100*int(b.live)/int(b.items)) {
+			return
+		}
+	}
+}
+
+// CompactIfStale turns the live items of a block into records, if StaleBlocks would still yield it. A block that cannot
+// be read stays.
+func (s *Store[T]) CompactIfStale(number uint32) error {
+	if int(number) >= len(s.blocks) || !s.packer.isStale(s.blocks[number]) {
+		return nil
+	}
+	return s.compact(number)
+}

@@ -1,0 +1,70 @@
+package packed
+
+import (
+	"fmt"
+	"hash/crc32"
+	"io"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
+
+// Config says when and how a store moves blocks to disk.
+type Config struct {
+	// Above is how many bytes of Waiting blocks stay in memory before further blocks go to disk. Finished blocks get three
+	// times as much, and Waiting records half.
+	Above int64
+	// Eager makes PackAndCompact pack all records. It is for tests.
+	Eager bool
+	// Keep writes b to disk, and returns an extent that stays readable for as long as it is referenced. It returns nil if
+	// the disk is full. Without Keep, all blocks stay in memory.
+	Keep func(b []byte) io.ReaderAt
+	// Join returns an extent that consists of sections of other extents, without copying them. It may be nil.
+	Join func(sections []*io.SectionReader) io.ReaderAt
+	// Lost is called before the store panics with a read error. It may be nil.
+	Lost func(*SpillError)
+}
+
+// Configure applies to the blocks that are made from now on. With nil, they stay in memory.
+func (s *Store[T]) Configure(config *Config) { s.packer.config = config }
+
+// SpillError is the value with which a store panics if it cannot read an item back from disk. The state machine cannot
+// continue without the item.
+type SpillError struct{ Err error }
+
+func (e *SpillError) Error() string {
+	return fmt.Sprintf("tasks cannot be read back from disk: %v: restart this master, which then copies them from another master; if it keeps exiting, empty its data directory and start it with --rejoin", e.Err)
+}
+
+func (e *SpillError) Unwrap() error { return e.Err }
+
+// DamagedFile wraps the error from reading a file of a local snapshot in base.ErrCorrupt. It returns nil for nil.
+func DamagedFile(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("a file of the snapshot: %w: %w", base.ErrCorrupt, err)
+}
+
+// ReadAll fills b from an offset of r, or returns an error.
+func ReadAll(r io.ReaderAt, b []byte, at int64) error {
+	if n, err := r.ReadAt(b, at); n < len(b) {
+		return fmt.Errorf("%d of %d bytes: %w", n, len(b), err)
+	}
+	return nil
+}
+
+// ReadChecked is ReadAll for bytes that must have this CRC32C.
+func ReadChecked(r io.ReaderAt, b []byte, at int64, sum uint32) error {
+	if err := ReadAll(r, b, at); err != nil {
+		return err
+	}
+	return VerifyChecksum(b, sum)
+}
+
+// VerifyChecksum returns an error unless b has this CRC32C.
+func VerifyChecksum(b []byte, sum uint32) error {
+	if got := crc32.Checksum(b, base.Castagnoli); got != sum {
+		return fmt.Errorf("checksum %x, want %x", got, sum)
+	}
+	return nil
+}

@@ -1,0 +1,113 @@
+package packed
+
+import (
+	"encoding/binary"
+
+	"github.com/taskraft/taskraft/internal/codec/protofast"
+)
+
+// HeadWriter appends the fields of an item's head to Buf.
+type HeadWriter struct{ protofast.Writer }
+
+// Uvarint appends an unsigned varint. Unlike binary.AppendUvarint it appends in place, which stores only the new
+// length.
+func (w *HeadWriter) Uvarint(v uint64) {
+	for ; v >= 0x80; v >>= 7 {
+		w.Buf = append(w.Buf, byte(v)|0x80)
+	}
+	w.Buf = append(w.Buf, byte(v))
+}
+
+// Varint appends a signed varint in zigzag encoding.
+func (w *HeadWriter) Varint(v int64) { w.Uvarint(uint64(v<<1 ^ v>>63)) }
+
+// Uint64 appends 8 little-endian bytes.
+func (w *HeadWriter) Uint64(v uint64) { w.Buf = binary.LittleEndian.AppendUint64(w.Buf, v) }
+
+// String appends a string after its length.
+func (w *HeadWriter) String(s string) {
+	w.Uvarint(uint64(len(s)))
+	if s != "" {
+		w.Buf = append(w.Buf, s...)
+	}
+}
+
+// Bytes appends a byte slice after its length.
+func (w *HeadWriter) Bytes(b []byte) {
+	w.Uvarint(uint64(len(b)))
+	w.Buf = append(w.Buf, b...)
+}
+
+// HeadReader reads the values that a HeadWriter has written. After malformed input it returns zeros, and Failed reports
+// true.
+type HeadReader struct {
+	b   []byte
+	at  int
+	bad bool
+}
+
+// NewHeadReader returns a reader at the start of b.
+func NewHeadReader(b []byte) HeadReader { return HeadReader{b: b} }
+
+// Uvarint reads an unsigned varint. Unlike binary.Uvarint it is small enough to be inlined.
+func (c *HeadReader) Uvarint() (v uint64) {
+	for shift := uint(0); uint(c.at) < uint(len(c.b)) && shift < 64; shift += 7 {
+		b := c.b[c.at]
+		c.at++
+		v |= uint64(b&0x7f) << shift
+		if b < 0x80 {
+			return v
+		}
+	}
+	c.bad = true
+	return 0
+}
+
+// Varint reads a signed varint.
+func (c *HeadReader) Varint() int64 {
+	v := c.Uvarint()
+	return int64(v>>1) ^ -int64(v&1)
+}
+
+// Count reads the length of a list. It fails if fewer bytes remain than the list has elements.
+func (c *HeadReader) Count() int {
+	n := c.Uvarint()
+	if n > uint64(len(c.b)-c.at) {
+		c.bad = true
+		return 0
+	}
+	return int(n)
+}
+
+// Take reads n bytes, without copying them.
+func (c *HeadReader) Take(n int) []byte {
+	if n > len(c.b)-c.at {
+		c.bad = true
+		return make([]byte, n)
+	}
+	c.at += n
+	return c.b[c.at-n : c.at]
+}
+
+// Uint64 reads 8 little-endian bytes.
+func (c *HeadReader) Uint64() uint64 { return binary.LittleEndian.Uint64(c.Take(8)) }
+
+// Bytes reads a byte slice, without copying it.
+func (c *HeadReader) Bytes() []byte { return c.Take(c.Count()) }
+
+// String reads a string. It allocates nothing if the string equals last.
+func (c *HeadReader) String(last string) string {
+	if b := c.Bytes(); string(b) != last {
+		return string(b)
+	}
+	return last
+}
+
+// Done reports whether the whole input was read without failure.
+func (c *HeadReader) Done() bool { return !c.bad && c.at == len(c.b) }
+
+// Failed reports whether a read has met malformed input.
+func (c *HeadReader) Failed() bool { return c.bad }
+
+// Rest returns the unread bytes, without consuming them.
+func (c *HeadReader) Rest() []byte { return c.b[c.at:] }

@@ -1,0 +1,119 @@
+package packed
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+)
+
+// liveItems returns the items that are still in a block, with the offsets of their locations.
+func (s *Store[T]) liveItems(d DiskBlock) (items []blockItem) {
+	if int(d.number) >= len(s.blocks) || s.blocks[d.number] != d.block {
+		return nil
+	}
+	for _, p := range s.pages { // the ids in the block itself may be damaged
+		if !slices.ContainsFunc(p.locations.items, func(at location) bool { return at.block == d.number }) {
+			continue
+		}
+		for low := range uint64(pageIDs) {
+			if at, ok := p.locations.get(uint8(low)); ok && at.block == d.number {
+				items = append(items, blockItem{p.number<<idBits | low, at.at})
+			}
+		}
+	}
+	return items
+}
+
+// LiveIDs returns the IDs of the items that are still in a block, without reading it.
+func (s *Store[T]) LiveIDs(d DiskBlock) (ids []uint64) {
+	for _, item := range s.liveItems(d) {
+		ids = append(ids, item.id)
+	}
+	return ids
+}
+
+// Salvage turns the intact items of a damaged block into records, and returns the IDs of the others.
+func (s *Store[T]) Salvage(d DiskBlock) (lost []uint64) {
+	r := s.newReader()
+	for _, it := range s.liveItems(d) {
+		if item, err := s.unpack(r, it.id, location{d.number, it.at}, WithPayload); err == nil {
+			s.Set(it.id, item)
+		} else {
+			lost = append(lost, it.id)
+		}
+	}
+	return lost
+}
+
+// ScanIntact calls f with each item from an ID on, until f returns false. It skips the items that cannot be read.
+func (s *Store[T]) ScanIntact(from uint64, f func(id uint64, item *T) bool) {
+	r := s.newReader()
+	s.each(from, func(id uint64, item *T, at location) bool {
+		if item == nil {
+			item, _ = s.unpack(r, id, at, WithPayload)
+		}
+		return item == nil || f(id, item)
+	})
+}
+
+// Export calls ExportItem for each of the IDs whose item exists and is intact.
+func (s *Store[T]) Export(out []byte, ids []uint64) []byte {
+	for _, id := range ids {
+		s.ScanIntact(id, func(found uint64, item *T) bool {
+			if found == id {
+				out = s.ExportItem(out, id, item)
+			}
+			return false
+		})
+	}
+	return out
+}
+
+// ExportItem appends an item to out for the repair of another master's store. The encoding is the ID, the sizes of the
+// head and of the whole, and a block with only this item. An item that cannot be packed is left out: it must have
+// changed since the other master packed it.
+func (s *Store[T]) ExportItem(out []byte, id uint64, item *T) []byte {
+	if s.format.MemorySize(item) == 0 {
+		return out
+	}
+	var w blockWriter
+	w.begin(id, s.format.Payload(item))
+	s.format.NewEncoder().AppendHead(&w.HeadWriter, item)
+	w.end()
+	b := w.describe()
+	for _, n := range [...]uint64{id, uint64(b.headBytes), uint64(b.size)} {
+		out = binary.AppendUvarint(out, n)
+	}
+	return append(append(out, w.Buf...), s.format.Payload(item)...)
+}
+
+// ScanExported calls f with each intact item that ExportItem has written.
+func (s *Store[T]) ScanExported(items []byte, f func(id uint64, item *T)) {
+	for c := (HeadReader{b: items}); !c.Done(); {
+		id := c.Uvarint()
+		headBytes := c.Uvarint()
+		size := c.Count()
+		if c.bad || headBytes > uint64(size) {
+			return
+		}
+		alone := Store[T]{format: s.format, blocks: []*block{{extent: bytes.NewReader(c.Take(size)), headBytes: uint32(headBytes), size: uint32(size), items: 1}}}
+		if item, err := alone.unpack(s.newReader(), id, location{}, WithPayload); err == nil {
+			f(id, item)
+		}
+	}
+}
+
+// Repair replaces the items that are left in a damaged block with those that another master has exported, and reports
+// whether the block is gone. Both stores must use the same IDs.
+func (s *Store[T]) Repair(d DiskBlock, items []byte) bool {
+	lost := s.liveItems(d)
+	s.ScanExported(items, func(id uint64, item *T) {
+		if i := slices.IndexFunc(lost, func(it blockItem) bool { return it.id == id }); i >= 0 {
+			if (location{at: lost[i].at}).marked() {
+				s.format.ApplyMark(item)
+			}
+			s.Set(id, item)
+		}
+	})
+	return len(s.liveItems(d)) == 0
+}

@@ -1,0 +1,63 @@
+package packed
+
+import (
+	"encoding/binary"
+	"io"
+	"slices"
+)
+
+// DiskBlock refers to a block on disk. It can be checked while its store changes, and keeps the block's file for as
+// long as it is referenced.
+type DiskBlock struct {
+	block  *block
+	number uint32
+}
+
+// BlockNumbers returns an upper bound for the numbers of the store's blocks.
+func (s *Store[T]) BlockNumbers() int { return len(s.blocks) }
+
+// DiskBlock returns the block with this number, if it exists and is on disk.
+func (s *Store[T]) DiskBlock(number int) (DiskBlock, bool) {
+	if number >= len(s.blocks) || s.blocks[number] == nil || s.blocks[number].extent == nil {
+		return DiskBlock{}, false
+	}
+	return DiskBlock{s.blocks[number], uint32(number)}, true
+}
+
+// Size returns the size of the block in bytes.
+func (d DiskBlock) Size() int { return int(d.block.size) }
+
+// Check calls CheckBlock for this block.
+func (d DiskBlock) Check(buf *[]byte) error {
+	return CheckBlock(d.block.extent, d.block.headBytes, d.block.size, buf)
+}
+
+// CheckBlock reads a block from disk into buf, which it grows as needed, and verifies all of its checksums.
+func CheckBlock(extent io.ReaderAt, headBytes, size uint32, buf *[]byte) error {
+	*buf = slices.Grow((*buf)[:0], int(size))[:size]
+	if err := ReadAll(extent, *buf, 0); err != nil {
+		return err
+	}
+	payloads := (*buf)[headBytes:]
+	for heads := (*buf)[:headBytes]; len(heads) > 0; {
+		if len(heads) < headPrefix || uint64(binary.LittleEndian.Uint32(heads)) > uint64(len(heads)-headPrefix) {
+			return errMalformed
+		}
+		c := HeadReader{b: heads[headPrefix:][:binary.LittleEndian.Uint32(heads)]}
+		if err := VerifyChecksum(c.b, binary.LittleEndian.Uint32(heads[4:])); err != nil {
+			return err
+		}
+		c.Uvarint() // the ID
+		from := c.Uvarint()
+		n := c.Uvarint()
+		sum := binary.LittleEndian.Uint32(c.Take(4))
+		if all := uint64(len(payloads)); c.bad || from > all || n > all-from {
+			return errMalformed
+		}
+		if err := VerifyChecksum(payloads[from:][:n], sum); err != nil {
+			return err
+		}
+		heads = heads[headPrefix+len(c.b):]
+	}
+	return nil
+}

@@ -1,0 +1,156 @@
+package packed
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"io"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
+
+// CheckTurns is the number of snapshots over which every disk copy is verified once.
+const CheckTurns = 32
+
+// Local says where a local snapshot stores the blocks that it refers to.
+type Local struct {
+	// Keep is like Config.Keep, for copies of blocks that stay in memory. The two are never called at the same time.
+	Keep func(b []byte) io.ReaderAt
+	// Name returns the name by which a restart opens an extent. It must keep the extent for as long as the snapshot exists.
+	Name func(extent io.ReaderAt) ([]byte, error)
+	// Turn counts the snapshots, and selects which of the earlier disk copies are verified. With CheckAll, all are. A
+	// damaged copy is written again.
+	Turn     uint32
+	CheckAll bool
+	// Damaged is called for each damaged copy. It may be nil.
+	Damaged func(error)
+}
+
+// diskCopy is the copy that a local snapshot has made of a block in memory, with its CRC32C.
+type diskCopy struct {
+	extent io.ReaderAt
+	sum    uint32
+}
+
+// runBytes is how many bytes of locations fill one snapshot record. A restart uses two cores only within a record.
+const runBytes = 512 << 10
+
+// SnapshotSink receives the parts of a store in a local snapshot. Each function reports whether to continue.
+type SnapshotSink[T any] struct {
+	Block func(*fsmpb.BlockRecord) bool
+	// Locations gets a run of packed items. Each is three varints: the step from the previous ID, the position of its
+	// block in the snapshot, and its offset.
+	Locations func([]byte) bool
+	Record    func(*T) bool
+}
+
+// WriteLocal passes all blocks to sink, and then all items in the order of their IDs. It returns the first error of
+// local.Name. Only one local snapshot may be written at a time.
+func (s *Store[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
+	w := &localWriter{Local: local}
+	positions := make([]uint64, len(s.blocks))
+	written := uint64(0)
+	for number, b := range s.blocks {
+		if b == nil {
+			continue
+		}
+		positions[number] = written
+		written++
+		r, err := w.describe(b)
+		if err != nil || !sink.Block(r) {
+			return err
+		}
+	}
+	var run []byte
+	var lastID uint64
+	flush := func() bool {
+		more := len(run) == 0 || sink.Locations(run)
+		run = run[:0]
+		lastID = 0
+		return more
+	}
+	s.each(0, func(id uint64, item *T, at location) bool {
+		if item != nil {
+			return flush() && sink.Record(item)
+		}
+		for _, n := range [...]uint64{id - lastID, positions[at.block], uint64(at.at &^ outlineBits)} {
+			run = binary.AppendUvarint(run, n)
+		}
+		lastID = id
+		return len(run) < runBytes || flush()
+	})
+	flush()
+	return nil
+}
+
+// Extents yields the extents of the blocks on disk, and of the copies that local snapshots have made of the other blocks.
+func (s *Store[T]) Extents(yield func(io.ReaderAt) bool) {
+	for _, b := range s.blocks {
+		if b == nil {
+			continue
+		}
+		if (b.extent != nil && !yield(b.extent)) || (b.diskCopy != nil && !yield(b.diskCopy.extent)) {
+			return
+		}
+	}
+}
+
+// ForgetDiskCopies releases the copies that local snapshots have made, so that their files can be deleted.
+func (s *Store[T]) ForgetDiskCopies() {
+	for _, b := range s.blocks {
+		if b != nil {
+			b.diskCopy = nil
+		}
+	}
+}
+
+// localWriter makes sure that the blocks of a local snapshot are on disk.
+type localWriter struct {
+	Local
+	scratch []byte
+}
+
+// describe returns the snapshot record of a block. It names the block's extent or, if the disk is full, has its bytes.
+func (w *localWriter) describe(b *block) (r *fsmpb.BlockRecord, err error) {
+	r = &fsmpb.BlockRecord{Finished: b.class == Finished, Items: uint32(b.items), Heads: b.headBytes, Size: b.size}
+	extent := b.extent
+	if extent == nil {
+		extent = w.copyToDisk(b)
+	}
+	if extent == nil {
+		r.Bytes = w.scratch
+		return r, nil
+	}
+	r.Piece, err = w.Name(extent)
+	return r, err
+}
+
+// copyToDisk returns the disk copy of a block that is in memory, and writes it if necessary. If the disk is full it
+// returns nil, and w.scratch has the block's bytes.
+func (w *localWriter) copyToDisk(b *block) io.ReaderAt {
+	if b.diskCopy != nil && !w.foundDamaged(b) {
+		return b.diskCopy.extent
+	}
+	w.scratch = append(append(w.scratch[:0], b.heads...), b.payloads...)
+	extent := w.Keep(w.scratch)
+	b.diskCopy = nil
+	if extent != nil {
+		b.diskCopy = &diskCopy{extent, crc32.Checksum(w.scratch, base.Castagnoli)}
+	}
+	return extent
+}
+
+// foundDamaged verifies the disk copy of a block if it is the copy's turn, and reports whether that has failed. The
+// turn depends on the checksum, which unlike the block's number is the same in each snapshot.
+func (w *localWriter) foundDamaged(b *block) bool {
+	if !w.CheckAll && b.diskCopy.sum%CheckTurns != w.Turn%CheckTurns {
+		return false
+	}
+	w.scratch = slices.Grow(w.scratch[:0], int(b.size))[:b.size]
+	err := ReadChecked(b.diskCopy.extent, w.scratch, 0, b.diskCopy.sum)
+	if err != nil && w.Damaged != nil {
+		w.Damaged(err)
+	}
+	return err != nil
+}

@@ -1,0 +1,156 @@
+package packed
+
+import "slices"
+
+// itemReader reads and decodes packed items, for one goroutine.
+type itemReader[T any] struct {
+	blockReader
+	decoder Decoder[T]
+	buffer  int // the argument for decoder.Decode
+}
+
+func (s *Store[T]) newReader() *itemReader[T] {
+	return &itemReader[T]{decoder: s.format.NewDecoder(), buffer: NoBuffer}
+}
+
+// reader returns a reader that no other goroutine uses.
+func (s *Store[T]) reader() *itemReader[T] {
+	if s.packer != nil && s.packer.exclusive {
+		return s.sharedReader
+	}
+	return s.newReader()
+}
+
+// SetExclusive says whether one goroutine has the store to itself. Its reads then share caches, and are counted.
+func (s *Store[T]) SetExclusive(exclusive bool) { s.packer.exclusive = exclusive }
+
+// Accesses returns how many reads and writes of single items there have been during exclusive use.
+func (s *Store[T]) Accesses() int { return s.packer.accesses }
+
+func (s *Store[T]) countAccess() {
+	if s.packer != nil && s.packer.exclusive {
+		s.packer.accesses++
+	}
+}
+
+// Get returns the item with this ID. Like all reads, it panics with a *SpillError if the disk fails.
+func (s *Store[T]) Get(id uint64) (item *T, ok bool) {
+	item = s.read(id, WithPayload)
+	return item, item != nil
+}
+
+// Head returns the item with this ID, or nil. The payload of a packed item is not read: zeros stand for it, so the
+// result must not be stored.
+func (s *Store[T]) Head(id uint64) *T { return s.read(id, WithoutPayload) }
+
+// ReadWith is Get or Head with the caller's decoder, which can put a packed item into memory of its choice. It requires
+// exclusive use.
+func (s *Store[T]) ReadWith(decoder Decoder[T], id uint64, part Part) *T {
+	own := s.sharedReader.decoder
+	s.sharedReader.decoder = decoder
+	item := s.read(id, part)
+	s.sharedReader.decoder = own
+	return item
+}
+
+func (s *Store[T]) read(id uint64, part Part) *T {
+	s.countAccess()
+	i, ok := s.findPage(id >> idBits)
+	if !ok {
+		return nil
+	}
+	p := s.pages[i].page
+	if item, ok := p.records.get(uint8(id)); ok {
+		return item
+	}
+	if at, ok := p.locations.get(uint8(id)); ok {
+		return s.mustUnpack(s.reader(), id, at, part)
+	}
+	return nil
+}
+
+// unpack reads and decodes an item.
+func (s *Store[T]) unpack(r *itemReader[T], id uint64, at location, part Part) (*T, error) {
+	head, payload, err := r.item(s.blocks[at.block], id, int(at.offset()), part)
+	if err != nil {
+		return nil, err
+	}
+	item := r.decoder.Decode(id, head, payload, r.buffer)
+	if item == nil {
+		return nil, errMalformed
+	}
+	if at.marked() {
+		s.format.ApplyMark(item)
+	}
+	return item, nil
+}
+
+func (s *Store[T]) mustUnpack(r *itemReader[T], id uint64, at location, part Part) *T {
+	item, err := s.unpack(r, id, at, part)
+	s.packer.mustRead(err)
+	return item
+}
+
+// each calls f for each item from an ID on, until f returns false. For a packed item, record is nil and at is its
+// location.
+func (s *Store[T]) each(from uint64, f func(id uint64, record *T, at location) bool) {
+	i, _ := s.findPage(from >> idBits)
+	for _, p := range s.pages[i:] {
+		for id := max(from, p.number<<idBits); id>>idBits == p.number; id++ {
+			if !p.visit(id, f) {
+				return
+			}
+		}
+	}
+}
+
+// visit calls f if the page has this id.
+func (p *page[T]) visit(id uint64, f func(id uint64, record *T, at location) bool) bool {
+	if record, ok := p.records.get(uint8(id)); ok {
+		return f(id, record, location{})
+	}
+	at, ok := p.locations.get(uint8(id))
+	return !ok || f(id, nil, at)
+}
+
+// unpacking adapts f, which takes items, to each, which yields records and locations.
+func (s *Store[T]) unpacking(r *itemReader[T], part Part, f func(uint64, *T) bool) func(uint64, *T, location) bool {
+	return func(id uint64, item *T, at location) bool {
+		if item == nil {
+			item = s.mustUnpack(r, id, at, part)
+		}
+		return f(id, item)
+	}
+}
+
+// Scan calls f with each item, by id, until it returns false. An item is valid only until f returns.
+func (s *Store[T]) Scan(f func(id uint64, item *T) bool) {
+	r := s.newReader()
+	r.buffer = 0
+	s.each(0, s.unpacking(r, WithPayload, f))
+}
+
+// Next returns the first item whose ID is at least from, or nil. As with Head, its payload is not read.
+func (s *Store[T]) Next(from uint64) (next *T) {
+	s.each(from, s.unpacking(s.reader(), WithoutPayload, func(_ uint64, item *T) bool {
+		next = item
+		return false
+	}))
+	return next
+}
+
+// Descend calls f with each item from an id down, until it returns false.
+func (s *Store[T]) Descend(from uint64, f func(id uint64, item *T) bool) {
+	i, ok := s.findPage(from >> idBits)
+	if ok {
+		i++
+	}
+	visit := s.unpacking(s.reader(), WithPayload, f)
+	for _, p := range slices.Backward(s.pages[:i]) {
+		for id := min(from, p.number<<idBits|(pageIDs-1)); id>>idBits == p.number; id-- {
+			if !p.visit(id, visit) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package packed
+
+import (
+	"bytes"
+	"encoding/binary"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"reflect"
+	"runtime"
+	"strconv"
+	"testing"
+	"weak"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// note is an item for tests.
+type note struct {
+	title  string
+	body   []byte
+	class  Class
+	pinned bool // it is never packed
+}
+
+type noteFormat struct{}
+
+func (noteFormat) MemorySize(n *note) int {
+	if n.pinned {
+		return 0
+	}
+	return 64 + len(n.body)
+}
+
+func (noteFormat) Class(n *note) Class         { return n.class }
+func (noteFormat) Payload(n *note) []byte      { return n.body }
+func (noteFormat) ApplyMark(n *note)           { n.title = "marked" }
+func (noteFormat) Outline(*note) any           { return nil }
+func (f noteFormat) NewEncoder() Encoder[note] { return f }
+func (f noteFormat) NewDecoder() Decoder[note] { return f }
+
+func (noteFormat) AppendHead(w *HeadWriter, n *note) {
+	w.String(n.title)
+	w.Uvarint(uint64(n.class))
+}
+
+func (noteFormat) Decode(_ uint64, head, payload []byte, _ int) *note {
+	r := NewHeadReader(head)
+	return &note{title: r.String(""), class: Class(r.Uvarint()), body: payload}
+}
+
+func newNotes(config *Config) *Store[note] {
+	s := New[note](noteFormat{}, 1)
+	s.Configure(config)
+	return &s
+}
+
+func keepCopy(b []byte) io.ReaderAt { return bytes.NewReader(bytes.Clone(b)) }
+
+// reload returns the store that a local snapshot of s gives.
+func reload(t *testing.T, s *Store[note]) *Store[note] {
+	var extents []io.ReaderAt
+	local := Local{Keep: keepCopy, Name: func(extent io.ReaderAt) ([]byte, error) {
+		extents = append(extents, extent)
+		return nil, nil
+	}}
+	openLast := func([]byte) (io.ReaderAt, error) { return extents[len(extents)-1], nil }
+	loaded := newNotes(nil)
+	loader := NewLoader(loaded, LoadOptions{Beside: func(other, own func()) { other(); own() }})
+	err := s.WriteLocal(local, SnapshotSink[note]{
+		Block: func(r *fsmpb.BlockRecord) bool { return loaded.LoadBlock(r, openLast) == nil },
+		Locations: func(run []byte) bool {
+			return loader.LoadRun(run, new(uint64), func(*note) error { return nil }) == nil
+		},
+		Record: func(n *note) bool {
+			loaded.Set(binary.BigEndian.Uint64(n.body), n)
+			return true
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return loaded
+}
+
+// TestStoreIsAMap compares a store, its copies and their local snapshots with maps.
+func TestStoreIsAMap(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(2, 3))
+	s, want := newNotes(nil), map[uint64]*note{}
+	copies := map[*Store[note]]map[uint64]*note{s: want}
+	for i := range 10_000 {
+		id := 1 + rnd.Uint64N(3*pageIDs)
+		class := Class(rnd.IntN(int(Classes)))
+		switch {
+		case i%1000 == 999:
+			copies[new(s.Copy())] = maps.Clone(want)
+			copies[reload(t, s)] = maps.Clone(want)
+		case i%20 == 19:
+			s.Configure([]*Config{nil, {Keep: keepCopy}}[rnd.IntN(2)])
+			s.SetExclusive(rnd.IntN(2) == 0)
+			s.packDownTo(class, rnd.Int64N(s.packer.queues[class].bytes+1))
+			s.PackAndCompact()
+		case want[id] == nil || rnd.IntN(3) > 0:
+			want[id] = &note{title: strconv.Itoa(i), body: binary.BigEndian.AppendUint64(nil, id), class: class, pinned: i%50 == 0}
+			s.Set(id, want[id])
+		case rnd.IntN(2) == 0:
+			delete(want, id)
+			s.Delete(id)
+		default:
+			if _, isPacked := s.Outline(id); isPacked {
+				s.Mark(id)
+				want[id] = new(*want[id])
+				want[id].title = "marked"
+			}
+		}
+	}
+	for s, want := range copies {
+		if got := maps.Collect(s.Scan); !reflect.DeepEqual(got, want) || s.Len() != len(want) {
+			t.Errorf("a store has %d items, counted as %d, that differ from the %d wanted ones", len(got), s.Len(), len(want))
+		}
+	}
+}
+
+// TestEachBitIsChecked: whichever bit of an item has changed on disk, the item is not read.
+func TestEachBitIsChecked(t *testing.T) {
+	var disk []byte
+	s := newNotes(&Config{Keep: func(b []byte) io.ReaderAt {
+		disk = bytes.Clone(b)
+		return bytes.NewReader(disk)
+	}})
+	s.Set(1, &note{title: "title", body: []byte("body")})
+	s.PackAll(Waiting)
+	for bit := range 8 * s.blocks[0].size {
+		disk[bit/8] ^= 1 << (bit % 8)
+		if _, _, err := new(blockReader).item(s.blocks[0], 1, 0, WithPayload); err == nil {
+			t.Errorf("bit %d has changed unnoticed", bit)
+		}
+		disk[bit/8] ^= 1 << (bit % 8)
+	}
+}
+
+// TestStoreForgets: replaced items are garbage, even if a copy was taken and dropped before the
+// store grew.
+func TestStoreForgets(t *testing.T) {
+	const old, more = 100_000, 50_000
+	store := newNotes(nil)
+	replaced := make([]weak.Pointer[note], 0, old)
+	for id := range uint64(old) {
+		item := &note{pinned: true}
+		replaced = append(replaced, weak.Make(item))
+		store.Set(id, item)
+	}
+	store.Copy()
+	next := &note{pinned: true}
+	for id := range uint64(more) {
+		store.Set(old+id, next)
+	}
+	for id := range uint64(old) {
+		store.Set(id, next)
+	}
+	runtime.GC()
+	kept := 0
+	for _, p := range replaced {
+		if p.Value() != nil {
+			kept++
+		}
+	}
+	if kept > 0 {
+		t.Errorf("%d of %d items that were replaced are still in memory", kept, old)
+	}
+	runtime.KeepAlive(store)
+}
