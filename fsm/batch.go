@@ -4,6 +4,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // A batch is a set of tasks submitted together, with a counter. Its tasks have the ids first …
@@ -156,7 +157,7 @@ func (m *Machine) setBatchesDue() {
 	}
 }
 
-// hasWork reports whether ticks have to create or cancel tasks of the batch.
+// HasWork reports whether ticks have to create or cancel tasks of the batch.
 func (b *batchState) hasWork() bool {
 	r := b.rec
 	return r.committedAt != 0 && (r.created < r.total || r.cancelledAt != 0 && r.cancelFrom < r.first+r.total)
@@ -259,7 +260,7 @@ func (m *Machine) countInBatch(old, t *Task) {
 		return // dropped
 	}
 	b.counts[t.State]++
-	if old != &absent {
+	if old != &record.Absent {
 		b.counts[old.State]--
 	}
 }
@@ -348,7 +349,7 @@ func (m *Machine) advanceBatch(b *batchState) {
 		rec := m.editBatch(b)
 		id := rec.cancelFrom
 		rec.cancelFrom++
-		if t, ok := m.tasks.Get(id); ok && !t.State.Terminal() && !t.cancelling() {
+		if t, ok := m.tasks.Get(id); ok && !t.State.Terminal() && !t.Cancelling() {
 			m.cancelTask(m.queueStates[t.Queue], t, rec.reason)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // Staging: open, chunks, commit. A staged task is only a spec in a chunk: it has no id, no queue
@@ -292,7 +293,7 @@ func (m *Machine) countSpec(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 	if sign > 0 {
 		m.searchIndex.states[Scheduled].Add(id)
 		m.searchIndex.add(q, id, spec.GetKind())
-		m.indexLabels(id, labelsOf(spec.GetLabels()))
+		m.indexLabels(id, record.LabelsFromProto(spec.GetLabels()))
 	} else {
 		m.searchIndex.states[Scheduled].Remove(id)
 		m.searchIndex.remove(q, id, spec.GetKind()) // the labels stay, for its record
@@ -301,7 +302,7 @@ func (m *Machine) countSpec(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 		q.indexDeferred(id, spec.GetConcurrencyKey(), sign > 0)
 	}
 	q.deferred += sign
-	q.liveBytes += sign * (int64(len(spec.GetPayload())) + inputBytes(blobsOf(spec)))
+	q.liveBytes += sign * (int64(len(spec.GetPayload())) + record.InputBlobBytes(record.BlobsOfSpec(spec)))
 }
 
 // countChunk adds a chunk to the counters, or removes it: its size, its blobs, and the tasks that its tasks
@@ -312,7 +313,7 @@ func (m *Machine) countChunk(b *batchState, c *chunk, sign int) {
 		m.countUsers(name, sign*n)
 	}
 	for _, spec := range c.tasks {
-		m.blobs.own(refsIn(blobsOf(spec)), sign)
+		m.blobs.own(record.BlobRefs(record.BlobsOfSpec(spec)), sign)
 		for _, parent := range spec.GetAfter() {
 			if m.parentRefs[parent] += sign; m.parentRefs[parent] == 0 {
 				delete(m.parentRefs, parent)

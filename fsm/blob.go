@@ -3,8 +3,6 @@ package fsm
 import (
 	"cmp"
 	"slices"
-	"strconv"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -42,16 +40,6 @@ func newBlobTable() blobTable {
 		records: ordered.NewMap[uint64, *fsmpb.BlobRecord](), chunks: packed.New[blobChunk](chunkFormat{}, packed.NoMemory),
 		byRef: make(map[string]*fsmpb.BlobRecord), owners: make(map[string]int), attempts: make(map[uint64][]string),
 	}
-}
-
-// blobSize returns the size in a reference; 0 for none.
-func blobSize(ref string) int64 {
-	_, digits, ok := strings.Cut(ref, "-")
-	if !ok {
-		return 0
-	}
-	n, _ := strconv.ParseUint(digits, 10, 32)
-	return int64(n)
 }
 
 // roomFor is what a blob takes of the limit.

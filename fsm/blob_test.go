@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 func openBlobCmd(c *fsmpb.OpenBlob) *fsmpb.Command {
@@ -28,13 +29,13 @@ func checkBlobs(tb reporter, m *Machine) {
 	owners, fences := map[string]int{}, map[uint64]bool{}
 	sizes := map[string][Cancelled + 1]int64{}
 	m.tasks.Scan(func(_ uint64, t *Task) bool {
-		if fences[t.Fence] = true; t.HasBlobs != t.needsBlobs() {
+		if fences[t.Fence] = true; t.HasBlobs != t.NeedsBlobs() {
 			tb.Fatalf("task %d: HasBlobs is %v", t.ID, t.HasBlobs)
 		}
 		for _, ref := range t.OwnedBlobs() {
 			owners[ref]++
 			size := sizes[t.Queue]
-			size[t.State] += blobSize(ref)
+			size[t.State] += record.BlobSize(ref)
 			sizes[t.Queue] = size
 		}
 		return true
@@ -47,7 +48,7 @@ func checkBlobs(tb reporter, m *Machine) {
 	for _, b := range m.batches.Values() {
 		for _, c := range b.chunks {
 			for _, spec := range c.tasks {
-				for _, ref := range refsIn(blobsOf(spec)) {
+				for _, ref := range record.BlobRefs(record.BlobsOfSpec(spec)) {
 					owners[ref]++
 				}
 			}

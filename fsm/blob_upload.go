@@ -8,6 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // openBlob reserves room for a blob, and begins its upload.
@@ -53,7 +54,7 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
 	n := min(old.Size-old.Written, BlobChunk)
 	last := old.Written+n == old.Size
 	switch {
-	case c.Offset != old.Written || len(c.Data) != int(n) || last && blobSize(c.Blob) != int64(old.Size):
+	case c.Offset != old.Written || len(c.Data) != int(n) || last && record.BlobSize(c.Blob) != int64(old.Size):
 		m.dropBlob(old)
 		return Conflict
 	case last && old.Task != 0 && !m.callerRuns(old.Task, old.Fence):
@@ -133,7 +134,7 @@ func (m *Machine) nextSpare() *Task {
 		spare := &m.blobs.spare[class]
 		for it, ok := spare.First(); ok && it.At <= m.now && m.budget > 0; it, ok = spare.Next(index.Key{At: it.At, ID: it.ID + 1}) {
 			m.budget--
-			if t := m.keeperOf(it.ID); t != nil && m.classOf(t) == ordinaryRecord && t.trimmable() {
+			if t := m.keeperOf(it.ID); t != nil && m.classOf(t) == ordinaryRecord && trimmable(t) {
 				if q := m.queueStates[t.Queue].rec; !q.retentionPaused && !q.deleting {
 					return t
 				}

@@ -4,40 +4,15 @@ import (
 	"math"
 	"slices"
 
-	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
-
-// Target is the part of a task that makes it a broadcast's task for one worker. Only a session of
-// that worker gets it, in a slot reserved for targets. While the worker has no session, its target
-// waits: if the same process attaches again it keeps its attempt, a new process is assigned the
-// target anew.
-type Target struct {
-	Broadcast uint64 // the id of the broadcast
-	Worker    string
-	Until     int64 // the deadline
-}
-
-// target returns the target part of t, nil for other tasks.
-func (t *Task) target() *Target {
-	if t.Extras == nil {
-		return nil
-	}
-	return t.Extras.Target
-}
 
 // broadcastOfTarget returns the broadcast that t is a target of.
 func (m *Machine) broadcastOfTarget(t *Task) *Task {
 	whole, _ := m.tasks.Get(t.Extras.Target.Broadcast)
 	return whole
-}
-
-// editTarget gives t, a copy, a target part of its own to change.
-func (t *Task) editTarget() *Target {
-	a := *t.Extras.Target
-	t.editExtras().Target = &a
-	return &a
 }
 
 // joinLate makes a worker whose session opened, or whose labels changed, a target of the
@@ -52,12 +27,12 @@ func (m *Machine) joinLate(s *sessionState) {
 	}
 	for _, id := range ids {
 		old, _ := m.tasks.Get(id)
-		b := old.broadcast()
-		if m.targetsTrimmed(old) || !s.hasLabels(b.Selector) || !s.ability.Runs(old.class()) || !m.reaches(old, s) || m.targetLists[id].of(s.rec.Worker) != 0 || slices.Contains(b.Audience, s.rec.Worker) {
+		b := old.Broadcast()
+		if m.targetsTrimmed(old) || !s.hasLabels(b.Selector) || !s.ability.Runs(old.Class()) || !m.reaches(old, s) || m.targetLists[id].of(s.rec.Worker) != 0 || slices.Contains(b.Audience, s.rec.Worker) {
 			continue
 		}
 		q, t := m.queueStates[old.Queue], *old
-		t.editBroadcast().Targets++
+		t.EditBroadcast().Targets++
 		m.put(q, old, &t)
 		m.setTrimDue(q)
 		m.addTarget(q, &t, s.rec.Worker)
@@ -67,7 +42,7 @@ func (m *Machine) joinLate(s *sessionState) {
 // extendDeadline gives an unfinished target its broadcast's new deadline.
 func (m *Machine) extendDeadline(q *queueState, old *Task, until int64) {
 	t := *old
-	t.editTarget().Until = until
+	t.EditTarget().Until = until
 	m.put(q, old, &t)
 }
 
@@ -79,7 +54,7 @@ func (m *Machine) startTarget(s *sessionState) []*Task {
 		if t == nil {
 			return nil
 		}
-		if t.expiry() <= m.now {
+		if t.Expiry() <= m.now {
 			m.expire(q, t)
 			continue
 		}
@@ -103,7 +78,7 @@ func (m *Machine) nextTarget(s *sessionState) (q *queueState, t *Task) {
 	}
 	for it := range lane.From(index.Key{Priority: math.MaxInt32}) {
 		t, _ := m.tasks.Get(it.ID)
-		if q := m.queueStates[t.Queue]; !q.rec.paused && s.ability.Runs(t.class()) && m.reaches(t, s) {
+		if q := m.queueStates[t.Queue]; !q.rec.paused && s.ability.Runs(t.Class()) && m.reaches(t, s) {
 			return q, t
 		}
 	}
@@ -151,28 +126,28 @@ func (r *targetList) add(id uint64, worker string) {
 // indexBroadcast updates the indexes over broadcasts and their targets.
 func (m *Machine) indexBroadcast(old, t *Task) {
 	m.queueStates[t.Queue].countBroadcasts(old, t)
-	if x := t.target(); x != nil {
+	if x := t.Target(); x != nil {
 		m.indexReadyTarget(x.Worker, old, t)
-		if old == &absent {
+		if old == &record.Absent {
 			m.targetListOf(x.Broadcast).add(t.ID, x.Worker)
 		}
 	}
-	if t.broadcast() == nil {
+	if t.Broadcast() == nil {
 		return
 	}
-	if old == &absent {
+	if old == &record.Absent {
 		m.targetListOf(t.ID)
 	}
-	if was, is := old.broadcast() != nil && old.broadcast().hasWork(), t.broadcast().hasWork(); is {
+	if was, is := old.Broadcast() != nil && old.Broadcast().HasWork(), t.Broadcast().HasWork(); is {
 		m.activeBroadcasts.Set(t.ID, struct{}{})
 	} else if was {
 		m.activeBroadcasts.Delete(t.ID)
 	}
-	if old.joinable() {
-		m.joinableBroadcasts.Remove(index.Key{At: old.broadcast().Until, ID: t.ID})
+	if joinable(old) {
+		m.joinableBroadcasts.Remove(index.Key{At: old.Broadcast().Until, ID: t.ID})
 	}
-	if t.joinable() {
-		m.joinableBroadcasts.Add(index.Key{At: t.broadcast().Until, ID: t.ID})
+	if joinable(t) {
+		m.joinableBroadcasts.Add(index.Key{At: t.Broadcast().Until, ID: t.ID})
 	}
 }
 
@@ -214,11 +189,11 @@ func (q *queueState) countBroadcasts(old, t *Task) {
 		return 0
 	}
 	q.runningBroadcasts += runs(t.State) - runs(old.State)
-	if t.target() == nil {
+	if t.Target() == nil {
 		return
 	}
 	one := queueLength{1, int64(len(t.Payload))}
-	if old != &absent && !old.State.Terminal() {
+	if old != &record.Absent && !old.State.Terminal() {
 		q.targets = q.targets.minus(one)
 	}
 	if !t.State.Terminal() {
@@ -229,7 +204,7 @@ func (q *queueState) countBroadcasts(old, t *Task) {
 // lastTarget returns the newest target of a broadcast, nil for other tasks: targets are dropped
 // before their broadcast, one after the other.
 func (m *Machine) lastTarget(t *Task) *Task {
-	if t.broadcast() == nil {
+	if t.Broadcast() == nil {
 		return nil
 	}
 	r := m.targetLists[t.ID]
@@ -243,45 +218,32 @@ func (m *Machine) lastTarget(t *Task) *Task {
 // targetsTrimmed reports whether retention has begun to remove the targets of a broadcast: it is
 // no longer known which workers had one and how each ended.
 func (m *Machine) targetsTrimmed(t *Task) bool {
-	return len(m.targetLists[t.ID].ids) < int(t.broadcast().Targets)
+	return len(m.targetLists[t.ID].ids) < int(t.Broadcast().Targets)
 }
 
 // heldByBroadcast reports whether the record of an ended task cannot be deleted: a target is
 // deleted with its broadcast, and a broadcast only when all its targets have ended and no task
 // waits for one of them.
 func (m *Machine) heldByBroadcast(t *Task) bool {
-	if t.target() != nil {
+	if t.Target() != nil {
 		return true
 	}
 	r := m.targetLists[t.ID]
-	return t.broadcast() != nil && (!t.trimmable() || r != nil && slices.ContainsFunc(r.ids, m.awaited))
-}
-
-// record returns x as a snapshot stores it.
-func (x *Target) record() *fsmpb.TargetRecord {
-	return &fsmpb.TargetRecord{Broadcast: x.Broadcast, Worker: x.Worker, Until: x.Until}
-}
-
-// targetIn is the inverse of record.
-func targetIn(r *fsmpb.TargetRecord) *Target {
-	if r == nil {
-		return nil
-	}
-	return &Target{Broadcast: r.Broadcast, Worker: r.Worker, Until: r.Until}
+	return t.Broadcast() != nil && (!trimmable(t) || r != nil && slices.ContainsFunc(r.ids, m.awaited))
 }
 
 // dropBroadcast removes a dropped record from these indexes. Targets are dropped before their
 // broadcast, the newest first.
 func (m *Machine) dropBroadcast(t *Task) {
-	if x := t.target(); x != nil {
+	if x := t.Target(); x != nil {
 		r := m.targetLists[x.Broadcast]
 		r.ids = r.ids[:len(r.ids)-1]
 		delete(r.workers, x.Worker)
 	}
-	if t.broadcast() != nil {
+	if t.Broadcast() != nil {
 		delete(m.targetLists, t.ID)
-		if t.joinable() {
-			m.joinableBroadcasts.Remove(index.Key{At: t.broadcast().Until, ID: t.ID})
+		if joinable(t) {
+			m.joinableBroadcasts.Remove(index.Key{At: t.Broadcast().Until, ID: t.ID})
 		}
 	}
 }

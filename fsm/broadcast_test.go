@@ -23,14 +23,14 @@ func TestLargeAudience(t *testing.T) {
 	w.apply(opens...)
 	w.do(submitCmd(&fsmpb.TaskSpec{Payload: []byte("shared"), Broadcast: &fsmpb.BroadcastSpec{}}))
 	whole := w.task(1)
-	if b := whole.broadcast(); b.Targets >= workers || len(b.Audience) != int(workers-b.Targets) {
+	if b := whole.Broadcast(); b.Targets >= workers || len(b.Audience) != int(workers-b.Targets) {
 		t.Fatalf("the first entry made %d targets, %d are left", b.Targets, len(b.Audience))
 	}
 	w.do(closeCmd(workers)) // it was pinned all the same
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "late", Boot: "a"}))
 	w.m = restored(t, snapshotBytes(t, w.m))
 	w.advance(Second)
-	if b := w.task(1).broadcast(); b.Targets != workers || b.hasWork() || w.m.activeBroadcasts.Len() != 0 {
+	if b := w.task(1).Broadcast(); b.Targets != workers || b.HasWork() || w.m.activeBroadcasts.Len() != 0 {
 		t.Fatalf("in the end there are %d targets, want %d", b.Targets, workers)
 	}
 	check(t, w.m)
@@ -43,12 +43,12 @@ func TestLargeAudience(t *testing.T) {
 	}
 	w.m = restored(t, snapshotBytes(t, w.m))
 	w.advance(Second)
-	if got := w.task(1); got.State != Cancelled || got.broadcast().Failed != workers {
-		t.Errorf("after the cancel: %v, %+v", got.State, got.broadcast())
+	if got := w.task(1); got.State != Cancelled || got.Broadcast().Failed != workers {
+		t.Errorf("after the cancel: %v, %+v", got.State, got.Broadcast())
 	}
 	w.do(retryCmd(1))
 	w.advance(Second)
-	if b := w.task(1).broadcast(); b.Open() != workers || b.Action != ActionNone {
+	if b := w.task(1).Broadcast(); b.Open() != workers || b.Action != ActionNone {
 		t.Errorf("after the retry: %+v", b)
 	}
 	check(t, w.m)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files from what the code does")
@@ -359,7 +360,7 @@ func dueNamesOf(m *Machine) []dueName {
 // they are notified.
 func stillWaiting(m *Machine, kids []uint64) (out []uint64) {
 	for _, id := range kids {
-		if t, _ := m.tasks.Get(id); t != nil && t.waiting() {
+		if t, _ := m.tasks.Get(id); t != nil && t.IsBlocked() {
 			out = append(out, id)
 		}
 	}
@@ -415,7 +416,7 @@ func recount(tb reporter, m *Machine) {
 		}
 		last = t.ID
 		if !t.State.Terminal() {
-			live[t.Queue] += int64(len(t.Payload)) + inputBytes(t.Blobs()) + t.Steps().blobBytes
+			live[t.Queue] += int64(len(t.Payload)) + record.InputBlobBytes(t.Blobs()) + t.Steps().BlobBytes()
 			if has := slices.ContainsFunc(t.Steps().Done, func(s Step) bool { return s.Kind != StepSignal }); has != t.HasSteps {
 				tb.Fatalf("task %d: workers that know no steps get it: %v, want %v", t.ID, !t.HasSteps, !has)
 			}
@@ -440,13 +441,13 @@ func recount(tb reporter, m *Machine) {
 		if t.Failures > t.MaxAttempts || t.SoloCrashes > PoisonCrashes || t.State.Terminal() != (t.FinishedAt != 0) { // S8
 			tb.Fatalf("task %d out of bounds: %+v", t.ID, t)
 		}
-		if name := t.schedule(); name != "" && t.waiting() {
+		if name := t.Schedule(); name != "" && t.IsBlocked() {
 			if m.heldRuns[name].Len() >= m.scheduleTasks[name].Len() {
 				tb.Fatalf("S30: task %d waits for its turn, which no task of schedule %s has", t.ID, name)
 			}
-		} else if t.called() && t.waiting() {
+		} else if t.IsChild() && t.IsBlocked() {
 			checkHeldCall(tb, m, t)
-		} else if t.Extras != nil && (t.Generation == 1 || t.waiting()) {
+		} else if t.Extras != nil && (t.Generation == 1 || t.IsBlocked()) {
 			checkParents(tb, m, t)
 		}
 	}
@@ -503,7 +504,7 @@ func searchSets(m *Machine) map[string][]uint64 {
 	}
 	out["labelled"] = []uint64{uint64(m.searchIndex.labels.Len())}
 	for t := range m.TasksBefore(0) {
-		for _, label := range t.labels() {
+		for _, label := range t.Labels() {
 			if name := "label " + label.Key + "=" + label.Value; out[name] == nil {
 				s := m.searchFor(&fsmpb.TaskFilter{Labels: []*fsmpb.Label{{Key: label.Key, Value: label.Value}}})
 				note(name, s.set())
@@ -593,19 +594,20 @@ func sameApplied(tb reporter, want, got *Applied) {
 	}
 	whole := gocmp.Transformer("extra", func(x *TaskExtras) TaskExtras { // empty extras are equal to none
 		if x == nil {
-			return TaskExtras{RareExtras: &noRareExtras}
+			return TaskExtras{RareExtras: &record.NoRareExtras}
 		}
 		return *x
 	})
 	due := cmpopts.AcyclicTransformer("due", func(e Event) Event {
 		if e.Due {
 			e.Task = new(*e.Task)
-			x := e.Task.editExtras()
-			e.Task.Payload, e.Task.RequestID, e.Task.SubmittedAt, e.Task.submittedHash, x.Labels, x.Trace = nil, "", 0, 0, nil, nil
+			x := e.Task.EditExtras()
+			e.Task.Payload, e.Task.RequestID, e.Task.SubmittedAt, x.Labels, x.Trace = nil, "", 0, nil, nil
+			e.Task.RehashSubmitted()
 		}
 		return e
 	})
-	if diff := gocmp.Diff(want, got, protocmp.Transform(), cmpopts.EquateEmpty(), whole, due, cmpopts.IgnoreUnexported(Event{}), gocmp.AllowUnexported(Task{}, TaskExtras{}, RareExtras{}, Steps{}, keptHandler{}, handlerReports{}), cmpopts.IgnoreFields(TaskExtras{}, "shared", "sharedHash")); diff != "" {
+	if diff := gocmp.Diff(want, got, protocmp.Transform(), cmpopts.EquateEmpty(), whole, due, cmpopts.IgnoreUnexported(Event{}), gocmp.AllowUnexported(Task{}, TaskExtras{}, RareExtras{}, Steps{}, record.HandlerState{}, record.HandlerReports{}), cmpopts.IgnoreFields(TaskExtras{}, "shared", "sharedHash")); diff != "" {
 		tb.Fatalf("two machines answer differently (-one +other):\n%s", diff)
 	}
 }

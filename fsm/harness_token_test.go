@@ -84,7 +84,7 @@ func checkTokens(tb reporter, m *Machine, events []Event) {
 		}
 	}
 	for _, e := range events {
-		if e.Kind != TaskAssigned || e.Cause != CauseNone || e.Task.target() == nil {
+		if e.Kind != TaskAssigned || e.Cause != CauseNone || e.Task.Target() == nil {
 			continue
 		}
 		if s := m.Session(e.Session); s != nil && s.Token != 0 && s.Ending == CauseNone {

@@ -8,6 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // This file decides every change of a task's state. Other files set Task.State only to decode a
@@ -104,11 +105,11 @@ const (
 // its parents has ended without success, it is cancelled at once.
 func (m *Machine) admit(q *queueState, t *Task) {
 	t.State = Ready
-	if t.EligibleAt > m.now || t.waiting() {
+	if t.EligibleAt > m.now || t.IsBlocked() {
 		t.State = Scheduled
 	}
-	if t.State == Ready && t.broadcast() != nil {
-		if _, _, hopeless := m.failedParent(t); !hopeless && !t.hasExpired(m.now) {
+	if t.State == Ready && t.Broadcast() != nil {
+		if _, _, hopeless := m.failedParent(t); !hopeless && !t.HasExpired(m.now) {
 			m.open(q, nil, t, TaskSubmitted)
 			return
 		}
@@ -122,7 +123,7 @@ func (m *Machine) admit(q *queueState, t *Task) {
 	if parent, s, hopeless := m.failedParent(t); hopeless {
 		m.loseMissingParents(t)
 		m.cancelWithParent(q, t, parent, s)
-	} else if t.waiting() {
+	} else if t.IsBlocked() {
 		m.waitForParents(t)
 	}
 }
@@ -131,7 +132,7 @@ func (m *Machine) admit(q *queueState, t *Task) {
 // started.
 func (m *Machine) admitInstead(old, t *Task) {
 	t.State = Ready
-	if t.EligibleAt > m.now || t.waiting() {
+	if t.EligibleAt > m.now || t.IsBlocked() {
 		t.State = Scheduled
 	}
 	m.exchange(old, t)
@@ -142,17 +143,17 @@ func (m *Machine) admitInstead(old, t *Task) {
 // unless its own time has not come.
 func (m *Machine) parentsEnded(q *queueState, old *Task) {
 	t := *old
-	t.editExtras().Waiting = false
+	t.EditExtras().Waiting = false
 	if t.EligibleAt > m.now {
 		m.put(q, old, &t)
 		return
 	}
 	t.EligibleAt = m.now
-	if t.broadcast() != nil && t.hasExpired(m.now) { // the tick comes too late
+	if t.Broadcast() != nil && t.HasExpired(m.now) { // the tick comes too late
 		m.finish(q, old, &t, Cancelled, CauseCancelled, ReasonExpired)
 		return
 	}
-	if t.broadcast() != nil {
+	if t.Broadcast() != nil {
 		m.open(q, old, &t, TaskReady)
 		return
 	}
@@ -164,7 +165,7 @@ func (m *Machine) parentsEnded(q *queueState, old *Task) {
 // holdBack makes a child task that has not started wait for a place in its fan-out again.
 func (m *Machine) holdBack(q *queueState, old *Task) {
 	t := *old
-	t.State, t.editExtras().Waiting = Scheduled, true
+	t.State, t.EditExtras().Waiting = Scheduled, true
 	m.put(q, old, &t)
 	m.emit(Event{Kind: TaskScheduled, Task: &t})
 }
@@ -173,7 +174,7 @@ func (m *Machine) holdBack(q *queueState, old *Task) {
 // is no longer known.
 func (m *Machine) cancelWithParent(q *queueState, old *Task, parent uint64, s State) {
 	t := *old
-	t.editResultFields().Error = fmt.Sprintf("task %d is %s", parent, s)
+	t.EditResultFields().Error = fmt.Sprintf("task %d is %s", parent, s)
 	if s == 0 {
 		t.Error = fmt.Sprintf("task %d is forgotten", parent)
 	}
@@ -183,7 +184,7 @@ func (m *Machine) cancelWithParent(q *queueState, old *Task, parent uint64, s St
 // startWaiting makes a task Ready whose time has come.
 func (m *Machine) startWaiting(q *queueState, old *Task) {
 	t := *old
-	if t.broadcast() != nil {
+	if t.Broadcast() != nil {
 		m.open(q, old, &t, TaskReady)
 		return
 	}
@@ -203,7 +204,7 @@ func (m *Machine) startWaitingPacked(q *queueState, t *Task) {
 
 // delayedTask returns as much of a task that has only waited since its submit as startWaitingPacked needs.
 func delayedTask(id uint64, due int64, o *Options) Task {
-	return Task{ID: id, Generation: 1, State: Scheduled, Options: o, Attempt: &noAttempt, ResultFields: &noResultFields, EligibleAt: due}
+	return Task{ID: id, Generation: 1, State: Scheduled, Options: o, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields, EligibleAt: due}
 }
 
 func (taskFormat) ApplyMark(t *Task) { t.State = Ready }
@@ -215,7 +216,7 @@ func (m *Machine) reschedule(q *queueState, old *Task, at int64) *Task {
 	t.State, t.EligibleAt = Scheduled, at
 	if at <= m.now {
 		t.EligibleAt = min(old.EligibleAt, m.now)
-		if !t.waiting() {
+		if !t.IsBlocked() {
 			t.State = Ready
 		}
 	}
@@ -227,7 +228,7 @@ func (m *Machine) reschedule(q *queueState, old *Task, at int64) *Task {
 // deadline leaves time for two attempts and is at least DefaultPatience away. A broadcast that had
 // targets in an earlier generation keeps them: those that did not succeed are retried.
 func (m *Machine) open(q *queueState, old, t *Task, kind EventKind) {
-	b := t.editBroadcast()
+	b := t.EditBroadcast()
 	if b.Patience <= 0 {
 		b.Patience = max(DefaultPatience, base.AddTime(t.Timeout, t.Timeout))
 	}
@@ -256,9 +257,9 @@ func (m *Machine) addTarget(q *queueState, t *Task, worker string) {
 	m.editQueue(q).submitted++
 	target := &Task{
 		ID: m.lastTask, Generation: 1, State: Ready,
-		Options: t.Options, Attempt: &noAttempt, ResultFields: &noResultFields,
+		Options: t.Options, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields,
 		Payload: t.Payload, SubmittedAt: m.now, EligibleAt: m.now,
-		Extras: &TaskExtras{Trace: t.Extras.Trace, RareExtras: &RareExtras{Target: &Target{Broadcast: t.ID, Worker: worker, Until: t.broadcast().Until}}},
+		Extras: &TaskExtras{Trace: t.Extras.Trace, RareExtras: &RareExtras{Target: &Target{Broadcast: t.ID, Worker: worker, Until: t.Broadcast().Until}}},
 	}
 	m.put(q, nil, target)
 	m.emit(Event{Kind: TaskSubmitted, Task: target})
@@ -271,20 +272,20 @@ func (m *Machine) start(s *sessionState, q *queueState, old *Task, alone bool) *
 	if !base.Mutated("M6") || old.Attempts == 0 {
 		m.lastFence++ // S6: never reused
 	}
-	t := old.withAttempt(Attempt{
+	t := old.WithAttempt(Attempt{
 		Fence: m.lastFence, Session: s.rec.ID, Worker: s.rec.Worker, Boot: s.rec.Boot,
 		StartedAt: m.now, Deadline: base.AddTime(m.now, old.Timeout), Solo: alone,
 		SelfFence: q.rec.settings.GetSelfFence(),
 	})
 	t.State = Running
 	t.Attempts++
-	if len(t.needs()) > 0 {
+	if len(t.Needs()) > 0 {
 		m.giveGPUs(s, t)
 	}
-	if x := t.target(); x != nil {
+	if x := t.Target(); x != nil {
 		t.Deadline = min(t.Deadline, x.Until)
 	}
-	t.Deadline = base.Earliest(t.Deadline, t.timeLimitAt())
+	t.Deadline = base.Earliest(t.Deadline, t.TimeLimitAt())
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskAssigned, Task: t, Fence: t.Fence, Session: t.Session})
 	if t.Generation > 1 && t.Attempts == 1 && m.atLevel(feature.Cascades) {
@@ -298,22 +299,22 @@ func (m *Machine) start(s *sessionState, q *queueState, old *Task, alone bool) *
 func (m *Machine) succeed(q *queueState, old *Task, c *fsmpb.Completion) Outcome {
 	unreceived, pending := m.unreceived(old, c.GetSignals())
 	if pending {
-		m.requeue(q, old, old.withAttemptEnded(EndedAttempt{Cause: CauseParked, Verb: VerbComplete, Digest: c.GetDigest(), At: m.now}), CauseParked)
+		m.requeue(q, old, old.WithAttemptEnded(EndedAttempt{Cause: CauseParked, Verb: VerbComplete, Digest: c.GetDigest(), At: m.now}), CauseParked)
 		return SignalPending
 	}
-	t := old.withAttemptEnded(EndedAttempt{Cause: CauseCompleted, Verb: VerbComplete, Digest: c.GetDigest(), At: m.now})
-	fields := &noResultFields
+	t := old.WithAttemptEnded(EndedAttempt{Cause: CauseCompleted, Verb: VerbComplete, Digest: c.GetDigest(), At: m.now})
+	fields := &record.NoResultFields
 	if len(c.GetResult())+len(c.GetContentType()) > 0 {
 		fields = &ResultFields{Result: c.GetResult(), ResultContentType: c.GetContentType()}
 	}
-	t.setResult(fields, c.GetResultBlob())
+	t.SetResult(fields, c.GetResultBlob())
 	if len(c.GetAttachments()) > 0 {
 		q.setAttachments(t, slices.Concat(t.Blobs().GetAttachments(), c.Attachments))
 	}
 	if s := m.sessionStates[old.Session]; s != nil {
 		m.editSession(s).CompletedTotal++
 	}
-	t.markUnreceived(unreceived)
+	markUnreceived(t, unreceived)
 	next := c.GetFollowUp()
 	m.keepFor(t, next)
 	m.finish(q, old, t, Succeeded, CauseCompleted, "")
@@ -340,7 +341,7 @@ type failure struct {
 func (m *Machine) fail(q *queueState, old *Task, f failure) {
 	t, cause := *old, CauseFailed
 	if f.elsewhere && m.avoid(q, &t) && f.permanent {
-		t.endAttempt(EndedAttempt{Cause: CauseReleased, Verb: f.verb, Digest: f.digest, At: m.now, Error: f.err})
+		t.EndAttempt(EndedAttempt{Cause: CauseReleased, Verb: f.verb, Digest: f.digest, At: m.now, Error: f.err})
 		m.requeue(q, old, &t, CauseReleased)
 		return
 	}
@@ -350,8 +351,8 @@ func (m *Machine) fail(q *queueState, old *Task, f failure) {
 	if s := m.sessionStates[old.Session]; s != nil && cause == CauseFailed {
 		m.editSession(s).FailedTotal++
 	}
-	t.endAttempt(EndedAttempt{Cause: cause, Verb: f.verb, Digest: f.digest, At: m.now, Error: f.err})
-	t.setResult(&ResultFields{Error: f.err, Result: f.result, ResultContentType: f.contentType}, f.blob)
+	t.EndAttempt(EndedAttempt{Cause: cause, Verb: f.verb, Digest: f.digest, At: m.now, Error: f.err})
+	t.SetResult(&ResultFields{Error: f.err, Result: f.result, ResultContentType: f.contentType}, f.blob)
 	if cause == CauseSnoozed {
 		m.wait(q, old, &t, max(f.retryAfter, 0), cause)
 		return
@@ -382,20 +383,20 @@ func (m *Machine) handBack(q *queueState, old *Task, c *fsmpb.Handback) {
 	case HandbackCannotRun:
 		cause = CauseCannot
 		m.learnProgram(q, &t, c.GetProgram())
-		m.refuse(m.sessionStates[old.Session], t.class())
+		m.refuse(m.sessionStates[old.Session], t.Class())
 	case HandbackUnwell:
-		if cause = CauseUnwell; old.unwellInARow() >= MaxUnwell {
+		if cause = CauseUnwell; unwellInARow(old) >= MaxUnwell {
 			m.fail(q, old, failure{verb: VerbRelease, err: cmp.Or(detail, "worker unwell")})
 			return
 		}
 	}
-	t.endAttempt(EndedAttempt{Cause: cause, Verb: VerbRelease, At: m.now, Error: detail})
+	t.EndAttempt(EndedAttempt{Cause: cause, Verb: VerbRelease, At: m.now, Error: detail})
 	m.requeue(q, old, &t, cause)
 }
 
 // suspend makes t, a copy whose attempt has ended, Scheduled until one of its waits ends.
 func (m *Machine) suspend(q *queueState, old, t *Task) {
-	t.editSteps().Parked = true
+	t.EditSteps().Parked = true
 	t.State = Scheduled
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskScheduled, Cause: CauseParked, Task: t, Fence: old.Fence, Session: old.Session})
@@ -403,9 +404,9 @@ func (m *Machine) suspend(q *queueState, old, t *Task) {
 
 // wake makes t, a copy of a parked task, Ready, at its old place in the queue.
 func (m *Machine) wake(q *queueState, old, t *Task) {
-	s := t.editSteps()
-	s.Parked, s.WakeAt, s.handler.reserved = false, 0, false
-	s.handler.replayAt = 0
+	s := t.EditSteps()
+	s.Parked, s.WakeAt, s.Handler.Reserved = false, 0, false
+	s.Handler.ReplayAt = 0
 	t.State = Ready
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskReady, Task: t})
@@ -416,15 +417,15 @@ func (m *Machine) wake(q *queueState, old, t *Task) {
 func (m *Machine) timeOut(q *queueState, old *Task) {
 	t := *old
 	t.Failures++
-	t.editResultFields().Error = "attempt timed out"
+	t.EditResultFields().Error = "attempt timed out"
 	m.stop(q, old, &t, CauseTimedOut, ReasonTimedOut)
 }
 
 // stop makes a running task Stopping, until stopped is called.
 func (m *Machine) stop(q *queueState, old, t *Task, cause Cause, reason string) {
 	t.State = Stopping
-	t.setReason(reason)
-	a := t.editAttempt()
+	t.SetReason(reason)
+	a := t.EditAttempt()
 	a.StopCause, a.Deadline = cause, base.AddTime(m.now, StopGrace)
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskStopping, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
@@ -434,15 +435,15 @@ func (m *Machine) stop(q *queueState, old, t *Task, cause Cause, reason string) 
 func (m *Machine) stopped(q *queueState, old *Task) {
 	cause := old.StopCause
 	t := *old
-	t.endAttempt(EndedAttempt{Cause: cause, At: m.now})
+	t.EndAttempt(EndedAttempt{Cause: cause, At: m.now})
 	switch {
 	case cause == CauseCancelled:
 		m.finish(q, old, &t, Cancelled, cause, old.Reason)
-	case t.pastTimeLimit(m.now):
+	case t.PastTimeLimit(m.now):
 		m.finish(q, old, &t, Dead, cause, ReasonDeadline)
 	case t.Failures >= t.MaxAttempts:
 		m.finish(q, old, &t, Dead, cause, ReasonTimedOut)
-	case t.target() != nil && t.target().Until <= m.now:
+	case t.Target() != nil && t.Target().Until <= m.now:
 		m.finish(q, old, &t, Cancelled, cause, ReasonDeadline)
 	default:
 		m.wait(q, old, &t, backoff(t.ID, t.Failures, t.BackoffBase, t.BackoffMax), cause)
@@ -467,18 +468,18 @@ func (m *Machine) lose(q *queueState, old *Task, cause Cause) {
 	}
 	e := EndedAttempt{Cause: cause, At: m.now}
 	switch {
-	case t.SoloCrashes >= PoisonCrashes, t.target() != nil && t.Crashes >= SoloAfterCrashes+PoisonCrashes:
+	case t.SoloCrashes >= PoisonCrashes, t.Target() != nil && t.Crashes >= SoloAfterCrashes+PoisonCrashes:
 		m.void(old, cause)
-		t.endAttempt(e)
+		t.EndAttempt(e)
 		m.finish(q, old, &t, Dead, cause, ReasonPoison)
 	case cause == CauseTakenOver || cause == CauseRemoved || cause == CauseRevoked:
 		m.void(old, cause)
-		t.endAttempt(e)
+		t.EndAttempt(e)
 		m.requeue(q, old, &t, cause)
 	default:
-		t.describeAttempt(&e)
-		t.addEnded(e)
-		a := t.editAttempt()
+		t.DescribeAttempt(&e)
+		t.AddEnded(e)
+		a := t.EditAttempt()
 		a.Redeemable, a.Session = true, 0
 		m.requeue(q, old, &t, cause)
 	}
@@ -489,7 +490,7 @@ func (m *Machine) lose(q *queueState, old *Task, cause Cause) {
 func (m *Machine) restoreAttempt(s *sessionState, q *queueState, old *Task) {
 	t := *old
 	cause := t.Ended[len(t.Ended)-1].Cause
-	t.dropLastEnded()
+	t.DropLastEnded()
 	if cause == CauseExpired && t.Crashes > 0 { // else a step was recorded meanwhile
 		t.Crashes--
 		if t.Solo {
@@ -497,7 +498,7 @@ func (m *Machine) restoreAttempt(s *sessionState, q *queueState, old *Task) {
 		}
 	}
 	t.State = Running
-	a := t.editAttempt()
+	a := t.EditAttempt()
 	a.Session, a.Redeemable = s.rec.ID, false
 	m.put(q, old, &t)
 	m.emit(Event{Kind: TaskAssigned, Cause: cause, Task: &t, Fence: t.Fence, Session: t.Session})
@@ -507,33 +508,33 @@ func (m *Machine) restoreAttempt(s *sessionState, q *queueState, old *Task) {
 func (m *Machine) voidRedeemable(q *queueState, old *Task) {
 	m.voidLost(old)
 	t := *old
-	t.clearAttempt()
+	t.ClearAttempt()
 	m.put(q, old, &t)
 }
 
 // cancelTask cancels a task: at once if it is not running, otherwise by STOPPING.
 func (m *Machine) cancelTask(q *queueState, old *Task, reason string) {
-	if old.State == Running && old.broadcast() != nil {
+	if old.State == Running && old.Broadcast() != nil {
 		m.cancelBroadcast(q, old, reason)
 		return
 	}
 	t := *old
-	if old.held() {
+	if old.HeldBySession() {
 		m.stop(q, old, &t, CauseCancelled, reason)
 		return
 	}
 	m.voidLost(old)
-	t.clearAttempt()
+	t.ClearAttempt()
 	m.finish(q, old, &t, Cancelled, CauseCancelled, reason)
 }
 
 // cancelBroadcast cancels an open broadcast and its targets.
 func (m *Machine) cancelBroadcast(q *queueState, old *Task, reason string) {
 	t := *old
-	b := t.editBroadcast()
+	b := t.EditBroadcast()
 	b.Audience, b.Action, b.ActionDone = nil, ActionCancel, 0
 	t.State, t.Attempt = Stopping, &Attempt{StopCause: CauseCancelled}
-	t.setReason(reason)
+	t.SetReason(reason)
 	m.put(q, old, &t)
 	m.emit(Event{Kind: TaskStopping, Cause: CauseCancelled, Task: &t})
 	if b.Open() == 0 {
@@ -545,7 +546,7 @@ func (m *Machine) cancelBroadcast(q *queueState, old *Task, reason string) {
 func (m *Machine) killTask(q *queueState, old *Task, reason string) {
 	m.voidLost(old)
 	t := *old
-	t.clearAttempt()
+	t.ClearAttempt()
 	m.finish(q, old, &t, Dead, CauseCancelled, reason)
 }
 
@@ -553,10 +554,10 @@ func (m *Machine) killTask(q *queueState, old *Task, reason string) {
 // The fences of earlier generations are kept.
 func (m *Machine) retryTask(q *queueState, old *Task, how retrying) {
 	t := *old
-	t.startGeneration(m.now)
+	startGeneration(&t, m.now)
 	m.prepareSteps(q, &t, how.from)
 	if how.held = how.held || m.retriedRunMustWait(old) || m.retriedCallMustWait(old); how.held {
-		t.editExtras().Waiting = true
+		t.EditExtras().Waiting = true
 	}
 	if how.held || !how.atOnce && m.waitAgain(&t) {
 		t.State = Scheduled
@@ -568,16 +569,16 @@ func (m *Machine) retryTask(q *queueState, old *Task, how retrying) {
 		m.reopenBatch(&t)
 	}
 	switch {
-	case t.waiting():
+	case t.IsBlocked():
 		m.put(q, old, &t)
 		m.emit(Event{Kind: TaskScheduled, Task: &t})
 		if !how.held {
 			m.waitForParents(&t)
 		}
-	case t.broadcast() != nil:
+	case t.Broadcast() != nil:
 		m.open(q, old, &t, TaskReady)
-	case t.target() != nil:
-		t.editTarget().Until = m.retryTarget(q, old)
+	case t.Target() != nil:
+		t.EditTarget().Until = m.retryTarget(q, old)
 		fallthrough
 	default:
 		m.put(q, old, &t)
@@ -593,7 +594,7 @@ func (m *Machine) retryTask(q *queueState, old *Task, how retrying) {
 func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 	old, _ := m.tasks.Get(target.Extras.Target.Broadcast)
 	t := *old
-	b := t.editBroadcast()
+	b := t.EditBroadcast()
 	b.Failed--
 	until := base.AddTime(m.now, b.Patience)
 	switch t.State {
@@ -601,7 +602,7 @@ func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 		until = b.Until
 	case Dead, Cancelled:
 		b.Until = until
-		t.startGeneration(m.now)
+		startGeneration(&t, m.now)
 		m.removeFromSweeps(t.ID)
 		t.State, t.Attempt = Running, &Attempt{StartedAt: m.now, Deadline: until}
 		m.holdRequest(&t)
@@ -616,17 +617,17 @@ func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 }
 
 // startGeneration makes t, a copy, the next generation.
-func (t *Task) startGeneration(now int64) {
+func startGeneration(t *Task, now int64) {
 	t.Generation++
 	t.State, t.EligibleAt, t.ExpiresAt, t.FinishedAt = Ready, now, 0, 0
 	t.Attempts, t.Failures, t.Crashes, t.SoloCrashes = 0, 0, 0, 0
-	t.setResult(&noResultFields, "")
-	t.clearDeferral()
+	t.SetResult(&record.NoResultFields, "")
+	t.ClearDeferral()
 	if t.Extras != nil && len(t.Extras.Avoids) > 0 {
-		t.editExtras().Avoids = nil
+		t.EditExtras().Avoids = nil
 	}
-	if t.timeLimitAt() != 0 {
-		x := t.editExtras()
+	if t.TimeLimitAt() != 0 {
+		x := t.EditExtras()
 		x.TimeLimitAt = base.AddTime(now, x.TimeLimit)
 	}
 }
@@ -634,12 +635,12 @@ func (t *Task) startGeneration(now int64) {
 // expire cancels a task that has not started in time, or a target that is not done in time. A task
 // that is past its deadline is dead.
 func (m *Machine) expire(q *queueState, t *Task) {
-	if t.expiry() == t.timeLimitAt() {
+	if t.Expiry() == t.TimeLimitAt() {
 		m.killTask(q, t, ReasonDeadline)
 		return
 	}
 	reason := ReasonExpired
-	if x := t.target(); x != nil {
+	if x := t.Target(); x != nil {
 		reason = ReasonDeadline
 		if w := m.workerStates[x.Worker]; w == nil || w.session == nil {
 			reason = ReasonGone
@@ -650,7 +651,7 @@ func (m *Machine) expire(q *queueState, t *Task) {
 
 // wait makes t eligible again after d, unless a newer version is to run instead. Its attempt has ended.
 func (m *Machine) wait(q *queueState, old, t *Task, d int64, cause Cause) {
-	if t.outdated() && !t.isWorkflow() {
+	if t.IsReplaced() && !t.IsWorkflow() {
 		m.finish(q, old, t, Cancelled, cause, ReasonReplaced)
 		return
 	}
@@ -660,7 +661,7 @@ func (m *Machine) wait(q *queueState, old, t *Task, d int64, cause Cause) {
 		return
 	}
 	t.State = Scheduled
-	t.setReason("")
+	t.SetReason("")
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskScheduled, Cause: cause, Task: t, Fence: old.Fence, Session: old.Session})
 }
@@ -668,7 +669,7 @@ func (m *Machine) wait(q *queueState, old, t *Task, d int64, cause Cause) {
 // requeue makes t Ready, at the place in the queue that its EligibleAt gives it.
 func (m *Machine) requeue(q *queueState, old, t *Task, cause Cause) {
 	t.State = Ready
-	t.setReason("")
+	t.SetReason("")
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskReady, Cause: cause, Task: t, Fence: old.Fence, Session: old.Session})
 }
@@ -677,13 +678,13 @@ func (m *Machine) requeue(q *queueState, old, t *Task, cause Cause) {
 // batch move on, and its follow-up tasks are submitted.
 func (m *Machine) finish(q *queueState, old, t *Task, s State, cause Cause, reason string) {
 	t.State, t.FinishedAt = s, m.now
-	t.setReason(reason)
+	t.SetReason(reason)
 	var next []*fsmpb.TaskSpec
 	if !t.Extras.Plain() {
-		next = t.takeFollowUps()
+		next = takeFollowUps(t)
 		m.keepFor(t, next)
 		m.endSteps(q, t)
-		t.clearDeferral()
+		t.ClearDeferral()
 	}
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskFinished, Cause: cause, Task: t, Fence: old.Fence, Session: old.Session})
@@ -693,7 +694,7 @@ func (m *Machine) finish(q *queueState, old, t *Task, s State, cause Cause, reas
 	if !t.Extras.Plain() && t.Extras.Follows != 0 {
 		m.answerCall(t)
 	}
-	if t.target() != nil {
+	if t.Target() != nil {
 		m.targetEnded(q, t)
 	}
 	m.retain(q)

@@ -153,8 +153,8 @@ func lifeLastFail(w *table) (Outcome, bool) {
 		last, options := *t, *t.Options
 		options.MaxAttempts = t.Failures + 1
 		last.Options = &options
-		last.submittedHash = last.hashSubmitted()
-		w.m.sum += last.submittedHash - t.submittedHash
+		last.RehashSubmitted()
+		w.m.sum += last.Hash() - t.Hash()
 		w.m.put(w.m.queueStates[t.Queue], t, &last)
 	}
 	return w.do(lifeFail).Outcomes[0], true
@@ -242,9 +242,9 @@ func lifeState(m *Machine) string {
 		return "HALT"
 	case t.Steps().ParkedFor() != nil:
 		return "PARK"
-	case t.waiting():
+	case t.IsBlocked():
 		return "KIDS"
-	case t.cancelledWithParent():
+	case cancelledWithParent(t):
 		return "ORPH"
 	case t.Attempts == 0 && !t.State.Terminal():
 		return [...]string{Scheduled: "SCHD", Ready: "REDY"}[t.State]

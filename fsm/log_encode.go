@@ -9,9 +9,8 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/protofast"
 )
 
-// encoder writes the messages that exist once per task: the three most frequent commands
-// (generated, in log_codec.gen.go), and a task's record in a snapshot. The bytes are those of
-// protobuf's own encoder: TestQuickEncoder and FuzzDecodeCommands compare the two.
+// encoder writes the three most frequent commands with generated code. The bytes are those of protobuf's own encoder,
+// which TestQuickEncoder and FuzzDecodeCommands check.
 type encoder struct{ protofast.Writer }
 
 // appendCommands appends the body of an entry.

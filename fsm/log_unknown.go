@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // refuseUnknownFields refuses fields and kinds that this binary does not know: a command that is
@@ -167,7 +168,7 @@ func unknownInIssuer(i *fsmpb.Issuer) bool {
 func unknownInChange(c *fsmpb.Change) bool { return c != nil && hasUnknownFields(c) }
 
 func unknownInPark(p *fsmpb.Park) bool {
-	return hasUnknownFields(p) || p.Kind > uint32(lastStepKind) || p.Call != nil && unknownInSpecs([]*fsmpb.TaskSpec{p.Call})
+	return hasUnknownFields(p) || p.Kind > uint32(record.LastStepKind) || p.Call != nil && unknownInSpecs([]*fsmpb.TaskSpec{p.Call})
 }
 
 func unknownInSuspend(s *fsmpb.Suspend) bool {

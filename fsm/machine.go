@@ -10,6 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 	"github.com/taskraft/taskraft/fsm/internal/packed"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // Machine is the replicated task table. It is not safe for concurrent use: the
@@ -137,7 +138,7 @@ type Machine struct {
 	entryBuffers      entryBuffers
 	queueHeads        queueHeads // memory for startTasks
 	spareKeys         spareKeys  // memory for keyOf
-	keyExtras         keyExtras
+	keyExtras         record.SharedExtras
 	recentKeys        []*concurrencyKey // see keyOfTask
 	recentQueue       *queueState       // see queueNamed
 	callWork          []callWork        // see settleCalls

@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // client stores the results of an SDK client's calls, so that a repeated call gets the first
@@ -219,7 +220,7 @@ func outcomeFault(b []byte) error {
 	switch {
 	case len(b) != 0:
 		return ErrCorrupt
-	case newest > lastOutcome:
+	case newest > record.LastOutcome:
 		return ErrNewer
 	}
 	return nil

@@ -10,16 +10,17 @@ import (
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // TestMain checks in the end that nothing has written to the values that all tasks share.
 func TestMain(m *testing.M) {
 	status := m.Run()
-	if noAttempt != (Attempt{}) {
+	if record.NoAttempt != (Attempt{}) {
 		println("noAttempt was changed: use Task.editAttempt")
 		status = 1
 	}
-	if !reflect.DeepEqual(noResultFields, ResultFields{}) {
+	if !reflect.DeepEqual(record.NoResultFields, ResultFields{}) {
 		println("noResultFields was changed: use Task.editResultFields")
 		status = 1
 	}

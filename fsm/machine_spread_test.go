@@ -148,7 +148,7 @@ func TestFinishedMemory(t *testing.T) {
 		}
 		runtime.KeepAlive(s)
 		r := restored(t, snapshotBytes(t, s.m))
-		if left := r.tasks.Len() - r.tasks.Stats().Items; left > packed.BlockBytes/(taskBytes+256) {
+		if left := r.tasks.Len() - r.tasks.Stats().Items; left > packed.BlockBytes/(256+256) {
 			t.Errorf("after a restart %d tasks in %d queues are not packed", left, tt.queues)
 		}
 	}

@@ -107,7 +107,7 @@ func (m *Machine) HasUnfinished() bool {
 		m.visits.Len()+m.unbalanced.Len()+m.relistings.Len() > 0 || m.roomReview != nil || m.oldCallers != 0
 }
 
-// nextTask returns the task that is due next; timeouts up to spareBefore do not count.
+// NextFromProto returns the task that is due next; timeouts up to spareBefore do not count.
 func (m *Machine) nextTask(spareBefore int64) (index.Key, bool) {
 	next, ok := m.due.First()
 	it, runs := m.timeouts.after(spareBefore)
@@ -126,7 +126,7 @@ func (m *Machine) packedToStart(it index.Key) *Task {
 	case outline != nil:
 		return new(delayedTask(it.ID, it.At, outline.(*Options)))
 	}
-	if t := m.entryBuffers.read(&m.tasks, it.ID, packed.WithoutPayload); !t.hasExpired(m.now) && !t.Steps().Parked {
+	if t := m.entryBuffers.read(&m.tasks, it.ID, packed.WithoutPayload); !t.HasExpired(m.now) && !t.Steps().Parked {
 		return t
 	}
 	return nil
@@ -140,8 +140,8 @@ func (m *Machine) handleDueTask(it index.Key) {
 	}
 	t, _ := m.tasks.Get(it.ID)
 	q := m.queueNamed(t.Queue)
-	switch at := t.expiry(); {
-	case t.State == Running && t.broadcast() != nil:
+	switch at := t.Expiry(); {
+	case t.State == Running && t.Broadcast() != nil:
 		m.broadcastDeadline(q, t)
 	case t.State == Running:
 		m.timeOut(q, t)

@@ -35,7 +35,7 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 			break
 		}
 		t, _ := m.tasks.Get(c.task.ID)
-		if at := t.expiry(); at != 0 && at <= m.now {
+		if at := t.Expiry(); at != 0 && at <= m.now {
 			m.expire(c.queue, t)
 			heads.find(m, s, 0) // the end of a task may change other queues
 			continue
@@ -47,8 +47,8 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 		if got == nil {
 			got = make([]*Task, 0, min(n, c.queue.eligible+1))
 		}
-		alone := t.runsAlone()
-		needs := t.needs()
+		alone := runsAlone(t)
+		needs := t.Needs()
 		m.chargeStart(s, c, t)
 		got = append(got, m.start(s, c.queue, t, alone))
 		if c.task.ID == s.rec.RoomFor {

@@ -145,7 +145,7 @@ func (m *Machine) firstFor(s *sessionState, q *queueState, p *pool) (beside, alo
 func (m *Machine) firstRunnable(s *sessionState, q *queueState, merged *index.Sorted) (best index.Key) {
 	it, ok := merged.First()
 	for ok {
-		if !s.ability.Runs(m.tasks.Head(it.ID).class()) {
+		if !s.ability.Runs(m.tasks.Head(it.ID).Class()) {
 			it, ok = merged.Next(index.Key{Priority: it.Priority, At: it.At, ID: it.ID + 1})
 			continue
 		}

@@ -63,22 +63,22 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 	}
 	for t := range m.TasksBefore(0) {
 		switch {
-		case t.State == Ready && len(t.needs()) > 0 && t.EligibleAt <= m.now-ClearAfter && c.seat(t) >= 0:
+		case t.State == Ready && len(t.Needs()) > 0 && t.EligibleAt <= m.now-ClearAfter && c.seat(t) >= 0:
 			return nil, false // tasks that need less may be held back for it
-		case t.State == Ready && len(t.needs()) > 0 && m.atLevel(feature.Reservations) && m.makingRoom.Len() > 0:
+		case t.State == Ready && len(t.Needs()) > 0 && m.atLevel(feature.Reservations) && m.makingRoom.Len() > 0:
 			return nil, false // a reservation may have passed to it
-		case t.target() != nil && t.State == Ready && t.target().Until <= m.now:
+		case t.Target() != nil && t.State == Ready && t.Target().Until <= m.now:
 			return nil, false // with it its broadcast may end, and with that a batch
 		case slices.ContainsFunc(t.Steps().Calls, func(w *Wait) bool { return expiredReady(m, w.Task) }):
 			return nil, false // the end of the task that it has called makes it ready
-		case t.State == Ready && t.pastTimeLimit(m.now):
+		case t.State == Ready && t.PastTimeLimit(m.now):
 			return nil, false // its death may submit others
-		case t.target() != nil: // it has a slot of its own, and no limit holds it back
-		case t.held() && t.Session == id && t.Solo:
+		case t.Target() != nil: // it has a slot of its own, and no limit holds it back
+		case t.HeldBySession() && t.Session == id && t.Solo:
 			return nil, true
-		case t.held():
+		case t.HeldBySession():
 			c.runs(t)
-		case t.State == Ready && (t.Extras != nil && t.Extras.Batch != 0 || m.sweptBy(t.ID) != 0) && (m.inCancelledBatch(t) || m.sweptBy(t.ID) != 0 || t.expiry() != 0 && t.expiry() <= m.now):
+		case t.State == Ready && (t.Extras != nil && t.Extras.Batch != 0 || m.sweptBy(t.ID) != 0) && (m.inCancelledBatch(t) || m.sweptBy(t.ID) != 0 || t.Expiry() != 0 && t.Expiry() <= m.now):
 			return nil, false // its end may be its batch's, with which others are submitted
 		case t.State == Ready && t.Crashes >= SoloAfterCrashes && c.seat(t) >= 0:
 			return nil, false
@@ -105,7 +105,7 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 // expiredReady reports whether a task ends as soon as it would start.
 func expiredReady(m *Machine, id uint64) bool {
 	t, _ := m.Task(id)
-	return t != nil && t.State == Ready && t.expiry() != 0 && t.expiry() <= m.now
+	return t != nil && t.State == Ready && t.Expiry() != 0 && t.Expiry() <= m.now
 }
 
 func (c *naiveChoice) seat(t *Task) int {
@@ -121,7 +121,7 @@ func (c *naiveChoice) runs(t *Task) {
 
 // takes takes what a task of the session needs from what is free there.
 func (c *naiveChoice) takes(t *Task) {
-	for _, need := range t.needs() {
+	for _, need := range t.Needs() {
 		c.free[need.Name] -= need.N
 	}
 }
@@ -144,7 +144,7 @@ func (c *naiveChoice) may(t *Task) bool {
 			}
 		}
 	}
-	if !mayRun(c.s.rec, t) || slices.ContainsFunc(t.needs(), func(a Amount) bool { return c.free[a.Name] < a.N }) {
+	if !mayRun(c.s.rec, t) || slices.ContainsFunc(t.Needs(), func(a Amount) bool { return c.free[a.Name] < a.N }) {
 		return false
 	}
 	perKey := uint32(1)
@@ -188,9 +188,9 @@ func behind(t, o *Task) bool {
 		if t.Extras == nil {
 			return ""
 		}
-		return t.Extras.pool
+		return t.Extras.PoolName()
 	}
-	return o.Queue == t.Queue && o.Priority == t.Priority && keyOf(o) == keyOf(t) && o.class() == t.class() && pool(o) == pool(t) &&
+	return o.Queue == t.Queue && o.Priority == t.Priority && keyOf(o) == keyOf(t) && o.Class() == t.Class() && pool(o) == pool(t) &&
 		cmp.Or(cmp.Compare(o.EligibleAt, t.EligibleAt), cmp.Compare(o.ID, t.ID)) < 0
 }
 
@@ -311,12 +311,12 @@ func (c *naiveChoice) compare(a, b *Task) int {
 // they may (S9).
 func checkLimits(tb reporter, m *Machine, events []Event) {
 	for _, e := range events {
-		if e.Kind != TaskAssigned || e.Task.target() != nil { // targets have a slot of their own, beside the limits
+		if e.Kind != TaskAssigned || e.Task.Target() != nil { // targets have a slot of their own, beside the limits
 			continue
 		}
 		queue, key := 0, 0
 		for t := range m.TasksBefore(0) {
-			if t.held() && t.target() == nil && t.Queue == e.Task.Queue {
+			if t.HeldBySession() && t.Target() == nil && t.Queue == e.Task.Queue {
 				queue++
 				if keyOf(t) == keyOf(e.Task) {
 					key++
@@ -346,7 +346,7 @@ func (w rateChecks) events(tb reporter, m *Machine, events []Event) {
 		switch {
 		case e.Kind == QueueChanged:
 			delete(w, e.Name)
-		case e.Kind == TaskAssigned && e.Cause == CauseNone && e.Task.target() == nil && m.queueStates[e.Task.Queue].rec.settings.Rate != nil:
+		case e.Kind == TaskAssigned && e.Cause == CauseNone && e.Task.Target() == nil && m.queueStates[e.Task.Queue].rec.settings.Rate != nil:
 			queue := e.Task.Queue
 			w[queue] = append(w[queue], m.now)
 			every, burst := interval(m.queueStates[queue].rec)
@@ -367,12 +367,12 @@ func checkLength(tb reporter, m *Machine, c *fsmpb.Command, events []Event) {
 	}
 	for _, e := range events {
 		x := e.Task
-		if e.Kind != TaskSubmitted && e.Kind != TaskReady || x.target() != nil || x.Extras != nil && x.Extras.Follows|x.Extras.FollowsBatch != 0 {
+		if e.Kind != TaskSubmitted && e.Kind != TaskReady || x.Target() != nil || x.Extras != nil && x.Extras.Follows|x.Extras.FollowsBatch != 0 {
 			continue
 		}
 		tasks, bytes := uint64(0), uint64(0)
 		for t := range m.TasksBefore(0) {
-			if t.Queue == e.Task.Queue && !t.State.Terminal() && t.target() == nil { // no client submits targets
+			if t.Queue == e.Task.Queue && !t.State.Terminal() && t.Target() == nil { // no client submits targets
 				tasks++
 				bytes += uint64(len(t.Payload))
 			}

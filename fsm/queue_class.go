@@ -2,50 +2,9 @@ package fsm
 
 import (
 	"math"
-	"strings"
 
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
-
-// Class is what a session must be able to run for a task: its kind and, for the kind "command", the
-// program, as far as that is known.
-type Class struct {
-	Kind, Program string
-	Steps         bool // it must know steps, since the task has recorded some
-	Blobs         bool // it must be able to download blobs
-}
-
-// String returns the kind, behind it the program, if there is one, and whether steps or blobs are needed.
-func (c Class) String() string {
-	s := c.Kind
-	if c.Program != "" {
-		s += " " + c.Program
-	}
-	if c.Steps {
-		s += " with steps"
-	}
-	if c.Blobs {
-		s += " with large values"
-	}
-	return s
-}
-
-// record returns the class as a snapshot stores it. No kind holds a line break.
-func (c Class) record() string {
-	if c.Program == "" {
-		return c.Kind
-	}
-	return c.Kind + "\n" + c.Program
-}
-
-// classIn is the inverse of record.
-func classIn(text string) Class {
-	kind, program, _ := strings.Cut(text, "\n")
-	return Class{Kind: kind, Program: program}
-}
-
-// class returns what a session must be able to run for these tasks.
-func (o *Options) class() Class { return Class{o.Kind, o.Program, o.HasSteps, o.HasBlobs} }
 
 // changesClass reports whether a transition from old to t does.
 func changesClass(old, t *Task) bool { return old.HasSteps != t.HasSteps || old.HasBlobs != t.HasBlobs }
@@ -73,9 +32,9 @@ func (s *classes) of(o *Options) *classPool {
 	if c := s.recent; c != nil && c.class.Kind == o.Kind && c.class.Program == o.Program && c.class.Steps == o.HasSteps && c.class.Blobs == o.HasBlobs {
 		return c
 	}
-	c := s.byClass[o.class()]
+	c := s.byClass[o.Class()]
 	if c == nil {
-		c = s.addClass(o.class())
+		c = s.addClass(o.Class())
 	}
 	s.recent = c
 	return c

@@ -50,10 +50,10 @@ type deadRecord struct {
 }
 
 func (m *Machine) addDeadLetter(to *deadLetters, t *Task, l deadLimits) {
-	r := deadRecord{index.Key{At: l.expiry(t), ID: t.ID}, 1, uint64(t.size())}
-	if t.broadcast() != nil {
+	r := deadRecord{index.Key{At: l.expiry(t), ID: t.ID}, 1, uint64(t.RetainedBytes())}
+	if t.Broadcast() != nil {
 		for target := range m.Targets(t.ID, 0) {
-			r.count, r.bytes = r.count+1, r.bytes+uint64(target.size())
+			r.count, r.bytes = r.count+1, r.bytes+uint64(target.RetainedBytes())
 		}
 	}
 	list := &to[base.Bit(t.State != Dead)]
@@ -126,7 +126,7 @@ func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
 	for _, state := range [...]State{Dead, Cancelled} {
 		for id := range m.searchIndex.states[state].From(0) {
 			t, _ := m.tasks.Get(id)
-			if t.target() != nil || state == Cancelled && !t.cancelledWithParent() || m.classOf(t) == neededRecord {
+			if t.Target() != nil || state == Cancelled && !cancelledWithParent(t) || m.classOf(t) == neededRecord {
 				continue
 			}
 			if dead[t.Queue] == nil {

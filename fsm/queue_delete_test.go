@@ -31,7 +31,7 @@ func TestBroadcastInDeletedQueue(t *testing.T) {
 	w.do(tickCmd())
 	w.do(tickCmd())
 	q := w.m.queueStates["bench"]
-	if q == nil || q.rec.deleting || q.records() != 1 || w.task(whole).broadcast().Acked != 1 {
+	if q == nil || q.rec.deleting || q.records() != 1 || w.task(whole).Broadcast().Acked != 1 {
 		t.Fatalf("the queue is %+v, want it to stay with the target that has ended", q)
 	}
 	check(t, w.m)

@@ -41,7 +41,7 @@ func (m *Machine) classOf(t *Task) recordClass {
 	if !m.atLevel(feature.DeadRetention) {
 		return ordinaryRecord
 	}
-	if x := t.target(); x != nil {
+	if x := t.Target(); x != nil {
 		t, _ = m.tasks.Get(x.Broadcast)
 	}
 	if !t.State.Terminal() {
@@ -52,7 +52,7 @@ func (m *Machine) classOf(t *Task) recordClass {
 		return neededRecord
 	case t.State == Dead:
 		return deadLetter
-	case t.cancelledWithParent():
+	case cancelledWithParent(t):
 		return deadDependent
 	case pin == loosePin:
 		return retryInput
@@ -80,7 +80,7 @@ func (q *queueState) keptKey(class recordClass, t *Task) index.Key {
 // awaitsRetry reports whether a record has no age limit while the task that needs it can be retried: it is
 // that task's input, or a called task that the retry would resume.
 func (m *Machine) awaitsRetry(class recordClass, t *Task) bool {
-	return class == retryInput && t.State == Succeeded || t.called() && m.pinOf(t) == loosePin
+	return class == retryInput && t.State == Succeeded || t.IsChild() && m.pinOf(t) == loosePin
 }
 
 // whileNeeded is the age at which something expires that a retry needs. In effect only a limit on its number or
@@ -90,7 +90,7 @@ const whileNeeded = 100 * 365 * 24 * Hour
 // KeptUntil returns when retention removes the record of a finished task at the latest. It returns 0 for an
 // unfinished task, a record that another task needs, the target of a broadcast, and while retention is paused.
 func (m *Machine) KeptUntil(t *Task) int64 {
-	if !t.State.Terminal() || t.target() != nil {
+	if !t.State.Terminal() || t.Target() != nil {
 		return 0
 	}
 	q, class := m.queueStates[t.Queue], m.classOf(t)
@@ -105,7 +105,7 @@ func (m *Machine) indexKept(q *queueState, old, t *Task) {
 	was, is := m.classOf(old), m.classOf(t)
 	m.unkeep(q, was, old)
 	m.keep(q, is, t)
-	if was != is && t.broadcast() != nil {
+	if was != is && t.Broadcast() != nil {
 		m.moveTargets(q, t, was, is)
 	}
 }
@@ -122,7 +122,7 @@ func (m *Machine) moveRecord(t *Task, from, to recordClass) {
 // rekeep adds a record that was taken out of one list to the same or another one.
 func (m *Machine) rekeep(q *queueState, t *Task, from, to recordClass) {
 	m.keep(q, to, t)
-	if from != to && t.broadcast() != nil {
+	if from != to && t.Broadcast() != nil {
 		m.moveTargets(q, t, from, to)
 	}
 	m.setTrimDue(q)
@@ -144,10 +144,10 @@ func (m *Machine) keep(q *queueState, class recordClass, t *Task) {
 	k := &q.kept[class]
 	m.kept[class]++
 	k.count++
-	k.bytes += t.size()
-	if t.trimmable() {
+	k.bytes += t.RetainedBytes()
+	if trimmable(t) {
 		k.order.Add(q.keptKey(class, t))
-		if key, ok := t.spareKey(class); ok {
+		if key, ok := spareKey(t, class); ok {
 			m.blobs.spare[class].Add(key)
 		}
 	}
@@ -161,10 +161,10 @@ func (m *Machine) unkeep(q *queueState, class recordClass, t *Task) {
 	k := &q.kept[class]
 	m.kept[class]--
 	k.count--
-	k.bytes -= t.size()
-	if t.trimmable() {
+	k.bytes -= t.RetainedBytes()
+	if trimmable(t) {
 		k.order.Remove(q.keptKey(class, t))
-		if key, ok := t.spareKey(class); ok {
+		if key, ok := spareKey(t, class); ok {
 			m.blobs.spare[class].Remove(key)
 		}
 	}
@@ -187,7 +187,7 @@ func (m *Machine) reorderDeadLetters(q *queueState) {
 func (m *Machine) separateDeadLetters() {
 	for _, state := range [...]State{Dead, Cancelled} {
 		for id := range m.searchIndex.states[state].From(0) {
-			if t, _ := m.tasks.Get(id); t.target() == nil {
+			if t, _ := m.tasks.Get(id); t.Target() == nil {
 				m.moveRecord(t, ordinaryRecord, m.classOf(t))
 			}
 		}
@@ -212,4 +212,13 @@ func (q *queueState) keptBytes() (n int64) {
 		n += q.kept[i].bytes
 	}
 	return n
+}
+
+// trimmable reports whether retention may remove the record on its own: targets are removed with
+// their broadcast, and that only when all its targets have ended.
+func trimmable(t *Task) bool {
+	if b := t.Broadcast(); b != nil && (b.Open() > 0 || b.HasWork()) {
+		return false
+	}
+	return t.State.Terminal() && t.Target() == nil
 }

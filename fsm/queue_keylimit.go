@@ -69,13 +69,13 @@ func (m *Machine) beginKeyLimits() {
 // HeldBy returns the limit that keeps a ready task from starting now, if there is one.
 func (m *Machine) HeldBy(t *Task) HoldReason {
 	q := m.queueStates[t.Queue]
-	if t.State != Ready || q == nil || t.target() != nil {
+	if t.State != Ready || q == nil || t.Target() != nil {
 		return NotHeld
 	}
 	if why := m.heldBy(q); why != NotHeld {
 		return why
 	}
-	switch k := q.keys[t.concurrencyKey()]; {
+	switch k := q.keys[t.ConcurrencyKey()]; {
 	case k == nil || k.name == "":
 		return NotHeld
 	case k.held >= q.limitOf(k.name):

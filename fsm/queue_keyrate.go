@@ -41,7 +41,7 @@ func (q *queueState) keyOpensAt(key string) int64 {
 
 // takeKeyToken takes a token for a start from the bucket of the task's key.
 func (m *Machine) takeKeyToken(q *queueState, t *Task) {
-	key := t.concurrencyKey()
+	key := t.ConcurrencyKey()
 	if q.keyRate.every == 0 || key == "" {
 		return
 	}

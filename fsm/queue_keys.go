@@ -41,25 +41,17 @@ func (q *queueState) keyOf(name string) *concurrencyKey {
 // without hashing its name.
 func (q *queueState) keyOfTask(t *Task) *concurrencyKey {
 	x := t.Extras
-	if x == nil || x.shared == 0 {
-		return q.keyOf(t.concurrencyKey())
+	if x == nil || x.SharedNumber() == 0 {
+		return q.keyOf(t.ConcurrencyKey())
 	}
-	for len(q.m.recentKeys) <= int(x.shared) {
+	for len(q.m.recentKeys) <= int(x.SharedNumber()) {
 		q.m.recentKeys = append(q.m.recentKeys, nil)
 	}
-	recent := &q.m.recentKeys[x.shared]
+	recent := &q.m.recentKeys[x.SharedNumber()]
 	if k := *recent; k == nil || k.queue != q || k.name != x.ConcurrencyKey {
 		*recent = q.keyOf(x.ConcurrencyKey)
 	}
 	return *recent
-}
-
-// concurrencyKey is empty for tasks that have none.
-func (t *Task) concurrencyKey() string {
-	if t.Extras == nil {
-		return ""
-	}
-	return t.Extras.ConcurrencyKey
 }
 
 // dropKey drops a key without tasks.
@@ -206,7 +198,7 @@ func (q *queueState) updateKeys() {
 // hasRoomFor reports whether one more task, t, may run within the queue's limits, which do not
 // apply to targets of broadcasts.
 func (q *queueState) hasRoomFor(t *Task) bool {
-	if t.target() != nil {
+	if t.Target() != nil {
 		return true
 	}
 	if q.running() >= q.maxRunning {

@@ -32,7 +32,7 @@ func (o Ordering) String() string { return base.EnumName([]string{"off", "on", "
 
 // takesTurns reports whether t has a place in a line if its queue is ordered. A nested child
 // (queue_order_nested.go) has none: its caller would wait for it, and it for its caller.
-func (t *Task) takesTurns() bool {
+func takesTurns(t *Task) bool {
 	x := t.Extras
 	return x != nil && x.ConcurrencyKey != "" && (x.Plain() || !x.Nested && x.Broadcast == nil)
 }
@@ -44,7 +44,7 @@ func specTakesTurns(spec *fsmpb.TaskSpec) bool {
 
 // blocksKey reports whether t is Dead and stays in its line.
 func (m *Machine) blocksKey(t *Task) bool {
-	return t.State == Dead && t.takesTurns() && m.queueStates[t.Queue].placeInLine(t).ID != 0
+	return t.State == Dead && takesTurns(t) && m.queueStates[t.Queue].placeInLine(t).ID != 0
 }
 
 // placeInLine returns where a task that takes turns stands; the id is 0 if it is in no line. A Dead task
@@ -52,9 +52,9 @@ func (m *Machine) blocksKey(t *Task) bool {
 func (q *queueState) placeInLine(t *Task) index.Key {
 	switch {
 	case q.ordering == Unordered, base.Mutated("S27") && t.State == Scheduled && t.Attempts > 0:
-	case t.unfinished() && t.Attempts > 0:
+	case t.Unfinished() && t.Attempts > 0:
 		return index.Key{Priority: 1, ID: t.ID}
-	case t.unfinished(), t.State == Dead && q.ordering == OrderedStrictly && !t.outdated():
+	case t.Unfinished(), t.State == Dead && q.ordering == OrderedStrictly && !t.IsReplaced():
 		return index.Key{ID: t.ID}
 	}
 	return index.Key{}
@@ -183,7 +183,7 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 	s := m.searchFor(&fsmpb.TaskFilter{Queue: q.rec.name, States: states})
 	for id := range s.set().From(0) {
 		t := m.head(id)
-		if !t.takesTurns() {
+		if !takesTurns(t) {
 			continue
 		}
 		q.ordering = from
@@ -238,10 +238,10 @@ func (m *Machine) cycleInOrder(n int, spec func(int) *fsmpb.TaskSpec) []uint64 {
 // WaitsBehind returns the first task of t's key if that is another one and t waits for it, else 0.
 func (m *Machine) WaitsBehind(t *Task) uint64 {
 	q := m.queueStates[t.Queue]
-	if q.ordering == Unordered || !t.isWaiting() || !t.takesTurns() {
+	if q.ordering == Unordered || !t.IsPending() || !takesTurns(t) {
 		return 0
 	}
-	if first := q.firstOf(q.keys[t.concurrencyKey()]); first != t.ID {
+	if first := q.firstOf(q.keys[t.ConcurrencyKey()]); first != t.ID {
 		return first
 	}
 	return 0
@@ -254,7 +254,7 @@ func (m *Machine) overtakesByMove(t *Task, c *fsmpb.Change) bool {
 		return false
 	}
 	id := m.WaitsBehind(t)
-	return id != 0 && (id < t.ID || !m.head(id).isWaiting())
+	return id != 0 && (id < t.ID || !m.head(id).IsPending())
 }
 
 // BlockedKey is a key of an ordered queue whose first task has failed.
@@ -275,7 +275,7 @@ func (p Presence) BlockedKeys(queue string, n int) (out []BlockedKey) {
 			break
 		}
 		t, _ := p.m.tasks.Get(id)
-		out = append(out, BlockedKey{t.concurrencyKey(), t, q.keys[t.concurrencyKey()].line.Len() - 1})
+		out = append(out, BlockedKey{t.ConcurrencyKey(), t, q.keys[t.ConcurrencyKey()].line.Len() - 1})
 	}
 	return out
 }

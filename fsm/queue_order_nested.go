@@ -11,7 +11,7 @@ import (
 // lendsTurn reports whether a task that a caller waits for is nested if it has this queue and key.
 func (m *Machine) lendsTurn(caller *Task, queue, key string) bool {
 	for n := 0; key != "" && caller != nil && n < maxAncestors; n++ {
-		if caller.Queue == queue && caller.concurrencyKey() == key && caller.Attempts > 0 {
+		if caller.Queue == queue && caller.ConcurrencyKey() == key && caller.Attempts > 0 {
 			return true
 		}
 		caller, _ = m.openCall(caller.Extras.Follows, caller.ID)
@@ -21,13 +21,13 @@ func (m *Machine) lendsTurn(caller *Task, queue, key string) bool {
 
 // renest decides again whether an unfinished task is nested, after it or a caller was retried or moved.
 func (m *Machine) renest(old *Task) {
-	if !old.called() || old.concurrencyKey() == "" || old.broadcast() != nil || !m.atLevel(feature.Cascades) || base.Mutated("S27b") {
+	if !old.IsChild() || old.ConcurrencyKey() == "" || old.Broadcast() != nil || !m.atLevel(feature.Cascades) || base.Mutated("S27b") {
 		return
 	}
 	caller, _ := m.openCall(old.Extras.Follows, old.ID)
-	if nested := m.lendsTurn(caller, old.Queue, old.concurrencyKey()); nested != old.Extras.Nested {
+	if nested := m.lendsTurn(caller, old.Queue, old.ConcurrencyKey()); nested != old.Extras.Nested {
 		t := *old
-		t.editExtras().Nested = nested
+		t.EditExtras().Nested = nested
 		m.exchange(old, &t)
 		m.emit(Event{Kind: QueueOpened, Name: t.Queue})
 	}

@@ -42,7 +42,7 @@ type readyList struct {
 	merged       *index.Sorted // where the first of each priority is, too; nil: the pool has no other class
 }
 
-// concurrencyKey is a key in use: by a task that is ready or running, or in its line.
+// ConcurrencyKey is a key in use: by a task that is ready or running, or in its line.
 type concurrencyKey struct {
 	name    string
 	queue   *queueState // nil: it was dropped
@@ -76,7 +76,7 @@ func readyAt(t *Task) index.Key {
 // listFor returns the ready list that t belongs to.
 func (p *pool) listFor(t *Task) *readyList {
 	c := p.of(t.Options)
-	if t.runsAlone() {
+	if runsAlone(t) {
 		return &c.exclusive
 	}
 	return &c.shared
@@ -85,9 +85,9 @@ func (p *pool) listFor(t *Task) *readyList {
 // indexReady updates the ready lists, and the number of running tasks per concurrency key.
 func (q *queueState) indexReady(old, t *Task) {
 	switch {
-	case t.Extras.Plain() && t.concurrencyKey() == "" && !q.shares:
+	case t.Extras.Plain() && t.ConcurrencyKey() == "" && !q.shares:
 		q.reindexReady(&q.unrestricted, old, t)
-	case q.ordering != Unordered && t.takesTurns():
+	case q.ordering != Unordered && takesTurns(t):
 		q.indexLine(old, t)
 	default:
 		q.indexReadyExtras(old, t, old.State == Ready, t.State == Ready)
@@ -104,7 +104,7 @@ func (q *queueState) unindexReady(t *Task) {
 // reindexReady updates the ready list of a pool for a task without a concurrency key.
 func (q *queueState) reindexReady(p *pool, old, t *Task) {
 	was, is := old.State == Ready, t.State == Ready
-	if was && is && old.EligibleAt == t.EligibleAt && old.runsAlone() == t.runsAlone() && !changesClass(old, t) {
+	if was && is && old.EligibleAt == t.EligibleAt && runsAlone(old) == runsAlone(t) && !changesClass(old, t) {
 		return
 	}
 	if was {
@@ -152,9 +152,9 @@ func (q *queueState) count(p *pool, f *readyList, n int) {
 // all tasks of a queue that shares. was and is tell whether old and t belong in a ready list.
 func (q *queueState) indexReadyExtras(old, t *Task, was, is bool) {
 	held := 0
-	if old.held() != t.held() {
+	if old.HeldBySession() != t.HeldBySession() {
 		held = 1
-		if old.held() {
+		if old.HeldBySession() {
 			held = -1
 		}
 	}
@@ -162,7 +162,7 @@ func (q *queueState) indexReadyExtras(old, t *Task, was, is bool) {
 		return
 	}
 	p := q.poolOf(t)
-	if key := t.concurrencyKey(); key == "" && !q.shares {
+	if key := t.ConcurrencyKey(); key == "" && !q.shares {
 		q.reindexReady(p, old, t)
 	} else {
 		k := q.keyOfTask(t)
@@ -192,18 +192,18 @@ func (q *queueState) indexReadyExtras(old, t *Task, was, is bool) {
 // under the one with the fewest pools: a session looks under each of its own labels, and so meets
 // few pools that it does not match.
 func (q *queueState) poolOf(t *Task) *pool {
-	x, name := t.Extras, t.poolKey()
+	x, name := t.Extras, poolKey(t)
 	if name == "" {
 		return &q.unrestricted
 	}
 	if p := q.pools[name]; p != nil {
 		return p
 	}
-	p := &pool{name: name, require: x.Require, needs: x.Needs, avoids: t.avoidance()}
+	p := &pool{name: name, require: x.Require, needs: x.Needs, avoids: avoidanceOf(t)}
 	q.avoidingPools += min(len(x.Avoids), 1)
 	fewest := math.MaxInt
 	for _, label := range x.Require {
-		pair := string(label.append(nil))
+		pair := string(label.Append(nil))
 		if n := len(q.poolsByLabel[pair]); n < fewest {
 			p.label, fewest = pair, n
 		}
@@ -315,3 +315,7 @@ func (q *queueState) agedPriority(it index.Key, now int64) int64 {
 	}
 	return int64(it.Priority) + (now-it.At)/q.ageing
 }
+
+// runsAlone reports whether so many sessions were lost with t that it may only run alone. Targets
+// of broadcasts are excepted: no other worker can run them.
+func runsAlone(t *Task) bool { return t.Crashes >= SoloAfterCrashes && t.Target() == nil }

@@ -95,7 +95,7 @@ func (m *Machine) advanceRelisting(r *fsmpb.Relisting, floor int) {
 func (m *Machine) relistRecord(id uint64, change func()) {
 	m.spend(1)
 	t, _ := m.tasks.Get(id)
-	if t.target() != nil { // it is listed with its broadcast
+	if t.Target() != nil { // it is listed with its broadcast
 		change()
 		return
 	}

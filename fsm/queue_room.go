@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // Tasks with a deferral wait for room in lines, oldest id first: suspended callers for their next child, and
@@ -23,7 +24,7 @@ type roomLine struct {
 	depth uint32 // of the children
 }
 
-// roomRequest is a place in a line.
+// roomRequestOf is a place in a line.
 type roomRequest struct {
 	roomLine
 	task  uint64
@@ -59,10 +60,10 @@ func (m *Machine) lacksRoom(line roomLine, more queueLength, shortage HoldReason
 // a key. To wait for their room would then be a deadlock.
 func (m *Machine) mayBlockRoom(caller *Task, queue string) bool {
 	for n := 0; caller != nil && n < maxAncestors; n++ {
-		if caller.concurrencyKey() != "" && m.isOrdered(caller.Queue) {
+		if caller.ConcurrencyKey() != "" && m.isOrdered(caller.Queue) {
 			return true
 		}
-		if !caller.called() {
+		if !caller.IsChild() {
 			break
 		}
 		caller, _ = m.openCall(caller.Extras.Follows, caller.ID)
@@ -75,18 +76,18 @@ func (m *Machine) isOrdered(queue string) bool {
 	return q != nil && q.ordering != Unordered
 }
 
-// roomRequest returns the place of t, which is zero if t is in no line.
-func (t *Task) roomRequest() roomRequest {
+// roomRequestOf returns the place of t, which is zero if t is in no line.
+func roomRequestOf(t *Task) roomRequest {
 	d := t.WaitsForRoom()
 	if d == nil || t.Extras.Deferral.Until != 0 {
 		return roomRequest{}
 	}
-	return roomRequest{roomLine{d.Queue, t.depth() + uint32(base.Bit(t.unfinished()))}, t.ID, d.Bytes}
+	return roomRequest{roomLine{d.Queue, t.Depth() + uint32(base.Bit(t.Unfinished()))}, t.ID, d.Bytes}
 }
 
 // indexDeferral updates the lines from old to t; either may be absent.
 func (m *Machine) indexDeferral(old, t *Task) {
-	if was, is := old.roomRequest(), t.roomRequest(); was != is {
+	if was, is := roomRequestOf(old), roomRequestOf(t); was != is {
 		m.deferred.Delete(was)
 		if is.task != 0 {
 			m.deferred.Set(is)
@@ -96,8 +97,8 @@ func (m *Machine) indexDeferral(old, t *Task) {
 
 // dropDeferred tells the caller of a child that was deleted while it waited for room.
 func (m *Machine) dropDeferred(t *Task) {
-	if t.deferral() != nil {
-		m.indexDeferral(t, &absent)
+	if t.Deferral() != nil {
+		m.indexDeferral(t, &record.Absent)
 		m.planVisit(t.ID, t.Extras.Follows)
 	}
 }
@@ -159,11 +160,11 @@ func (m *Machine) admitDeferred() {
 // endWaitForRoom takes a task out of its line: a caller runs again, and a child is resumed.
 func (m *Machine) endWaitForRoom(old *Task) {
 	q, t := m.queueStates[old.Queue], *old
-	if old.unfinished() {
+	if old.Unfinished() {
 		m.wake(q, old, &t)
 		return
 	}
-	t.clearDeferral()
+	t.ClearDeferral()
 	m.put(q, old, &t)
 	m.planVisit(t.ID, t.Extras.Follows)
 }

@@ -14,7 +14,7 @@ func (m *Machine) reviewRoom() {
 
 // reviewRoomBelow begins a review if a workflow that was moved or retried runs in the turn of a key.
 func (m *Machine) reviewRoomBelow(t *Task) {
-	if m.deferred.Len() > 0 && (len(t.Steps().Calls) > 0 || t.deferral() != nil) && m.mayBlockRoom(t, "") {
+	if m.deferred.Len() > 0 && (len(t.Steps().Calls) > 0 || t.Deferral() != nil) && m.mayBlockRoom(t, "") {
 		m.reviewRoom()
 	}
 }
@@ -38,8 +38,8 @@ func (m *Machine) continueRoomReview() {
 
 // mustNotWait reports whether a task with a deferral would now be let past the limit that it waits for.
 func (m *Machine) mustNotWait(t *Task) bool {
-	queue := t.deferral().GetWhat().GetQueue()
-	if t.unfinished() {
+	queue := t.Deferral().GetWhat().GetQueue()
+	if t.Unfinished() {
 		return queue != "" && len(t.Steps().Calls) == 0 && m.mayBlockRoom(t, queue)
 	}
 	return m.mayBlockRoom(t, queue)

@@ -143,7 +143,7 @@ func (m *Machine) takeTurn(q *queueState, t *Task) {
 		return
 	}
 	m.dropLeft(q)
-	k := q.keyOf(t.concurrencyKey())
+	k := q.keyOf(t.ConcurrencyKey())
 	k.eachFirstOf(q, t.Priority, (*readyList).remove)
 	rec := m.editQueue(q)
 	i, _ := rec.roundsOf(t.Priority)

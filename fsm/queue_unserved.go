@@ -64,7 +64,7 @@ func (p Presence) Unserved(queue string) []Unserved {
 	}
 	slices.SortFunc(out, func(a, b Unserved) int {
 		return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Program, b.Program),
-			slices.CompareFunc(a.Require, b.Require, Label.compare), slices.CompareFunc(a.Needs, b.Needs, Amount.compare))
+			slices.CompareFunc(a.Require, b.Require, Label.Compare), slices.CompareFunc(a.Needs, b.Needs, Amount.Compare))
 	})
 	return out
 }
@@ -81,11 +81,11 @@ func (p Presence) unservedIn(out []Unserved, queue string, of *pool) []Unserved 
 // WaitsForWorker returns what a ready task needs, if it waits for a worker. Where one is there, it
 // mostly finds it among the first sessions.
 func (m *Machine) WaitsForWorker(t *Task) (u Unserved, waits bool) {
-	u = Unserved{Class: t.class(), Tasks: 1}
+	u = Unserved{Class: t.Class(), Tasks: 1}
 	if t.Extras != nil {
 		u.Require, u.Needs = t.Extras.Require, t.Extras.Needs
 	}
-	if t.State != Ready || t.target() != nil {
+	if t.State != Ready || t.Target() != nil {
 		return u, false
 	}
 	waits = true
@@ -96,15 +96,4 @@ func (m *Machine) WaitsForWorker(t *Task) (u Unserved, waits bool) {
 		return waits
 	})
 	return u, waits
-}
-
-// NeedsSameWorker reports whether the same sessions could run both tasks.
-func (t *Task) NeedsSameWorker(other *Task) bool {
-	pool := func(t *Task) string {
-		if t.Extras == nil {
-			return ""
-		}
-		return t.Extras.pool
-	}
-	return t.Queue == other.Queue && t.class() == other.class() && pool(t) == pool(other) && t.target() == nil && other.target() == nil
 }

@@ -82,7 +82,7 @@ func checkAssign(t *rapid.T, w *table, c *fsmpb.Assign) *Applied {
 	var got []uint64
 	delivered := 0
 	for _, task := range a.Results[0].Tasks {
-		if task.target() != nil {
+		if task.Target() != nil {
 			delivered++
 			continue
 		}
@@ -135,7 +135,7 @@ func checkPoll(t *rapid.T, w *table, cmd *fsmpb.Command) *Applied {
 // delivered any more.
 func expiredTargets(m *Machine) bool {
 	for t := range m.TasksBefore(0) {
-		if x := t.target(); x != nil && t.State == Ready && x.Until <= m.now {
+		if x := t.Target(); x != nil && t.State == Ready && x.Until <= m.now {
 			return true
 		}
 	}

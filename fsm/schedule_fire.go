@@ -169,7 +169,7 @@ func (m *Machine) cancelOld(s *Schedule) {
 		if id >= s.cancelBelow || len(ids) > m.budget {
 			break
 		}
-		if t, _ := m.tasks.Get(id); !t.cancelling() {
+		if t, _ := m.tasks.Get(id); !t.Cancelling() {
 			ids = append(ids, id)
 		}
 	}

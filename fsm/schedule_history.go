@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // From level 4 on a schedule keeps a history of its own, which outlives the records of its tasks. Whoever may
@@ -41,18 +42,18 @@ type endedRun struct {
 // endRun notes that a task of a schedule has finished. The schedule learns of it after the command, which
 // may be changing that very schedule.
 func (m *Machine) endRun(t *Task) {
-	if t.schedule() == "" || !m.atLevel(feature.ScheduleRuns) {
+	if t.Schedule() == "" || !m.atLevel(feature.ScheduleRuns) {
 		return
 	}
 	why := cmp.Or(t.Error, t.Reason)
 	if t.State == Cancelled {
 		why = t.Reason // its error is that of an earlier attempt
 	}
-	if s := m.Schedule(t.schedule()); s != nil && queueName(s.Task.GetQueue()) != t.Queue && m.atLevel(feature.DeletionTraces) {
+	if s := m.Schedule(t.Schedule()); s != nil && queueName(s.Task.GetQueue()) != t.Queue && m.atLevel(feature.DeletionTraces) {
 		why = ""
 	}
 	run := Run{FireTime: t.Extras.FireTime, Task: t.ID, State: t.State, At: m.now, Error: strings.Clone(Clip(why, maxRunError))}
-	m.endedRuns = append(m.endedRuns, endedRun{t.schedule(), run})
+	m.endedRuns = append(m.endedRuns, endedRun{t.Schedule(), run})
 }
 
 // settleRuns adds the tasks that have finished to the histories, and releases the tasks that waited for
@@ -62,7 +63,7 @@ func (m *Machine) settleRuns() {
 		e := m.endedRuns[i]
 		if old := m.Schedule(e.schedule); old != nil {
 			s := *old
-			s.History, s.LastRun = appendFrozen(s.History, e.Run, KeepRuns), e.Run
+			s.History, s.LastRun = record.AppendCopy(s.History, e.Run, KeepRuns), e.Run
 			m.schedules.Set(s.Name, &s) // no index changes
 		}
 		m.releaseRun(e.schedule)
@@ -101,7 +102,7 @@ func (m *Machine) recordSkip(s *Schedule, at int64, why Outcome) {
 		s.History[n-1].Count++
 		return
 	}
-	s.History = appendFrozen(s.History, Run{FireTime: at, At: m.now, Skipped: why, Count: 1}, KeepRuns)
+	s.History = record.AppendCopy(s.History, Run{FireTime: at, At: m.now, Skipped: why, Count: 1}, KeepRuns)
 }
 
 // ActiveRuns returns the oldest unfinished tasks of a schedule, at most limit, and how many there are in
@@ -131,5 +132,5 @@ func runOf(r *fsmpb.RunRecord) Run {
 
 // newerInRun reports whether a record has a field, state or outcome that this binary does not know.
 func newerInRun(r *fsmpb.RunRecord) bool {
-	return r != nil && (hasUnknownFields(r) || r.State > uint32(Cancelled) || r.Skipped > uint32(lastOutcome))
+	return r != nil && (hasUnknownFields(r) || r.State > uint32(Cancelled) || r.Skipped > uint32(record.LastOutcome))
 }

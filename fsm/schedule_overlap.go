@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // From level 4 on, the tasks of a schedule run one at a time unless its overlap policy is OverlapAllow
@@ -19,7 +20,7 @@ func (m *Machine) runMustWait(s *Schedule) bool {
 // is left to the key's limit: in an ordered queue the later tasks wait for it, so it must not wait for
 // them.
 func (m *Machine) retriedRunMustWait(t *Task) bool {
-	return t.schedule() != "" && t.concurrencyKey() == "" && m.runMustWait(m.Schedule(t.schedule()))
+	return t.Schedule() != "" && t.ConcurrencyKey() == "" && m.runMustWait(m.Schedule(t.Schedule()))
 }
 
 // releaseRun releases the oldest held task of a schedule of which a task has finished, if it is its
@@ -37,9 +38,9 @@ func (m *Machine) releaseRun(name string) {
 
 // indexFired updates which tasks of a schedule are unfinished, and which of these are held.
 func (m *Machine) indexFired(old, t *Task) {
-	if name := t.schedule(); name != "" {
-		indexRun(m.scheduleTasks, name, t.ID, old != &absent && !old.State.Terminal(), !t.State.Terminal())
-		indexRun(m.heldRuns, name, t.ID, old.waiting(), t.waiting())
+	if name := t.Schedule(); name != "" {
+		indexRun(m.scheduleTasks, name, t.ID, old != &record.Absent && !old.State.Terminal(), !t.State.Terminal())
+		indexRun(m.heldRuns, name, t.ID, old.IsBlocked(), t.IsBlocked())
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 	"github.com/taskraft/taskraft/fsm/internal/packed"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // The snapshot's format, version 1. Integers are big-endian.
@@ -199,7 +200,7 @@ func (s *Snapshot) write(b *snapshotWriter, version uint16, stores func()) {
 
 // snapshotWriter collects records into checksummed blocks.
 type snapshotWriter struct {
-	encoder
+	record.SnapshotEncoder
 	w        io.Writer
 	lastTask Task // the task written last
 	counts   [countedKinds]uint64
@@ -226,28 +227,14 @@ func (b *snapshotWriter) record(k recordKind, r *fsmpb.Record) bool {
 func (b *snapshotWriter) task(t *Task) bool {
 	start := b.Begin()
 	kind := b.Open(recordTask)
-	if t.continues(&b.lastTask) {
-		b.nextTask(t, &b.lastTask)
+	if t.Continues(&b.lastTask) {
+		b.NextTask(t, &b.lastTask)
 	} else {
-		b.encoder.task(t)
+		b.SnapshotEncoder.Task(t)
 	}
 	b.Close(kind)
 	b.lastTask = *t
 	return b.end(taskKind, start)
-}
-
-// continues reports whether t has the id after last and differs from it only in payload and time
-// of submission.
-func (t *Task) continues(last *Task) bool {
-	return t.ID == last.ID+1 && last.asSubmitted() && t.asSubmitted() && (t.Options == last.Options || *t.Options == *last.Options)
-}
-
-// asSubmitted reports whether t is ready and has nothing but its options, its payload and the time
-// of its submit.
-func (t *Task) asSubmitted() bool {
-	return t.State == Ready && t.Generation == 1 && t.Extras == nil && t.RequestID == "" &&
-		t.Attempts|t.Failures|t.Crashes|t.SoloCrashes == 0 && len(t.Ended) == 0 && *t.Attempt == noAttempt && t.noResult() &&
-		t.EligibleAt == t.SubmittedAt && t.SubmittedAt != 0 && t.ExpiresAt == 0
 }
 
 func (b *snapshotWriter) end(k recordKind, start int) bool {

@@ -62,6 +62,6 @@ func (l *loader) addPackedTask(t *Task) error {
 	if (taskFormat{}).MemorySize(t) == 0 || !l.acceptTask(t) {
 		return base.ErrInconsistent
 	}
-	l.m.sum += t.submittedHash + t.hashChanging()
+	l.m.sum += t.Hash()
 	return l.index(t)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/packed"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // localVersion2 is the version of the local snapshots that format 2 has. They are only read, and all their
@@ -99,8 +100,8 @@ func (v *v2Loader) spilled(l *loader, r *fsmpb.SpilledRecord) error {
 		}
 		at := int64(le.Uint64(own))
 		if err := v.add(l, &Task{
-			ID: r.First + uint64(i), Generation: 1, State: Ready, Options: options, Attempt: &noAttempt, ResultFields: &noResultFields,
-			Payload: ownBytes(b[from:to]), SubmittedAt: at, EligibleAt: at,
+			ID: r.First + uint64(i), Generation: 1, State: Ready, Options: options, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields,
+			Payload: record.CloneBytes(b[from:to]), SubmittedAt: at, EligibleAt: at,
 		}); err != nil {
 			return err
 		}
@@ -208,7 +209,7 @@ func (g *v2Group) task(at int, id uint64) *Task {
 		return nil
 	}
 	like, c := g.common[g.Packed[start(at)]], packed.NewHeadReader(g.Packed[start(at)+1:start(at+1)])
-	t := &Task{ID: id, Generation: 1, State: Succeeded, Attempts: 1, Options: like.Options, Attempt: &noAttempt, ResultFields: &noResultFields}
+	t := &Task{ID: id, Generation: 1, State: Succeeded, Attempts: 1, Options: like.Options, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields}
 	e := EndedAttempt{Worker: like.Worker, Boot: like.Boot, Cause: CauseCompleted, Verb: VerbComplete}
 	t.SubmittedAt = g.At + c.Varint()
 	t.EligibleAt = t.SubmittedAt + c.Varint()
@@ -222,9 +223,9 @@ func (g *v2Group) task(at int, id uint64) *Task {
 	}
 	t.FinishedAt, t.Ended, t.RequestID = e.At, []EndedAttempt{e}, string(c.Take(int(requestID)))
 	if result > 0 || like.ResultContentType != "" {
-		t.ResultFields = &ResultFields{Result: ownBytes(c.Take(int(result))), ResultContentType: like.ResultContentType}
+		t.ResultFields = &ResultFields{Result: record.CloneBytes(c.Take(int(result))), ResultContentType: like.ResultContentType}
 	}
-	t.Payload = ownBytes(c.Rest())
+	t.Payload = record.CloneBytes(c.Rest())
 	if len(g.ExtrasOf) > 0 {
 		if int(g.ExtrasOf[at]) >= len(g.extras) {
 			return nil

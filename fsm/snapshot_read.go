@@ -15,6 +15,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 	"github.com/taskraft/taskraft/fsm/internal/tokens"
 )
 
@@ -305,7 +306,7 @@ func (l *loader) worker(r *fsmpb.WorkerRecord) error {
 }
 
 func (l *loader) session(r *fsmpb.SessionRecord) error {
-	if r.EndingCause > uint32(lastCause) {
+	if r.EndingCause > uint32(record.LastCause) {
 		return fmt.Errorf("cause %d: %w", r.EndingCause, ErrNewer)
 	}
 	w := l.m.workerStates[r.Worker]
@@ -362,7 +363,7 @@ func (l *loader) client(r *fsmpb.ClientRecord) error {
 }
 
 func (l *loader) schedule(r *fsmpb.ScheduleRecord) error {
-	if r.Misfire > uint32(lastMisfire) || r.Overlap > uint32(lastOverlap) || r.LastRefusal > uint32(lastOutcome) ||
+	if r.Misfire > uint32(lastMisfire) || r.Overlap > uint32(lastOverlap) || r.LastRefusal > uint32(record.LastOutcome) ||
 		newerInRun(r.LastRun) || slices.ContainsFunc(r.History, newerInRun) {
 		return fmt.Errorf("schedule %s: unknown policy or outcome: %w", r.Name, ErrNewer)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // task loads the record of a task.
@@ -13,8 +14,8 @@ func (l *loader) task(r *fsmpb.TaskRecord) error {
 		return err
 	}
 	switch q := l.m.queueNamed(r.Queue); {
-	case r.Next && l.lastTask.asSubmitted():
-		l.lastTask = nextTask(l.lastTask, r)
+	case r.Next && l.lastTask.AsSubmitted():
+		l.lastTask = record.NextFromProto(l.lastTask, r)
 	case r.Next || q == nil:
 		return base.ErrInconsistent
 	default:
@@ -24,17 +25,6 @@ func (l *loader) task(r *fsmpb.TaskRecord) error {
 		return l.v2.add(l, l.lastTask)
 	}
 	return l.addTask(l.lastTask)
-}
-
-// nextTask returns a task that is stored only as its difference from the one before.
-func nextTask(last *Task, r *fsmpb.TaskRecord) *Task {
-	t := *last
-	t.ID++
-	t.Payload = r.Payload
-	if r.SubmittedAt != 0 {
-		t.SubmittedAt, t.EligibleAt = r.SubmittedAt, r.SubmittedAt
-	}
-	return &t
 }
 
 // addTask adds a task behind all others.
@@ -66,20 +56,20 @@ func (l *loader) acceptTask(t *Task) bool {
 
 // index adds a task to the indexes. If it was packed, its memory is used again for the next one.
 func (l *loader) index(t *Task) error {
-	if t.broadcast() != nil {
+	if t.Broadcast() != nil {
 		l.broadcasts = append(l.broadcasts, t)
 	}
-	if t.waiting() && len(t.Extras.After) > 0 {
+	if t.IsBlocked() && len(t.Extras.After) > 0 {
 		l.waiting = append(l.waiting, t.ID)
 	}
-	if t.unfinished() && t.RequestID != "" {
+	if t.Unfinished() && t.RequestID != "" {
 		l.unfinished.Add(t.ID)
 		if t.Extras != nil && t.Extras.UniqueKey != "" {
 			l.replaceable.Add(t.ID)
 		}
 	}
 	if t.Fence != 0 {
-		l.m.indexLabels(t.ID, t.labels()) // cheapest in the order of ids
+		l.m.indexLabels(t.ID, t.Labels()) // cheapest in the order of ids
 		l.attempts = append(l.attempts, t)
 		return nil
 	}
@@ -87,7 +77,7 @@ func (l *loader) index(t *Task) error {
 }
 
 func (l *loader) reindex(t *Task) error {
-	if key := t.uniqueKey(); key != "" && l.m.TaskOfUniqueKey(key) != 0 {
+	if key := heldUniqueKey(t); key != "" && l.m.TaskOfUniqueKey(key) != 0 {
 		return fmt.Errorf("task %d has the unique key of another one: %w", t.ID, ErrCorrupt)
 	}
 	l.m.reindex(l.m.queueNamed(t.Queue), nil, t)

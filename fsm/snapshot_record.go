@@ -1,9 +1,8 @@
 package fsm
 
 import (
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // Conversion between the records of a snapshot and those of the table.
@@ -11,115 +10,9 @@ import (
 // recordTask is the field number of Record.task.
 const recordTask = 2
 
-// nextTask appends only the fields of a fsmpb.TaskRecord that differ from the record before.
-func (e *encoder) nextTask(t, last *Task) {
-	e.Blob(6, t.Payload)
-	if t.SubmittedAt != last.SubmittedAt {
-		e.Number(9, uint64(t.SubmittedAt))
-	}
-	e.Bool(111, true)
-}
-
-// task appends the fields of a fsmpb.TaskRecord.
-func (e *encoder) task(t *Task) {
-	e.Number(1, t.ID)
-	e.Number(2, uint64(t.Generation))
-	e.Number(3, uint64(t.State))
-	e.Text(4, t.Queue)
-	e.Text(5, t.Kind)
-	if t.target() == nil { // else its broadcast has it
-		e.Blob(6, t.Payload)
-	}
-	e.Text(7, t.ContentType)
-	e.Number(8, protowire.EncodeZigZag(int64(t.Priority)))
-	e.Number(9, uint64(t.SubmittedAt))
-	e.Number(10, uint64(t.EligibleAt))
-	e.Number(11, uint64(t.ExpiresAt))
-	e.Number(12, uint64(t.Timeout))
-	e.Number(13, uint64(t.MaxAttempts))
-	e.Number(14, uint64(t.BackoffBase))
-	e.Number(15, uint64(t.BackoffMax))
-	e.Number(16, uint64(t.Retain))
-	e.Text(17, t.RequestID)
-	e.Number(18, uint64(t.Attempts))
-	e.Number(19, uint64(t.Failures))
-	e.Number(20, uint64(t.Crashes))
-	e.Number(21, uint64(t.SoloCrashes))
-	e.Number(22, t.Fence)
-	e.Number(23, t.Session)
-	e.Text(24, t.Worker)
-	e.Text(25, t.Boot)
-	e.Number(26, uint64(t.StartedAt))
-	e.Number(27, uint64(t.Deadline))
-	e.Bool(28, t.Solo)
-	e.Bool(29, t.Redeemable)
-	e.Number(30, uint64(t.StopCause))
-	e.Number(31, uint64(t.FinishedAt))
-	e.Blob(32, t.Result)
-	e.Text(33, t.ResultContentType)
-	e.Text(34, t.Error)
-	e.Text(35, t.Reason)
-	for i := range t.Ended {
-		start := e.Open(36)
-		e.ended(&t.Ended[i])
-		e.Close(start)
-	}
-	if t.Extras == nil || t.Extras.isOnlyKey() {
-		e.Text(41, t.concurrencyKey())
-	} else {
-		e.Message(t.Extras.record()) // 37 to 102
-	}
-	e.Bool(110, t.SelfFence)
-	e.laterOptions(t.Options)
-	if t.Extras != nil && t.Extras.Steps != nil {
-		e.Message(t.Extras.Steps.record()) // 120 to 125
-	}
-}
-
-// ended appends the fields of a fsmpb.EndedFence.
-func (e *encoder) ended(a *EndedAttempt) {
-	e.Number(1, a.Fence)
-	e.Text(2, a.Worker)
-	e.Text(3, a.Boot)
-	e.Number(4, uint64(a.Cause))
-	e.Number(5, uint64(a.Verb))
-	e.Fixed(6, a.Digest)
-	e.Number(7, uint64(a.At))
-	e.Text(8, a.Error)
-	e.Number(9, uint64(a.StartedAt))
-}
-
-// taskOf is the inverse of encoder.task; strings are shared with the queue's other tasks.
+// taskOf decodes a task of a snapshot. It shares options and strings with the queue's other tasks.
 func taskOf(r *fsmpb.TaskRecord, q *queueState) *Task {
-	t := &Task{
-		ID: r.Id, Generation: r.Generation, State: State(r.State),
-		Options: q.internOptions(recordedOptions(r, q.rec.name)),
-		Attempt: &noAttempt, ResultFields: &noResultFields,
-		Payload: r.Payload, RequestID: r.RequestId, Extras: q.extrasOf(r),
-		SubmittedAt: r.SubmittedAt, EligibleAt: r.EligibleAt, ExpiresAt: r.ExpiresAt, FinishedAt: r.FinishedAt,
-		Attempts: r.Attempts, Failures: r.Failures, Crashes: r.Crashes, SoloCrashes: r.SoloCrashes,
-	}
-	if len(r.Result)+len(r.ResultContentType)+len(r.Error)+len(r.Reason) > 0 {
-		t.ResultFields = &ResultFields{Result: r.Result, ResultContentType: r.ResultContentType, Error: r.Error, Reason: r.Reason}
-	}
-	a := Attempt{
-		Fence: r.Fence, Session: r.Session, Worker: r.Worker, Boot: r.Boot,
-		StartedAt: r.StartedAt, Deadline: r.Deadline, Solo: r.Solo, Redeemable: r.Redeemable,
-		StopCause: Cause(r.StopCause), SelfFence: r.SelfFence,
-	}
-	if a != noAttempt {
-		t.Attempt = &a
-	}
-	if len(r.Ended) > 0 {
-		t.Ended = make([]EndedAttempt, len(r.Ended))
-	}
-	for i, e := range r.Ended {
-		t.Ended[i] = EndedAttempt{
-			Fence: e.Fence, Worker: e.Worker, Boot: e.Boot, Cause: Cause(e.Cause),
-			Verb: Verb(e.Verb), Digest: e.Digest, At: e.At, Error: e.Error, StartedAt: e.StartedAt,
-		}
-	}
-	return t
+	return record.FromProto(r, q.internOptions(record.OptionsFromProto(r, q.rec.name)), q.extrasOf(r))
 }
 
 func recordOfQueue(q *queueRecord) *fsmpb.QueueRecord {
@@ -142,13 +35,13 @@ func recordOfSession(s *sessionRecord) *fsmpb.SessionRecord {
 		CompletedTotal: s.CompletedTotal, FailedTotal: s.FailedTotal, Push: s.Push,
 		Ending: s.Ending != CauseNone, EndingCause: uint32(s.Ending),
 		Served: s.served, ServedAll: s.servedAll,
-		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Blobs: s.Blobs, Stuck: s.Stuck, Has: recordOfAmounts(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor,
+		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Blobs: s.Blobs, Stuck: s.Stuck, Has: record.AmountsToProto(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor,
 	}
 	for _, k := range s.Keeps {
-		r.StuckNeeds = append(r.StuckNeeds, &fsmpb.StuckNeedsRecord{Fence: k.Fence, Needs: recordOfAmounts(k.Needs), Gpus: uint64(k.GPUs)})
+		r.StuckNeeds = append(r.StuckNeeds, &fsmpb.StuckNeedsRecord{Fence: k.Fence, Needs: record.AmountsToProto(k.Needs), Gpus: uint64(k.GPUs)})
 	}
 	for _, class := range s.Refused {
-		r.Refused = append(r.Refused, class.record())
+		r.Refused = append(r.Refused, class.Encode())
 	}
 	for _, q := range s.Queues {
 		r.Queues = append(r.Queues, &fsmpb.QueueWeight{Queue: q.Queue, Weight: q.Weight})
@@ -164,13 +57,13 @@ func sessionOf(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
 		AssignedTotal: r.AssignedTotal, PollSeq: r.PollSeq, PollTasks: r.PollTasks,
 		CompletedTotal: r.CompletedTotal, FailedTotal: r.FailedTotal, Push: r.Push,
 		Ending: Cause(r.EndingCause), Queues: make([]QueueWeight, len(r.Queues)),
-		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Blobs: r.Blobs, Stuck: r.Stuck, Has: amountsOf(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor,
+		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Blobs: r.Blobs, Stuck: r.Stuck, Has: record.AmountsFromProto(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor,
 	}}
 	for _, k := range r.StuckNeeds {
-		s.Keeps = append(s.Keeps, StuckNeeds{k.Fence, amountsOf(k.Needs), GPUs(k.Gpus)})
+		s.Keeps = append(s.Keeps, StuckNeeds{k.Fence, record.AmountsFromProto(k.Needs), GPUs(k.Gpus)})
 	}
 	for _, text := range r.Refused {
-		s.Refused = append(s.Refused, classIn(text))
+		s.Refused = append(s.Refused, record.DecodeClass(text))
 	}
 	for i, q := range r.Queues {
 		s.Queues[i] = QueueWeight{q.Queue, q.Weight}

@@ -108,7 +108,7 @@ func (w *table) batches() {
 	t := w.task(parent)
 	ended := *t
 	ended.State, ended.FinishedAt = Cancelled, w.now
-	ended.setReason(ReasonCancelled)
+	ended.SetReason(ReasonCancelled)
 	w.m.put(w.m.queueStates[t.Queue], t, &ended)
 	w.m.setTrimDue(w.m.queueStates[t.Queue])
 	w.m.endParent(&ended)

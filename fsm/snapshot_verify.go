@@ -6,6 +6,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // Checks of a snapshot's records, beyond their checksums.
@@ -31,7 +32,7 @@ func (l *loader) consistent(t *Task) bool {
 		ok = ok && e.Fence != 0 && e.Fence <= l.m.lastFence
 	}
 	switch {
-	case t.held():
+	case t.HeldBySession():
 		s := l.m.sessionStates[t.Session]
 		return ok && s != nil && s.rec.Worker == t.Worker && s.rec.Boot == t.Boot && t.Deadline > 0 &&
 			!t.Redeemable && (t.StopCause != CauseNone) == (t.State == Stopping)
@@ -43,23 +44,23 @@ func (l *loader) consistent(t *Task) bool {
 		return ok && t.State == Ready && e.Fence == t.Fence && t.Session == 0 &&
 			(e.Cause != CauseExpired || t.HasSteps || t.Crashes > 0 && (!t.Solo || t.SoloCrashes > 0))
 	default:
-		return ok && t.Fence == 0 && t.Session == 0 && (t.broadcast() != nil || t.State != Running && t.State != Stopping)
+		return ok && t.Fence == 0 && t.Session == 0 && (t.Broadcast() != nil || t.State != Running && t.State != Stopping)
 	}
 }
 
 // consistentExtras checks a broadcast, or a target against its broadcast.
 func (l *loader) consistentExtras(t *Task) bool {
-	if b := t.broadcast(); b != nil {
-		return t.target() == nil && t.State != Ready && b.Acked+b.Failed <= b.Targets && b.ActionDone <= b.Targets &&
+	if b := t.Broadcast(); b != nil {
+		return t.Target() == nil && t.State != Ready && b.Acked+b.Failed <= b.Targets && b.ActionDone <= b.Targets &&
 			(b.Patience > 0 || b.Until == 0) && (b.Until > 0 || t.State != Running && t.State != Stopping) && t.Fence == 0 &&
-			(!b.hasWork() || t.State == Running || t.State == Stopping || t.State == Succeeded)
+			(!b.HasWork() || t.State == Running || t.State == Stopping || t.State == Succeeded)
 	}
-	x := t.target()
+	x := t.Target()
 	if x == nil {
 		return true
 	}
 	whole, _ := l.m.tasks.Get(x.Broadcast)
-	if whole == nil || whole.broadcast() == nil || whole.Queue != t.Queue || x.Until <= 0 || l.m.targetLists[x.Broadcast].of(x.Worker) != 0 {
+	if whole == nil || whole.Broadcast() == nil || whole.Queue != t.Queue || x.Until <= 0 || l.m.targetLists[x.Broadcast].of(x.Worker) != 0 {
 		return false
 	}
 	t.Payload = whole.Payload
@@ -78,19 +79,19 @@ func (l *loader) consistentTargets(t *Task) bool {
 			failed++
 		}
 	}
-	b := t.broadcast()
+	b := t.Broadcast()
 	return b.Targets == n && b.Acked == acked && b.Failed == failed
 }
 
 // newerInTask refuses numbers of states, causes, verbs and outcomes that this binary does not
 // know.
 func newerInTask(r *fsmpb.TaskRecord) error {
-	newer := r.State > uint32(Cancelled) || r.StopCause > uint32(lastCause) || r.Broadcast.GetPursuit() > uint32(ActionRetry)
+	newer := r.State > uint32(Cancelled) || r.StopCause > uint32(record.LastCause) || r.Broadcast.GetPursuit() > uint32(ActionRetry)
 	for _, e := range r.Ended {
-		newer = newer || e.Cause > uint32(lastCause) || e.Verb > uint32(VerbRelease)
+		newer = newer || e.Cause > uint32(record.LastCause) || e.Verb > uint32(VerbRelease)
 	}
 	for _, s := range r.Superseded {
-		newer = newer || s.Outcome > uint32(lastOutcome)
+		newer = newer || s.Outcome > uint32(record.LastOutcome)
 	}
 	if newer {
 		return fmt.Errorf("task %d: unknown state, cause, verb or outcome: %w", r.Id, ErrNewer)
@@ -169,4 +170,21 @@ func unknownInExtras(r *fsmpb.TaskRecord) bool {
 		r.Blobs != nil && hasUnknownFields(r.Blobs) ||
 		r.Deferral != nil && (hasUnknownFields(r.Deferral) || unknownInDeferral(r.Deferral.What)) ||
 		r.Broadcast != nil && (hasUnknownFields(r.Broadcast) || r.Broadcast.Spec != nil && unknownInBroadcast(r.Broadcast.Spec))
+}
+
+// consistentSteps checks what the commands rely on.
+func (l *loader) consistentSteps(t *Task) bool {
+	s := t.Steps()
+	ok := s.Len() <= MaxSteps+stepSlack+1 && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || t.State == Scheduled && !t.IsBlocked())
+	ok = ok && (!s.Handler.Reserved || s.WakeAt != 0) && s.Handler.Lapses <= maxLapses
+	ok = ok && (s.Handler.ReplayAt == 0 || (s.Handler.ReplayAt > 0 && s.Parked && !s.Handler.Reserved))
+	for _, w := range s.Waits {
+		ok = ok && w.Until >= 0
+	}
+	last := t.ID
+	for _, w := range s.Calls {
+		ok = ok && last < w.Task && w.Task <= l.m.lastTask
+		last = w.Task
+	}
+	return ok
 }

@@ -440,7 +440,11 @@ func (o options) filter() *fsmpb.TaskFilter {
 		First: o.num("first"), Last: o.num("last"),
 	}
 	for name := range strings.FieldsFuncSeq(o.set["state"], func(r rune) bool { return r == ',' }) {
-		f.States = append(f.States, uint32(slices.Index(stateNames[:], name)))
+		state := Scheduled
+		for state <= Cancelled && state.String() != name {
+			state++
+		}
+		f.States = append(f.States, uint32(state))
 	}
 	return f
 }

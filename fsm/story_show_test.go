@@ -129,15 +129,15 @@ func (s *story) show(words []string) {
 
 func (s *story) showBroadcast(id uint64) {
 	t, _ := s.m.Task(id)
-	if t == nil || t.broadcast() == nil {
+	if t == nil || t.Broadcast() == nil {
 		s.printf("no broadcast")
 		return
 	}
-	b := t.broadcast()
+	b := t.Broadcast()
 	s.printf("broadcast %d %s %q targets=%d acked=%d failed=%d until=%s audience=%v sweep=%d/%d generation=%d %s", id, t.State, t.Reason, b.Targets, b.Acked,
 		b.Failed, s.clock(b.Until), b.Audience, b.Action, b.ActionDone, t.Generation, t.Error)
 	for target := range s.m.Targets(id, 0) {
-		s.printf("  %s: %s", target.target().Worker, s.taskText(target))
+		s.printf("  %s: %s", target.Target().Worker, s.taskText(target))
 	}
 }
 
@@ -163,7 +163,7 @@ func (s *story) taskText(t *Task) string {
 	if first := s.m.WaitsBehind(t); first != 0 {
 		fmt.Fprintf(&b, " behind=%d", first)
 	}
-	if t.outdated() {
+	if t.IsReplaced() {
 		fmt.Fprintf(&b, " replaced_by=%d", t.Extras.ReplacedBy)
 	}
 	if t.Generation > 1 {

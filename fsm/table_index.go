@@ -4,6 +4,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // The indexes are functions of the records: put and drop update them, Restore rebuilds them with
@@ -35,7 +36,7 @@ const bytesPerTransition = 4 << 10
 
 // spendOnSize charges for a task that may have been read from disk, and stays in memory until the entry is applied.
 func (m *Machine) spendOnSize(t *Task) {
-	if n := (len(t.Payload) + len(t.Result)) / bytesPerTransition; n > 0 && t.target() == nil { // targets share a payload
+	if n := (len(t.Payload) + len(t.Result)) / bytesPerTransition; n > 0 && t.Target() == nil { // targets share a payload
 		m.spend(n)
 	}
 }
@@ -47,21 +48,21 @@ func (m *Machine) exchange(old, t *Task) {
 	m.budget--
 	m.spendOnSize(old)
 	m.tasks.Set(t.ID, t)
-	m.sum -= old.submittedHash + old.hashChanging()
+	m.sum -= old.Hash()
 	m.rehash(nil, t)
 
 	from.counts[old.State]--
 	q.counts[t.State]++
-	from.liveBytes -= int64(len(old.Payload)) + old.liveExtraBytes()
-	q.liveBytes += int64(len(t.Payload)) + t.liveExtraBytes()
+	from.liveBytes -= int64(len(old.Payload)) + old.LiveExtraBytes()
+	q.liveBytes += int64(len(t.Payload)) + t.LiveExtraBytes()
 	q.countCalled(t, 1)
 	from.countCalled(old, -1)
 	from.unindexReady(old)
-	q.indexReady(&absent, t)
-	m.dueIn(old).remove(old.due(), t.ID)
-	m.dueIn(t).add(t.due(), t.ID)
+	q.indexReady(&record.Absent, t)
+	m.dueIn(old).remove(old.NextDeadline(), t.ID)
+	m.dueIn(t).add(t.NextDeadline(), t.ID)
 	m.searchIndex.drop(from, old)
-	m.searchIndex.update(q, &absent, t)
+	m.searchIndex.update(q, &record.Absent, t)
 	m.reindexLabels(old, t)
 	m.indexBlobs(old, t)
 }
@@ -70,28 +71,28 @@ func (m *Machine) exchange(old, t *Task) {
 func (m *Machine) drop(q *queueState, t *Task) {
 	m.spendOnSize(t)
 	m.tasks.Delete(t.ID)
-	m.sum -= t.submittedHash + t.hashChanging()
+	m.sum -= t.Hash()
 	q.counts[t.State]--
 	if !t.Extras.Plain() {
 		m.dropBroadcast(t)
-		m.indexVersion(t, &absent)
-		m.indexDependent(t.cancelledWithParent(), false, t)
+		m.indexVersion(t, &record.Absent)
+		m.indexDependent(cancelledWithParent(t), false, t)
 	}
-	m.indexKept(q, t, &absent)
+	m.indexKept(q, t, &record.Absent)
 	if t.State == Dead {
 		m.dropDead(t)
 		q.unindexReady(t)
 	}
 	m.searchIndex.drop(q, t)
-	if len(t.labels()) > 0 {
+	if len(t.Labels()) > 0 {
 		m.searchIndex.labels.Remove(t.ID)
 	}
 	if !t.Extras.Plain() {
 		m.trimmedFromBatch(t)
-		m.indexPins(t, &absent)
-		m.indexNeededParents(t, &absent)
+		m.indexPins(t, &record.Absent)
+		m.indexNeededParents(t, &record.Absent)
 		m.dropDeferred(t)
-		m.indexBlobs(t, &absent)
+		m.indexBlobs(t, &record.Absent)
 	}
 	if t.State != Succeeded {
 		m.loseParent(t.ID)
@@ -101,15 +102,15 @@ func (m *Machine) drop(q *queueState, t *Task) {
 // reindex updates counters and indexes from old (nil: absent) to t.
 func (m *Machine) reindex(q *queueState, old, t *Task) {
 	if old == nil {
-		old = &absent
-		m.indexLabels(t.ID, t.labels())
+		old = &record.Absent
+		m.indexLabels(t.ID, t.Labels())
 	}
 	if old.State != t.State {
 		q.counts[t.State]++
-		if old != &absent {
+		if old != &record.Absent {
 			q.counts[old.State]--
 		}
-		if was, is := old.unfinished(), t.unfinished(); was != is {
+		if was, is := old.Unfinished(), t.Unfinished(); was != is {
 			n := int64(len(t.Payload))
 			if was {
 				n = -n
@@ -123,10 +124,10 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 	if !t.Extras.Plain() && (t.Extras.Broadcast != nil || t.Extras.Target != nil) {
 		m.indexBroadcast(old, t)
 	}
-	if t.target() == nil {
+	if t.Target() == nil {
 		q.indexReady(old, t)
 	}
-	if was, is := old.due(), t.due(); was != is || (old.State == Running) != (t.State == Running) {
+	if was, is := old.NextDeadline(), t.NextDeadline(); was != is || (old.State == Running) != (t.State == Running) {
 		m.dueIn(old).remove(was, t.ID)
 		m.dueIn(t).add(is, t.ID)
 	}
@@ -142,7 +143,7 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 	}
 	m.searchIndex.update(q, old, t)
 	if !t.Extras.Plain() {
-		q.liveBytes += t.liveExtraBytes() - old.liveExtraBytes()
+		q.liveBytes += t.LiveExtraBytes() - old.LiveExtraBytes()
 		q.countCalled(t, 1)
 		q.countCalled(old, -1)
 		m.indexExtras(old, t)
@@ -161,40 +162,37 @@ func (m *Machine) indexExtras(old, t *Task) {
 	m.indexPins(old, t)
 	m.indexBlobs(old, t)
 	m.indexNeededParents(old, t)
-	m.indexDependent(old.cancelledWithParent(), t.cancelledWithParent(), t)
-	if old.waiting() && !t.waiting() {
+	m.indexDependent(cancelledWithParent(old), cancelledWithParent(t), t)
+	if old.IsBlocked() && !t.IsBlocked() {
 		delete(m.pendingParents, t.ID)
 	}
 }
 
-// absent stands for the record before the first one.
-var absent = Task{Options: new(Options), Attempt: &noAttempt, ResultFields: &noResultFields}
-
 // indexHeld updates the sessions' lists of the attempts that they hold.
 func (m *Machine) indexHeld(old, t *Task) {
-	was, is := old.held(), t.held()
+	was, is := old.HeldBySession(), t.HeldBySession()
 	if was == is && old.Session == t.Session && old.Fence == t.Fence {
 		return
 	}
 	if was {
 		s := m.sessionStates[old.Session]
 		s.held.Remove(old.Fence)
-		s.giveBack(old.needs())
+		s.giveBack(old.Needs())
 		if old.Solo {
 			s.solo--
 		}
-		if old.target() != nil {
+		if old.Target() != nil {
 			s.targets--
 		}
 	}
 	if is {
 		s := m.sessionStates[t.Session]
 		s.held.Add(t.Fence, t.ID)
-		s.take(t.needs())
+		s.take(t.Needs())
 		if t.Solo {
 			s.solo++
 		}
-		if t.target() != nil {
+		if t.Target() != nil {
 			s.targets++
 		}
 	}

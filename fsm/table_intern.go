@@ -1,5 +1,10 @@
 package fsm
 
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
+)
+
 // maxInterned limits how many different options a queue interns.
 const maxInterned = 256
 
@@ -27,4 +32,30 @@ func (q *queueState) internOptions(o Options) *Options {
 	}
 	s.last = known
 	return known
+}
+
+// internExtras completes x, and makes it share strings with tasks that are ready already.
+func (q *queueState) internExtras(x *TaskExtras) *TaskExtras {
+	if !x.Plain() {
+		x.UpdatePoolName()
+		if p := q.pools[x.PoolName()]; p != nil {
+			x.SharePool(p.name, p.require, p.needs)
+		}
+	}
+	if k := q.keys[x.ConcurrencyKey]; k != nil {
+		x.ConcurrencyKey = k.name
+	}
+	return x
+}
+
+// extrasOf is ExtrasFromProto for a task of the queue: nil if it has none.
+func (q *queueState) extrasOf(r *fsmpb.TaskRecord) *TaskExtras {
+	if record.IsPlainProto(r) && len(r.Labels)+len(r.Traceparent) == 0 {
+		if x, ok := q.m.keyExtras.ForKey(r.ConcurrencyKey); ok {
+			return x
+		}
+	}
+	x := q.internExtras(record.ExtrasFromProto(r))
+	q.m.keyExtras.Add(x)
+	return x
 }

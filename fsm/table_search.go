@@ -57,7 +57,7 @@ func (m *Machine) searchFor(f *fsmpb.TaskFilter) search {
 		if label.GetKey()+label.GetValue() == "" {
 			need(nil)
 		}
-		s.labels = append(s.labels, Label{label.GetKey(), label.GetValue()}.append(nil))
+		s.labels = append(s.labels, Label{Key: label.GetKey(), Value: label.GetValue()}.Append(nil))
 	}
 	if f.GetWorker() != "" {
 		need(c.workers.all[f.GetWorker()])
@@ -250,4 +250,13 @@ func (m *Machine) Find(f *fsmpb.TaskFilter, before uint64) iter.Seq[*Task] {
 func (m *Machine) Count(f *fsmpb.TaskFilter) int {
 	s := m.searchFor(f)
 	return s.count()
+}
+
+// Runs returns ids in the form of TaskFilter.runs.
+func Runs(ids []uint64) []uint64 {
+	var s index.IDSet
+	for _, id := range ids {
+		s.Add(id)
+	}
+	return s.Runs()
 }

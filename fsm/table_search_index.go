@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/taskraft/taskraft/fsm/internal/index"
+import (
+	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/record"
+)
 
 // searchIndex maps what a search can ask for to tasks: it has a set of ids for each state, kind
 // and worker, and an index of labels. Queues and groups of dead tasks have their own. Deferred tasks of batches are
@@ -19,28 +22,9 @@ func newSearchIndex() searchIndex {
 	return searchIndex{kinds: newIDSets(), workers: newIDSets(), waits: newIDSets()}
 }
 
-// LastWorker is the worker that holds t, or held it last; "": none yet.
-func (t *Task) LastWorker() string {
-	if t.Fence != 0 {
-		return t.Worker
-	}
-	if n := len(t.Ended); n > 0 {
-		return t.Ended[n-1].Worker
-	}
-	return ""
-}
-
-// labels returns the labels that a search can ask for.
-func (t *Task) labels() []Label {
-	if t.Extras == nil {
-		return nil
-	}
-	return t.Extras.Labels
-}
-
 // update changes the sets from old to t.
 func (c *searchIndex) update(q *queueState, old, t *Task) {
-	if old == &absent {
+	if old == &record.Absent {
 		c.add(q, t.ID, t.Kind)
 		c.states[t.State].Add(t.ID)
 	} else if old.State != t.State {
@@ -52,10 +36,10 @@ func (c *searchIndex) update(q *queueState, old, t *Task) {
 		c.workers.add(is, t.ID)
 	}
 	if was, is := old.Steps(), t.Steps(); was != is && (was.Parked || is.Parked) {
-		for _, name := range was.searchedNames() {
+		for _, name := range searchedNames(was) {
 			c.waits.remove(name, t.ID)
 		}
-		for _, name := range is.searchedNames() {
+		for _, name := range searchedNames(is) {
 			c.waits.add(name, t.ID)
 		}
 	}

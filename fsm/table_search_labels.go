@@ -7,7 +7,7 @@ import "slices"
 func termsOf(labels []Label) [][]byte {
 	terms := make([][]byte, len(labels))
 	for i, label := range labels {
-		terms[i] = label.append(nil)
+		terms[i] = label.Append(nil)
 	}
 	return terms
 }
@@ -15,7 +15,7 @@ func termsOf(labels []Label) [][]byte {
 // labelTerms implements index.TermsOf.
 func (m *Machine) labelTerms(id uint64) [][]byte {
 	if t := m.head(id); t != nil {
-		return termsOf(t.labels())
+		return termsOf(t.Labels())
 	}
 	return nil
 }
@@ -27,14 +27,14 @@ func (m *Machine) indexLabels(id uint64, labels []Label) {
 		return
 	}
 	for _, label := range labels {
-		x.term = label.append(x.term[:0])
+		x.term = label.Append(x.term[:0])
 		x.labels.Add(id, x.term, m.labelTerms)
 	}
 }
 
 // reindexLabels follows a task that has been stored in place of old.
 func (m *Machine) reindexLabels(old, t *Task) {
-	if !slices.Equal(old.labels(), t.labels()) {
-		m.searchIndex.labels.Change(t.ID, termsOf(old.labels()), m.labelTerms)
+	if !slices.Equal(old.Labels(), t.Labels()) {
+		m.searchIndex.labels.Change(t.ID, termsOf(old.Labels()), m.labelTerms)
 	}
 }

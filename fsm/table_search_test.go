@@ -55,12 +55,12 @@ func matchesFilter(m *Machine, f *fsmpb.TaskFilter, t *Task) bool {
 	if n := len(t.Ended); n > 0 {
 		keeper = t.Ended[n-1].Worker
 	}
-	if t.held() || t.Redeemable {
+	if t.HeldBySession() || t.Redeemable {
 		keeper = t.Worker
 	}
 	b := m.Batch(f.Batch)
 	for _, want := range f.Labels {
-		if t.Extras == nil || !slices.Contains(t.Extras.Labels, Label{want.Key, want.Value}) {
+		if t.Extras == nil || !slices.Contains(t.Extras.Labels, Label{Key: want.Key, Value: want.Value}) {
 			return false
 		}
 	}

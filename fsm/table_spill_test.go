@@ -276,7 +276,7 @@ func TestReadingInAnyOrder(t *testing.T) {
 		}
 		if rnd.IntN(3) == 0 {
 			w.m.tasks.Head(uint64(id))
-		} else if got, _ := w.m.tasks.Get(uint64(id)); got.hash() != want[id].hash() || got.submittedHash != want[id].submittedHash {
+		} else if got, _ := w.m.tasks.Get(uint64(id)); freshHash(got) != freshHash(want[id]) || got.Hash() != want[id].Hash() {
 			t.Fatalf("task %d is %+v, want %+v", id, got, want[id])
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/packed"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // TestTaskTable compares a table and the copies taken of it with maps.
@@ -54,9 +54,10 @@ func TestTaskTable(t *testing.T) {
 // someTask returns a task that waits, runs or has succeeded.
 func someTask(id uint64, rnd *rand.Rand) *Task {
 	t := &Task{
-		ID: id, Generation: 1, State: Ready, Options: &Options{Queue: "q", Priority: rnd.Int32N(3) - 1}, Attempt: &noAttempt, ResultFields: &noResultFields,
-		Payload: bytes.Repeat([]byte{byte(id)}, int(1+id%4)), SubmittedAt: 1 + rnd.Int64N(9), EligibleAt: rnd.Int64N(9), submittedHash: base.Hash(rnd.Uint64()),
+		ID: id, Generation: 1, State: Ready, Options: &Options{Queue: "q", Priority: rnd.Int32N(3) - 1}, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields,
+		Payload: bytes.Repeat([]byte{byte(id)}, int(1+id%4)), SubmittedAt: 1 + rnd.Int64N(9), EligibleAt: rnd.Int64N(9),
 	}
+	t.RehashSubmitted()
 	switch rnd.IntN(200) {
 	case 0:
 		t.Payload = bytes.Repeat([]byte{byte(id)}, rnd.IntN(2*largePayload)+1)
@@ -65,7 +66,7 @@ func someTask(id uint64, rnd *rand.Rand) *Task {
 		return t
 	}
 	if rnd.IntN(2) == 0 {
-		t.RequestID, t.Extras = "request", &TaskExtras{RareExtras: &noRareExtras, ConcurrencyKey: "k", Labels: slices.Repeat([]Label{{"of", strconv.Itoa(int(id))}}, 1+rnd.IntN(3))}
+		t.RequestID, t.Extras = "request", &TaskExtras{RareExtras: &record.NoRareExtras, ConcurrencyKey: "k", Labels: slices.Repeat([]Label{{Key: "of", Value: strconv.Itoa(int(id))}}, 1+rnd.IntN(3))}
 	}
 	if rnd.IntN(2) == 0 {
 		t.State, t.Attempts, t.FinishedAt = Succeeded, 1, 20
@@ -115,7 +116,7 @@ func TestBlockInNoOrder(t *testing.T) {
 	packAll(w.m)
 	w.m.holdStores(true)
 	for _, task := range want { // backwards
-		if got, _ := w.m.tasks.Get(task.ID); got.hash() != task.hash() {
+		if got, _ := w.m.tasks.Get(task.ID); freshHash(got) != freshHash(task) {
 			t.Fatalf("task %d has changed", task.ID)
 		}
 	}

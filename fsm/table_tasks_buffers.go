@@ -1,9 +1,8 @@
 package fsm
 
 import (
-	"slices"
-
 	"github.com/taskraft/taskraft/fsm/internal/packed"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // entryBuffers is the memory into which packed tasks are read only to be removed, or to become ready. Under load
@@ -11,12 +10,12 @@ import (
 type entryBuffers struct {
 	all      []*entryBuffer
 	used     int
-	unpacker taskReader
+	unpacker record.Unpacker
 }
 
 // entryBuffer holds a task, and its packed head for the archive.
 type entryBuffer struct {
-	taskBuffer
+	record.Buffer
 	head []byte
 }
 
@@ -33,7 +32,7 @@ func (b *entryBuffers) read(tasks *taskTable, id uint64, part packed.Part) *Task
 // Decode implements packed.Decoder with the next free buffer.
 func (b *entryBuffers) Decode(id uint64, head, payload []byte, _ int) *Task {
 	if b.used == maxEntryBuffers {
-		return b.unpacker.unpack(id, head, payload, nil)
+		return b.unpacker.Unpack(id, head, payload, nil)
 	}
 	if b.used == len(b.all) {
 		b.all = append(b.all, new(entryBuffer))
@@ -41,7 +40,7 @@ func (b *entryBuffers) Decode(id uint64, head, payload []byte, _ int) *Task {
 	buffer := b.all[b.used]
 	b.used++
 	buffer.head = append(buffer.head[:0], head...)
-	return b.unpacker.unpack(id, head, payload, &buffer.taskBuffer)
+	return b.unpacker.Unpack(id, head, payload, &buffer.Buffer)
 }
 
 // headOf returns the packed head of t, if t was read last.
@@ -60,23 +59,4 @@ func (b *entryBuffers) reset() {
 		}
 	}
 	b.used = 0
-}
-
-// Detach returns the task of a TaskTrimmed event for keeping.
-func (t *Task) Detach() *Task {
-	c := *t
-	c.Ended = slices.Clone(t.Ended)
-	if t.target() == nil { // else its broadcast and the other targets have the same
-		c.Payload = slices.Clone(t.Payload)
-	}
-	if t.Extras != nil && t.Extras.shared == 0 {
-		x := new(*t.Extras)
-		if c.Extras = x; !x.Plain() {
-			x.RareExtras = new(*x.RareExtras)
-		}
-		if x.Labels = slices.Clone(x.Labels); x.Trace != nil {
-			x.Trace = &Trace{slices.Clone(x.Trace.Parent), x.Trace.State}
-		}
-	}
-	return &c
 }

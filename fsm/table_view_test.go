@@ -61,8 +61,7 @@ func TestApplyPanics(t *testing.T) {
 
 // TestNames: every number of the closed sets has a name.
 func TestNames(t *testing.T) {
-	if len(outcomeNames) != int(lastOutcome)+1 || len(causeNames) != int(lastCause)+1 ||
-		len(stateNames) != int(Cancelled)+1 || len(eventNames) != int(IssuerRemoved)+1 ||
+	if len(eventNames) != int(IssuerRemoved)+1 ||
 		len(holdReasonNames) != int(lastHoldReason)+1 || len(trimReasonNames) != int(TrimDeleted)+1 {
 		t.Error("a number without a name, or a name without a number")
 	}

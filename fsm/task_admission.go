@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // admission checks tasks that are to be added together: which of their unique keys are taken, by
@@ -80,8 +81,8 @@ func (e *admission) admitsAgain(spec, earlier *fsmpb.TaskSpec, holder uint64) (O
 		if !e.m.callerOperates(t) {
 			return KeyTaken, 0
 		}
-		queue, frees = t.Queue, queueLength{1, int64(len(t.Payload)) + int64(t.Extras.FollowUpBytes) + inputBytes(t.Blobs())}
-		if t.mustFinish() {
+		queue, frees = t.Queue, queueLength{1, int64(len(t.Payload)) + int64(t.Extras.FollowUpBytes) + record.InputBlobBytes(t.Blobs())}
+		if mustFinish(t) {
 			frees = queueLength{}
 		}
 	}
@@ -97,7 +98,7 @@ func (e *admission) admitsAgain(spec, earlier *fsmpb.TaskSpec, holder uint64) (O
 
 // sizeOf is what a task counts towards its queue's max_bytes.
 func (m *Machine) sizeOf(spec *fsmpb.TaskSpec) int64 {
-	return int64(len(spec.GetPayload())) + m.followUpBytes(spec) + inputBytes(blobsOf(spec))
+	return int64(len(spec.GetPayload())) + m.followUpBytes(spec) + record.InputBlobBytes(record.BlobsOfSpec(spec))
 }
 
 // note keeps what the task of a unique key becomes.
@@ -150,12 +151,12 @@ func (q *queueState) lengthFrom(depth uint32) (n queueLength) {
 
 // countCalled adds a task to queueState.called, or removes it.
 func (q *queueState) countCalled(t *Task, sign int64) {
-	if !t.called() || !t.unfinished() {
+	if !t.IsChild() || !t.Unfinished() {
 		return
 	}
-	i := int(t.depth()) - 1
+	i := int(t.Depth()) - 1
 	q.called = append(q.called, make([]queueLength, max(i+1-len(q.called), 0))...)
-	q.called[i] = q.called[i].plus(queueLength{sign, sign * (int64(len(t.Payload)) + t.extraBytes())})
+	q.called[i] = q.called[i].plus(queueLength{sign, sign * (int64(len(t.Payload)) + t.ExtraBytes())})
 	for n := len(q.called); n > 0 && q.called[n-1].tasks == 0; n-- {
 		q.called = q.called[:n-1]
 	}

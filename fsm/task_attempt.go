@@ -8,6 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -37,7 +38,7 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 		case o == SignalPending:
 		case base.Mutated("M18") && o == AlreadyTerminal:
 			late := *t
-			late.editResultFields().Result = it.GetResult()
+			late.EditResultFields().Result = it.GetResult()
 			m.tasks.Set(t.ID, &late)
 			m.rehash(t, &late)
 		case t != nil:
@@ -129,7 +130,7 @@ func (m *Machine) checkFence(r attemptReport) (t *Task, o Outcome) {
 		}
 	}
 	if len(t.Ended) == KeepEnded && r.fence < t.Ended[0].Fence {
-		return nil, t.staleOutcome() // older than the attempts that are kept
+		return nil, staleOutcome(t) // older than the attempts that are kept
 	}
 	return nil, UnknownTask
 }
@@ -140,7 +141,7 @@ func checkEndedFence(t *Task, e *EndedAttempt, r attemptReport) (*Task, Outcome)
 	case e.Worker != r.worker || e.Boot != r.boot:
 		return nil, UnknownTask
 	case e.Verb == VerbNone:
-		return t, t.staleOutcome()
+		return t, staleOutcome(t)
 	case e.Verb != r.verb || e.Digest != r.digest:
 		return t, Conflict
 	case e.Verb == VerbComplete && e.Cause == CauseParked:
@@ -152,7 +153,7 @@ func checkEndedFence(t *Task, e *EndedAttempt, r attemptReport) (*Task, Outcome)
 
 // staleOutcome is the answer to a report under an expired fence. It depends on the task's current
 // state.
-func (t *Task) staleOutcome() Outcome {
+func staleOutcome(t *Task) Outcome {
 	switch t.State {
 	case Running, Stopping:
 		return StaleReassigned
@@ -173,10 +174,10 @@ func (m *Machine) recordRefusedReport(old *Task, r attemptReport, o Outcome, res
 	if o != Duplicate && (r.verb == VerbComplete || !confirms) {
 		m.emit(Event{Kind: ReportRefused, Outcome: o, Task: old, Fence: r.fence, Name: r.worker})
 	}
-	if o != Duplicate && (r.verb == VerbComplete || len(result) > 0) && !old.hasSuperseded(r.fence) {
+	if o != Duplicate && (r.verb == VerbComplete || len(result) > 0) && !old.HasSuperseded(r.fence) {
 		t := *old
 		kept := result[:min(len(result), MaxSuperseded)]
-		t.editExtras().Superseded = appendFrozen(t.Superseded(), Superseded{
+		t.EditExtras().Superseded = record.AppendCopy(t.Superseded(), Superseded{
 			Fence: r.fence, Worker: r.worker, Outcome: o,
 			Result: slices.Clone(kept), Truncated: len(kept) < len(result), At: m.now,
 		}, KeepSuperseded)
@@ -187,12 +188,6 @@ func (m *Machine) recordRefusedReport(old *Task, r attemptReport, o Outcome, res
 	if confirms {
 		m.stopped(q, old)
 	}
-}
-
-// hasSuperseded reports whether a superseded result of that fence is kept already: a repeated
-// report adds nothing.
-func (t *Task) hasSuperseded(fence uint64) bool {
-	return slices.ContainsFunc(t.Superseded(), func(s Superseded) bool { return s.Fence == fence })
 }
 
 // find returns a task, or why there is none.

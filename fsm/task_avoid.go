@@ -23,40 +23,40 @@ type avoidance struct {
 	class    Class // with steps, which a ready task can gain
 }
 
-func (t *Task) avoidance() avoidance {
-	class := t.class()
+func avoidanceOf(t *Task) avoidance {
+	class := t.Class()
 	class.Steps, class.Blobs = true, false
 	return avoidance{t.Extras.Avoids, class}
 }
 
 // poolKey returns the name of t's pool; "": the unrestricted one.
-func (t *Task) poolKey() string {
+func poolKey(t *Task) string {
 	x := t.Extras
 	switch {
 	case x.Plain():
 		return ""
 	case len(x.Avoids) == 0:
-		return x.pool
+		return x.PoolName()
 	}
 	key := []byte{0x81, 0, byte(len(x.Avoids))} // no poolName begins like that
 	for _, id := range x.Avoids {
 		key = binary.AppendUvarint(key, id)
 	}
-	return string(Label{t.Kind, t.Program}.append(key)) + x.pool
+	return string(Label{Key: t.Kind, Value: t.Program}.Append(key)) + x.PoolName()
 }
 
 // avoid has t, a copy of a running task, avoid its session. It reports whether that is new, and another session could run it.
 func (m *Machine) avoid(q *queueState, t *Task) bool {
-	if t.State != Running || t.target() != nil || q.avoidingPools >= maxAvoidingPools {
+	if t.State != Running || t.Target() != nil || q.avoidingPools >= maxAvoidingPools {
 		return false
 	}
-	x := t.editExtras()
+	x := t.EditExtras()
 	i, known := slices.BinarySearch(x.Avoids, t.Session)
 	if known || len(x.Avoids) == maxAvoided {
 		return false
 	}
 	x.Avoids = slices.Insert(slices.Clone(x.Avoids), i, t.Session)
-	return q.hasOtherSession(m.sessionStates[t.Session], t.avoidance(), x.Require, x.Needs)
+	return q.hasOtherSession(m.sessionStates[t.Session], avoidanceOf(t), x.Require, x.Needs)
 }
 
 // passesOver reports whether tasks wait for another session than s.

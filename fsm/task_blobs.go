@@ -6,81 +6,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // errorNoBlob is the error of an attempt whose report names a blob that it does not own.
 const errorNoBlob = "the worker has reported a blob that this attempt has not uploaded"
 
-// Blobs returns the references that t has outside its steps, or nil. The caller must not change them.
-func (t *Task) Blobs() *fsmpb.BlobsRecord {
-	if t.Extras == nil {
-		return nil
-	}
-	return t.Extras.Blobs
-}
-
-// OwnedBlobs returns all references that keep a blob for t.
-func (t *Task) OwnedBlobs() []string { return append(refsIn(t.Blobs()), t.Steps().blobs...) }
-
-// InputBlob returns the reference that stands for the payload of Input, if there is one.
-func (t *Task) InputBlob() string {
-	if t.HasRestarted() {
-		return t.Steps().Done[0].Blob
-	}
-	return t.Blobs().GetPayload()
-}
-
-// newBlobs returns nil if there are no references.
-func newBlobs(payload, result string, attachments []string) *fsmpb.BlobsRecord {
-	if len(payload)+len(result)+len(attachments) == 0 {
-		return nil
-	}
-	return &fsmpb.BlobsRecord{Payload: payload, Result: result, Attachments: attachments}
-}
-
-func blobsOf(spec *fsmpb.TaskSpec) *fsmpb.BlobsRecord {
-	return newBlobs(spec.GetPayloadBlob(), "", spec.GetAttachments())
-}
-
-func refsIn(b *fsmpb.BlobsRecord) []string {
-	if b == nil {
-		return nil
-	}
-	return slices.DeleteFunc(append([]string{b.Payload, b.Result}, b.Attachments...), func(ref string) bool { return ref == "" })
-}
-
-// inputBytes is the size of the payload and the attachments, which count towards a queue's max_bytes.
-func inputBytes(b *fsmpb.BlobsRecord) (n int64) {
-	if b == nil {
-		return 0
-	}
-	for _, ref := range b.Attachments {
-		n += blobSize(ref)
-	}
-	return n + blobSize(b.Payload)
-}
-
-// setResult gives t, a copy, a result. ref is its blob, if it has one.
-func (t *Task) setResult(f *ResultFields, ref string) {
-	t.ResultFields = f
-	if b := t.Blobs(); b.GetResult() != ref {
-		t.editExtras().Blobs = newBlobs(b.GetPayload(), ref, b.GetAttachments())
-	}
-}
-
 // setAttachments replaces the attachments of t, a copy.
 func (q *queueState) setAttachments(t *Task, refs []string) {
 	b := t.Blobs()
-	t.editExtras().Blobs = newBlobs(b.GetPayload(), b.GetResult(), refs)
+	t.EditExtras().Blobs = record.NewBlobs(b.GetPayload(), b.GetResult(), refs)
 	q.classSteps(t)
 }
 
-// needsBlobs reports whether a worker must be able to download blobs to run t.
-func (t *Task) needsBlobs() bool { return inputBytes(t.Blobs()) > 0 || t.Steps().namesBlobs }
-
 // callerMayName reports whether a producer has uploaded these blobs, and notes that its command needs them.
 func (m *Machine) callerMayName(b *fsmpb.BlobsRecord) bool {
-	for _, ref := range refsIn(b) {
+	for _, ref := range record.BlobRefs(b) {
 		if !m.callerHasBlob(ref) {
 			return false
 		}
@@ -101,7 +42,9 @@ func (m *Machine) attemptOwns(t *Task, refs ...string) bool {
 
 // attemptOwnsCalls is attemptOwns for the blobs of child tasks.
 func (m *Machine) attemptOwnsCalls(t *Task, waits []*fsmpb.Park) bool {
-	return !slices.ContainsFunc(waits, func(p *fsmpb.Park) bool { return !m.attemptOwns(t, refsIn(blobsOf(p.GetCall()))...) })
+	return !slices.ContainsFunc(waits, func(p *fsmpb.Park) bool {
+		return !m.attemptOwns(t, record.BlobRefs(record.BlobsOfSpec(p.GetCall()))...)
+	})
 }
 
 func (m *Machine) failForBlob(t *Task, digest uint64) {
@@ -113,27 +56,27 @@ func (m *Machine) indexBlobs(old, t *Task) {
 	m.countBlobs(old, -1)
 	m.countBlobs(t, 1)
 	if was, is := old.Blobs(), t.Blobs(); was != is {
-		m.blobs.own(refsIn(is), 1)
-		m.blobs.own(refsIn(was), -1)
+		m.blobs.own(record.BlobRefs(is), 1)
+		m.blobs.own(record.BlobRefs(was), -1)
 	}
 	if base.Mutated("S49b") {
 		return
 	}
-	gone, added := sinceAppend(old.Steps().blobs, t.Steps().blobs)
+	gone, added := sinceAppend(old.Steps().OwnedBlobs(), t.Steps().OwnedBlobs())
 	m.blobs.own(added, 1)
 	m.blobs.own(gone, -1)
 }
 
 func (m *Machine) countBlobs(t *Task, sign int64) {
-	if b, steps := t.Blobs(), t.Steps().blobBytes; b != nil || steps > 0 {
-		m.queueStates[t.Queue].blobBytes[t.State] += sign * (inputBytes(b) + blobSize(b.GetResult()) + steps)
+	if b, steps := t.Blobs(), t.Steps().BlobBytes(); b != nil || steps > 0 {
+		m.queueStates[t.Queue].blobBytes[t.State] += sign * (record.InputBlobBytes(b) + record.BlobSize(b.GetResult()) + steps)
 	}
 }
 
 // spareKey returns the place of a finished task's record among those that make room for blobs, if it has one. A child
 // that is kept for a retry stands for its workflow.
-func (t *Task) spareKey(class recordClass) (_ index.Key, ok bool) {
-	if t.Extras.Plain() || class != ordinaryRecord && (class != retryInput || !t.Extras.Called) || t.Blobs() == nil && len(t.Steps().blobs) == 0 {
+func spareKey(t *Task, class recordClass) (_ index.Key, ok bool) {
+	if t.Extras.Plain() || class != ordinaryRecord && (class != retryInput || !t.Extras.Called) || t.Blobs() == nil && len(t.Steps().OwnedBlobs()) == 0 {
 		return index.Key{}, false
 	}
 	return index.Key{At: base.AddTime(t.FinishedAt, KeepResultBlob*int64(base.Bit(t.Blobs().GetResult() != ""))), ID: t.ID}, true

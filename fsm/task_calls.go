@@ -6,6 +6,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // A called task lives with its caller. It is cancelled when the caller finishes, and from level 4 on
@@ -20,23 +21,12 @@ const (
 	maxLabels = 16
 )
 
-// called reports whether a workflow has called t, from level 4 on.
-func (t *Task) called() bool { return t.Extras != nil && t.Extras.Called }
-
-// depth is how many callers t has, one above the other. A child from before level 5 counts as 1.
-func (t *Task) depth() uint32 {
-	if !t.called() {
-		return 0
-	}
-	return max(t.Extras.Depth, 1)
-}
-
 // submitCalls creates the tasks of the new waits of a caller.
 func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, from []*fsmpb.Park) {
 	m.handDownLimits(caller)
 	var held map[uint64]bool
 	if !m.atLevel(feature.Cascades) && slices.ContainsFunc(waits, func(w *Wait) bool { return w.Limit > 0 }) {
-		held = caller.Steps().heldCalls()
+		held = heldCalls(caller.Steps())
 	}
 	for i, w := range waits {
 		if w.Task == 0 {
@@ -47,13 +37,13 @@ func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, from [
 		spec.After, spec.AfterItems = nil, nil
 		if m.atLevel(feature.Workflows) {
 			o.maker, o.called, o.held = m.maker(), true, held[w.Task]
-			o.nested = spec.GetConcurrencyKey() != "" && spec.GetConcurrencyKey() == caller.concurrencyKey() && queueName(spec.GetQueue()) == caller.Queue
+			o.nested = spec.GetConcurrencyKey() != "" && spec.GetConcurrencyKey() == caller.ConcurrencyKey() && queueName(spec.GetQueue()) == caller.Queue
 			if !from[i].GetNoInherit() {
 				inherit(spec, caller)
 			}
 		}
 		if m.atLevel(feature.Cascades) {
-			o.depth, o.fanOut, o.cancelSignal = caller.depth()+1, fanOutOf(w.Group, w.Limit), from[i].GetCancelSignal()
+			o.depth, o.fanOut, o.cancelSignal = caller.Depth()+1, record.NewFanOut(w.Group, w.Limit), from[i].GetCancelSignal()
 			o.held, o.nested = m.fanOutIsFull(caller.ID, o.fanOut), m.lendsTurn(caller, queueName(spec.GetQueue()), spec.GetConcurrencyKey())
 		}
 		m.enter(w.Task, spec, o)
@@ -66,7 +56,7 @@ func inherit(spec *fsmpb.TaskSpec, caller *Task) {
 		spec.Priority = new(caller.Priority)
 	}
 	spec.Labels = slices.Clip(spec.Labels)
-	for _, label := range caller.labels() {
+	for _, label := range caller.Labels() {
 		if len(spec.Labels) < maxLabels && !slices.ContainsFunc(spec.Labels, func(l *fsmpb.Label) bool { return l.GetKey() == label.Key }) {
 			spec.Labels = append(spec.Labels, &fsmpb.Label{Key: label.Key, Value: label.Value})
 		}
@@ -98,19 +88,11 @@ func shareLimits(open, added []*Wait) {
 	}
 }
 
-// callOf returns the open call of a task, nil if there is none.
-func (s *Steps) callOf(id uint64) *Wait {
-	if i, ok := slices.BinarySearchFunc(s.Calls, id, func(w *Wait, id uint64) int { return cmp.Compare(w.Task, id) }); ok {
-		return s.Calls[i]
-	}
-	return nil
-}
-
 // openCall returns a caller and its call of a task, or nil for both if it does not wait for that task.
 func (m *Machine) openCall(caller, called uint64) (*Task, *Wait) {
 	if !m.hasFinished(caller) {
 		if t, ok := m.tasks.Get(caller); ok {
-			if w := t.Steps().callOf(called); w != nil {
+			if w := t.Steps().FindCall(called); w != nil {
 				return t, w
 			}
 		}
@@ -148,12 +130,12 @@ func (m *Machine) endCall(s *Steps, w *Wait, called *Task) {
 		step.Error = Cancelled.String() + ": its record was removed"
 	case called.State != Succeeded:
 		step.Error = Clip(called.State.String()+": "+cmp.Or(called.Error, called.Reason), MaxError)
-		if m.atLevel(feature.Workflows) && len(step.Error) > omittedError && s.bytes+len(step.Error) > copiedBytes {
+		if m.atLevel(feature.Workflows) && len(step.Error) > omittedError && s.Size()+len(step.Error) > copiedBytes {
 			step.Error, step.Omitted = Clip(step.Error, omittedError), true
 		}
 	case called.Blobs().GetResult() != "":
 		step.Blob, step.Omitted = called.Blobs().Result, true
-	case s.bytes+len(called.Result) <= copiedBytes:
+	case s.Size()+len(called.Result) <= copiedBytes:
 		step.Result, step.ContentType = called.Result, called.ResultContentType
 	case m.atLevel(feature.Workflows):
 		step.Omitted = true

@@ -12,18 +12,18 @@ import (
 // doCallWork does one item of settleCalls.
 func (m *Machine) doCallWork(work callWork) {
 	switch t, ok := m.tasks.Get(work.task); {
-	case !ok || t.State.Terminal() || t.cancelling():
+	case !ok || t.State.Terminal() || t.Cancelling():
 	case work.what == cancelCalled:
 		m.cancelTask(m.queueStates[t.Queue], t, ReasonCaller)
 	case work.what == resumeCalls:
 		m.resumeCalls(t)
-	case t.waiting():
+	case t.IsBlocked():
 		m.parentsEnded(m.queueStates[t.Queue], t)
 	}
 }
 
 // heldCalls returns the called tasks that are beyond the limits of their groups.
-func (s *Steps) heldCalls() map[uint64]bool {
+func heldCalls(s *Steps) map[uint64]bool {
 	held, before := make(map[uint64]bool), make(map[string]uint32)
 	for _, w := range s.Calls {
 		if w.Limit > 0 && before[w.Group] >= w.Limit {
@@ -60,15 +60,13 @@ func (m *Machine) resumeCalls(old *Task) {
 	var ended []*Wait
 	for i, w := range s.Calls {
 		called, _ := m.tasks.Get(w.Task)
-		stopping := called != nil && called.cancelling()
+		stopping := called != nil && called.Cancelling()
 		if stopping != w.Resume {
-			changed := *w
-			changed.Resume = stopping
-			s.openHash += changed.hash() - w.hash()
-			w, s.Calls[i] = &changed, &changed
+			s.SetResume(i, stopping)
+			w = s.Calls[i]
 		}
 		switch {
-		case called != nil && called.unfinished():
+		case called != nil && called.Unfinished():
 		case called == nil || called.State == Succeeded || m.retryOutcome(called) == Forgotten:
 			ended = append(ended, w)
 		default:
@@ -79,7 +77,7 @@ func (m *Machine) resumeCalls(old *Task) {
 		called, _ := m.tasks.Get(w.Task)
 		m.endCall(s, w, called)
 	}
-	held := s.heldCalls()
+	held := heldCalls(s)
 	m.storeArrivals(old, t)
 	for _, id := range again {
 		if called, ok := m.tasks.Get(id); ok && called.State.Terminal() {

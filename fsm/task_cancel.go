@@ -17,7 +17,7 @@ func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 		switch {
 		case t == nil:
 			outcomes[i] = o
-		case t.State == Cancelled, t.cancelling():
+		case t.State == Cancelled, t.Cancelling():
 			outcomes[i] = Duplicate
 		case t.State.Terminal():
 			outcomes[i] = AlreadyTerminal

@@ -100,7 +100,7 @@ func (m *Machine) continueVisits() {
 
 // visitBeforeStart makes a visit that could keep t from starting, and reports whether there was one (S14).
 func (m *Machine) visitBeforeStart(t *Task) bool {
-	for n := 0; m.visits.Len() > 0 && t != nil && t.called() && n < maxAncestors; n++ {
+	for n := 0; m.visits.Len() > 0 && t != nil && t.IsChild() && n < maxAncestors; n++ {
 		if m.visit(t.ID) {
 			return true
 		}
@@ -118,7 +118,7 @@ func (m *Machine) visit(id uint64) bool {
 	m.budget--
 	m.visited++
 	t, ok := m.tasks.Get(id)
-	if !ok || t.State.Terminal() || t.cancelling() {
+	if !ok || t.State.Terminal() || t.Cancelling() {
 		if caller, w := m.openCall(resumer, id); w != nil && caller.Attempts > 0 {
 			m.resumeCall(caller, w, t)
 		}
@@ -137,15 +137,15 @@ func (m *Machine) resumeCall(caller *Task, w *Wait, child *Task) {
 		m.deliverEnd(caller, w, child)
 		return
 	}
-	m.setResume(caller, w, child.cancelling())
+	m.setResume(caller, w, child.Cancelling())
 	q, size := m.queueStates[child.Queue], m.reentrySize(child)
-	switch reason := m.lacksRoom(roomLine{child.Queue, child.depth()}, queueLength{1, size}, m.shortage); {
-	case child.cancelling():
-	case reason == NotHeld, !child.called(), m.mayBlockRoom(caller, child.Queue):
+	switch reason := m.lacksRoom(roomLine{child.Queue, child.Depth()}, queueLength{1, size}, m.shortage); {
+	case child.Cancelling():
+	case reason == NotHeld, !child.IsChild(), m.mayBlockRoom(caller, child.Queue):
 		m.retryTask(q, child, retrying{})
 	default:
 		t := *child
-		t.editExtras().Deferral = &fsmpb.DeferralRecord{What: &fsmpb.Deferral{Reason: uint32(reason), Queue: t.Queue, Bytes: size}}
+		t.EditExtras().Deferral = &fsmpb.DeferralRecord{What: &fsmpb.Deferral{Reason: uint32(reason), Queue: t.Queue, Bytes: size}}
 		m.put(q, child, &t)
 	}
 }
@@ -155,11 +155,9 @@ func (m *Machine) setResume(caller *Task, w *Wait, resume bool) {
 	if w.Resume == resume {
 		return
 	}
-	t, changed := *caller, *w
-	changed.Resume = resume
-	s := t.editSteps()
+	t := *caller
+	s := t.EditSteps()
 	s.Calls = slices.Clone(s.Calls)
-	s.Calls[slices.Index(s.Calls, w)] = &changed
-	s.openHash += changed.hash() - w.hash()
+	s.SetResume(slices.Index(s.Calls, w), resume)
 	m.put(m.queueStates[t.Queue], caller, &t)
 }

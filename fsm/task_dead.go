@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/index"
-	"github.com/taskraft/taskraft/fsm/traceback"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // Dead tasks stay in the table until retention removes them. They are grouped by queue, kind and
@@ -37,39 +37,16 @@ type deadGroup struct {
 	ids         index.IDSet
 }
 
-// deadTitle is the text that a dead task is grouped by: the title of its error, or else the reason.
-func deadTitle(t *Task) string {
-	if t.Error == "" {
-		return t.Reason
-	}
-	return traceback.Title(t.Error)
-}
-
-// deadKey is the id of a dead task's group from feature level 4 on.
-func deadKey(t *Task) uint64 { return GroupID(t.Queue, t.Kind, deadTitle(t)) }
-
-// deadText is deadTitle at the table's feature level.
+// deadText is DeadTitle at the table's feature level.
 func (m *Machine) deadText(t *Task) string {
 	if t.Error != "" && !m.atLevel(feature.ErrorTitles) {
 		return Fingerprint(t.Error)
 	}
-	return deadTitle(t)
+	return record.DeadTitle(t)
 }
 
-// groupOf is deadKey at the table's feature level.
+// groupOf is Task.DeadGroup at the table's feature level.
 func (m *Machine) groupOf(t *Task) uint64 { return GroupID(t.Queue, t.Kind, m.deadText(t)) }
-
-// GroupID returns the id of a group of dead tasks: FNV-1a of its parts, each with a terminator.
-func GroupID(queue, kind, title string) uint64 {
-	h := uint64(14695981039346656037)
-	for _, part := range [...]string{queue, kind, title} {
-		for i := range len(part) {
-			h = (h ^ uint64(part[i])) * 1099511628211
-		}
-		h = (h ^ 0xff) * 1099511628211
-	}
-	return max(h, 1) // 0 stands for any group
-}
 
 // indexDead updates the groups.
 func (m *Machine) indexDead(old, t *Task) {

@@ -61,7 +61,7 @@ func (f *DeadForecast) admit(q *queueState, t *Task) bool {
 		q.m.noteFull(&f.full, t.Queue, o)
 		return false
 	}
-	if t.target() != nil {
+	if t.Target() != nil {
 		return true
 	}
 	keyed := t.Extras != nil && t.Extras.UniqueKey != ""

@@ -7,6 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // A workflow has been accepted, so a child task without room cannot be rejected as a submit is. It is
@@ -23,75 +24,52 @@ const (
 	rateBackoffBase, rateBackoffMax = 100 * Millisecond, 30 * Second
 )
 
-func (t *Task) deferral() *fsmpb.DeferralRecord {
-	if t.Extras == nil {
-		return nil
-	}
-	return t.Extras.Deferral
-}
-
-// WaitsForRoom returns why the calls of a suspended workflow are deferred, or why a finished child is not resumed
-// yet. It is nil for any other task.
-func (t *Task) WaitsForRoom() *fsmpb.Deferral {
-	if d := t.deferral(); d != nil && (t.Steps().Parked || t.State.Terminal()) {
-		return d.What
-	}
-	return nil
-}
-
 // deferredNow returns the deferral of t's present attempt, or nil.
-func (t *Task) deferredNow() *fsmpb.Deferral {
-	if d := t.deferral(); d != nil && d.Fence == t.Fence {
+func deferredNow(t *Task) *fsmpb.Deferral {
+	if d := t.Deferral(); d != nil && d.Fence == t.Fence {
 		return d.What
 	}
 	return nil
-}
-
-// clearDeferral removes the deferral of t, a copy.
-func (t *Task) clearDeferral() {
-	if t.deferral() != nil {
-		t.editExtras().Deferral = nil
-	}
 }
 
 // endDeferralDelay lets t, a copy, ask for room if its time has come.
-func (t *Task) endDeferralDelay(now int64) {
-	if d := t.deferral(); d.GetUntil() != 0 && d.Until <= now {
-		t.editExtras().Deferral = &fsmpb.DeferralRecord{What: d.What, Fence: d.Fence, Tries: d.Tries, FirstFence: d.FirstFence, Since: d.Since}
+func endDeferralDelay(t *Task, now int64) {
+	if d := t.Deferral(); d.GetUntil() != 0 && d.Until <= now {
+		t.EditExtras().Deferral = &fsmpb.DeferralRecord{What: d.What, Fence: d.Fence, Tries: d.Tries, FirstFence: d.FirstFence, Since: d.Since}
 	}
 }
 
 // callsBegan returns when t's handler began the new calls of a message. If they are exactly those that were deferred,
 // that was earlier: they must not pass for its reaction to a child's failure, which a retry would then keep (S25).
-func (m *Machine) callsBegan(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral) act {
-	if d := t.deferral(); d != nil && d.What.GetCalls() == fsmpb.SumOfCalls(fresh)+leaders.GetCalls() {
-		return act{fence: d.FirstFence, at: d.Since}
+func (m *Machine) callsBegan(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral) record.Beginning {
+	if d := t.Deferral(); d != nil && d.What.GetCalls() == fsmpb.SumOfCalls(fresh)+leaders.GetCalls() {
+		return record.Beginning{Fence: d.FirstFence, At: d.Since}
 	}
-	return act{fence: t.Fence, at: m.now}
+	return record.Beginning{Fence: t.Fence, At: m.now}
 }
 
 // admitCalls returns the new waits of t, a copy, without the calls that are deferred, and whether its attempt
 // has any. leaders is what the leader has left out already, or nil.
-func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral, began act) (admitted []*fsmpb.Park, deferred bool) {
+func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral, began record.Beginning) (admitted []*fsmpb.Park, deferred bool) {
 	if !m.atLevel(feature.Admission) {
 		return fresh, false
 	}
 	left, why := m.withoutRoom(t, fresh, m.shortage)
 	admitted = left.removeFrom(fresh)
-	if why = cmp.Or(why, leaders); why == nil || t.deferredNow() != nil {
-		return admitted, t.deferredNow() != nil
+	if why = cmp.Or(why, leaders); why == nil || deferredNow(t) != nil {
+		return admitted, deferredNow(t) != nil
 	}
 	if len(left) > 0 {
 		why.Calls = fsmpb.SumOfCalls(fresh) - fsmpb.SumOfCalls(admitted) + leaders.GetCalls()
 	}
-	d := &fsmpb.DeferralRecord{What: why, Fence: t.Fence, Tries: t.deferral().GetTries() + 1, FirstFence: began.fence, Since: began.at}
+	d := &fsmpb.DeferralRecord{What: why, Fence: t.Fence, Tries: t.Deferral().GetTries() + 1, FirstFence: began.Fence, Since: began.At}
 	if len(t.Steps().Calls)+len(fsmpb.CallsOf(admitted)) > 0 {
 		d.Until, d.Tries = base.AddTime(m.now, deferralDelay), 1
 	}
 	if why.Wait > 0 {
 		d.Until = base.AddTime(base.AddTime(m.now, why.Wait), backoff(t.ID, d.Tries, rateBackoffBase, rateBackoffMax))
 	}
-	t.editExtras().Deferral = d
+	t.EditExtras().Deferral = d
 	return admitted, true
 }
 
@@ -127,7 +105,7 @@ func (m *Machine) withoutRoom(caller *Task, fresh []*fsmpb.Park, shortage HoldRe
 		if p.GetCall() == nil {
 			continue
 		}
-		line, size := roomLine{queueName(p.Call.GetQueue()), caller.depth() + 1}, m.sizeOf(p.Call)
+		line, size := roomLine{queueName(p.Call.GetQueue()), caller.Depth() + 1}, m.sizeOf(p.Call)
 		added[line.queue] = added[line.queue].plus(queueLength{1, size}) // even if it is deferred, so that none overtakes it
 		reason := m.lacksRoom(line, added[line.queue], shortage)
 		switch {
@@ -136,15 +114,15 @@ func (m *Machine) withoutRoom(caller *Task, fresh []*fsmpb.Park, shortage HoldRe
 		case reason != NotHeld:
 		case open >= shortageTasks && shortage != NotHeld: // each call may have a queue of its own
 			reason = shortage
-		case caller.deferral() == nil && m.hasLine(line): // others have waited longer
+		case caller.Deferral() == nil && m.hasLine(line): // others have waited longer
 			reason = cmp.Or(shortage, HeldByLength)
 		}
-		if reason == NotHeld && caller.deferredNow() == nil {
+		if reason == NotHeld && deferredNow(caller) == nil {
 			open++
 			continue
 		}
 		if left == nil {
-			left, why = make(callSet), cmp.Or(caller.deferredNow(), &fsmpb.Deferral{Reason: uint32(reason), Queue: line.queue, Bytes: size})
+			left, why = make(callSet), cmp.Or(deferredNow(caller), &fsmpb.Deferral{Reason: uint32(reason), Queue: line.queue, Bytes: size})
 		}
 		left[StepKey{Name: p.Name, Index: p.Index}] = true
 	}
@@ -156,5 +134,5 @@ func (m *Machine) withoutRoom(caller *Task, fresh []*fsmpb.Park, shortage HoldRe
 // later calls were not even checked. Either records a step, so this does not repeat forever.
 func asksAgain(old *Task, s *Steps) bool {
 	return len(s.Calls) < len(old.Steps().Calls) ||
-		old.deferredNow() != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence })
+		deferredNow(old) != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence })
 }

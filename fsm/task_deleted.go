@@ -11,16 +11,6 @@ import (
 // Its id stays, because an archived older version of its unique key must not pass for the newest (S28). The key
 // itself may be personal data, and deletions are unbounded, so keys share a fixed number of slots.
 
-const keySlots = 1 << 14
-
-// KeySlot returns the slot of t's unique key, from 1; 0: it has no key.
-func (t *Task) KeySlot() uint32 {
-	if t.Extras == nil || t.Extras.UniqueKey == "" {
-		return 0
-	}
-	return 1 + uint32(GroupID("", "", t.Extras.UniqueKey)%keySlots)
-}
-
 // MayHaveDeletedSuccessor reports whether a later task with the unique key of t may have been deleted.
 func (m *Machine) MayHaveDeletedSuccessor(t *Task) bool {
 	id, _ := m.deletedKeys.Get(uint64(t.KeySlot()))
@@ -39,7 +29,7 @@ func (m *Machine) recordDeleted(t *Task) {
 		return
 	}
 	m.noteDeletedKey(t.KeySlot(), t.ID)
-	if s := m.Schedule(t.schedule()); s != nil {
+	if s := m.Schedule(t.Schedule()); s != nil {
 		m.eraseRunErrors(s, func(id uint64) bool { return id == t.ID })
 	}
 }

@@ -14,20 +14,6 @@ import (
 // The places go to the children that have started, and then to the lowest ids. In an ordered queue, a later child
 // with a place would otherwise wait behind an earlier one without.
 
-// FanOut names the group of a child's call, and how many of that group may run at once. Frozen.
-type FanOut struct {
-	Group string
-	Limit uint32
-}
-
-// fanOutOf returns nil for a group without a limit.
-func fanOutOf(group string, limit uint32) *FanOut {
-	if limit == 0 {
-		return nil
-	}
-	return &FanOut{group, limit}
-}
-
 type fanOutKey struct {
 	caller uint64
 	group  string
@@ -42,7 +28,7 @@ type fanOutState struct {
 
 // joinGroups gives new calls the limit of their group's first call. If calls were deferred, they also count as begun
 // with that call, as in callsBegan, because a group can take many messages.
-func (s *Steps) joinGroups(added []*Wait, deferred bool) {
+func joinGroups(s *Steps, added []*Wait, deferred bool) {
 	if !slices.ContainsFunc(added, func(w *Wait) bool { return w.Group != "" }) {
 		return
 	}
@@ -77,7 +63,7 @@ func (m *Machine) fanOutIsFull(caller uint64, f *FanOut) bool {
 }
 
 func (m *Machine) retriedCallMustWait(t *Task) bool {
-	return t.called() && m.fanOutIsFull(t.Extras.Follows, t.Extras.FanOut) && !base.Mutated("S37")
+	return t.IsChild() && m.fanOutIsFull(t.Extras.Follows, t.Extras.FanOut) && !base.Mutated("S37")
 }
 
 // indexFanOut updates the fan-out of a task from old, which may be absent, to t.
@@ -94,14 +80,14 @@ func (m *Machine) indexFanOut(old, t *Task) {
 	}
 	first, _, _ := s.held.Min()
 	m.unbalanced.Delete(first)
-	if _, held := s.held.Delete(t.ID); !held && old.unfinished() && old.Extras.FanOut != nil {
+	if _, held := s.held.Delete(t.ID); !held && old.Unfinished() && old.Extras.FanOut != nil {
 		s.placed--
 		s.unstarted.Delete(t.ID)
 	}
-	if t.waiting() {
+	if t.IsBlocked() {
 		s.held.Set(t.ID, f.Limit)
-	} else if t.unfinished() {
-		if s.placed++; t.isWaiting() && t.Attempts == 0 {
+	} else if t.Unfinished() {
+		if s.placed++; t.IsPending() && t.Attempts == 0 {
 			s.unstarted.Set(t.ID, struct{}{})
 		}
 	}

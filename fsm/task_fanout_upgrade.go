@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // Below level 5 only a caller knows the limits of its fan-outs. When the table reaches that level, ticks hand them
@@ -53,7 +54,7 @@ func (m *Machine) handDownLimits(caller *Task) {
 	for _, w := range slices.DeleteFunc(calls, func(w *Wait) bool { return w.Limit == 0 }) {
 		if old, ok := m.tasks.Get(w.Task); ok && old.Extras.FanOut == nil {
 			t := *old
-			t.editExtras().FanOut = fanOutOf(w.Group, w.Limit)
+			t.EditExtras().FanOut = record.NewFanOut(w.Group, w.Limit)
 			m.put(m.queueStates[t.Queue], old, &t)
 		}
 	}

@@ -60,16 +60,16 @@ func clearTaskIdentity(spec *fsmpb.TaskSpec) {
 
 // takeFollowUps returns the follow-up tasks of t, a copy that has just ended, and removes them
 // from it, so that they are not submitted again.
-func (t *Task) takeFollowUps() []*fsmpb.TaskSpec {
-	if t.waiting() {
-		t.editExtras().Waiting = false
+func takeFollowUps(t *Task) []*fsmpb.TaskSpec {
+	if t.IsBlocked() {
+		t.EditExtras().Waiting = false
 	}
 	var specs []*fsmpb.TaskSpec
 	switch {
 	case t.State == Succeeded && t.Extras.OnSuccess != nil:
-		specs, t.editExtras().OnSuccess = t.Extras.OnSuccess, nil
+		specs, t.EditExtras().OnSuccess = t.Extras.OnSuccess, nil
 	case t.State == Dead && t.Extras.OnDead != nil:
-		specs, t.editExtras().OnDead = t.Extras.OnDead, nil
+		specs, t.EditExtras().OnDead = t.Extras.OnDead, nil
 	}
 	return specs
 }

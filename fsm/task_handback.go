@@ -14,7 +14,7 @@ const lastHandback = HandbackUnwell
 
 // unwellInARow returns how many of the last attempts ended because their workers were unwell.
 // Attempts whose ends say nothing about the task do not count.
-func (t *Task) unwellInARow() (n int) {
+func unwellInARow(t *Task) (n int) {
 	for i := len(t.Ended) - 1; i >= 0; i-- {
 		switch t.Ended[i].Cause {
 		case CauseUnwell:
@@ -36,7 +36,7 @@ func (m *Machine) learnProgram(q *queueState, t *Task, program string) {
 	o := *t.Options
 	o.Program = program
 	t.Options = q.internOptions(o)
-	was := t.submittedHash
-	t.submittedHash = t.hashSubmitted()
-	m.sum += t.submittedHash - was
+	was := t.Hash()
+	t.RehashSubmitted()
+	m.sum += t.Hash() - was
 }

@@ -2,8 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"iter"
-	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
@@ -41,8 +39,8 @@ func (p pins) strongest() pin {
 	return noPin
 }
 
-// pin is how strongly t needs its inputs and its called tasks.
-func (t *Task) pin() pin {
+// pinHeldBy is how strongly t needs its inputs and its called tasks.
+func pinHeldBy(t *Task) pin {
 	switch t.State {
 	case 0, Succeeded:
 		return noPin
@@ -102,7 +100,7 @@ func (m *Machine) repinTasksOf(batch, first, n uint64, was, is pin) {
 
 // indexPins updates the pins of a task, from old to t; either may be absent.
 func (m *Machine) indexPins(old, t *Task) {
-	was, is := old.pin(), t.pin()
+	was, is := pinHeldBy(old), pinHeldBy(t)
 	x := cmp.Or(t.Extras, old.Extras)
 	if was != is {
 		m.spend((len(x.After) + old.Steps().Len()) / partsPerTransition)
@@ -122,7 +120,7 @@ func (m *Machine) indexPins(old, t *Task) {
 	if a == b && was == is {
 		return
 	}
-	gone, added := a.kept, b.kept
+	gone, added := a.NeededChildren(), b.NeededChildren()
 	goneCalls, addedCalls := a.Calls, b.Calls
 	if was == is { // few of them differ
 		gone, added = sinceAppend(gone, added)
@@ -181,30 +179,6 @@ func (r *batchRecord) needs() pin {
 func (m *Machine) repinBatch(b *batchState, is pin) {
 	m.repinTasksOf(b.rec.id, b.rec.first, b.rec.total, b.pin, is)
 	b.pin = is
-}
-
-// Inputs yields the ids of a task's inputs that are above after, in ascending order.
-func (t *Task) Inputs(after uint64) iter.Seq[uint64] {
-	return func(yield func(uint64) bool) {
-		x := t.Extras
-		if x == nil {
-			return
-		}
-		if x.Follows > after && !x.Called && !yield(x.Follows) {
-			return
-		}
-		for id := max(x.BatchFirst, after+1); id < x.BatchFirst+uint64(x.BatchTotal); id++ {
-			if !yield(id) {
-				return
-			}
-		}
-		i, _ := slices.BinarySearchFunc(x.After, after+1, func(p Parent, id uint64) int { return cmp.Compare(p.Task, id) })
-		for _, p := range x.After[i:] {
-			if !yield(p.Task) {
-				return
-			}
-		}
-	}
 }
 
 // MayRead reports whether a task may read one of its inputs. Whoever may submit to a queue can name

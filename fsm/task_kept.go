@@ -4,6 +4,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // A worker may keep the handler of a parked task alive, so that the next attempt needs no replay. The task is parked
@@ -15,142 +16,56 @@ import (
 // branch runs, and task_kept_level5.go does so for workers that send no reports.
 
 const (
-	// cheapReplay is the number of steps below which keeping a handler does not pay.
-	cheapReplay = 20
-	// The keep time grows with the history, so that a replay after a lapse takes a small part of the wait before it.
-	keepBase, keepPerStep = Second, 5 * Millisecond
 	// A task waits for a busy worker for several times as long as a replay elsewhere would take.
 	reserveBase, reservePerStep = 100 * Millisecond, Millisecond / 2
 	// maxLapses bounds the backoff after lapses at 64 attempts.
 	maxLapses = 7
 )
 
-// keptHandler is the latest handler of a task that was suspended while it was alive, or had unfinished work.
-type keptHandler struct {
-	fence, session uint64 // of the attempt that was suspended
-	asked          uint64 // the latest attempt whose handler has asked to be resumed
-	reserved       bool   // the task is parked until that session has a free slot, or until WakeAt
-	lapses         uint32 // how many handlers in a row were kept in vain
-	advisedFrom    uint32 // the number of the first attempt that should keep its handler again
-	handlerReports
-}
-
-func (k keptHandler) addTo(h base.Hash) base.Hash {
-	if k == (keptHandler{}) {
-		return h
-	}
-	h = h.Pair(k.fence, k.session).Pair(k.asked, base.Bit(k.reserved)).Pair(uint64(k.lapses), uint64(k.advisedFrom))
-	if k.handlerReports == (handlerReports{}) {
-		return h
-	}
-	return h.Pair(k.dropped, k.settled).Pair(k.cutOff, uint64(k.replayAt)).Pair(base.Bit(k.reported), base.Bit(k.timedOut)).Word(uint64(k.replayLimit))
-}
-
-func (k keptHandler) record() *fsmpb.KeptRecord {
-	if k == (keptHandler{}) {
-		return nil
-	}
-	return &fsmpb.KeptRecord{
-		Fence: k.fence, Session: k.session, Asked: k.asked, Reserved: k.reserved, Lapses: k.lapses, AdvisedFrom: k.advisedFrom,
-		Reported: k.reported, Dropped: k.dropped, Settled: k.settled, CutOff: k.cutOff, ReplayAt: k.replayAt, TimedOut: k.timedOut,
-		ReplayLimit: k.replayLimit,
-	}
-}
-
-func keptHandlerOf(r *fsmpb.KeptRecord) keptHandler {
-	if r == nil {
-		return keptHandler{}
-	}
-	return keptHandler{
-		fence: r.Fence, session: r.Session, asked: r.Asked, reserved: r.Reserved, lapses: r.Lapses, advisedFrom: r.AdvisedFrom,
-		handlerReports: handlerReports{
-			reported: r.Reported, dropped: r.Dropped, settled: r.Settled, cutOff: r.CutOff, replayAt: r.ReplayAt, timedOut: r.TimedOut,
-			replayLimit: r.ReplayLimit,
-		},
-	}
-}
-
-// backOff advises against keeping handlers for some attempts from this one on, and each time for twice as many. The
+// backOffKeeping advises against keeping handlers for some attempts from this one on, and each time for twice as many. The
 // handler may hold a lock or a connection that its child task is waiting for.
-func (k *keptHandler) backOff(attempt uint32) {
-	k.lapses = min(k.lapses+1, maxLapses)
-	k.advisedFrom = attempt + 1<<(k.lapses-1)
-}
-
-// handlerAttempt returns t's last ended attempt if the keptHandler belongs to it, and otherwise nil.
-func (t *Task) handlerAttempt() *EndedAttempt {
-	if n := len(t.Ended); n > 0 && t.Ended[n-1].Fence == t.Steps().handler.fence {
-		return &t.Ended[n-1]
-	}
-	return nil
-}
-
-// keeper is handlerAttempt, or nil if the handler has been dropped.
-func (t *Task) keeper() *EndedAttempt {
-	if e := t.handlerAttempt(); e != nil && e.Fence != t.Steps().handler.dropped {
-		return e
-	}
-	return nil
-}
-
-// Resumes returns the fence of the attempt whose handler the present attempt continues; 0: it replays.
-func (t *Task) Resumes() uint64 {
-	if e := t.keeper(); e != nil && e.Worker == t.Worker && e.Boot == t.Boot {
-		return e.Fence
-	}
-	return 0
-}
-
-// KeepAdvice returns for how long the present attempt should keep its handler when it is suspended, and whether it may.
-// A kept handler would go on using the resources that its task needs.
-func (t *Task) KeepAdvice() (keep int64, allowed bool) {
-	switch s := t.Steps(); {
-	case len(t.needs()) > 0 || t.keepLapsed():
-		return 0, false
-	case len(s.Done) < cheapReplay || t.Attempts < s.handler.advisedFrom:
-		return 0, true
-	default:
-		return keepBase + keepPerStep*int64(len(s.Done)), true
-	}
+func backOffKeeping(k *record.HandlerState, attempt uint32) {
+	k.Lapses = min(k.Lapses+1, maxLapses)
+	k.AdvisedFrom = attempt + 1<<(k.Lapses-1)
 }
 
 // suspendHandler notes in s what becomes of the handler of the attempt old, and reports whether that has already asked
 // to be resumed.
 func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (asked bool) {
-	k := &s.handler
-	if old.keepLapsed() {
-		k.backOff(old.Attempts)
-	} else if old.keeper() != nil {
-		k.lapses = 0
+	k := &s.Handler
+	if old.KeepLapsed() {
+		backOffKeeping(k, old.Attempts)
+	} else if old.KeptAttempt() != nil {
+		k.Lapses = 0
 	}
-	k.reported = c.GetHandler() != nil
-	k.timedOut = false
+	k.Reported = c.GetHandler() != nil
+	k.TimedOut = false
 	switch {
-	case k.reported:
+	case k.Reported:
 		m.awaitReports(k, old.Fence, c.GetHandler())
 	case c.GetKeep() > 0:
 		m.wakeAfterKeep(s, c.GetKeep())
 	default:
 		return false
 	}
-	k.fence, k.session = old.Fence, old.Session
-	return k.asked == old.Fence
+	k.Fence, k.Session = old.Fence, old.Session
+	return k.Asked == old.Fence
 }
 
 // reserve reports whether t, a copy with steps of its own that should wake, stays parked for its kept handler. The
 // handler runs either way, so it needs no other replay.
 func (m *Machine) reserve(t *Task) bool {
 	s := t.Steps()
-	if s.handler.reserved {
-		return s.WakeAt > m.now && t.keeper() != nil
+	if s.Handler.Reserved {
+		return s.WakeAt > m.now && t.KeptAttempt() != nil
 	}
-	s.handler.replayAt = 0
-	session := m.sessionStates[s.handler.session]
-	if t.keeper() == nil || session == nil || session.rec.Draining || session.drained {
+	s.Handler.ReplayAt = 0
+	session := m.sessionStates[s.Handler.Session]
+	if t.KeptAttempt() == nil || session == nil || session.rec.Draining || session.drained {
 		return false
 	}
-	s.handler.reserved, s.WakeAt = true, base.AddTime(m.now, reserveBase+reservePerStep*int64(len(s.Done)))
-	m.emit(Event{Kind: SessionAwaited, Session: s.handler.session})
+	s.Handler.Reserved, s.WakeAt = true, base.AddTime(m.now, reserveBase+reservePerStep*int64(len(s.Done)))
+	m.emit(Event{Kind: SessionAwaited, Session: s.Handler.Session})
 	return true
 }
 
@@ -181,17 +96,17 @@ func (m *Machine) wakeReserved(session uint64, n int) {
 }
 
 func (m *Machine) indexReserved(old, t *Task) {
-	switch was, is := &old.Steps().handler, &t.Steps().handler; {
-	case was.reserved == is.reserved:
-	case is.reserved:
-		if m.reserved[is.session] == nil {
-			m.reserved[is.session] = new(index.IDSet)
+	switch was, is := &old.Steps().Handler, &t.Steps().Handler; {
+	case was.Reserved == is.Reserved:
+	case is.Reserved:
+		if m.reserved[is.Session] == nil {
+			m.reserved[is.Session] = new(index.IDSet)
 		}
-		m.reserved[is.session].Add(t.ID)
+		m.reserved[is.Session].Add(t.ID)
 	default:
-		ids := m.reserved[was.session]
+		ids := m.reserved[was.Session]
 		if ids.Remove(t.ID); ids.Len() == 0 {
-			delete(m.reserved, was.session)
+			delete(m.reserved, was.Session)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // longWorkflow returns a running task whose history is worth keeping. A second worker has the session 2.
@@ -13,7 +14,7 @@ func longWorkflow(t *testing.T) (flows, uint64) {
 	w := newFlows(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w02", Boot: "a", Steps: true, Slots: 1}))
 	id := w.submit(&fsmpb.TaskSpec{})
-	for i := range cheapReplay {
+	for i := range record.CheapReplay {
 		w.step(id, fmt.Sprint(i))
 	}
 	w.suspend(id)

@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"reflect"
-	"strconv"
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -26,44 +24,6 @@ func TestTasksShareExtras(t *testing.T) {
 		}
 		if x[1] == nil || x[2] != x[1] || x[3] != x[1] || x[4] == x[1] || x[5] != nil {
 			t.Errorf("%s: tasks with one key have the extras %p", name, x[1:])
-		}
-	}
-}
-
-// TestKeyExtrasAreBounded: a key for each task does not fill the memory.
-func TestKeyExtrasAreBounded(t *testing.T) {
-	var all keyExtras
-	for i := range 2*maxKeyExtras + 1 {
-		all.add(&TaskExtras{RareExtras: &noRareExtras, ConcurrencyKey: strconv.Itoa(i)})
-		if x, ok := all.of(strconv.Itoa(i)); !ok || len(all) > maxKeyExtras {
-			t.Fatalf("after %d keys: %d are there, the last one is %v", i+1, len(all), x)
-		}
-	}
-}
-
-// TestRareExtrasAreSeen sets each field of the rare extras.
-func TestRareExtrasAreSeen(t *testing.T) {
-	if !reflect.ValueOf(noRareExtras).IsZero() || !noRareExtras.isEmpty() {
-		t.Errorf("plain tasks have the extras %+v", noRareExtras)
-	}
-	for f := range reflect.TypeFor[RareExtras]().Fields() {
-		var x RareExtras
-		switch v := reflect.ValueOf(&x).Elem().FieldByIndex(f.Index); {
-		case f.Name == "pool":
-			x.pool = "labels"
-		case v.Kind() == reflect.Pointer:
-			v.Set(reflect.New(f.Type.Elem()))
-		case v.Kind() == reflect.Slice:
-			v.Set(reflect.MakeSlice(f.Type, 1, 1))
-		case v.Kind() == reflect.String:
-			v.SetString("x")
-		case v.Kind() == reflect.Bool:
-			v.SetBool(true)
-		default:
-			v.Set(reflect.ValueOf(7).Convert(f.Type))
-		}
-		if x.isEmpty() {
-			t.Errorf("extras with %s are taken for none", f.Name)
 		}
 	}
 }

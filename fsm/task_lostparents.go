@@ -11,13 +11,13 @@ import (
 // of such parents, however they were removed, for as long as a task that could still run depends on them.
 
 // needsParents reports whether t runs only if its parents succeed, and can still run or be retried.
-func (t *Task) needsParents() bool {
+func needsParents(t *Task) bool {
 	return t.State != Succeeded && t.Extras != nil && len(t.Extras.After) > 0 && !t.Extras.AfterRun
 }
 
 // indexNeededParents updates Machine.neededParents from old to t; either may be absent.
 func (m *Machine) indexNeededParents(old, t *Task) {
-	switch was, is := old.needsParents(), t.needsParents(); {
+	switch was, is := needsParents(old), needsParents(t); {
 	case was == is:
 	case is:
 		for _, p := range t.Extras.After {
@@ -62,7 +62,7 @@ func (m *Machine) hasFailed(parent uint64) bool {
 // retried task did not wait.
 func (m *Machine) parentsOfRetry(t *Task) []Parent {
 	diedWaiting := t.State == Dead && t.Attempts == 0 && m.atLevel(feature.LateRetries)
-	if !t.needsParents() || !m.atLevel(feature.RetryDependents) || t.State != Cancelled && !diedWaiting {
+	if !needsParents(t) || !m.atLevel(feature.RetryDependents) || t.State != Cancelled && !diedWaiting {
 		return nil
 	}
 	return t.Extras.After

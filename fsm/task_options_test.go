@@ -4,14 +4,12 @@ import (
 	"reflect"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func TestEveryOptionIsKept(t *testing.T) {
+func TestEveryOptionIsSubmitted(t *testing.T) {
 	for field := range reflect.TypeFor[Options]().Fields() {
-		o, bare := Options{Queue: "q", Timeout: 1, MaxAttempts: 1}, Options{Queue: "q", Timeout: 1, MaxAttempts: 1}
+		o := Options{Queue: "q", Timeout: 1, MaxAttempts: 1}
 		switch v := reflect.ValueOf(&o).Elem().FieldByIndex(field.Index); v.Kind() {
 		case reflect.Bool:
 			v.SetBool(true)
@@ -20,20 +18,8 @@ func TestEveryOptionIsKept(t *testing.T) {
 		default:
 			v.Set(reflect.ValueOf(7).Convert(v.Type()))
 		}
-		if got := optionsIn(o.append(nil)); got == nil || *got != o {
-			t.Errorf("%s is lost when a task is packed", field.Name)
-		}
 		if o.HasSteps || o.HasBlobs { // they follow from the rest of the task
 			continue
-		}
-		task := &Task{Options: &o, Attempt: &noAttempt, ResultFields: &noResultFields}
-		if task.hashSubmitted() == (&Task{Options: &bare}).hashSubmitted() {
-			t.Errorf("%s is not in the state hash", field.Name)
-		}
-		var e encoder
-		var r fsmpb.TaskRecord
-		if e.task(task); proto.Unmarshal(e.Buf, &r) != nil || recordedOptions(&r, r.Queue) != o {
-			t.Errorf("%s is lost in a snapshot", field.Name)
 		}
 		var spec fsmpb.TaskSpec
 		o.Describe(&spec)

@@ -180,7 +180,7 @@ func (m *Machine) notifyChildrenOf(parent uint64, n int) {
 
 // waitingTask returns the task if it waits for parents, else nil.
 func (m *Machine) waitingTask(id uint64) *Task {
-	if t, ok := m.tasks.Get(id); ok && t.waiting() {
+	if t, ok := m.tasks.Get(id); ok && t.IsBlocked() {
 		return t
 	}
 	return nil

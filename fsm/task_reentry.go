@@ -6,6 +6,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -14,7 +15,7 @@ import (
 func (m *Machine) reentryOutcome(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 	name, size := destination(t, c), m.reentrySize(t)
 	if c != nil && c.Payload != nil {
-		size += int64(len(c.Payload)-len(t.Payload)) + blobSize(c.PayloadBlob) - blobSize(t.Blobs().GetPayload())
+		size += int64(len(c.Payload)-len(t.Payload)) + record.BlobSize(c.PayloadBlob) - record.BlobSize(t.Blobs().GetPayload())
 	}
 	if o := m.TrustOutcome(t, name, mover); o != Accepted && m.atLevel(feature.TrustedMoves) && !base.Mutated("S38") {
 		return o
@@ -41,7 +42,7 @@ func (m *Machine) reentrySize(t *Task) int64 {
 	if !m.atLevel(feature.Admission) {
 		return int64(len(t.Payload))
 	}
-	return int64(len(t.Payload)) + t.extraBytes()
+	return int64(len(t.Payload)) + t.ExtraBytes()
 }
 
 // TrustOutcome decides whether a token (0: none) may bring the history of a task into a queue (S38). The
@@ -53,7 +54,7 @@ func (m *Machine) TrustOutcome(t *Task, queue string, mover uint64) Outcome {
 		return d.Sender != "" && !m.allTokens.Named(d.Sender).May(rights.Signal, queue)
 	}):
 		return UntrustedSignal
-	case t.isWorkflow() && !m.vouchesForSteps(mover, queue):
+	case t.IsWorkflow() && !m.vouchesForSteps(mover, queue):
 		return UntrustedSteps
 	}
 	return Accepted

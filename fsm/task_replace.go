@@ -30,29 +30,23 @@ func mayReplace(spec *fsmpb.TaskSpec) bool {
 
 // isVersion reports whether a later submit may take the place of t, which has a unique key. A task of a
 // batch stays what its batch was submitted with, and a broadcast what its audience gets.
-func (t *Task) isVersion() bool { return t.broadcast() == nil && t.Extras.Batch == 0 }
+func isVersion(t *Task) bool { return t.Broadcast() == nil && t.Extras.Batch == 0 }
 
 // neverStarted reports whether t waits, and has started in no generation.
-func (t *Task) neverStarted() bool { return t.isWaiting() && t.Attempts == 0 && len(t.Ended) == 0 }
+func neverStarted(t *Task) bool { return t.IsPending() && t.Attempts == 0 && len(t.Ended) == 0 }
 
 // mustFinish reports whether a newer version lets t go on: cancelling it would leave its work half done.
-func (t *Task) mustFinish() bool { return t.held() || t.isWorkflow() && t.unfinished() }
-
-// isWorkflow reports whether a handler of t has recorded a step or begun to wait for one.
-func (t *Task) isWorkflow() bool { return t.HasSteps || len(t.Steps().Waits)+len(t.Steps().Calls) > 0 }
-
-// outdated reports whether a newer task of its unique key has replaced t.
-func (t *Task) outdated() bool { return !t.Extras.Plain() && t.Extras.ReplacedBy != 0 }
+func mustFinish(t *Task) bool { return t.HeldBySession() || t.IsWorkflow() && t.Unfinished() }
 
 // isOlderVersion reports whether t has released its unique key, and could still run or be retried.
-func (t *Task) isOlderVersion() bool {
-	return t.Extras != nil && t.Extras.UniqueKey != "" && t.State != 0 && t.State != Succeeded && t.uniqueKey() == "" &&
-		t.isVersion() && (t.unfinished() || !t.outdated())
+func isOlderVersion(t *Task) bool {
+	return t.Extras != nil && t.Extras.UniqueKey != "" && t.State != 0 && t.State != Succeeded && heldUniqueKey(t) == "" &&
+		isVersion(t) && (t.Unfinished() || !t.IsReplaced())
 }
 
 // indexVersion updates Machine.olderVersions; old or t may be absent.
 func (m *Machine) indexVersion(old, t *Task) {
-	switch was, is := old.isOlderVersion(), t.isOlderVersion(); {
+	switch was, is := isOlderVersion(old), isOlderVersion(t); {
 	case was == is:
 	case is:
 		if m.olderVersions[t.Extras.UniqueKey] == nil {
@@ -87,7 +81,7 @@ func (m *Machine) replacedBy(spec *fsmpb.TaskSpec) *Task {
 		return nil
 	}
 	t, ok := m.tasks.Get(m.TaskOfUniqueKey(spec.GetUniqueKey()))
-	if !ok || !t.isVersion() || !m.atLevel(feature.LastVersionWins) && !t.neverStarted() {
+	if !ok || !isVersion(t) || !m.atLevel(feature.LastVersionWins) && !neverStarted(t) {
 		return nil
 	}
 	return t
@@ -102,8 +96,8 @@ func (m *Machine) cancelSwept(specs []*fsmpb.TaskSpec) {
 	for _, spec := range specs {
 		for _, t := range append(m.olderThan(spec), m.replacedBy(spec)) {
 			switch {
-			case t == nil || !t.isWaiting() || m.sweptBy(t.ID) == 0:
-			case t.hasExpired(m.now):
+			case t == nil || !t.IsPending() || m.sweptBy(t.ID) == 0:
+			case t.HasExpired(m.now):
 				m.expire(m.queueStates[t.Queue], t)
 			default:
 				m.cancelIfMarked(m.queueStates[t.Queue], t)
@@ -120,7 +114,7 @@ func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *origin) (Outcome, uint64)
 		return OutcomeNone, 0
 	}
 	older := m.olderThan(spec)
-	if holder != nil && holder.neverStarted() && holder.waitsForAll(older) {
+	if holder != nil && neverStarted(holder) && waitsForAll(holder, older) {
 		m.replace(holder, spec)
 		m.markReplaced(older, holder.ID)
 		m.cancelReplaced(older)
@@ -131,7 +125,7 @@ func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *origin) (Outcome, uint64)
 	}
 	m.markReplaced(older, m.lastTask+1)
 	for _, t := range older {
-		if t.mustFinish() {
+		if mustFinish(t) {
 			spec = proto.CloneOf(spec) // the command stays as the log has it
 			spec.After, spec.AfterRun = append(spec.After, t.ID), true
 		}
@@ -142,9 +136,9 @@ func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *origin) (Outcome, uint64)
 }
 
 // waitsForAll reports whether t cannot start before those of the older versions that go on.
-func (t *Task) waitsForAll(older []*Task) bool {
+func waitsForAll(t *Task, older []*Task) bool {
 	return !slices.ContainsFunc(older, func(o *Task) bool {
-		return o.mustFinish() && !(t.waiting() && slices.Contains(t.Extras.After, Parent{o.ID, o.Generation}))
+		return mustFinish(o) && !(t.IsBlocked() && slices.Contains(t.Extras.After, Parent{Task: o.ID, Generation: o.Generation}))
 	})
 }
 
@@ -153,19 +147,19 @@ func (t *Task) waitsForAll(older []*Task) bool {
 func (m *Machine) followsOlderVersion(t *Task) bool {
 	return t.Extras != nil && t.Extras.UniqueKey != "" && slices.ContainsFunc(t.Extras.After, func(p Parent) bool {
 		o, ok := m.tasks.Get(p.Task)
-		return ok && o.unfinished() && o.outdated() && o.Extras.UniqueKey == t.Extras.UniqueKey
+		return ok && o.Unfinished() && o.IsReplaced() && o.Extras.UniqueKey == t.Extras.UniqueKey
 	})
 }
 
 // markReplaced notes in older versions which task has replaced them.
 func (m *Machine) markReplaced(older []*Task, by uint64) {
 	for _, old := range older {
-		if !old.outdated() {
+		if !old.IsReplaced() {
 			q, t := m.queueStates[old.Queue], *old
 			if m.blocksKey(old) { // its queue may have no other event
 				m.emit(Event{Kind: QueueOpened, Name: old.Queue})
 			}
-			t.editExtras().ReplacedBy = by
+			t.EditExtras().ReplacedBy = by
 			m.put(q, old, &t)
 			m.setTrimDue(q)
 		}
@@ -175,7 +169,7 @@ func (m *Machine) markReplaced(older []*Task, by uint64) {
 // cancelReplaced cancels those of the older versions that only wait for an attempt.
 func (m *Machine) cancelReplaced(older []*Task) {
 	for _, old := range older {
-		if old.unfinished() && !old.mustFinish() {
+		if old.Unfinished() && !mustFinish(old) {
 			t, _ := m.tasks.Get(old.ID)
 			m.cancelTask(m.queueStates[t.Queue], t, ReasonReplaced)
 		}

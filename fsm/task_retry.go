@@ -7,6 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // retrying is how a task is retried.
@@ -56,7 +57,7 @@ func (m *Machine) retryOne(t *Task, how retrying) Outcome {
 	if o := m.retryOutcomeWith(t, how); o != Accepted && !(base.Mutated("W3") && o == UniqueKeyTaken) {
 		return o
 	}
-	if !m.callerMayName(newBlobs(how.change.GetPayloadBlob(), "", nil)) {
+	if !m.callerMayName(record.NewBlobs(how.change.GetPayloadBlob(), "", nil)) {
 		return NoBlob
 	}
 	how.atOnce = how.atOnce && !m.followsOlderVersion(t)
@@ -80,16 +81,16 @@ func (m *Machine) retryOutcome(t *Task) Outcome { return m.retryOutcomeWith(t, r
 // retryOutcomeWith is retryOutcome for a retry that may also change the task.
 func (m *Machine) retryOutcomeWith(t *Task, how retrying) Outcome {
 	switch {
-	case t.outdated() && !base.Mutated("S28"):
+	case t.IsReplaced() && !base.Mutated("S28"):
 		return Outdated
-	case how.change != nil && !t.allows(how.change):
+	case how.change != nil && !allowsChange(t, how.change):
 		return NotChangeable
 	}
-	target := t.target() != nil
+	target := t.Target() != nil
 	if target {
 		t = m.broadcastOfTarget(t)
 	}
-	if t.broadcast() != nil && m.targetsTrimmed(t) {
+	if t.Broadcast() != nil && m.targetsTrimmed(t) {
 		return Forgotten
 	}
 	if target {
@@ -107,7 +108,7 @@ func (m *Machine) retryOutcomeWith(t *Task, how retrying) Outcome {
 }
 
 // cancelledWithParent reports whether t never started since a parent did not succeed.
-func (t *Task) cancelledWithParent() bool {
+func cancelledWithParent(t *Task) bool {
 	return t.State == Cancelled && t.Reason == ReasonParent && t.Attempts == 0 && t.Error != "" && t.Extras != nil && len(t.Extras.After) > 0
 }
 
@@ -138,7 +139,7 @@ func (m *Machine) waitAgain(t *Task) bool {
 	if !m.atLevel(feature.RetryDependents) || t.Extras == nil || len(t.Extras.After) == 0 {
 		return false
 	}
-	x := t.editExtras()
+	x := t.EditExtras()
 	x.After = slices.Clone(x.After)
 	for i := range x.After {
 		p := &x.After[i]

@@ -31,7 +31,7 @@ func (m *Machine) changeBeforeResume(t *Task, how retrying) bool {
 	if o := m.retryOutcomeWith(t, how); o != Accepted && o != QueueFull {
 		return false
 	}
-	if t.deferral() != nil { // its line may be that of another queue now
+	if t.Deferral() != nil { // its line may be that of another queue now
 		m.endWaitForRoom(t)
 		t, _ = m.tasks.Get(t.ID)
 	}
@@ -52,8 +52,8 @@ func (m *Machine) resumesWithCaller(t *Task, dead *fsmpb.DeadRetry) bool {
 	if !m.atLevel(feature.Cascades) || t.State != Dead && t.State != Cancelled || m.isAbandoned(t) {
 		return false
 	}
-	for t.called() {
-		if t, _ = m.tasks.Get(t.Extras.Follows); t.unfinished() {
+	for t.IsChild() {
+		if t, _ = m.tasks.Get(t.Extras.Follows); t.Unfinished() {
 			return t.Attempts == 0
 		}
 		if dead != nil && t.State == Dead && t.FinishedAt <= dead.Until {

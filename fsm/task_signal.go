@@ -26,11 +26,11 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 		return Result{Outcome: o}
 	case !m.callerSignals(t):
 		return Result{Outcome: NotPermitted}
-	case m.atLevel(feature.Workflows) && t.Steps().hasSignal(c.GetName(), c.GetRequestId()):
+	case m.atLevel(feature.Workflows) && hasSignal(t.Steps(), c.GetName(), c.GetRequestId()):
 		o = Duplicate
-	case t.State.Terminal(), t.cancelling():
+	case t.State.Terminal(), t.Cancelling():
 		o = AlreadyTerminal
-	case t.broadcast() != nil: // its targets have handlers
+	case t.Broadcast() != nil: // its targets have handlers
 		o = NoHandler
 	default:
 		o = m.recordSignal(t, c)
@@ -62,16 +62,16 @@ func (m *Machine) recipientOf(c *fsmpb.Signal, permitted func(*Task) bool) uint6
 	var waiting, last uint64
 	for _, id := range older {
 		switch t := m.tasks.Head(id); {
-		case t == nil || !t.outdated() && !(t.unfinished() && t.isOlderVersion()) || t.Extras.UniqueKey != key || !permitted(t):
-		case t.Steps().hasSignal(c.GetName(), c.GetRequestId()):
+		case t == nil || !t.IsReplaced() && !(t.Unfinished() && isOlderVersion(t)) || t.Extras.UniqueKey != key || !permitted(t):
+		case hasSignal(t.Steps(), c.GetName(), c.GetRequestId()):
 			return id
 		case waiting == 0 && m.waitsForSignal(t, c.GetName()):
 			waiting = id
-		case !t.outdated():
+		case !t.IsReplaced():
 			last = id
 		}
 	}
-	if holder != nil && (waiting == 0 || holder.Steps().hasSignal(c.GetName(), c.GetRequestId())) {
+	if holder != nil && (waiting == 0 || hasSignal(holder.Steps(), c.GetName(), c.GetRequestId())) {
 		return holder.ID
 	}
 	return cmp.Or(waiting, last)
@@ -95,7 +95,7 @@ func (m *Machine) IsAwaited(c *fsmpb.Signal) bool {
 }
 
 func (m *Machine) waitsForSignal(t *Task, name string) bool {
-	return !t.cancelling() && slices.ContainsFunc(t.Steps().Waits, func(w *Wait) bool {
+	return !t.Cancelling() && slices.ContainsFunc(t.Steps().Waits, func(w *Wait) bool {
 		return w.Kind == StepSignal && w.Name == name && (w.Until == 0 || w.Until > m.now)
 	})
 }
@@ -112,7 +112,7 @@ func (m *Machine) requiresSignalRole(queue string) bool {
 }
 
 // hasSignal reports whether a signal was sent with this request id.
-func (s *Steps) hasSignal(name, requestID string) bool {
+func hasSignal(s *Steps, name, requestID string) bool {
 	return requestID != "" && slices.ContainsFunc(s.Done, func(d Step) bool {
 		if d.Kind == StepRestart {
 			return strings.Contains(d.RequestID, receiptOf(name, requestID))
@@ -145,18 +145,18 @@ func signalStep(c *fsmpb.Signal, sender *Token) Step {
 func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal) Outcome {
 	s, step := old.Steps(), signalStep(c, m.caller)
 	if m.atLevel(feature.Workflows) {
-		step.Index = s.nextSignal(step.Name, m.now)
-	} else if o := s.compare(&step); o != Accepted {
+		step.Index = nextSignal(s, step.Name, m.now)
+	} else if o := compareStep(s, &step); o != Accepted {
 		return o
 	} else {
 		step.Sender, step.RequestID = "", ""
 	}
-	w, q := s.waitFor(step.StepKey), m.queueStates[old.Queue]
+	w, q := s.FindWait(step.StepKey), m.queueStates[old.Queue]
 	switch limit := q.rec.settings.MaxBytes; {
-	case w != nil && s.bytes <= MaxStepBytes+stepByteSlack: // a full queue needs its signals to drain
-	case !m.hasRoomForStep(s, step.size()):
+	case w != nil && s.Size() <= MaxStepBytes+stepByteSlack: // a full queue needs its signals to drain
+	case !m.hasRoomForStep(s, step.Size()):
 		return StepsFull
-	case m.atLevel(feature.Workflows) && limit != nil && uint64(q.liveBytes-q.targets.bytes)+uint64(step.size()) > *limit:
+	case m.atLevel(feature.Workflows) && limit != nil && uint64(q.liveBytes-q.targets.bytes)+uint64(step.Size()) > *limit:
 		return QueueFull
 	}
 	m.deliverSignal(old, step)
@@ -165,21 +165,21 @@ func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal) Outcome {
 
 func (m *Machine) deliverSignal(old *Task, step Step) {
 	t, s := m.editForArrival(old)
-	m.arrive(s, step, s.waitFor(step.StepKey))
+	m.arrive(s, step, s.FindWait(step.StepKey))
 	m.storeArrivals(old, t)
 	m.emit(Event{Kind: StepRecorded, Task: t, Name: step.Name})
 }
 
 // nextSignal returns the lowest index that no signal of a name has, and no timeout up to now.
-func (s *Steps) nextSignal(name string, now int64) (next uint32) {
+func nextSignal(s *Steps, name string, now int64) (next uint32) {
 	for i := len(s.Done) - 1; i >= 0 && next == 0; i-- {
-		if d := &s.Done[i]; d.sent() && d.Name == name { // all lower indexes were taken when it got its own
+		if d := &s.Done[i]; d.IsSignal() && d.Name == name { // all lower indexes were taken when it got its own
 			next = d.Index + 1
 		}
 	}
 	for ; ; next++ {
-		key := StepKey{StepSignal, next, name}
-		if w := s.waitFor(key); (w == nil || w.Until == 0 || w.Until > now) && s.find(key) == nil {
+		key := StepKey{Kind: StepSignal, Index: next, Name: name}
+		if w := s.FindWait(key); (w == nil || w.Until == 0 || w.Until > now) && s.Find(key) == nil {
 			return next
 		}
 	}

@@ -25,7 +25,7 @@ func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result 
 	if m.requiresSignalRole(queue) && !m.callerMay(rights.Signal, queue) {
 		return Result{Outcome: NotPermitted}
 	}
-	if q := m.queueStates[queue]; q != nil && !q.fitsLength(queueLength{1, m.sizeOf(spec) + int64(step.size())}) {
+	if q := m.queueStates[queue]; q != nil && !q.fitsLength(queueLength{1, m.sizeOf(spec) + int64(step.Size())}) {
 		return Result{Outcome: QueueFull, Outcomes: []Outcome{QueueFull}, IDs: []uint64{0}}
 	}
 	r := m.submit(&fsmpb.Submit{Tasks: specs})
@@ -33,15 +33,12 @@ func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result 
 		return r
 	}
 	t, _ := m.tasks.Get(r.IDs[0])
-	if r.Outcomes[0] != Accepted || t == nil || !t.unfinished() { // an earlier task has the spec's request id
+	if r.Outcomes[0] != Accepted || t == nil || !t.Unfinished() { // an earlier task has the spec's request id
 		return m.signalTask(r.IDs[0], c)
 	}
 	m.deliverSignal(t, step)
 	return r
 }
-
-// sent reports whether a step is a signal, and not the timeout of a wait for one.
-func (s *Step) sent() bool { return s.Kind == StepSignal && s.Error == "" }
 
 // unreceived returns the positions of the signals that t's attempt has not received, and whether one of them keeps it
 // from succeeding. Of a name that the worker does not list, only those are known that arrived during the attempt.
@@ -55,7 +52,7 @@ func (m *Machine) unreceived(t *Task, listed []*fsmpb.ReceivedSignals) (position
 		received[r.GetName()] = r
 	}
 	for i := range done {
-		if d := &done[i]; d.sent() {
+		if d := &done[i]; d.IsSignal() {
 			if r := received[d.Name]; r == nil && d.LastFence >= t.Fence || r != nil && d.Index >= r.Count {
 				positions, pending = append(positions, i), pending || r.GetNonePending() && !base.Mutated("S46")
 			}
@@ -65,7 +62,7 @@ func (m *Machine) unreceived(t *Task, listed []*fsmpb.ReceivedSignals) (position
 }
 
 // markUnreceived marks signals of t, a copy that is about to succeed.
-func (t *Task) markUnreceived(positions []int) {
+func markUnreceived(t *Task, positions []int) {
 	if len(positions) == 0 {
 		return
 	}
@@ -73,13 +70,13 @@ func (t *Task) markUnreceived(positions []int) {
 	for _, i := range positions {
 		done[i].Unreceived = true
 	}
-	t.rewrite(done, t.Steps().Calls)
+	t.ReplaceSteps(done, t.Steps().Calls)
 }
 
 // dismissChild ends a child task that its caller has abandoned. One that has begun gets its cancel signal, if it has
 // one, and any other is cancelled. The sender is the token that has called it.
 func (m *Machine) dismissChild(t *Task) {
-	if t.Extras.CancelSignal == "" || (t.Attempts == 0 && !t.isWorkflow()) {
+	if t.Extras.CancelSignal == "" || (t.Attempts == 0 && !t.IsWorkflow()) {
 		m.cancelTask(m.queueStates[t.Queue], t, ReasonCaller)
 		return
 	}
@@ -90,12 +87,12 @@ func (m *Machine) dismissChild(t *Task) {
 	case t.Maker != 0 && sender == nil && (restricted || !m.atLevel(feature.CancelSenders)),
 		sender != nil && restricted && !sender.May(rights.Signal, t.Queue):
 		m.cancelUnsignalled(t, "its queue requires the role signal, and the token that called it is revoked or lacks that role")
-	case s.hasSignal(step.Name, step.RequestID):
+	case hasSignal(s, step.Name, step.RequestID):
 		m.renestTree(t)
-	case !m.hasRoomForStep(s, step.size()):
+	case !m.hasRoomForStep(s, step.Size()):
 		m.cancelUnsignalled(t, "its history is full")
 	default:
-		step.Index = s.nextSignal(step.Name, m.now)
+		step.Index = nextSignal(s, step.Name, m.now)
 		m.deliverSignal(t, step)
 		t, _ = m.tasks.Get(t.ID)
 		m.renestTree(t)
@@ -107,7 +104,7 @@ func (m *Machine) cancelUnsignalled(t *Task, cause string) {
 	q := m.queueStates[t.Queue]
 	if m.atLevel(feature.CancelSenders) {
 		explained := *t
-		explained.editResultFields().Error = "cancelled without its cancel signal: " + cause
+		explained.EditResultFields().Error = "cancelled without its cancel signal: " + cause
 		m.put(q, t, &explained)
 		t = &explained
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // The three ways in which a task loses steps. A retry drops the failures that would only fail it
@@ -20,17 +21,17 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 		return
 	}
 	if !m.atLevel(feature.Workflows) {
-		t.rewrite(slices.DeleteFunc(slices.Clone(s.Done), func(d Step) bool { return d.Error != "" }), nil)
+		t.ReplaceSteps(slices.DeleteFunc(slices.Clone(s.Done), func(d Step) bool { return d.Error != "" }), nil)
 		q.classSteps(t)
 		return
 	}
-	if base.Mutated("S25") && t.called() {
-		t.rewrite(nil, nil)
+	if base.Mutated("S25") && t.IsChild() {
+		t.ReplaceSteps(nil, nil)
 	}
 	if from != "" {
-		t.rewrite(s.Before(from)).Round++
+		t.ReplaceSteps(s.Before(from)).Round++
 	}
-	if s = t.rewrite(m.withoutFailures(t.Steps())); len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
+	if s = t.ReplaceSteps(m.withoutFailures(t.Steps())); len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
 		m.callWork = append(m.callWork, callWork{resumeCalls, t.ID})
 	}
 	q.classSteps(t)
@@ -41,7 +42,7 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 // or a fallback: trying it again would add a second effect to that one.
 func (m *Machine) withoutFailures(s *Steps) (done []Step, calls []*Wait) {
 	calls = slices.Clone(s.Calls)
-	effects, tries := s.effects(), s.failingSteps()
+	effects, tries := effectsOf(s), failingSteps(s)
 	for name, last := range tries { // order-free: each is decided by itself
 		if effects.follow(s, last) {
 			delete(tries, name)
@@ -72,16 +73,16 @@ func (m *Machine) withoutFailures(s *Steps) (done []Step, calls []*Wait) {
 // isAbandoned reports whether t is a called task whose caller has gone on without it, or one of whose
 // callers further up has. Its retry would add an effect to whatever the caller did instead.
 func (m *Machine) isAbandoned(t *Task) bool {
-	for t.called() {
+	for t.IsChild() {
 		caller, ok := m.tasks.Get(t.Extras.Follows)
 		switch {
 		case !ok || caller.State == Succeeded:
 			return true
-		case caller.unfinished():
-			return caller.Steps().callOf(t.ID) == nil
-		case caller.outdated() && m.atLevel(feature.Cascades): // it cannot be retried (S28)
+		case caller.Unfinished():
+			return caller.Steps().FindCall(t.ID) == nil
+		case caller.IsReplaced() && m.atLevel(feature.Cascades): // it cannot be retried (S28)
 			return true
-		case caller.Steps().callOf(t.ID) == nil && !m.unhandled.of(caller.Steps())[t.ID]:
+		case caller.Steps().FindCall(t.ID) == nil && !m.unhandled.of(caller.Steps())[t.ID]:
 			return true
 		}
 		t = caller
@@ -99,7 +100,7 @@ type unhandledCalls struct {
 func (u *unhandledCalls) of(s *Steps) map[uint64]bool {
 	if u.steps != s {
 		u.steps, u.tasks = s, make(map[uint64]bool)
-		effects := s.effects()
+		effects := effectsOf(s)
 		for i := range s.Done {
 			if d := &s.Done[i]; d.Kind == StepCall && d.Error != "" && d.Fence == 0 && !effects.follow(s, i) {
 				u.tasks[d.Task] = true
@@ -111,7 +112,7 @@ func (u *unhandledCalls) of(s *Steps) map[uint64]bool {
 
 // failingSteps returns the steps that have failed and never succeeded, each with the position of its
 // last failure.
-func (s *Steps) failingSteps() map[string]int {
+func failingSteps(s *Steps) map[string]int {
 	last := make(map[string]int)
 	for i := range s.Done {
 		switch d := &s.Done[i]; d.Kind {
@@ -124,25 +125,9 @@ func (s *Steps) failingSteps() map[string]int {
 	return last
 }
 
-// act is when a handler began something.
-type act struct {
-	fence    uint64 // of its attempt; 0: not known, it was before level 4
-	at       int64
-	position int // in Steps.Done, if that says when it began; else -1
-}
-
-// actAt returns when the handler began the step at a position.
-func (s *Steps) actAt(i int) act {
-	d := &s.Done[i]
-	if d.Ends != nil && d.Ends.Fence != 0 {
-		return d.Ends.act()
-	}
-	return act{d.Fence, d.At, i}
-}
-
 // beganBefore returns the beginning of a step that was running while its attempt's last n failures were
 // recorded, or nil. By its position alone, the step would look like the handler's reaction to them.
-func (s *Steps) beganBefore(step *Step, n uint32) (began *Wait) {
+func beganBefore(s *Steps, step *Step, n uint32) (began *Wait) {
 	for i := len(s.Done) - 1; i >= 0 && n > 0; i-- {
 		if d := &s.Done[i]; d.Kind == StepFailure && d.Fence == step.Fence {
 			began = &Wait{StepKey: step.StepKey, Since: d.At - 1, Fence: step.Fence}
@@ -152,36 +137,22 @@ func (s *Steps) beganBefore(step *Step, n uint32) (began *Wait) {
 	return began
 }
 
-func (w *Wait) act() act { return act{w.Fence, w.Since, -1} }
-
-// follows reports whether the handler had seen the step at position i when it began a.
-func (a act) follows(s *Steps, i int) bool {
-	switch d := &s.Done[i]; {
-	case d.LastFence != 0:
-		return a.fence > d.LastFence
-	case a.position >= 0:
-		return a.position > i
-	default:
-		return a.at >= d.At
-	}
-}
-
 // effects are the latest of what a handler began that acts on the world: steps and calls.
 type effects struct {
-	byFence, byTime, byPosition act
+	byFence, byTime, byPosition record.Beginning
 }
 
-func (s *Steps) effects() effects {
-	none := act{position: -1}
+func effectsOf(s *Steps) effects {
+	none := record.Beginning{Position: -1}
 	e := effects{none, none, none}
-	note := func(a act) {
-		if a.fence > e.byFence.fence {
+	note := func(a record.Beginning) {
+		if a.Fence > e.byFence.Fence {
 			e.byFence = a
 		}
-		if a.position > e.byPosition.position {
+		if a.Position > e.byPosition.Position {
 			e.byPosition = a
 		}
-		if a.position < 0 && a.at > e.byTime.at {
+		if a.Position < 0 && a.At > e.byTime.At {
 			e.byTime = a
 		}
 	}
@@ -189,49 +160,21 @@ func (s *Steps) effects() effects {
 	for i := range s.Done {
 		switch d := &s.Done[i]; {
 		case d.Kind == StepCall:
-			note(s.actAt(i))
+			note(s.BeginningOf(i))
 		case (d.Kind == StepRun || d.Kind == StepFailure) && !tried[d.Name]:
 			tried[d.Name] = true
-			note(s.actAt(i))
+			note(s.BeginningOf(i))
 		}
 	}
 	for _, w := range s.Calls {
-		note(w.act())
+		note(w.Beginning())
 	}
 	return e
 }
 
 // follow reports whether an effect has followed the step at a position.
 func (e *effects) follow(s *Steps, i int) bool {
-	return e.byFence.follows(s, i) || e.byTime.follows(s, i) || e.byPosition.follows(s, i)
-}
-
-// Has reports whether a step or an open call has this name.
-func (s *Steps) Has(name string) bool {
-	return slices.ContainsFunc(s.Done, func(d Step) bool { return d.Name == name }) ||
-		slices.ContainsFunc(s.Calls, func(w *Wait) bool { return w.Name == name })
-}
-
-// Before returns the steps and the open calls without those of a name, and without all that the
-// handler began after it had seen the first of them. Other signals stay: the handler did not make them.
-// So does a restart: it has the handler's input, and has seen none of the signals that it carried over.
-func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
-	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name })
-	dropped := func(n string, a act) bool { return n == name || first >= 0 && a.follows(s, first) }
-	began := make(map[string]act) // the tries of a step stay or go together
-	for i, d := range s.Done {
-		a := s.actAt(i)
-		if d.Kind == StepRun || d.Kind == StepFailure || d.Kind == StepBackoff {
-			if _, tried := began[d.Name]; !tried {
-				began[d.Name] = a
-			}
-			a = began[d.Name]
-		}
-		if d.sent() && d.Name != name || d.Kind == StepRestart || !dropped(d.Name, a) {
-			done = append(done, d)
-		}
-	}
-	return done, slices.DeleteFunc(slices.Clone(s.Calls), func(w *Wait) bool { return dropped(w.Name, w.act()) })
+	return e.byFence.Follows(s, i) || e.byTime.Follows(s, i) || e.byPosition.Follows(s, i)
 }
 
 // restart ends an attempt whose handler begins anew with another input, and without its steps. The
@@ -247,7 +190,7 @@ func (m *Machine) restart(q *queueState, old *Task, digest uint64, c *fsmpb.Rest
 		switch {
 		case d.Kind == StepRestart:
 			receipts = append(receipts, d.RequestID...)
-		case !d.sent():
+		case !d.IsSignal():
 		case uint64(d.Index) >= received[d.Name]:
 			d.Ends = nil
 			done = append(done, d)
@@ -259,10 +202,10 @@ func (m *Machine) restart(q *queueState, old *Task, digest uint64, c *fsmpb.Rest
 	renumberSignals(done)
 	m.abandon(old.Steps().Calls)
 	t := *old
-	t.endAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
-	t.setResult(&noResultFields, "")
+	t.EndAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
+	t.SetResult(&record.NoResultFields, "")
 	t.Failures, t.Crashes, t.SoloCrashes = 0, 0, 0
-	t.rewrite(done, nil).Round++
+	t.ReplaceSteps(done, nil).Round++
 	q.classSteps(&t)
 	m.wait(q, old, &t, 0, CauseParked) // at the end of its queue, so that a loop starves nobody
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // submit adds all tasks of the command or none of them.
@@ -29,7 +30,7 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	}
 	from := &origin{items: r.IDs, maker: firstSet(c.Maker, nil, m.maker())}
 	if f := c.FanOut; f != nil && m.issued(f.Caller) { // like a child that is retried after its caller has gone on
-		from.follows, from.called, from.depth, from.fanOut = f.Caller, true, 1, fanOutOf(f.Group, f.Limit)
+		from.follows, from.called, from.depth, from.fanOut = f.Caller, true, 1, record.NewFanOut(f.Group, f.Limit)
 	}
 	m.createAll(specs, order, &r, from)
 	return r
@@ -152,7 +153,7 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 				r.Outcomes[i], whole = QueuesFull, QueuesFull
 			}
 		}
-		if b := blobsOf(spec); b != nil && !m.staysKnown(spec.GetRequestId()) && !m.callerMayName(b) {
+		if b := record.BlobsOfSpec(spec); b != nil && !m.staysKnown(spec.GetRequestId()) && !m.callerMayName(b) {
 			noBlob = true
 		}
 		if len(spec.GetAfter()) > 0 {
@@ -225,7 +226,7 @@ func (m *Machine) enter(id uint64, spec *fsmpb.TaskSpec, from *origin) {
 	}
 	t := m.build(id, spec, q, from)
 	t.Options = q.internOptions(m.optionsOf(spec, q.rec, from.maker))
-	m.keyExtras.add(t.Extras)
+	m.keyExtras.Add(t.Extras)
 	m.editQueue(q).submitted++
 	m.countUnnamed(q, 1, 0)
 	if q.rec.idleSince != 0 {
@@ -243,7 +244,7 @@ func (m *Machine) build(id uint64, spec *fsmpb.TaskSpec, q *queueState, from *or
 	}
 	t := &Task{
 		ID: id, Generation: 1,
-		Attempt: &noAttempt, ResultFields: &noResultFields,
+		Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields,
 		Payload: spec.GetPayload(), RequestID: spec.GetRequestId(),
 		SubmittedAt: at, EligibleAt: at,
 		Extras: m.newExtras(spec, q, from),
@@ -273,4 +274,25 @@ func firstSet[T any](own, queue *T, product T) T {
 		return *queue
 	}
 	return product
+}
+
+// optionsOf returns the options of a new task: from the spec, else from the queue, else the
+// defaults.
+func (m *Machine) optionsOf(spec *fsmpb.TaskSpec, q *queueRecord, maker uint64) Options {
+	d := q.settings
+	return Options{
+		Queue: q.name, Kind: spec.GetKind(), ContentType: spec.GetContentType(),
+		Priority:    firstSet(spec.Priority, d.Priority, 0),
+		Timeout:     max(firstSet(spec.Timeout, d.Timeout, DefaultTimeout), 1),
+		MaxAttempts: max(firstSet(spec.MaxAttempts, d.MaxAttempts, DefaultMaxAttempts), 1),
+		BackoffBase: firstSet(spec.BackoffBase, d.BackoffBase, DefaultBackoffBase),
+		BackoffMax:  firstSet(spec.BackoffMax, d.BackoffMax, DefaultBackoffMax),
+		Retain:      max(firstSet(spec.Retain, d.Retain, DefaultRetain), 0),
+		QueueRetain: spec.Retain == nil && m.atLevel(feature.DeadRetention),
+		Program:     spec.GetProgram(),
+		Maker:       maker,
+		HasBlobs:    record.InputBlobBytes(record.BlobsOfSpec(spec)) > 0,
+
+		CompleteOutput: spec.GetCompleteOutput(),
+	}
 }

@@ -147,7 +147,7 @@ func (m *Machine) changeOne(rec *sweepRecord, t *Task) bool {
 // sweepOne cancels one task of a sweep, unless it has ended or is gone.
 func (m *Machine) sweepOne(rec *sweepRecord, id uint64, t *Task) {
 	rec.left.Remove(id)
-	if t == nil || t.State.Terminal() || t.cancelling() || base.Mutated("W2") && t.State == Running {
+	if t == nil || t.State.Terminal() || t.Cancelling() || base.Mutated("W2") && t.State == Running {
 		m.budget--
 		rec.ended++
 		return

@@ -9,28 +9,18 @@ import (
 // so a key is free again in the very entry in which its task ends, for whatever reason, starts, or is
 // replaced by a newer one.
 
-// uniqueKey is the unique key that t holds now; "": none.
-func (t *Task) uniqueKey() string {
+// heldUniqueKey is the unique key that t holds now; "": none.
+func heldUniqueKey(t *Task) string {
 	x := t.Extras
-	if x == nil || x.UniqueKey == "" || !t.unfinished() || x.ReplacedBy != 0 || x.UntilStart && t.hasStarted() || base.Mutated("S20") && t.State == Running {
+	if x == nil || x.UniqueKey == "" || !t.Unfinished() || x.ReplacedBy != 0 || x.UntilStart && t.HasStarted() || base.Mutated("S20") && t.State == Running {
 		return ""
 	}
 	return x.UniqueKey
 }
 
-// hasStarted reports whether t has started in this generation; a broadcast starts when its
-// audience is fixed.
-func (t *Task) hasStarted() bool {
-	b := t.broadcast()
-	return t.Attempts > 0 || b != nil && b.Until != 0
-}
-
-// unfinished reports whether t is in the table and has not ended.
-func (t *Task) unfinished() bool { return t.State != 0 && !t.State.Terminal() }
-
 func (m *Machine) indexUnique(old, t *Task) {
 	m.indexVersion(old, t)
-	was, is := old.uniqueKey(), t.uniqueKey()
+	was, is := heldUniqueKey(old), heldUniqueKey(t)
 	switch {
 	case was == is:
 	case is != "":
@@ -54,7 +44,7 @@ func (m *Machine) TaskOfUniqueKey(key string) uint64 {
 // that is the key of its broadcast.
 func (m *Machine) KeyHolder(id uint64) *Task {
 	t, _ := m.Task(id)
-	if t != nil && t.target() != nil {
+	if t != nil && t.Target() != nil {
 		t = m.broadcastOfTarget(t)
 	}
 	if t == nil || m.uniqueKeyFree(t) {

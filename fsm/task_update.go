@@ -7,6 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // An update changes a waiting task, and a retry may change the generation that it starts. The task keeps
@@ -41,7 +42,7 @@ func (m *Machine) update(c *fsmpb.Update) Result {
 // updateTask changes a task, if it can be changed. When a parked task goes on is its handler's
 // decision: an earlier start would cut a sleep short, or find no signal.
 func (m *Machine) updateTask(t *Task, c *fsmpb.Change, mover uint64) Outcome {
-	if c == nil || !t.isWaiting() || !t.allows(c) || t.Steps().Parked && changesStart(c) {
+	if c == nil || !t.IsPending() || !allowsChange(t, c) || t.Steps().Parked && changesStart(c) {
 		return NotChangeable
 	}
 	if moves(t, c) {
@@ -57,10 +58,10 @@ func (m *Machine) updateTask(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 // in the queue that it was submitted to.
 const SealedType = "application/vnd.taskraft.sealed"
 
-// allows reports whether a task of this sort can take a change. The targets of a broadcast share its
+// allowsChange reports whether a task of this sort can take a change. The targets of a broadcast share its
 // options and its payload.
-func (t *Task) allows(c *fsmpb.Change) bool {
-	return t.broadcast() == nil && t.target() == nil && !(moves(t, c) && t.ContentType == SealedType)
+func allowsChange(t *Task, c *fsmpb.Change) bool {
+	return t.Broadcast() == nil && t.Target() == nil && !(moves(t, c) && t.ContentType == SealedType)
 }
 
 func changesStart(c *fsmpb.Change) bool { return c.Delay != nil || c.RunAt != 0 }
@@ -85,27 +86,27 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 	if t.State.Terminal() && c.MaxAttempts != nil {
 		t.Failures = min(t.Failures, max(*c.MaxAttempts, 1))
 	}
-	o.MaxAttempts = max(firstSet(c.MaxAttempts, nil, o.MaxAttempts), t.Failures+uint32(base.Bit(t.unfinished())), 1)
+	o.MaxAttempts = max(firstSet(c.MaxAttempts, nil, o.MaxAttempts), t.Failures+uint32(base.Bit(t.Unfinished())), 1)
 	if c.Payload != nil {
 		if input, _ := t.Input(); m.atLevel(feature.Revisions) && (!bytes.Equal(input, c.Payload) || t.InputBlob() != c.PayloadBlob) {
-			t.editExtras().Revision++
+			t.EditExtras().Revision++
 		}
 		if m.atLevel(feature.RestartPayloads) && !t.Steps().Parked {
-			t.setInput(c)
+			setInput(t, c)
 		}
 		if b := t.Blobs(); b.GetPayload() != c.PayloadBlob {
-			t.editExtras().Blobs = newBlobs(c.PayloadBlob, b.GetResult(), b.GetAttachments())
+			t.EditExtras().Blobs = record.NewBlobs(c.PayloadBlob, b.GetResult(), b.GetAttachments())
 		}
-		t.Payload, o.HasBlobs = c.Payload, t.needsBlobs()
+		t.Payload, o.HasBlobs = c.Payload, t.NeedsBlobs()
 		o.ContentType, o.Program = firstSet(c.ContentType, nil, o.ContentType), c.Program
 	}
 	t.Options = q.internOptions(o)
-	if t.unfinished() {
+	if t.Unfinished() {
 		m.exchange(old, t)
 	} else {
 		m.exchangeFinished(old, t)
 	}
-	starts := changesStart(c) && t.unfinished()
+	starts := changesStart(c) && t.Unfinished()
 	if starts {
 		t = m.reschedule(q, t, start)
 	}
@@ -114,7 +115,7 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 		m.editQueue(q).moved++
 		m.updateIdle(from)
 		m.updateIdle(q)
-		if t.concurrencyKey() != "" && t.unfinished() {
+		if t.ConcurrencyKey() != "" && t.Unfinished() {
 			m.renestTree(t)
 			m.reviewRoomBelow(t)
 		}

@@ -1,12 +1,12 @@
 package fsm
 
 import (
-	"iter"
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // A handler may wait for times, signals and called tasks. A wait is open from when an attempt starts
@@ -24,139 +24,22 @@ const (
 	searchedCalls = 16
 )
 
-// Wait is a step that a task waits for. Frozen.
-type Wait struct {
-	StepKey
-	Since int64
-	Until int64  // 0: no end
-	Task  uint64 // that was called
-
-	// From level 4 on.
-	Fence  uint64 // of the attempt that started it
-	Group  string // the calls of a group wake their task when all of them have ended
-	Limit  uint32 // so many calls of the group run at once; 0: all. See shareLimits
-	Resume bool   // the called task was still stopping when its caller was retried
-
-	InputDigest uint64 // level 6: of a call, as its worker has computed it
-}
-
-func (w *Wait) size() int {
-	if w.Fence == 0 {
-		return 0
-	}
-	return len(w.Name) + len(w.Group)
-}
-
-func (w *Wait) hash() base.Hash {
-	if w.Fence == 0 && !w.Resume {
-		return 0
-	}
-	return base.Hash(w.Fence ^ w.InputDigest).Word(uint64(w.Kind) | uint64(w.Index)<<8 | base.Bit(w.Resume)<<40).Word(w.Task).Word(uint64(w.Limit)).
-		Word(uint64(w.Since)).Word(uint64(w.Until)).Text(w.Name).Text(w.Group)
-}
-
-// Open yields the open waits: those for times and signals, then the calls.
-func (s *Steps) Open() iter.Seq[*Wait] {
-	return func(yield func(*Wait) bool) {
-		for _, list := range [...][]*Wait{s.Waits, s.Calls} {
-			for _, w := range list {
-				if !yield(w) {
-					return
-				}
-			}
-		}
-	}
-}
-
-// ParkedFor returns the first wait of a parked task, and nil for any other task. It is also nil if the
-// task waits only for room (task_deferral.go).
-func (s *Steps) ParkedFor() *Wait {
-	switch {
-	case !s.Parked, len(s.Waits)+len(s.Calls) == 0:
-		return nil
-	case len(s.Waits) > 0:
-		return s.Waits[0]
-	}
-	return s.Calls[0]
-}
-
-// listOf returns the list for the waits of a kind.
-func (s *Steps) listOf(kind StepKind) *[]*Wait {
-	if kind == StepCall {
-		return &s.Calls
-	}
-	return &s.Waits
-}
-
-// open adds waits.
-func (s *Steps) open(waits []*Wait) {
-	s.Waits, s.Calls = slices.Clip(s.Waits), slices.Clip(s.Calls)
-	for _, w := range waits {
-		list := s.listOf(w.Kind)
-		*list = append(*list, w)
-		s.bytes += w.size()
-		s.openHash += w.hash()
-	}
-}
-
-// close removes an open wait.
-func (s *Steps) close(w *Wait) {
-	list := s.listOf(w.Kind)
-	i := slices.Index(*list, w)
-	if i == 0 { // as most calls of a large fan-out are
-		*list = (*list)[1:]
-	} else {
-		*list = slices.Concat((*list)[:i], (*list)[i+1:])
-	}
-	s.bytes -= w.size()
-	s.openHash -= w.hash()
-}
-
-// waitFor returns an open wait, nil if there is none.
-func (s *Steps) waitFor(key StepKey) *Wait {
-	for _, w := range *s.listOf(key.Kind) {
-		if w.StepKey == key {
-			return w
-		}
-	}
-	return nil
-}
-
-// nextTimer returns the wait whose time ends first, nil if none has an end.
-func (s *Steps) nextTimer() (next *Wait) {
-	for _, w := range s.Waits {
-		if w.Until != 0 && (next == nil || w.Until < next.Until) {
-			next = w
-		}
-	}
-	return next
-}
-
-// due is when a tick must wake a parked task; 0: never.
-func (s *Steps) due() int64 {
-	at := base.Earliest(s.WakeAt, s.handler.replayAt)
-	if w := s.nextTimer(); w != nil {
-		return base.Earliest(w.Until, at)
-	}
-	return at
-}
-
 // arrive records a step from outside, and closes the wait for it, which may be nil.
 func (m *Machine) arrive(s *Steps, step Step, w *Wait) {
 	step.At = m.now
 	if w != nil {
-		s.close(w)
+		s.RemoveWait(w)
 	}
 	if m.atLevel(feature.Workflows) {
 		step.LastFence, step.Ends = m.lastFence, w
 	}
-	s.add(step)
+	s.Add(step)
 }
 
 // endTimers ends the waits whose time has passed, in the order of their times. No tick does that for
 // a task that is not parked, so this comes before any other arrival, which would overtake them.
 func (m *Machine) endTimers(s *Steps) {
-	for w := s.nextTimer(); w != nil && w.Until <= m.now; w = s.nextTimer() {
+	for w := s.NextTimer(); w != nil && w.Until <= m.now; w = s.NextTimer() {
 		step := Step{StepKey: w.StepKey}
 		if w.Kind == StepSignal {
 			step.Error = ErrorNotInTime
@@ -168,7 +51,7 @@ func (m *Machine) endTimers(s *Steps) {
 // editForArrival returns a copy of a task and its steps, ready for a step from outside.
 func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 	t := *old
-	s := t.editSteps()
+	s := t.EditSteps()
 	if m.atLevel(feature.Workflows) {
 		m.endTimers(s)
 	}
@@ -190,7 +73,7 @@ func (m *Machine) storeArrivals(old, t *Task) {
 // soon, its steps note when.
 func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 	s := t.Steps()
-	if len(s.Waits)+len(s.Calls) == 0 && t.deferral() == nil || s.WakeAt != 0 && s.WakeAt <= m.now {
+	if len(s.Waits)+len(s.Calls) == 0 && t.Deferral() == nil || s.WakeAt != 0 && s.WakeAt <= m.now {
 		return true
 	}
 	unfinished := "" // a group that has open calls
@@ -204,10 +87,10 @@ func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 			unfinished = w.Group
 		case w.Kind == StepCall && step.Error == "" && len(s.Calls) > manyCalls:
 			sent := s.Len()
-			if t.keeper() != nil {
+			if t.KeptAttempt() != nil {
 				sent = len(s.Calls)
 			}
-			if !s.handler.reserved && (s.WakeAt == 0 || t.keeper() != nil) {
+			if !s.Handler.Reserved && (s.WakeAt == 0 || t.KeptAttempt() != nil) {
 				s.WakeAt = base.Earliest(s.WakeAt, base.AddTime(m.now, wakeDelay*int64(sent)))
 			}
 		default:
@@ -220,8 +103,8 @@ func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 // wakeDue wakes a parked task whose time has come.
 func (m *Machine) wakeDue(old *Task) {
 	t := *old
-	m.endTimers(t.editSteps())
-	t.endDeferralDelay(m.now)
+	m.endTimers(t.EditSteps())
+	endDeferralDelay(&t, m.now)
 	m.storeArrivals(old, &t)
 }
 
@@ -247,7 +130,7 @@ func (m *Machine) newWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, 
 		}
 	} else {
 		for _, p := range start {
-			if d := s.find(m.waitKey(p)); d != nil {
+			if d := s.Find(m.waitKey(p)); d != nil {
 				mark(d.StepKey, done)
 			}
 		}
@@ -286,9 +169,9 @@ func (m *Machine) waitKey(p *fsmpb.Park) StepKey {
 // hasRoomForWaits reports whether a task may start these waits. There is always room for their steps.
 func (m *Machine) hasRoomForWaits(s *Steps, fresh []*fsmpb.Park) bool {
 	if !m.atLevel(feature.Workflows) {
-		return len(s.Done) < maxBasicSteps && s.bytes <= maxBasicStepBytes
+		return len(s.Done) < maxBasicSteps && s.Size() <= maxBasicStepBytes
 	}
-	waits, size := len(s.Waits), s.bytes
+	waits, size := len(s.Waits), s.Size()
 	for _, p := range fresh {
 		size += len(p.GetName()) + len(p.GetGroup())
 		if p.GetCall() == nil {
@@ -300,7 +183,7 @@ func (m *Machine) hasRoomForWaits(s *Steps, fresh []*fsmpb.Park) bool {
 
 // startWaits opens waits of t, a copy with steps of its own, for the attempt with this fence. The
 // called tasks get their ids; submitCalls creates them once t is stored.
-func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBegan act) []*Wait {
+func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBegan record.Beginning) []*Wait {
 	waits := make([]*Wait, len(fresh))
 	for i, p := range fresh {
 		w := &Wait{StepKey: m.waitKey(p), Since: m.now, InputDigest: p.GetInputDigest()}
@@ -314,7 +197,7 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBe
 		if m.atLevel(feature.Workflows) {
 			w.Fence, t.Failures = fence, 0
 			if w.Task != 0 {
-				w.Fence, w.Since = callsBegan.fence, callsBegan.at
+				w.Fence, w.Since = callsBegan.Fence, callsBegan.At
 			}
 			if w.Task != 0 && p.GetGroup() != "" {
 				w.Group, w.Limit = p.GetGroup(), p.GetLimit()
@@ -323,10 +206,10 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBe
 		waits[i] = w
 	}
 	if m.atLevel(feature.Cascades) {
-		t.Steps().joinGroups(waits, t.deferral() != nil)
+		joinGroups(t.Steps(), waits, t.Deferral() != nil)
 	}
 	shareLimits(t.Steps().Calls, waits)
-	t.Steps().open(waits)
+	t.Steps().AddWaits(waits)
 	return waits
 }
 
@@ -345,7 +228,7 @@ func (m *Machine) startWaitsBeside(old *Task, c *fsmpb.StepDone) Outcome {
 	if len(fresh) == 0 && !deferred {
 		return Duplicate
 	}
-	t.editSteps()
+	t.EditSteps()
 	waits := m.startWaits(&t, old.Fence, fresh, began)
 	m.put(q, old, &t)
 	m.submitCalls(q, &t, waits, fresh)
@@ -365,7 +248,7 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 		}
 	}
 	t := *old
-	s := t.editSteps()
+	s := t.EditSteps()
 	m.cancelWaits(s, old.Fence, c.GetCancel()) // first: a wait that is cancelled and started gets a new timer
 	fresh, arrived := m.newWaits(s, c.GetStart())
 	if !m.hasRoomForWaits(s, fresh) {
@@ -376,11 +259,11 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), began)
 	asked := m.suspendHandler(old, s, c)
 	arrived = arrived || (deferred && asksAgain(old, s))
-	t.endAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
-	t.setResult(&noResultFields, "")
+	t.EndAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
+	t.SetResult(&record.NoResultFields, "")
 	waits := m.startWaits(&t, old.Fence, fresh, began)
 	if !deferred {
-		t.clearDeferral()
+		t.ClearDeferral()
 	} else if m.mustNotWait(&t) { // since its calls were deferred
 		arrived = true
 	}
@@ -390,7 +273,7 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 		}
 		m.endTimers(s)
 		q.classSteps(&t)
-		arrived = arrived || m.shouldWake(&t, s.unseenBy(old.Fence))
+		arrived = arrived || m.shouldWake(&t, s.AddedSince(old.Fence))
 	}
 	if asked && !arrived {
 		m.yieldPlace(&t)
@@ -404,26 +287,17 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 	m.submitCalls(q, &t, waits, fresh)
 }
 
-// unseenBy returns the steps since the attempt with this fence began, its own included.
-func (s *Steps) unseenBy(fence uint64) []Step {
-	first := len(s.Done)
-	for first > 0 && max(s.Done[first-1].Fence, s.Done[first-1].LastFence) >= fence {
-		first--
-	}
-	return s.Done[first:]
-}
-
 // cancelWaits closes the waits that the attempt with this fence has given up. A call stays as a
 // failed step, so that no replay submits its task again.
 func (m *Machine) cancelWaits(s *Steps, fence uint64, cancel []*fsmpb.Park) {
 	for _, p := range cancel {
-		w := s.waitFor(m.waitKey(p))
+		w := s.FindWait(m.waitKey(p))
 		if w == nil {
 			continue
 		}
-		s.close(w)
+		s.RemoveWait(w)
 		if w.Kind == StepCall {
-			s.add(Step{StepKey: w.StepKey, Error: Cancelled.String() + ": " + ReasonCaller, At: m.now, Fence: fence, Task: w.Task, Ends: w})
+			s.Add(Step{StepKey: w.StepKey, Error: Cancelled.String() + ": " + ReasonCaller, At: m.now, Fence: fence, Task: w.Task, Ends: w})
 			m.abandon([]*Wait{w})
 			m.releaseNext(s, w)
 		}
@@ -431,7 +305,7 @@ func (m *Machine) cancelWaits(s *Steps, fence uint64, cancel []*fsmpb.Park) {
 }
 
 // searchedNames returns the names of the waits by which a search finds a task.
-func (s *Steps) searchedNames() (names []string) {
+func searchedNames(s *Steps) (names []string) {
 	if !s.Parked {
 		return nil
 	}

@@ -377,7 +377,7 @@ func TestCalledTasksInherit(t *testing.T) {
 	w.suspend(id, callOf("plain"), own, apart)
 	for i, want := range []string{"7 [{a 1} {b 1}] true", "0 [{a 1} {b 2}] true", "0 [] false"} {
 		child := w.task(id + 1 + uint64(i))
-		if got := fmt.Sprint(child.Priority, " ", child.labels(), " ", child.Extras.Trace != nil); got != want {
+		if got := fmt.Sprint(child.Priority, " ", child.Labels(), " ", child.Extras.Trace != nil); got != want {
 			t.Errorf("%s has %s, want %s", child.Kind, got, want)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // Worker is what the table knows about a worker id. A copy.
@@ -87,7 +88,7 @@ func (m *Machine) registerProcess(w *workerState, name, boot string) *workerStat
 // retire makes the table refuse a process of the worker from now on.
 func (w *workerRecord) retire(boot string) {
 	if !slices.Contains(w.retired, boot) {
-		w.retired = appendFrozen(w.retired, boot, MaxRetiredBoots)
+		w.retired = record.AppendCopy(w.retired, boot, MaxRetiredBoots)
 	}
 }
 

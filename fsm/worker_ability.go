@@ -6,6 +6,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // KindCommand is the kind of tasks whose payload names a program.
@@ -35,7 +36,7 @@ func abilityOf(rec *sessionRecord) *Ability {
 			a.refused = make(map[Class]bool, len(rec.Refused))
 		}
 		a.refused[class] = true
-		refused = append(refused, class.record())
+		refused = append(refused, class.Encode())
 	}
 	slices.Sort(refused)
 	a.key = fmt.Sprintf("%q %q %q %t %t", rec.Kinds, rec.Programs, refused, rec.Steps, rec.Blobs) // quoted: a kind may be empty
@@ -123,7 +124,7 @@ func sortedNames(names []string) []string {
 func (m *Machine) refuse(s *sessionState, class Class) {
 	if class.Steps, class.Blobs = false, false; s.ability.Runs(class) {
 		rec := m.editSession(s)
-		rec.Refused = appendFrozen(rec.Refused, class, MaxRefused)
+		rec.Refused = record.AppendCopy(rec.Refused, class, MaxRefused)
 		s.ability = abilityOf(rec)
 	}
 }

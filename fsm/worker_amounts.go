@@ -1,12 +1,11 @@
 package fsm
 
 import (
-	"cmp"
-	"encoding/binary"
 	"math"
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // A session may have amounts: cards, bytes of memory, licences. Each task takes what it needs of them
@@ -69,63 +68,9 @@ func (m *Machine) setMakesRoom(s *sessionState, to makingRoom) {
 	}
 }
 
-// Amount is how much of something a task needs, or a session has.
-type Amount struct {
-	Name string
-	N    uint64
-}
-
-func (a Amount) compare(b Amount) int {
-	return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.N, b.N))
-}
-
-// amountsOf returns amounts in canonical form: sorted, without duplicates and without zeros.
-func amountsOf(in []*fsmpb.Amount) []Amount {
-	if len(in) == 0 {
-		return nil
-	}
-	out := make([]Amount, 0, len(in))
-	for _, a := range in {
-		if a.GetAmount() > 0 {
-			out = append(out, Amount{a.GetName(), a.GetAmount()})
-		}
-	}
-	slices.SortFunc(out, Amount.compare)
-	return slices.CompactFunc(out, func(a, b Amount) bool { return a.Name == b.Name })
-}
-
-func recordOfAmounts(in []Amount) (out []*fsmpb.Amount) {
-	for _, a := range in {
-		out = append(out, &fsmpb.Amount{Name: a.Name, Amount: a.N})
-	}
-	return out
-}
-
-// poolName returns a string that is unique for labels and needs; "" if there are none.
-func poolName(labels []Label, needs []Amount) string {
-	var b []byte
-	if len(needs) > 0 {
-		b = append(b, 0x80, 0, byte(len(needs))) // no length of a label is written like that
-	}
-	for _, a := range needs {
-		b = binary.AppendUvarint(b, uint64(len(a.Name)))
-		b = binary.AppendUvarint(append(b, a.Name...), a.N)
-	}
-	for _, label := range labels {
-		b = label.append(b)
-	}
-	return string(b)
-}
-
 // HasAmounts reports whether the session's process has said that it has this.
-func (s *Session) HasAmounts(has []*fsmpb.Amount) bool { return slices.Equal(s.Has, amountsOf(has)) }
-
-// needs returns what t takes of its session's amounts; nil for most tasks.
-func (t *Task) needs() []Amount {
-	if t.Extras.Plain() {
-		return nil
-	}
-	return t.Extras.Needs
+func (s *Session) HasAmounts(has []*fsmpb.Amount) bool {
+	return slices.Equal(s.Has, record.AmountsFromProto(has))
 }
 
 // setAmounts sets what a session has, and counts again what its attempts take.
@@ -137,7 +82,7 @@ func (m *Machine) setAmounts(s *sessionState, has []Amount) {
 	s.taken = make([]uint64, len(has))
 	for _, id := range s.held.Tasks() {
 		t, _ := m.tasks.Get(id)
-		s.take(t.needs())
+		s.take(t.Needs())
 	}
 }
 
@@ -154,8 +99,8 @@ func (m *Machine) setStuck(s *sessionState, fences []uint64) {
 	var keeps []StuckNeeds
 	for _, fence := range fences {
 		if id, held := s.held.Get(fence); held {
-			if t, _ := m.tasks.Get(id); len(t.needs()) > 0 {
-				keeps = append(keeps, StuckNeeds{fence, t.needs(), t.gpus()})
+			if t, _ := m.tasks.Get(id); len(t.Needs()) > 0 {
+				keeps = append(keeps, StuckNeeds{fence, t.Needs(), t.GPUs()})
 			}
 		} else if i := slices.IndexFunc(s.rec.Keeps, func(k StuckNeeds) bool { return k.Fence == fence }); i >= 0 {
 			keeps = append(keeps, s.rec.Keeps[i])

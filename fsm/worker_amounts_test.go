@@ -1,12 +1,12 @@
 package fsm
 
 import (
-	"math"
 	"slices"
 	"strconv"
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // checkAmounts: what a session's attempts take is what they need, and no more than it has (S9).
@@ -15,7 +15,7 @@ func checkAmounts(tb reporter, m *Machine) {
 	for s := range m.Sessions() {
 		taken := make(map[string]uint64)
 		for t := range m.Held(s.ID) {
-			for _, need := range t.needs() {
+			for _, need := range t.Needs() {
 				taken[need.Name] += need.N
 			}
 		}
@@ -40,34 +40,9 @@ func checkAmounts(tb reporter, m *Machine) {
 
 func TestAmountsOf(t *testing.T) {
 	in := []*fsmpb.Amount{{Name: "mem", Amount: 8}, {Name: "disk"}, {Name: "gpu", Amount: 2}, {Name: "mem", Amount: 9}}
-	want := []Amount{{"gpu", 2}, {"mem", 8}}
-	if got := amountsOf(in); !slices.Equal(got, want) {
+	want := []Amount{{Name: "gpu", N: 2}, {Name: "mem", N: 8}}
+	if got := record.AmountsFromProto(in); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v: sorted, each name once, no zeros", got, want)
-	}
-}
-
-// TestPoolNames: different labels and needs never share a pool.
-func TestPoolNames(t *testing.T) {
-	seen := make(map[string]int)
-	for i, of := range []struct {
-		require []Label
-		needs   []Amount
-	}{
-		{nil, nil},
-		{[]Label{{"a", "1"}}, nil},
-		{nil, []Amount{{"a", 1}}},
-		{nil, []Amount{{"a", 2}}},
-		{nil, []Amount{{"a", 1}, {"b", 1}}},
-		{[]Label{{"b", "1"}}, []Amount{{"a", 1}}},
-		{[]Label{{"", ""}}, nil},
-		{[]Label{{"", ""}}, []Amount{{"a", 1}}},
-		{nil, []Amount{{"a", math.MaxUint64}}},
-	} {
-		name := poolName(of.require, of.needs)
-		if other, ok := seen[name]; ok {
-			t.Errorf("cases %d and %d share pool %q", other, i, name)
-		}
-		seen[name] = i
 	}
 }
 

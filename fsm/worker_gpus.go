@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"math/bits"
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
@@ -17,47 +16,29 @@ const (
 	MaxGPUs = 64
 )
 
-// GPUs is a set of a session's GPUs: bit i stands for number i.
-type GPUs uint64
-
-// Numbers returns the GPUs of the set in ascending order; nil if it is empty.
-func (g GPUs) Numbers() (out []uint32) {
-	for ; g != 0; g &= g - 1 {
-		out = append(out, uint32(bits.TrailingZeros64(uint64(g))))
-	}
-	return out
-}
-
-func (t *Task) gpus() GPUs {
-	if t.Extras.Plain() {
-		return 0
-	}
-	return t.Extras.GPUs
-}
-
 // giveGPUs gives t, a copy that is about to start in the session, the lowest free numbers. There are
 // enough, because its needs fit.
 func (m *Machine) giveGPUs(s *sessionState, t *Task) {
-	i := slices.IndexFunc(t.needs(), func(a Amount) bool { return a.Name == GPU })
+	i := slices.IndexFunc(t.Needs(), func(a Amount) bool { return a.Name == GPU })
 	if i < 0 || !m.atLevel(feature.GPUs) {
 		return
 	}
 	var given GPUs
 	if s.rec.Has[s.indexOfAmount(GPU)].N <= MaxGPUs {
 		free := ^m.gpusInUse(s)
-		for range t.needs()[i].N {
+		for range t.Needs()[i].N {
 			given |= free & -free
 			free &= free - 1
 		}
 	}
-	t.editExtras().GPUs = given
+	t.EditExtras().GPUs = given
 }
 
 // gpusInUse returns the GPUs of the session's attempts, and of its handlers that do not return.
 func (m *Machine) gpusInUse(s *sessionState) (used GPUs) {
 	for _, id := range s.held.All() {
 		t, _ := m.tasks.Get(id)
-		used |= t.gpus()
+		used |= t.GPUs()
 	}
 	for _, k := range s.rec.Keeps {
 		used |= k.GPUs
@@ -67,5 +48,5 @@ func (m *Machine) gpusInUse(s *sessionState) (used GPUs) {
 
 // mayRestore reports whether the session still has what a lost attempt was given.
 func (m *Machine) mayRestore(s *sessionState, t *Task) bool {
-	return s.fitting(t.needs(), 1) > 0 && (t.gpus() == 0 || t.gpus()&m.gpusInUse(s) == 0)
+	return s.fitting(t.Needs(), 1) > 0 && (t.GPUs() == 0 || t.GPUs()&m.gpusInUse(s) == 0)
 }

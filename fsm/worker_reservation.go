@@ -34,29 +34,29 @@ func (m *Machine) reservationOf(s *sessionState) reservation {
 		return reservation{}
 	}
 	t, ok := m.tasks.Get(s.rec.RoomFor)
-	if !ok || t.State != Ready || t.runsAlone() || len(t.needs()) == 0 || !s.canHold(t.needs()) || !s.hasLabels(t.Extras.Require) {
+	if !ok || t.State != Ready || runsAlone(t) || len(t.Needs()) == 0 || !s.canHold(t.Needs()) || !s.hasLabels(t.Extras.Require) {
 		return reservation{}
 	}
 	q := m.queueStates[t.Queue]
 	i := slices.IndexFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == t.Queue })
-	if i < 0 || q.rec.paused || !s.ability.Runs(t.class()) || q.passesOver(s, t.avoidance(), t.Extras.Require, t.needs()) {
+	if i < 0 || q.rec.paused || !s.ability.Runs(t.Class()) || q.passesOver(s, avoidanceOf(t), t.Extras.Require, t.Needs()) {
 		return reservation{}
 	}
-	if p := q.pools[t.poolKey()]; p != nil {
+	if p := q.pools[poolKey(t)]; p != nil {
 		if first, _ := m.firstFor(s, q, p); first.ID != 0 {
-			return reservation{candidate{q, first, i}, t.needs(), false}
+			return reservation{candidate{q, first, i}, t.Needs(), false}
 		}
 	}
 	// The session stays idle only for a key that it will be the first to see open.
-	if key := t.concurrencyKey(); key != "" && (q.keyOpensAt(key) > m.now || m.holdsKey(s, t.Queue, key)) {
-		return reservation{candidate{q, readyAt(t), i}, t.needs(), true}
+	if key := t.ConcurrencyKey(); key != "" && (q.keyOpensAt(key) > m.now || m.holdsKey(s, t.Queue, key)) {
+		return reservation{candidate{q, readyAt(t), i}, t.Needs(), true}
 	}
 	return reservation{}
 }
 
 func (m *Machine) holdsKey(s *sessionState, queue, key string) bool {
 	for _, id := range s.held.All() {
-		if t, _ := m.tasks.Get(id); t.Queue == queue && t.concurrencyKey() == key {
+		if t, _ := m.tasks.Get(id); t.Queue == queue && t.ConcurrencyKey() == key {
 			return true
 		}
 	}
@@ -74,7 +74,7 @@ func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservat
 		}
 		t, _ := m.tasks.Get(h.large.ID)
 		// Under a limit, the task may never be able to start at a moment when a smaller one fits.
-		contested, first := h.queue.limitsStarts() || t.concurrencyKey() != "", true
+		contested, first := h.queue.limitsStarts() || t.ConcurrencyKey() != "", true
 		for j := range heads {
 			if small := (candidate{heads[j].queue, heads[j].fits, heads[j].index}); small.task.ID != 0 {
 				contested = true
@@ -82,7 +82,7 @@ func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservat
 			}
 		}
 		if contested && first && m.makesRoomSooner(s, t) {
-			r = reservation{large, t.needs(), false}
+			r = reservation{large, t.Needs(), false}
 		}
 	}
 	return r
@@ -100,11 +100,11 @@ func (m *Machine) makesRoomSooner(s *sessionState, t *Task) bool {
 	m.makingRoom.Scan(func(_ uint64, o *sessionState) bool {
 		if o != s && o.rec.RoomFor == t.ID && m.reservationOf(o).queue != nil {
 			others++
-			soonest = base.Earliest(soonest, m.timeToRoom(o, t.needs()))
+			soonest = base.Earliest(soonest, m.timeToRoom(o, t.Needs()))
 		}
 		return true
 	})
-	return others == 0 || m.timeToRoom(s, t.needs()) < soonest>>others
+	return others == 0 || m.timeToRoom(s, t.Needs()) < soonest>>others
 }
 
 // timeToRoom estimates how long it takes until needs fit into the session. An attempt is assumed to run
@@ -112,7 +112,7 @@ func (m *Machine) makesRoomSooner(s *sessionState, t *Task) bool {
 func (m *Machine) timeToRoom(s *sessionState, needs []Amount) int64 {
 	var running []*Task
 	for _, id := range s.held.All() {
-		if t, _ := m.tasks.Get(id); len(t.needs()) > 0 {
+		if t, _ := m.tasks.Get(id); len(t.Needs()) > 0 {
 			running = append(running, t)
 		}
 	}
@@ -124,7 +124,7 @@ func (m *Machine) timeToRoom(s *sessionState, needs []Amount) int64 {
 		if later.fitting(needs, 1) > 0 {
 			break
 		}
-		later.giveBack(t.needs())
+		later.giveBack(t.Needs())
 		wait = max(wait, left(t))
 	}
 	return wait

@@ -7,6 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
@@ -177,7 +178,7 @@ func (m *Machine) attach(s *sessionState, c *fsmpb.OpenSession) Result {
 	m.setStuck(s, c.GetStuck())
 	s.indexLabels()
 	m.setAbility(s, c)
-	m.setAmounts(s, amountsOf(c.GetHas()))
+	m.setAmounts(s, record.AmountsFromProto(c.GetHas()))
 	m.setSessionQueues(s, c.GetQueues())
 	if m.joinableBroadcasts.Len() > 0 {
 		m.joinLate(s)
@@ -279,7 +280,7 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 func (s *sessionState) indexLabels() {
 	s.labelKeys = nil
 	for _, key := range slices.Sorted(maps.Keys(s.rec.Labels)) {
-		s.labelKeys = append(s.labelKeys, string(Label{key, s.rec.Labels[key]}.append(nil)))
+		s.labelKeys = append(s.labelKeys, string(Label{Key: key, Value: s.rec.Labels[key]}.Append(nil)))
 	}
 }
 

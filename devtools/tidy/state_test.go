@@ -12,8 +12,8 @@ import (
 // noTransition lists the functions outside fsm/lifecycle.go that set Task.State without moving a
 // stored task to another state.
 var noTransition = map[string]string{
-	"fsm/snapshot_record.go taskOf":    "decodes a task from a snapshot",
-	"fsm/table_tasks.go decode":        "unpacks a task",
+	"fsm/internal/record/snapshot.go FromProto":    "decodes a task from a snapshot",
+	"fsm/internal/record/packing.go Unpack":        "unpacks a task",
 	"fsm/snapshot_local_v2.go spilled": "decodes a ready task from a snapshot",
 	"fsm/snapshot_local_v2.go task":    "decodes a succeeded task from a snapshot",
 	"fsm/queue_pool.go unindexReady":   "removes a temporary copy from the ready index",
@@ -26,7 +26,7 @@ func TestStateChangesInOneFile(t *testing.T) {
 	tree := loaded(t)
 	used := make(map[string]bool)
 	for _, p := range tree.pkgs {
-		if p.path != "fsm" {
+		if p.path != "fsm" && p.path != "fsm/internal/record" {
 			continue
 		}
 		state := stateField(p.types)

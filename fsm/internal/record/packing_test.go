@@ -1,8 +1,10 @@
-package fsm
+package record
 
 import (
 	"reflect"
 	"testing"
+
+	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // fill gives v a value that is not zero.
@@ -36,14 +38,14 @@ func TestPackingKeepsEachField(t *testing.T) {
 	for _, part := range []func(*Task) any{
 		func(x *Task) any { return x },
 		func(x *Task) any { return x.Options },
-		func(x *Task) any { return x.editResultFields() },
-		func(x *Task) any { return x.editExtras() },
+		func(x *Task) any { return x.EditResultFields() },
+		func(x *Task) any { return x.EditExtras() },
 	} {
-		for f := range reflect.TypeOf(part(&Task{Options: new(Options), ResultFields: &noResultFields})).Elem().Fields() {
+		for f := range reflect.TypeOf(part(&Task{Options: new(Options), ResultFields: &NoResultFields})).Elem().Fields() {
 			if !f.IsExported() || f.Anonymous || f.Name == "Extras" {
 				continue
 			}
-			task := &Task{ID: 1, State: Ready, Options: new(Options), Attempt: &noAttempt, ResultFields: &noResultFields}
+			task := &Task{ID: 1, State: Ready, Options: new(Options), Attempt: &NoAttempt, ResultFields: &NoResultFields}
 			field := reflect.ValueOf(part(task)).Elem().FieldByIndex(f.Index)
 			switch f.Name {
 			case "OnSuccess", "OnDead", "Broadcast", "Target", "Steps", "Deferral": // as a snapshot has them
@@ -58,10 +60,10 @@ func TestPackingKeepsEachField(t *testing.T) {
 				continue
 			}
 			fill(field)
-			m := New()
-			m.tasks.Set(task.ID, task)
-			packAll(m)
-			if got, _ := m.tasks.Get(task.ID); got == task || !reflect.DeepEqual(reflect.ValueOf(part(got)).Elem().FieldByIndex(f.Index).Interface(), field.Interface()) {
+			var w packed.HeadWriter
+			new(Packer).AppendHead(&w, task)
+			got := new(Unpacker).Unpack(task.ID, w.Buf, task.Payload, nil)
+			if got == nil || task.MemorySize() == 0 || !reflect.DeepEqual(reflect.ValueOf(part(got)).Elem().FieldByIndex(f.Index).Interface(), field.Interface()) {
 				t.Errorf("%s is not packed", f.Name)
 			}
 		}

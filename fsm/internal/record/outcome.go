@@ -1,7 +1,9 @@
-package fsm
+package record
 
-// Outcome is the closed set of answers of the state machine. It is never a Go
-// error: a refusal is a result like any other.
+import "github.com/taskraft/taskraft/fsm/internal/base"
+
+// Outcome is the state machine's answer to a command, or to one of its items. A rejection is an outcome, and never a Go
+// error. It is defined here because tasks store the outcomes of rejected reports.
 type Outcome uint8
 
 // The outcomes. Their numbers stand in snapshots and in remembered calls:
@@ -100,5 +102,25 @@ const (
 	BlobsFull // open blob: there is no room
 )
 
-// lastOutcome is the newest number that this binary knows.
-const lastOutcome = BlobsFull
+// LastOutcome is the highest Outcome that this version knows.
+const LastOutcome = BlobsFull
+
+var outcomeNames = [...]string{
+	"NONE", "ACCEPTED", "DUPLICATE", "CONFLICT", "STALE_TIMED_OUT", "STALE_REASSIGNED",
+	"ALREADY_TERMINAL", "TASK_CANCELLED", "FORGOTTEN", "UNKNOWN_TASK",
+	"EXISTING", "REQUEST_ID_CONFLICT", "REQUEST_IDS_FULL", "QUEUES_FULL", "CALL_FORGOTTEN", "CALLS_FULL",
+	"NO_SESSION", "WORKER_ID_IN_USE", "BOOT_REPLACED", "NOT_TERMINAL", "NO_QUEUE", "LEVEL_REFUSED",
+	"NO_PARENT", "DEPENDENCY_CYCLE", "NO_BATCH", "BATCH_FULL", "BATCHES_FULL", "STAGING_FULL", "RETRIES_FULL",
+	"NO_SCHEDULE", "SCHEDULE_EXISTS", "SCHEDULES_FULL", "SCHEDULE_BUSY", "FIRE_STALE", "FIRE_REFUSED",
+	"QUEUE_FULL", "UNIQUE_KEY_TAKEN", "TASK_AWAITED", "BATCH_UNFINISHED", "SWEEPS_FULL", "NO_SWEEP",
+	"NO_WORKER", "WORKER_BUSY", "PUSHES_FULL", "QUEUE_IN_USE", "PARENT_FAILED",
+	"TOKEN_CHANGED", "KEY_TAKEN", "OTHER_TOKEN", "NO_TOKEN", "TOKEN_EXISTS", "TOKENS_FULL",
+	"STEPS_FULL", "NO_HANDLER", "NOT_WAITING", "REPLACED", "TOO_LATE", "AGEING_SHARED", "WEIGHTS_FULL",
+	"CALL_REUSED", "NOT_PERMITTED", "NO_STEP", "ABANDONED",
+	"OUTDATED", "NOT_CHANGEABLE", "ORDERED_PER_KEY",
+	"DEFERRED", "CALLBACK_QUEUE_FULL", "UNTRUSTED_STEPS", "UNTRUSTED_SIGNAL", "BACKLOG_TOO_LARGE", "SIGNAL_PENDING",
+	"NO_ISSUER", "ISSUER_CHANGED", "ISSUERS_FULL", "NO_BLOB", "BLOBS_FULL",
+}
+
+// String returns the outcome's name, as in "STALE_TIMED_OUT".
+func (o Outcome) String() string { return base.EnumName(outcomeNames[:], int(o)) }

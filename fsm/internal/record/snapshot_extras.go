@@ -1,4 +1,4 @@
-package fsm
+package record
 
 import (
 	"slices"
@@ -6,19 +6,20 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// record returns the fields of a task's record that x makes up.
-func (x *TaskExtras) record() *fsmpb.TaskRecord {
+// toProto returns a TaskRecord with only the fields of x, except for the steps.
+func (x *TaskExtras) toProto() *fsmpb.TaskRecord {
 	r := &fsmpb.TaskRecord{
 		ConcurrencyKey: x.ConcurrencyKey, UniqueKey: x.UniqueKey, UniqueUntilStart: x.UntilStart,
 		Schedule: x.Schedule, FireTime: x.FireTime,
 		Batch: x.Batch, AfterRun: x.AfterRun, Waiting: x.Waiting, Follows: x.Follows, FollowsBatch: x.FollowsBatch,
-		OnSuccess: x.OnSuccess, OnDead: x.OnDead, Needs: recordOfAmounts(x.Needs), Gpus: uint64(x.GPUs),
+		OnSuccess: x.OnSuccess, OnDead: x.OnDead, Needs: AmountsToProto(x.Needs), Gpus: uint64(x.GPUs),
 		TimeLimit: x.TimeLimit, TimeLimitAt: x.TimeLimitAt, BatchFirst: x.BatchFirst, BatchTotal: x.BatchTotal,
 		FollowUpBytes: x.FollowUpBytes, Called: x.Called, ReadsInputs: x.ReadsInputs, Nested: x.Nested, ReplacedBy: x.ReplacedBy,
 		Revision: x.Revision, Depth: x.Depth, Deferral: x.Deferral, CancelSignal: x.CancelSignal, Avoids: x.Avoids, Blobs: x.Blobs,
 	}
 	if f := x.FanOut; f != nil {
-		r.FanOut, r.FanOutLimit = f.Group, f.Limit
+		r.FanOut = f.Group
+		r.FanOutLimit = f.Limit
 	}
 	for _, label := range x.Require {
 		r.Require = append(r.Require, &fsmpb.Label{Key: label.Key, Value: label.Value})
@@ -27,7 +28,8 @@ func (x *TaskExtras) record() *fsmpb.TaskRecord {
 		r.Labels = append(r.Labels, &fsmpb.Label{Key: label.Key, Value: label.Value})
 	}
 	if x.Trace != nil {
-		r.Traceparent, r.Tracestate = x.Trace.Parent, x.Trace.State
+		r.Traceparent = x.Trace.Parent
+		r.Tracestate = x.Trace.State
 	}
 	for _, p := range x.After {
 		r.After = append(r.After, p.Task)
@@ -45,45 +47,34 @@ func (x *TaskExtras) record() *fsmpb.TaskRecord {
 		})
 	}
 	if x.Broadcast != nil {
-		r.Broadcast = x.Broadcast.record()
+		r.Broadcast = x.Broadcast.toProto()
 	}
 	if x.Target != nil {
-		r.Target = x.Target.record()
+		r.Target = x.Target.toProto()
 	}
 	return r
 }
 
-// extrasOf is extrasIn for a task of the queue: nil if it has none.
-func (q *queueState) extrasOf(r *fsmpb.TaskRecord) *TaskExtras {
-	if isPlain(r) && len(r.Labels)+len(r.Traceparent) == 0 {
-		if x, ok := q.m.keyExtras.of(r.ConcurrencyKey); ok {
-			return x
-		}
-	}
-	x := q.internExtras(extrasIn(r))
-	q.m.keyExtras.add(x)
-	return x
-}
-
-// isPlain reports whether a record has no rare extras. Those that it does not look at come only with others.
-func isPlain(r *fsmpb.TaskRecord) bool {
+// IsPlainProto reports whether a task in a snapshot has no rare extras. The fields that it does not test are only set
+// together with others.
+func IsPlainProto(r *fsmpb.TaskRecord) bool {
 	return r.Batch|r.Follows|r.FollowsBatch == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil &&
 		r.TimeLimit == 0 && r.FollowUpBytes == 0 && r.Revision == 0 && r.Deferral == nil && r.Blobs == nil && !hasSteps(r) &&
 		len(r.Avoids)+len(r.Require)+len(r.Needs)+len(r.After)+len(r.OnSuccess)+len(r.OnDead)+len(r.Superseded) == 0
 }
 
-// extrasIn is the inverse of record. It shares no memory with other tasks.
-func extrasIn(r *fsmpb.TaskRecord) *TaskExtras {
-	x := &TaskExtras{ConcurrencyKey: r.ConcurrencyKey, Labels: labelsOf(r.Labels), Trace: traceOf(r.Traceparent, r.Tracestate)}
+// ExtrasFromProto returns the extras of a task in a snapshot, with its steps. They share no memory with other tasks.
+func ExtrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
+	x := &TaskExtras{ConcurrencyKey: r.ConcurrencyKey, Labels: LabelsFromProto(r.Labels), Trace: newTrace(r.Traceparent, r.Tracestate)}
 	x.RareExtras = &RareExtras{
-		Require: labelsOf(r.Require), Needs: amountsOf(r.Needs), UniqueKey: r.UniqueKey, UntilStart: r.UniqueUntilStart, GPUs: GPUs(r.Gpus),
+		Require: LabelsFromProto(r.Require), Needs: AmountsFromProto(r.Needs), UniqueKey: r.UniqueKey, UntilStart: r.UniqueUntilStart, GPUs: GPUs(r.Gpus),
 		Schedule: r.Schedule, FireTime: r.FireTime,
 		Batch: r.Batch, AfterRun: r.AfterRun, Waiting: r.Waiting, Follows: r.Follows, FollowsBatch: r.FollowsBatch,
-		OnSuccess: r.OnSuccess, OnDead: r.OnDead, Broadcast: broadcastIn(r.Broadcast), Target: targetIn(r.Target),
-		Steps: stepsOf(r), Blobs: r.Blobs,
+		OnSuccess: r.OnSuccess, OnDead: r.OnDead, Broadcast: broadcastFromProto(r.Broadcast), Target: targetFromProto(r.Target),
+		Steps: stepsFromProto(r), Blobs: r.Blobs,
 		TimeLimit: r.TimeLimit, TimeLimitAt: r.TimeLimitAt, BatchFirst: r.BatchFirst, BatchTotal: r.BatchTotal,
 		FollowUpBytes: r.FollowUpBytes, Called: r.Called, ReadsInputs: r.ReadsInputs, Nested: r.Nested, ReplacedBy: r.ReplacedBy,
-		Revision: r.Revision, Depth: r.Depth, FanOut: fanOutOf(r.FanOut, r.FanOutLimit), Deferral: r.Deferral, CancelSignal: r.CancelSignal, Avoids: slices.Clone(r.Avoids),
+		Revision: r.Revision, Depth: r.Depth, FanOut: NewFanOut(r.FanOut, r.FanOutLimit), Deferral: r.Deferral, CancelSignal: r.CancelSignal, Avoids: slices.Clone(r.Avoids),
 	}
 	for i, id := range r.After {
 		p := Parent{id, 1}
@@ -98,8 +89,9 @@ func extrasIn(r *fsmpb.TaskRecord) *TaskExtras {
 			Result: s.Result, Truncated: s.Truncated, At: s.At,
 		})
 	}
-	if x.pool = poolName(x.Require, x.Needs); x.isEmpty() {
-		x.RareExtras = &noRareExtras
+	x.pool = poolName(x.Require, x.Needs)
+	if x.isEmpty() {
+		x.RareExtras = &NoRareExtras
 	}
 	return x
 }

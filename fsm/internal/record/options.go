@@ -1,20 +1,20 @@
-package fsm
+package record
 
 import (
 	"slices"
 
-	protowire "google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/internal/codec/protofast"
 )
 
-// A new option that tasks keep is added in this file. TestEveryOptionIsKept finds an omission.
+// A new option that tasks keep is added in this file, and in Machine.optionsOf of package fsm. TestEveryOptionIsKept and
+// TestEveryOptionIsSubmitted find an omission.
 
-// Options are the options of a task that the submitter set, or else the queue. A task whose
-// options are changed gets other Options, by Machine.exchange.
+// Options are the settings of a task, from its submit or else from its queue. Tasks share them, so a change replaces
+// the whole struct.
 type Options struct {
 	Queue       string
 	Kind        string
@@ -27,44 +27,30 @@ type Options struct {
 	Retain      int64
 	Program     string // of the kind "command"; empty: not known
 	Maker       uint64 // the number of the token with which it was submitted; 0: none
-	QueueRetain bool   // its submitter named no Retain: as a dead letter it is kept as long as its queue says; never before level 3
-	HasSteps    bool   // other than signals
-	HasBlobs    bool   // that its worker needs. Transitions change no other options than these two
+	QueueRetain bool   // from level 3: the submit set no Retain, so the queue's retention for dead letters applies
+	HasSteps    bool   // the task has recorded steps other than signals
+	HasBlobs    bool   // its worker must download blobs. Transitions change only this option and HasSteps
 
 	CompleteOutput bool // its workers are told to lose none of its output; never before level 4
 }
 
-// optionsOf returns the options of a new task: from the spec, else from the queue, else the
-// defaults.
-func (m *Machine) optionsOf(spec *fsmpb.TaskSpec, q *queueRecord, maker uint64) Options {
-	d := q.settings
-	return Options{
-		Queue: q.name, Kind: spec.GetKind(), ContentType: spec.GetContentType(),
-		Priority:    firstSet(spec.Priority, d.Priority, 0),
-		Timeout:     max(firstSet(spec.Timeout, d.Timeout, DefaultTimeout), 1),
-		MaxAttempts: max(firstSet(spec.MaxAttempts, d.MaxAttempts, DefaultMaxAttempts), 1),
-		BackoffBase: firstSet(spec.BackoffBase, d.BackoffBase, DefaultBackoffBase),
-		BackoffMax:  firstSet(spec.BackoffMax, d.BackoffMax, DefaultBackoffMax),
-		Retain:      max(firstSet(spec.Retain, d.Retain, DefaultRetain), 0),
-		QueueRetain: spec.Retain == nil && m.atLevel(feature.DeadRetention),
-		Program:     spec.GetProgram(),
-		Maker:       maker,
-		HasBlobs:    inputBytes(blobsOf(spec)) > 0,
-
-		CompleteOutput: spec.GetCompleteOutput(),
-	}
-}
-
 // Describe writes the options into a spec, which then refers to them and must not be changed.
 func (o *Options) Describe(s *fsmpb.TaskSpec) {
-	s.Queue, s.Kind, s.ContentType, s.Program = o.Queue, o.Kind, o.ContentType, o.Program
-	s.Priority, s.MaxAttempts, s.Timeout, s.Retain = &o.Priority, &o.MaxAttempts, &o.Timeout, &o.Retain
-	s.BackoffBase, s.BackoffMax = &o.BackoffBase, &o.BackoffMax
+	s.Queue = o.Queue
+	s.Kind = o.Kind
+	s.ContentType = o.ContentType
+	s.Program = o.Program
+	s.Priority = &o.Priority
+	s.MaxAttempts = &o.MaxAttempts
+	s.Timeout = &o.Timeout
+	s.Retain = &o.Retain
+	s.BackoffBase = &o.BackoffBase
+	s.BackoffMax = &o.BackoffMax
 	s.CompleteOutput = o.CompleteOutput
 }
 
-// hashLater adds the options that feature level 1 lacks. Each counts only if it is set, so that older hashes hold.
-func (o *Options) hashLater(h base.Hash) base.Hash {
+// hashSinceLevel2 adds the options that feature level 1 lacks. Each counts only if it is set, so that older hashes hold.
+func (o *Options) hashSinceLevel2(h base.Hash) base.Hash {
 	if o.Program != "" {
 		h = h.Text(o.Program)
 	}
@@ -80,27 +66,27 @@ func (o *Options) hashLater(h base.Hash) base.Hash {
 	return h
 }
 
-// laterOptions appends the same options as fields of a fsmpb.TaskRecord.
-func (e *encoder) laterOptions(o *Options) {
+// optionsSinceLevel2 appends the options that feature level 1 lacks, as fields of a fsmpb.TaskRecord.
+func (e *SnapshotEncoder) optionsSinceLevel2(o *Options) {
 	e.Text(112, o.Program)
 	e.Number(113, o.Maker)
 	e.Bool(114, o.QueueRetain)
 	e.Bool(116, o.CompleteOutput)
 }
 
-// recordedOptions returns the options of a task in a snapshot.
-func recordedOptions(r *fsmpb.TaskRecord, queue string) Options {
+// OptionsFromProto returns the options of a task in a snapshot.
+func OptionsFromProto(r *fsmpb.TaskRecord, queue string) Options {
 	return Options{
 		Queue: queue, Kind: r.Kind, ContentType: r.ContentType, Priority: r.Priority,
 		Timeout: r.Timeout, MaxAttempts: r.MaxAttempts, BackoffBase: r.BackoffBase, BackoffMax: r.BackoffMax,
 		Retain: r.Retain, QueueRetain: r.QueueRetain, Program: r.Program, Maker: r.Maker, CompleteOutput: r.CompleteOutput,
 		HasSteps: slices.ContainsFunc(r.Steps, func(s *fsmpb.StepRecord) bool { return StepKind(s.Kind) != StepSignal }),
-		HasBlobs: inputBytes(r.Blobs) > 0 || slices.ContainsFunc(r.Steps, func(s *fsmpb.StepRecord) bool { return s.Blob != "" }),
+		HasBlobs: InputBlobBytes(r.Blobs) > 0 || slices.ContainsFunc(r.Steps, func(s *fsmpb.StepRecord) bool { return s.Blob != "" }),
 	}
 }
 
-// append appends the options as the fields of a protobuf message.
-func (o *Options) append(b []byte) []byte {
+// appendPacked appends the options in their form within a packed task, which uses protobuf's wire format.
+func (o *Options) appendPacked(b []byte) []byte {
 	w := protofast.Writer{Buf: b}
 	w.Text(1, o.Queue)
 	w.Text(2, o.Kind)
@@ -120,8 +106,8 @@ func (o *Options) append(b []byte) []byte {
 	return w.Buf
 }
 
-// optionsIn is the inverse of Options.append; nil: b is malformed.
-func optionsIn(b []byte) *Options {
+// unpackOptions is the inverse of appendPacked. It returns nil if b is malformed.
+func unpackOptions(b []byte) *Options {
 	o, f := new(Options), protofast.Read(b)
 	for f.Next() {
 		switch f.Num {

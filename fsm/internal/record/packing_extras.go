@@ -1,4 +1,4 @@
-package fsm
+package record
 
 import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -9,7 +9,7 @@ import (
 // Ordinary extras are those that applications give to any task: keys, labels, a trace, a batch and a
 // deadline. They are packed without protobuf.
 
-// ordinaryExtras is extras with room for what they point to.
+// ordinaryExtras lets a TaskExtras share one allocation with its labels and its trace.
 type ordinaryExtras struct {
 	TaskExtras
 	labels [2]Label
@@ -53,7 +53,10 @@ func (x *TaskExtras) appendOrdinary(w *packed.HeadWriter) {
 // decode is the inverse of appendOrdinary, for the end of a head.
 func (o *ordinaryExtras) decode(c *packed.HeadReader) *TaskExtras {
 	x := &o.TaskExtras
-	batch, untilStart, limit, limitAt := c.Uvarint(), c.Uvarint() != 0, c.Varint(), c.Varint()
+	batch := c.Uvarint()
+	untilStart := c.Uvarint() != 0
+	limit := c.Varint()
+	limitAt := c.Varint()
 	o.trace.Parent = append(o.parent[:0], c.Bytes()...)
 	all := string(c.Rest()) // the strings share one allocation
 	text := func() string {
@@ -61,13 +64,21 @@ func (o *ordinaryExtras) decode(c *packed.HeadReader) *TaskExtras {
 		end := len(all) - len(c.Rest())
 		return all[end-n : end]
 	}
-	o.trace.State, x.ConcurrencyKey, x.Trace, x.Labels, x.RareExtras = text(), text(), nil, nil, &noRareExtras
+	o.trace.State = text()
+	x.ConcurrencyKey = text()
+	x.Trace = nil
+	x.Labels = nil
+	x.RareExtras = &NoRareExtras
 	if key := text(); key != "" || batch != 0 || untilStart || limit|limitAt != 0 {
 		if o.rare == nil {
 			o.rare = new(RareExtras)
 		}
 		x.RareExtras = o.rare
-		x.UniqueKey, x.Batch, x.UntilStart, x.TimeLimit, x.TimeLimitAt = key, batch, untilStart, limit, limitAt
+		x.UniqueKey = key
+		x.Batch = batch
+		x.UntilStart = untilStart
+		x.TimeLimit = limit
+		x.TimeLimitAt = limitAt
 	}
 	if len(o.trace.Parent) > 0 {
 		x.Trace = &o.trace
@@ -81,15 +92,17 @@ func (o *ordinaryExtras) decode(c *packed.HeadReader) *TaskExtras {
 	return x
 }
 
-// plainExtrasOf returns the extras of a spec without the rare ones.
-func plainExtrasOf(spec *fsmpb.TaskSpec) *TaskExtras {
+// PlainExtrasOfSpec returns the concurrency key, labels and trace of a submitted task.
+func PlainExtrasOfSpec(spec *fsmpb.TaskSpec) *TaskExtras {
 	o := new(ordinaryExtras)
-	o.ConcurrencyKey, o.RareExtras = spec.GetConcurrencyKey(), &noRareExtras
+	o.ConcurrencyKey = spec.GetConcurrencyKey()
+	o.RareExtras = &NoRareExtras
 	if n := len(spec.GetLabels()); n > 0 {
 		o.Labels = labelsInto(o.roomForLabels(n), spec.GetLabels())
 	}
 	if parent := spec.GetTraceparent(); len(parent) > 0 {
-		o.trace, o.Trace = Trace{parent, spec.GetTracestate()}, &o.trace
+		o.trace = Trace{parent, spec.GetTracestate()}
+		o.Trace = &o.trace
 	}
 	return &o.TaskExtras
 }

@@ -1,0 +1,161 @@
+package record
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
+
+// Attempt is the current attempt of a Running or Stopping task. If it is Redeemable, it was lost with its session, but
+// its worker can still complete the task. Task.EditAttempt changes it.
+type Attempt struct {
+	Fence      uint64
+	Session    uint64
+	Worker     string
+	Boot       string // identifies the worker's process
+	StartedAt  int64
+	Deadline   int64 // end of the attempt's timeout; when Stopping: end of the grace
+	Solo       bool  // it runs alone in its session, because workers have crashed with the task
+	Redeemable bool
+	SelfFence  bool // its worker stops it when it cannot reach any master
+	StopCause  Cause
+}
+
+// NoAttempt is shared by all tasks without an attempt. It is never written to.
+var NoAttempt Attempt
+
+// EndedAttempt is an entry in a task's history of attempts. Verb and Digest identify the worker's report, so that a
+// repeat is recognized.
+type EndedAttempt struct {
+	Fence  uint64
+	Worker string
+	Boot   string
+	Cause  Cause
+	Verb   Verb
+	Digest uint64
+	At     int64
+	Error  string
+
+	StartedAt int64
+}
+
+// Superseded is a result that was rejected because its fence had expired.
+type Superseded struct {
+	Fence     uint64
+	Worker    string
+	Outcome   Outcome
+	Result    []byte
+	Truncated bool
+	At        int64
+}
+
+// WithAttempt returns a copy of t with a new attempt. Both are one allocation, since the next
+// change replaces both.
+func (t *Task) WithAttempt(a Attempt) *Task {
+	c := new(struct {
+		Task
+		attempt Attempt
+	})
+	c.Task = *t
+	c.attempt = a
+	c.Attempt = &c.attempt
+	return &c.Task
+}
+
+// EndAttempt moves the attempt of the draft t to its ended attempts. e gives the cause and the time. For a redeemable
+// attempt, e replaces the entry that has recorded its loss.
+func (t *Task) EndAttempt(e EndedAttempt) {
+	if t.Redeemable {
+		t.DropLastEnded()
+	}
+	t.DescribeAttempt(&e)
+	t.AddEnded(e)
+	t.ClearAttempt()
+}
+
+// WithAttemptEnded returns a copy of t whose attempt has ended. Most tasks end in their first
+// attempt, which is then in one allocation with the record.
+func (t *Task) WithAttemptEnded(e EndedAttempt) *Task {
+	if len(t.Ended) > 0 {
+		c := *t
+		c.EndAttempt(e)
+		return &c
+	}
+	c := new(endedTask)
+	c.Task = *t
+	c.ended[0] = e
+	t.DescribeAttempt(&c.ended[0])
+	c.Ended = c.ended[:]
+	c.ClearAttempt()
+	return &c.Task
+}
+
+// endedTask lets a task and its first ended attempt share one allocation.
+type endedTask struct {
+	Task
+	ended [1]EndedAttempt
+}
+
+// DescribeAttempt copies the fence, worker and start time of t's attempt into e.
+func (t *Task) DescribeAttempt(e *EndedAttempt) {
+	e.Fence = t.Fence
+	e.Worker = t.Worker
+	e.Boot = t.Boot
+	e.StartedAt = t.StartedAt
+}
+
+// AddEnded appends to the ended attempts of the draft t. Beyond base.KeepEnded the oldest is dropped.
+func (t *Task) AddEnded(e EndedAttempt) {
+	t.Ended = AppendCopy(t.Ended, e, base.KeepEnded)
+}
+
+// DropLastEnded removes the newest ended attempt from the draft t, when a lost attempt is redeemed.
+func (t *Task) DropLastEnded() {
+	t.Ended = t.Ended[:len(t.Ended)-1]
+}
+
+// ClearAttempt removes the attempt of the draft t.
+func (t *Task) ClearAttempt() { t.Attempt = &NoAttempt }
+
+// EditAttempt replaces the attempt of the draft t with a copy, which the caller may change.
+func (t *Task) EditAttempt() *Attempt {
+	a := *t.Attempt
+	t.Attempt = &a
+	return &a
+}
+
+// LastWorker returns the worker of t's current or latest attempt, or "" if it had none.
+func (t *Task) LastWorker() string {
+	if t.Fence != 0 {
+		return t.Worker
+	}
+	if n := len(t.Ended); n > 0 {
+		return t.Ended[n-1].Worker
+	}
+	return ""
+}
+
+// Superseded returns the rejected results of t, oldest first.
+func (t *Task) Superseded() []Superseded {
+	if t.Extras == nil {
+		return nil
+	}
+	return t.Extras.Superseded
+}
+
+// HasSuperseded reports whether t already keeps a rejected result of the attempt with this fence.
+func (t *Task) HasSuperseded(fence uint64) bool {
+	return slices.ContainsFunc(t.Superseded(), func(s Superseded) bool { return s.Fence == fence })
+}
+
+// AppendCopy returns a new slice with the elements of s and then e, so that stored tasks can share s. It keeps only the
+// last keep elements.
+func AppendCopy[E any](s []E, e E, keep int) []E {
+	if len(s) >= keep {
+		s = s[len(s)-keep+1:]
+	}
+	out := make([]E, len(s)+1)
+	copy(out, s)
+	out[len(s)] = e
+	return out
+}

@@ -1,0 +1,74 @@
+package record
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// BlobSize returns the size that is part of a blob's reference, or 0 for the empty reference.
+func BlobSize(ref string) int64 {
+	_, digits, ok := strings.Cut(ref, "-")
+	if !ok {
+		return 0
+	}
+	n, _ := strconv.ParseUint(digits, 10, 32)
+	return int64(n)
+}
+
+// Blobs returns the references to t's large payload, large result and attachments, or nil. The caller must not change
+// them.
+func (t *Task) Blobs() *fsmpb.BlobsRecord {
+	if t.Extras == nil {
+		return nil
+	}
+	return t.Extras.Blobs
+}
+
+// OwnedBlobs returns the references to all blobs that t keeps alive, including those of its steps.
+func (t *Task) OwnedBlobs() []string { return append(BlobRefs(t.Blobs()), t.Steps().blobs...) }
+
+// InputBlob returns the reference to a large Input, or "".
+func (t *Task) InputBlob() string {
+	if t.HasRestarted() {
+		return t.Steps().Done[0].Blob
+	}
+	return t.Blobs().GetPayload()
+}
+
+// NewBlobs returns nil if there are no references.
+func NewBlobs(payload, result string, attachments []string) *fsmpb.BlobsRecord {
+	if len(payload)+len(result)+len(attachments) == 0 {
+		return nil
+	}
+	return &fsmpb.BlobsRecord{Payload: payload, Result: result, Attachments: attachments}
+}
+
+// BlobsOfSpec returns the references in a submitted task, or nil.
+func BlobsOfSpec(spec *fsmpb.TaskSpec) *fsmpb.BlobsRecord {
+	return NewBlobs(spec.GetPayloadBlob(), "", spec.GetAttachments())
+}
+
+// BlobRefs lists the references in b, which may be nil.
+func BlobRefs(b *fsmpb.BlobsRecord) []string {
+	if b == nil {
+		return nil
+	}
+	return slices.DeleteFunc(append([]string{b.Payload, b.Result}, b.Attachments...), func(ref string) bool { return ref == "" })
+}
+
+// InputBlobBytes returns the size of the large payload and the attachments in b, which may be nil.
+func InputBlobBytes(b *fsmpb.BlobsRecord) (n int64) {
+	if b == nil {
+		return 0
+	}
+	for _, ref := range b.Attachments {
+		n += BlobSize(ref)
+	}
+	return n + BlobSize(b.Payload)
+}
+
+// NeedsBlobs reports whether a worker must be able to download blobs to run t.
+func (t *Task) NeedsBlobs() bool { return InputBlobBytes(t.Blobs()) > 0 || t.Steps().namesBlobs }

@@ -1,0 +1,61 @@
+package record
+
+import "github.com/taskraft/taskraft/fsm/internal/base"
+
+// HasExpired reports whether it is too late for t to start.
+func (t *Task) HasExpired(now int64) bool {
+	at := t.Expiry()
+	return at != 0 && at <= now
+}
+
+// Expiry returns the time from which t may no longer start, or 0. ExpiresAt applies only until the first attempt of a
+// generation. The deadline of a task or of a broadcast's target applies to every attempt.
+func (t *Task) Expiry() int64 {
+	if x := t.Target(); x != nil {
+		return x.Until
+	}
+	if t.Attempts > 0 {
+		return t.TimeLimitAt()
+	}
+	return base.Earliest(t.ExpiresAt, t.TimeLimitAt())
+}
+
+// TimeLimitAt returns the deadline of the whole task, over all of its attempts, or 0.
+func (t *Task) TimeLimitAt() int64 {
+	if t.Extras.Plain() {
+		return 0
+	}
+	return t.Extras.TimeLimitAt
+}
+
+// PastTimeLimit reports whether the deadline of the whole task has passed.
+func (t *Task) PastTimeLimit(now int64) bool { return t.TimeLimitAt() != 0 && t.TimeLimitAt() <= now }
+
+// NextDeadline returns when the next timer of t fires, such as its start time, expiry or timeout. 0 means never.
+func (t *Task) NextDeadline() int64 {
+	switch t.State {
+	case Scheduled:
+		if s := t.Steps(); s.Parked {
+			return base.Earliest(base.Earliest(s.nextDeadline(), t.Extras.Deferral.GetUntil()), t.Expiry())
+		}
+		if at := t.Expiry(); (at != 0 && at < t.EligibleAt) || t.IsBlocked() {
+			return at
+		}
+		return t.EligibleAt
+	case Ready:
+		return t.Expiry()
+	case Running, Stopping:
+		return t.Deadline
+	default:
+		return 0
+	}
+}
+
+// nextDeadline returns when a timer wakes the suspended task, or 0.
+func (s *Steps) nextDeadline() int64 {
+	at := base.Earliest(s.WakeAt, s.Handler.ReplayAt)
+	if w := s.NextTimer(); w != nil {
+		return base.Earliest(w.Until, at)
+	}
+	return at
+}

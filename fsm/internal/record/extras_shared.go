@@ -1,0 +1,43 @@
+package record
+
+// SharedExtras lets tasks whose only extra is a concurrency key share one TaskExtras per key. It is a cache: dropping
+// it changes nothing but memory use.
+type SharedExtras map[string]*TaskExtras
+
+// maxSharedExtras is the most keys in a SharedExtras. They take 4 MiB.
+const maxSharedExtras = 1 << 14
+
+// ForKey returns the extras for a task that has only this concurrency key, and whether they are cached. The empty key
+// has nil extras.
+func (all SharedExtras) ForKey(key string) (x *TaskExtras, ok bool) {
+	if key == "" {
+		return nil, true
+	}
+	x, ok = all[key]
+	return x, ok
+}
+
+// Add caches the extras of a new task, if they consist of only a concurrency key.
+func (all *SharedExtras) Add(x *TaskExtras) {
+	if x == nil || x.shared != 0 || !x.isOnlyKey() {
+		return
+	}
+	if len(*all) >= maxSharedExtras {
+		clear(*all)
+	}
+	if *all == nil {
+		*all = make(SharedExtras)
+	}
+	x.shared = uint16(len(*all) + 1)
+	x.sharedHash = x.hashSubmitted()
+	(*all)[x.ConcurrencyKey] = x
+}
+
+// isOnlyKey reports whether x has a concurrency key and nothing else.
+func (x *TaskExtras) isOnlyKey() bool {
+	return x.ConcurrencyKey != "" && len(x.Labels) == 0 && x.Trace == nil && x.Plain()
+}
+
+// SharedNumber returns the small number that a SharedExtras has given x, or 0 if x is not shared. Numbers are reused, so
+// they can only index a cache.
+func (x *TaskExtras) SharedNumber() uint16 { return x.shared }

@@ -1,0 +1,56 @@
+package record
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// Label is a key and a value. Tasks have labels for searches, and can require labels of workers.
+type Label struct{ Key, Value string }
+
+// Compare orders labels by key, and then by value.
+func (a Label) Compare(b Label) int {
+	return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Value, b.Value))
+}
+
+// LabelsFromProto returns labels in canonical form: sorted, without duplicates.
+func LabelsFromProto(in []*fsmpb.Label) []Label {
+	if len(in) == 0 {
+		return nil
+	}
+	return labelsInto(make([]Label, len(in)), in)
+}
+
+// labelsInto is LabelsFromProto that writes into out, which must be as long as in.
+func labelsInto(out []Label, in []*fsmpb.Label) []Label {
+	canonical := true
+	for i, label := range in {
+		out[i] = Label{label.GetKey(), label.GetValue()}
+		canonical = canonical && (i == 0 || out[i-1].Key < out[i].Key)
+	}
+	if canonical {
+		return out
+	}
+	slices.SortFunc(out, Label.Compare)
+	return slices.Compact(out)
+}
+
+// Append appends the label to b, with lengths, so that different labels give different bytes.
+func (a Label) Append(b []byte) []byte {
+	for _, s := range [...]string{a.Key, a.Value} {
+		b = binary.AppendUvarint(b, uint64(len(s)))
+		b = append(b, s...)
+	}
+	return b
+}
+
+// Labels returns the labels by which a search finds t.
+func (t *Task) Labels() []Label {
+	if t.Extras == nil {
+		return nil
+	}
+	return t.Extras.Labels
+}

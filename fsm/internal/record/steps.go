@@ -1,0 +1,227 @@
+package record
+
+import (
+	"bytes"
+	"iter"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
+
+// StepKind distinguishes the entries of a workflow's history.
+type StepKind uint8
+
+// The kinds of steps. Their numbers are in the log: append, never reuse.
+const (
+	StepRun     StepKind = iota + 1 // a function that the handler has run
+	StepSleep                       // a sleep that has ended
+	StepSignal                      // a signal, or the timeout of a wait for one
+	StepCall                        // a child task that has finished
+	StepFailure                     // level 4: a failed try of the StepRun of that name
+	StepBackoff                     // level 4: the time that has passed after that try
+	_                               // the API's number for repeated signals
+	StepRestart                     // level 4: the input with which the workflow has restarted
+)
+
+// LastStepKind is the highest StepKind that this version knows.
+const LastStepKind = StepRestart
+
+// StepKey identifies a step of a task, and the wait for it.
+type StepKey struct {
+	Kind  StepKind
+	Index uint32 // counts the signals, or the failed tries, of one name
+	Name  string
+}
+
+// hashByte returns one byte of the key's hash.
+func (k StepKey) hashByte() byte { return byte(base.Hash(k.Kind).Word(uint64(k.Index)).Text(k.Name)) }
+
+// Step is an entry in a workflow's history. A replay gets its result instead of repeating it.
+type Step struct {
+	StepKey
+	Result      []byte // nil once the task has succeeded; see endSteps
+	ContentType string
+	Error       string // of a signal that did not come in time, and of a call or a try that failed
+	At          int64
+	Fence       uint64 // of the attempt that recorded it; 0: it has arrived from outside
+	Task        uint64 // the child task of a call
+
+	// LastFence the newest fence when it arrived; only attempts with a greater fence have seen it
+	LastFence uint64 // when it arrived: only attempts with a greater fence have seen it
+	Ends      *Wait  // the wait that it has ended, or nil; for a step that ran beside a failure, when it began
+	Sender    string // of a signal: the name of the token
+	RequestID string // of a signal; of a restart: the receipts of the signals that earlier rounds received
+	Omitted   bool   // the call's result or error is in the called task's record only
+
+	Unreceived bool   // level 5: the task has succeeded without this signal
+	Blob       string // level 5: instead of Result. For a call, which is then Omitted, the called task owns it
+}
+
+// IsSignal reports whether a step is a signal, and not the timeout of a wait for one.
+func (s *Step) IsSignal() bool { return s.Kind == StepSignal && s.Error == "" }
+
+// Steps holds the history and the open waits of a task. Task.EditSteps changes it.
+type Steps struct {
+	Done   []Step  // in the order in which they were recorded
+	Waits  []*Wait // for times and signals, oldest first
+	Calls  []*Wait // for called tasks, by their ids
+	Parked bool    // the task is Scheduled until a wait ends
+	WakeAt int64   // the parked task wakes at this time, even if no further wait ends; 0: it does not
+	Round  uint32  // how often steps were dropped so that they are done again
+
+	Handler        HandlerState
+	neededChildren []uint64 // see NeededChildren
+	hashBytes      []byte   // StepKey.hashByte of each step in Done, which makes Find fast
+	signals        int      // how many steps are signals or their timeouts
+	bytes          int
+	hash           base.Hash // of Done, so that a change of the task need not hash all steps again
+	openHash       base.Hash // of Waits and Calls
+
+	blobs      []string // see OwnedBlobs
+	blobBytes  int64
+	namesBlobs bool // a step refers to a blob, which a child task may own
+}
+
+var noSteps Steps
+
+// Steps returns t's history and open waits, and never nil. Only a caller of EditSteps may change them.
+func (t *Task) Steps() *Steps {
+	if t.Extras == nil || t.Extras.Steps == nil {
+		return &noSteps
+	}
+	return t.Extras.Steps
+}
+
+// EditSteps replaces the Steps of the draft t with a copy, which the caller may change.
+func (t *Task) EditSteps() *Steps {
+	s := *t.Steps()
+	t.EditExtras().Steps = &s
+	return &s
+}
+
+// IsWorkflow reports whether a handler of t has recorded a step or begun to wait for one.
+func (t *Task) IsWorkflow() bool { return t.HasSteps || len(t.Steps().Waits)+len(t.Steps().Calls) > 0 }
+
+// Len returns the number of steps and open waits.
+func (s *Steps) Len() int { return len(s.Done) + len(s.Waits) + len(s.Calls) }
+
+// Has reports whether a step or an open call has this name.
+func (s *Steps) Has(name string) bool {
+	return slices.ContainsFunc(s.Done, func(d Step) bool { return d.Name == name }) ||
+		slices.ContainsFunc(s.Calls, func(w *Wait) bool { return w.Name == name })
+}
+
+// HasMoreThanSignals reports whether the history has a step that is neither a signal nor the timeout of one.
+func (s *Steps) HasMoreThanSignals() bool { return len(s.Done) > s.signals }
+
+// NeededChildren returns the finished child tasks whose records the history still needs, because they have failed or
+// their results were not copied. The caller must not change the slice.
+func (s *Steps) NeededChildren() []uint64 { return s.neededChildren }
+
+// OwnedBlobs returns the references to the large results of the steps. The caller must not change the slice.
+func (s *Steps) OwnedBlobs() []string { return s.blobs }
+
+// Find returns the step with this key, or nil.
+func (s *Steps) Find(key StepKey) *Step {
+	want := key.hashByte()
+	for i := 0; ; i++ {
+		skipped := bytes.IndexByte(s.hashBytes[i:], want)
+		if skipped < 0 {
+			return nil
+		}
+		i += skipped
+		if s.Done[i].StepKey == key {
+			return &s.Done[i]
+		}
+	}
+}
+
+// Add appends a step to the history. It may share the array of earlier copies of s, which is safe because only the
+// newest version of a task is ever changed.
+func (s *Steps) Add(step Step) {
+	s.Done = append(s.Done, step)
+	s.hashBytes = append(s.hashBytes, step.hashByte())
+	s.bytes += step.Size()
+	s.signals += int(base.Bit(step.Kind == StepSignal))
+	s.hash = s.hash.Word(uint64(step.Kind)).Text(step.Name).Bytes(step.Result).Text(step.ContentType).
+		Text(step.Error).Word(uint64(step.At)).Word(step.Fence).Word(step.Task)
+	if step.LastFence != 0 || step.Index != 0 || step.Sender != "" || step.RequestID != "" {
+		s.hash = s.hash.Word(step.LastFence).Word(uint64(step.Index) | base.Bit(step.Omitted)<<32).Text(step.Sender).Text(step.RequestID)
+	}
+	if step.Blob != "" {
+		s.hash = s.hash.Text(step.Blob)
+		s.namesBlobs = true
+		if !step.Omitted {
+			s.blobs = append(s.blobs, step.Blob)
+			s.blobBytes = s.blobBytes + BlobSize(step.Blob)
+		}
+	}
+	if step.Unreceived {
+		s.hash = s.hash.Word(1)
+	}
+	if step.Ends != nil {
+		s.hash = s.hash.Word(uint64(step.Ends.hash()))
+		if step.Task != 0 && step.Fence == 0 && (step.Omitted || step.Error != "") {
+			s.neededChildren = append(s.neededChildren, step.Task)
+		}
+	}
+}
+
+// ReplaceSteps replaces the history and the open waits of the draft t, which must not be suspended. It keeps only the
+// round.
+func (t *Task) ReplaceSteps(done []Step, open []*Wait) *Steps {
+	s := &Steps{Done: make([]Step, 0, len(done)), Round: t.Steps().Round}
+	for _, step := range done {
+		s.Add(step)
+	}
+	s.AddWaits(open)
+	t.EditExtras().Steps = s
+	return s
+}
+
+// AsSeen yields the steps in the order in which handlers have seen them. A step that arrives during an attempt comes
+// after all steps of that attempt, so that a replay decides a race in the same way. If since is a fence, it skips the
+// steps that this attempt was started with.
+func (s *Steps) AsSeen(since uint64) iter.Seq[*Step] {
+	done := s.AddedSince(since)
+	return func(yield func(*Step) bool) {
+		next := 0 // the arrivals before it have been yielded
+		arrivals := func(end int, seenBy uint64) bool {
+			for ; next < end && (done[next].Fence != 0 || done[next].LastFence < seenBy); next++ {
+				if done[next].Fence == 0 && !yield(&done[next]) {
+					return false
+				}
+			}
+			return true
+		}
+		for i := range done {
+			if d := &done[i]; d.Fence != 0 && (!arrivals(i, d.Fence) || !yield(d)) {
+				return
+			}
+		}
+		arrivals(len(done), ^uint64(0))
+	}
+}
+
+// AddedSince returns the steps that were added since the attempt with this fence began, including its own.
+func (s *Steps) AddedSince(fence uint64) []Step {
+	first := len(s.Done)
+	for first > 0 && max(s.Done[first-1].Fence, s.Done[first-1].LastFence) >= fence {
+		first--
+	}
+	return s.Done[first:]
+}
+
+// Input returns the payload that t's handler gets: that of its last restart, if it had one.
+func (t *Task) Input() (payload []byte, contentType string) {
+	if done := t.Steps().Done; t.HasRestarted() {
+		return done[0].Result, done[0].ContentType
+	}
+	return t.Payload, t.ContentType
+}
+
+// HasRestarted reports whether t's input is that of a restart.
+func (t *Task) HasRestarted() bool {
+	done := t.Steps().Done
+	return len(done) > 0 && done[0].Kind == StepRestart
+}

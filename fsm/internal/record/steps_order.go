@@ -1,0 +1,57 @@
+package record
+
+import "slices"
+
+// Beginning says when a handler began a step or a call. A retry uses it to tell whether that was a reaction to an
+// earlier step.
+type Beginning struct {
+	Fence    uint64 // of the attempt; 0 before level 4
+	At       int64
+	Position int // the step's index in Steps.Done, or -1 if it began earlier than that suggests
+}
+
+// BeginningOf returns when the handler began the step at a position.
+func (s *Steps) BeginningOf(i int) Beginning {
+	d := &s.Done[i]
+	if d.Ends != nil && d.Ends.Fence != 0 {
+		return d.Ends.Beginning()
+	}
+	return Beginning{d.Fence, d.At, i}
+}
+
+// Beginning returns when the handler started the wait.
+func (w *Wait) Beginning() Beginning { return Beginning{w.Fence, w.Since, -1} }
+
+// Follows reports whether the handler had seen the step at position i when it began a.
+func (a Beginning) Follows(s *Steps, i int) bool {
+	switch d := &s.Done[i]; {
+	case d.LastFence != 0:
+		return a.Fence > d.LastFence
+	case a.Position >= 0:
+		return a.Position > i
+	default:
+		return a.At >= d.At
+	}
+}
+
+// Before returns the steps and open calls that remain after a retry from the named step. That drops the steps with this
+// name, and everything that the handler began after seeing the first of them. Other signals remain, because the handler
+// did not cause them. So does a restart, which holds the handler's input.
+func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
+	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name })
+	dropped := func(n string, a Beginning) bool { return n == name || (first >= 0 && a.Follows(s, first)) }
+	began := make(map[string]Beginning) // the tries of a step stay or go together
+	for i, d := range s.Done {
+		a := s.BeginningOf(i)
+		if d.Kind == StepRun || d.Kind == StepFailure || d.Kind == StepBackoff {
+			if _, tried := began[d.Name]; !tried {
+				began[d.Name] = a
+			}
+			a = began[d.Name]
+		}
+		if (d.IsSignal() && d.Name != name) || d.Kind == StepRestart || !dropped(d.Name, a) {
+			done = append(done, d)
+		}
+	}
+	return done, slices.DeleteFunc(slices.Clone(s.Calls), func(w *Wait) bool { return dropped(w.Name, w.Beginning()) })
+}

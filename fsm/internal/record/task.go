@@ -1,0 +1,145 @@
+package record
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
+
+// Task is one unit of work. A stored task is immutable, with everything that it points to. Times are Unix nanoseconds
+// of the state machine's clock, durations are nanoseconds, and zero means none.
+//
+// Every change copies the struct. Fields that most tasks share, or do not use while they wait, are therefore behind
+// pointers.
+type Task struct {
+	ID         uint64
+	Generation uint32 // from 1; a manual retry starts the next
+	State      State
+
+	*Options      // shared by tasks of a queue with equal options
+	*Attempt      // never nil: NoAttempt if there is none
+	*ResultFields // never nil: NoResultFields if there are none
+
+	Payload   []byte
+	RequestID string
+	Extras    *TaskExtras // nil for most tasks
+
+	SubmittedAt int64
+	EligibleAt  int64 // its place in the queue within its priority; a crash does not change it
+	ExpiresAt   int64
+	FinishedAt  int64
+
+	Attempts    uint32 // assignments in this generation
+	Failures    uint32 // failures and timeouts: bounded by MaxAttempts
+	Crashes     uint32 // sessions lost while they ran it
+	SoloCrashes uint32 // of these, while it ran alone
+
+	Ended []EndedAttempt // oldest first, at most KeepEnded
+
+	submittedHash base.Hash // caches hashSubmitted, so that removing a task need not read its payload
+}
+
+// Absent stands for the old version of a new task, and for the new version of a removed task, when indexes are updated.
+// Its state is 0.
+var Absent = Task{Options: new(Options), Attempt: &NoAttempt, ResultFields: &NoResultFields}
+
+// ResultFields hold what a task's last attempt has reported, and why the task is in its state. Task.EditResultFields
+// changes them.
+type ResultFields struct {
+	Result            []byte
+	ResultContentType string
+	Error             string
+	Reason            string // why Dead, Cancelled or Stopping
+}
+
+// NoResultFields are shared by all tasks without a result. They are never written to.
+var NoResultFields ResultFields
+
+// noResult reports whether all fields are empty.
+func (f *ResultFields) noResult() bool {
+	return f == &NoResultFields || len(f.Result)+len(f.ResultContentType)+len(f.Error)+len(f.Reason) == 0
+}
+
+// EditResultFields replaces the result fields of the draft t with a copy, which the caller may change.
+func (t *Task) EditResultFields() *ResultFields {
+	f := *t.ResultFields
+	t.ResultFields = &f
+	return &f
+}
+
+// SetReason sets the reason of the draft t.
+func (t *Task) SetReason(reason string) {
+	if t.Reason != reason {
+		t.EditResultFields().Reason = reason
+	}
+}
+
+// SetResult sets the result of the draft t. ref refers to the blob of a large result, and is otherwise empty.
+func (t *Task) SetResult(f *ResultFields, ref string) {
+	t.ResultFields = f
+	if b := t.Blobs(); b.GetResult() != ref {
+		t.EditExtras().Blobs = NewBlobs(b.GetPayload(), ref, b.GetAttachments())
+	}
+}
+
+// Unfinished reports whether t is neither finished nor Absent.
+func (t *Task) Unfinished() bool { return t.State != 0 && !t.State.Terminal() }
+
+// IsPending reports whether t is Scheduled or Ready.
+func (t *Task) IsPending() bool { return t.State == Scheduled || t.State == Ready }
+
+// HeldBySession reports whether t occupies a slot of a worker's session. An open broadcast is Running without one.
+func (t *Task) HeldBySession() bool {
+	return (t.State == Running || t.State == Stopping) && t.Session != 0
+}
+
+// Cancelling reports whether t is stopping because it was cancelled.
+func (t *Task) Cancelling() bool { return t.State == Stopping && t.StopCause == CauseCancelled }
+
+// HasStarted reports whether t has started in this generation; a broadcast starts when its
+// audience is fixed.
+func (t *Task) HasStarted() bool {
+	b := t.Broadcast()
+	return t.Attempts > 0 || (b != nil && b.Until != 0)
+}
+
+// Detach returns a copy of t that shares no reusable memory with it. Use it to keep a task that was decoded into a
+// Buffer, such as the task of a TaskTrimmed event.
+func (t *Task) Detach() *Task {
+	c := *t
+	c.Ended = slices.Clone(t.Ended)
+	if t.Target() == nil { // else its broadcast and the other targets have the same
+		c.Payload = slices.Clone(t.Payload)
+	}
+	if t.Extras != nil && t.Extras.shared == 0 {
+		x := new(*t.Extras)
+		c.Extras = x
+		if !x.Plain() {
+			x.RareExtras = new(*x.RareExtras)
+		}
+		x.Labels = slices.Clone(x.Labels)
+		if x.Trace != nil {
+			x.Trace = &Trace{slices.Clone(x.Trace.Parent), x.Trace.State}
+		}
+	}
+	return &c
+}
+
+// WithoutPayload returns a copy of t without the application's data: payloads, results and steps.
+func (t *Task) WithoutPayload() *Task {
+	c := *t
+	c.Payload = nil
+	c.submittedHash = 0
+	if len(c.Result) > 0 {
+		c.EditResultFields().Result = nil
+	}
+	if x := c.Extras; !x.Plain() && !x.isOrdinary() {
+		x = c.EditExtras()
+		x.Steps = nil
+		x.Superseded = nil
+		x.OnSuccess = nil
+		x.OnDead = nil
+		x.Blobs = nil
+	}
+	return &c
+}

@@ -1,0 +1,128 @@
+package record
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
+
+// Wait is a sleep, signal or child task that a workflow waits for. It is immutable.
+type Wait struct {
+	StepKey
+	Since int64
+	Until int64  // 0: no end
+	Task  uint64 // the child task of a call
+
+	// From level 4 on.
+	Fence  uint64 // of the attempt that started it
+	Group  string // the calls of a group wake their task when all of them have ended
+	Limit  uint32 // how many calls of the group run at once; 0: all
+	Resume bool   // the called task was still stopping when its caller was retried
+
+	InputDigest uint64 // level 6: of a call, as its worker has computed it
+}
+
+// hash is the wait's part of Steps.openHash. It is 0 for a wait from before level 4.
+func (w *Wait) hash() base.Hash {
+	if w.Fence == 0 && !w.Resume {
+		return 0
+	}
+	return base.Hash(w.Fence ^ w.InputDigest).Word(uint64(w.Kind) | uint64(w.Index)<<8 | base.Bit(w.Resume)<<40).Word(w.Task).Word(uint64(w.Limit)).
+		Word(uint64(w.Since)).Word(uint64(w.Until)).Text(w.Name).Text(w.Group)
+}
+
+// Open yields the open waits: those for times and signals, then the calls.
+func (s *Steps) Open() iter.Seq[*Wait] {
+	return func(yield func(*Wait) bool) {
+		for _, list := range [...][]*Wait{s.Waits, s.Calls} {
+			for _, w := range list {
+				if !yield(w) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// ParkedFor returns the first wait of a suspended task. It returns nil for other tasks, and for a task that waits only
+// for room for its children.
+func (s *Steps) ParkedFor() *Wait {
+	switch {
+	case !s.Parked, len(s.Waits)+len(s.Calls) == 0:
+		return nil
+	case len(s.Waits) > 0:
+		return s.Waits[0]
+	}
+	return s.Calls[0]
+}
+
+// listOf returns the list for the waits of a kind.
+func (s *Steps) listOf(kind StepKind) *[]*Wait {
+	if kind == StepCall {
+		return &s.Calls
+	}
+	return &s.Waits
+}
+
+// AddWaits adds open waits.
+func (s *Steps) AddWaits(waits []*Wait) {
+	s.Waits = slices.Clip(s.Waits)
+	s.Calls = slices.Clip(s.Calls)
+	for _, w := range waits {
+		list := s.listOf(w.Kind)
+		*list = append(*list, w)
+		s.bytes += w.size()
+		s.openHash += w.hash()
+	}
+}
+
+// RemoveWait removes an open wait.
+func (s *Steps) RemoveWait(w *Wait) {
+	list := s.listOf(w.Kind)
+	i := slices.Index(*list, w)
+	if i == 0 { // as most calls of a large fan-out are
+		*list = (*list)[1:]
+	} else {
+		*list = slices.Concat((*list)[:i], (*list)[i+1:])
+	}
+	s.bytes -= w.size()
+	s.openHash -= w.hash()
+}
+
+// FindWait returns the open wait with this key, or nil.
+func (s *Steps) FindWait(key StepKey) *Wait {
+	for _, w := range *s.listOf(key.Kind) {
+		if w.StepKey == key {
+			return w
+		}
+	}
+	return nil
+}
+
+// FindCall returns the open wait for the child task with this ID, or nil.
+func (s *Steps) FindCall(id uint64) *Wait {
+	if i, ok := slices.BinarySearchFunc(s.Calls, id, func(w *Wait, id uint64) int { return cmp.Compare(w.Task, id) }); ok {
+		return s.Calls[i]
+	}
+	return nil
+}
+
+// NextTimer returns the open wait with the earliest timeout, or nil if none has one.
+func (s *Steps) NextTimer() (next *Wait) {
+	for _, w := range s.Waits {
+		if w.Until != 0 && (next == nil || w.Until < next.Until) {
+			next = w
+		}
+	}
+	return next
+}
+
+// SetResume replaces the i-th open call with a copy that has this Wait.Resume. The caller must have cloned s.Calls.
+func (s *Steps) SetResume(i int, resume bool) {
+	changed := *s.Calls[i]
+	changed.Resume = resume
+	s.openHash += changed.hash() - s.Calls[i].hash()
+	s.Calls[i] = &changed
+}
