@@ -18,16 +18,6 @@ const (
 	EveryQueue = "*"
 )
 
-// Archiving is a queue's choice of the tasks that are archived. The numbers stand in the log.
-type Archiving uint8
-
-// The choices.
-const (
-	ArchiveAll    Archiving = iota
-	ArchiveFailed           // Dead and Cancelled tasks
-	ArchiveNone
-)
-
 // Series is a part of the archive. Its records are numbered from 1.
 type Series uint8
 

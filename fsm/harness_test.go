@@ -81,25 +81,19 @@ func applyBytes(tb reporter, m *Machine, index uint64, b []byte) *Applied {
 		tb.Fatal(err)
 	}
 	a := m.Apply(index, 1, e)
-	d.overwrite()
+	d.Reset()
+	if _, err := d.Entry(garbageEntry); err != nil {
+		tb.Fatal(err)
+	}
 	a.Events = slices.Clone(a.Events) // tests look at them after the next entry
 	return a
 }
 
-// overwrite writes over everything that Reset would take back.
-func (d *Decoder) overwrite() {
-	specs, completions := d.specs.Taken(), d.completions.Taken()
-	for i := range specs {
-		s := &specs[i]
-		s.Reset()
-		s.Queue, s.Kind, s.Payload, s.RequestId, s.Delay, s.ContentDigest = "!", "!", []byte("!"), "!", 1, 1
-	}
-	for i := range completions {
-		c := &completions[i]
-		c.Reset()
-		c.Task, c.Fence, c.Digest, c.Result, c.ContentType = 1, 1, 1, []byte("!"), "!"
-	}
-}
+// garbageEntry overwrites the memory that a decoder has taken back, to which the table must not refer.
+var garbageEntry, _ = EncodeEntry(nil, &Entry{Header: Header{Level: 1, Term: 1, Now: 1}, Commands: []*fsmpb.Command{
+	submitCmd(slices.Repeat([]*fsmpb.TaskSpec{{Queue: "!", Kind: "!", Payload: []byte("!"), RequestId: "!", Delay: 1, ContentDigest: 1}}, 8)...),
+	completeCmd("!/!", slices.Repeat([]*fsmpb.Completion{{Task: 1, Fence: 1, Digest: 1, Result: []byte("!"), ContentType: "!"}}, 8)...),
+}})
 
 // advance moves the clock by d with a tick at everything that falls due.
 func (w *table) advance(d int64) {

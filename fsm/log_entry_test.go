@@ -1,13 +1,11 @@
 package fsm
 
 import (
-	"bytes"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	gocmp "github.com/google/go-cmp/cmp"
@@ -390,46 +388,6 @@ func everyFieldSet(t *testing.T, m protoreflect.Message, seen map[protoreflect.F
 	})
 }
 
-// TestDecodeRefuses holds what must stop a master rather than be half understood (D07).
-func TestDecodeRefuses(t *testing.T) {
-	good, err := EncodeEntry(nil, goldenEntry(tickCmd()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	with := func(change func(b []byte) []byte) []byte { return change(bytes.Clone(good)) }
-	body := func(raw ...byte) []byte { return append(bytes.Clone(good[:headerSize]), raw...) }
-	cases := []struct {
-		name string
-		b    []byte
-		want error
-	}{
-		{"nothing", nil, ErrCorrupt},
-		{"format 0", with(func(b []byte) []byte { b[0] = 0; return b }), ErrCorrupt},
-		{"format 2", with(func(b []byte) []byte { b[0] = 2; return b }), ErrNewer},
-		{"format 2, one byte", []byte{2}, ErrNewer},
-		{"short header", good[:headerSize-1], ErrCorrupt},
-		{"level 0", with(func(b []byte) []byte { b[2] = 0; return b }), ErrCorrupt},
-		{"the next level", with(func(b []byte) []byte { b[2] = Level + 1; return b }), ErrNewer},
-		{"no now", with(func(b []byte) []byte { clear(b[11:headerSize]); return b }), ErrCorrupt},
-		{"now before 1970", with(func(b []byte) []byte { b[11] = 0x80; return b }), ErrCorrupt},
-		{"cut body", good[:len(good)-1], ErrCorrupt},
-		{"not protobuf", body(0xff, 0xff, 0xff), ErrCorrupt},
-		{"unknown field of the body", body(0x78, 1), ErrNewer},
-		{"no kind", body(0x0a, 0), ErrCorrupt},
-		{"unknown kind", body(0x0a, 3, 0xa2, 0x06, 0), ErrNewer},
-		{"unknown setting", body(0x0a, 6, 0xe2, 0x01, 3, 0x22, 1, 99), ErrNewer},
-		{"invalid UTF-8", body(0x0a, 3, 0x0a, 1, 0xff), ErrCorrupt},
-		{"too long", append(bytes.Clone(good), make([]byte, MaxEntry)...), ErrCorrupt},
-	}
-	for _, c := range cases {
-		t.Run(c.name, func(t *testing.T) {
-			if e, err := DecodeEntry(c.b); !errors.Is(err, c.want) || e != nil {
-				t.Errorf("got %v, %v, want %v", e, err, c.want)
-			}
-		})
-	}
-}
-
 // TestDecodeRefusesUnknownFields puts an unknown field into every message of
 // every command, one after the other.
 func TestDecodeRefusesUnknownFields(t *testing.T) {
@@ -480,14 +438,6 @@ func TestEncodeRefuses(t *testing.T) {
 		if b, err := EncodeEntry(nil, e); err == nil {
 			t.Errorf("%s: encoded as %d bytes", name, len(b))
 		}
-	}
-}
-
-// TestEncodeAppends checks that dst is kept.
-func TestEncodeAppends(t *testing.T) {
-	b, err := EncodeEntry([]byte("head"), goldenEntry(tickCmd()))
-	if err != nil || !strings.HasPrefix(string(b), "head\x01\x00\x01") {
-		t.Errorf("got %q, %v", b, err)
 	}
 }
 

@@ -2,46 +2,10 @@ package fsm
 
 import (
 	"bytes"
-	"errors"
 	"testing"
-
-	gocmp "github.com/google/go-cmp/cmp"
-	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
-
-// FuzzDecodeEntry: any bytes give an entry or one of the two errors, and an
-// entry that was read is written and read again as the same.
-func FuzzDecodeEntry(f *testing.F) {
-	for _, c := range everyCommand() {
-		b, err := EncodeEntry(nil, goldenEntry(c))
-		if err != nil {
-			f.Fatal(err)
-		}
-		f.Add(b)
-	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		e, err := DecodeEntry(b)
-		if err != nil {
-			if e != nil || !errors.Is(err, ErrNewer) && !errors.Is(err, ErrCorrupt) {
-				t.Fatalf("%v, %v", e, err)
-			}
-			return
-		}
-		again, err := EncodeEntry(nil, e)
-		if err != nil {
-			t.Fatal(err)
-		}
-		e2, err := DecodeEntry(again)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if diff := gocmp.Diff(e, e2, protocmp.Transform()); diff != "" {
-			t.Fatal(diff)
-		}
-	})
-}
 
 // FuzzApply: whatever was decoded is carried out without a panic, and the same
 // on two machines (C4). The bytes are cut into entries by their first two.

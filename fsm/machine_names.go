@@ -6,8 +6,6 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 var (
 	trimReasonNames = [...]string{"age", "count", "bytes", "deleted"}
 
-	holdReasonNames = [...]string{"", "paused", "concurrency", "rate", "key_concurrency", "key_rate", "queue_full", "disk_low", "memory_low", "token_rate"}
-
 	eventNames = [...]string{
 		"", "submitted", "assigned", "ready", "scheduled", "stopping", "finished", "void",
 		"session_opened", "session_closed", "queue_changed", "member_changed", "trimmed", "queue_opened", "batch_finished",
@@ -20,9 +18,6 @@ var (
 
 // String returns the event kind's name, as in "assigned".
 func (k EventKind) String() string { return base.EnumName(eventNames[:], int(k)) }
-
-// String returns the reason's name, as in "rate"; NotHeld is empty.
-func (h HoldReason) String() string { return base.EnumName(holdReasonNames[:], int(h)) }
 
 // String returns the reason's name, as in "count".
 func (r TrimReason) String() string { return base.EnumName(trimReasonNames[:], int(r)) }

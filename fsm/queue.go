@@ -39,28 +39,6 @@ func (q *Queue) Unfinished() int64 {
 	return q.Counts[Scheduled] + q.Counts[Ready] + q.Counts[Running] + q.Counts[Stopping]
 }
 
-// HoldReason is what keeps tasks from starting.
-type HoldReason uint8
-
-// The reasons. Their numbers stand in the log: append, never reuse.
-const (
-	NotHeld HoldReason = iota
-	HeldByPause
-	HeldByConcurrency // max_running are running
-	HeldByRate        // no token now
-	// These hold only the tasks of one concurrency key.
-	HeldByKeyConcurrency
-	HeldByKeyRate
-
-	// These defer the child tasks of a workflow (task_deferral.go). Disk and memory can also hold a queue (queue_growth.go).
-	HeldByLength // their queue is full
-	HeldByDisk
-	HeldByMemory
-	HeldByTokenRate
-)
-
-const lastHoldReason = HeldByTokenRate
-
 // Demand is what a queue could start now.
 type Demand struct {
 	Ready      int   // ready tasks that no limit holds back; some when Room is 0

@@ -17,19 +17,6 @@ import (
 //
 // The lines are an index, a function of the records.
 
-// Ordering is a queue's setting for the order within a concurrency key.
-type Ordering uint8
-
-// The orderings. Their numbers stand in the log and in snapshots.
-const (
-	Unordered       Ordering = iota
-	Ordered                  // a Dead task lets the next one start
-	OrderedStrictly          // a Dead task blocks its key
-)
-
-// String returns the setting's value, as in "strict".
-func (o Ordering) String() string { return base.EnumName([]string{"off", "on", "strict"}, int(o)) }
-
 // takesTurns reports whether t has a place in a line if its queue is ordered. A nested child
 // (queue_order_nested.go) has none: its caller would wait for it, and it for its caller.
 func takesTurns(t *Task) bool {

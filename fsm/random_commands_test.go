@@ -297,7 +297,7 @@ func (c *generator) open() *fsmpb.OpenSession {
 func (c *generator) handback(task, fence uint64) *fsmpb.Handback {
 	h := &fsmpb.Handback{Task: task, Fence: fence}
 	if c.m.atLevel(2) && !c.one(3) {
-		h.Reason, h.Detail, h.Program = uint32(c.n(0, int64(lastHandback))), "why", c.pick("", "ls", "cp")
+		h.Reason, h.Detail, h.Program = uint32(c.n(0, int64(HandbackUnwell))), "why", c.pick("", "ls", "cp")
 	}
 	return h
 }

@@ -9,31 +9,6 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Misfire is the policy for fire times that are more than MisfireAfter late because no master led.
-type Misfire uint8
-
-// The misfire policies. Their numbers stand in the log: append, never reuse.
-const (
-	MisfireLast Misfire = iota // the newest fires, unless a later time is on time
-	MisfireSkip                // none fires
-	MisfireAll                 // the newest MaxMisfires of them fire
-)
-
-const lastMisfire = MisfireAll
-
-// Overlap is the policy for a fire time at which an earlier task of the schedule has not ended.
-type Overlap uint8
-
-// The overlap policies. Their numbers stand in the log: append, never reuse.
-const (
-	OverlapAllow     Overlap = iota
-	OverlapSkip              // this time makes no task
-	OverlapCancelOld         // the others are cancelled; from level 4 on, its task waits until they have stopped
-	OverlapQueue             // level 4: its task waits until the others have finished
-)
-
-const lastOverlap = OverlapQueue
-
 // Schedule is a rule that submits tasks. A *Schedule reachable from a Machine is frozen: an update
 // copies it. The table stores the rule as text. The leader computes the next fire time and the
 // table stores it, so that every fire time is decided only once (S11).

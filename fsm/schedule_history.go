@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/logcodec"
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
@@ -132,5 +133,5 @@ func runOf(r *fsmpb.RunRecord) Run {
 
 // newerInRun reports whether a record has a field, state or outcome that this binary does not know.
 func newerInRun(r *fsmpb.RunRecord) bool {
-	return r != nil && (hasUnknownFields(r) || r.State > uint32(Cancelled) || r.Skipped > uint32(record.LastOutcome))
+	return r != nil && (logcodec.HasUnknownFields(r) || r.State > uint32(Cancelled) || r.Skipped > uint32(record.LastOutcome))
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/logcodec"
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
@@ -176,7 +177,7 @@ func decodeV2Group(m *Machine, b []byte) (*v2Group, error) {
 	if err := proto.Unmarshal(b, g.Group); err != nil {
 		return nil, packed.DamagedFile(err)
 	}
-	if hasUnknownFields(g.Group) || anyHasUnknownFields(g.Common) || anyHasUnknownFields(g.Extras) || slices.ContainsFunc(g.Extras, unknownInExtras) {
+	if logcodec.HasUnknownFields(g.Group) || logcodec.AnyHasUnknownFields(g.Common) || logcodec.AnyHasUnknownFields(g.Extras) || slices.ContainsFunc(g.Extras, logcodec.UnknownInExtras) {
 		return nil, fmt.Errorf("ended tasks: unknown field: %w", ErrNewer)
 	}
 	if len(g.Common) == 0 || len(g.Packed) < 2*int(g.Tasks) || len(g.ExtrasOf) != 0 && len(g.ExtrasOf) != int(g.Tasks) {

@@ -15,6 +15,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/logcodec"
 	"github.com/taskraft/taskraft/fsm/internal/record"
 	"github.com/taskraft/taskraft/fsm/internal/tokens"
 )
@@ -83,7 +84,7 @@ func (l *loader) block(b []byte) error {
 		if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(raw, r); err != nil {
 			return fmt.Errorf("snapshot record: %w: %w", ErrCorrupt, err)
 		}
-		if unknownInRecord(r) {
+		if logcodec.UnknownInRecord(r) {
 			return fmt.Errorf("snapshot record: unknown kind or field: %w", ErrNewer)
 		}
 		k := kindOf(r)
@@ -363,7 +364,7 @@ func (l *loader) client(r *fsmpb.ClientRecord) error {
 }
 
 func (l *loader) schedule(r *fsmpb.ScheduleRecord) error {
-	if r.Misfire > uint32(lastMisfire) || r.Overlap > uint32(lastOverlap) || r.LastRefusal > uint32(record.LastOutcome) ||
+	if r.Misfire > uint32(logcodec.LastMisfire) || r.Overlap > uint32(logcodec.LastOverlap) || r.LastRefusal > uint32(record.LastOutcome) ||
 		newerInRun(r.LastRun) || slices.ContainsFunc(r.History, newerInRun) {
 		return fmt.Errorf("schedule %s: unknown policy or outcome: %w", r.Name, ErrNewer)
 	}

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
@@ -97,79 +96,6 @@ func newerInTask(r *fsmpb.TaskRecord) error {
 		return fmt.Errorf("task %d: unknown state, cause, verb or outcome: %w", r.Id, ErrNewer)
 	}
 	return nil
-}
-
-// unknownInRecord is unknownInKind for records.
-func unknownInRecord(r *fsmpb.Record) bool {
-	if hasUnknownFields(r) {
-		return true
-	}
-	switch k := r.Kind.(type) {
-	case *fsmpb.Record_Meta:
-		return hasUnknownFields(k.Meta) || slices.ContainsFunc(k.Meta.DeadRetries, func(r *fsmpb.DeadRetry) bool {
-			return hasUnknownFields(r) || r.What != nil && hasUnknownFields(r.What)
-		}) || unknownInTokens(k.Meta) || anyHasUnknownFields(k.Meta.Restores) || anyHasUnknownFields(k.Meta.Relistings) ||
-			k.Meta.Archive != nil && (hasUnknownFields(k.Meta.Archive) || anyHasUnknownFields(k.Meta.Archive.Erasures))
-	case *fsmpb.Record_Member:
-		return hasUnknownFields(k.Member) || k.Member.Member != nil && hasUnknownFields(k.Member.Member)
-	case *fsmpb.Record_Queue:
-		return hasUnknownFields(k.Queue) || unknownInSettings(k.Queue.Settings) || anyHasUnknownFields(k.Queue.Spent) ||
-			slices.ContainsFunc(k.Queue.Rounds, func(r *fsmpb.RoundsRecord) bool { return hasUnknownFields(r) || anyHasUnknownFields(r.Turns) })
-	case *fsmpb.Record_Worker:
-		return hasUnknownFields(k.Worker)
-	case *fsmpb.Record_Session:
-		return hasUnknownFields(k.Session) || anyHasUnknownFields(k.Session.Queues) || anyHasUnknownFields(k.Session.Has) ||
-			slices.ContainsFunc(k.Session.StuckNeeds, func(n *fsmpb.StuckNeedsRecord) bool { return hasUnknownFields(n) || anyHasUnknownFields(n.Needs) })
-	case *fsmpb.Record_Task:
-		return hasUnknownFields(k.Task) || anyHasUnknownFields(k.Task.Ended) || anyHasUnknownFields(k.Task.Superseded) ||
-			unknownInSpecs(k.Task.OnSuccess) || unknownInSpecs(k.Task.OnDead) || unknownInExtras(k.Task)
-	case *fsmpb.Record_Request:
-		return hasUnknownFields(k.Request)
-	case *fsmpb.Record_Client:
-		return hasUnknownFields(k.Client) || anyHasUnknownFields(k.Client.Calls)
-	case *fsmpb.Record_Batch:
-		return hasUnknownFields(k.Batch) || unknownInSpecs(k.Batch.FollowUp) || unknownInSpecs(k.Batch.OnSuccess)
-	case *fsmpb.Record_Chunk:
-		return hasUnknownFields(k.Chunk) || unknownInSpecs(k.Chunk.Tasks)
-	case *fsmpb.Record_Release:
-		return hasUnknownFields(k.Release)
-	case *fsmpb.Record_Schedule:
-		return hasUnknownFields(k.Schedule) || k.Schedule.Task != nil && unknownInSpecs([]*fsmpb.TaskSpec{k.Schedule.Task})
-	case *fsmpb.Record_Sweep:
-		return hasUnknownFields(k.Sweep) || k.Sweep.Action > uint32(SweepRetry) || unknownInChange(k.Sweep.Change)
-	case *fsmpb.Record_Push:
-		return hasUnknownFields(k.Push)
-	case *fsmpb.Record_Blob:
-		return hasUnknownFields(k.Blob)
-	case *fsmpb.Record_BlobChunk:
-		return hasUnknownFields(k.BlobChunk)
-	case *fsmpb.Record_Block:
-		return hasUnknownFields(k.Block)
-	case *fsmpb.Record_Rows:
-		return hasUnknownFields(k.Rows)
-	case *fsmpb.Record_Spilled:
-		return hasUnknownFields(k.Spilled) || k.Spilled.Like != nil && hasUnknownFields(k.Spilled.Like)
-	case *fsmpb.Record_Group:
-		return hasUnknownFields(k.Group)
-	case *fsmpb.Record_Grouped:
-		return hasUnknownFields(k.Grouped)
-	default:
-		return false
-	}
-}
-
-func unknownInTokens(r *fsmpb.Meta) bool {
-	return anyHasUnknownFields(r.RemovedTokens) || slices.ContainsFunc(r.Issuers, unknownInIssuer) || slices.ContainsFunc(r.Tokens, func(t *fsmpb.TokenRecord) bool {
-		return hasUnknownFields(t) || t.Token != nil && unknownInToken(t.Token)
-	})
-}
-
-// unknownInExtras checks the fields that few tasks have.
-func unknownInExtras(r *fsmpb.TaskRecord) bool {
-	return anyHasUnknownFields(r.Require) || anyHasUnknownFields(r.Needs) || unknownInSteps(r) || r.Target != nil && hasUnknownFields(r.Target) ||
-		r.Blobs != nil && hasUnknownFields(r.Blobs) ||
-		r.Deferral != nil && (hasUnknownFields(r.Deferral) || unknownInDeferral(r.Deferral.What)) ||
-		r.Broadcast != nil && (hasUnknownFields(r.Broadcast) || r.Broadcast.Spec != nil && unknownInBroadcast(r.Broadcast.Spec))
 }
 
 // consistentSteps checks what the commands rely on.

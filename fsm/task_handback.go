@@ -1,17 +1,5 @@
 package fsm
 
-// HandbackReason is why a worker hands a task back.
-type HandbackReason uint8
-
-// The reasons. Their numbers are in the log: append, never reuse.
-const (
-	HandbackStopped   HandbackReason = iota // the worker stops, or has no free slot
-	HandbackCannotRun                       // it cannot run tasks of this class: its session gets no more of them
-	HandbackUnwell                          // it lacks memory, processes, file descriptors or disk
-)
-
-const lastHandback = HandbackUnwell
-
 // unwellInARow returns how many of the last attempts ended because their workers were unwell.
 // Attempts whose ends say nothing about the task do not count.
 func unwellInARow(t *Task) (n int) {

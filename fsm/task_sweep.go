@@ -17,21 +17,6 @@ import (
 // From level 4 on a sweep may update or retry its tasks instead. That keeps none of them from starting,
 // and a task that cannot be updated or retried when its turn comes is skipped.
 
-// SweepAction is what a sweep does to its tasks.
-type SweepAction uint8
-
-// The actions. Their numbers stand in the log and in snapshots.
-const (
-	SweepCancel SweepAction = iota
-	SweepUpdate
-	SweepRetry
-)
-
-// String returns the action's name, as in "retry".
-func (a SweepAction) String() string {
-	return base.EnumName([]string{"cancel", "update", "retry"}, int(a))
-}
-
 // Sweep is the progress of a sweep; a copy. Matched is the sum of the other three counters.
 type Sweep struct {
 	ID         uint64

@@ -37,7 +37,7 @@ type codec struct {
 
 // logCodec covers the three most frequent commands.
 var logCodec = codec{
-	file: "fsm/log_codec.gen.go", proto: "taskraft.fsm", reader: "Decoder", writer: "encoder", exactSize: true,
+	file: "fsm/internal/logcodec/codec.gen.go", proto: "taskraft.fsm", reader: "Decoder", writer: "encoder", exactSize: true,
 	roots:  []protoreflect.Name{"Command"},
 	follow: []string{"Command.call", "Command.submit", "Command.assign", "Command.complete", "Submit.tasks", "Complete.items", "TaskSpec.labels"},
 }

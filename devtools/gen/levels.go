@@ -27,5 +27,5 @@ func generateLevels(p *protogen.Plugin) error {
 			}
 		}
 	}
-	return writeGo(p, "fsm/log_features.gen.go", "var addedFields = map[string]uint16{\n"+rows.String()+"}\n")
+	return writeGo(p, "fsm/internal/logcodec/features.gen.go", "var addedFields = map[string]uint16{\n"+rows.String()+"}\n")
 }

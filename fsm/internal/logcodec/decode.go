@@ -1,4 +1,4 @@
-package fsm
+package logcodec
 
 import (
 	"fmt"
@@ -6,12 +6,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/internal/codec/protofast"
 	"github.com/taskraft/taskraft/internal/codec/slab"
 )
 
 // Decoder decodes entries. Every master decodes every entry, so the three most frequent commands
-// (submit, assign, complete) have a generated decoder, in log_codec.gen.go. It allocates less than
+// (submit, assign, complete) have a generated decoder, in codec.gen.go. It allocates less than
 // half as often as protobuf and takes the items of commands from memory that Reset reuses. It leaves
 // other kinds, most lists and most nested messages to protobuf. Where it accepts a command, it decodes
 // it as protobuf does: FuzzDecodeCommands compares the two. The zero value is ready for use.
@@ -48,7 +49,7 @@ func (d *Decoder) commands(b []byte) ([]*fsmpb.Command, error) {
 		}
 		all[i].Reset()
 		if err := proto.Unmarshal(body, &all[i]); err != nil {
-			return nil, fmt.Errorf("command %d: %w: %w", i, ErrCorrupt, err)
+			return nil, fmt.Errorf("command %d: %w: %w", i, base.ErrCorrupt, err)
 		}
 		if err := refuseUnknownInCommand(i, &all[i]); err != nil {
 			return nil, err
@@ -61,12 +62,13 @@ func (d *Decoder) commands(b []byte) ([]*fsmpb.Command, error) {
 func decodeWithProtobuf(b []byte) ([]*fsmpb.Command, error) {
 	var body fsmpb.Commands
 	if err := proto.Unmarshal(b, &body); err != nil {
-		return nil, fmt.Errorf("entry body: %w: %w", ErrCorrupt, err)
+		return nil, fmt.Errorf("entry body: %w: %w", base.ErrCorrupt, err)
 	}
 	return body.Commands, refuseUnknownFields(&body)
 }
 
-// command decodes a Submit, an Assign or a Complete; false: protobuf must decode it.
+// command decodes a Submit, an Assign or a Complete with the generated code. If it returns false, protobuf must decode
+// the command.
 func (d *Decoder) command(b []byte, c *fsmpb.Command) bool {
 	return d.readCommand(b, c) && c.Kind != nil
 }

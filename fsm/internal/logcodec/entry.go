@@ -1,15 +1,15 @@
-package fsm
+package logcodec
 
 import (
 	"encoding/binary"
 	"fmt"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Format is the version of the entry header. Level, the newest feature level that
-// this binary understands, is in log_level.go.
-// The value 255 is never a format: package cluster begins the entries of a restore with it.
+// Format is the version of the entry header. It is never 255, because package cluster begins the entries of a restore
+// with that byte.
 const Format = 1
 
 // headerSize is the length of the encoded Header; frozen.
@@ -23,7 +23,7 @@ type Header struct {
 	Now   int64  // the table's clock, Unix nanoseconds, > 0
 }
 
-// Entry is one log entry: a header and commands, in the order that the package comment gives.
+// Entry is one log entry: a header and commands, which are applied in their order.
 type Entry struct {
 	Header
 	Commands []*fsmpb.Command
@@ -47,8 +47,8 @@ func EncodeEntry(dst []byte, e *Entry) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode entry: %w", err)
 	}
-	if n := len(dst) - start; n > MaxEntry {
-		return nil, fmt.Errorf("encode entry: %d bytes, limit %d", n, MaxEntry)
+	if n := len(dst) - start; n > base.MaxEntry {
+		return nil, fmt.Errorf("encode entry: %d bytes, limit %d", n, base.MaxEntry)
 	}
 	return dst, nil
 }
@@ -61,13 +61,13 @@ func DecodeEntry(b []byte) (*Entry, error) { return new(Decoder).Entry(b) }
 // Entry reads an entry as DecodeEntry does; it is valid until Reset.
 func (d *Decoder) Entry(b []byte) (*Entry, error) {
 	if len(b) == 0 || b[0] == 0 {
-		return nil, fmt.Errorf("entry of %d bytes: %w", len(b), ErrCorrupt)
+		return nil, fmt.Errorf("entry of %d bytes: %w", len(b), base.ErrCorrupt)
 	}
 	if b[0] > Format {
-		return nil, fmt.Errorf("entry format %d: %w", b[0], ErrNewer)
+		return nil, fmt.Errorf("entry format %d: %w", b[0], base.ErrNewer)
 	}
-	if len(b) < headerSize || len(b) > MaxEntry {
-		return nil, fmt.Errorf("entry of %d bytes: %w", len(b), ErrCorrupt)
+	if len(b) < headerSize || len(b) > base.MaxEntry {
+		return nil, fmt.Errorf("entry of %d bytes: %w", len(b), base.ErrCorrupt)
 	}
 	e := &Entry{Header: Header{
 		Level: binary.BigEndian.Uint16(b[1:]),
@@ -75,10 +75,10 @@ func (d *Decoder) Entry(b []byte) (*Entry, error) {
 		Now:   int64(binary.BigEndian.Uint64(b[11:])),
 	}}
 	if e.Level > Level {
-		return nil, fmt.Errorf("entry of feature level %d: %w", e.Level, ErrNewer)
+		return nil, fmt.Errorf("entry of feature level %d: %w", e.Level, base.ErrNewer)
 	}
 	if e.Level == 0 || e.Now <= 0 { // a time of zero means none
-		return nil, fmt.Errorf("entry header: %w", ErrCorrupt)
+		return nil, fmt.Errorf("entry header: %w", base.ErrCorrupt)
 	}
 	cmds, err := d.commands(b[headerSize:])
 	if err != nil {

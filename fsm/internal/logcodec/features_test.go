@@ -1,4 +1,4 @@
-package fsm
+package logcodec
 
 import (
 	"fmt"
@@ -11,13 +11,14 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // TestFieldsOfReleases sets each field of the log alone, wherever it can occur. It must be allowed at a
 // released level exactly if that release knows it.
 func TestFieldsOfReleases(t *testing.T) {
 	for level := uint16(1); level <= feature.Newest; level++ {
-		text, err := os.ReadFile(fmt.Sprintf("testdata/v%d/fields.txt", level))
+		text, err := os.ReadFile(fmt.Sprintf("../../testdata/v%d/fields.txt", level))
 		if err != nil && level == feature.Newest {
 			return // not released
 		} else if err != nil {
@@ -67,10 +68,10 @@ func setSomehow(m protoreflect.Message, f protoreflect.FieldDescriptor) protoref
 
 func TestNewValuesOfOldFields(t *testing.T) {
 	for what, c := range map[string]*fsmpb.Command{
-		"ordered":                  queueCmd(&fsmpb.SetQueue{Unset: []uint32{1, 30, 19}}),
+		"ordered":                  {Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Unset: []uint32{1, 30, 19}}}},
 		"the overlap policy queue": {Kind: &fsmpb.Command_SetSchedule{SetSchedule: &fsmpb.SetSchedule{Overlap: uint32(OverlapQueue)}}},
 		"the role signal":          {Kind: &fsmpb.Command_SetToken{SetToken: &fsmpb.SetToken{Rights: []string{"read", "signal:mail"}}}},
-		"this kind of wait":        {Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Items: []*fsmpb.Failure{{Park: &fsmpb.Park{Kind: uint32(StepBackoff)}}}}}},
+		"this kind of wait":        {Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Items: []*fsmpb.Failure{{Park: &fsmpb.Park{Kind: uint32(record.StepBackoff)}}}}}},
 	} {
 		if got, exceeds := Exceeds(c, 3); !exceeds || got != (Requirement{what, 4}) {
 			t.Errorf("%s at level 3: got %+v, %t", what, got, exceeds)
@@ -79,7 +80,7 @@ func TestNewValuesOfOldFields(t *testing.T) {
 }
 
 func BenchmarkExceeds(b *testing.B) {
-	c := submitCmd(benchSpecs(500)...)
+	c := submitCmd(slices.Repeat([]*fsmpb.TaskSpec{{Queue: "bench", Kind: "noop", Payload: make([]byte, 256)}}, 500)...)
 	for b.Loop() {
 		Exceeds(c, feature.Newest-1)
 	}

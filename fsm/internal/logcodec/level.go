@@ -1,10 +1,8 @@
 //go:build !vnext
 
-package fsm
+package logcodec
 
 import (
-	"fmt"
-
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -15,9 +13,5 @@ import (
 // tests of upgrades (docs/operate/upgrade.md).
 const Level = feature.Newest
 
-// unknownInNext and applyNextLevel are where a version with the tag vnext has its commands.
+// unknownInNext checks the commands that only the build tag vnext adds.
 func unknownInNext(*fsmpb.Command) bool { return false }
-
-func (m *Machine) applyNextLevel(c *fsmpb.Command) Result {
-	panic(fmt.Sprintf("command of kind %T", c.Kind))
-}

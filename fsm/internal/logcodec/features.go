@@ -1,4 +1,4 @@
-package fsm
+package logcodec
 
 import (
 	"slices"
@@ -7,27 +7,29 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// Requirement is a part of a command, and the feature level from which masters know it.
+// Requirement names a field or value in a command, and the feature level that has added it.
 type Requirement struct {
 	What  string
 	Level uint16
 }
 
-// Exceeds returns a part of a command that must not be written to a log of this feature level.
+// Exceeds reports whether a command uses anything that a feature level lacks, and returns the first such requirement.
 func Exceeds(c *fsmpb.Command, level uint16) (r Requirement, exceeds bool) {
 	if level >= feature.Newest {
 		return r, false
 	}
-	if r = valueRequirement(c); r.Level > level {
+	r = valueRequirement(c)
+	if r.Level > level {
 		return r, true
 	}
 	return commandLevels.exceeds(c.ProtoReflect(), level)
 }
 
-// valueRequirement covers new values of older fields.
+// valueRequirement returns the level that a command needs because an older field has a newer value, or the zero value.
 func valueRequirement(c *fsmpb.Command) (r Requirement) {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_SetQueue:
@@ -49,7 +51,7 @@ func valueRequirement(c *fsmpb.Command) (r Requirement) {
 			}
 		}
 	case *fsmpb.Command_Fail:
-		if slices.ContainsFunc(k.Fail.GetItems(), func(f *fsmpb.Failure) bool { return StepKind(f.GetPark().GetKind()) > StepCall }) {
+		if slices.ContainsFunc(k.Fail.GetItems(), func(f *fsmpb.Failure) bool { return record.StepKind(f.GetPark().GetKind()) > record.StepCall }) {
 			return Requirement{"this kind of wait", feature.Workflows}
 		}
 	}
@@ -75,7 +77,8 @@ type fieldLevel struct {
 
 var commandLevels = levelsOf((*fsmpb.Command)(nil).ProtoReflect().Descriptor(), map[protoreflect.FullName]*messageLevels{})
 
-// levelsOf returns nil for a message that has not changed. Specs contain specs, so it needs known.
+// levelsOf builds the messageLevels of a message type, or returns nil if no level has added anything to it. known
+// caches the results, because TaskSpec is recursive.
 func levelsOf(d protoreflect.MessageDescriptor, known map[protoreflect.FullName]*messageLevels) *messageLevels {
 	if l, ok := known[d.FullName()]; ok {
 		return l
@@ -84,7 +87,8 @@ func levelsOf(d protoreflect.MessageDescriptor, known map[protoreflect.FullName]
 	known[d.FullName()] = l
 	for i := range d.Fields().Len() {
 		f := fieldLevel{FieldDescriptor: d.Fields().Get(i)}
-		if f.level = levelOfField(f); f.Message() != nil && !f.IsMap() {
+		f.level = levelOfField(f)
+		if f.Message() != nil && !f.IsMap() {
 			f.inside = levelsOf(f.Message(), known)
 		}
 		if f.level > 1 || f.inside != nil {

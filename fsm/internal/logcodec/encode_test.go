@@ -1,4 +1,4 @@
-package fsm
+package logcodec
 
 import (
 	"bytes"
@@ -33,7 +33,7 @@ func sameBytes(tb testing.TB, cmds []*fsmpb.Command) {
 // it out of the full one: one that it forgets, or takes for rare, is found whatever it is beside.
 func TestQuickEncoder(t *testing.T) {
 	sameBytes(t, ordinary())
-	all := everyCommand()
+	all := goldenCommands(t)
 	submit, complete, assign := all["submit"].GetSubmit(), all["complete"].GetComplete(), all["assign"].GetAssign()
 	for _, c := range []struct {
 		full proto.Message

@@ -1,12 +1,16 @@
-package fsm
+package logcodec
 
 import (
+	"errors"
+	gocmp "github.com/google/go-cmp/cmp"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // ordinary are commands that the quick decoder is meant for.
@@ -14,7 +18,7 @@ func ordinary() []*fsmpb.Command {
 	call := &fsmpb.Call{Client: []byte("0123456789abcdef"), Seq: 9, AckedBelow: 7, Repeat: true}
 	submit := submitCmd(
 		&fsmpb.TaskSpec{Queue: "mail", Kind: "send", Payload: []byte("hello"), ContentType: "text/plain"},
-		&fsmpb.TaskSpec{Queue: "mail", Kind: "send", Payload: []byte("again"), Priority: new(int32(-3)), Delay: Second},
+		&fsmpb.TaskSpec{Queue: "mail", Kind: "send", Payload: []byte("again"), Priority: new(int32(-3)), Delay: base.Second},
 		&fsmpb.TaskSpec{Queue: "news", Timeout: new(int64(-1)), MaxAttempts: new(uint32(4)), ExpiresIn: 5, RequestId: "r1", ContentDigest: 1 << 63, Retain: new(int64(6))},
 		&fsmpb.TaskSpec{Queue: "mail", ConcurrencyKey: "customer-7", UniqueKey: "order-12", UniqueUntilStart: true},
 		&fsmpb.TaskSpec{},
@@ -54,7 +58,7 @@ func FuzzDecodeCommands(f *testing.F) {
 		f.Add(b)
 	}
 	add(ordinary()...)
-	for _, c := range everyCommand() {
+	for _, c := range goldenCommands(f) {
 		add(c)
 		add(append(ordinary(), c)...)
 	}
@@ -106,5 +110,52 @@ func TestDecoderReuse(t *testing.T) {
 			d.overwrite()
 			d.Reset()
 		}
+	}
+}
+
+// FuzzDecodeEntry: any bytes give an entry or one of the two errors, and an
+// entry that was read is written and read again as the same.
+func FuzzDecodeEntry(f *testing.F) {
+	for _, c := range goldenCommands(f) {
+		b, err := EncodeEntry(nil, entryOf(c))
+		if err != nil {
+			f.Fatal(err)
+		}
+		f.Add(b)
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		e, err := DecodeEntry(b)
+		if err != nil {
+			if e != nil || !errors.Is(err, base.ErrNewer) && !errors.Is(err, base.ErrCorrupt) {
+				t.Fatalf("%v, %v", e, err)
+			}
+			return
+		}
+		again, err := EncodeEntry(nil, e)
+		if err != nil {
+			t.Fatal(err)
+		}
+		e2, err := DecodeEntry(again)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if diff := gocmp.Diff(e, e2, protocmp.Transform()); diff != "" {
+			t.Fatal(diff)
+		}
+	})
+}
+
+// overwrite writes over everything that Reset would take back.
+func (d *Decoder) overwrite() {
+	specs, completions := d.specs.Taken(), d.completions.Taken()
+	for i := range specs {
+		s := &specs[i]
+		s.Reset()
+		s.Queue, s.Kind, s.Payload, s.RequestId, s.Delay, s.ContentDigest = "!", "!", []byte("!"), "!", 1, 1
+	}
+	for i := range completions {
+		c := &completions[i]
+		c.Reset()
+		c.Task, c.Fence, c.Digest, c.Result, c.ContentType = 1, 1, 1, []byte("!"), "!"
 	}
 }

@@ -1,0 +1,9 @@
+package logcodec
+
+import "testing"
+
+func TestEveryHoldReasonHasAName(t *testing.T) {
+	if len(holdReasonNames) != int(lastHoldReason)+1 {
+		t.Error("a number without a name, or a name without a number")
+	}
+}

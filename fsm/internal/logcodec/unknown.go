@@ -1,0 +1,220 @@
+package logcodec
+
+import (
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
+)
+
+// refuseUnknownFields refuses fields and kinds that this binary does not know: a command that is
+// only partly understood would make this master's table differ from the others'. protobuf sets
+// unknown fields aside; every message that can occur in an entry is checked for them.
+func refuseUnknownFields(body *fsmpb.Commands) error {
+	if HasUnknownFields(body) {
+		return fmt.Errorf("entry body: unknown field: %w", base.ErrNewer)
+	}
+	for i, c := range body.Commands {
+		if err := refuseUnknownInCommand(i, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// refuseUnknownInCommand is refuseUnknownFields for the i-th command.
+func refuseUnknownInCommand(i int, c *fsmpb.Command) error {
+	if HasUnknownFields(c) || (c.Call != nil && HasUnknownFields(c.Call)) || unknownInKind(c) {
+		return fmt.Errorf("command %d: unknown kind or field: %w", i, base.ErrNewer)
+	}
+	if c.Kind == nil {
+		return fmt.Errorf("command %d: no kind: %w", i, base.ErrCorrupt)
+	}
+	return nil
+}
+
+// unknownInKind reports whether the command's own message, or one inside it,
+// holds an unknown field.
+func unknownInKind(c *fsmpb.Command) bool {
+	switch k := c.Kind.(type) {
+	case *fsmpb.Command_Submit:
+		return HasUnknownFields(k.Submit) || UnknownInSpecs(k.Submit.Tasks) || (k.Submit.Batch != nil && unknownInBatch(k.Submit.Batch)) ||
+			(k.Submit.FanOut != nil && HasUnknownFields(k.Submit.FanOut)) || (k.Submit.Signal != nil && HasUnknownFields(k.Submit.Signal))
+	case *fsmpb.Command_Assign:
+		return HasUnknownFields(k.Assign)
+	case *fsmpb.Command_Complete:
+		return HasUnknownFields(k.Complete) || slices.ContainsFunc(k.Complete.Items, func(c *fsmpb.Completion) bool {
+			return HasUnknownFields(c) || UnknownInSpecs(c.FollowUp) || AnyHasUnknownFields(c.Signals)
+		})
+	case *fsmpb.Command_Fail:
+		return HasUnknownFields(k.Fail) || slices.ContainsFunc(k.Fail.Items, func(f *fsmpb.Failure) bool {
+			return HasUnknownFields(f) || (f.Park != nil && unknownInPark(f.Park)) || (f.Suspend != nil && unknownInSuspend(f.Suspend)) ||
+				(f.Restart != nil && (HasUnknownFields(f.Restart) || AnyHasUnknownFields(f.Restart.Received)))
+		})
+	case *fsmpb.Command_Release:
+		return HasUnknownFields(k.Release) || slices.ContainsFunc(k.Release.Items, func(h *fsmpb.Handback) bool {
+			return HasUnknownFields(h) || h.Reason > uint32(lastHandback)
+		})
+	case *fsmpb.Command_OpenSession:
+		return HasUnknownFields(k.OpenSession) || AnyHasUnknownFields(k.OpenSession.Queues) || AnyHasUnknownFields(k.OpenSession.Has)
+	case *fsmpb.Command_UpdateSession:
+		u := k.UpdateSession
+		return HasUnknownFields(u) || AnyHasUnknownFields(u.Queues) || (u.PollHeld != nil && HasUnknownFields(u.PollHeld)) ||
+			(u.Stuck != nil && HasUnknownFields(u.Stuck))
+	case *fsmpb.Command_SetQueue:
+		return HasUnknownFields(k.SetQueue) || unknownInSettings(k.SetQueue.Settings) || slices.ContainsFunc(k.SetQueue.Unset, unknownSetting)
+	case *fsmpb.Command_DeleteQueue:
+		return HasUnknownFields(k.DeleteQueue)
+	case *fsmpb.Command_Cancel:
+		return HasUnknownFields(k.Cancel)
+	case *fsmpb.Command_Kill:
+		return HasUnknownFields(k.Kill)
+	case *fsmpb.Command_Retry:
+		return HasUnknownFields(k.Retry) || unknownInChange(k.Retry.Change)
+	case *fsmpb.Command_Update:
+		return HasUnknownFields(k.Update) || unknownInChange(k.Update.Change)
+	case *fsmpb.Command_Delete:
+		return HasUnknownFields(k.Delete)
+	case *fsmpb.Command_Sweep:
+		return HasUnknownFields(k.Sweep) || k.Sweep.Action > uint32(SweepRetry) || unknownInChange(k.Sweep.Change) ||
+			(k.Sweep.What != nil && (HasUnknownFields(k.Sweep.What) || AnyHasUnknownFields(k.Sweep.What.Labels)))
+	case *fsmpb.Command_CloseSession:
+		return HasUnknownFields(k.CloseSession)
+	case *fsmpb.Command_ExpireSession:
+		return HasUnknownFields(k.ExpireSession)
+	case *fsmpb.Command_Tick:
+		return HasUnknownFields(k.Tick) || k.Tick.Shortage > uint32(lastHoldReason)
+	case *fsmpb.Command_SetSchedule:
+		return HasUnknownFields(k.SetSchedule) || (k.SetSchedule.Task != nil && UnknownInSpecs([]*fsmpb.TaskSpec{k.SetSchedule.Task})) ||
+			k.SetSchedule.Misfire > uint32(LastMisfire) || k.SetSchedule.Overlap > uint32(LastOverlap)
+	case *fsmpb.Command_PauseSchedule:
+		return HasUnknownFields(k.PauseSchedule)
+	case *fsmpb.Command_DeleteSchedule:
+		return HasUnknownFields(k.DeleteSchedule)
+	case *fsmpb.Command_TriggerSchedule:
+		return HasUnknownFields(k.TriggerSchedule)
+	case *fsmpb.Command_Fire:
+		return HasUnknownFields(k.Fire) || AnyHasUnknownFields(k.Fire.Items)
+	case *fsmpb.Command_SetMember:
+		return HasUnknownFields(k.SetMember)
+	case *fsmpb.Command_RemoveMember:
+		return HasUnknownFields(k.RemoveMember)
+	case *fsmpb.Command_Finalize:
+		return HasUnknownFields(k.Finalize)
+	case *fsmpb.Command_SetLock:
+		return HasUnknownFields(k.SetLock)
+	case *fsmpb.Command_SetArchive:
+		return HasUnknownFields(k.SetArchive)
+	case *fsmpb.Command_SetRetention:
+		return HasUnknownFields(k.SetRetention)
+	case *fsmpb.Command_ForgetRequests:
+		return HasUnknownFields(k.ForgetRequests)
+	case *fsmpb.Command_SetToken:
+		return unknownInToken(k.SetToken)
+	case *fsmpb.Command_RemoveToken:
+		return HasUnknownFields(k.RemoveToken)
+	case *fsmpb.Command_SetIssuer:
+		return unknownInIssuer(k.SetIssuer)
+	case *fsmpb.Command_RemoveIssuer:
+		return HasUnknownFields(k.RemoveIssuer)
+	case *fsmpb.Command_Login:
+		return HasUnknownFields(k.Login) || (k.Login.Secret != nil && HasUnknownFields(k.Login.Secret))
+	case *fsmpb.Command_Logout:
+		return HasUnknownFields(k.Logout)
+	case *fsmpb.Command_OpenBatch:
+		return HasUnknownFields(k.OpenBatch) || (k.OpenBatch.Batch != nil && unknownInBatch(k.OpenBatch.Batch))
+	case *fsmpb.Command_StageBatch:
+		return HasUnknownFields(k.StageBatch) || UnknownInSpecs(k.StageBatch.Tasks)
+	case *fsmpb.Command_CommitBatch:
+		return HasUnknownFields(k.CommitBatch)
+	case *fsmpb.Command_CancelBatch:
+		return HasUnknownFields(k.CancelBatch)
+	case *fsmpb.Command_RetryDead:
+		return HasUnknownFields(k.RetryDead)
+	case *fsmpb.Command_Checkpoint:
+		return HasUnknownFields(k.Checkpoint) || slices.ContainsFunc(k.Checkpoint.Items, func(s *fsmpb.StepDone) bool {
+			return HasUnknownFields(s) || slices.ContainsFunc(s.Start, unknownInPark) || unknownInDeferral(s.Deferral) ||
+				(s.Handler != nil && HasUnknownFields(s.Handler))
+		})
+	case *fsmpb.Command_Signal:
+		return HasUnknownFields(k.Signal)
+	case *fsmpb.Command_DrainWorker:
+		return HasUnknownFields(k.DrainWorker)
+	case *fsmpb.Command_RemoveWorker:
+		return HasUnknownFields(k.RemoveWorker)
+	case *fsmpb.Command_SetPush:
+		return HasUnknownFields(k.SetPush)
+	case *fsmpb.Command_OpenBlob:
+		return HasUnknownFields(k.OpenBlob) || (k.OpenBlob.First != nil && HasUnknownFields(k.OpenBlob.First))
+	case *fsmpb.Command_WriteBlob:
+		return HasUnknownFields(k.WriteBlob)
+	case *fsmpb.Command_ReleaseAttachments:
+		return HasUnknownFields(k.ReleaseAttachments)
+	}
+	return unknownInNext(c)
+}
+
+func unknownInToken(t *fsmpb.SetToken) bool {
+	return HasUnknownFields(t) || AnyHasUnknownFields(t.Secrets)
+}
+
+func unknownInIssuer(i *fsmpb.Issuer) bool {
+	return HasUnknownFields(i) || AnyHasUnknownFields(i.Rules)
+}
+
+func unknownInChange(c *fsmpb.Change) bool { return c != nil && HasUnknownFields(c) }
+
+func unknownInPark(p *fsmpb.Park) bool {
+	return HasUnknownFields(p) || p.Kind > uint32(record.LastStepKind) || (p.Call != nil && UnknownInSpecs([]*fsmpb.TaskSpec{p.Call}))
+}
+
+func unknownInSuspend(s *fsmpb.Suspend) bool {
+	return HasUnknownFields(s) || slices.ContainsFunc(s.Start, unknownInPark) || slices.ContainsFunc(s.Cancel, unknownInPark) ||
+		unknownInDeferral(s.Deferral) || (s.Handler != nil && HasUnknownFields(s.Handler))
+}
+
+func unknownInDeferral(d *fsmpb.Deferral) bool {
+	return d != nil && (HasUnknownFields(d) || d.Reason > uint32(lastHoldReason))
+}
+
+func unknownInBroadcast(s *fsmpb.BroadcastSpec) bool {
+	return HasUnknownFields(s) || AnyHasUnknownFields(s.Selector)
+}
+
+func unknownInSettings(s *fsmpb.QueueSettings) bool {
+	return s != nil && (HasUnknownFields(s) || s.GetOrdered() > uint32(OrderedStrictly) || s.GetArchive() > uint32(ArchiveNone) ||
+		(s.Rate != nil && HasUnknownFields(s.Rate)) ||
+		(s.RatePerKey != nil && HasUnknownFields(s.RatePerKey)))
+}
+
+// unknownSetting reports whether a queue's settings have no field of that number.
+func unknownSetting(n uint32) bool {
+	fields := (*fsmpb.QueueSettings)(nil).ProtoReflect().Descriptor().Fields()
+	return fields.ByNumber(protoreflect.FieldNumber(n)) == nil
+}
+
+// UnknownInSpecs reports whether submitted tasks, or their callbacks, have an unknown field.
+func UnknownInSpecs(specs []*fsmpb.TaskSpec) bool {
+	return slices.ContainsFunc(specs, func(s *fsmpb.TaskSpec) bool {
+		return HasUnknownFields(s) || AnyHasUnknownFields(s.Require) || AnyHasUnknownFields(s.Needs) || AnyHasUnknownFields(s.Labels) || (s.Broadcast != nil && unknownInBroadcast(s.Broadcast)) || UnknownInSpecs(s.OnSuccess) || UnknownInSpecs(s.OnDead)
+	})
+}
+
+func unknownInBatch(b *fsmpb.BatchSpec) bool {
+	return HasUnknownFields(b) || UnknownInSpecs(b.FollowUp) || UnknownInSpecs(b.OnSuccess)
+}
+
+type protoMessage interface{ ProtoReflect() protoreflect.Message }
+
+// HasUnknownFields reports whether protobuf has set aside fields of m that this version does not know. It does not look
+// into nested messages.
+func HasUnknownFields[M protoMessage](m M) bool { return len(m.ProtoReflect().GetUnknown()) != 0 }
+
+// AnyHasUnknownFields reports whether HasUnknownFields is true for one of the messages.
+func AnyHasUnknownFields[M protoMessage](ms []M) bool {
+	return slices.ContainsFunc(ms, HasUnknownFields)
+}

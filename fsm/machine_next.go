@@ -1,0 +1,14 @@
+//go:build !vnext
+
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// applyNextLevel applies the commands that only the build tag vnext adds.
+func (m *Machine) applyNextLevel(c *fsmpb.Command) Result {
+	panic(fmt.Sprintf("command of kind %T", c.Kind))
+}
