@@ -291,12 +291,10 @@ func (m *Machine) countDeferred(b *batchState) (free bool) {
 func (m *Machine) countSpec(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 	q := m.queueStates[queueName(spec.GetQueue())]
 	if sign > 0 {
-		m.searchIndex.states[Scheduled].Add(id)
-		m.searchIndex.add(q, id, spec.GetKind())
-		m.indexLabels(id, record.LabelsFromProto(spec.GetLabels()))
+		m.searchIndex.AddStaged(&q.ids, id, spec.GetKind())
+		m.searchIndex.AddLabels(id, record.LabelsFromProto(spec.GetLabels()), m.labelTerms)
 	} else {
-		m.searchIndex.states[Scheduled].Remove(id)
-		m.searchIndex.remove(q, id, spec.GetKind()) // the labels stay, for its record
+		m.searchIndex.RemoveStaged(&q.ids, id, spec.GetKind()) // the labels stay, for its record
 	}
 	if q.ordering != Unordered && specTakesTurns(spec) {
 		q.indexDeferred(id, spec.GetConcurrencyKey(), sign > 0)

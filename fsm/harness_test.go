@@ -487,29 +487,21 @@ func searchSets(m *Machine) map[string][]uint64 {
 			out[name] = slices.Collect(s.From(0))
 		}
 	}
-	for s := range m.searchIndex.states {
-		note(State(s).String(), &m.searchIndex.states[s])
+	sets, labelled := m.searchIndex.Contents()
+	for name, s := range sets {
+		note(name, s)
 	}
 	for name, q := range m.queueStates {
 		note("queue "+name, &q.ids)
 	}
-	for kind, s := range m.searchIndex.kinds.all {
-		note("kind "+kind, s)
-	}
-	out["labelled"] = []uint64{uint64(m.searchIndex.labels.Len())}
+	out["labelled"] = []uint64{uint64(labelled)}
 	for t := range m.TasksBefore(0) {
 		for _, label := range t.Labels() {
 			if name := "label " + label.Key + "=" + label.Value; out[name] == nil {
 				s := m.searchFor(&fsmpb.TaskFilter{Labels: []*fsmpb.Label{{Key: label.Key, Value: label.Value}}})
-				note(name, s.set())
+				note(name, s.IDs())
 			}
 		}
-	}
-	for worker, s := range m.searchIndex.workers.all {
-		note("worker "+worker, s)
-	}
-	for name, s := range m.searchIndex.waits.all {
-		note("waits for "+name, s)
 	}
 	m.deadGroups.Scan(func(key uint64, g *deadGroup) bool {
 		note("group "+strconv.FormatUint(key, 16), &g.ids)

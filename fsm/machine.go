@@ -11,6 +11,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 	"github.com/taskraft/taskraft/fsm/internal/record"
+	"github.com/taskraft/taskraft/fsm/internal/search"
 )
 
 // Machine is the replicated task table. It is not safe for concurrent use: the
@@ -96,7 +97,7 @@ type Machine struct {
 	dueSchedules       ordered.Set[dueName]                // schedules, by when the leader must look at them
 	scheduleTasks      map[string]*index.IDSet             // schedule → its unfinished tasks
 	heldRuns           map[string]*index.IDSet             // schedule → its tasks that wait for their turn
-	searchIndex        searchIndex
+	searchIndex        search.Index
 	activeSweeps       []uint64 // unfinished sweeps, by id
 
 	batchStates   map[uint64]*batchState
@@ -209,7 +210,7 @@ func New() *Machine {
 		dueSchedules:   newDueNames(),
 		scheduleTasks:  make(map[string]*index.IDSet),
 		heldRuns:       make(map[string]*index.IDSet),
-		searchIndex:    newSearchIndex(),
+		searchIndex:    search.NewIndex(),
 		sweeps:         ordered.NewMap[uint64, *sweepRecord](),
 	}
 }

@@ -124,7 +124,7 @@ func (m *Machine) lossOverAll(ofQueue [2]uint64, limit uint64, changed *queueSta
 func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
 	dead := make(map[string]*deadLetters)
 	for _, state := range [...]State{Dead, Cancelled} {
-		for id := range m.searchIndex.states[state].From(0) {
+		for id := range m.searchIndex.InState(state).From(0) {
 			t, _ := m.tasks.Get(id)
 			if t.Target() != nil || state == Cancelled && !cancelledWithParent(t) || m.classOf(t) == neededRecord {
 				continue

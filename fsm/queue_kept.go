@@ -186,7 +186,7 @@ func (m *Machine) reorderDeadLetters(q *queueState) {
 // They keep the retain with which they were submitted.
 func (m *Machine) separateDeadLetters() {
 	for _, state := range [...]State{Dead, Cancelled} {
-		for id := range m.searchIndex.states[state].From(0) {
+		for id := range m.searchIndex.InState(state).From(0) {
 			if t, _ := m.tasks.Get(id); t.Target() == nil {
 				m.moveRecord(t, ordinaryRecord, m.classOf(t))
 			}

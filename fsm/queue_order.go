@@ -168,7 +168,7 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 		states = append(states, uint32(Ready))
 	}
 	s := m.searchFor(&fsmpb.TaskFilter{Queue: q.rec.name, States: states})
-	for id := range s.set().From(0) {
+	for id := range s.IDs().From(0) {
 		t := m.head(id)
 		if !takesTurns(t) {
 			continue

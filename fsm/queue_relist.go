@@ -80,7 +80,7 @@ func (m *Machine) advanceRelisting(r *fsmpb.Relisting, floor int) {
 			r.Old, r.New, r.Next = r.New, present, r.Last
 		}
 		s := m.searchFor(&fsmpb.TaskFilter{Queue: r.Queue, States: states, First: r.First, Last: r.Next})
-		for id := range s.down {
+		for id := range s.Descending {
 			if m.budget <= floor {
 				return
 			}

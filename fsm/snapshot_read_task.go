@@ -69,7 +69,7 @@ func (l *loader) index(t *Task) error {
 		}
 	}
 	if t.Fence != 0 {
-		l.m.indexLabels(t.ID, t.Labels()) // cheapest in the order of ids
+		l.m.searchIndex.AddLabels(t.ID, t.Labels(), l.m.labelTerms) // cheapest in the order of ids
 		l.attempts = append(l.attempts, t)
 		return nil
 	}

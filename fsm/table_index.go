@@ -61,9 +61,9 @@ func (m *Machine) exchange(old, t *Task) {
 	q.indexReady(&record.Absent, t)
 	m.dueIn(old).remove(old.NextDeadline(), t.ID)
 	m.dueIn(t).add(t.NextDeadline(), t.ID)
-	m.searchIndex.drop(from, old)
-	m.searchIndex.update(q, &record.Absent, t)
-	m.reindexLabels(old, t)
+	m.searchIndex.Remove(&from.ids, old)
+	m.searchIndex.Update(&q.ids, &record.Absent, t)
+	m.searchIndex.ChangeLabels(old, t, m.labelTerms)
 	m.indexBlobs(old, t)
 }
 
@@ -83,10 +83,8 @@ func (m *Machine) drop(q *queueState, t *Task) {
 		m.dropDead(t)
 		q.unindexReady(t)
 	}
-	m.searchIndex.drop(q, t)
-	if len(t.Labels()) > 0 {
-		m.searchIndex.labels.Remove(t.ID)
-	}
+	m.searchIndex.Remove(&q.ids, t)
+	m.searchIndex.RemoveLabels(t)
 	if !t.Extras.Plain() {
 		m.trimmedFromBatch(t)
 		m.indexPins(t, &record.Absent)
@@ -103,7 +101,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 func (m *Machine) reindex(q *queueState, old, t *Task) {
 	if old == nil {
 		old = &record.Absent
-		m.indexLabels(t.ID, t.Labels())
+		m.searchIndex.AddLabels(t.ID, t.Labels(), m.labelTerms)
 	}
 	if old.State != t.State {
 		q.counts[t.State]++
@@ -141,7 +139,7 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 	if old.State == Dead || t.State == Dead {
 		m.indexDead(old, t)
 	}
-	m.searchIndex.update(q, old, t)
+	m.searchIndex.Update(&q.ids, old, t)
 	if !t.Extras.Plain() {
 		q.liveBytes += t.LiveExtraBytes() - old.LiveExtraBytes()
 		q.countCalled(t, 1)

@@ -39,7 +39,7 @@ func (m *Machine) head(id uint64) *Task {
 }
 
 // Ready reports whether a task is ready to start. Unlike Task it reads nothing from disk.
-func (m *Machine) Ready(id uint64) bool { return m.searchIndex.states[Ready].Has(id) }
+func (m *Machine) Ready(id uint64) bool { return m.searchIndex.InState(Ready).Has(id) }
 
 // TasksBefore yields tasks with id < before (0: from the newest), newest first.
 func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {

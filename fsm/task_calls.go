@@ -90,7 +90,7 @@ func shareLimits(open, added []*Wait) {
 
 // openCall returns a caller and its call of a task, or nil for both if it does not wait for that task.
 func (m *Machine) openCall(caller, called uint64) (*Task, *Wait) {
-	if !m.hasFinished(caller) {
+	if !m.searchIndex.HasFinished(caller) {
 		if t, ok := m.tasks.Get(caller); ok {
 			if w := t.Steps().FindCall(called); w != nil {
 				return t, w

@@ -26,7 +26,7 @@ func (m *Machine) continueFanOutUpgrade() {
 	}
 	states := []uint32{uint32(Scheduled), uint32(Ready), uint32(Running), uint32(Stopping), uint32(Dead), uint32(Cancelled)}
 	s := m.searchFor(&fsmpb.TaskFilter{States: states, Last: m.oldCallers})
-	for id := range s.down {
+	for id := range s.Descending {
 		if m.budget <= 0 {
 			return
 		}

@@ -81,7 +81,7 @@ func (m *Machine) repinTask(id uint64, was, is pin) {
 	before := m.pinnedTasks[id]
 	after := before.replace(was, is)
 	set := func() { setPins(m.pinnedTasks, id, after) }
-	if before.strongest() != after.strongest() && m.hasFinished(id) {
+	if before.strongest() != after.strongest() && m.searchIndex.HasFinished(id) {
 		m.relistRecord(id, set)
 	} else if was != is {
 		set()

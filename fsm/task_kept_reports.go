@@ -85,7 +85,7 @@ func (m *Machine) endReplayTimer(t *Task) bool {
 
 // UnfinishedIn returns the queue of a task, or "" if the task has finished or is unknown.
 func (m *Machine) UnfinishedIn(id uint64) string {
-	if m.hasFinished(id) {
+	if m.searchIndex.HasFinished(id) {
 		return ""
 	}
 	if t := m.tasks.Head(id); t != nil {

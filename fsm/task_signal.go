@@ -54,7 +54,7 @@ func (m *Machine) recipientOf(c *fsmpb.Signal, permitted func(*Task) bool) uint6
 		}
 	}
 	for id := range m.olderVersions[key].From(0) {
-		if !m.hasFinished(id) {
+		if !m.searchIndex.HasFinished(id) {
 			older = append(older, id)
 		}
 	}

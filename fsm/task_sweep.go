@@ -57,9 +57,9 @@ func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 	}
 	s := m.searchFor(c.GetWhat())
 	if len(c.GetWhat().GetStates()) == 0 {
-		s.any = s.any[:Succeeded] // the states before Succeeded
+		s.StatesBefore(Succeeded)
 	}
-	left := s.set()
+	left := s.IDs()
 	m.lastSweep++
 	rec := &sweepRecord{
 		epoch: m.epoch, id: m.lastSweep, what: c.GetWhat(), reason: Clip(c.GetReason(), MaxError),

@@ -20,8 +20,6 @@ const (
 	manyCalls = 64
 	// wakeDelay is how long such a task goes on collecting results, for each step and wait of its next assignment.
 	wakeDelay = Millisecond / 10
-	// searchedCalls is by how many of its calls a search finds a parked task.
-	searchedCalls = 16
 )
 
 // arrive records a step from outside, and closes the wait for it, which may be nil.
@@ -302,19 +300,4 @@ func (m *Machine) cancelWaits(s *Steps, fence uint64, cancel []*fsmpb.Park) {
 			m.releaseNext(s, w)
 		}
 	}
-}
-
-// searchedNames returns the names of the waits by which a search finds a task.
-func searchedNames(s *Steps) (names []string) {
-	if !s.Parked {
-		return nil
-	}
-	for w := range s.Open() {
-		if len(names) == len(s.Waits)+searchedCalls {
-			break
-		}
-		names = append(names, w.Name)
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
 }

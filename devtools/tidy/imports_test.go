@@ -35,16 +35,13 @@ var belowStores = []string{"fsm", "fsm/fsmpb", "cluster/await", "cluster/chanmut
 // layers is the one way that imports run: cmd → {fwp, web, rpc, worker, client} →
 // cluster → fsm, with task above the two SDKs. The most specific line counts.
 var layers = []layer{
-	{
-		dir: "fsm", mine: []string{"fsm/fsmpb", "fsm/traceback", "internal/codec/slab", "internal/codec/protofast"},
-		foreign: []string{"github.com/tidwall/btree", "google.golang.org/protobuf"},
-		std: []string{
-			"bufio", "bytes", "cmp", "container/heap", "crypto/sha256", "encoding/binary", "encoding/hex", "errors", "fmt",
-			"hash", "hash/crc32", "hash/fnv", "hash/maphash", "io", "iter", "maps", "math", "math/bits", "slices", "sort", "strconv",
-			"strings", "unicode/utf8",
-		},
-		why: "the state machine decides the same on every master only if nothing but its input reaches it (C4)",
-	},
+	stateMachine("fsm", "fsm/fsmpb", "fsm/traceback"),
+	stateMachine("fsm/internal"),
+	stateMachine("fsm/internal/packed", "fsm/fsmpb", "fsm/internal/base", "internal/codec/protofast"),
+	stateMachine("fsm/internal/tokens", "fsm/fsmpb", "fsm/internal/base", "fsm/rights"),
+	stateMachine("fsm/internal/record", "fsm/fsmpb", "fsm/internal/base", "fsm/internal/packed", "fsm/traceback", "internal/codec/protofast"),
+	stateMachine("fsm/internal/logcodec", "fsm/fsmpb", "fsm/internal/base", "fsm/internal/record", "fsm/rights", "internal/codec/slab", "internal/codec/protofast"),
+	stateMachine("fsm/internal/search", "fsm/fsmpb", "fsm/internal/index", "fsm/internal/record"),
 	{dir: "fsm/feature", mine: []string{}, foreign: []string{}, std: []string{}, why: "every package may import it"},
 	{dir: "fsm/traceback", mine: []string{}, foreign: []string{}, std: []string{"cmp", "slices", "strings"}, why: "the state machine groups errors with it"},
 	{dir: "fsm/fsmpb", foreign: []string{"google.golang.org/protobuf"}, why: "log and snapshot messages stand alone"},
@@ -288,6 +285,20 @@ func layerOf(dir string) (layer, bool) {
 		}
 	}
 	return best, best.dir != ""
+}
+
+// stateMachine returns the layer of a package of the state machine.
+func stateMachine(dir string, mine ...string) layer {
+	return layer{
+		dir: dir, mine: mine,
+		foreign: []string{"github.com/tidwall/btree", "google.golang.org/protobuf"},
+		std: []string{
+			"bufio", "bytes", "cmp", "container/heap", "crypto/sha256", "encoding/binary", "encoding/hex", "errors", "fmt",
+			"hash", "hash/crc32", "hash/fnv", "hash/maphash", "io", "iter", "maps", "math", "math/bits", "slices", "sort", "strconv",
+			"strings", "unicode/utf8",
+		},
+		why: "the state machine decides the same on every master only if nothing but its input reaches it (C4), and its layers import downwards",
+	}
 }
 
 func (l layer) allows(from, imported string) bool {

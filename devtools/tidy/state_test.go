@@ -12,12 +12,12 @@ import (
 // noTransition lists the functions outside fsm/lifecycle.go that set Task.State without moving a
 // stored task to another state.
 var noTransition = map[string]string{
-	"fsm/internal/record/snapshot.go FromProto":    "decodes a task from a snapshot",
-	"fsm/internal/record/packing.go Unpack":        "unpacks a task",
-	"fsm/snapshot_local_v2.go spilled": "decodes a ready task from a snapshot",
-	"fsm/snapshot_local_v2.go task":    "decodes a succeeded task from a snapshot",
-	"fsm/queue_pool.go unindexReady":   "removes a temporary copy from the ready index",
-	"fsm/batch_stage.go preview":       "shows a task that is not stored yet",
+	"fsm/internal/record/snapshot.go FromProto": "decodes a task from a snapshot",
+	"fsm/internal/record/packing.go Unpack":     "unpacks a task",
+	"fsm/snapshot_local_v2.go spilled":          "decodes a ready task from a snapshot",
+	"fsm/snapshot_local_v2.go task":             "decodes a succeeded task from a snapshot",
+	"fsm/queue_pool.go unindexReady":            "removes a temporary copy from the ready index",
+	"fsm/batch_stage.go preview":                "shows a task that is not stored yet",
 }
 
 // TestStateChangesInOneFile keeps the promise at the top of fsm/lifecycle.go: a reader of that file
