@@ -50,8 +50,6 @@ const (
 
 	maxQueuesAtLevel1     = 10_000
 	maxUnpackedRequestIDs = 2_000_000
-	maxBasicSteps         = 1000
-	maxBasicStepBytes     = 1 << 20
 
 	SoloAfterCrashes = 2 // from then on a task runs alone in its session
 	PoisonCrashes    = 3 // crashes while alone that make it Dead

@@ -61,24 +61,39 @@ func (m *Machine) failed(c *fsmpb.Fail) Result {
 		switch {
 		case o == Accepted && !m.attemptOwns(t, it.GetResultBlob(), it.GetRestart().GetPayloadBlob()):
 			m.failForBlob(t, r.digest)
-		case o == Accepted && it.GetRestart() != nil && m.atLevel(feature.Workflows):
-			m.restart(m.queueStates[t.Queue], t, r.digest, it.GetRestart())
-		case o == Accepted && it.GetSuspend() != nil && m.atLevel(feature.Workflows):
-			m.park(m.queueStates[t.Queue], t, r.digest, it.GetSuspend())
-		case o == Accepted && it.GetPark() != nil:
-			m.park(m.queueStates[t.Queue], t, r.digest, &fsmpb.Suspend{Start: []*fsmpb.Park{it.GetPark()}})
 		case o == Accepted:
-			m.fail(m.queueStates[t.Queue], t, failure{
-				verb: VerbFail, digest: r.digest, err: Clip(it.GetError(), MaxError),
-				permanent: it.GetPermanent(), snooze: it.GetSnooze(), elsewhere: it.GetElsewhere(), retryAfter: it.GetRetryAfter(),
-				result: it.GetResult(), blob: it.GetResultBlob(), contentType: it.GetContentType(),
-			})
+			m.endWithoutSuccess(t, it)
 		case t != nil:
 			m.recordRefusedReport(t, r, o, it.GetResult())
 		}
 		outcomes[i] = o
 	}
 	return Result{Outcome: Accepted, Outcomes: outcomes}
+}
+
+// endWithoutSuccess applies the report of a valid attempt that has restarted its workflow, suspended it, or failed.
+func (m *Machine) endWithoutSuccess(t *Task, c *fsmpb.Failure) {
+	q := m.queueStates[t.Queue]
+	switch {
+	case !m.atLevel(feature.Workflows):
+		m.endWithoutSuccessLevel3(q, t, c)
+	case c.GetRestart() != nil:
+		m.restart(q, t, c.GetDigest(), c.GetRestart())
+	case c.GetSuspend() != nil:
+		m.park(q, t, c.GetDigest(), c.GetSuspend())
+	case c.GetPark() != nil:
+		m.park(q, t, c.GetDigest(), &fsmpb.Suspend{Start: []*fsmpb.Park{c.GetPark()}})
+	default:
+		m.fail(q, t, reportedFailure(c))
+	}
+}
+
+func reportedFailure(c *fsmpb.Failure) failure {
+	return failure{
+		verb: VerbFail, digest: c.GetDigest(), err: Clip(c.GetError(), MaxError),
+		permanent: c.GetPermanent(), snooze: c.GetSnooze(), elsewhere: c.GetElsewhere(), retryAfter: c.GetRetryAfter(),
+		result: c.GetResult(), blob: c.GetResultBlob(), contentType: c.GetContentType(),
+	}
 }
 
 // release returns tasks to their queue unfinished. If the fence is redeemable, the task is there

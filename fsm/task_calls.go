@@ -21,33 +21,38 @@ const (
 	maxLabels = 16
 )
 
-// submitCalls creates the tasks of the new waits of a caller.
+// submitCalls creates the child tasks of a caller's new waits. from has the request for each wait.
 func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, from []*fsmpb.Park) {
-	m.handDownLimits(caller)
-	var held map[uint64]bool
-	if !m.atLevel(feature.Cascades) && slices.ContainsFunc(waits, func(w *Wait) bool { return w.Limit > 0 }) {
-		held = heldCalls(caller.Steps())
+	if !m.atLevel(feature.Cascades) {
+		m.submitCallsLevel4(q, caller, waits, from)
+		return
 	}
+	m.handDownLimits(caller)
 	for i, w := range waits {
 		if w.Task == 0 {
 			continue
 		}
-		spec, o := from[i].GetCall(), &origin{follows: caller.ID, maker: caller.Maker, fallback: q}
-		clearTaskIdentity(spec)
-		spec.After, spec.AfterItems = nil, nil
-		if m.atLevel(feature.Workflows) {
-			o.maker, o.called, o.held = m.maker(), true, held[w.Task]
-			o.nested = spec.GetConcurrencyKey() != "" && spec.GetConcurrencyKey() == caller.ConcurrencyKey() && queueName(spec.GetQueue()) == caller.Queue
-			if !from[i].GetNoInherit() {
-				inherit(spec, caller)
-			}
+		spec := childSpec(from[i])
+		if !from[i].GetNoInherit() {
+			inherit(spec, caller)
 		}
-		if m.atLevel(feature.Cascades) {
-			o.depth, o.fanOut, o.cancelSignal = caller.Depth()+1, record.NewFanOut(w.Group, w.Limit), from[i].GetCancelSignal()
-			o.held, o.nested = m.fanOutIsFull(caller.ID, o.fanOut), m.lendsTurn(caller, queueName(spec.GetQueue()), spec.GetConcurrencyKey())
-		}
-		m.enter(w.Task, spec, o)
+		fanOut := record.NewFanOut(w.Group, w.Limit)
+		m.enter(w.Task, spec, &origin{
+			follows: caller.ID, called: true, maker: m.maker(), fallback: q,
+			depth: caller.Depth() + 1, cancelSignal: from[i].GetCancelSignal(),
+			fanOut: fanOut, held: m.fanOutIsFull(caller.ID, fanOut),
+			nested: m.lendsTurn(caller, queueName(spec.GetQueue()), spec.GetConcurrencyKey()),
+		})
 	}
+}
+
+// childSpec returns the task of a call, after removing the keys and dependencies that a child task cannot have.
+func childSpec(call *fsmpb.Park) *fsmpb.TaskSpec {
+	spec := call.GetCall()
+	clearTaskIdentity(spec)
+	spec.After = nil
+	spec.AfterItems = nil
+	return spec
 }
 
 // inherit gives a spec the priority, labels and trace of its caller, where it has none itself.
@@ -124,26 +129,33 @@ func (m *Machine) deliverEnd(caller *Task, w *Wait, called *Task) {
 
 // endCall records the end of a called task, which is nil if its record is gone.
 func (m *Machine) endCall(s *Steps, w *Wait, called *Task) {
+	if !m.atLevel(feature.Workflows) {
+		m.endCallLevel3(s, w, called)
+		return
+	}
 	step := Step{StepKey: w.StepKey, Task: w.Task}
 	switch {
 	case called == nil:
 		step.Error = Cancelled.String() + ": its record was removed"
 	case called.State != Succeeded:
-		step.Error = Clip(called.State.String()+": "+cmp.Or(called.Error, called.Reason), MaxError)
-		if m.atLevel(feature.Workflows) && len(step.Error) > omittedError && s.Size()+len(step.Error) > copiedBytes {
+		step.Error = childError(called)
+		if len(step.Error) > omittedError && s.Size()+len(step.Error) > copiedBytes {
 			step.Error, step.Omitted = Clip(step.Error, omittedError), true
 		}
 	case called.Blobs().GetResult() != "":
 		step.Blob, step.Omitted = called.Blobs().Result, true
 	case s.Size()+len(called.Result) <= copiedBytes:
 		step.Result, step.ContentType = called.Result, called.ResultContentType
-	case m.atLevel(feature.Workflows):
-		step.Omitted = true
 	default:
-		step.Error = ErrorTooLarge
+		step.Omitted = true
 	}
 	m.arrive(s, step, w)
 	m.releaseNext(s, w)
+}
+
+// childError is the error that a caller gets for a child task that is Dead or Cancelled.
+func childError(child *Task) string {
+	return Clip(child.State.String()+": "+cmp.Or(child.Error, child.Reason), MaxError)
 }
 
 // ErrorTooLarge is the error of a call whose result is not in its step.

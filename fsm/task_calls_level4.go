@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
 // Below level 5 a cascade takes one entry, however large it is, and a fan-out's limit goes by the positions of
@@ -19,6 +20,28 @@ func (m *Machine) doCallWork(work callWork) {
 		m.resumeCalls(t)
 	case t.IsBlocked():
 		m.parentsEnded(m.queueStates[t.Queue], t)
+	}
+}
+
+// submitCallsLevel4 is submitCalls at level 4, where a child knows neither its depth nor its fan-out.
+func (m *Machine) submitCallsLevel4(q *queueState, caller *Task, waits []*Wait, from []*fsmpb.Park) {
+	var held map[uint64]bool
+	if slices.ContainsFunc(waits, func(w *Wait) bool { return w.Limit > 0 }) {
+		held = heldCalls(caller.Steps())
+	}
+	for i, w := range waits {
+		if w.Task == 0 {
+			continue
+		}
+		spec := childSpec(from[i])
+		if !from[i].GetNoInherit() {
+			inherit(spec, caller)
+		}
+		key := spec.GetConcurrencyKey()
+		m.enter(w.Task, spec, &origin{
+			follows: caller.ID, called: true, maker: m.maker(), fallback: q, held: held[w.Task],
+			nested: key != "" && key == caller.ConcurrencyKey() && queueName(spec.GetQueue()) == caller.Queue,
+		})
 	}
 }
 

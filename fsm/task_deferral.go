@@ -83,7 +83,7 @@ func (m *Machine) WaitsWithRoom(task, fence uint64, start []*fsmpb.Park, shortag
 	if _, why := m.withoutRoom(t, start, shortage); why == nil { // saves reading the steps
 		return start, nil
 	}
-	fresh, _ := m.newWaits(t.Steps(), start)
+	fresh, _ := newWaits(t.Steps(), start)
 	left, why := m.withoutRoom(t, fresh, shortage)
 	return left.removeFrom(start), why
 }

@@ -13,9 +13,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// signal records what somebody sends to a task, whether it waits for that already or not. Before
-// level 4 a task takes one signal of a name.
+// signal records what somebody sends to a task, whether it waits for that already or not.
 func (m *Machine) signal(c *fsmpb.Signal) Result {
+	if !m.atLevel(feature.Workflows) {
+		return m.signalLevel3(c)
+	}
 	return m.signalTask(m.signalled(c, m.callerSignals), c)
 }
 
@@ -26,7 +28,7 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 		return Result{Outcome: o}
 	case !m.callerSignals(t):
 		return Result{Outcome: NotPermitted}
-	case m.atLevel(feature.Workflows) && hasSignal(t.Steps(), c.GetName(), c.GetRequestId()):
+	case hasSignal(t.Steps(), c.GetName(), c.GetRequestId()):
 		o = Duplicate
 	case t.State.Terminal(), t.Cancelling():
 		o = AlreadyTerminal
@@ -34,9 +36,6 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 		o = NoHandler
 	default:
 		o = m.recordSignal(t, c)
-	}
-	if !m.atLevel(feature.Workflows) {
-		return Result{Outcome: o}
 	}
 	return Result{Outcome: o, IDs: []uint64{id}}
 }
@@ -80,7 +79,7 @@ func (m *Machine) recipientOf(c *fsmpb.Signal, permitted func(*Task) bool) uint6
 // signalled returns the id of the task that a signal is for; 0: its unique key has none.
 func (m *Machine) signalled(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
 	switch {
-	case c.GetUniqueKey() == "" || !m.atLevel(feature.Workflows):
+	case c.GetUniqueKey() == "":
 		return c.GetTask()
 	case !m.atLevel(feature.VersionSignals) || base.Mutated("W7"):
 		return m.TaskOfUniqueKey(c.GetUniqueKey())
@@ -100,10 +99,10 @@ func (m *Machine) waitsForSignal(t *Task, name string) bool {
 	})
 }
 
-// callerSignals reports whether the caller may signal a task. Before level 4 only the edge checks that.
+// callerSignals reports whether the caller may signal a task.
 func (m *Machine) callerSignals(t *Task) bool {
-	return !m.atLevel(feature.Workflows) || m.callerMay(rights.Signal, t.Queue) ||
-		m.callerOperates(t) && !m.requiresSignalRole(t.Queue)
+	return m.callerMay(rights.Signal, t.Queue) ||
+		(m.callerOperates(t) && !m.requiresSignalRole(t.Queue))
 }
 
 func (m *Machine) requiresSignalRole(queue string) bool {
@@ -144,19 +143,13 @@ func signalStep(c *fsmpb.Signal, sender *Token) Step {
 
 func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal) Outcome {
 	s, step := old.Steps(), signalStep(c, m.caller)
-	if m.atLevel(feature.Workflows) {
-		step.Index = nextSignal(s, step.Name, m.now)
-	} else if o := compareStep(s, &step); o != Accepted {
-		return o
-	} else {
-		step.Sender, step.RequestID = "", ""
-	}
+	step.Index = nextSignal(s, step.Name, m.now)
 	w, q := s.FindWait(step.StepKey), m.queueStates[old.Queue]
 	switch limit := q.rec.settings.MaxBytes; {
 	case w != nil && s.Size() <= MaxStepBytes+stepByteSlack: // a full queue needs its signals to drain
-	case !m.hasRoomForStep(s, step.Size()):
+	case !hasRoomForStep(s, step.Size()):
 		return StepsFull
-	case m.atLevel(feature.Workflows) && limit != nil && uint64(q.liveBytes-q.targets.bytes)+uint64(step.Size()) > *limit:
+	case limit != nil && uint64(q.liveBytes-q.targets.bytes)+uint64(step.Size()) > *limit:
 		return QueueFull
 	}
 	m.deliverSignal(old, step)

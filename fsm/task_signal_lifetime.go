@@ -89,7 +89,7 @@ func (m *Machine) dismissChild(t *Task) {
 		m.cancelUnsignalled(t, "its queue requires the role signal, and the token that called it is revoked or lacks that role")
 	case hasSignal(s, step.Name, step.RequestID):
 		m.renestTree(t)
-	case !m.hasRoomForStep(s, step.Size()):
+	case !hasRoomForStep(s, step.Size()):
 		m.cancelUnsignalled(t, "its history is full")
 	default:
 		step.Index = nextSignal(s, step.Name, m.now)

@@ -67,10 +67,13 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 	if m.isForeign(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
 	}
+	if !m.atLevel(feature.Workflows) {
+		return m.checkpointLevel3(c)
+	}
 	outcomes := make([]Outcome, len(c.GetItems()))
 	for i, it := range c.GetItems() {
 		t, o := m.checkFence(attemptReport{worker: c.GetWorker(), boot: c.GetBoot(), task: it.GetTask(), fence: it.GetFence()})
-		starts := (len(it.GetStart()) > 0 || it.GetDeferral() != nil) && m.atLevel(feature.Workflows)
+		starts := len(it.GetStart()) > 0 || it.GetDeferral() != nil
 		switch {
 		case it.GetResume() || it.GetHandler() != nil:
 			o = m.reportHandler(t, o, it)
@@ -80,7 +83,7 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 			o = m.recordStep(t, it)
 		case o == Conflict: // the attempt has ended by a report
 			o = staleOutcome(t)
-		case t != nil && t.State == Stopping && t.Fence == it.GetFence() && !starts && m.atLevel(feature.Workflows):
+		case t != nil && t.State == Stopping && t.Fence == it.GetFence() && !starts:
 			m.recordStep(t, it) // its effect has happened, and a retry must not repeat it
 		}
 		outcomes[i] = o
@@ -91,14 +94,14 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 // recordStep records a step of a task's present attempt.
 func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 	s := Step{StepKey: StepKey{Kind: StepRun, Name: c.GetName()}, Result: c.GetResult(), Blob: c.GetResultBlob(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence()}
-	if c.GetError() != "" && m.atLevel(feature.Workflows) {
+	if c.GetError() != "" {
 		s.Kind, s.Index, s.Error = StepFailure, c.GetIndex(), Clip(c.GetError(), MaxError)
 	}
 	steps := old.Steps()
 	if o := compareStep(steps, &s); o != Accepted {
 		return o
 	}
-	if m.atLevel(feature.Workflows) && (steps.Len() >= MaxSteps+stepSlack || steps.Size() > MaxStepBytes+stepByteSlack) || !m.atLevel(feature.Workflows) && !m.hasRoomForStep(steps, s.Size()) {
+	if steps.Len() >= MaxSteps+stepSlack || steps.Size() > MaxStepBytes+stepByteSlack {
 		return StepsFull
 	}
 	switch {
@@ -107,15 +110,11 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 	case steps.BlobBytes() > MaxStepBlobs+stepBlobSlack:
 		return StepsFull
 	}
-	if m.atLevel(feature.Workflows) {
-		s.Ends = beganBefore(steps, &s, c.GetConcurrentFailures())
-	}
+	s.Ends = beganBefore(steps, &s, c.GetConcurrentFailures())
 	q, t := m.queueStates[old.Queue], *old
 	if t.State != Stopping { // it gets on, so what went wrong before was not for good
 		t.Crashes, t.SoloCrashes = 0, 0
-		if m.atLevel(feature.Workflows) {
-			t.Failures = 0
-		}
+		t.Failures = 0
 	}
 	t.EditSteps().Add(s)
 	q.classSteps(&t)
@@ -136,9 +135,6 @@ func compareStep(s *Steps, step *Step) Outcome {
 }
 
 // hasRoomForStep reports whether one more step of that size is within a task's limits.
-func (m *Machine) hasRoomForStep(s *Steps, size int) bool {
-	if m.atLevel(feature.Workflows) {
-		return s.Len() < MaxSteps && s.Size()+size <= MaxStepBytes
-	}
-	return len(s.Done) < maxBasicSteps && s.Size()+size <= maxBasicStepBytes
+func hasRoomForStep(s *Steps, size int) bool {
+	return s.Len() < MaxSteps && s.Size()+size <= MaxStepBytes
 }

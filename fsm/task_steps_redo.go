@@ -21,8 +21,7 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 		return
 	}
 	if !m.atLevel(feature.Workflows) {
-		t.ReplaceSteps(slices.DeleteFunc(slices.Clone(s.Done), func(d Step) bool { return d.Error != "" }), nil)
-		q.classSteps(t)
+		prepareStepsLevel3(q, t)
 		return
 	}
 	if base.Mutated("S25") && t.IsChild() {

@@ -112,10 +112,15 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 			r.Outcome = o
 		}
 	}
-	if len(specs) == 0 && m.atLevel(feature.EmptyBatches) && !m.hasRoomForFollowUps(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()) {
-		r.Outcome = QueuesFull
+	if len(specs) == 0 {
+		if !m.atLevel(feature.EmptyBatches) {
+			return r
+		}
+		if !m.hasRoomForFollowUps(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()) {
+			r.Outcome = QueuesFull
+		}
 	}
-	if r.Outcome != Accepted || len(specs) == 0 && !m.atLevel(feature.EmptyBatches) {
+	if r.Outcome != Accepted {
 		return r
 	}
 	b := m.addBatch(c.Batch)

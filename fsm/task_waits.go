@@ -11,8 +11,7 @@ import (
 
 // A handler may wait for times, signals and called tasks. A wait is open from when an attempt starts
 // it until its step arrives, whatever the task's state is meanwhile. A task that has nothing else to
-// do is parked: it takes no slot until one of its waits ends. Before level 4 a task has one wait, and
-// only while it is parked.
+// do is parked: it takes no slot until one of its waits ends.
 
 const (
 	// manyCalls is how many open calls a task may have and still wake as soon as one succeeds. With
@@ -108,11 +107,11 @@ func (m *Machine) wakeDue(old *Task) {
 
 // newWaits returns those of a request's waits that a task has not started yet, and whether the step
 // of one of the others is there already. A wait that cannot exist is left out.
-func (m *Machine) newWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, arrived bool) {
+func newWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, arrived bool) {
 	const unknown, open, done = 0, 1, 2
 	state := make(map[StepKey]uint8, len(start))
 	for _, p := range start {
-		state[m.waitKey(p)] = unknown
+		state[waitKey(p)] = unknown
 	}
 	mark := func(key StepKey, as uint8) {
 		if _, wanted := state[key]; wanted {
@@ -128,16 +127,16 @@ func (m *Machine) newWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, 
 		}
 	} else {
 		for _, p := range start {
-			if d := s.Find(m.waitKey(p)); d != nil {
+			if d := s.Find(waitKey(p)); d != nil {
 				mark(d.StepKey, done)
 			}
 		}
 	}
 	for _, p := range start {
-		switch key := m.waitKey(p); {
+		switch key := waitKey(p); {
 		case state[key] == done:
 			arrived = true
-		case state[key] == unknown && (!m.atLevel(feature.Workflows) || canBeAwaited(p)):
+		case state[key] == unknown && canBeAwaited(p):
 			state[key] = open
 			fresh = append(fresh, p)
 		}
@@ -156,19 +155,12 @@ func canBeAwaited(p *fsmpb.Park) bool {
 }
 
 // waitKey returns the key of a wait.
-func (m *Machine) waitKey(p *fsmpb.Park) StepKey {
-	key := StepKey{Kind: StepKind(p.GetKind()), Name: p.GetName()}
-	if m.atLevel(feature.Workflows) {
-		key.Index = p.GetIndex()
-	}
-	return key
+func waitKey(p *fsmpb.Park) StepKey {
+	return StepKey{Kind: StepKind(p.GetKind()), Index: p.GetIndex(), Name: p.GetName()}
 }
 
 // hasRoomForWaits reports whether a task may start these waits. There is always room for their steps.
-func (m *Machine) hasRoomForWaits(s *Steps, fresh []*fsmpb.Park) bool {
-	if !m.atLevel(feature.Workflows) {
-		return len(s.Done) < maxBasicSteps && s.Size() <= maxBasicStepBytes
-	}
+func hasRoomForWaits(s *Steps, fresh []*fsmpb.Park) bool {
 	waits, size := len(s.Waits), s.Size()
 	for _, p := range fresh {
 		size += len(p.GetName()) + len(p.GetGroup())
@@ -184,7 +176,7 @@ func (m *Machine) hasRoomForWaits(s *Steps, fresh []*fsmpb.Park) bool {
 func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBegan record.Beginning) []*Wait {
 	waits := make([]*Wait, len(fresh))
 	for i, p := range fresh {
-		w := &Wait{StepKey: m.waitKey(p), Since: m.now, InputDigest: p.GetInputDigest()}
+		w := &Wait{StepKey: waitKey(p), Since: m.now, InputDigest: p.GetInputDigest()}
 		switch {
 		case p.GetCall() != nil:
 			m.lastTask++
@@ -192,14 +184,12 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBe
 		case p.GetPatience() > 0 || w.Kind != StepSignal:
 			w.Until = base.AddTime(m.now, max(p.GetPatience(), 0))
 		}
-		if m.atLevel(feature.Workflows) {
-			w.Fence, t.Failures = fence, 0
-			if w.Task != 0 {
-				w.Fence, w.Since = callsBegan.Fence, callsBegan.At
-			}
-			if w.Task != 0 && p.GetGroup() != "" {
-				w.Group, w.Limit = p.GetGroup(), p.GetLimit()
-			}
+		w.Fence, t.Failures = fence, 0
+		if w.Task != 0 {
+			w.Fence, w.Since = callsBegan.Fence, callsBegan.At
+		}
+		if w.Task != 0 && p.GetGroup() != "" {
+			w.Group, w.Limit = p.GetGroup(), p.GetLimit()
 		}
 		waits[i] = w
 	}
@@ -213,8 +203,8 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBe
 
 // startWaitsBeside starts waits of an attempt that goes on running.
 func (m *Machine) startWaitsBeside(old *Task, c *fsmpb.StepDone) Outcome {
-	fresh, _ := m.newWaits(old.Steps(), c.GetStart())
-	if !m.hasRoomForWaits(old.Steps(), fresh) {
+	fresh, _ := newWaits(old.Steps(), c.GetStart())
+	if !hasRoomForWaits(old.Steps(), fresh) {
 		return StepsFull
 	}
 	if !m.attemptOwnsCalls(old, fresh) {
@@ -240,7 +230,7 @@ func (m *Machine) startWaitsBeside(old *Task, c *fsmpb.StepDone) Outcome {
 // meanwhile, the task is ready again at once.
 func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend) {
 	if !m.attemptOwnsCalls(old, c.GetStart()) {
-		if fresh, _ := m.newWaits(old.Steps(), c.GetStart()); !m.attemptOwnsCalls(old, fresh) {
+		if fresh, _ := newWaits(old.Steps(), c.GetStart()); !m.attemptOwnsCalls(old, fresh) {
 			m.failForBlob(old, digest)
 			return
 		}
@@ -248,9 +238,9 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 	t := *old
 	s := t.EditSteps()
 	m.cancelWaits(s, old.Fence, c.GetCancel()) // first: a wait that is cancelled and started gets a new timer
-	fresh, arrived := m.newWaits(s, c.GetStart())
-	if !m.hasRoomForWaits(s, fresh) {
-		m.fail(q, old, failure{verb: VerbFail, digest: digest, err: "it has recorded as many steps, or bytes of them, as a task may", permanent: true})
+	fresh, arrived := newWaits(s, c.GetStart())
+	if !hasRoomForWaits(s, fresh) {
+		m.failForFullHistory(q, old, digest)
 		return
 	}
 	began := m.callsBegan(old, fresh, c.GetDeferral())
@@ -265,14 +255,12 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 	} else if m.mustNotWait(&t) { // since its calls were deferred
 		arrived = true
 	}
-	if m.atLevel(feature.Workflows) {
-		if len(fresh) > 0 {
-			t.Crashes, t.SoloCrashes = 0, 0
-		}
-		m.endTimers(s)
-		q.classSteps(&t)
-		arrived = arrived || m.shouldWake(&t, s.AddedSince(old.Fence))
+	if len(fresh) > 0 {
+		t.Crashes, t.SoloCrashes = 0, 0
 	}
+	m.endTimers(s)
+	q.classSteps(&t)
+	arrived = arrived || m.shouldWake(&t, s.AddedSince(old.Fence))
 	if asked && !arrived {
 		m.yieldPlace(&t)
 	}
@@ -285,11 +273,16 @@ func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend
 	m.submitCalls(q, &t, waits, fresh)
 }
 
+// failForFullHistory makes a task dead whose history has no room for its new waits.
+func (m *Machine) failForFullHistory(q *queueState, t *Task, digest uint64) {
+	m.fail(q, t, failure{verb: VerbFail, digest: digest, err: "it has recorded as many steps, or bytes of them, as a task may", permanent: true})
+}
+
 // cancelWaits closes the waits that the attempt with this fence has given up. A call stays as a
 // failed step, so that no replay submits its task again.
 func (m *Machine) cancelWaits(s *Steps, fence uint64, cancel []*fsmpb.Park) {
 	for _, p := range cancel {
-		w := s.FindWait(m.waitKey(p))
+		w := s.FindWait(waitKey(p))
 		if w == nil {
 			continue
 		}

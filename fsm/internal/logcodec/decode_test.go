@@ -2,8 +2,9 @@ package logcodec
 
 import (
 	"errors"
-	gocmp "github.com/google/go-cmp/cmp"
 	"testing"
+
+	gocmp "github.com/google/go-cmp/cmp"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"

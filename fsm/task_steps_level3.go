@@ -1,0 +1,139 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/record"
+)
+
+// These are the rules for workflows below level 4, which old logs need. They must not change. A task has at most one
+// wait, and only while it is suspended. It takes one signal of each name, and records no failed steps.
+
+// The limits of a history.
+const (
+	maxBasicSteps     = 1000
+	maxBasicStepBytes = 1 << 20
+)
+
+func hasRoomForStepLevel3(s *Steps, size int) bool {
+	return len(s.Done) < maxBasicSteps && s.Size()+size <= maxBasicStepBytes
+}
+
+func (m *Machine) checkpointLevel3(c *fsmpb.Checkpoint) Result {
+	outcomes := make([]Outcome, len(c.GetItems()))
+	for i, it := range c.GetItems() {
+		t, o := m.checkFence(attemptReport{worker: c.GetWorker(), boot: c.GetBoot(), task: it.GetTask(), fence: it.GetFence()})
+		switch o {
+		case Accepted:
+			o = m.recordStepLevel3(t, it)
+		case Conflict: // a report has ended the attempt
+			o = staleOutcome(t)
+		}
+		outcomes[i] = o
+	}
+	return Result{Outcome: Accepted, Outcomes: outcomes}
+}
+
+func (m *Machine) recordStepLevel3(old *Task, c *fsmpb.StepDone) Outcome {
+	step := Step{StepKey: StepKey{Kind: StepRun, Name: c.GetName()}, Result: c.GetResult(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence()}
+	if o := compareStep(old.Steps(), &step); o != Accepted {
+		return o
+	}
+	if !hasRoomForStepLevel3(old.Steps(), step.Size()) {
+		return StepsFull
+	}
+	q, t := m.queueStates[old.Queue], *old
+	t.Crashes = 0
+	t.SoloCrashes = 0
+	t.EditSteps().Add(step)
+	q.classSteps(&t)
+	m.put(q, old, &t)
+	m.emit(Event{Kind: StepRecorded, Task: &t, Fence: step.Fence, Name: step.Name})
+	return Accepted
+}
+
+func (m *Machine) endWithoutSuccessLevel3(q *queueState, t *Task, c *fsmpb.Failure) {
+	if c.GetPark() != nil {
+		m.parkLevel3(q, t, c.GetDigest(), c.GetPark())
+	} else {
+		m.fail(q, t, reportedFailure(c))
+	}
+}
+
+func (m *Machine) parkLevel3(q *queueState, old *Task, digest uint64, p *fsmpb.Park) {
+	if !hasRoomForStepLevel3(old.Steps(), 0) {
+		m.failForFullHistory(q, old, digest)
+		return
+	}
+	t := *old
+	s := t.EditSteps()
+	t.EndAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
+	t.SetResult(&record.NoResultFields, "")
+	w := &Wait{StepKey: StepKey{Kind: StepKind(p.GetKind()), Name: p.GetName()}, Since: m.now}
+	switch {
+	case s.Find(w.StepKey) != nil: // it has arrived during the attempt
+		m.requeue(q, old, &t, CauseParked)
+		return
+	case p.GetCall() != nil:
+		m.lastTask++
+		w.Task = m.lastTask
+	case p.GetPatience() > 0 || w.Kind != StepSignal:
+		w.Until = base.AddTime(m.now, max(p.GetPatience(), 0))
+	}
+	s.AddWaits([]*Wait{w})
+	m.suspend(q, old, &t)
+	if w.Task != 0 {
+		m.enter(w.Task, childSpec(p), &origin{follows: t.ID, maker: t.Maker, fallback: q})
+	}
+}
+
+func (m *Machine) endCallLevel3(s *Steps, w *Wait, child *Task) {
+	step := Step{StepKey: w.StepKey, Task: w.Task}
+	switch {
+	case child.State != Succeeded:
+		step.Error = childError(child)
+	case s.Size()+len(child.Result) <= copiedBytes:
+		step.Result = child.Result
+		step.ContentType = child.ResultContentType
+	default:
+		step.Error = ErrorTooLarge
+	}
+	m.arrive(s, step, w)
+}
+
+// signalLevel3 checks no permissions, which only package rpc does at this level.
+func (m *Machine) signalLevel3(c *fsmpb.Signal) Result {
+	t, o := m.find(c.GetTask())
+	switch {
+	case t == nil:
+	case t.State.Terminal(), t.Cancelling():
+		o = AlreadyTerminal
+	case t.Broadcast() != nil:
+		o = NoHandler
+	default:
+		o = m.recordSignalLevel3(t, c)
+	}
+	return Result{Outcome: o}
+}
+
+func (m *Machine) recordSignalLevel3(t *Task, c *fsmpb.Signal) Outcome {
+	s := t.Steps()
+	step := Step{StepKey: StepKey{Kind: StepSignal, Name: c.GetName()}, Result: c.GetPayload(), ContentType: c.GetContentType()}
+	if o := compareStep(s, &step); o != Accepted {
+		return o
+	}
+	if s.FindWait(step.StepKey) == nil && !hasRoomForStepLevel3(s, step.Size()) {
+		return StepsFull
+	}
+	m.deliverSignal(t, step)
+	return Accepted
+}
+
+// prepareStepsLevel3 drops all failures and timeouts from the history of a task that is retried.
+func prepareStepsLevel3(q *queueState, t *Task) {
+	failed := func(s Step) bool { return s.Error != "" }
+	t.ReplaceSteps(slices.DeleteFunc(slices.Clone(t.Steps().Done), failed), nil)
+	q.classSteps(t)
+}
