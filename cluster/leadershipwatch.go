@@ -11,6 +11,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // leadershipWatch turns Raft's notices into calls of the engine, which serves once the
@@ -26,7 +27,7 @@ type leadershipWatch struct {
 	engine *leader.Engine
 	log    *slog.Logger
 	self   raft.ServerID
-	known  *leader.Signal[leader.Leader]
+	known  *notify.Value[leader.Leader]
 	// locate finds a master's addresses; empty when unknown.
 	locate func(id raft.ServerID) (grpc, http string)
 	// serves reports whether another master serves as the leader of a term. Until
@@ -36,7 +37,7 @@ type leadershipWatch struct {
 	transfer func(context.Context) error
 	// readClocks finds out the time by a majority of the masters, which a term begins with.
 	readClocks func(context.Context)
-	bell       leader.Bell
+	wake       notify.Wakeup
 	elected    atomic.Uint64 // terms that this node served in
 
 	mu       sync.Mutex
@@ -63,7 +64,7 @@ func (g *leadershipWatch) listen(ctx context.Context, notices <-chan bool) {
 			g.mu.Lock()
 			g.now = claim{leads: leads, generation: g.now.generation + 1, term: g.raft.CurrentTerm()}
 			g.mu.Unlock()
-			g.bell.Ring()
+			g.wake.Notify()
 		case <-ctx.Done():
 			return
 		}
@@ -77,7 +78,7 @@ func (g *leadershipWatch) isolate(on bool) {
 	g.isolated = on
 	g.now.generation++
 	g.mu.Unlock()
-	g.bell.Ring()
+	g.wake.Notify()
 }
 
 func (g *leadershipWatch) claim() claim {
@@ -114,7 +115,7 @@ func (g *leadershipWatch) run(ctx context.Context) {
 		}
 		g.announce(serving)
 		select {
-		case <-g.bell:
+		case <-g.wake:
 		case <-retry:
 		case <-ctx.Done():
 			return

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 	"github.com/taskraft/taskraft/cluster/consensus/snapshots"
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
-	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // raftNode is what runs once the node has a place in a cluster.
@@ -37,7 +37,7 @@ func (n *Node) newRaftNode(r *raft.Raft, tr *transport.Raft, snaps *snapshots.St
 	return &raftNode{
 		raft: r, transport: tr, notices: notices,
 		leadership: &leadershipWatch{
-			raft: r, engine: n.engine, log: n.log, self: n.peers.Self, known: n.leader, bell: leader.NewBell(),
+			raft: r, engine: n.engine, log: n.log, self: n.peers.Self, known: n.leader, wake: notify.NewWakeup(),
 			locate: n.members.Locate, serves: n.serves, readClocks: n.peers.EnsureClocks, transfer: func(ctx context.Context) error { return n.handover.TransferLeadership(ctx, "") },
 		},
 		failover: failover.New(failover.Config{
@@ -73,11 +73,11 @@ func (m *raftNode) run(ctx context.Context, observeDeath bool) {
 	observer := raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState:
-			m.leadership.bell.Ring()
+			m.leadership.wake.Notify()
 			m.failover.Wake()
 			m.transport.Wake() // a leader that was deposed is to stop at once
 		}
-		return false // rung already: nothing to send
+		return false // notified already: nothing to send
 	})
 	m.raft.RegisterObserver(observer)
 	defer m.raft.DeregisterObserver(observer)

@@ -90,7 +90,7 @@ func (c *testCluster) file(i int, path ...string) string {
 func scrubbed(t *testing.T, n *Node) (found uint64) {
 	t.Helper()
 	passes, before := n.healer.Stats().Scrubs, n.healer.Stats().Found
-	n.healer.ScrubDue().Ring()
+	n.healer.ScrubDue().Notify()
 	eventually(t, "the scrub is over and the damage repaired", func() bool { return n.healer.Stats().Scrubs > passes && !n.healer.Stats().Damaged })
 	return n.healer.Stats().Found - before
 }
@@ -160,7 +160,7 @@ func TestScrubOfASingleMaster(t *testing.T) {
 	}
 	n := c.nodes[0]
 	flipAt(t, filepath.Join(c.snapshot(0), "tasks-*"), spilledMark(100))
-	n.healer.ScrubDue().Ring()
+	n.healer.ScrubDue().Notify()
 	eventually(t, "the alarm is raised", func() bool { return slices.Contains(n.Status().Alarms, AlarmDataDamaged) })
 	c.submit("it keeps working")
 }

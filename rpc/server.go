@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/taskraft/taskraft/cluster"
-	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/internal/codec/grpccodec"
+	"github.com/taskraft/taskraft/internal/notify"
 	"github.com/taskraft/taskraft/internal/security/localuser"
 	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/rpc/auth"
@@ -99,14 +99,14 @@ type Server struct {
 	grpc        *grpc.Server
 	local       *inproc.Conn
 	health      *health.Server
-	roster      *leader.Signal[rosterAddresses] // changes with the addresses of the masters
+	roster      *notify.Value[rosterAddresses] // changes with the addresses of the masters
 	stop        context.CancelFunc
 	wg          sync.WaitGroup
 }
 
 // NewServer returns a server for node; Serve starts it.
 func NewServer(node *cluster.Node, cfg Config) *Server {
-	s := &Server{node: node, cfg: cfg, limiter: newConnLimiter(cfg.Gate, cfg.Owner), health: health.NewServer(), roster: leader.NewSignal(rosterAddresses{})}
+	s := &Server{node: node, cfg: cfg, limiter: newConnLimiter(cfg.Gate, cfg.Owner), health: health.NewServer(), roster: notify.NewValue(rosterAddresses{})}
 	if cfg.SSO != nil && cfg.Gate != nil {
 		s.sso = cfg.SSO(node)
 	}

@@ -40,7 +40,7 @@ func (e *Engine) shortage() (fsm.HoldReason, error) {
 func (e *Engine) setShort(of *atomic.Bool, on bool) {
 	of.Store(on)
 	if l := e.leadership.Load(); l != nil {
-		l.nextDueChanged.Ring()
+		l.nextDueChanged.Notify()
 	}
 }
 

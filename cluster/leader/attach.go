@@ -7,6 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // Hello is what a worker process says about itself when it attaches or polls.
@@ -145,7 +146,7 @@ func (l *leadership) registerStream(m *fsm.Machine, at *attach, res *fsm.Result)
 	}
 	s := &Stream{
 		l: l, session: sess, slots: rec.Slots, ttl: sess.ttl, exitWhenDone: at.hello.ExitWhenDone,
-		token: at.token, principal: at.token.Principal("worker:" + rec.Worker), wake: NewBell(), room: NewBell(),
+		token: at.token, principal: at.token.Principal("worker:" + rec.Worker), wake: notify.NewWakeup(), room: notify.NewWakeup(),
 	}
 	s.consumer = consumer{session: rec.ID, stream: s, slots: max(rec.Slots-at.hello.Withheld, 0), hadTask: rec.AssignedTotal > 0}
 	at.stream, sess.stream, sess.detached = s, s, false

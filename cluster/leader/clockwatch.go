@@ -122,8 +122,8 @@ func (l *leadership) stepClock(by time.Duration) (spare time.Duration) {
 	}
 	l.sparedUntil = l.aliveNow() + spare
 	l.nextDue = t.M.NextDueSparing(l.spareBefore)
-	l.nextDueChanged.Ring()
-	l.schedulesChanged.Ring()
+	l.nextDueChanged.Notify()
+	l.schedulesChanged.Notify()
 	return spare
 }
 
@@ -138,5 +138,5 @@ func (l *leadership) endSparing() {
 	defer l.mu.Unlock()
 	l.spareBefore = 0
 	l.nextDue = t.M.NextDue()
-	l.nextDueChanged.Ring()
+	l.nextDueChanged.Notify()
 }

@@ -34,7 +34,7 @@ func (l *leadership) planTarget(m *fsm.Machine, c *consumer) {
 	}
 	if c.poll != nil {
 		c.target = true
-		c.poll.wake.Ring()
+		c.poll.wake.Notify()
 		return
 	}
 	l.addPlanned(c)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // followGrace is how long a new leader waits for the last output of a task that ended
@@ -44,7 +45,7 @@ type Follow struct {
 	l    *leadership
 	id   uint64
 	from FollowFrom
-	wake Bell
+	wake notify.Wakeup
 
 	at       outputPosition
 	state    fsm.State
@@ -59,7 +60,7 @@ func (e *Engine) Follow(ctx context.Context, id uint64, from FollowFrom) (*Follo
 	if err != nil {
 		return nil, err
 	}
-	f := &Follow{e: e, l: l, id: id, from: from, wake: NewBell(), at: outputPosition{from.Fence, from.Offset}}
+	f := &Follow{e: e, l: l, id: id, from: from, wake: notify.NewWakeup(), at: outputPosition{from.Fence, from.Offset}}
 	if from.NoOutput {
 		f.at.fence = math.MaxUint64
 	}

@@ -128,7 +128,7 @@ func (l *leadership) settleEntry(f *inflightEntry) {
 			x.expire.expiring = false
 		case x.tick:
 			l.ticking, l.tickedAt = false, l.e.mono()
-			l.nextDueChanged.Ring()
+			l.nextDueChanged.Notify()
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // leadership is this master's time as the leader in one term: proposer, dispatcher,
@@ -27,9 +28,9 @@ type leadership struct {
 	live           *live
 	startedAt      time.Duration // monotonic
 	loadedAt       int64         // table time of the last entry before it
-	work           Bell          // the proposer may have something to do
-	nextDueChanged Bell          // nextDue has changed
-	pushesChanged  Bell          // the list of push workers changed
+	work           notify.Wakeup // the proposer may have something to do
+	nextDueChanged notify.Wakeup // nextDue has changed
+	pushesChanged  notify.Wakeup // the list of push workers changed
 	clockWanted    chan struct{} // unbuffered; see awaitClock
 
 	mu sync.Mutex // locked after Table.Mu
@@ -53,7 +54,7 @@ func newLeadership(e *Engine, term uint64) *leadership {
 		e: e, term: term,
 		closed: make(chan struct{}), streamsEnded: make(chan struct{}),
 		inbox: newInbox(e.cfg.QueueDepth), rounds: newRounds(), live: newLive(), startedAt: e.mono(),
-		work: NewBell(), nextDueChanged: NewBell(), pushesChanged: NewBell(), clockWanted: make(chan struct{}),
+		work: notify.NewWakeup(), nextDueChanged: notify.NewWakeup(), pushesChanged: notify.NewWakeup(), clockWanted: make(chan struct{}),
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.dispatch.init()
@@ -105,9 +106,9 @@ func (l *leadership) reload(m *fsm.Machine) {
 	l.loadSessions(m)
 	l.observe(m)
 	l.nextDue = m.NextDueSparing(l.spareBefore)
-	l.nextDueChanged.Ring()
-	l.schedulesChanged.Ring()
-	l.pushesChanged.Ring()
+	l.nextDueChanged.Notify()
+	l.schedulesChanged.Notify()
+	l.pushesChanged.Notify()
 }
 
 // close shuts the gate and fails waiting proposals. With a leader or a cause it ends the
@@ -189,11 +190,11 @@ func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 	l.refresh(m)
 	if next := m.NextDueSparing(l.spareBefore); next != l.nextDue {
 		l.nextDue = next
-		l.nextDueChanged.Ring()
+		l.nextDueChanged.Notify()
 	}
 	l.flushStreams()
 	if l.hasWork() || l.chunks.waiting() {
-		l.work.Ring()
+		l.work.Notify()
 	}
 }
 
@@ -240,14 +241,14 @@ func (l *leadership) noteEvent(m *fsm.Machine, ev *fsm.Event) {
 	case fsm.SessionClosed:
 		l.sessionClosed(ev.Session, ev.Cause)
 	case fsm.ScheduleChanged:
-		l.schedulesChanged.Ring()
+		l.schedulesChanged.Notify()
 	case fsm.QueueChanged, fsm.QueueOpened:
 		l.queueChanged(ev.Name)
 		l.recheckAllWorkers()
 	case fsm.TokenSet: // its workers may get targets that waited for a right
 		l.recheckAllWorkers()
 	case fsm.PushChanged:
-		l.pushesChanged.Ring()
+		l.pushesChanged.Notify()
 	case fsm.WorkerChanged:
 		l.workerChanged(m, ev.Session)
 	}

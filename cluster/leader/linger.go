@@ -87,7 +87,7 @@ func (l *leadership) stopLingering() {
 	defer l.mu.Unlock()
 	l.callerReturns.forgetMissing(l.inbox.arrived.Load())
 	l.reportReturns.forgetMissing(l.reportsReceived)
-	l.work.Ring()
+	l.work.Notify()
 }
 
 // noteAnswered counts the callers and tasks that a settled entry answered; arrived is the

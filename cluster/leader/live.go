@@ -160,7 +160,7 @@ func (v *live) forget(t *liveTask) {
 
 func (t *liveTask) wake() {
 	for _, f := range t.follows {
-		f.wake.Ring()
+		f.wake.Notify()
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 func chunk(fence, offset uint64, text string) Output {
@@ -59,7 +61,7 @@ func TestLiveOutput(t *testing.T) {
 // right.
 func TestLiveIsBounded(t *testing.T) {
 	v := newLive()
-	followed := &Follow{id: 1, wake: NewBell()}
+	followed := &Follow{id: 1, wake: notify.NewWakeup()}
 	v.touch(1).follows = []*Follow{followed}
 	rng := rand.New(rand.NewPCG(1, 2))
 	offsets := make(map[uint64]uint64)

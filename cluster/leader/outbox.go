@@ -77,7 +77,7 @@ func (l *leadership) flushStreams() {
 		if s.unreadSince == 0 && !s.outbox.empty() {
 			s.unreadSince = max(l.aliveNow(), 1)
 		}
-		s.wake.Ring()
+		s.wake.Notify()
 	}
 	clear(l.streamsToFlush)
 	l.streamsToFlush = l.streamsToFlush[:0]

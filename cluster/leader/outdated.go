@@ -41,6 +41,6 @@ func (l *leadership) renewIfOutdated(s *session) {
 	}
 	if poll := s.poll; poll != nil && l.level >= poll.outdatedFrom {
 		poll.outdated = true
-		poll.wake.Ring()
+		poll.wake.Notify()
 	}
 }

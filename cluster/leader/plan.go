@@ -72,7 +72,7 @@ func (l *leadership) planResumed(m *fsm.Machine, c *consumer) {
 	if n := min(m.Reserved(c.session)-c.reserved, c.free()); n > 0 {
 		l.reserveSlots(c, n)
 		if c.poll != nil {
-			c.poll.wake.Ring()
+			c.poll.wake.Notify()
 		}
 	}
 }
@@ -87,7 +87,7 @@ func (l *leadership) planFrom(m *fsm.Machine, c *consumer, q *queueDemand) bool 
 	}
 	l.reserve(c, q, n)
 	if c.poll != nil {
-		c.poll.wake.Ring()
+		c.poll.wake.Notify()
 	}
 	return true
 }
@@ -116,7 +116,7 @@ func (l *leadership) planQueue(m *fsm.Machine, q *queueDemand, limit int) {
 // recheckQueueNow has the timer loop check a queue at once.
 func (l *leadership) recheckQueueNow(q *queueDemand) {
 	l.recheckQueue(q)
-	l.nextDueChanged.Ring()
+	l.nextDueChanged.Notify()
 }
 
 // recheckQueue has a queue checked again by the next apply or by the timer loop, whichever
@@ -163,7 +163,7 @@ func (l *leadership) recheckPending() {
 	l.consumersToRecheck = l.consumersToRecheck[:0]
 	l.planRechecked(t.M, 1<<20)
 	if len(l.planned) > 0 {
-		l.work.Ring()
+		l.work.Notify()
 	}
 }
 
@@ -182,7 +182,7 @@ func (l *leadership) tellIfFinished(c *consumer) {
 	case !c.queuesFinished():
 	case c.poll != nil:
 		c.poll.noMore = true
-		c.poll.wake.Ring()
+		c.poll.wake.Notify()
 	case !c.stream.toldNoMoreTasks:
 		c.stream.toldNoMoreTasks, c.stream.outbox.noMore = true, true
 		l.flushLater(c.stream)

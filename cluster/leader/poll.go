@@ -8,6 +8,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // Poll is a unary request for tasks. Its Hello lists the attempts that the process runs.
@@ -39,8 +40,8 @@ type pendingPoll struct {
 	session  *session
 	seq      uint64
 	ttl      time.Duration
-	unlisted bool // its session runs attempts that its process does not list
-	wake     Bell // the fields below have changed
+	unlisted bool          // its session runs attempts that its process does not list
+	wake     notify.Wakeup // the fields below have changed
 
 	outdatedFrom uint16 // see Hello.outdatedFrom
 
@@ -198,7 +199,7 @@ func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
 		l.endPoll(s.poll, ErrStreamReplaced)
 	}
 	w := &pendingPoll{
-		session: s, seq: p.Seq, ttl: s.ttl, unlisted: l.e.table.M.HasUnlisted(session, p.Held), wake: NewBell(),
+		session: s, seq: p.Seq, ttl: s.ttl, unlisted: l.e.table.M.HasUnlisted(session, p.Held), wake: notify.NewWakeup(),
 		recheck:      s.proposedPoll != nil, // only an entry behind that one can tell what it gets
 		outdatedFrom: p.outdatedFrom(rec),
 	}
@@ -322,7 +323,7 @@ func (l *leadership) pollApplied(w *pendingPoll) {
 	}
 	if now := w.session.poll; now != nil && now != w {
 		now.recheck = true
-		now.wake.Ring()
+		now.wake.Notify()
 	}
 }
 
@@ -330,7 +331,7 @@ func (l *leadership) pollApplied(w *pendingPoll) {
 func (l *leadership) endPoll(w *pendingPoll, err error) {
 	w.err = err
 	l.detachPoll(w)
-	w.wake.Ring()
+	w.wake.Notify()
 }
 
 func (l *leadership) endPolls(err error) {
@@ -398,7 +399,7 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 	if s.pull && !s.sendsHeartbeats {
 		s.sendsHeartbeats = true
 		l.firstHeartbeats = append(l.firstHeartbeats, s)
-		l.work.Ring()
+		l.work.Notify()
 	}
 	e.count.heartbeats.Add(1)
 	return aborts, s.ttl, nil

@@ -242,7 +242,7 @@ func (l *leadership) enqueue(p *proposal) error {
 	case inboxClosed:
 		return l.e.notLeader()
 	}
-	l.work.Ring()
+	l.work.Notify()
 	return nil
 }
 
@@ -296,7 +296,7 @@ func (l *leadership) awaitEntries() {
 				l.failEntry(f, err)
 			}
 			l.settleEntry(f)
-			l.work.Ring()
+			l.work.Notify()
 		}
 		l.reuse(f)
 		l.mu.Unlock()

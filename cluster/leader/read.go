@@ -7,6 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/mutant"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // Level is how fresh a read must be.
@@ -35,7 +36,7 @@ type Position struct {
 // before a round begins takes part in it, a later one waits for the next. One round runs
 // at a time.
 type rounds struct {
-	wake Bell
+	wake notify.Wakeup
 
 	mu   sync.Mutex
 	next *round
@@ -46,7 +47,7 @@ type round struct {
 	err  error // set before done is closed
 }
 
-func newRounds() *rounds { return &rounds{wake: NewBell()} }
+func newRounds() *rounds { return &rounds{wake: notify.NewWakeup()} }
 
 // join returns the round that has not begun yet.
 func (r *rounds) join() *round {
@@ -54,7 +55,7 @@ func (r *rounds) join() *round {
 	defer r.mu.Unlock()
 	if r.next == nil {
 		r.next = &round{done: make(chan struct{})}
-		r.wake.Ring()
+		r.wake.Notify()
 	}
 	return r.next
 }

@@ -62,7 +62,7 @@ func (s *Stream) Report(ctx context.Context, c []*fsmpb.Completion, f []*fsmpb.F
 		s.dirty = true
 		l.dirty = append(l.dirty, s)
 	}
-	l.work.Ring()
+	l.work.Notify()
 	return nil
 }
 
@@ -137,7 +137,7 @@ func (l *leadership) takeReports(d *draft, s *Stream, bytes, transitions int) bo
 		return false
 	}
 	*p = unproposedReports{}
-	s.room.Ring() // Goodbye waits for this
+	s.room.Notify() // Goodbye waits for this
 	return true
 }
 
@@ -264,7 +264,7 @@ func (s *Stream) Heartbeat(seq uint64, count int, hash uint64) {
 	}
 	switch {
 	case heartbeatEvery(s.session.ttl) < 2*sweepEvery, !s.heartbeatOwed && len(l.heartbeatsOwed) == maxHeartbeatsOwed:
-		s.wake.Ring()
+		s.wake.Notify()
 	case !s.heartbeatOwed:
 		s.heartbeatOwed = true
 		l.heartbeatsOwed = append(l.heartbeatsOwed, s)

@@ -10,6 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/cron"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 const (
@@ -31,7 +32,7 @@ const (
 //	         ▲                          │ compare-and-set
 //	         └──────────────────────────┘
 type scheduler struct {
-	schedulesChanged Bell             // a schedule has changed
+	schedulesChanged notify.Wakeup    // a schedule has changed
 	unusable         map[string]bool  // rules that cannot be evaluated here; used by fireSchedules only
 	throttled        map[uint64]int64 // until when the schedules of a token wait for its rate limit; likewise
 	// firing is full from the scheduler's look at the clock until its Fire is answered. A step of the clock in
@@ -40,7 +41,7 @@ type scheduler struct {
 }
 
 func (s *scheduler) init() {
-	s.schedulesChanged, s.unusable, s.throttled = NewBell(), make(map[string]bool), make(map[uint64]int64)
+	s.schedulesChanged, s.unusable, s.throttled = notify.NewWakeup(), make(map[string]bool), make(map[uint64]int64)
 	s.firing = make(chan struct{}, 1)
 }
 
@@ -129,7 +130,7 @@ func (l *leadership) dueSchedules(now int64) (due []*fsm.Schedule, wait time.Dur
 		}
 		due = append(due, s)
 	}
-	return due, time.Hour // a change rings schedulesChanged
+	return due, time.Hour // a change notifies schedulesChanged
 }
 
 func ruleKey(s *fsm.Schedule) string { return s.TimeZone + "\n" + s.Cron }

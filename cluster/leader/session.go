@@ -200,7 +200,7 @@ func (l *leadership) sweep() {
 	}
 	l.mu.Unlock()
 	for _, s := range owing { // without the lock: the streams take it at once
-		s.wake.Ring()
+		s.wake.Notify()
 	}
 	if len(pulls) > 0 {
 		l.sweepPulls(pulls)
@@ -212,7 +212,7 @@ func (l *leadership) expire(s *session) {
 	l.expired = append(l.expired, s)
 	l.e.count.expired.Add(1)
 	l.e.log.Debug("session missed its heartbeats", slog.String("worker", s.worker), slog.Uint64("session", s.id))
-	l.work.Ring()
+	l.work.Notify()
 }
 
 // leaveGrace is how long a process that has said that it stops may be without a stream. It

@@ -10,6 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // Stream is one attached worker. Its methods do not wait for the disk: outcomes come
@@ -23,8 +24,8 @@ type Stream struct {
 	token        Token
 	principal    string // of its reports
 
-	wake Bell // Next has something to return
-	room Bell // Report has room, Goodbye may go on
+	wake notify.Wakeup // Next has something to return
+	room notify.Wakeup // Report has room, Goodbye may go on
 
 	// The rest is guarded by leadership.mu.
 	consumer        consumer
@@ -144,8 +145,8 @@ func (l *leadership) endStream(s *Stream, err error) {
 		s.dirty = false
 		l.dirty = slices.DeleteFunc(l.dirty, func(x *Stream) bool { return x == s })
 	}
-	s.wake.Ring()
-	s.room.Ring()
+	s.wake.Notify()
+	s.room.Notify()
 }
 
 // Attached returns what the session was opened with.
@@ -184,7 +185,7 @@ func (s *Stream) take() (*Delivery, error) {
 	s.attempts.markSent()
 	if n := len(s.delivery.Outcomes); n > 0 {
 		s.unanswered -= n
-		s.room.Ring()
+		s.room.Notify()
 	}
 	return &s.delivery, nil
 }
@@ -234,7 +235,7 @@ func (s *Stream) setStuck(fences []uint64) {
 	s.countSlots()
 	s.l.updateRoundRobins(&s.consumer)
 	s.l.recheckConsumer(&s.consumer)
-	s.l.nextDueChanged.Ring() // the timer loop does that if no entry is applied
+	s.l.nextDueChanged.Notify() // the timer loop does that if no entry is applied
 }
 
 // Withhold sets how many of its slots the worker has for other clusters at the moment. The leader
@@ -248,7 +249,7 @@ func (s *Stream) Withhold(slots int) {
 	s.l.updateRoundRobins(&s.consumer)
 	s.l.planConsumer(s.l.e.table.M, &s.consumer)
 	if len(s.l.planned) > 0 {
-		s.l.work.Ring()
+		s.l.work.Notify()
 	}
 }
 

@@ -20,7 +20,7 @@ func (l *leadership) runTimers() {
 			look.Reset(aligned.Next(sweepEvery))
 			l.sweep()
 		case <-due.C:
-			l.work.Ring()
+			l.work.Notify()
 		case <-l.nextDueChanged:
 		case <-l.closed:
 			l.endStreamsAfterClose()
@@ -52,14 +52,14 @@ func (l *leadership) untilDue() time.Duration {
 	defer l.mu.Unlock()
 	at := l.tickAt()
 	if at == 0 || l.ticking {
-		return time.Hour // applied rings nextDueChanged
+		return time.Hour // applied notifies nextDueChanged
 	}
 	if wait := l.tickDelay(); wait > 0 {
 		return wait
 	}
 	left := time.Duration(at - l.e.clock.Now())
 	if left <= 0 {
-		l.work.Ring()
+		l.work.Notify()
 		return sweepEvery // the proposer may have no room now
 	}
 	return min(left, time.Hour)

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 const (
@@ -26,7 +27,7 @@ type Ended struct {
 type Watch struct {
 	e    *Engine
 	l    *leadership
-	wake Bell
+	wake notify.Wakeup
 
 	mu    sync.Mutex // locked after Table.Mu and waiters.mu
 	tasks map[uint64]*taskWaiter
@@ -41,7 +42,7 @@ func (e *Engine) Watch(ctx context.Context) (*Watch, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Watch{e: e, l: l, wake: NewBell(), tasks: make(map[uint64]*taskWaiter)}, nil
+	return &Watch{e: e, l: l, wake: notify.NewWakeup(), tasks: make(map[uint64]*taskWaiter)}, nil
 }
 
 // Add watches more tasks. It reports a task as finished or unknown only after a majority has
@@ -122,7 +123,7 @@ func (w *Watch) end(e Ended) {
 		}
 	}
 	w.ended = append(w.ended, e)
-	w.wake.Ring()
+	w.wake.Notify()
 }
 
 // Forget stops watching tasks.

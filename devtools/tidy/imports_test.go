@@ -30,7 +30,10 @@ var grpcModules = []string{"google.golang.org/grpc", "google.golang.org/genproto
 const tiers = "imports run cluster → upkeep → consensus → leader → store: pass a function in the Config instead"
 
 // belowStores is what every tier of cluster may import.
-var belowStores = []string{"fsm", "fsm/fsmpb", "cluster/await", "cluster/chanmutex", "cluster/fault", "cluster/mutant", "internal/clock/…", "internal/security/…"}
+var belowStores = []string{"fsm", "fsm/fsmpb", "cluster/await", "cluster/chanmutex", "cluster/fault", "cluster/mutant", "internal/clock/…", "internal/notify", "internal/security/…"}
+
+// consensusImports is what every package of cluster/consensus may import.
+var consensusImports = slices.Concat(belowStores, []string{"cluster/consensus/…", "cluster/store/…"})
 
 // layers is the one way that imports run: cmd → {fwp, web, rpc, worker, client} →
 // cluster → fsm, with task above the two SDKs. The most specific line counts.
@@ -45,9 +48,12 @@ var layers = []layer{
 	{dir: "fsm/feature", mine: []string{}, foreign: []string{}, std: []string{}, why: "every package may import it"},
 	{dir: "fsm/traceback", mine: []string{}, foreign: []string{}, std: []string{"cmp", "slices", "strings"}, why: "the state machine groups errors with it"},
 	{dir: "fsm/fsmpb", foreign: []string{"google.golang.org/protobuf"}, why: "log and snapshot messages stand alone"},
-	{dir: "cluster", mine: []string{"fsm", "fsm/fsmpb", "cluster/…", "internal/clock/aligned", "internal/security/localuser", "internal/clock/sleep", "internal/security/trust"}, why: "the cluster orders commands; it knows nothing of its users"},
+	{dir: "cluster", mine: []string{"fsm", "fsm/fsmpb", "cluster/…", "internal/clock/aligned", "internal/notify", "internal/security/localuser", "internal/clock/sleep", "internal/security/trust"}, why: "the cluster orders commands; it knows nothing of its users"},
 	{dir: "cluster/upkeep", mine: slices.Concat(belowStores, []string{"cluster/upkeep/…", "cluster/consensus/…", "cluster/leader", "cluster/store/…"}), why: tiers},
-	{dir: "cluster/consensus", mine: slices.Concat(belowStores, []string{"cluster/consensus/…", "cluster/leader", "cluster/store/…"}), why: tiers},
+	{dir: "cluster/consensus", mine: consensusImports, why: tiers + "; only apply, peers and replica import leader"},
+	{dir: "cluster/consensus/apply", mine: slices.Concat(consensusImports, []string{"cluster/leader"}), why: tiers},
+	{dir: "cluster/consensus/peers", mine: slices.Concat(consensusImports, []string{"cluster/leader"}), why: tiers},
+	{dir: "cluster/consensus/replica", mine: slices.Concat(consensusImports, []string{"cluster/leader"}), why: tiers},
 	{dir: "cluster/store", mine: slices.Concat(belowStores, []string{"cluster/store/…"}), why: tiers},
 	{dir: "cluster/store/archive", mine: []string{"cluster/store/backfill", "cluster/chanmutex", "cluster/store/datadir", "cluster/store/segment", "fsm", "fsm/fsmpb", "internal/clock/aligned", "internal/clock/sleep"}, why: "it knows nothing of Raft: the node gives it events and peers"},
 	{dir: "rpc/internal/textsearch", mine: []string{}, foreign: []string{}, why: "it compares bytes"},
@@ -55,10 +61,10 @@ var layers = []layer{
 	{dir: "cluster/store/output", mine: []string{"cluster/store/backfill", "cluster/store/datadir", "cluster/store/segment", "internal/clock/aligned", "internal/clock/sleep"}, why: "it knows nothing of Raft or of the table: the node gives it chunks and peers"},
 	{dir: "cluster/cron", mine: []string{"internal/input/quantity"}, why: "a rule is about clocks and calendars alone"},
 	{
-		dir: "cluster/leader", mine: []string{"cluster/cron", "cluster/mutant", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "internal/clock/aligned", "internal/clock/sleep", "internal/clock/suspended"}, foreign: []string{"google.golang.org/protobuf"},
+		dir: "cluster/leader", mine: []string{"cluster/cron", "cluster/mutant", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "internal/clock/aligned", "internal/clock/sleep", "internal/clock/suspended", "internal/notify"}, foreign: []string{"google.golang.org/protobuf"},
 		why: "what leads knows nothing of Raft: the node gives it a replicator",
 	},
-	{dir: "rpc", mine: []string{"internal/codec/blobref", "cluster", "cluster/store/archive", "rpc/internal/textsearch", "cluster/store/backup", "cluster/cron", "cluster/store/events", "cluster/leader", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "internal/calls/callpool", "internal/command/cmdpayload", "internal/command/commandresult", "internal/input/cmdline", "internal/codec/grpccodec", "internal/security/localuser", "internal/input/nearest", "internal/input/quantity", "internal/input/tasklimit", "internal/codec/slab", "internal/calls/tracing", "internal/security/trust", "rpc/…"}, why: "the edge validates, calls the cluster once and converts back"},
+	{dir: "rpc", mine: []string{"internal/codec/blobref", "cluster", "cluster/store/archive", "rpc/internal/textsearch", "cluster/store/backup", "cluster/cron", "cluster/store/events", "cluster/leader", "cluster/store/output", "fsm", "fsm/fsmpb", "fsm/rights", "internal/calls/callpool", "internal/command/cmdpayload", "internal/command/commandresult", "internal/input/cmdline", "internal/codec/grpccodec", "internal/security/localuser", "internal/input/nearest", "internal/input/quantity", "internal/input/tasklimit", "internal/codec/slab", "internal/calls/tracing", "internal/notify", "internal/security/trust", "rpc/…"}, why: "the edge validates, calls the cluster once and converts back"},
 	{dir: "fsm/rights", mine: []string{}, foreign: []string{}, why: "SDKs read a token's rights without our servers"},
 	{dir: "rpc/taskraftv1", foreign: grpcModules, why: "the API's messages stand alone"},
 	{dir: "rpc/reason", foreign: []string{}, why: "SDKs and the command line import the reasons without our servers"},
@@ -145,6 +151,7 @@ var layers = []layer{
 	{dir: "internal/clock/aligned", mine: []string{}, foreign: []string{}, why: "it tells a time"},
 	{dir: "internal/explain/tasklife", mine: []string{"rpc/taskraftv1"}, foreign: grpcModules, why: "it tells what it is given, to pages and to terminals"},
 	{dir: "internal/logqueue", mine: []string{}, foreign: []string{}, why: "it passes lines on"},
+	{dir: "internal/notify", mine: []string{}, foreign: []string{}, std: []string{"sync"}, why: "it wakes goroutines, and knows nothing of their work"},
 	{dir: "internal/calls/blobcall", mine: []string{"internal/calls/leaderconn", "internal/codec/blobref", "rpc/taskraftv1"}, foreign: grpcModules, why: grpcOnly},
 	{dir: "internal/calls/callpool", mine: []string{"rpc/taskraftv1"}, foreign: []string{}, why: "it numbers calls, and makes none"},
 	{dir: "internal/calls/httprecord", mine: []string{}, foreign: []string{}, why: "it stores what a handler writes"},

@@ -19,6 +19,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/calls/callpool"
+	"github.com/taskraft/taskraft/internal/notify"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/web/problem"
 )
@@ -50,7 +51,7 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 func (l *pipeListener) Close() error { return nil }
 
 // forwardingTo returns a follower's API whose leaders are handlers, by their HTTP addresses.
-func forwardingTo(known *leader.Signal[leader.Leader], leaders map[string]http.HandlerFunc) *Handler {
+func forwardingTo(known *notify.Value[leader.Leader], leaders map[string]http.HandlerFunc) *Handler {
 	h := New(Config{Conn: following{}, Name: "n3", MaxPayload: 1 << 10, Leader: known.Get, Level: func() uint32 { return feature.CallHeader }})
 	h.forward.transport.DialContext = func(_ context.Context, _, addr string) (net.Conn, error) {
 		near, far := net.Pipe()
@@ -109,7 +110,7 @@ func TestSilentLeaderIsLeft(t *testing.T) {
 						_, _ = io.WriteString(w, name+" "+number)
 					}
 				}
-				known := leader.NewSignal(first)
+				known := notify.NewValue(first)
 				h := forwardingTo(known, map[string]http.HandlerFunc{"n1:1": answer("n1", tt.answersAfter), "n2:1": answer("n2", time.Nanosecond)})
 				defer h.Close()
 				go func() {
@@ -144,7 +145,7 @@ func TestSilentLeaderIsLeft(t *testing.T) {
 func TestTransferOutlastsItsLeader(t *testing.T) {
 	for answersAfter, want := range map[time.Duration]int{2 * time.Second: http.StatusOK, time.Hour: http.StatusGatewayTimeout} {
 		synctest.Test(t, func(t *testing.T) {
-			known := leader.NewSignal(leader.Leader{Name: "n1", HTTP: "n1:1", Term: 1})
+			known := notify.NewValue(leader.Leader{Name: "n1", HTTP: "n1:1", Term: 1})
 			h := forwardingTo(known, map[string]http.HandlerFunc{"n1:1": func(_ http.ResponseWriter, r *http.Request) {
 				_, _ = io.Copy(io.Discard, r.Body)
 				known.Set(leader.Leader{Name: "n2", HTTP: "n2:1", Term: 2})
@@ -166,7 +167,7 @@ func TestTransferOutlastsItsLeader(t *testing.T) {
 // A stream from a silent leader ends, so that its reader can resume it at the next one.
 func TestStreamOfSilentLeaderEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		known := leader.NewSignal(leader.Leader{Name: "n1", HTTP: "n1:1", Term: 1})
+		known := notify.NewValue(leader.Leader{Name: "n1", HTTP: "n1:1", Term: 1})
 		h := forwardingTo(known, map[string]http.HandlerFunc{"n1:1": func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.WriteString(w, "first line\n")
 			w.(http.Flusher).Flush()

@@ -22,6 +22,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/output"
 	"github.com/taskraft/taskraft/cluster/store/spill"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // Config has the table, and everything that learns of its changes.
@@ -34,7 +35,7 @@ type Config struct {
 	Renewed func()             // the table was replaced, with table.mu held for writing
 	News    func()             // a term's first entry, or a change of the members, was applied; must not block
 	Locked  func(fsm.Lock)     // the table's lock, with table.mu held for writing; must not block
-	Tokens  *leader.Signal[*fsm.Tokens]
+	Tokens  *notify.Value[*fsm.Tokens]
 	Fatal   func(*fault.Error)
 	Spill   func() *fsm.Spill // for a new table
 	Spills  *spill.Store      // behind it

@@ -18,6 +18,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/events"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/notify"
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
@@ -31,7 +32,7 @@ func testApplier() (a *Applier, applied *[]*fsm.Applied, faults *[]*fault.Error)
 	applied, faults = new([]*fsm.Applied), new([]*fault.Error)
 	a = New(context.Background(), Config{
 		Spill:  func() *fsm.Spill { return nil },
-		Tokens: leader.NewSignal[*fsm.Tokens](nil),
+		Tokens: notify.NewValue[*fsm.Tokens](nil),
 		Table:  &leader.Table{M: fsm.New()}, Log: discard, Renewed: func() {}, News: func() {}, Locked: func(fsm.Lock) {},
 		Applied: func(x *fsm.Applied) { *applied = append(*applied, x) },
 		Fatal:   func(f *fault.Error) { *faults = append(*faults, f) },
@@ -81,7 +82,7 @@ func TestApplyBatch(t *testing.T) {
 func TestTokensAreKnownBeforeTheAnswer(t *testing.T) {
 	a, _, faults := testApplier()
 	var known []int
-	a.Tokens = leader.NewSignal(new(fsm.Tokens))
+	a.Tokens = notify.NewValue(new(fsm.Tokens))
 	a.Applied = func(*fsm.Applied) {
 		tokens, _ := a.Tokens.Get()
 		known = append(known, tokens.Len())

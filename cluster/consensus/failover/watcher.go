@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/await"
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
-	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // Config is what a Watcher needs.
@@ -45,7 +45,7 @@ type Watcher struct {
 	period   silencePeriod
 	absences absences
 
-	bell     leader.Bell   // leader, term or members may have changed
+	wake     notify.Wakeup // leader, term or members may have changed
 	acted    atomic.Uint64 // elections stood for after a death
 	passed   atomic.Uint64 // elections left to another
 	watching atomic.Bool   // the leader's process, right now
@@ -55,7 +55,7 @@ type Watcher struct {
 
 	mu        sync.Mutex
 	reports   map[Death]map[raft.ServerID]peers.LogEnd
-	arrived   leader.Bell
+	arrived   notify.Wakeup
 	lastDone  electionKey
 	lastTime  time.Time
 	suspicion suspicion
@@ -66,12 +66,12 @@ func New(cfg Config) *Watcher {
 	cfg.LeastStagger = cmp.Or(cfg.LeastStagger, leastStagger)
 	return &Watcher{
 		Config: cfg, period: silencePeriod{timeout: cfg.Heartbeat},
-		bell: leader.NewBell(), arrived: leader.NewBell(), reports: map[Death]map[raft.ServerID]peers.LogEnd{},
+		wake: notify.NewWakeup(), arrived: notify.NewWakeup(), reports: map[Death]map[raft.ServerID]peers.LogEnd{},
 	}
 }
 
 // Wake reports that the leader, the term or the members may have changed. It does not block.
-func (f *Watcher) Wake() { f.bell.Ring() }
+func (f *Watcher) Wake() { f.wake.Notify() }
 
 // Stats counts the elections that this master stood for, and those that it left to another.
 type Stats struct {
@@ -116,7 +116,7 @@ const (
 	// drainFor bounds the wait for what the dead leader had still sent.
 	drainFor = 50 * time.Millisecond
 	rewatch  = 100 * time.Millisecond
-	// lookAgain is how long a node that watches no leader waits for the bell. It rings
+	// lookAgain is how long a node that watches no leader waits for a wakeup. One comes
 	// for all that is in the log; a vote may also come with a snapshot, whose members
 	// Raft takes over after the table, and says nothing.
 	lookAgain = time.Second
@@ -133,10 +133,10 @@ func (f *Watcher) Run(ctx context.Context) {
 			case !died && silent && f.standAgain(ctx, t):
 				f.actedOnSilence.Add(1)
 			}
-			f.bell.Ring() // it may have rung for a leader
+			f.wake.Notify() // it may have been notified of a leader
 		}
 		select {
-		case <-f.bell:
+		case <-f.wake:
 		case <-time.After(lookAgain):
 		case <-ctx.Done():
 			return
@@ -170,7 +170,7 @@ func (f *Watcher) follow(running context.Context, t watchedLeader) (died, silent
 		defer cancel()
 		for {
 			select {
-			case <-f.bell:
+			case <-f.wake:
 				if now, ok := f.Target(); !ok || now != t {
 					return
 				}
@@ -199,7 +199,7 @@ func (f *Watcher) watchProcess(ctx context.Context, t watchedLeader) (died bool)
 			f.watching.Store(false)
 			if err == nil {
 				f.reportDeath(ctx, t, d)
-				<-ctx.Done() // the next leader, or the same one in a new term, rings
+				<-ctx.Done() // the next leader, or the same one in a new term, wakes the watcher
 				return true
 			}
 		}
@@ -304,7 +304,7 @@ func (f *Watcher) standAgain(ctx context.Context, t watchedLeader) (stood bool) 
 			return false
 		}
 		select {
-		case <-f.bell:
+		case <-f.wake:
 		case <-turn:
 			if voted, err := f.VotedIn(); err == nil && voted <= t.term && f.Raft.CurrentTerm() == t.term+1 {
 				// Not later: by then another may lead.
@@ -395,7 +395,7 @@ func (f *Watcher) addReport(key Death, from raft.ServerID, end peers.LogEnd) {
 		f.reports[key] = map[raft.ServerID]peers.LogEnd{}
 	}
 	f.reports[key][from] = end
-	f.arrived.Ring()
+	f.arrived.Notify()
 }
 
 // Heard takes another observer's report.

@@ -13,14 +13,15 @@ import (
 	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // Replica is this node's Raft as the engine sees it: it implements replicator.
 type Replica struct {
 	raft     atomic.Pointer[raft.Raft] // nil before formation
 	Peers    *peers.Roster
-	Leader   *leader.Signal[leader.Leader]
-	Isolated *leader.Signal[bool]
+	Leader   *notify.Value[leader.Leader]
+	Isolated *notify.Value[bool]
 	Closing  <-chan struct{}      // closed when the node begins to stop: nothing is waited for any more
 	Fsync    func() time.Duration // of a write to this node's log
 	Fatal    func(*fault.Error)

@@ -20,8 +20,8 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/chanmutex"
 	"github.com/taskraft/taskraft/cluster/fault"
-	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/datadir"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // Store is Raft's store of snapshots in files without its leftovers: a
@@ -45,7 +45,7 @@ type Store struct {
 	renew     func() error              // takes a snapshot in place of a damaged one
 	renewed   atomic.Pointer[time.Time] // when damage had a snapshot taken anew; nil: one was sent since
 	fatal     func(*fault.Error)
-	scrub     leader.Bell // rung when a snapshot cannot be opened
+	scrub     notify.Wakeup // notified when a snapshot cannot be opened
 
 	mu   sync.Mutex
 	open map[string]bool // directories of sinks in use
@@ -85,8 +85,8 @@ func Open(parent string, kept func(index uint64) error, log hclog.Logger) (*Stor
 type Owner struct {
 	Dir   *datadir.Dir
 	Log   *slog.Logger
-	Renew func() error // takes a snapshot in place of a damaged one
-	Scrub leader.Bell  // rung when a snapshot cannot be opened
+	Renew func() error  // takes a snapshot in place of a damaged one
+	Scrub notify.Wakeup // notified when a snapshot cannot be opened
 	Fatal func(*fault.Error)
 }
 
@@ -126,7 +126,7 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, c raft.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, source, err := s.FileSnapshotStore.Open(id)
 	if err != nil {
-		s.scrub.Ring()
+		s.scrub.Notify()
 		return nil, nil, err
 	}
 	r := bufio.NewReader(source)

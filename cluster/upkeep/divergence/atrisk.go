@@ -57,7 +57,7 @@ func (c *Checker) noteCommitted(ctx context.Context) {
 // entries in the place of committed ones.
 func (c *Checker) KeepCommitted(from, to uint64) {
 	c.Log.Error("the leader has other entries in the place of committed ones, which are kept", slog.Uint64("from", from), slog.Uint64("to", to))
-	c.compareDue.Ring()
+	c.compareDue.Notify()
 }
 
 // endForGood ends this master with the reason, from whose data none starts any more, and

@@ -15,6 +15,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 	"github.com/taskraft/taskraft/cluster/store/logstore"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // The calls between masters.
@@ -38,7 +39,7 @@ type Config struct {
 	Peers   *peers.Roster
 	Applier *apply.Applier
 	Table   *leader.Table
-	Leader  *leader.Signal[leader.Leader]
+	Leader  *notify.Value[leader.Leader]
 
 	FormedBefore bool // this start found the data of a cluster
 	DiskHangs    func() bool
@@ -50,7 +51,7 @@ type Checker struct {
 	Config
 	ctx context.Context // ends when the master begins to stop
 
-	compareDue      leader.Bell // committed entries may differ from the others'
+	compareDue      notify.Wakeup // committed entries may differ from the others'
 	undecided       atomic.Bool
 	ahead           atomic.Bool                  // a leader lacks entries that this table has applied; see Contradicts
 	keeping         atomic.Bool                  // it stops permanently, and keeps its data
@@ -60,7 +61,7 @@ type Checker struct {
 
 // New returns the Checker of a master that runs until ctx ends.
 func New(ctx context.Context, cfg Config) *Checker {
-	return &Checker{Config: cfg, ctx: ctx, compareDue: leader.NewBell()}
+	return &Checker{Config: cfg, ctx: ctx, compareDue: notify.NewWakeup()}
 }
 
 // Register answers the other masters.

@@ -210,7 +210,7 @@ func (c *Checker) Contradicts(index, term uint64) bool {
 	if !c.ahead.Swap(true) {
 		c.Log.Error("this master's table is ahead of the leader's log: it acknowledges nothing", slog.Uint64("index", base.Index), slog.Uint64("term", base.Term))
 	}
-	c.compareDue.Ring()
+	c.compareDue.Notify()
 	return true
 }
 
@@ -258,7 +258,7 @@ func (c *Checker) tellDiffering(differ []raft.Server) {
 
 // handleCompare takes another master's word that it has other entries.
 func (c *Checker) handleCompare(context.Context, transport.Caller, struct{}) (struct{}, error) {
-	c.compareDue.Ring()
+	c.compareDue.Notify()
 	return struct{}{}, nil
 }
 
@@ -283,7 +283,7 @@ func (c *Checker) settleHistory(ctx context.Context) {
 			c.tellDiffering(h.differ)
 		default:
 			c.Log.Error("masters have committed different entries, and no majority agrees: start the others", slog.Uint64("index", h.from))
-			c.compareDue.Ring()
+			c.compareDue.Notify()
 		}
 		if !await.Pause(ctx, compareEvery) {
 			return
@@ -306,6 +306,6 @@ func (c *Checker) KeepsLog(upTo uint64) bool {
 		return false
 	}
 	c.Log.Error("snapshot refused: it would replace committed entries by others", slog.Uint64("snapshot", upTo), slog.Uint64("index", h.from))
-	c.compareDue.Ring()
+	c.compareDue.Notify()
 	return true
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/logstore"
 	"github.com/taskraft/taskraft/cluster/upkeep/pressure"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // Config is what a Mover needs.
@@ -25,7 +26,7 @@ type Config struct {
 	Peers   *peers.Roster
 	Replica *replica.Replica
 	Applier *apply.Applier
-	Leader  *leader.Signal[leader.Leader]
+	Leader  *notify.Value[leader.Leader]
 	Store   *logstore.Store
 	Disk    *pressure.Disk
 

@@ -19,6 +19,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/pressure"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // The calls between masters.
@@ -43,7 +44,7 @@ type Config struct {
 	Applier   *apply.Applier
 	Table     *leader.Table
 	Engine    *leader.Engine
-	Leader    *leader.Signal[leader.Leader]
+	Leader    *notify.Value[leader.Leader]
 	Snapshots func() *snapshots.Taker // returns nil before Raft runs
 
 	Propose   func(context.Context, *fsmpb.Command) (fsm.Result, leader.Position, error)
@@ -62,7 +63,7 @@ type Healer struct {
 // New returns the Healer of a master that runs until ctx ends. It reports the repairs that were made when the
 // data directory was opened.
 func New(ctx context.Context, cfg Config) *Healer {
-	h := &Healer{Config: cfg, ctx: ctx, scrub: scrubber{due: leader.NewBell()}, exports: exports{jobs: make(chan *export)}}
+	h := &Healer{Config: cfg, ctx: ctx, scrub: scrubber{due: notify.NewWakeup()}, exports: exports{jobs: make(chan *export)}}
 	for _, damage := range h.Dir.Repaired() {
 		h.foundDamage("identity", damage)
 		h.repaired(ctx, "identity", nil)
@@ -85,8 +86,8 @@ func (h *Healer) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// ScrubDue returns the bell that starts an urgent scrub.
-func (h *Healer) ScrubDue() leader.Bell { return h.scrub.due }
+// ScrubDue returns the wakeup that starts an urgent scrub.
+func (h *Healer) ScrubDue() notify.Wakeup { return h.scrub.due }
 
 // Stats counts the scrubber's work since the start.
 type Stats struct {

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cluster/await"
-	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/logstore"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // The scrubber reads a master's files back, so that damage is found while another copy exists and before work
@@ -36,7 +36,7 @@ const (
 )
 
 type scrubber struct {
-	due   leader.Bell // a reader has met damage
+	due   notify.Wakeup // a reader has met damage
 	alarm atomic.Bool
 
 	passes, bytes, found, repaired atomic.Uint64
@@ -69,7 +69,7 @@ func (s *scrubber) pacer(ctx context.Context, rate int64) func(bytes int) bool {
 // NoteDamage begins a scrub if err says that tasks could not be read back.
 func (h *Healer) NoteDamage(err error) {
 	if _, ok := errors.AsType[*fsm.SpillError](err); ok {
-		h.scrub.due.Ring()
+		h.scrub.due.Notify()
 	}
 }
 

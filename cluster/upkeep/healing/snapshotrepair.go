@@ -61,7 +61,7 @@ func (h *Healer) RepairSnapshot(snaps *snapshots.Store, tr raft.Transport) (dama
 		return snaps.ReplaceAll(header.Snapshot, r, tr)
 	})
 	if !h.repaired(h.ctx, "snapshot", err) {
-		h.scrub.due.Ring()
+		h.scrub.due.Notify()
 		return true, nil
 	}
 	return false, fault.Of(h.Dir.ClearSuspect())

@@ -18,6 +18,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/output"
 	"github.com/taskraft/taskraft/cluster/store/quota"
 	"github.com/taskraft/taskraft/cluster/upkeep/pressure"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // Config is what the Stores need. cluster.Config explains the settings in the first group.
@@ -31,7 +32,7 @@ type Config struct {
 	Peers   *peers.Roster
 	Applier *apply.Applier
 	Table   *leader.Table
-	Leader  *leader.Signal[leader.Leader]
+	Leader  *notify.Value[leader.Leader]
 
 	CatchUp   func(context.Context) error
 	CaughtUp  func() bool

@@ -91,7 +91,7 @@ func (k *Keeper) change(f func(*raft.Raft) error) error {
 	if !k.changing.TryLock() {
 		return fault.ErrChangeUnderWay
 	}
-	defer k.recordsDue.Ring() // after the change: recordLock is one, too
+	defer k.recordsDue.Notify() // after the change: recordLock is one, too
 	defer k.changing.Unlock()
 	return f(rf)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/handover"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/notify"
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
@@ -41,7 +42,7 @@ type Config struct {
 	Replica  *replica.Replica
 	Applier  *apply.Applier
 	Table    *leader.Table
-	Leader   *leader.Signal[leader.Leader]
+	Leader   *notify.Value[leader.Leader]
 	Handover *handover.Mover
 	Lock     *Lock
 
@@ -58,14 +59,14 @@ type Keeper struct {
 	ctx context.Context // ends when the master begins to stop
 
 	changing   chanmutex.Mutex // one change of the members at a time
-	recordsDue leader.Bell     // member records may be due
+	recordsDue notify.Wakeup   // member records may be due
 	joining    atomic.Bool     // it has begun to ask a cluster to add it
 	hasLog     atomic.Bool
 }
 
 // New returns the Keeper of a master that runs until ctx ends.
 func New(ctx context.Context, cfg Config) *Keeper {
-	return &Keeper{Config: cfg, ctx: ctx, changing: chanmutex.New(), recordsDue: leader.NewBell()}
+	return &Keeper{Config: cfg, ctx: ctx, changing: chanmutex.New(), recordsDue: notify.NewWakeup()}
 }
 
 // Register tells any caller who this master is.
@@ -85,7 +86,7 @@ func (k *Keeper) Run(ctx context.Context) {
 }
 
 // Wake reports that the members' records may be out of date. It does not block.
-func (k *Keeper) Wake() { k.recordsDue.Ring() }
+func (k *Keeper) Wake() { k.recordsDue.Notify() }
 
 // HasLog reports whether this master has durably noted that it has a log, so that a loss would be detected.
 func (k *Keeper) HasLog() bool { return k.hasLog.Load() }

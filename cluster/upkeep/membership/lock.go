@@ -18,11 +18,11 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
 	"github.com/taskraft/taskraft/cluster/fault"
-	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/notify"
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
@@ -36,7 +36,7 @@ type Lock struct {
 	dir  *datadir.Dir
 	log  *slog.Logger
 
-	bell  leader.Bell
+	wake  notify.Wakeup
 	table atomic.Pointer[fsm.Lock]         // as applied last
 	kept  atomic.Pointer[datadir.Security] // only the starting goroutine changes it, then run
 
@@ -46,7 +46,7 @@ type Lock struct {
 
 // OpenLock sets the gate by what the data directory says. Call it before any port answers.
 func OpenLock(gate *trust.Gate, dir *datadir.Dir, log *slog.Logger) (*Lock, error) {
-	k := &Lock{gate: gate, dir: dir, log: log, bell: leader.NewBell()}
+	k := &Lock{gate: gate, dir: dir, log: log, wake: notify.NewWakeup()}
 	return k, k.open()
 }
 
@@ -109,7 +109,7 @@ func (k *Lock) keep(s datadir.Security) error {
 func (k *Lock) Applied(l fsm.Lock) {
 	if last := k.table.Load(); last == nil || *last != l {
 		k.table.Store(&l)
-		k.bell.Ring()
+		k.wake.Notify()
 	}
 }
 
@@ -118,7 +118,7 @@ func (k *Lock) Applied(l fsm.Lock) {
 func (k *Lock) run(ctx context.Context, fatal func(error)) {
 	for {
 		select {
-		case <-k.bell:
+		case <-k.wake:
 		case <-ctx.Done():
 			return
 		}

@@ -50,7 +50,7 @@ func (k *Keeper) promoteOne(ctx context.Context, s raft.Server, index uint64) {
 		return
 	}
 	k.Log.Info("member promoted", slog.String("peer", string(s.ID)))
-	k.recordsDue.Ring()
+	k.recordsDue.Notify()
 }
 
 // caughtUp reports whether a member applies within a heartbeat's time everything that

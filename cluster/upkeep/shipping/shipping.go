@@ -22,6 +22,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/history"
 	"github.com/taskraft/taskraft/cluster/upkeep/pressure"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 const (
@@ -46,7 +47,7 @@ type Config struct {
 	Peers   *peers.Roster
 	Applier *apply.Applier
 	Table   *leader.Table
-	Leader  *leader.Signal[leader.Leader]
+	Leader  *notify.Value[leader.Leader]
 	History *history.Stores
 
 	Read       func(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error)

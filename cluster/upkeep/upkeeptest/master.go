@@ -26,6 +26,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/pressure"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // Master has the parts of one master.
@@ -37,7 +38,7 @@ type Master struct {
 	Store     *logstore.Store
 	Disk      *pressure.Disk
 	Table     *leader.Table
-	Leader    *leader.Signal[leader.Leader] // only the test sets it
+	Leader    *notify.Value[leader.Leader] // only the test sets it
 	Replica   *replica.Replica
 	Engine    *leader.Engine
 	Applier   *apply.Applier
@@ -93,19 +94,19 @@ func (m *Master) openStores(clusterID string, members []datadir.Peer) {
 	Must(m.t, m.Store.Adopt(m.Dir.Identity().Owner()))
 	m.Kept, err = snapshots.Open(m.Dir.SnapshotPath(), m.Store.RaiseFloor, raftlogger.New(m.Log))
 	Must(m.t, err)
-	m.Kept.Attach(m.ctx, snapshots.Owner{Dir: m.Dir, Log: m.Log, Scrub: leader.NewBell(), Fatal: m.fail, Renew: func() error { return errors.ErrUnsupported }})
+	m.Kept.Attach(m.ctx, snapshots.Owner{Dir: m.Dir, Log: m.Log, Scrub: notify.NewWakeup(), Fatal: m.fail, Renew: func() error { return errors.ErrUnsupported }})
 }
 
 func (m *Master) wire() {
 	fsync := func() time.Duration { return 0 }
 	m.Table = &leader.Table{M: fsm.New()}
-	m.Leader = leader.NewSignal(leader.Leader{})
+	m.Leader = notify.NewValue(leader.Leader{})
 	m.Disk = &pressure.Disk{Log: m.Log, Measure: m.space, FsyncP99: fsync, Refuse: func(bool) {}, Shed: func(bool) {}}
-	m.Replica = &replica.Replica{Peers: m.Peers.Roster, Leader: m.Leader, Isolated: leader.NewSignal(false), Closing: m.ctx.Done(), Fsync: fsync, Fatal: m.fail}
+	m.Replica = &replica.Replica{Peers: m.Peers.Roster, Leader: m.Leader, Isolated: notify.NewValue(false), Closing: m.ctx.Done(), Fsync: fsync, Fatal: m.fail}
 	m.Engine = leader.NewEngine(leader.Config{Name: m.Peers.Name, Wall: time.Now}, m.Table, m.Replica)
 	spills := &spill.Store{Spool: m.Dir.Spool, Space: m.Disk.Now, Log: m.Log}
 	m.Applier = apply.New(m.ctx, apply.Config{
-		Name: m.Peers.Name, Log: m.Log, Table: m.Table, GetLog: m.Store.GetLog, Tokens: leader.NewSignal(m.Table.M.Tokens()),
+		Name: m.Peers.Name, Log: m.Log, Table: m.Table, GetLog: m.Store.GetLog, Tokens: notify.NewValue(m.Table.M.Tokens()),
 		Spill: func() *fsm.Spill { return nil }, Spills: spills, Local: &snapshots.LocalWriter{Store: spills, Least: snapshots.MinLocalBytes, Log: m.Log},
 		Applied: m.Engine.Applied, Renewed: m.tableReplaced, News: func() {}, Locked: func(fsm.Lock) {}, Fatal: m.fail,
 	})
