@@ -14,10 +14,10 @@ import (
 // spoil changes a master's table behind the log's back.
 func (c *testCluster) spoil(n *Node) {
 	c.t.Helper()
-	n.table.Mu.Lock()
-	defer n.table.Mu.Unlock()
-	index, term, now := n.table.M.Position()
-	n.table.M.Rebase(fsm.RebasePoint{Index: index, Term: term, Now: now})
+	n.table.Update(func(m *fsm.Machine) {
+		index, term, now := m.Position()
+		m.Rebase(fsm.RebasePoint{Index: index, Term: term, Now: now})
+	})
 }
 
 // condemned waits until a master has ended because its table differs, and sees that

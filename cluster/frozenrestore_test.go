@@ -64,13 +64,13 @@ func TestFrozenBackups(t *testing.T) {
 			t.Errorf("%s: feature level %d after the restore, want %d: the cluster cannot roll back", name, got, a.Info.Level)
 		}
 		found := 0
-		n.table.Mu.RLock()
-		for task := range want.TasksBefore(1 << 62) {
-			if got, _ := n.table.M.Task(task.ID); task.Queue == "backlog" && got != nil && bytes.Equal(got.Payload, task.Payload) && got.RequestID == task.RequestID {
-				found++
+		n.table.View(func(m *fsm.Machine) {
+			for task := range want.TasksBefore(1 << 62) {
+				if got, _ := m.Task(task.ID); task.Queue == "backlog" && got != nil && bytes.Equal(got.Payload, task.Payload) && got.RequestID == task.RequestID {
+					found++
+				}
 			}
-		}
-		n.table.Mu.RUnlock()
+		})
 		if n.shutdown(nil); found != frozenBacklog {
 			t.Error(invariant.Violation("C5", "%s: %d of %d waiting tasks were restored", name, found, frozenBacklog))
 		}

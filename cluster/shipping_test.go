@@ -12,6 +12,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
 	"github.com/taskraft/taskraft/cluster/store/spill"
+	"github.com/taskraft/taskraft/fsm"
 )
 
 type flakyStore struct {
@@ -48,10 +49,12 @@ func TestContinuousBackups(t *testing.T) {
 				return false
 			}
 			n := c.nodes[c.leader()]
-			n.table.Mu.RLock()
-			defer n.table.Mu.RUnlock()
-			got, _, _ := s.Table.Counts()
-			return got == tasks && s.Table.Hash() == n.table.M.Hash()
+			var same bool
+			n.table.View(func(m *fsm.Machine) {
+				got, _, _ := s.Table.Counts()
+				same = got == tasks && s.Table.Hash() == m.Hash()
+			})
+			return same
 		})
 	}
 	if _, err := c.nodes[c.leader()].Restore(t.Context(), bytes.NewReader(backupOf(t, oneTask("restored")))); err != nil {

@@ -232,8 +232,8 @@ func TestLocalSnapshotForOthers(t *testing.T) {
 			c.crash(i)
 		}
 	}
-	index, _, _ := ended.table.M.Position()
-	want := ended.table.M.Hash()
+	index, _, _ := ended.table.Unguarded().Position()
+	want := ended.table.Unguarded().Hash()
 	s, err := restore.OpenRecovery(t.Context(), c.cfgs[at].DataDir, "test", discard)
 	if err != nil {
 		t.Fatal(err)
@@ -386,10 +386,10 @@ func TestLostTasksEndTheMaster(t *testing.T) {
 			_, _ = n.Read(t.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { m.Task(damagedTask) })
 		},
 		"applies": func() {
-			n.table.Mu.Lock()
-			defer n.table.Mu.Unlock()
-			index, term, now := n.table.M.Position()
-			n.table.M.Apply(index+1, term, &fsm.Entry{Header: fsm.Header{Level: fsm.Level, Term: term, Now: now}, Commands: []*fsmpb.Command{cancel}})
+			n.table.Update(func(m *fsm.Machine) {
+				index, term, now := m.Position()
+				m.Apply(index+1, term, &fsm.Entry{Header: fsm.Header{Level: fsm.Level, Term: term, Now: now}, Commands: []*fsmpb.Command{cancel}})
+			})
 		},
 	} {
 		go need()

@@ -25,7 +25,7 @@ import (
 // port listens.
 
 func (n *Node) wireEngine() {
-	n.table.M = fsm.New()
+	n.table = leader.NewTable(fsm.New())
 	n.peers = &peers.Roster{
 		Name: n.cfg.Name, Log: n.log, WallClock: n.cfg.wallClock, Heard: n.peersChanged, Unreached: n.lock.Failed,
 		Removed: func() { n.members.Removed() }, Upgraded: func() { n.history.RefetchEvents() },
@@ -37,7 +37,7 @@ func (n *Node) wireEngine() {
 		Found:         func() []*fsmpb.Command { return n.members.Found() },
 		Output:        func() *output.Store { return n.history.Output() },
 		ArchiveBehind: func() bool { return n.history.ArchiveBehind() },
-	}, &n.table, n.replica)
+	}, n.table, n.replica)
 }
 
 func (n *Node) wirePressure() {
@@ -56,10 +56,10 @@ func (n *Node) wirePressure() {
 
 func (n *Node) wireApplier() {
 	newSpill := n.newSpills()
-	n.table.M.Spill(newSpill())
+	n.table.Update(func(m *fsm.Machine) { m.Spill(newSpill()) })
 	n.local = &snapshots.LocalWriter{Store: n.newSpillStore(), Least: cmp.Or(n.cfg.hooks.localBytes, snapshots.MinLocalBytes), Log: n.log}
 	n.applier = apply.New(n.ctx, apply.Config{
-		Name: n.cfg.Name, Log: n.log, Table: &n.table, Tokens: n.tokens, Spill: newSpill, Spills: n.spills, Local: n.local,
+		Name: n.cfg.Name, Log: n.log, Table: n.table, Tokens: n.tokens, Spill: newSpill, Spills: n.spills, Local: n.local,
 		Applied: n.engine.Applied, Renewed: n.tableReplaced, News: n.peersChanged, Locked: n.lock.Applied, Fatal: n.fail,
 		GetLog:    func(index uint64, l *raft.Log) error { return n.store.GetLog(index, l) },
 		ApplyHook: n.cfg.hooks.applied, RestoreHook: n.cfg.hooks.restored,
@@ -73,10 +73,10 @@ func (n *Node) wireApplier() {
 	})
 }
 
-// tableReplaced is called with table.Mu held for writing.
-func (n *Node) tableReplaced() {
+// tableReplaced is called with the new state machine, under the table's write lock.
+func (n *Node) tableReplaced(m *fsm.Machine) {
 	n.engine.Restored()
-	if n.table.M.RestoreID() != "" {
+	if m.RestoreID() != "" {
 		n.history.Restored()
 	}
 }

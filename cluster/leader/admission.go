@@ -87,9 +87,9 @@ func (l *leadership) repeatsCall(ctx context.Context, cmd *fsmpb.Command) (bool,
 	if _, _, err := l.commit(ctx, barrier, onApply{}); err != nil {
 		return false, err
 	}
-	l.e.table.Mu.RLock()
-	defer l.e.table.Mu.RUnlock()
-	return !l.e.table.M.IsNewCall(cmd), nil
+	l.e.table.mu.RLock()
+	defer l.e.table.mu.RUnlock()
+	return !l.e.table.machine.IsNewCall(cmd), nil
 }
 
 // isAwaited reports whether a signal, which may be nil, lets a task continue and thus helps to free room.
@@ -97,9 +97,9 @@ func (l *leadership) isAwaited(s *fsmpb.Signal) bool {
 	if s == nil {
 		return false
 	}
-	l.e.table.Mu.RLock()
-	defer l.e.table.Mu.RUnlock()
-	return l.e.table.M.IsAwaited(s)
+	l.e.table.mu.RLock()
+	defer l.e.table.mu.RUnlock()
+	return l.e.table.machine.IsAwaited(s)
 }
 
 // takeRate counts tasks of a token as rates.take does. It returns nil if they are admitted.
@@ -160,10 +160,10 @@ func (l *leadership) admitCalls(token, task, fence uint64, start []*fsmpb.Park) 
 		return start, nil, false
 	}
 	short, _ := l.e.shortage()
-	l.e.table.Mu.RLock()
-	defer l.e.table.Mu.RUnlock()
-	kept, why = l.e.table.M.WaitsWithRoom(task, fence, start, short)
-	deferrable = l.e.table.M.FeatureLevel() >= feature.Admission
+	l.e.table.mu.RLock()
+	defer l.e.table.mu.RUnlock()
+	kept, why = l.e.table.machine.WaitsWithRoom(task, fence, start, short)
+	deferrable = l.e.table.machine.FeatureLevel() >= feature.Admission
 	if slices.ContainsFunc(kept, isCall) {
 		if !deferrable {
 			kept, why = start, nil

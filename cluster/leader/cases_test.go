@@ -131,7 +131,7 @@ func TestHeartbeatsCostNoEntries(t *testing.T) {
 			if entries := r.raft.count() - before; entries != 0 {
 				t.Errorf("%d workers: %d entries for 150 heartbeats of each", n, entries)
 			}
-			if _, sessions, _ := r.table.M.Counts(); sessions != n {
+			if _, sessions, _ := r.table.machine.Counts(); sessions != n {
 				t.Errorf("%d sessions of %d live", sessions, n)
 			}
 			for _, s := range streams {

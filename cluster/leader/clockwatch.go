@@ -105,8 +105,8 @@ func (l *leadership) stepClock(by time.Duration) (spare time.Duration) {
 		return 0
 	}
 	t := l.e.table
-	t.Mu.RLock()
-	defer t.Mu.RUnlock()
+	t.mu.RLock()
+	defer t.mu.RUnlock()
 	l.mu.Lock() // no entry is built meanwhile
 	defer l.mu.Unlock()
 	before := l.e.clock.Now()
@@ -114,14 +114,14 @@ func (l *leadership) stepClock(by time.Duration) (spare time.Duration) {
 	l.spareBefore = l.e.clock.Now()
 	spare = max(l.e.cfg.SessionTTL, l.sparedUntil-l.aliveNow())
 	for id := range l.byID { // order-free: a maximum
-		for held := range t.M.Held(id) {
+		for held := range t.machine.Held(id) {
 			if held.Deadline <= l.spareBefore {
 				spare = max(spare, time.Duration(held.Deadline-before))
 			}
 		}
 	}
 	l.sparedUntil = l.aliveNow() + spare
-	l.nextDue = t.M.NextDueSparing(l.spareBefore)
+	l.nextDue = t.machine.NextDueSparing(l.spareBefore)
 	l.nextDueChanged.Notify()
 	l.schedulesChanged.Notify()
 	return spare
@@ -132,11 +132,11 @@ func (l *leadership) stepClock(by time.Duration) (spare time.Duration) {
 // after a step of the clock.
 func (l *leadership) endSparing() {
 	t := l.e.table
-	t.Mu.RLock()
-	defer t.Mu.RUnlock()
+	t.mu.RLock()
+	defer t.mu.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.spareBefore = 0
-	l.nextDue = t.M.NextDue()
+	l.nextDue = t.machine.NextDue()
 	l.nextDueChanged.Notify()
 }

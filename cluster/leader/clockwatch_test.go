@@ -81,10 +81,10 @@ func TestDurationsCountFromTheTimeAfterAJump(t *testing.T) {
 					if step := time.Until(time.Unix(0, r.e.Now())); (step - test.wantStep).Abs() > time.Second {
 						t.Errorf("the clock has stepped by %v, want %v", step, test.wantStep)
 					}
-					r.e.table.Mu.RLock()
-					defer r.e.table.Mu.RUnlock()
-					delayed, _ := r.e.table.M.Task(2)
-					expiring, _ := r.e.table.M.Task(3)
+					r.e.table.mu.RLock()
+					defer r.e.table.mu.RUnlock()
+					delayed, _ := r.e.table.machine.Task(2)
+					expiring, _ := r.e.table.machine.Task(3)
 					if delayed.State != fsm.Scheduled || expiring.State != fsm.Ready {
 						t.Error(invariant.Violation("S10", "the delayed task is %v, and the expiring one %v", delayed.State, expiring.State))
 					}

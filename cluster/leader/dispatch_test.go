@@ -167,9 +167,9 @@ func TestTaskThatRunsAlone(t *testing.T) {
 		r.submit("q", 2)
 		r.submit("other", 1)
 		time.Sleep(time.Second)
-		r.table.Mu.RLock()
-		running := slices.Collect(r.table.M.Held(busy.session.id))
-		r.table.Mu.RUnlock()
+		r.table.mu.RLock()
+		running := slices.Collect(r.table.machine.Held(busy.session.id))
+		r.table.mu.RUnlock()
 		if len(running) != 1 {
 			t.Errorf("%d tasks run beside one that must be alone", len(running))
 		}

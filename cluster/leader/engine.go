@@ -35,7 +35,7 @@ type Future interface {
 }
 
 // Engine is the leader's side of a master. One runs on every master; its gate is open only
-// while this master leads. Locks are taken in the order Table.Mu, leadership.mu, then any
+// while this master leads. Locks are taken in the order Table.mu, leadership.mu, then any
 // of the small ones.
 type Engine struct {
 	cfg         Config
@@ -101,10 +101,10 @@ func newEngineAt(cfg Config, t *Table, r replicator, src source) *Engine {
 // Begin proposes the first entry of the term, waits until it is applied, gives every
 // session one full TTL and opens the gate.
 func (e *Engine) Begin(term uint64) error {
-	e.table.Mu.RLock()
-	_, _, now := e.table.M.Position()
-	level := e.table.M.FeatureLevel()
-	e.table.Mu.RUnlock()
+	e.table.mu.RLock()
+	_, _, now := e.table.machine.Position()
+	level := e.table.machine.FeatureLevel()
+	e.table.mu.RUnlock()
 	var first []*fsmpb.Command
 	if now == 0 && e.cfg.Found != nil { // no command is applied
 		first = e.cfg.Found()
@@ -127,8 +127,8 @@ func (e *Engine) Begin(term uint64) error {
 	}
 
 	l := newLeadership(e, term)
-	e.table.Mu.RLock() // nothing is applied until the leadership sees it
-	defer e.table.Mu.RUnlock()
+	e.table.mu.RLock() // nothing is applied until the leadership sees it
+	defer e.table.mu.RUnlock()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.stopped {
@@ -139,9 +139,9 @@ func (e *Engine) Begin(term uint64) error {
 	if old := e.leadership.Load(); old != nil { // its streams may attach here again
 		old.close(Leader{Name: e.cfg.Name, GRPC: e.cfg.GRPC, HTTP: e.cfg.HTTP, Term: term}, nil)
 	}
-	_, _, now = e.table.M.Position()
+	_, _, now = e.table.machine.Position()
 	e.clock.advanceTo(now)
-	l.load(e.table.M)
+	l.load(e.table.machine)
 	e.leadership.Store(l)
 	l.start()
 	return nil
@@ -171,26 +171,26 @@ func (e *Engine) LeaderChanged(to Leader) {
 	}
 }
 
-// Applied gets each entry in log order, right after its Apply, with Table.Mu held for
+// Applied gets each entry in log order, right after its Apply, with Table.mu held for
 // writing.
 func (e *Engine) Applied(a *fsm.Applied) {
 	if e.memoryLow.Load() {
 		e.trimmed = trimmed{} // tasks that have not ended need the memory more
 	} else {
 		e.trimmed.applied(a)
-		e.trimmed.erase(e.table.M.Archive())
+		e.trimmed.erase(e.table.machine.Archive())
 	}
 	e.waiters.applied(a)
 	if l := e.leadership.Load(); l != nil {
-		l.applied(e.table.M, a)
+		l.applied(e.table.machine, a)
 	}
 }
 
-// Restored is called when the table was replaced, with Table.Mu held for writing.
+// Restored is called when the table was replaced, from the callback of [Table.Replace].
 func (e *Engine) Restored() {
-	e.waiters.restored(e.table.M)
+	e.waiters.restored(e.table.machine)
 	if l := e.leadership.Load(); l != nil {
-		l.reload(e.table.M)
+		l.reload(e.table.machine)
 	}
 }
 

@@ -105,8 +105,8 @@ func TestFinalizeRaisesTheLevelOfEntries(t *testing.T) {
 	}
 	r.submit("q", 1)
 	entries, _ := r.raft.since(0)
-	if got := entries[len(entries)-1].Level; got != r.table.M.FeatureLevel() {
-		t.Errorf("level %d, the table has %d", got, r.table.M.FeatureLevel())
+	if got := entries[len(entries)-1].Level; got != r.table.machine.FeatureLevel() {
+		t.Errorf("level %d, the table has %d", got, r.table.machine.FeatureLevel())
 	}
 }
 

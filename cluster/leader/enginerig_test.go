@@ -38,7 +38,7 @@ func newIdleRig(t testing.TB, cfg *Config, src source) *rig {
 		cfg = &Config{}
 	}
 	cfg.Name = "n1"
-	r := &rig{t: t, table: &Table{M: fsm.New()}, follower: fsm.New()}
+	r := &rig{t: t, table: NewTable(fsm.New()), follower: fsm.New()}
 	r.raft = &fakeRaft{rig: r, term: 1, queue: make(chan *fakeFuture, 1024), resumed: make(chan struct{})}
 	close(r.raft.resumed)
 	r.e = newEngineAt(*cfg, r.table, r.raft, src)
@@ -149,9 +149,9 @@ func (f *fakeRaft) apply(term uint64, b []byte) *fsm.Applied {
 	f.index++
 	e, _ := fsm.DecodeEntry(b)
 	t := f.rig.table
-	t.Mu.Lock()
-	defer t.Mu.Unlock()
-	a := t.M.Apply(f.index, term, e)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	a := t.machine.Apply(f.index, term, e)
 	f.rig.e.Applied(a)
 	if f.lean {
 		return a
@@ -281,18 +281,18 @@ func (r *rig) complete(s *Stream, tasks ...*fsm.Task) {
 
 // task returns a task's record.
 func (r *rig) task(id uint64) *fsm.Task {
-	r.table.Mu.RLock()
-	defer r.table.Mu.RUnlock()
-	t, _ := r.table.M.Task(id)
+	r.table.mu.RLock()
+	defer r.table.mu.RUnlock()
+	t, _ := r.table.machine.Task(id)
 	return t
 }
 
 // sameTables fails the test when the follower's table differs.
 func (r *rig) sameTables() {
 	r.t.Helper()
-	r.table.Mu.Lock()
-	defer r.table.Mu.Unlock()
-	if a, b := dump(r.t, r.table.M), dump(r.t, r.follower); string(a) != string(b) {
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
+	if a, b := dump(r.t, r.table.machine), dump(r.t, r.follower); string(a) != string(b) {
 		r.t.Error(invariant.Violation("C1", "the two tables differ"))
 	}
 }

@@ -17,8 +17,8 @@ import (
 // noIdleWork checks L6: no free slot of a live stream beside an eligible task.
 func (r *rig) noIdleWork() {
 	r.t.Helper()
-	r.table.Mu.Lock()
-	defer r.table.Mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	l := r.e.leadership.Load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -26,19 +26,19 @@ func (r *rig) noIdleWork() {
 		if s.stream == nil || s.stream.draining {
 			continue
 		}
-		if n := r.table.M.Assignable(s.id, fsm.MaxSlots); n > 0 {
+		if n := r.table.machine.Assignable(s.id, fsm.MaxSlots); n > 0 {
 			r.t.Errorf("worker %s could have %d tasks more", s.worker, n)
 			c := &s.stream.consumer
 			r.t.Logf("consumer: free %d slots %d held %d reported %d reserved %d blocked %v", c.free(), c.slots, c.held, c.reported, c.reserved, c.blocked)
 			for i := range c.subscriptions {
 				q := c.subscriptions[i].queue
-				r.t.Logf("  queue %s demand %+v search %v reserved %d incoming %d subscribed %v consumers %d known %v; table %+v", q.name, q.table, q.searchLabels, q.reserved, q.incoming, c.subscriptions[i].next != nil, q.push.n, slices.Contains(l.queues[q.name], q), r.table.M.Queue(q.name))
+				r.t.Logf("  queue %s demand %+v search %v reserved %d incoming %d subscribed %v consumers %d known %v; table %+v", q.name, q.table, q.searchLabels, q.reserved, q.incoming, c.subscriptions[i].next != nil, q.push.n, slices.Contains(l.queues[q.name], q), r.table.machine.Queue(q.name))
 			}
 		}
 		if s.stream.consumer.reserved != 0 || s.stream.consumer.reported != 0 {
 			r.t.Errorf("worker %s: %d reserved and %d freeing at rest", s.worker, s.stream.consumer.reserved, s.stream.consumer.reported)
 		}
-		if rec := r.table.M.Session(s.id); rec.Held != s.stream.attempts.len() || rec.Held != s.stream.consumer.held {
+		if rec := r.table.machine.Session(s.id); rec.Held != s.stream.attempts.len() || rec.Held != s.stream.consumer.held {
 			r.t.Errorf("worker %s holds %d, the stream thinks %d", s.worker, rec.Held, s.stream.attempts.len())
 		}
 	}
@@ -46,7 +46,7 @@ func (r *rig) noIdleWork() {
 		if q.reserved != 0 || q.incoming != 0 {
 			r.t.Errorf("queue %s: %d reserved and %d incoming at rest", q.name, q.reserved, q.incoming)
 		}
-		if d := r.table.M.Demand(q.name, q.ability); d != q.table {
+		if d := r.table.machine.Demand(q.name, q.ability); d != q.table {
 			r.t.Errorf("queue %s demands %+v, the line thinks %+v", q.name, d, q.table)
 		}
 	}

@@ -33,7 +33,7 @@ type leadership struct {
 	pushesChanged  notify.Wakeup // the list of push workers changed
 	clockWanted    chan struct{} // unbuffered; see awaitClock
 
-	mu sync.Mutex // locked after Table.Mu
+	mu sync.Mutex // locked after Table.mu
 	dispatch
 	sessions
 	entryBuilder
@@ -79,7 +79,7 @@ func (l *leadership) start() {
 	}
 }
 
-// load reads the table's present state. Called with Table.Mu held, before start.
+// load reads the table's present state. Called with Table.mu held, before start.
 func (l *leadership) load(m *fsm.Machine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,7 +91,7 @@ func (l *leadership) load(m *fsm.Machine) {
 }
 
 // reload reads a table that was replaced: every stream must attach again. Called with
-// Table.Mu held.
+// Table.mu held.
 func (l *leadership) reload(m *fsm.Machine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -163,7 +163,7 @@ func (l *leadership) closingError(to Leader) error {
 	return &NotLeaderError{Leader: to}
 }
 
-// applied updates the leadership after each entry, in log order. Called with Table.Mu held
+// applied updates the leadership after each entry, in log order. Called with Table.mu held
 // for writing.
 func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 	l.mu.Lock()

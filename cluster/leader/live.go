@@ -48,7 +48,7 @@ type live struct {
 	followed atomic.Int64 // open Follows; with none, applied has nothing to do
 	known    atomic.Int64 // tasks in memory; with none, a read has nothing to do
 
-	mu      sync.Mutex // locked after Table.Mu and leadership.mu
+	mu      sync.Mutex // locked after Table.mu and leadership.mu
 	tasks   map[uint64]*liveTask
 	recency *list.List // of *liveTask, the one with the latest news in front
 	bytes   int

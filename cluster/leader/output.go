@@ -60,18 +60,18 @@ func (e *Engine) takeOutput(ctx context.Context, worker string, progress []*Prog
 		return nil, receipt, err
 	}
 	now := e.clock.Now()
-	e.table.Mu.RLock()
-	if err := TokenOf(ctx).refuseForeign(e.table.M, worker); err != nil {
-		e.table.Mu.RUnlock()
+	e.table.mu.RLock()
+	if err := TokenOf(ctx).refuseForeign(e.table.machine, worker); err != nil {
+		e.table.mu.RUnlock()
 		return nil, receipt, err
 	}
 	progress = slices.DeleteFunc(progress, func(p *Progress) bool {
 		p.At = now
-		t, _ := e.table.M.Task(p.Task)
+		t, _ := e.table.machine.Task(p.Task)
 		return !isAttemptOf(t, worker, p.Fence)
 	})
-	chunks, rules = ownOutput(e.table.M, worker, chunks, acknowledged)
-	e.table.Mu.RUnlock()
+	chunks, rules = ownOutput(e.table.machine, worker, chunks, acknowledged)
+	e.table.mu.RUnlock()
 	if len(chunks) > 0 && e.cfg.Output != nil { // before any Follow wakes and reads the store
 		receipt, err = e.cfg.Output().Add(chunks, rules)
 	}

@@ -10,7 +10,7 @@ import (
 const maxPlannedAtOnce = 32
 
 // refresh updates queues and consumers after an apply, so that no slot stays free while
-// there is an eligible task for it (L6). Called with Table.Mu held.
+// there is an eligible task for it (L6). Called with Table.mu held.
 func (l *leadership) refresh(m *fsm.Machine) {
 	finished := false
 	for _, q := range l.changedQueues {
@@ -152,16 +152,16 @@ func (l *leadership) recheckPending() {
 		return
 	}
 	t := l.e.table
-	t.Mu.RLock()
-	defer t.Mu.RUnlock()
+	t.mu.RLock()
+	defer t.mu.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range l.consumersToRecheck { // from an entry that failed
-		l.planConsumer(t.M, c)
+		l.planConsumer(t.machine, c)
 	}
 	clear(l.consumersToRecheck)
 	l.consumersToRecheck = l.consumersToRecheck[:0]
-	l.planRechecked(t.M, 1<<20)
+	l.planRechecked(t.machine, 1<<20)
 	if len(l.planned) > 0 {
 		l.work.Notify()
 	}

@@ -119,9 +119,9 @@ func (e *Engine) Poll(ctx context.Context, p Poll) (PollResult, Position, error)
 func (l *leadership) pollSession(ctx context.Context, p Poll) (*fsm.Session, error) {
 	h := p.Hello
 	token := TokenOf(ctx)
-	l.e.table.Mu.RLock()
-	rec, err := l.e.table.M.SessionOf(h.Worker), token.refuseForeign(l.e.table.M, h.Worker)
-	l.e.table.Mu.RUnlock()
+	l.e.table.mu.RLock()
+	rec, err := l.e.table.machine.SessionOf(h.Worker), token.refuseForeign(l.e.table.machine, h.Worker)
+	l.e.table.mu.RUnlock()
 	if err != nil {
 		return nil, err
 	}
@@ -179,9 +179,9 @@ func updateCommand(ctx context.Context, worker string, u *fsmpb.UpdateSession) *
 // addPoll makes this the session's only open poll. It returns nil when the session's
 // process has already sent a later one.
 func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
-	l.e.table.Mu.RLock()
-	defer l.e.table.Mu.RUnlock()
-	rec := l.e.table.M.Session(session)
+	l.e.table.mu.RLock()
+	defer l.e.table.mu.RUnlock()
+	rec := l.e.table.machine.Session(session)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.byID[session]
@@ -199,15 +199,15 @@ func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
 		l.endPoll(s.poll, ErrStreamReplaced)
 	}
 	w := &pendingPoll{
-		session: s, seq: p.Seq, ttl: s.ttl, unlisted: l.e.table.M.HasUnlisted(session, p.Held), wake: notify.NewWakeup(),
+		session: s, seq: p.Seq, ttl: s.ttl, unlisted: l.e.table.machine.HasUnlisted(session, p.Held), wake: notify.NewWakeup(),
 		recheck:      s.proposedPoll != nil, // only an entry behind that one can tell what it gets
 		outdatedFrom: p.outdatedFrom(rec),
 	}
 	w.consumer = consumer{session: session, poll: w, slots: p.Max, hadTask: rec.AssignedTotal > 0}
 	s.poll = w
 	l.keepAlive(s)
-	l.subscribe(l.e.table.M, &w.consumer, rec.Queues)
-	l.planConsumer(l.e.table.M, &w.consumer)
+	l.subscribe(l.e.table.machine, &w.consumer, rec.Queues)
+	l.planConsumer(l.e.table.machine, &w.consumer)
 	if p.ExitWhenDone {
 		l.exitWhenDone[&w.consumer] = struct{}{}
 		l.tellIfFinished(&w.consumer)
@@ -217,14 +217,14 @@ func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
 
 // resumePoll lets a poll that got nothing wait again.
 func (l *leadership) resumePoll(w *pendingPoll) {
-	l.e.table.Mu.RLock()
-	defer l.e.table.Mu.RUnlock()
+	l.e.table.mu.RLock()
+	defer l.e.table.mu.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	w.consumer.blocked = false
 	if !w.consumer.removed {
 		l.updateRoundRobins(&w.consumer)
-		l.planConsumer(l.e.table.M, &w.consumer)
+		l.planConsumer(l.e.table.machine, &w.consumer)
 	}
 }
 
@@ -285,11 +285,11 @@ func (l *leadership) pollMax(p Poll) int {
 	if p.MaxBytes == 0 || p.Max <= fit {
 		return p.Max
 	}
-	l.e.table.Mu.RLock()
-	defer l.e.table.Mu.RUnlock()
+	l.e.table.mu.RLock()
+	defer l.e.table.mu.RUnlock()
 	payloads := int64(p.MaxPayload) // the target of a broadcast may be in another queue
 	for _, w := range p.Queues {
-		if q := l.e.table.M.Queue(w.Queue); q != nil {
+		if q := l.e.table.machine.Queue(w.Queue); q != nil {
 			payloads += q.LiveBytes
 		}
 	}
@@ -364,12 +364,12 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 	if err != nil {
 		return nil, 0, err
 	}
-	e.table.Mu.RLock()
-	defer e.table.Mu.RUnlock()
-	if err := TokenOf(ctx).refuseForeign(e.table.M, worker); err != nil {
+	e.table.mu.RLock()
+	defer e.table.mu.RUnlock()
+	if err := TokenOf(ctx).refuseForeign(e.table.machine, worker); err != nil {
 		return nil, 0, err
 	}
-	rec := e.table.M.SessionOf(worker)
+	rec := e.table.machine.SessionOf(worker)
 	switch {
 	case rec == nil || rec.Ending != fsm.CauseNone:
 		return nil, 0, &RefusedError{Outcome: fsm.NoSession}
@@ -377,7 +377,7 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 		return nil, 0, &RefusedError{Outcome: fsm.BootReplaced}
 	}
 	valid := make(map[uint64]*fsm.Task, rec.Held)
-	for t := range e.table.M.Held(rec.ID) {
+	for t := range e.table.machine.Held(rec.ID) {
 		valid[t.Fence] = t
 	}
 	var aborts []Abort

@@ -112,7 +112,7 @@ func TestPollSlots(t *testing.T) {
 					}
 					held = append(held, got...)
 				}
-				if s := r.table.M.SessionOf("w"); s.Slots != tt.show || s.Held != len(held) {
+				if s := r.table.machine.SessionOf("w"); s.Slots != tt.show || s.Held != len(held) {
 					t.Errorf("shows %d of %d slots, want %d of %d", s.Held, s.Slots, len(held), tt.show)
 				}
 			})

@@ -373,9 +373,9 @@ func TestThreeOutcomes(t *testing.T) {
 			r.raft.resume()
 			filled()
 			r.submit("q", 1)
-			r.table.Mu.RLock()
-			defer r.table.Mu.RUnlock()
-			if r.table.M.Queue("withdrawn") != nil {
+			r.table.mu.RLock()
+			defer r.table.mu.RUnlock()
+			if r.table.machine.Queue("withdrawn") != nil {
 				t.Error("a withdrawn command was applied")
 			}
 		})

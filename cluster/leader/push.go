@@ -79,11 +79,11 @@ func (l *leadership) runPushLinks() {
 	links := make(map[string]*pushLink)
 	for {
 		want := make(map[string]bool)
-		l.e.table.Mu.RLock()
-		for p := range l.e.table.M.Pushes() {
+		l.e.table.mu.RLock()
+		for p := range l.e.table.machine.Pushes() {
 			want[p.Addr] = true
 		}
-		l.e.table.Mu.RUnlock()
+		l.e.table.mu.RUnlock()
 		for addr := range want {
 			if links[addr] == nil {
 				links[addr] = l.startPushLink(ctx, addr)

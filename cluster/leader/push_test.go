@@ -250,10 +250,10 @@ func TestPushWorkersDrainStopAndLeave(t *testing.T) {
 		host.mu.Unlock()
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
-		if s := r.table.M.SessionOf("p"); s != nil {
+		if s := r.table.machine.SessionOf("p"); s != nil {
 			t.Errorf("after the goodbye its session is %+v", s)
 		}
-		for p := range r.table.M.Pushes() {
+		for p := range r.table.machine.Pushes() {
 			t.Errorf("after the goodbye %s is on the list", p.Addr)
 		}
 	})

@@ -15,10 +15,10 @@ import (
 // token returns the token that limits the worker at the link's address, nil if none does. It fails
 // if that token is gone, or is not the one with which the address was registered.
 func (k *pushLink) token() (*fsm.Token, error) {
-	k.l.e.table.Mu.RLock()
-	defer k.l.e.table.Mu.RUnlock()
-	tokens, listed := k.l.e.table.M.Tokens(), uint64(0)
-	for p := range k.l.e.table.M.Pushes() {
+	k.l.e.table.mu.RLock()
+	defer k.l.e.table.mu.RUnlock()
+	tokens, listed := k.l.e.table.machine.Tokens(), uint64(0)
+	for p := range k.l.e.table.machine.Pushes() {
 		if p.Addr == k.addr {
 			listed = p.Token
 		}

@@ -68,7 +68,7 @@ func TestPushWorkerWithUnknownToken(t *testing.T) {
 		id := r.submit("q", 1)[0]
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
-		if s := r.table.M.SessionOf("p"); s != nil || r.task(id).State != fsm.Ready {
+		if s := r.table.machine.SessionOf("p"); s != nil || r.task(id).State != fsm.Ready {
 			t.Errorf("its session is %+v, and the task is %v", s, r.task(id).State)
 		}
 	})

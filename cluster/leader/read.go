@@ -121,9 +121,9 @@ func (e *Engine) Read(ctx context.Context, o ReadOptions, f func(*fsm.Machine)) 
 		}
 	}
 	var p Position
-	e.table.Mu.RLock()
-	defer e.table.Mu.RUnlock()
-	p.Index, p.Term, _ = e.table.M.Position()
-	f(e.table.M)
+	e.table.mu.RLock()
+	defer e.table.mu.RUnlock()
+	p.Index, p.Term, _ = e.table.machine.Position()
+	f(e.table.machine)
 	return p, nil
 }

@@ -206,10 +206,10 @@ func TestRestoredTable(t *testing.T) {
 			}
 			m.Apply(i+1, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: int64(i)}, Commands: []*fsmpb.Command{c}})
 		}
-		r.table.Mu.Lock()
-		r.table.M, r.raft.index = m, 10
+		r.table.mu.Lock()
+		r.table.machine, r.raft.index = m, 10
 		r.e.Restored()
-		r.table.Mu.Unlock()
+		r.table.mu.Unlock()
 		if x := <-done; x == nil || x.State != fsm.Cancelled {
 			t.Errorf("waiting for a task: %v", x)
 		}

@@ -115,9 +115,9 @@ func (l *leadership) fireDue() time.Duration {
 // the next one when there are none.
 func (l *leadership) dueSchedules(now int64) (due []*fsm.Schedule, wait time.Duration) {
 	t := l.e.table
-	t.Mu.RLock()
-	defer t.Mu.RUnlock()
-	for at, s := range t.M.SchedulesByTime() {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for at, s := range t.machine.SchedulesByTime() {
 		switch {
 		case len(l.unusable) > 0 && l.unusable[ruleKey(s)]:
 			continue

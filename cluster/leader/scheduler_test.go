@@ -122,9 +122,9 @@ func byTheBook(rule *cron.Rule, policy fsm.Misfire, most int, before, now int64)
 
 // fires returns the nominal times of all tasks of a schedule, sorted.
 func (r *rig) fires(name string) (at []time.Time) {
-	r.table.Mu.RLock()
-	defer r.table.Mu.RUnlock()
-	for t := range r.table.M.TasksBefore(0) {
+	r.table.mu.RLock()
+	defer r.table.mu.RUnlock()
+	for t := range r.table.machine.TasksBefore(0) {
 		if t.Extras != nil && t.Extras.Schedule == name {
 			at = append(at, time.Unix(0, t.Extras.FireTime).UTC())
 		}
@@ -209,7 +209,7 @@ func TestManySchedulesAtOnce(t *testing.T) {
 		before := r.raft.count()
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		if tasks, _, _ := r.table.M.Counts(); tasks != n {
+		if tasks, _, _ := r.table.machine.Counts(); tasks != n {
 			t.Errorf("%d tasks, want %d", tasks, n)
 		}
 		if entries := r.raft.count() - before; entries > 10 {

@@ -154,9 +154,9 @@ func (l *leadership) overdue(s *session) bool {
 // only when the old one has no live stream. A refusal costs no entry.
 func (l *leadership) mayTakeOver(ctx context.Context, worker, boot string) (bool, error) {
 	t := l.e.table
-	t.Mu.RLock()
-	foreign, replaced := TokenOf(ctx).refuseForeign(t.M, worker), t.M.Replaced(worker, boot)
-	t.Mu.RUnlock()
+	t.mu.RLock()
+	foreign, replaced := TokenOf(ctx).refuseForeign(t.machine, worker), t.machine.Replaced(worker, boot)
+	t.mu.RUnlock()
 	if foreign != nil {
 		return false, foreign
 	}
@@ -240,14 +240,14 @@ func (l *leadership) streamClosed(m *fsm.Machine, s *session) {
 // last deadline of their attempts.
 func (l *leadership) sweepPulls(pulls []*session) {
 	t := l.e.table
-	t.Mu.RLock()
-	defer t.Mu.RUnlock()
+	t.mu.RLock()
+	defer t.mu.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	clock := l.e.clock.Now()
 	for _, s := range pulls {
 		last := s.lastAlive + s.ttl
-		for held := range t.M.Held(s.id) {
+		for held := range t.machine.Held(s.id) {
 			last = max(last, l.aliveTime+time.Duration(held.Deadline-clock))
 			if held.Deadline <= l.spareBefore {
 				last = max(last, l.sparedUntil)

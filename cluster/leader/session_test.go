@@ -10,9 +10,9 @@ import (
 )
 
 func (r *rig) session(worker string) *fsm.Session {
-	r.table.Mu.RLock()
-	defer r.table.Mu.RUnlock()
-	return r.table.M.SessionOf(worker)
+	r.table.mu.RLock()
+	defer r.table.mu.RUnlock()
+	return r.table.machine.SessionOf(worker)
 }
 
 func TestANewLeaderGivesEverySessionOneTTL(t *testing.T) {
@@ -44,7 +44,7 @@ func TestASweeperThatWakesLateExpiresNobody(t *testing.T) {
 	h := &hands{wall: time.Now().UnixNano()}
 	l := newLeadership(r.e, 1)
 	r.e.mono = h.source().mono
-	l.load(r.table.M)
+	l.load(r.table.machine)
 	s := l.sessionOpened(&fsm.Session{ID: 1, Worker: "w", TTL: int64(10 * time.Second)})
 	look := func(d time.Duration) bool {
 		h.pass(d)
@@ -77,7 +77,7 @@ func TestTakeoverAfterAFreezeWaitsForTheOldProcess(t *testing.T) {
 	h := &hands{}
 	l := newLeadership(r.e, 1)
 	r.e.mono = h.source().mono
-	l.load(r.table.M)
+	l.load(r.table.machine)
 	s := l.sessionOpened(&fsm.Session{ID: 1, Worker: "w", Boot: "b", TTL: int64(10 * time.Second)})
 	h.pass(time.Hour)
 	if l.silent(s) {

@@ -193,12 +193,12 @@ func (s *Stream) take() (*Delivery, error) {
 // Close unregisters the stream. The session stays until its TTL, unless its process had
 // said that it stops.
 func (s *Stream) Close() {
-	s.l.e.table.Mu.RLock()
-	defer s.l.e.table.Mu.RUnlock()
+	s.l.e.table.mu.RLock()
+	defer s.l.e.table.mu.RUnlock()
 	s.l.mu.Lock()
 	defer s.l.mu.Unlock()
 	s.l.endStream(s, ErrStreamReplaced)
-	s.l.streamClosed(s.l.e.table.M, s.session)
+	s.l.streamClosed(s.l.e.table.machine, s.session)
 }
 
 // Drain stops further assignments.
@@ -241,13 +241,13 @@ func (s *Stream) setStuck(fences []uint64) {
 // Withhold sets how many of its slots the worker has for other clusters at the moment. The leader
 // alone knows it: the table has all of them, and gives as many tasks as it is asked for.
 func (s *Stream) Withhold(slots int) {
-	s.l.e.table.Mu.RLock()
-	defer s.l.e.table.Mu.RUnlock()
+	s.l.e.table.mu.RLock()
+	defer s.l.e.table.mu.RUnlock()
 	s.l.mu.Lock()
 	defer s.l.mu.Unlock()
 	s.consumer.slots = max(s.slots-slots, 0)
 	s.l.updateRoundRobins(&s.consumer)
-	s.l.planConsumer(s.l.e.table.M, &s.consumer)
+	s.l.planConsumer(s.l.e.table.machine, &s.consumer)
 	if len(s.l.planned) > 0 {
 		s.l.work.Notify()
 	}

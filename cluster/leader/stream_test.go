@@ -268,9 +268,9 @@ func TestDrainAndGoodbye(t *testing.T) {
 		if _, err := s.Next(t.Context()); refused(err) != fsm.NoSession {
 			t.Errorf("after goodbye: %v", err)
 		}
-		r.table.Mu.RLock()
-		defer r.table.Mu.RUnlock()
-		if r.table.M.SessionOf("w") != nil {
+		r.table.mu.RLock()
+		defer r.table.mu.RUnlock()
+		if r.table.machine.SessionOf("w") != nil {
 			t.Error("the session is still there")
 		}
 	})

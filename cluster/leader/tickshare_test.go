@@ -83,9 +83,9 @@ func TestTicksThatReadNoTaskGrow(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		r.raise()
-		r.e.table.Mu.Lock()
-		r.e.table.M.Spill(&fsm.Spill{Eager: true})
-		r.e.table.Mu.Unlock()
+		r.e.table.mu.Lock()
+		r.e.table.machine.Spill(&fsm.Spill{Eager: true})
+		r.e.table.mu.Unlock()
 		c := submitTo("reminders", 1000)
 		for _, spec := range c.GetSubmit().Tasks {
 			spec.Delay = int64(otherWorkLasts / 2)

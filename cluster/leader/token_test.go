@@ -26,9 +26,9 @@ func (r *rig) setToken(name string, may ...string) context.Context {
 }
 
 func (r *rig) token(name string) *fsm.Token {
-	r.table.Mu.RLock()
-	defer r.table.Mu.RUnlock()
-	return r.table.M.Tokens().Named(name)
+	r.table.mu.RLock()
+	defer r.table.mu.RUnlock()
+	return r.table.machine.Tokens().Named(name)
 }
 
 // TestTokenOfWorker: every way in refuses the holder of another token (S22), and a worker whose
@@ -98,9 +98,9 @@ func TestTokenChangesUnderStream(t *testing.T) {
 		if _, err := s.Next(t.Context()); refused(err) != fsm.NoSession {
 			t.Errorf("a report with a follow-up under old rights: %v", err)
 		}
-		r.table.Mu.RLock()
-		defer r.table.Mu.RUnlock()
-		if task, _ := r.table.M.Task(got[1].ID); task.State != fsm.Running {
+		r.table.mu.RLock()
+		defer r.table.mu.RUnlock()
+		if task, _ := r.table.machine.Task(got[1].ID); task.State != fsm.Running {
 			t.Errorf("the task is %v", task.State)
 		}
 	})

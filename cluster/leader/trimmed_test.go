@@ -74,13 +74,13 @@ func TestTrimmedRecordsAreBounded(t *testing.T) {
 func TestTrimmedRecordsMakeRoom(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()
-	r.table.Mu.Lock()
+	r.table.mu.Lock()
 	r.e.trimmed.add(&fsm.Task{ID: 7, Options: new(fsm.Options), ResultFields: new(fsm.ResultFields)})
-	r.table.Mu.Unlock()
+	r.table.mu.Unlock()
 	r.e.RefuseForMemory(true)
 	r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{1}}}})
-	r.table.Mu.RLock()
-	defer r.table.Mu.RUnlock()
+	r.table.mu.RLock()
+	defer r.table.mu.RUnlock()
 	if r.e.trimmed.get(7) != nil {
 		t.Error("it is still kept")
 	}

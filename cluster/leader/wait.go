@@ -46,7 +46,7 @@ func newWaiters() *waiters {
 	return &waiters{tasks: make(map[uint64][]*taskWaiter), batches: make(map[uint64][]*batchWaiter)}
 }
 
-// applied wakes the calls that waited for this entry. Called with Table.Mu held.
+// applied wakes the calls that waited for this entry. Called with Table.mu held.
 func (w *waiters) applied(a *fsm.Applied) {
 	if w.n.Load() == 0 {
 		return
@@ -84,7 +84,7 @@ func (w *waiters) reached(index uint64) {
 	})
 }
 
-// restored checks everything again, because the table was replaced. Called with Table.Mu
+// restored checks everything again, because the table was replaced. Called with Table.mu
 // held.
 func (w *waiters) restored(m *fsm.Machine) {
 	w.mu.Lock()
@@ -171,9 +171,9 @@ func (w *waiters) drop(x *taskWaiter) {
 func (e *Engine) waitIndex(ctx context.Context, index uint64) error {
 	x := e.waiters.addIndex(index)
 	defer e.waiters.dropIndex(x)
-	e.table.Mu.RLock()
-	have, _, _ := e.table.M.Position()
-	e.table.Mu.RUnlock()
+	e.table.mu.RLock()
+	have, _, _ := e.table.machine.Position()
+	e.table.mu.RUnlock()
 	if have >= index {
 		return nil
 	}
@@ -216,9 +216,9 @@ func (e *Engine) WaitTask(ctx context.Context, id uint64, wait time.Duration) (*
 }
 
 func (e *Engine) lookUp(id uint64) (t *fsm.Task, known bool, p Position) {
-	e.table.Mu.RLock()
-	defer e.table.Mu.RUnlock()
+	e.table.mu.RLock()
+	defer e.table.mu.RUnlock()
 	t, known = e.record(id)
-	p.Index, p.Term, _ = e.table.M.Position()
+	p.Index, p.Term, _ = e.table.machine.Position()
 	return t, known, p
 }

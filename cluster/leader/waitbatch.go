@@ -75,8 +75,8 @@ func (e *Engine) WaitBatch(ctx context.Context, id uint64, wait time.Duration) (
 }
 
 func (e *Engine) lookUpBatch(id uint64) (b *fsm.Batch, p Position) {
-	e.table.Mu.RLock()
-	defer e.table.Mu.RUnlock()
-	p.Index, p.Term, _ = e.table.M.Position()
-	return e.table.M.Batch(id), p
+	e.table.mu.RLock()
+	defer e.table.mu.RUnlock()
+	p.Index, p.Term, _ = e.table.machine.Position()
+	return e.table.machine.Batch(id), p
 }

@@ -29,7 +29,7 @@ type Watch struct {
 	l    *leadership
 	wake notify.Wakeup
 
-	mu    sync.Mutex // locked after Table.Mu and waiters.mu
+	mu    sync.Mutex // locked after Table.mu and waiters.mu
 	tasks map[uint64]*taskWaiter
 	ended []Ended
 	bytes int // of results in ended
@@ -71,10 +71,10 @@ func (w *Watch) Add(ctx context.Context, ids []uint64) error {
 
 // over returns the waiters whose tasks have ended already, and what is to be said of these.
 func (w *Watch) over(waits []*taskWaiter) (over []*taskWaiter, found []Ended) {
-	w.e.table.Mu.RLock()
-	defer w.e.table.Mu.RUnlock()
+	w.e.table.mu.RLock()
+	defer w.e.table.mu.RUnlock()
 	for _, x := range waits {
-		if w.e.table.M.Ready(x.id) {
+		if w.e.table.machine.Ready(x.id) {
 			continue
 		}
 		t, known := w.e.record(x.id)
@@ -164,14 +164,14 @@ func (w *Watch) take() ([]Ended, Position) {
 	w.ended, w.bytes = nil, 0
 	w.mu.Unlock()
 	var p Position
-	w.e.table.Mu.RLock()
-	defer w.e.table.Mu.RUnlock()
+	w.e.table.mu.RLock()
+	defer w.e.table.mu.RUnlock()
 	for i := range ended {
 		if e := &ended[i]; e.Task == nil && e.Known {
 			e.Task, _ = w.e.record(e.ID)
 		}
 	}
-	p.Index, p.Term, _ = w.e.table.M.Position()
+	p.Index, p.Term, _ = w.e.table.machine.Position()
 	return ended, p
 }
 

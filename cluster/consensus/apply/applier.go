@@ -31,10 +31,10 @@ type Config struct {
 	GetLog  func(index uint64, l *raft.Log) error
 	Table   *leader.Table
 	Log     *slog.Logger
-	Applied func(*fsm.Applied) // in log order, with table.mu held for writing
-	Renewed func()             // the table was replaced, with table.mu held for writing
+	Applied func(*fsm.Applied) // in log order, with the table's write lock held
+	Renewed func(*fsm.Machine) // the table was replaced, with the table's write lock held
 	News    func()             // a term's first entry, or a change of the members, was applied; must not block
-	Locked  func(fsm.Lock)     // the table's lock, with table.mu held for writing; must not block
+	Locked  func(fsm.Lock)     // whether the cluster requires TLS, with the table's write lock held; must not block
 	Tokens  *notify.Value[*fsm.Tokens]
 	Fatal   func(*fault.Error)
 	Spill   func() *fsm.Spill // for a new table
@@ -150,7 +150,7 @@ func (a *Applier) Expect(logs []*raft.Log) { a.ahead.start(logs, a.index.Load())
 // applyRestore applies an entry of a restore. The new table is built outside the lock: only this
 // goroutine changes the present one.
 func (a *Applier) applyRestore(l *raft.Log) any {
-	table, err := a.stage.Apply(a.ctx, l, a.Table.M, a.Spill)
+	table, err := a.stage.Apply(a.ctx, l, a.Table.Unguarded(), a.Spill)
 	switch {
 	case err != nil && a.ctx.Err() != nil: // the node is stopping, and applies the entry again when it starts
 		a.failed = true
@@ -161,22 +161,22 @@ func (a *Applier) applyRestore(l *raft.Log) any {
 	case table == nil:
 		a.commit([]*raft.Log{l}, []*fsm.Entry{nil}, nil)
 	default:
-		a.Table.Mu.Lock()
-		defer a.Table.Mu.Unlock()
-		a.replace(table)
-		a.output.restored()
-		a.recorder.entry(l, nil)
-		a.callApplyHook(l, nil)
-		a.Applied(&fsm.Applied{Index: l.Index, Term: l.Term})
-		a.Log.Info("table restored from a backup in the log", slog.Uint64("index", l.Index), slog.Uint64("term", l.Term))
+		a.Table.Replace(table, func() {
+			a.publishReplacement(table)
+			a.output.restored()
+			a.recorder.entry(l, nil)
+			a.callApplyHook(table, l, nil)
+			a.Applied(&fsm.Applied{Index: l.Index, Term: l.Term})
+			a.Log.Info("table restored from a backup in the log", slog.Uint64("index", l.Index), slog.Uint64("term", l.Term))
+		})
 	}
 	return &fsm.Applied{Index: l.Index, Term: l.Term}
 }
 
 // stopAbove stops the node when an entry has raised the feature level above what this
-// binary knows: it could not read its own next snapshot. With table.mu held.
-func (a *Applier) stopAbove(index uint64) {
-	if level := a.Table.M.FeatureLevel(); level > fsm.Level && !a.failed {
+// binary knows: it could not read its own next snapshot. With the table's lock held.
+func (a *Applier) stopAbove(m *fsm.Machine, index uint64) {
+	if level := m.FeatureLevel(); level > fsm.Level && !a.failed {
 		a.fail(index, fmt.Errorf("the feature level was raised to %d, this version knows %d: %w", level, fsm.Level, fsm.ErrNewer))
 	}
 }
@@ -202,57 +202,61 @@ func (a *Applier) commit(logs []*raft.Log, entries []*fsm.Entry, out []any) {
 	if len(logs) == 0 {
 		return
 	}
-	a.Table.Mu.Lock()
-	defer a.Table.Mu.Unlock()
+	a.Table.Update(func(m *fsm.Machine) { a.commitLocked(m, logs, entries, out) })
+}
+
+// commitLocked applies decoded entries to m, publishes their effects, and stores their results in out. A nil
+// entry only advances the applied index. The caller holds the table's write lock.
+func (a *Applier) commitLocked(m *fsm.Machine, logs []*raft.Log, entries []*fsm.Entry, out []any) {
 	for i, l := range logs {
 		if entries[i] == nil {
-			a.Table.M.SetApplied(l.Index, l.Term)
+			m.SetApplied(l.Index, l.Term)
 			a.events.ring.Reached(l.Index)
 			a.recorder.entry(l, nil)
-			a.callApplyHook(l, nil)
+			a.callApplyHook(m, l, nil)
 			a.Applied(&fsm.Applied{Index: l.Index, Term: l.Term}) // readers may wait for this index
 			if l.Type == raft.LogConfiguration {
 				a.News()
 			}
 			continue
 		}
-		done := a.Table.M.Apply(l.Index, l.Term, entries[i])
-		a.stage.Passed(l.Term, a.Table.M)
-		a.hashes.note(peers.StateHash{Index: l.Index, Hash: a.Table.M.Hash()})
-		a.Tokens.Set(a.Table.M.Tokens()) // before the answer: who has it may use his token at once
-		a.erased.Update(new(a.Table.M.Archive()))
+		done := m.Apply(l.Index, l.Term, entries[i])
+		a.stage.Passed(l.Term, m)
+		a.hashes.note(peers.StateHash{Index: l.Index, Hash: m.Hash()})
+		a.Tokens.Set(m.Tokens()) // before the answer: who has it may use his token at once
+		a.erased.Update(new(m.Archive()))
 		a.Applied(done)
-		_, _, now := a.Table.M.Position()
+		_, _, now := m.Position()
 		a.events.entry(done, entries[i].Commands, now)
 		if a.archive != nil {
-			a.archive.Record(done.Events, a.Table.M.Archive(), now)
+			a.archive.Record(done.Events, m.Archive(), now)
 		}
-		a.output.entry(done.Events, a.Table.M.Archive(), now)
+		a.output.entry(done.Events, m.Archive(), now)
 		a.endings.entry(done.Events)
 		a.recorder.entry(l, done)
-		a.callApplyHook(l, done)
+		a.callApplyHook(m, l, done)
 		done.Events = nil // the table uses them again
 		out[i] = done
 	}
-	a.Locked(a.Table.M.Lock())
+	a.Locked(m.Lock())
 	a.events.ring.Publish()
 	a.recorder.flush()
 	last := logs[len(logs)-1]
-	a.moved(last.Index, last.Term)
-	a.stopAbove(last.Index)
+	a.moved(m, last.Index, last.Term)
+	a.stopAbove(m, last.Index)
 }
 
 // callApplyHook tells a simulator of an applied entry; done is nil for one that is not for
-// the table. With table.mu held for writing.
-func (a *Applier) callApplyHook(l *raft.Log, done *fsm.Applied) {
+// the table. With the table's write lock held.
+func (a *Applier) callApplyHook(m *fsm.Machine, l *raft.Log, done *fsm.Applied) {
 	if a.ApplyHook != nil {
-		a.ApplyHook(l, done, a.Table.M.Hash())
+		a.ApplyHook(l, done, m.Hash())
 	}
 }
 
-// moved publishes the applied position; with table.mu held for writing.
-func (a *Applier) moved(index, term uint64) {
-	a.level.Store(uint32(a.Table.M.FeatureLevel()))
+// moved publishes the applied position; with the table's write lock held.
+func (a *Applier) moved(m *fsm.Machine, index, term uint64) {
+	a.level.Store(uint32(m.FeatureLevel()))
 	a.staging.Store(a.stage.active())
 	a.index.Store(index)
 	if a.term.Swap(term) != term {
@@ -285,22 +289,22 @@ func (a *Applier) Restore(r io.ReadCloser) error {
 	if index < a.oldest {
 		return fmt.Errorf("restore snapshot: it ends at entry %d, at least %d is needed", index, a.oldest)
 	}
-	a.Table.Mu.Lock()
-	defer a.Table.Mu.Unlock()
-	a.stage.reset()
-	a.replace(m)
-	a.base.Store(&peers.LogEnd{Term: term, Index: index})
-	if a.RestoreHook != nil {
-		a.RestoreHook(index)
-	}
-	a.Log.Info("table restored from a snapshot", slog.Uint64("index", index), slog.Uint64("term", term))
+	a.Table.Replace(m, func() {
+		a.stage.reset()
+		a.publishReplacement(m)
+		a.base.Store(&peers.LogEnd{Term: term, Index: index})
+		if a.RestoreHook != nil {
+			a.RestoreHook(index)
+		}
+		a.Log.Info("table restored from a snapshot", slog.Uint64("index", index), slog.Uint64("term", term))
+	})
 	return nil
 }
 
-// replace puts a table in the place of the present one; with table.mu held for writing.
-func (a *Applier) replace(m *fsm.Machine) {
+// publishReplacement resets all state derived from the table to match m, the newly installed state machine.
+// The caller holds the table's write lock.
+func (a *Applier) publishReplacement(m *fsm.Machine) {
 	index, term, now := m.Position()
-	a.Table.M = m
 	a.hashes.restart(peers.StateHash{Index: index, Hash: m.Hash()})
 	a.erased.Reset(new(m.Archive()))
 	a.events.ring.Jump(index)
@@ -308,10 +312,10 @@ func (a *Applier) replace(m *fsm.Machine) {
 		a.archive.Jump(m.Archive(), now)
 	}
 	a.output.jump(m.Archive(), now)
-	a.moved(index, term)
+	a.moved(m, index, term)
 	a.Locked(m.Lock())
 	a.Tokens.Set(m.Tokens())
-	a.Renewed()
+	a.Renewed(m)
 }
 
 // Snapshot implements raft.FSM: it freezes the table, which takes an instant.
@@ -323,7 +327,7 @@ func (a *Applier) Snapshot() (raft.FSMSnapshot, error) {
 		return nil, errStaging
 	}
 	a.Local.SealIfDue(a.Spills)
-	a.Table.Mu.Lock()
-	defer a.Table.Mu.Unlock()
-	return snapshots.Table{Frozen: a.Table.M.Snapshot(), Ring: a.events.ring, Archive: a.archive, Local: a.Local, Fatal: a.Fatal}, nil
+	var frozen *fsm.Snapshot
+	a.Table.Update(func(m *fsm.Machine) { frozen = m.Snapshot() })
+	return snapshots.Table{Frozen: frozen, Ring: a.events.ring, Archive: a.archive, Local: a.Local, Fatal: a.Fatal}, nil
 }

@@ -33,7 +33,7 @@ func testApplier() (a *Applier, applied *[]*fsm.Applied, faults *[]*fault.Error)
 	a = New(context.Background(), Config{
 		Spill:  func() *fsm.Spill { return nil },
 		Tokens: notify.NewValue[*fsm.Tokens](nil),
-		Table:  &leader.Table{M: fsm.New()}, Log: discard, Renewed: func() {}, News: func() {}, Locked: func(fsm.Lock) {},
+		Table:  leader.NewTable(fsm.New()), Log: discard, Renewed: func(*fsm.Machine) {}, News: func() {}, Locked: func(fsm.Lock) {},
 		Applied: func(x *fsm.Applied) { *applied = append(*applied, x) },
 		Fatal:   func(f *fault.Error) { *faults = append(*faults, f) },
 	})
@@ -151,7 +151,7 @@ func TestApplyStopsBeforeWhatItCannotRead(t *testing.T) {
 func TestRestoreKeepsTheOldTableOnErrors(t *testing.T) {
 	a, _, faults := testApplier()
 	a.ApplyBatch([]*raft.Log{entryLog(t, 2, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 5}, Commands: []*fsmpb.Command{oneTask("a")}})})
-	before := a.Table.M
+	before := a.Table.Unguarded()
 	var good bytes.Buffer
 	if err := (snapshots.Table{Frozen: before.Snapshot()}).WriteWhole(&good); err != nil {
 		t.Fatal(err)
@@ -164,13 +164,13 @@ func TestRestoreKeepsTheOldTableOnErrors(t *testing.T) {
 			t.Errorf("%s: restored", name)
 		}
 	}
-	if a.Table.M != before || len(*faults) > 0 {
+	if a.Table.Unguarded() != before || len(*faults) > 0 {
 		t.Errorf("a refused snapshot changed the table, or ended the node: %v", *faults)
 	}
 	if err := a.Restore(io.NopCloser(bytes.NewReader(good.Bytes()))); err != nil {
 		t.Fatal(err)
 	}
-	if digestOf(t, a.Table.M) != digestOf(t, before) {
+	if digestOf(t, a.Table.Unguarded()) != digestOf(t, before) {
 		t.Error(invariant.Violation("C3", "the restored table differs"))
 	}
 	a.oldest = 3

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// outputWatch tells the output store what the applier does. Its methods need table.mu held for writing.
+// outputWatch tells the output store what the applier does. Its methods need the table's write lock.
 type outputWatch struct {
 	store  *output.Store // nil in tests of the applier alone
 	erased uint64        // how many erasures from the archive it has seen

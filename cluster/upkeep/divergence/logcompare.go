@@ -17,6 +17,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
 	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/cluster/store/logstore"
+	"github.com/taskraft/taskraft/fsm"
 )
 
 // Masters that were started from old copies of their data can commit other entries in the place
@@ -83,10 +84,8 @@ func (c *Checker) lastCommitted() (logstore.Mark, error) {
 	if err != nil {
 		return logstore.Mark{}, err
 	}
-	c.Table.Mu.RLock()
-	index, term, _ := c.Table.M.Position()
-	c.Table.Mu.RUnlock()
-	last := logstore.Mark{Index: index, Term: term}
+	var last logstore.Mark
+	c.Table.View(func(m *fsm.Machine) { last.Index, last.Term, _ = m.Position() })
 	if s := c.snapshotAtStart.Load(); s != nil && s.Index > last.Index {
 		last = logstore.Mark{Index: s.Index, Term: s.Term}
 	}

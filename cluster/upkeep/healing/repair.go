@@ -69,10 +69,12 @@ func (h *Healer) repairBlocks(ctx context.Context) {
 
 // repairBlock makes the table independent of a damaged block. See fsm.Machine.Salvage.
 func (h *Healer) repairBlock(ctx context.Context, b fsm.DiskBlock) error {
-	h.Table.Mu.Lock()
-	wanted := h.Table.M.Salvage(b)
-	index, _, _ := h.Table.M.Position()
-	h.Table.Mu.Unlock()
+	var wanted *fsm.Wanted
+	var index uint64
+	h.Table.UpdateOrStayLocked(func(m *fsm.Machine) {
+		wanted = m.Salvage(b)
+		index, _, _ = m.Position()
+	})
 	if wanted.Len() == 0 {
 		return nil
 	}
@@ -86,9 +88,9 @@ func (h *Healer) repairBlock(ctx context.Context, b fsm.DiskBlock) error {
 		if err != nil {
 			return err
 		}
-		h.Table.Mu.Lock()
-		defer h.Table.Mu.Unlock()
-		if !h.Table.M.Repair(b, items) {
+		var repaired bool
+		h.Table.Update(func(m *fsm.Machine) { repaired = m.Repair(b, items) })
+		if !repaired {
 			return errors.New("it has no intact copy")
 		}
 		return nil

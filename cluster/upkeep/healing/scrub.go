@@ -157,9 +157,10 @@ func (h *Healer) damagedBlocks(read func(bytes int) bool) iter.Seq2[fsm.DiskBloc
 	return func(yield func(fsm.DiskBlock, error) bool) {
 		var buf []byte
 		for at := 0; ; {
-			h.Table.Mu.RLock()
-			b, next, ok := h.Table.M.NextDiskBlock(at)
-			h.Table.Mu.RUnlock()
+			var b fsm.DiskBlock
+			var next int
+			var ok bool
+			h.Table.View(func(m *fsm.Machine) { b, next, ok = m.NextDiskBlock(at) })
 			if !ok {
 				return
 			}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cluster/store/events"
+	"github.com/taskraft/taskraft/fsm"
 )
 
 // A restored cluster has a new log, in which the old cluster's indexes mean something else. A reader that
@@ -27,11 +28,12 @@ type logIdentity struct {
 }
 
 func (h *Stores) logIdentity() logIdentity {
-	h.Table.Mu.RLock()
-	defer h.Table.Mu.RUnlock()
-	m := h.Table.M
-	index, _, _ := m.Position()
-	return logIdentity{index: index, mark: events.Mark(m.RestoreMark()), restored: m.RestoreID() != "", restorable: m.NeverUsed()}
+	var identity logIdentity
+	h.Table.View(func(m *fsm.Machine) {
+		index, _, _ := m.Position()
+		identity = logIdentity{index: index, mark: events.Mark(m.RestoreMark()), restored: m.RestoreID() != "", restorable: m.NeverUsed()}
+	})
+	return identity
 }
 
 // foreign reports whether a position is from another log, provided that the table is up to date.

@@ -40,10 +40,12 @@ func (h *Stores) openOutput(clusterID string) {
 	}
 	cfg.Now = func() int64 { return cmp.Or(h.Applier.Now(), h.WallClock().UnixNano()) }
 	cfg.Running = func(id, fence uint64) bool {
-		h.Table.Mu.RLock()
-		defer h.Table.Mu.RUnlock()
-		t, _ := h.Table.M.Task(id)
-		return t != nil && t.Fence == fence && !t.Redeemable
+		var running bool
+		h.Table.View(func(m *fsm.Machine) {
+			t, _ := m.Task(id)
+			running = t != nil && t.Fence == fence && !t.Redeemable
+		})
+		return running
 	}
 	if h.TuneOutput != nil {
 		h.TuneOutput(&cfg)
@@ -82,14 +84,14 @@ func (h *Stores) goneTasks(ctx context.Context, ids []uint64) (map[uint64]bool, 
 	var removed []uint64
 	var state fsm.Archive
 	for some := range slices.Chunk(ids, goneStep) {
-		h.Table.Mu.RLock()
-		for _, id := range some {
-			if t, known := h.Table.M.Task(id); t == nil && (known || h.Table.M.SkippedByRestore(id)) {
-				removed = append(removed, id)
+		h.Table.View(func(m *fsm.Machine) {
+			for _, id := range some {
+				if t, known := m.Task(id); t == nil && (known || m.SkippedByRestore(id)) {
+					removed = append(removed, id)
+				}
 			}
-		}
-		state = h.Table.M.Archive()
-		h.Table.Mu.RUnlock()
+			state = m.Archive()
+		})
 	}
 	gone := map[uint64]bool{}
 	for _, e := range state.Erasures { // certain even if this master lacks a part of the archive

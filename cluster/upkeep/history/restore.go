@@ -46,9 +46,7 @@ func (h *Stores) Run(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	h.Table.Mu.RLock()
-	state := h.Table.M.Archive()
-	h.Table.Mu.RUnlock()
+	state := h.Table.Archive()
 	if state.Origin != "" {
 		cfg := h.ringConfig(state.Origin, true)
 		cfg.Dir, cfg.Until = filepath.Join(cfg.Dir, inheritedDir), state.OriginIndex

@@ -15,6 +15,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
 	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
 )
 
 // The members are changed one at a time, by the leader, and each change names the
@@ -144,12 +145,18 @@ func (k *Keeper) checkJoiner(a peers.Identity, id raft.ServerID) error {
 	if a.ClusterID != "" {
 		return fmt.Errorf("%w: %s has the data of a removed member: empty its data directory", fault.ErrForeign, id)
 	}
-	k.Table.Mu.RLock()
-	defer k.Table.Mu.RUnlock()
-	if level := k.Table.M.FeatureLevel(); a.Level < uint32(level) {
+	var err error
+	k.Table.View(func(m *fsm.Machine) { err = checkLevelAndAddress(m, a) })
+	return err
+}
+
+// checkLevelAndAddress rejects a new member that does not support the cluster's feature level, or that has
+// another member's gRPC address.
+func checkLevelAndAddress(m *fsm.Machine, a peers.Identity) error {
+	if level := m.FeatureLevel(); a.Level < uint32(level) {
 		return fmt.Errorf("%w: its version supports feature level %d, but the cluster is at %d: upgrade it", fault.ErrForeign, a.Level, level)
 	}
-	for r := range k.Table.M.Members() {
+	for r := range m.Members() {
 		if a.GRPC != "" && r.GetGrpc() == a.GRPC && r.GetName() != a.Name {
 			return fmt.Errorf("%w: gRPC address %s is %s's", fault.ErrMemberExists, a.GRPC, r.GetName())
 		}

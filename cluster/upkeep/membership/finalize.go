@@ -36,9 +36,9 @@ func (k *Keeper) Finalize(ctx context.Context, level uint32, dryRun bool) error 
 		if err := k.Supported(ctx, level, peers.MemberTimeout); err != nil {
 			return err
 		}
-		k.Table.Mu.RLock()
-		err := KeepsDeadLetters(k.Table.M, level)
-		if k.Table.Mu.RUnlock(); err != nil || dryRun {
+		var err error
+		k.Table.View(func(m *fsm.Machine) { err = KeepsDeadLetters(m, level) })
+		if err != nil || dryRun {
 			return err
 		}
 		k.recordAll(ctx)

@@ -13,6 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/await"
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 	"github.com/taskraft/taskraft/cluster/consensus/snapshots"
+	"github.com/taskraft/taskraft/fsm"
 )
 
 // A compaction of the data directory removes what the table no longer has: it repacks the blocks that tasks have
@@ -89,17 +90,17 @@ func (c *Compactor) repack(ctx context.Context) (err error) {
 		room = space.AboveWatermark()
 	}
 	limit := c.Spills.Offered() + room/2
-	c.Table.Mu.RLock()
-	stale := c.Table.M.StaleBlocks()
-	c.Table.Mu.RUnlock()
+	var stale []fsm.StaleBlock
+	c.Table.View(func(m *fsm.Machine) { stale = m.StaleBlocks() })
 	for some := range slices.Chunk(stale, repackAtOnce) {
 		if c.Spills.Offered() >= limit {
 			return errors.New("the disk has no room to rewrite the tasks beside them")
 		}
-		c.Table.Mu.Lock()
-		start := time.Now()
-		err = cmp.Or(c.Table.M.Repack(some), err)
-		c.Table.Mu.Unlock()
+		var start time.Time
+		c.Table.UpdateOrStayLocked(func(m *fsm.Machine) {
+			start = time.Now()
+			err = cmp.Or(m.Repack(some), err)
+		})
 		if !await.Pause(ctx, 2*time.Since(start)) {
 			return ctx.Err()
 		}

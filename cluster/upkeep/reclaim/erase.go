@@ -11,6 +11,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/await"
 	"github.com/taskraft/taskraft/cluster/store/logstore"
 	"github.com/taskraft/taskraft/cluster/store/logstore/wal"
+	"github.com/taskraft/taskraft/fsm"
 )
 
 // A deleted task leaves copies in the log, in snapshots and in spool files. Each master erases them within an
@@ -53,9 +54,7 @@ func (c *Compactor) eraseDeleted(ctx context.Context) {
 
 // deletions returns how many deletions the table has counted, and whether files may still have the data of some.
 func (c *Compactor) deletions(ctx context.Context) (count uint64, pending bool) {
-	c.Table.Mu.RLock()
-	count = c.Table.M.Archive().Erased
-	c.Table.Mu.RUnlock()
+	count = c.Table.Archive().Erased
 	erased, err := await.Value(ctx, c.Store.Erased)
 	return count, err != nil || erased != count
 }
@@ -63,9 +62,10 @@ func (c *Compactor) deletions(ctx context.Context) (count uint64, pending bool) 
 // BeginErasure returns nil if there is nothing to erase yet.
 func (c *Compactor) BeginErasure(ctx context.Context) (*Erasure, error) {
 	count, pending := c.deletions(ctx)
-	c.Table.Mu.RLock()
-	early := pending && c.Table.M.DeletesQueue() // it counts as one deletion, at its beginning
-	c.Table.Mu.RUnlock()
+	var early bool
+	c.Table.View(func(m *fsm.Machine) {
+		early = pending && m.DeletesQueue() // it counts as one deletion, at its beginning
+	})
 	if !pending || early {
 		return nil, nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/await"
 	"github.com/taskraft/taskraft/cluster/upkeep/pressure"
+	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
@@ -56,9 +57,8 @@ func (c *Compactor) reclaimRemoved(ctx context.Context) {
 	table := shrinkage{peak: c.Snapshots().Kept.NewestBytes()}
 	for await.Pause(ctx, aligned.Next(reclaimEvery)) {
 		_ = await.Call(ctx, func() error { c.RemoveAsides(); return nil })
-		c.Table.Mu.RLock()
-		size := c.Table.M.PackedBytes()
-		c.Table.Mu.RUnlock()
+		var size int64
+		c.Table.View(func(m *fsm.Machine) { size = m.PackedBytes() })
 		if !table.due(size, c.Disk.Low()) {
 			continue
 		}

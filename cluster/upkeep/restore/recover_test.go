@@ -47,7 +47,7 @@ func TestRecoveryReplaysARestoreBehindTheSnapshot(t *testing.T) {
 		recovery, err := OpenRecovery(t.Context(), m.Dir.Path(), "test", m.Log)
 		must(t, err)
 		defer recovery.Close()
-		if tasks, _, _ := recovery.Counts(); tasks != 3 || recovery.Table().Hash() != m.Table.M.Hash() {
+		if tasks, _, _ := recovery.Counts(); tasks != 3 || recovery.Table().Hash() != m.Table.Unguarded().Hash() {
 			t.Errorf("got %d tasks at entry %d, want the master's 3 at %d", tasks, recovery.Info.Index, m.Applier.Index())
 		}
 	})

@@ -144,9 +144,9 @@ func (s *Service) AwaitsRestore() bool {
 	if !s.AwaitRestore && len(s.restoring) == 0 {
 		return false
 	}
-	s.Table.Mu.RLock()
-	defer s.Table.Mu.RUnlock()
-	return s.Table.M.NeverUsed()
+	var unused bool
+	s.Table.View(func(m *fsm.Machine) { unused = m.NeverUsed() })
+	return unused
 }
 
 // spool keeps what comes in until it is complete and checked.
@@ -250,13 +250,15 @@ func (s *Service) commitRestore(ctx context.Context, o Options, size int64) erro
 	if _, err := s.Replica.AppendAnyway(commit.Encode()).Wait(); err != nil {
 		return err
 	}
-	s.Table.Mu.RLock()
-	defer s.Table.Mu.RUnlock()
-	switch {
-	case s.Table.M.RestoreID() == string(o.ID[:]):
-		return nil
-	case !s.Table.M.NeverUsed():
-		return fault.ErrNotEmpty
-	}
-	return s.Replica.NotLeader() // the term changed after the first part
+	var outcome error
+	s.Table.View(func(m *fsm.Machine) {
+		switch {
+		case m.RestoreID() == string(o.ID[:]): // the restore took effect
+		case !m.NeverUsed():
+			outcome = fault.ErrNotEmpty
+		default:
+			outcome = s.Replica.NotLeader() // the term changed after the first part
+		}
+	})
+	return outcome
 }

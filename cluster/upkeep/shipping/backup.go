@@ -32,12 +32,16 @@ func (s *Service) Backup(ctx context.Context, minIndex uint64, w io.Writer) (bac
 
 // freezeForBackup returns the table as it is now, and the time of its last entry.
 func (s *Service) freezeForBackup() (backup.Info, *fsm.Snapshot, int64) {
-	s.Table.Mu.Lock()
-	frozen, feature := s.Table.M.Snapshot(), s.Table.M.FeatureLevel()
-	_, _, stamp := s.Table.M.Position()
-	s.Table.Mu.Unlock()
+	var frozen *fsm.Snapshot
+	var level uint32
+	var stamp int64
+	s.Table.UpdateOrStayLocked(func(m *fsm.Machine) {
+		frozen = m.Snapshot()
+		level = uint32(m.FeatureLevel())
+		_, _, stamp = m.Position()
+	})
 	info := backup.Info{
-		ClusterID: s.Dir.Identity().ClusterID, Master: s.Name, Version: s.Version, Level: uint32(feature), TakenAt: time.Now().UTC(),
+		ClusterID: s.Dir.Identity().ClusterID, Master: s.Name, Version: s.Version, Level: level, TakenAt: time.Now().UTC(),
 	}
 	info.Index, info.Term = frozen.Position()
 	return info, frozen, stamp

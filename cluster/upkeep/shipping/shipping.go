@@ -178,9 +178,7 @@ func (s *Service) keepUploading(ctx context.Context, u *mirror.Uploader) {
 }
 
 func (s *Service) uploadHistory(ctx context.Context, u *mirror.Uploader) error {
-	s.Table.Mu.RLock() // the archive knows all deletions that the table has
-	erased := s.Table.M.Archive().Erased
-	s.Table.Mu.RUnlock()
+	erased := s.Table.Archive().Erased // the archive knows all deletions that the table has
 	return u.Pass(ctx, mirror.State{Now: time.Unix(0, s.Now()), Erased: erased, Complete: s.History.Copy().Done})
 }
 
@@ -194,8 +192,9 @@ func (s *Service) trackRecent(ctx context.Context) {
 
 // position returns the last applied entry, and whether the cluster has never been used.
 func (s *Service) position() (index uint64, unused bool) {
-	s.Table.Mu.RLock()
-	defer s.Table.Mu.RUnlock()
-	index, _, _ = s.Table.M.Position()
-	return index, s.Table.M.NeverUsed()
+	s.Table.View(func(m *fsm.Machine) {
+		index, _, _ = m.Position()
+		unused = m.NeverUsed()
+	})
+	return index, unused
 }

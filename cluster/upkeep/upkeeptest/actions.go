@@ -39,18 +39,15 @@ func (m *Master) Submit(payload string) uint64 {
 
 // Tasks returns the number of tasks in the table.
 func (m *Master) Tasks() int {
-	m.Table.Mu.RLock()
-	defer m.Table.Mu.RUnlock()
-	tasks, _, _ := m.Table.M.Counts()
+	var tasks int
+	m.Table.View(func(machine *fsm.Machine) { tasks, _, _ = machine.Counts() })
 	return tasks
 }
 
 // Backup returns a backup of the table.
 func (m *Master) Backup() []byte {
 	m.t.Helper()
-	m.Table.Mu.Lock()
-	frozen := m.Table.M.Snapshot()
-	m.Table.Mu.Unlock()
+	frozen := m.Table.Snapshot()
 	info := backup.Info{ClusterID: m.Dir.Identity().ClusterID, Level: fsm.Level, TakenAt: time.Now()}
 	info.Index, info.Term = frozen.Position()
 	var file bytes.Buffer

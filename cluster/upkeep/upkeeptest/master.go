@@ -99,14 +99,15 @@ func (m *Master) openStores(clusterID string, members []datadir.Peer) {
 
 func (m *Master) wire() {
 	fsync := func() time.Duration { return 0 }
-	m.Table = &leader.Table{M: fsm.New()}
+	machine := fsm.New()
+	m.Table = leader.NewTable(machine)
 	m.Leader = notify.NewValue(leader.Leader{})
 	m.Disk = &pressure.Disk{Log: m.Log, Measure: m.space, FsyncP99: fsync, Refuse: func(bool) {}, Shed: func(bool) {}}
 	m.Replica = &replica.Replica{Peers: m.Peers.Roster, Leader: m.Leader, Isolated: notify.NewValue(false), Closing: m.ctx.Done(), Fsync: fsync, Fatal: m.fail}
 	m.Engine = leader.NewEngine(leader.Config{Name: m.Peers.Name, Wall: time.Now}, m.Table, m.Replica)
 	spills := &spill.Store{Spool: m.Dir.Spool, Space: m.Disk.Now, Log: m.Log}
 	m.Applier = apply.New(m.ctx, apply.Config{
-		Name: m.Peers.Name, Log: m.Log, Table: m.Table, GetLog: m.Store.GetLog, Tokens: notify.NewValue(m.Table.M.Tokens()),
+		Name: m.Peers.Name, Log: m.Log, Table: m.Table, GetLog: m.Store.GetLog, Tokens: notify.NewValue(machine.Tokens()),
 		Spill: func() *fsm.Spill { return nil }, Spills: spills, Local: &snapshots.LocalWriter{Store: spills, Least: snapshots.MinLocalBytes, Log: m.Log},
 		Applied: m.Engine.Applied, Renewed: m.tableReplaced, News: func() {}, Locked: func(fsm.Lock) {}, Fatal: m.fail,
 	})
@@ -120,9 +121,9 @@ func (m *Master) wire() {
 
 func (m *Master) fail(f *fault.Error) { m.t.Errorf("%s has failed: %v", m.Peers.Name, f) }
 
-func (m *Master) tableReplaced() {
+func (m *Master) tableReplaced(machine *fsm.Machine) {
 	m.Engine.Restored()
-	if m.Table.M.RestoreID() != "" {
+	if machine.RestoreID() != "" {
 		m.History.Restored()
 	}
 }
