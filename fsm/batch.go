@@ -4,7 +4,6 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
-	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // A batch is a set of tasks submitted together, with a counter. Its tasks have the ids first …
@@ -75,12 +74,12 @@ func (r *batchRecord) request() batchRequest { return batchRequest{r.maker, r.re
 
 // requestedBatch returns the batch that the caller has submitted with a request id, or nil.
 func (m *Machine) requestedBatch(id string) *batchState {
-	return m.batchStates[m.batchIDs[batchRequest{m.maker(), id}]]
+	return m.batches.states[m.batches.byRequest[batchRequest{m.maker(), id}]]
 }
 
 // ownBatch returns a batch that the caller may add to, or nil: his own, unless he has no token.
 func (m *Machine) ownBatch(id uint64) *batchState {
-	b := m.batchStates[id]
+	b := m.batches.states[id]
 	if b == nil || m.caller != nil && b.rec.maker != m.caller.Number {
 		return nil
 	}
@@ -92,11 +91,11 @@ func (m *Machine) ownBatch(id uint64) *batchState {
 type batchState struct {
 	rec    *batchRecord
 	counts [Cancelled + 1]int64 // tasks with records, by State
-	due    int64                // its key in Machine.batchDue; 0: not there
+	due    int64                // its key in batchTable.due; 0: not there
 	pin    pin                  // that it has on its tasks
 
-	evictableAt int64 // its key in Machine.evictable; 0: not there
-	resultsDue  int64 // its key in Machine.resultsDue; 0: not there
+	evictableAt int64 // its key in batchTable.evictable; 0: not there
+	resultsDue  int64 // its key in batchTable.resultsDue; 0: not there
 }
 
 // ended returns how many of the batch's tasks have ended in this state.
@@ -145,131 +144,88 @@ func (m *Machine) batchDueAt(b *batchState) int64 {
 
 func (m *Machine) setBatchDue(b *batchState) {
 	due := m.batchDueAt(b)
-	m.batchDue.move(b.rec.id, &b.due, due)
+	m.batches.due.move(b.rec.id, &b.due, due)
 	if b.rec.committedAt != 0 {
-		m.evictable.move(b.rec.id, &b.evictableAt, due)
+		m.batches.evictable.move(b.rec.id, &b.evictableAt, due)
 	}
 }
 
 func (m *Machine) setBatchesDue() {
-	for _, id := range m.batches.Keys() {
-		m.setBatchDue(m.batchStates[id])
+	for _, id := range m.batches.records.Keys() {
+		m.setBatchDue(m.batches.states[id])
 	}
 }
 
-// HasWork reports whether ticks have to create or cancel tasks of the batch.
+// hasWork reports whether ticks have to create or cancel tasks of the batch.
 func (b *batchState) hasWork() bool {
 	r := b.rec
 	return r.committedAt != 0 && (r.created < r.total || r.cancelledAt != 0 && r.cancelFrom < r.first+r.total)
 }
 
-// inCancelledBatch reports whether t belongs to a cancelled batch and ticks have not cancelled it
-// yet: it must not start.
-func (m *Machine) inCancelledBatch(t *Task) bool {
-	if t.Extras.Plain() || t.Extras.Batch == 0 {
-		return false
-	}
-	b := m.batchStates[t.Extras.Batch]
-	return b != nil && b.rec.cancelledAt != 0 && t.ID >= b.rec.cancelFrom
-}
-
 // addBatch adds a new batch. The caller has made sure that there is room.
 func (m *Machine) addBatch(spec *fsmpb.BatchSpec) *batchState {
-	m.lastBatch++
+	m.batches.lastID++
 	for _, specs := range [][]*fsmpb.TaskSpec{spec.GetFollowUp(), spec.GetOnSuccess()} {
 		for _, s := range specs {
 			clearTaskIdentity(s)
 		}
 	}
-	b := &batchState{rec: &batchRecord{
-		epoch: m.epoch, id: m.lastBatch, name: spec.GetName(), requestID: spec.GetRequestId(), maker: m.maker(), digest: spec.GetContentDigest(),
+	b := m.batches.add(&batchRecord{
+		epoch: m.batches.epoch, id: m.batches.lastID, name: spec.GetName(), requestID: spec.GetRequestId(), maker: m.maker(), digest: spec.GetContentDigest(),
 		openedAt: m.now, touchedAt: m.now, followUp: spec.GetFollowUp(), onSuccess: spec.GetOnSuccess(), keepsTasks: m.atLevel(feature.Workflows),
 		keepResults: max(spec.GetKeepResults(), 0),
-	}}
-	m.indexBatch(b)
-	m.batches.Set(b.rec.id, b.rec)
-	return b
-}
-
-// indexBatch adds a batch to the indexes.
-func (m *Machine) indexBatch(b *batchState) {
-	m.batchStates[b.rec.id] = b
-	if b.rec.requestID != "" {
-		m.batchIDs[b.rec.request()] = b.rec.id
-	}
+	})
 	m.reindexBatch(b)
+	return b
 }
 
 // reindexBatch updates the indexes of batches that are due and of those with work.
 func (m *Machine) reindexBatch(b *batchState) {
 	m.setBatchDue(b)
-	m.resultsDue.move(b.rec.id, &b.resultsDue, b.rec.resultsDueAt())
+	m.batches.resultsDue.move(b.rec.id, &b.resultsDue, b.rec.resultsDueAt())
 	m.repinBatch(b, b.rec.needs())
 	if b.hasWork() {
-		m.activeBatches.Set(b.rec.id, b)
+		m.batches.active.Set(b.rec.id, b)
 	} else {
-		m.activeBatches.Delete(b.rec.id)
+		m.batches.active.Delete(b.rec.id)
 	}
-}
-
-// editBatch returns the batch's record for changes: a copy if a snapshot shares it.
-func (m *Machine) editBatch(b *batchState) *batchRecord {
-	if b.rec.epoch != m.epoch {
-		c := *b.rec
-		c.epoch = m.epoch
-		b.rec = &c
-		m.batches.Set(c.id, b.rec)
-	}
-	return b.rec
 }
 
 // admitBatch decides whether one more batch fits. At the limit the oldest finished one is dropped.
 func (m *Machine) admitBatch(spec *fsmpb.BatchSpec) Outcome {
-	if o := m.callbackOutcome(spec.GetFollowUp(), spec.GetOnSuccess()); o != Accepted || m.batches.Len() < MaxBatches {
+	if o := m.callbackOutcome(spec.GetFollowUp(), spec.GetOnSuccess()); o != Accepted || m.batches.records.Len() < MaxBatches {
 		return o
 	}
-	it, ok := m.evictable.First()
-	if next, _ := m.batchDue.First(); !ok || next != it && !m.atLevel(feature.BatchEviction) {
+	it, ok := m.batches.evictable.First()
+	if next, _ := m.batches.due.First(); !ok || next != it && !m.atLevel(feature.BatchEviction) {
 		return BatchesFull
 	}
-	m.dropBatch(m.batchStates[it.ID])
+	m.dropBatch(m.batches.states[it.ID])
 	return Accepted
 }
 
 // dropBatch removes a batch. Its tasks stay.
 func (m *Machine) dropBatch(b *batchState) {
-	m.batchDue.remove(b.due, b.rec.id)
-	m.evictable.remove(b.evictableAt, b.rec.id)
+	m.batches.due.remove(b.due, b.rec.id)
+	m.batches.evictable.remove(b.evictableAt, b.rec.id)
 	for _, c := range b.rec.chunks {
 		m.countChunk(b, c, -1)
 	}
-	m.resultsDue.remove(b.resultsDue, b.rec.id)
+	m.batches.resultsDue.remove(b.resultsDue, b.rec.id)
 	m.repinBatch(b, noPin)
-	m.activeBatches.Delete(b.rec.id)
-	if m.batchIDs[b.rec.request()] == b.rec.id {
-		delete(m.batchIDs, b.rec.request())
+	m.batches.active.Delete(b.rec.id)
+	if m.batches.byRequest[b.rec.request()] == b.rec.id {
+		delete(m.batches.byRequest, b.rec.request())
 	}
-	delete(m.batchStates, b.rec.id)
-	m.batches.Delete(b.rec.id)
-}
-
-// countInBatch updates the counters of the batch that t belongs to.
-func (m *Machine) countInBatch(old, t *Task) {
-	b := m.batchStates[t.Extras.Batch]
-	if b == nil {
-		return // dropped
-	}
-	b.counts[t.State]++
-	if old != &record.Absent {
-		b.counts[old.State]--
-	}
+	delete(m.batches.states, b.rec.id)
+	m.batches.records.Delete(b.rec.id)
 }
 
 // trimmedFromBatch counts an ended task whose record is trimmed.
 func (m *Machine) trimmedFromBatch(t *Task) {
-	if b := m.batchStates[t.Extras.Batch]; b != nil {
+	if b := m.batches.states[t.Extras.Batch]; b != nil {
 		b.counts[t.State]--
-		m.editBatch(b).trimmed[t.State]++
+		m.batches.edit(b).trimmed[t.State]++
 		m.setBatchDue(b)
 	}
 }
@@ -281,7 +237,7 @@ func (m *Machine) finishBatch(b *batchState, q *queueState) {
 	if b.rec.committedAt == 0 || b.rec.finishedAt != 0 || b.unfinished() > 0 {
 		return
 	}
-	rec := m.editBatch(b)
+	rec := m.batches.edit(b)
 	rec.finishedAt = m.now
 	specs := rec.followUp
 	if !base.Mutated("S16") {
@@ -298,11 +254,11 @@ func (m *Machine) finishBatch(b *batchState, q *queueState) {
 
 // reopenBatch marks a finished batch as unfinished when one of its tasks is retried.
 func (m *Machine) reopenBatch(t *Task) {
-	b := m.batchStates[t.Extras.Batch]
+	b := m.batches.states[t.Extras.Batch]
 	if b == nil || b.rec.finishedAt == 0 {
 		return
 	}
-	rec := m.editBatch(b)
+	rec := m.batches.edit(b)
 	rec.finishedAt, rec.resultsReleased = 0, false
 	m.reindexBatch(b)
 }
@@ -310,7 +266,7 @@ func (m *Machine) reopenBatch(t *Task) {
 // cancelBatch cancels all unfinished tasks of a batch. None of them starts after this log index;
 // what exceeds the entry's budget is cancelled by ticks.
 func (m *Machine) cancelBatch(c *fsmpb.CancelBatch) Result {
-	b := m.batchStates[c.GetBatch()]
+	b := m.batches.states[c.GetBatch()]
 	r := Result{Outcome: Accepted, Batch: c.GetBatch()}
 	switch {
 	case b == nil:
@@ -325,7 +281,7 @@ func (m *Machine) cancelBatch(c *fsmpb.CancelBatch) Result {
 		r.Outcome = AlreadyTerminal
 	default:
 		r.Count = b.unfinished()
-		rec := m.editBatch(b)
+		rec := m.batches.edit(b)
 		rec.reason = Clip(c.GetReason(), MaxError)
 		if rec.reason == "" {
 			rec.reason = ReasonCancelled
@@ -346,7 +302,7 @@ func (m *Machine) advanceBatch(b *batchState) {
 	end := b.rec.first + b.rec.total
 	for m.budget > 0 && b.rec.created == b.rec.total && b.rec.cancelledAt != 0 && b.rec.cancelFrom < end {
 		m.budget--
-		rec := m.editBatch(b)
+		rec := m.batches.edit(b)
 		id := rec.cancelFrom
 		rec.cancelFrom++
 		if t, ok := m.tasks.Get(id); ok && !t.State.Terminal() && !t.Cancelling() {

@@ -21,19 +21,19 @@ func (r *batchRecord) resultsDueAt() int64 {
 
 // releaseResults leaves the records of a batch's tasks to the retention of their queues.
 func (m *Machine) releaseResults(b *batchState) {
-	m.editBatch(b).resultsReleased = true
+	m.batches.edit(b).resultsReleased = true
 	m.reindexBatch(b)
 }
 
 // releaseDueResults releases the results whose time has passed, within the entry's budget.
 func (m *Machine) releaseDueResults() {
 	for m.budget > 0 {
-		it, ok := m.resultsDue.First()
+		it, ok := m.batches.resultsDue.First()
 		if !ok || it.At > m.now {
 			return
 		}
 		m.budget--
-		m.releaseResults(m.batchStates[it.ID])
+		m.releaseResults(m.batches.states[it.ID])
 	}
 }
 
@@ -42,8 +42,8 @@ func (m *Machine) releaseDueResults() {
 func (m *Machine) releaseBatches(c *fsmpb.ForgetRequests) (freed uint64) {
 	for _, id := range c.GetBatchRequests() {
 		if b := m.ownBatch(id); b != nil && b.rec.committedAt != 0 && b.rec.requestID != "" {
-			delete(m.batchIDs, b.rec.request())
-			m.editBatch(b).requestID = ""
+			delete(m.batches.byRequest, b.rec.request())
+			m.batches.edit(b).requestID = ""
 			freed++
 		}
 	}

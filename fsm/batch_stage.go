@@ -64,7 +64,7 @@ func (m *Machine) openBatch(c *fsmpb.OpenBatch) Result {
 
 // keepBatchOpen restarts the time after which an open batch is dropped.
 func (m *Machine) keepBatchOpen(b *batchState) {
-	m.editBatch(b).touchedAt = m.now
+	m.batches.edit(b).touchedAt = m.now
 	m.reindexBatch(b)
 }
 
@@ -91,7 +91,7 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	if r.Outcome != Accepted {
 		return r
 	}
-	if m.staged.bytes+int64(proto.Size(c)) > MaxStagedBytes {
+	if m.batches.staged.bytes+int64(proto.Size(c)) > MaxStagedBytes {
 		r.Outcome = StagingFull
 		return r
 	}
@@ -107,7 +107,7 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 // them. Before level 4, parents that have succeeded are removed from the specs: their records may be
 // gone by the time of the commit.
 func (m *Machine) addChunk(b *batchState, digest uint64, specs []*fsmpb.TaskSpec) {
-	rec := m.editBatch(b)
+	rec := m.batches.edit(b)
 	for _, spec := range specs {
 		spec.RequestId = ""
 		m.ensureQueue(queueName(spec.GetQueue()))
@@ -198,7 +198,7 @@ func (b *batchState) spec(at uint64) *fsmpb.TaskSpec {
 // commit gives the tasks of a batch their ids and begins to create their records. An empty batch
 // has succeeded at once.
 func (m *Machine) commit(b *batchState, digest uint64) {
-	rec := m.editBatch(b)
+	rec := m.batches.edit(b)
 	rec.digest, rec.committedAt, rec.first = digest, m.now, m.lastTask+1
 	m.lastTask += rec.total
 	m.countDeferred(b)
@@ -212,7 +212,7 @@ func (m *Machine) commit(b *batchState, digest uint64) {
 
 // createNext creates the record of the batch's next task.
 func (m *Machine) createNext(b *batchState) {
-	rec := m.editBatch(b)
+	rec := m.batches.edit(b)
 	ch := rec.chunks[0]
 	spec := ch.tasks[rec.created-ch.offset]
 	id := rec.first + rec.created
@@ -226,7 +226,7 @@ func (m *Machine) createNext(b *batchState) {
 	}
 	m.countSpec(id, spec, -1)
 	if key := spec.GetUniqueKey(); key != "" {
-		m.uniqueKeys.Remove(index.HashOf(key), id) // the record holds it from now on, unless the task starts at once
+		m.uniqueKeys.holders.Remove(index.HashOf(key), id) // the record holds it from now on, unless the task starts at once
 	}
 	m.enter(id, spec, rec.origin())
 	m.repinBatch(b, b.rec.needs())
@@ -238,32 +238,6 @@ func (m *Machine) createNext(b *batchState) {
 // origin is where the tasks of a committed batch come from.
 func (r *batchRecord) origin() *origin {
 	return &origin{batch: r.id, first: r.first, at: r.committedAt, maker: r.maker}
-}
-
-// deferredIn returns the committed batch in which the task with this id is deferred, or nil.
-func (m *Machine) deferredIn(id uint64) *batchState {
-	if m.activeBatches.Len() == 0 {
-		return nil
-	}
-	var found *batchState
-	m.activeBatches.Scan(func(_ uint64, b *batchState) bool {
-		if r := b.rec; r.first+r.created <= id && id < r.first+r.total {
-			found = b
-		}
-		return found == nil
-	})
-	return found
-}
-
-// lastDeferredUpTo returns the greatest id, at most this one, of a deferred task; 0: none.
-func (m *Machine) lastDeferredUpTo(id uint64) (found uint64) {
-	m.activeBatches.Scan(func(_ uint64, b *batchState) bool {
-		if r := b.rec; r.created < r.total && r.first+r.created <= id {
-			found = max(found, min(id, r.first+r.total-1))
-		}
-		return true
-	})
-	return found
 }
 
 // countDeferred adds the batch's deferred tasks to the counters of their queues and registers
@@ -279,7 +253,7 @@ func (m *Machine) countDeferred(b *batchState) (free bool) {
 			m.countSpec(b.rec.first+at, spec, 1)
 			if key := spec.GetUniqueKey(); key != "" {
 				free = free && m.TaskOfUniqueKey(key) == 0
-				m.uniqueKeys.Add(index.HashOf(key), b.rec.first+at)
+				m.uniqueKeys.holders.Add(index.HashOf(key), b.rec.first+at)
 			}
 		}
 	}
@@ -306,15 +280,15 @@ func (m *Machine) countSpec(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 // countChunk adds a chunk to the counters, or removes it: its size, its blobs, and the tasks that its tasks
 // will wait for, which must not be deleted meanwhile, nor their queues.
 func (m *Machine) countChunk(b *batchState, c *chunk, sign int) {
-	m.staged.add(c, int64(sign))
+	m.batches.staged.add(c, int64(sign))
 	for name, n := range c.queues() {
 		m.countUsers(name, sign*n)
 	}
 	for _, spec := range c.tasks {
 		m.blobs.own(record.BlobRefs(record.BlobsOfSpec(spec)), sign)
 		for _, parent := range spec.GetAfter() {
-			if m.parentRefs[parent] += sign; m.parentRefs[parent] == 0 {
-				delete(m.parentRefs, parent)
+			if m.dependencies.stagedRefs[parent] += sign; m.dependencies.stagedRefs[parent] == 0 {
+				delete(m.dependencies.stagedRefs, parent)
 			}
 			switch {
 			case !b.rec.keepsTasks:
@@ -345,7 +319,7 @@ func (c *chunk) queues() iter.Seq2[string, int] {
 
 // createUpTo creates the record of a deferred task, and of all before it in its batch.
 func (m *Machine) createUpTo(id uint64) *Task {
-	b := m.deferredIn(id)
+	b := m.batches.deferredIn(id)
 	if b == nil {
 		return nil
 	}
@@ -359,7 +333,7 @@ func (m *Machine) createUpTo(id uint64) *Task {
 
 // preview returns a deferred task as its record will be. It changes nothing.
 func (m *Machine) preview(id uint64) *Task {
-	b := m.deferredIn(id)
+	b := m.batches.deferredIn(id)
 	if b == nil {
 		return nil
 	}

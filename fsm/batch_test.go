@@ -41,8 +41,8 @@ func TestChunksWithoutTasks(t *testing.T) {
 		check(t, w.m)
 	}
 	old := restored(t, snapshotBytes(t, w.m))
-	old.batchStates[b].rec.chunks = append(old.batchStates[b].rec.chunks, newChunk(total, 9, nil))
-	if n := len(restored(t, snapshotBytes(t, old)).batchStates[b].rec.chunks); n != 2 {
+	old.batches.states[b].rec.chunks = append(old.batches.states[b].rec.chunks, newChunk(total, 9, nil))
+	if n := len(restored(t, snapshotBytes(t, old)).batches.states[b].rec.chunks); n != 2 {
 		t.Errorf("an old snapshot gave %d chunks, want the two with tasks", n)
 	}
 	if r := w.do(commitCmd(b, total, 1)); r.Outcome != Accepted || r.Count != 3 {
@@ -86,18 +86,18 @@ func TestBatchIsWhole(t *testing.T) {
 		t.Errorf("a submit got %v", r)
 	}
 	// A deferred task that is asked for by id gets its record at once.
-	if r := w.do(cancelCmd("", 5000)); r.Outcomes[0] != Accepted || w.task(5000).State != Cancelled || w.m.batchStates[b].rec.created != 5000 {
+	if r := w.do(cancelCmd("", 5000)); r.Outcomes[0] != Accepted || w.task(5000).State != Cancelled || w.m.batches.states[b].rec.created != 5000 {
 		t.Errorf("cancel: %v, %s", r, w.task(5000).State)
 	}
 	check(t, w.m)
-	for w.m.activeBatches.Len() > 0 {
+	for w.m.batches.active.Len() > 0 {
 		if due := w.m.NextDue(); due != w.now {
 			t.Fatalf("next due %d, now %d", due, w.now)
 		}
 		w.do(tickCmd())
 	}
-	if c := w.m.Queue("q").Counts; c[Ready] != n-1 || c[Cancelled] != 1 || c[Scheduled] != 1 || w.m.staged != (stagedSize{}) {
-		t.Errorf("the queue counts %v, staged are %+v", c, w.m.staged)
+	if c := w.m.Queue("q").Counts; c[Ready] != n-1 || c[Cancelled] != 1 || c[Scheduled] != 1 || w.m.batches.staged != (stagedSize{}) {
+		t.Errorf("the queue counts %v, staged are %+v", c, w.m.batches.staged)
 	}
 	check(t, w.m)
 }
@@ -121,7 +121,7 @@ func TestCancelBatchWhilePacked(t *testing.T) {
 	if r := w.do(assignCmd(1, 9)); len(r.Tasks) != 0 {
 		t.Errorf("%d tasks of a cancelled batch started", len(r.Tasks))
 	}
-	for w.m.activeBatches.Len() > 0 {
+	for w.m.batches.active.Len() > 0 {
 		check(t, w.m)
 		if n := len(w.apply(tickCmd()).Events); n > MaxTransitions+1 {
 			t.Errorf("a tick did %d things", n)
@@ -159,7 +159,7 @@ func TestChildrenAreToldByTicks(t *testing.T) {
 	w.do(submitCmd(&fsmpb.TaskSpec{After: []uint64{1}, Queue: "late"}))
 	check(t, w.m)
 	other := restored(t, snapshotBytes(t, w.m))
-	for w.m.endedParents.Len() > 0 {
+	for w.m.dependencies.endedParents.Len() > 0 {
 		a := w.apply(tickCmd())
 		sameApplied(t, a, applyBytes(t, other, w.index, w.log[len(w.log)-1]))
 		if len(a.Events) > MaxTransitions {
@@ -278,7 +278,7 @@ func TestRetryDeadByTicks(t *testing.T) {
 	w.now += Second
 	again := w.do(assignCmd(1, 1)).Tasks[0]
 	w.do(failCmd("w", die(again))) // it is retried only once
-	for len(w.m.deadRetries) > 0 {
+	for len(w.m.dead.retries) > 0 {
 		check(t, w.m)
 		w.do(tickCmd())
 	}
@@ -315,8 +315,8 @@ func TestStagingIsBounded(t *testing.T) {
 		}
 	}
 	w.advance(KeepStaging)
-	if len(w.m.batchStates) != 0 || w.m.staged != (stagedSize{}) {
-		t.Errorf("after a while %d batches are left, %+v staged", len(w.m.batchStates), w.m.staged)
+	if len(w.m.batches.states) != 0 || w.m.batches.staged != (stagedSize{}) {
+		t.Errorf("after a while %d batches are left, %+v staged", len(w.m.batches.states), w.m.batches.staged)
 	}
 }
 
@@ -333,11 +333,11 @@ func TestPackedTaskKeepsItsTime(t *testing.T) {
 	specs[last-1].RunAt = at
 	submit := submitCmd(specs...)
 	submit.GetSubmit().Batch = new(fsmpb.BatchSpec)
-	if w.do(submit); w.m.deferredIn(last) == nil || w.task(last).EligibleAt != at {
+	if w.do(submit); w.m.batches.deferredIn(last) == nil || w.task(last).EligibleAt != at {
 		t.Fatalf("before its turn the last task is %+v", w.task(last))
 	}
 	w.now = at + Second
-	if w.do(tickCmd()); w.m.deferredIn(last) != nil || w.task(last).EligibleAt != at || w.task(last).State != Ready {
+	if w.do(tickCmd()); w.m.batches.deferredIn(last) != nil || w.task(last).EligibleAt != at || w.task(last).State != Ready {
 		t.Errorf("the last task was eligible at %d, want %d: it is %s", w.task(last).EligibleAt, at, w.task(last).State)
 	}
 	check(t, w.m)
@@ -355,7 +355,7 @@ func TestPackedBroadcastExpires(t *testing.T) {
 	specs[last-1] = &fsmpb.TaskSpec{Queue: "q", Broadcast: &fsmpb.BroadcastSpec{Late: true}, ExpiresIn: Second}
 	submit := submitCmd(specs...)
 	submit.GetSubmit().Batch = new(fsmpb.BatchSpec)
-	if w.do(submit); w.m.deferredIn(last) == nil {
+	if w.do(submit); w.m.batches.deferredIn(last) == nil {
 		t.Fatalf("before its turn the broadcast is %+v", w.task(last))
 	}
 	w.now += 10 * Second
@@ -383,8 +383,8 @@ func TestBulkRetryOfBroadcasts(t *testing.T) {
 		w.do(submitCmd(specs...))
 	}
 	w.do(&fsmpb.Command{Kind: &fsmpb.Command_RetryDead{RetryDead: &fsmpb.RetryDead{Queue: "q"}}})
-	for len(w.m.deadRetries) > 0 {
-		if again := len(w.m.deadRetries[0].Again); again > MaxTransitions {
+	for len(w.m.dead.retries) > 0 {
+		if again := len(w.m.dead.retries[0].Again); again > MaxTransitions {
 			t.Fatalf("%d are remembered, want those of one entry at most", again)
 		}
 		w.now += Second

@@ -11,6 +11,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 	"github.com/taskraft/taskraft/fsm/internal/packed"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // A blob is a large value that tasks name by a reference. It exists while it has an owner or a deadline (S49).
@@ -25,12 +26,13 @@ type blobTable struct {
 	rejected   uint64
 
 	// The indexes.
-	used     int64
-	byRef    map[string]*fsmpb.BlobRecord
-	owners   map[string]int              // reference → how often tasks and staged tasks name it
-	attempts map[uint64][]string         // fence → what the attempt has uploaded
-	unowned  dueIndex                    // by deadline
-	spare    [recordClasses]index.Sorted // see Task.spareKey
+	sum       base.Hash // of the hashes of all records
+	used      int64
+	byRef     map[string]*fsmpb.BlobRecord
+	refCounts map[string]int              // reference → how often tasks and staged tasks name it
+	attempts  map[uint64][]string         // fence → what the attempt has uploaded
+	unowned   dueIndex                    // by deadline
+	spare     [recordClasses]index.Sorted // see spareKey
 
 	needed []string // by the command being applied
 }
@@ -38,52 +40,41 @@ type blobTable struct {
 func newBlobTable() blobTable {
 	return blobTable{
 		records: ordered.NewMap[uint64, *fsmpb.BlobRecord](), chunks: packed.New[blobChunk](chunkFormat{}, packed.NoMemory),
-		byRef: make(map[string]*fsmpb.BlobRecord), owners: make(map[string]int), attempts: make(map[uint64][]string),
+		byRef: make(map[string]*fsmpb.BlobRecord), refCounts: make(map[string]int), attempts: make(map[uint64][]string),
 	}
 }
+
+func (x *blobTable) addToHash(h base.Hash) base.Hash {
+	if x.lastUpload == 0 && x.limit == 0 {
+		return h
+	}
+	return h.Word(x.lastUpload).Word(x.limit)
+}
+
+// nextDeadline returns when the next blob without an owner is removed, or 0.
+func (x *blobTable) nextDeadline() int64 { return x.unowned.next() }
 
 // roomFor is what a blob takes of the limit.
 func roomFor(size uint32) int64 { return max(int64(size), leastBlobRoom) }
 
 // dueAt returns when a blob, which may be nil, is removed; 0: it has an owner.
 func (x *blobTable) dueAt(b *fsmpb.BlobRecord) int64 {
-	if b == nil || len(b.Fences) > 0 || x.owners[b.Blob] > 0 {
+	if b == nil || len(b.Fences) > 0 || x.refCounts[b.Blob] > 0 {
 		return 0
 	}
 	return max(b.Deadline, 1)
 }
 
-// own adds n to the owners of blobs.
+// own adds n to the reference count of each of these blobs.
 func (x *blobTable) own(refs []string, n int) {
 	for _, ref := range refs {
 		b := x.byRef[ref]
 		at := x.dueAt(b)
-		if x.owners[ref] += n; x.owners[ref] == 0 {
-			delete(x.owners, ref)
+		x.refCounts[ref] += n
+		if x.refCounts[ref] == 0 {
+			delete(x.refCounts, ref)
 		}
 		x.unowned.move(b.GetUpload(), &at, x.dueAt(b))
-	}
-}
-
-// putBlob stores b in place of old. Either may be nil.
-func (m *Machine) putBlob(old, b *fsmpb.BlobRecord) {
-	x := &m.blobs
-	if old != nil {
-		m.sum -= hashBlob(old)
-		x.used -= roomFor(old.Size)
-		x.unowned.remove(x.dueAt(old), old.Upload)
-		x.records.Delete(old.Upload)
-		delete(x.byRef, old.Blob)
-	}
-	if b == nil {
-		return
-	}
-	m.sum += hashBlob(b)
-	x.used += roomFor(b.Size)
-	x.unowned.add(x.dueAt(b), b.Upload)
-	x.records.Set(b.Upload, b)
-	if b.Blob != "" {
-		x.byRef[b.Blob] = b
 	}
 }
 
@@ -95,46 +86,108 @@ func hashBlob(b *fsmpb.BlobRecord) base.Hash {
 	return h
 }
 
-// editBlob changes a blob, if it exists.
-func (m *Machine) editBlob(ref string, change func(*fsmpb.BlobRecord)) {
-	if old := m.blobs.byRef[ref]; old != nil {
+// put stores b in place of old, and updates the indexes and the hash. Either may be nil.
+func (x *blobTable) put(old, b *fsmpb.BlobRecord) {
+	if old != nil {
+		x.sum -= hashBlob(old)
+		x.used -= roomFor(old.Size)
+		x.unowned.remove(x.dueAt(old), old.Upload)
+		x.records.Delete(old.Upload)
+		delete(x.byRef, old.Blob)
+	}
+	if b == nil {
+		return
+	}
+	x.sum += hashBlob(b)
+	x.used += roomFor(b.Size)
+	x.unowned.add(x.dueAt(b), b.Upload)
+	x.records.Set(b.Upload, b)
+	if b.Blob != "" {
+		x.byRef[b.Blob] = b
+	}
+}
+
+// edit replaces a blob's record with a changed copy, if the blob exists.
+func (x *blobTable) edit(ref string, change func(*fsmpb.BlobRecord)) {
+	if old := x.byRef[ref]; old != nil {
 		b := proto.CloneOf(old)
 		change(b)
-		m.putBlob(old, b)
+		x.put(old, b)
 	}
 }
 
-func (m *Machine) clearBlobDeadline(ref string) {
-	if m.blobs.byRef[ref].GetDeadline() != 0 {
-		m.editBlob(ref, func(b *fsmpb.BlobRecord) { b.Deadline = 0 })
+// clearDeadline lets a blob be removed as soon as it has no owner.
+func (x *blobTable) clearDeadline(ref string) {
+	if x.byRef[ref].GetDeadline() != 0 {
+		x.edit(ref, func(b *fsmpb.BlobRecord) { b.Deadline = 0 })
 	}
 }
 
-// dropBlob removes a blob or an upload with its chunks.
-func (m *Machine) dropBlob(b *fsmpb.BlobRecord) {
+// drop removes a blob or an upload with its chunks.
+func (x *blobTable) drop(b *fsmpb.BlobRecord) {
 	for at := uint32(0); at < b.Written; at += BlobChunk {
-		m.blobs.chunks.Delete(chunkID(b.Upload, at))
+		x.chunks.Delete(chunkID(b.Upload, at))
 	}
-	m.putBlob(b, nil)
+	x.put(b, nil)
 }
 
-// dropUnownedBlobs removes the blobs that have neither an owner nor time left.
-func (m *Machine) dropUnownedBlobs() {
-	for it, ok := m.blobs.unowned.First(); ok && it.At <= m.now; it, ok = m.blobs.unowned.First() {
-		b, _ := m.blobs.records.Get(it.ID)
-		m.dropBlob(b)
+// dropUnowned removes the blobs that have neither an owner nor time left.
+func (x *blobTable) dropUnowned(now int64) {
+	for it, ok := x.unowned.First(); ok && it.At <= now; it, ok = x.unowned.First() {
+		b, _ := x.records.Get(it.ID)
+		x.drop(b)
 	}
 }
 
-// settleBlobs ends a command. Until then a blob can pass from one owner to the next.
-func (m *Machine) settleBlobs(o Outcome) {
+// endCommand removes the blobs that a command has left without an owner. During the command a blob can pass from one
+// owner to the next.
+func (x *blobTable) endCommand(o Outcome, now int64) {
 	if o == Accepted {
-		for _, ref := range m.blobs.needed {
-			m.clearBlobDeadline(ref)
+		for _, ref := range x.needed {
+			x.clearDeadline(ref)
 		}
 	}
-	m.blobs.needed = nil
-	m.dropUnownedBlobs()
+	x.needed = nil
+	x.dropUnowned(now)
+}
+
+// releaseUploads ends an attempt's ownership of what it has uploaded.
+func (x *blobTable) releaseUploads(fence uint64) {
+	for _, ref := range x.attempts[fence] {
+		x.edit(ref, func(b *fsmpb.BlobRecord) {
+			b.Fences = slices.DeleteFunc(b.Fences, func(f uint64) bool { return f == fence })
+		})
+	}
+	delete(x.attempts, fence)
+}
+
+// attemptOwns reports whether t's attempt has uploaded these blobs. References may be empty.
+func (x *blobTable) attemptOwns(t *Task, refs ...string) bool {
+	for _, ref := range refs {
+		if ref != "" && !slices.Contains(x.byRef[ref].GetFences(), t.Fence) {
+			return false
+		}
+	}
+	return true
+}
+
+// attemptOwnsCalls is attemptOwns for the blobs of child tasks.
+func (x *blobTable) attemptOwnsCalls(t *Task, waits []*fsmpb.Park) bool {
+	return !slices.ContainsFunc(waits, func(p *fsmpb.Park) bool {
+		return !x.attemptOwns(t, record.BlobRefs(record.BlobsOfSpec(p.GetCall()))...)
+	})
+}
+
+// taskRemoved sets the deadlines of the blobs of a task that is removed. Unless the task was deleted, a client that has
+// waited for it gets time to download its result.
+func (x *blobTable) taskRemoved(t *Task, why TrimReason) {
+	if why != TrimDeleted {
+		x.edit(t.Blobs().GetResult(), func(b *fsmpb.BlobRecord) { b.Deadline = max(b.Deadline, base.AddTime(t.FinishedAt, KeepResultBlob)) })
+		return
+	}
+	for _, ref := range t.OwnedBlobs() {
+		x.clearDeadline(ref)
+	}
 }
 
 // BlobUsage is how much room blobs take and may take, in bytes.

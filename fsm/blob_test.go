@@ -45,7 +45,7 @@ func checkBlobs(tb reporter, m *Machine) {
 			tb.Fatalf("queue %s has blobs of %v bytes, recount %v", name, q.blobBytes, sizes[name])
 		}
 	}
-	for _, b := range m.batches.Values() {
+	for _, b := range m.batches.records.Values() {
 		for _, c := range b.chunks {
 			for _, spec := range c.tasks {
 				for _, ref := range record.BlobRefs(record.BlobsOfSpec(spec)) {
@@ -54,8 +54,8 @@ func checkBlobs(tb reporter, m *Machine) {
 			}
 		}
 	}
-	if !maps.Equal(owners, m.blobs.owners) {
-		tb.Fatalf("S49: owners %v, recount %v", m.blobs.owners, owners)
+	if !maps.Equal(owners, m.blobs.refCounts) {
+		tb.Fatalf("S49: owners %v, recount %v", m.blobs.refCounts, owners)
 	}
 	for b := range m.Blobs {
 		if slices.ContainsFunc(b.Fences, func(f uint64) bool { return !fences[f] }) {

@@ -37,7 +37,7 @@ func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 	b := &fsmpb.BlobRecord{
 		Upload: m.blobs.lastUpload, Size: c.Size, Tokens: []uint64{m.maker()}, Task: c.Task, Fence: fence, Deadline: base.AddTime(m.now, KeepUpload),
 	}
-	m.putBlob(nil, b)
+	m.blobs.put(nil, b)
 	r := Result{Outcome: Accepted, IDs: []uint64{b.Upload}}
 	if c.First != nil {
 		r.Outcome = m.writeBlob(b.Upload, c.First)
@@ -55,20 +55,20 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
 	last := old.Written+n == old.Size
 	switch {
 	case c.Offset != old.Written || len(c.Data) != int(n) || last && record.BlobSize(c.Blob) != int64(old.Size):
-		m.dropBlob(old)
+		m.blobs.drop(old)
 		return Conflict
 	case last && old.Task != 0 && !m.callerRuns(old.Task, old.Fence):
-		m.dropBlob(old)
+		m.blobs.drop(old)
 		return StaleTimedOut
 	case last && m.blobs.byRef[c.Blob] != nil:
-		m.dropBlob(old)
+		m.blobs.drop(old)
 	default:
 		id, b := chunkID(upload, c.Offset), proto.CloneOf(old)
 		m.blobs.chunks.Set(id, &blobChunk{id, c.Data})
 		if b.Written, b.Deadline = b.Written+n, base.AddTime(m.now, KeepUpload); last {
 			b.Blob, b.Deadline, b.Task, b.Fence = c.Blob, 0, 0, 0
 		}
-		m.putBlob(old, b)
+		m.blobs.put(old, b)
 	}
 	if last {
 		m.noteUpload(c.Blob, old.Fence)
@@ -78,7 +78,7 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
 
 // noteUpload lets the caller name a blob, and keeps it for the attempt with this fence or, without one, for a producer.
 func (m *Machine) noteUpload(ref string, fence uint64) {
-	m.editBlob(ref, func(b *fsmpb.BlobRecord) {
+	m.blobs.edit(ref, func(b *fsmpb.BlobRecord) {
 		if i, known := slices.BinarySearch(b.Tokens, m.maker()); !known {
 			b.Tokens = slices.Insert(b.Tokens, i, m.maker())
 		}
@@ -89,16 +89,6 @@ func (m *Machine) noteUpload(ref string, fence uint64) {
 			m.blobs.attempts[fence] = append(m.blobs.attempts[fence], ref)
 		}
 	})
-}
-
-// releaseUploads ends an attempt's ownership of what it has uploaded.
-func (m *Machine) releaseUploads(fence uint64) {
-	for _, ref := range m.blobs.attempts[fence] {
-		m.editBlob(ref, func(b *fsmpb.BlobRecord) {
-			b.Fences = slices.DeleteFunc(b.Fences, func(f uint64) bool { return f == fence })
-		})
-	}
-	delete(m.blobs.attempts, fence)
 }
 
 // callerRuns reports whether an attempt is its task's present one, and on a worker of the caller.
@@ -117,13 +107,13 @@ func (m *Machine) callerHasBlob(ref string) bool {
 func (m *Machine) trimBlobsTo(most int64) bool {
 	for m.blobs.used > most {
 		t := m.nextSpare()
-		if t == nil || m.relistings.Len() > 0 { // see retain
+		if t == nil || m.retention.relistings.Len() > 0 { // see retain
 			return false
 		}
 		q := m.queueStates[t.Queue]
 		m.discard(q, t, TrimBytes)
-		m.setTrimDue(q)
-		m.dropUnownedBlobs()
+		m.retention.indexQueue(q)
+		m.blobs.dropUnowned(m.now)
 	}
 	return true
 }

@@ -30,8 +30,8 @@ func joinable(t *Task) bool {
 // which the sessions opened. Draining processes are left out: they are about to end.
 func (m *Machine) audience(selector []Label, t *Task) (workers []string) {
 	class := t.Class()
-	m.sessions.Scan(func(_ uint64, rec *sessionRecord) bool {
-		s := m.sessionStates[rec.ID]
+	m.sessions.records.Scan(func(_ uint64, rec *sessionRecord) bool {
+		s := m.sessions.states[rec.ID]
 		if rec.Ending == CauseNone && !rec.Draining && s.hasLabels(selector) && s.ability.Runs(class) && m.reaches(t, s) {
 			workers = append(workers, rec.Worker)
 		}
@@ -43,7 +43,7 @@ func (m *Machine) audience(selector []Label, t *Task) (workers []string) {
 // advanceBroadcasts continues the work on targets within the entry's budget; ticks do the rest.
 func (m *Machine) advanceBroadcasts() {
 	for m.budget > 0 {
-		id, _, ok := m.activeBroadcasts.Min()
+		id, _, ok := m.broadcasts.active.Min()
 		if !ok {
 			return
 		}
@@ -68,7 +68,7 @@ func (m *Machine) advanceBroadcast(id uint64) {
 		}
 		return
 	}
-	targets, at := m.targetLists[id].ids, b.ActionDone
+	targets, at := m.broadcasts.targets[id].ids, b.ActionDone
 	for ; int(at) < len(targets) && m.budget > 0; at++ {
 		switch t, _ := m.tasks.Get(targets[at]); {
 		case b.Action == ActionCancel && !t.State.Terminal() && !t.Cancelling():
@@ -78,7 +78,7 @@ func (m *Machine) advanceBroadcast(id uint64) {
 		case b.Action == ActionRetry && t.State != Succeeded:
 			m.extendDeadline(q, t, b.Until)
 		}
-		if _, goes := m.activeBroadcasts.Get(id); !goes {
+		if _, goes := m.broadcasts.active.Get(id); !goes {
 			return // with this target the broadcast has ended: its record may be gone
 		}
 	}
@@ -117,7 +117,7 @@ func (m *Machine) decide(q *queueState, old, t *Task) {
 	case t.State == Stopping && b.Open() == 0:
 		m.endBroadcast(q, t, Cancelled, CauseCancelled, t.Reason)
 	case t.State != Running:
-		m.setTrimDue(q)
+		m.retention.indexQueue(q)
 	case enoughAcknowledged(b) && (b.Require > 0 || b.HasAllTargets()):
 		m.endBroadcast(q, t, Succeeded, CauseCompleted, "")
 	case b.HasAllTargets() && b.Open() == 0:

@@ -22,19 +22,19 @@ func (m *Machine) joinLate(s *sessionState) {
 		return
 	}
 	var ids []uint64
-	for it := range m.joinableBroadcasts.From(index.Key{At: m.now + 1}) {
+	for it := range m.broadcasts.joinable.From(index.Key{At: m.now + 1}) {
 		ids = append(ids, it.ID)
 	}
 	for _, id := range ids {
 		old, _ := m.tasks.Get(id)
 		b := old.Broadcast()
-		if m.targetsTrimmed(old) || !s.hasLabels(b.Selector) || !s.ability.Runs(old.Class()) || !m.reaches(old, s) || m.targetLists[id].of(s.rec.Worker) != 0 || slices.Contains(b.Audience, s.rec.Worker) {
+		if m.broadcasts.targetsTrimmed(old) || !s.hasLabels(b.Selector) || !s.ability.Runs(old.Class()) || !m.reaches(old, s) || m.broadcasts.targets[id].of(s.rec.Worker) != 0 || slices.Contains(b.Audience, s.rec.Worker) {
 			continue
 		}
 		q, t := m.queueStates[old.Queue], *old
 		t.EditBroadcast().Targets++
 		m.put(q, old, &t)
-		m.setTrimDue(q)
+		m.retention.indexQueue(q)
 		m.addTarget(q, &t, s.rec.Worker)
 	}
 }
@@ -49,7 +49,7 @@ func (m *Machine) extendDeadline(q *queueState, old *Task, until int64) {
 // startTarget starts the next target of the session's worker in the slot reserved for targets,
 // even when all other slots are in use.
 func (m *Machine) startTarget(s *sessionState) []*Task {
-	for len(m.readyTargets) > 0 && m.budget > 0 {
+	for len(m.broadcasts.readyTargets) > 0 && m.budget > 0 {
 		q, t := m.nextTarget(s)
 		if t == nil {
 			return nil
@@ -61,7 +61,7 @@ func (m *Machine) startTarget(s *sessionState) []*Task {
 		if m.cancelIfMarked(q, t) {
 			continue
 		}
-		m.editSession(s).AssignedTotal++
+		m.sessions.edit(s).AssignedTotal++
 		return []*Task{m.start(s, q, t, false)}
 	}
 	return nil
@@ -72,7 +72,7 @@ func (m *Machine) nextTarget(s *sessionState) (q *queueState, t *Task) {
 	if s.targets > 0 || s.solo > 0 || s.rec.Draining || s.rec.Ending != CauseNone || base.Mutated("B3") && s.freeSlots() == 0 {
 		return nil, nil
 	}
-	lane := m.readyTargets[s.rec.Worker]
+	lane := m.broadcasts.readyTargets[s.rec.Worker]
 	if lane == nil {
 		return nil, nil
 	}
@@ -88,10 +88,10 @@ func (m *Machine) nextTarget(s *sessionState) (q *queueState, t *Task) {
 // Deliverable reports whether an Assign for this session would start a target of a broadcast,
 // whatever its n.
 func (m *Machine) Deliverable(session uint64) bool {
-	if len(m.readyTargets) == 0 {
+	if len(m.broadcasts.readyTargets) == 0 {
 		return false
 	}
-	s := m.sessionStates[session]
+	s := m.sessions.states[session]
 	if s == nil {
 		return false
 	}
@@ -123,61 +123,6 @@ func (r *targetList) add(id uint64, worker string) {
 	r.ids = slices.Insert(r.ids, i, id)
 }
 
-// indexBroadcast updates the indexes over broadcasts and their targets.
-func (m *Machine) indexBroadcast(old, t *Task) {
-	m.queueStates[t.Queue].countBroadcasts(old, t)
-	if x := t.Target(); x != nil {
-		m.indexReadyTarget(x.Worker, old, t)
-		if old == &record.Absent {
-			m.targetListOf(x.Broadcast).add(t.ID, x.Worker)
-		}
-	}
-	if t.Broadcast() == nil {
-		return
-	}
-	if old == &record.Absent {
-		m.targetListOf(t.ID)
-	}
-	if was, is := old.Broadcast() != nil && old.Broadcast().HasWork(), t.Broadcast().HasWork(); is {
-		m.activeBroadcasts.Set(t.ID, struct{}{})
-	} else if was {
-		m.activeBroadcasts.Delete(t.ID)
-	}
-	if joinable(old) {
-		m.joinableBroadcasts.Remove(index.Key{At: old.Broadcast().Until, ID: t.ID})
-	}
-	if joinable(t) {
-		m.joinableBroadcasts.Add(index.Key{At: t.Broadcast().Until, ID: t.ID})
-	}
-}
-
-// indexReadyTarget updates the list of a worker's ready targets.
-func (m *Machine) indexReadyTarget(worker string, old, t *Task) {
-	lane := m.readyTargets[worker]
-	if old.State == Ready {
-		if lane.Remove(readyAt(old)); lane.Len() == 0 {
-			delete(m.readyTargets, worker)
-			lane = nil
-		}
-	}
-	if t.State == Ready {
-		if lane == nil {
-			lane = new(index.Sorted)
-			m.readyTargets[worker] = lane
-		}
-		lane.Add(readyAt(t))
-	}
-}
-
-func (m *Machine) targetListOf(broadcast uint64) *targetList {
-	r := m.targetLists[broadcast]
-	if r == nil {
-		r = &targetList{workers: make(map[string]uint64)}
-		m.targetLists[broadcast] = r
-	}
-	return r
-}
-
 // countBroadcasts updates two counters: the broadcasts and targets that run, which do not count
 // against the queue's limit of running tasks; and the unfinished targets, which do not count
 // against its limit of length, since no client submitted them.
@@ -207,18 +152,12 @@ func (m *Machine) lastTarget(t *Task) *Task {
 	if t.Broadcast() == nil {
 		return nil
 	}
-	r := m.targetLists[t.ID]
+	r := m.broadcasts.targets[t.ID]
 	if r == nil || len(r.ids) == 0 {
 		return nil
 	}
 	last, _ := m.tasks.Get(r.ids[len(r.ids)-1])
 	return last
-}
-
-// targetsTrimmed reports whether retention has begun to remove the targets of a broadcast: it is
-// no longer known which workers had one and how each ended.
-func (m *Machine) targetsTrimmed(t *Task) bool {
-	return len(m.targetLists[t.ID].ids) < int(t.Broadcast().Targets)
 }
 
 // heldByBroadcast reports whether the record of an ended task cannot be deleted: a target is
@@ -228,30 +167,14 @@ func (m *Machine) heldByBroadcast(t *Task) bool {
 	if t.Target() != nil {
 		return true
 	}
-	r := m.targetLists[t.ID]
-	return t.Broadcast() != nil && (!trimmable(t) || r != nil && slices.ContainsFunc(r.ids, m.awaited))
-}
-
-// dropBroadcast removes a dropped record from these indexes. Targets are dropped before their
-// broadcast, the newest first.
-func (m *Machine) dropBroadcast(t *Task) {
-	if x := t.Target(); x != nil {
-		r := m.targetLists[x.Broadcast]
-		r.ids = r.ids[:len(r.ids)-1]
-		delete(r.workers, x.Worker)
-	}
-	if t.Broadcast() != nil {
-		delete(m.targetLists, t.ID)
-		if joinable(t) {
-			m.joinableBroadcasts.Remove(index.Key{At: t.Broadcast().Until, ID: t.ID})
-		}
-	}
+	r := m.broadcasts.targets[t.ID]
+	return t.Broadcast() != nil && (!trimmable(t) || r != nil && slices.ContainsFunc(r.ids, m.dependencies.awaited))
 }
 
 // Targets yields the targets of a broadcast with ids above after, by id.
 func (m *Machine) Targets(broadcast, after uint64) func(yield func(*Task) bool) {
 	return func(yield func(*Task) bool) {
-		r := m.targetLists[broadcast]
+		r := m.broadcasts.targets[broadcast]
 		if r == nil {
 			return
 		}

@@ -9,7 +9,8 @@
 // like it is needed, it comes from outside: the time is the entry's now, which the leader sets and
 // which never goes back; jitter is a hash of task id and attempt; the caller holds the one lock.
 // io.Reader and io.Writer appear only in snapshots, and in Spill, which gives back the bytes that it
-// got, and lends a restore a second goroutine. A test of the repository checks the list of imports.
+// got, and lends a restore a second goroutine. A test of the repository checks the list of imports, also
+// for the packages below.
 //
 // Apply returns no errors: a refusal is an Outcome, a result like any other. A programmer's error
 // panics. Effects leave Apply as data: a Result per command for the caller, Events for the
@@ -52,6 +53,28 @@
 // removes next, counters) are functions of the records: Machine.reindex updates them, they are
 // never copied, and Restore rebuilds them.
 //
+// # Layers and subjects
+//
+// This package has the rules. The data structures are in the packages below internal, which ARCHITECTURE.md lists. The
+// alias files give callers their exported names.
+//
+// The state of each subject, such as batchTable or sessionTable, is one type and one field of Machine. That type has no
+// access to the Machine, so a rule that spans subjects is a method of Machine. A subject has those of these methods
+// that it needs:
+//
+//	snapshot        Machine.Snapshot calls it; the copy writes itself in Snapshot.write
+//	loadMeta, load  the loader calls them
+//	addToHash       Machine.Hash
+//	hasWork         Machine.HasUnfinished
+//	nextDeadline    Machine.NextDueSparing
+//	indexTask       Machine.reindex
+//
+// These calls are explicit, because the orders of snapshot records, hashes and ticks differ, and are all frozen. Queues are
+// no such subject: choosing the next task needs queues, sessions and the entry's time together.
+//
+// Where a command differs much between feature levels, it branches once. A file named for the old level, such as
+// task_steps_level3.go, keeps the old behaviour.
+//
 // # Callers
 //
 // A command may carry the token of its caller. Whether that allows the command was decided before
@@ -66,8 +89,8 @@
 //	machine.go       the tables, Apply, which function applies a command
 //	lifecycle.go     every change of a task's state, and a table of them
 //
-//	log_*            entries: format, encoding, decoding, unknown fields, feature level
-//	machine_*        results, outcomes, limits; ticks; results of repeated calls
+//	alias_*       the exported names of the packages below
+//	machine_*        results, limits; ticks; results of repeated calls
 //	task_*           submit, reports on attempts (attempt, handback), cancel, sweep (bulk cancel),
 //	                 retry of dead tasks (dead), delete; parents, follow-ups, request ids,
 //	                 unique keys and limits of length (unique); what handlers have done (steps);
@@ -76,12 +99,12 @@
 //	queue_*          which task a session gets (assign, choose, heads), ready lists (pool, class, keys),
 //	                 order per key, rate limits, settings, retention (retainall: over all queues)
 //	batch_*          batches; staging in chunks
+//	blob_*        large values and their uploads
 //	broadcast_*      one task for every matching worker; its targets
 //	worker_*         workers, their sessions, what these can run (ability), polls, addresses to
 //	                 dial (push)
 //	token_*          tokens: setting and removing, expiry, issuers, logins, what a caller may do (caller)
 //	schedule_*       schedules; what their fire times make (fire)
-//	table_*          tasks and request ids by number (store; packed in blocks, which may spill to disk),
-//	                 indexes, sets of ids, state hash, search, reads
+//	table_*          the formats of packed items, spilling and repair; indexes, state hash, search, reads
 //	snapshot_*       format and writing; reading, checks; the start of another cluster (rebase)
 package fsm

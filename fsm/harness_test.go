@@ -209,21 +209,21 @@ func indexesOf(m *Machine) indexes {
 		Pairs: map[uint64][]string{}, Weighted: map[uint64]bool{},
 		Abilities: map[uint64]string{},
 		Held:      map[string][][2]uint64{}, Lost: map[string][][2]uint64{}, Alone: map[uint64]int{},
-		Due: sortKeys(&m.due), Timeouts: sortKeys(&m.timeouts), Names: slices.Concat(dueNamesOf(m), m.dueQueues[ordinaryRecord].Items(), m.dueQueues[deadLetter].Items(), m.dueQueues[deadDependent].Items(), m.dueQueues[retryInput].Items(), m.dueQueues[neededRecord].Items()), Large: m.largeQueues.Items(), Fires: m.dueSchedules.Items(), Fired: map[string][]uint64{}, Clearing: m.clearing.Keys(), MakeRoom: m.makingRoom.Keys(), Taken: map[uint64][]uint64{}, Ends: m.ending.Keys(), NextDue: m.NextDue(),
-		Batches: map[uint64][Cancelled + 1]int64{}, BatchIDs: m.batchIDs, Tokens: tokenIndexesOf(m), BatchDue: sortKeys(&m.batchDue), ResultsDue: sortKeys(&m.resultsDue), Busy: m.activeBatches.Keys(), Staged: m.staged,
-		Kids: map[uint64][]uint64{}, Notifying: map[uint64][]uint64{}, Waits: m.pendingParents, Packed: map[string]int64{}, Dead: map[uint64][]index.Key{}, DeadIDs: m.groupOfDead.Keys(),
-		Unique: uniqueKeysOf(m), Named: maps.Clone(m.parentRefs), Search: searchSets(m), Sweeping: slices.Clone(m.activeSweeps),
+		Due: sortKeys(&m.due), Timeouts: sortKeys(&m.timeouts), Names: slices.Concat(dueNamesOf(m), m.retention.dueQueues[ordinaryRecord].Items(), m.retention.dueQueues[deadLetter].Items(), m.retention.dueQueues[deadDependent].Items(), m.retention.dueQueues[retryInput].Items(), m.retention.dueQueues[neededRecord].Items()), Large: m.retention.largeQueues.Items(), Fires: m.schedules.byPlanTime.Items(), Fired: map[string][]uint64{}, Clearing: m.sessions.clearing.Keys(), MakeRoom: m.sessions.makingRoom.Keys(), Taken: map[uint64][]uint64{}, Ends: m.sessions.ending.Keys(), NextDue: m.NextDue(),
+		Batches: map[uint64][Cancelled + 1]int64{}, BatchIDs: m.batches.byRequest, Tokens: tokenIndexesOf(m), BatchDue: sortKeys(&m.batches.due), ResultsDue: sortKeys(&m.batches.resultsDue), Busy: m.batches.active.Keys(), Staged: m.batches.staged,
+		Kids: map[uint64][]uint64{}, Notifying: map[uint64][]uint64{}, Waits: m.dependencies.pendingParents, Packed: map[string]int64{}, Dead: map[uint64][]index.Key{}, DeadIDs: m.dead.groupOfTask.Keys(),
+		Unique: uniqueKeysOf(m), Named: maps.Clone(m.dependencies.stagedRefs), Search: searchSets(m), Sweeping: slices.Clone(m.sweeps.active),
 		Hash: m.Hash(), Dependents: map[uint64][]uint64{}, Users: m.queueUsers, Idle: m.idleQueues.Items(), NamedQueues: m.namedQueues,
-		Pinned: map[string][]uint64{}, Targets: map[uint64][]uint64{}, Pursuing: m.activeBroadcasts.Keys(), Late: sortKeys(&m.joinableBroadcasts), Reserved: map[uint64]int{},
+		Pinned: map[string][]uint64{}, Targets: map[uint64][]uint64{}, Pursuing: m.broadcasts.active.Keys(), Late: sortKeys(&m.broadcasts.joinable), Reserved: map[uint64]int{},
 		Dry: m.dryKeys.Items(), Full: m.fullKeys.Items(), Left: map[string]map[waitingKey]struct{}{},
-		Pins: [2]map[uint64]pins{maps.Clone(m.pinnedTasks), maps.Clone(m.pinnedBatches)}, NeededParents: maps.Clone(m.neededParents),
+		Pins: [2]map[uint64]pins{maps.Clone(m.retention.pinnedTasks), maps.Clone(m.retention.pinnedBatches)}, NeededParents: maps.Clone(m.dependencies.neededParents),
 	}
-	x.Terminal["evictable batches"] = sortKeys(&m.evictable)
-	x.Children = map[string]string{"": fmt.Sprint(m.unbalanced.Keys(), m.deferred.Items())}
-	for session, ids := range m.reserved {
+	x.Terminal["evictable batches"] = sortKeys(&m.batches.evictable)
+	x.Children = map[string]string{"": fmt.Sprint(m.childTasks.unbalanced.Keys(), m.admission.waiting.Items())}
+	for session, ids := range m.sessions.reserved {
 		x.Children[fmt.Sprint("reserved for ", session)] = fmt.Sprint(slices.Collect(ids.From(0)))
 	}
-	for key, s := range m.fanOuts {
+	for key, s := range m.childTasks.fanOuts {
 		x.Children[fmt.Sprint(key)] = fmt.Sprint(s.placed, s.unstarted.Keys(), s.held.Keys())
 	}
 	ids := func(o *index.Sorted) (ids []uint64) {
@@ -246,7 +246,7 @@ func indexesOf(m *Machine) indexes {
 		x.Terminal[name], x.Eligible[name], x.Eligible[name+" gated"] = sortKeys(&q.kept[ordinaryRecord].order), q.eligible, q.restricted
 		for class := range recordClasses {
 			k, at := &q.kept[class], fmt.Sprint(name, " class ", class)
-			x.Terminal[at], x.Bytes[at], x.Packed[at], x.Packed[at+" of all"] = sortKeys(&k.order), k.bytes, k.count, m.kept[class]
+			x.Terminal[at], x.Bytes[at], x.Packed[at], x.Packed[at+" of all"] = sortKeys(&k.order), k.bytes, k.count, m.retention.counts[class]
 		}
 		pools := map[string]*pool{"": &q.unrestricted}
 		maps.Copy(pools, q.pools)
@@ -278,47 +278,47 @@ func indexesOf(m *Machine) indexes {
 		}
 		x.Ready[name+" failed firsts"], x.Packed[name+" dead firsts"] = slices.Collect(q.failedFirsts.From(0)), q.deadFirsts
 	}
-	for key, ids := range m.olderVersions {
+	for key, ids := range m.uniqueKeys.olderVersions {
 		x.Fired["versions of "+key] = slices.Collect(ids.From(0))
 	}
-	for id, s := range m.sessionStates {
+	for id, s := range m.sessions.states {
 		x.Held[s.rec.Worker+"/"+string(rune('0'+id))], x.Alone[id] = pairs(&s.held), s.solo
 		x.Pairs[id], x.Weighted[id], x.Abilities[id] = s.labelKeys, s.weighted, s.ability.Key()
 	}
-	for id, s := range m.sessionStates {
+	for id, s := range m.sessions.states {
 		x.Reserved[id], x.Taken[id] = s.targets, s.taken
 	}
-	for name, lane := range m.readyTargets {
+	for name, lane := range m.broadcasts.readyTargets {
 		x.Pinned[name] = ids(lane)
 	}
-	for id, r := range m.targetLists {
+	for id, r := range m.broadcasts.targets {
 		x.Targets[id] = r.ids
 		if len(r.ids) != len(r.workers) {
 			panic("a list of targets with another number of workers")
 		}
 	}
-	for name, f := range m.lostFences {
+	for name, f := range m.sessions.lostFences {
 		x.Lost[name] = pairs(f)
 	}
-	for id, b := range m.batchStates {
+	for id, b := range m.batches.states {
 		x.Batches[id] = b.counts
 	}
-	m.deadGroups.Scan(func(key uint64, g *deadGroup) bool {
+	m.dead.groups.Scan(func(key uint64, g *deadGroup) bool {
 		x.Dead[key] = sortKeys(&g.tasks)
 		return true
 	})
-	for parent, kids := range m.children {
+	for parent, kids := range m.dependencies.waiting {
 		x.Kids[parent] = stillWaiting(m, kids)
 	}
-	for parent, kids := range m.notifying {
+	for parent, kids := range m.dependencies.notifying {
 		x.Notifying[parent] = stillWaiting(m, kids)
 	}
 	maps.DeleteFunc(x.Kids, func(_ uint64, kids []uint64) bool { return len(kids) == 0 })
 	maps.DeleteFunc(x.Notifying, func(_ uint64, kids []uint64) bool { return len(kids) == 0 })
-	for parent, ids := range m.dependents {
+	for parent, ids := range m.dependencies.cancelled {
 		x.Dependents[parent] = slices.Collect(ids.From(0))
 	}
-	for name, ids := range m.scheduleTasks {
+	for name, ids := range m.schedules.unfinishedRuns {
 		x.Fired[name] = slices.Collect(ids.From(0))
 	}
 	return x
@@ -326,7 +326,7 @@ func indexesOf(m *Machine) indexes {
 
 // uniqueKeysOf returns the holders of the unique keys that tasks have, and under "" how many the index has.
 func uniqueKeysOf(m *Machine) map[string]uint64 {
-	holders := map[string]uint64{"": uint64(m.uniqueKeys.Len())}
+	holders := map[string]uint64{"": uint64(m.uniqueKeys.holders.Len())}
 	for t := range m.TasksBefore(0) {
 		if t.Extras != nil && t.Extras.UniqueKey != "" {
 			holders[t.Extras.UniqueKey] = m.TaskOfUniqueKey(t.Extras.UniqueKey)
@@ -436,7 +436,7 @@ func recount(tb reporter, m *Machine) {
 			tb.Fatalf("task %d out of bounds: %+v", t.ID, t)
 		}
 		if name := t.Schedule(); name != "" && t.IsBlocked() {
-			if m.heldRuns[name].Len() >= m.scheduleTasks[name].Len() {
+			if m.schedules.heldRuns[name].Len() >= m.schedules.unfinishedRuns[name].Len() {
 				tb.Fatalf("S30: task %d waits for its turn, which no task of schedule %s has", t.ID, name)
 			}
 		} else if t.IsChild() && t.IsBlocked() {
@@ -503,7 +503,7 @@ func searchSets(m *Machine) map[string][]uint64 {
 			}
 		}
 	}
-	m.deadGroups.Scan(func(key uint64, g *deadGroup) bool {
+	m.dead.groups.Scan(func(key uint64, g *deadGroup) bool {
 		note("group "+strconv.FormatUint(key, 16), &g.ids)
 		return true
 	})
@@ -518,7 +518,7 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 	for _, p := range t.Extras.After {
 		u, _ := m.tasks.Get(p.Task)
 		switch {
-		case u == nil && m.deferredIn(p.Task) != nil:
+		case u == nil && m.batches.deferredIn(p.Task) != nil:
 			open++
 		case u == nil || u.Generation > p.Generation: // it has ended, and it is not known how
 		case !u.State.Terminal():
@@ -527,7 +527,7 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 			failed = failed || u.State != Succeeded
 		}
 	}
-	told := m.endedParents.Len() == 0
+	told := m.dependencies.endedParents.Len() == 0
 	switch {
 	case t.State.Terminal():
 	case t.Extras.Waiting && told && open == 0:
@@ -545,7 +545,7 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 func checkHeldCall(tb reporter, m *Machine, t *Task) {
 	tb.Helper()
 	if m.atLevel(5) {
-		if f := t.Extras.FanOut; f == nil || m.fanOuts[fanOutKey{t.Extras.Follows, f.Group}].placed == 0 && !m.HasUnfinished() {
+		if f := t.Extras.FanOut; f == nil || m.childTasks.fanOuts[fanOutKey{t.Extras.Follows, f.Group}].placed == 0 && !m.HasUnfinished() {
 			tb.Fatalf("S37: task %d is held although no task of its fan-out has a place", t.ID)
 		}
 		return

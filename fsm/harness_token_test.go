@@ -62,7 +62,7 @@ func tokenIndexesOf(m *Machine) tokenIndexes {
 			x.Lookups[fmt.Sprint(field.Name, key)] = token.Elem().FieldByName("Name").String()
 		}
 	}
-	for _, s := range m.sessionStates {
+	for _, s := range m.sessions.states {
 		x.Workers[s.rec.Worker] = s.token
 	}
 	return x

@@ -311,8 +311,8 @@ func (m *Machine) succeed(q *queueState, old *Task, c *fsmpb.Completion) Outcome
 	if len(c.GetAttachments()) > 0 {
 		q.setAttachments(t, slices.Concat(t.Blobs().GetAttachments(), c.Attachments))
 	}
-	if s := m.sessionStates[old.Session]; s != nil {
-		m.editSession(s).CompletedTotal++
+	if s := m.sessions.states[old.Session]; s != nil {
+		m.sessions.edit(s).CompletedTotal++
 	}
 	markUnreceived(t, unreceived)
 	next := c.GetFollowUp()
@@ -348,8 +348,8 @@ func (m *Machine) fail(q *queueState, old *Task, f failure) {
 	if f.snooze && !f.permanent {
 		cause = CauseSnoozed
 	}
-	if s := m.sessionStates[old.Session]; s != nil && cause == CauseFailed {
-		m.editSession(s).FailedTotal++
+	if s := m.sessions.states[old.Session]; s != nil && cause == CauseFailed {
+		m.sessions.edit(s).FailedTotal++
 	}
 	t.EndAttempt(EndedAttempt{Cause: cause, Verb: f.verb, Digest: f.digest, At: m.now, Error: f.err})
 	t.SetResult(&ResultFields{Error: f.err, Result: f.result, ResultContentType: f.contentType}, f.blob)
@@ -383,7 +383,7 @@ func (m *Machine) handBack(q *queueState, old *Task, c *fsmpb.Handback) {
 	case HandbackCannotRun:
 		cause = CauseCannot
 		m.learnProgram(q, &t, c.GetProgram())
-		m.refuse(m.sessionStates[old.Session], t.Class())
+		m.sessions.refuse(m.sessions.states[old.Session], t.Class())
 	case HandbackUnwell:
 		if cause = CauseUnwell; unwellInARow(old) >= MaxUnwell {
 			m.fail(q, old, failure{verb: VerbRelease, err: cmp.Or(detail, "worker unwell")})
@@ -556,15 +556,15 @@ func (m *Machine) retryTask(q *queueState, old *Task, how retrying) {
 	t := *old
 	startGeneration(&t, m.now)
 	m.prepareSteps(q, &t, how.from)
-	if how.held = how.held || m.retriedRunMustWait(old) || m.retriedCallMustWait(old); how.held {
+	if how.held = how.held || m.retriedRunMustWait(old) || m.childTasks.retriedCallMustWait(old); how.held {
 		t.EditExtras().Waiting = true
 	}
 	if how.held || !how.atOnce && m.waitAgain(&t) {
 		t.State = Scheduled
 	}
 	m.holdRequest(&t)
-	m.removeFromSweeps(t.ID)
-	m.visits.Delete(t.ID)
+	m.sweeps.removeTask(t.ID)
+	m.childTasks.visits.Delete(t.ID)
 	if t.Extras != nil && t.Extras.Batch != 0 {
 		m.reopenBatch(&t)
 	}
@@ -586,7 +586,7 @@ func (m *Machine) retryTask(q *queueState, old *Task, how retrying) {
 	}
 	m.renest(&t)
 	m.reviewRoomBelow(&t)
-	m.setTrimDue(q)
+	m.retention.indexQueue(q)
 }
 
 // retryTarget updates the broadcast when one of its targets is retried: if the broadcast has ended
@@ -603,13 +603,13 @@ func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 	case Dead, Cancelled:
 		b.Until = until
 		startGeneration(&t, m.now)
-		m.removeFromSweeps(t.ID)
+		m.sweeps.removeTask(t.ID)
 		t.State, t.Attempt = Running, &Attempt{StartedAt: m.now, Deadline: until}
 		m.holdRequest(&t)
 		defer m.emit(Event{Kind: TaskReady, Task: &t})
 	}
 	m.put(q, old, &t)
-	m.setTrimDue(q)
+	m.retention.indexQueue(q)
 	if old.State.Terminal() && !t.State.Terminal() && t.Extras.Batch != 0 {
 		m.reopenBatch(&t)
 	}
@@ -642,7 +642,7 @@ func (m *Machine) expire(q *queueState, t *Task) {
 	reason := ReasonExpired
 	if x := t.Target(); x != nil {
 		reason = ReasonDeadline
-		if w := m.workerStates[x.Worker]; w == nil || w.session == nil {
+		if w := m.sessions.workerStates[x.Worker]; w == nil || w.session == nil {
 			reason = ReasonGone
 		}
 	}
@@ -702,7 +702,7 @@ func (m *Machine) finish(q *queueState, old, t *Task, s State, cause Cause, reas
 		return
 	}
 	m.followTask(q, t, t.Maker, next)
-	if b := m.batchStates[t.Extras.Batch]; b != nil {
+	if b := m.batches.states[t.Extras.Batch]; b != nil {
 		m.finishBatch(b, q)
 	}
 }

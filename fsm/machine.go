@@ -7,7 +7,6 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
-	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 	"github.com/taskraft/taskraft/fsm/internal/record"
@@ -23,195 +22,102 @@ type Machine struct {
 	now         int64
 	level       uint16
 	lock        Lock
-	retainCount uint64  // records that are kept over all queues; 0: the default
 	allTokens   *Tokens // replaced, not changed
 	lastTask    uint64
 	lastFence   uint64
-	lastSession uint64
-	lastBatch   uint64
-	trimmed     uint64
-	lastVersion uint64 // of a schedule, the last one given
-	lastSweep   uint64
 	lastToken   uint64
 	restoreID   string // of the restore that made this table from a backup; see Rebase
 	restores    lineage
-	deadRetries []*fsmpb.DeadRetry // oldest first; replaced or appended to, not changed
-	removed     queueTotals        // of queues that are gone
-	unnamed     queueTotals        // see queue_named.go
+	removed     queueTotals // of queues that are gone
+	unnamed     queueTotals // see queue_named.go
 	archive     Archive
-	shortage    HoldReason // what the leader is low on
-	admitAt     int64      // see admitDeferred
-	growth      growth
-	roomReview  *fsmpb.RoomPlace // see queue_room_review.go; replaced, not changed
-	oldCallers  uint64           // see task_fanout_upgrade.go
 	chain, sum  base.Hash
 
-	// The primary tables: Snapshot copies them in O(1). Tasks, requests, members, schedules and
-	// ended parents are frozen; the others may be changed in place by the epoch that created them.
-	epoch          uint64
-	tasks          taskTable
-	queues         ordered.Map[string, *queueRecord]
-	sessions       ordered.Map[uint64, *sessionRecord]
-	workers        ordered.Map[string, *workerRecord]
-	requests       requestTable
-	clients        ordered.Map[string, *client]
-	members        ordered.Map[string, *fsmpb.SetMember]
-	batches        ordered.Map[uint64, *batchRecord]
-	endedParents   ordered.Map[uint64, *parentEnd] // by the task that has ended
-	schedules      ordered.Map[string, *Schedule]
-	retriedParents ordered.Map[uint64, uint64]           // retried task → the last of its dependents that was looked at
-	lostParents    ordered.Map[uint64, struct{}]         // see task_lostparents.go
-	visits         ordered.Map[uint64, uint64]           // see task_cascade.go
-	deletedKeys    ordered.Map[uint64, uint64]           // see task_deleted.go
-	relistings     ordered.Map[string, *fsmpb.Relisting] // see queue_relist.go
-	sweeps         ordered.Map[uint64, *sweepRecord]
-	pushes         ordered.Map[string, *Push]
-	blobs          blobTable
+	// The tables that all subjects use. Snapshot copies them in constant time. Tasks, requests and members are immutable.
+	// Queues and clients may be changed in place by the epoch that created them.
+	epoch    uint64
+	tasks    taskTable
+	queues   ordered.Map[string, *queueRecord]
+	requests requestTable
+	clients  ordered.Map[string, *client]
+	members  ordered.Map[string, *fsmpb.SetMember]
+
+	// The state of each subject, with its own indexes.
+	admission    admissionState
+	batches      batchTable
+	blobs        blobTable
+	broadcasts   broadcastIndex
+	childTasks   childTaskState
+	dead         deadLetterTable
+	dependencies dependencyGraph
+	retention    retentionState
+	schedules    scheduleTable
+	sessions     sessionTable
+	sweeps       sweepTable
+	uniqueKeys   uniqueKeyTable
 
 	// The indexes: Restore rebuilds them. Code looks up keys in the Go maps and never ranges over
 	// them.
-	queueStates        map[string]*queueState
-	queueUsers         map[string]int // queue → sessions, schedules and staged tasks that name it
-	namedQueues        int
-	idleQueues         ordered.Set[dueName] // by since when
-	sessionStates      map[uint64]*sessionState
-	workerStates       map[string]*workerState
-	lostFences         map[string]*index.Fences      // worker → fences that it may still redeem
-	uniqueKeys         index.Hashed                  // the tasks that hold one
-	olderVersions      map[string]*index.IDSet       // unique key → tasks that have released it and could run again
-	targetLists        map[uint64]*targetList        // by broadcast
-	readyTargets       map[string]*index.Sorted      // worker → its ready targets
-	activeBroadcasts   ordered.Map[uint64, struct{}] // broadcasts whose targets ticks have to add or change
-	joinableBroadcasts index.Sorted                  // broadcasts that accept late joiners
-	clearing           ordered.Map[uint64, *sessionState]
-	makingRoom         ordered.Map[uint64, *sessionState]
-	ending             ordered.Map[uint64, *sessionState]
-	due                dueIndex // tasks, except
-	timeouts           dueIndex // the running ones
-	dueNames           ordered.Set[dueName]
-	dueQueues          [recordClasses]ordered.Set[dueName] // the same for queues, by their next record to remove
-	kept               [recordClasses]int64                // records of finished tasks over all queues
-	largeQueues        ordered.Set[dueName]                // those that may keep more than DefaultRetainAll, by how many
-	dryKeys            ordered.Set[keyTime]                // concurrency keys whose tasks wait for a token, by when there is one
-	fullKeys           ordered.Set[keyTime]                // those that have taken tokens, by when these are earned
-	dueSchedules       ordered.Set[dueName]                // schedules, by when the leader must look at them
-	scheduleTasks      map[string]*index.IDSet             // schedule → its unfinished tasks
-	heldRuns           map[string]*index.IDSet             // schedule → its tasks that wait for their turn
-	searchIndex        search.Index
-	activeSweeps       []uint64 // unfinished sweeps, by id
-
-	batchStates   map[uint64]*batchState
-	batchIDs      map[batchRequest]uint64 // request id → batch
-	batchDue      dueIndex
-	evictable     dueIndex                         // the finished ones of batchDue
-	resultsDue    dueIndex                         // of batches that hold their results
-	activeBatches ordered.Map[uint64, *batchState] // those with tasks to create or cancel
-	staged        stagedSize
-	parentRefs    map[uint64]int // parent → how many staged and deferred tasks wait for it
-
-	children       map[uint64][]uint64     // parent → tasks that wait for it, by id
-	notifying      map[uint64][]uint64     // ended parent → children not notified yet
-	dependents     map[uint64]*index.IDSet // parent → tasks that were cancelled since a parent did not succeed
-	pendingParents map[uint64]int          // waiting task → parents that have not ended
-	neededParents  map[uint64]int          // task → dependents that run only if it succeeds
-
-	fanOuts    map[fanOutKey]*fanOutState        // see task_fanout.go
-	unbalanced ordered.Map[uint64, *fanOutState] // by their first held task
-	deferred   ordered.Set[roomRequest]          // see task_deferral.go
-	reserved   map[uint64]*index.IDSet           // session → tasks; see task_kept.go
-
-	pinnedTasks   map[uint64]pins // see task_inputs.go
-	pinnedBatches map[uint64]pins
-
-	deadGroups  ordered.Map[uint64, *deadGroup]
-	groupOfDead ordered.Map[uint64, uint64] // task → group
+	queueStates map[string]*queueState
+	queueUsers  map[string]int // queue → sessions, schedules and staged tasks that name it
+	namedQueues int
+	idleQueues  ordered.Set[dueName] // by since when
+	due         dueIndex             // tasks, except
+	timeouts    dueIndex             // the running ones
+	dueNames    ordered.Set[dueName]
+	dryKeys     ordered.Set[keyTime] // concurrency keys whose tasks wait for a token, by when there is one
+	fullKeys    ordered.Set[keyTime] // those that have taken tokens, by when these are earned
+	searchIndex search.Index
 
 	loading bool // a snapshot is being read, so the indexes are incomplete
 
 	// The entry being applied.
-	budget            int     // transitions left
-	touched           int     // see Touched
-	visited, balanced int     // see Cascaded
-	commandIndex      int32   // of the command being applied
-	principal         string  // of its caller
-	caller            *Token  // its caller's; nil: he has none
-	events            []Event // the next entry reuses the memory
-	entryBuffers      entryBuffers
-	queueHeads        queueHeads // memory for startTasks
-	spareKeys         spareKeys  // memory for keyOf
-	keyExtras         record.SharedExtras
-	recentKeys        []*concurrencyKey // see keyOfTask
-	recentQueue       *queueState       // see queueNamed
-	callWork          []callWork        // see settleCalls
-	endedRuns         []endedRun        // see settleRuns
-	unhandled         unhandledCalls    // see isAbandoned
+	budget       int     // transitions left
+	touched      int     // see Touched
+	commandIndex int32   // of the command being applied
+	principal    string  // of its caller
+	caller       *Token  // its caller's; nil: he has none
+	events       []Event // the next entry reuses the memory
+	entryBuffers entryBuffers
+	queueHeads   queueHeads // memory for startTasks
+	spareKeys    spareKeys  // memory for keyOf
+	keyExtras    record.SharedExtras
+	recentKeys   []*concurrencyKey // see keyOfTask
+	recentQueue  *queueState       // see queueNamed
 }
 
 // New returns an empty table.
 func New() *Machine {
 	return &Machine{
-		level:            1,
-		epoch:            1,
-		allTokens:        new(Tokens),
-		tasks:            packed.New[Task](taskFormat{}, 1),
-		queues:           ordered.NewMap[string, *queueRecord](),
-		sessions:         ordered.NewMap[uint64, *sessionRecord](),
-		workers:          ordered.NewMap[string, *workerRecord](),
-		requests:         requestTable{Store: packed.New[request](requestFormat{}, requestPart)},
-		clients:          ordered.NewMap[string, *client](),
-		members:          ordered.NewMap[string, *fsmpb.SetMember](),
-		pushes:           ordered.NewMap[string, *Push](),
-		blobs:            newBlobTable(),
-		queueStates:      make(map[string]*queueState),
-		queueUsers:       make(map[string]int),
-		idleQueues:       newDueNames(),
-		sessionStates:    make(map[uint64]*sessionState),
-		workerStates:     make(map[string]*workerState),
-		lostFences:       make(map[string]*index.Fences),
-		olderVersions:    make(map[string]*index.IDSet),
-		targetLists:      make(map[uint64]*targetList),
-		readyTargets:     make(map[string]*index.Sorted),
-		activeBroadcasts: ordered.NewMap[uint64, struct{}](),
-		clearing:         ordered.NewMap[uint64, *sessionState](),
-		makingRoom:       ordered.NewMap[uint64, *sessionState](),
-		ending:           ordered.NewMap[uint64, *sessionState](),
-		dueNames:         newDueNames(),
-		dueQueues:        [recordClasses]ordered.Set[dueName]{newDueNames(), newDueNames(), newDueNames(), newDueNames(), newDueNames()},
-		largeQueues:      newDueNames(),
-		dryKeys:          newKeyTimes(),
-		fullKeys:         newKeyTimes(),
+		level:       1,
+		epoch:       1,
+		allTokens:   new(Tokens),
+		tasks:       packed.New[Task](taskFormat{}, 1),
+		queues:      ordered.NewMap[string, *queueRecord](),
+		requests:    requestTable{Store: packed.New[request](requestFormat{}, requestPart)},
+		clients:     ordered.NewMap[string, *client](),
+		members:     ordered.NewMap[string, *fsmpb.SetMember](),
+		queueStates: make(map[string]*queueState),
+		queueUsers:  make(map[string]int),
+		idleQueues:  newDueNames(),
+		dueNames:    newDueNames(),
+		dryKeys:     newKeyTimes(),
+		fullKeys:    newKeyTimes(),
 
-		batches:        ordered.NewMap[uint64, *batchRecord](),
-		endedParents:   ordered.NewMap[uint64, *parentEnd](),
-		batchStates:    make(map[uint64]*batchState),
-		batchIDs:       make(map[batchRequest]uint64),
-		parentRefs:     make(map[uint64]int),
-		activeBatches:  ordered.NewMap[uint64, *batchState](),
-		children:       make(map[uint64][]uint64),
-		notifying:      make(map[uint64][]uint64),
-		lostParents:    ordered.NewMap[uint64, struct{}](),
-		neededParents:  make(map[uint64]int),
-		pendingParents: make(map[uint64]int),
-		dependents:     make(map[uint64]*index.IDSet),
-		visits:         ordered.NewMap[uint64, uint64](),
-		deletedKeys:    ordered.NewMap[uint64, uint64](),
-		relistings:     ordered.NewMap[string, *fsmpb.Relisting](),
-		reserved:       make(map[uint64]*index.IDSet),
-		fanOuts:        make(map[fanOutKey]*fanOutState),
-		unbalanced:     ordered.NewMap[uint64, *fanOutState](),
-		growth:         growth{ceilings: ordered.NewMap[string, int64](), holds: ordered.NewMap[string, []string]()},
-		deferred:       ordered.NewSet(roomRequest.before),
-		pinnedTasks:    make(map[uint64]pins),
-		pinnedBatches:  make(map[uint64]pins),
-		deadGroups:     ordered.NewMap[uint64, *deadGroup](),
-		groupOfDead:    ordered.NewMap[uint64, uint64](),
-		retriedParents: ordered.NewMap[uint64, uint64](),
-		schedules:      ordered.NewMap[string, *Schedule](),
-		dueSchedules:   newDueNames(),
-		scheduleTasks:  make(map[string]*index.IDSet),
-		heldRuns:       make(map[string]*index.IDSet),
-		searchIndex:    search.NewIndex(),
-		sweeps:         ordered.NewMap[uint64, *sweepRecord](),
+		searchIndex: search.NewIndex(),
+
+		admission:    newAdmissionState(),
+		batches:      newBatchTable(),
+		blobs:        newBlobTable(),
+		broadcasts:   newBroadcastIndex(),
+		childTasks:   newChildTaskState(),
+		dead:         newDeadLetterTable(),
+		dependencies: newDependencyGraph(),
+		retention:    newRetentionState(),
+		schedules:    newScheduleTable(),
+		sessions:     newSessionTable(),
+		sweeps:       newSweepTable(),
+		uniqueKeys:   newUniqueKeyTable(),
 	}
 }
 
@@ -238,7 +144,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	m.entryBuffers.reset()
 	m.budget = MaxTransitions
 	accesses := m.tasks.Accesses()
-	m.visited, m.balanced = 0, 0
+	m.childTasks.visited, m.childTasks.balanced = 0, 0
 	stale := len(m.events)
 	m.events = slices.Grow(m.events[:0], expectedEvents(e))
 	if m.fullKeys.Len() > 0 {
@@ -251,10 +157,10 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 		a.Results[i] = m.command(c)
 		m.settle()
 		if m.blobs.used > 0 {
-			m.settleBlobs(a.Results[i].Outcome)
+			m.blobs.endCommand(a.Results[i].Outcome, m.now)
 		}
 	}
-	if m.activeBroadcasts.Len() > 0 {
+	if m.broadcasts.active.Len() > 0 {
 		m.advanceBroadcasts()
 		m.settle()
 	}
@@ -271,7 +177,9 @@ func (m *Machine) Touched() int { return m.touched }
 
 // Cascaded returns how far the last entry has taken cascades: the children that it has visited, and those that it has
 // given a place in their fan-out or taken one from.
-func (m *Machine) Cascaded() (visits, places int) { return m.visited, m.balanced }
+func (m *Machine) Cascaded() (visits, places int) {
+	return m.childTasks.visited, m.childTasks.balanced
+}
 
 // spend charges the entry's budget for work that is free below level 5.
 func (m *Machine) spend(transitions int) {
@@ -283,7 +191,7 @@ func (m *Machine) spend(transitions int) {
 // settle passes the last changes on to called tasks, callers, dependents and schedules. What exceeds the
 // budget is left to ticks.
 func (m *Machine) settle() {
-	for len(m.callWork)+len(m.endedRuns) > 0 || m.endedParents.Len()+m.unbalanced.Len() > 0 && m.budget > 0 {
+	for len(m.childTasks.work)+len(m.schedules.endedRuns) > 0 || m.dependencies.endedParents.Len()+m.childTasks.unbalanced.Len() > 0 && m.budget > 0 {
 		m.settleCalls()
 		m.balanceFanOuts()
 		m.notifyChildren()

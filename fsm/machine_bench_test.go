@@ -266,7 +266,7 @@ func BenchmarkShapes(b *testing.B) {
 				}
 				apply(completeCmd("w", items...))
 			}
-			for w.m.trimmed == 0 {
+			for w.m.retention.trimmed == 0 {
 				round()
 			}
 			spent = 0

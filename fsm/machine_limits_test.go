@@ -200,7 +200,7 @@ func TestRetiredBootsAreBounded(t *testing.T) {
 			t.Fatalf("boot %d: %v", i, r.Outcome)
 		}
 	}
-	if n := len(w.m.workerStates["w"].rec.retired); n != MaxRetiredBoots {
+	if n := len(w.m.sessions.workerStates["w"].rec.retired); n != MaxRetiredBoots {
 		t.Errorf("%d boots are kept", n)
 	}
 	if r := w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "b1", Takeover: true})); r.Outcome != BootReplaced {
@@ -213,16 +213,16 @@ func TestWorkersAreForgotten(t *testing.T) {
 	w := newTable(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a"}))
 	w.advance(48 * Hour)
-	if w.m.workers.Len() != 1 {
+	if w.m.sessions.workers.Len() != 1 {
 		t.Fatal("forgotten while it has a session")
 	}
 	w.do(closeCmd(1))
 	w.advance(KeepWorker - 1)
-	if w.m.workers.Len() != 1 {
+	if w.m.sessions.workers.Len() != 1 {
 		t.Fatal("forgotten early")
 	}
 	w.advance(1)
-	if w.m.workers.Len() != 0 || w.m.NextDue() != 0 {
+	if w.m.sessions.workers.Len() != 0 || w.m.NextDue() != 0 {
 		t.Fatal("not forgotten")
 	}
 }

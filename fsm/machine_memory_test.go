@@ -70,7 +70,7 @@ func TestBatchMemory(t *testing.T) {
 	fill := func() int64 {
 		b := w.stageMany(tasks, func(int) *fsmpb.TaskSpec { return &fsmpb.TaskSpec{Queue: "q", Payload: make([]byte, payload)} })
 		w.apply(commitCmd(b, tasks, 1))
-		for w.m.batchStates[b].rec.created < tasks {
+		for w.m.batches.states[b].rec.created < tasks {
 			w.apply(tickCmd())
 		}
 		w.log = nil

@@ -18,7 +18,7 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 		kept = max(m.budget-int(min(c.GetMost(), MaxTransitions)), 0)
 	}
 	m.budget -= kept
-	m.shortage, m.growth.headroom = HoldReason(c.GetShortage()), c.GetHeadroom()
+	m.admission.shortage, m.admission.growth.headroom = HoldReason(c.GetShortage()), c.GetHeadroom()
 	m.expireTokens() // whatever is left of the budget
 	for left := -1; m.budget > 0 && m.budget != left; {
 		if due := m.NextDueSparing(spareBefore); due == 0 || due > m.now {
@@ -38,7 +38,7 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 // the tasks, whose timers they would delay, and before retention, which must not overtake a relisting.
 func (m *Machine) tickOnce(spareBefore int64) {
 	for m.budget > 0 {
-		_, s, ok := m.ending.Min()
+		_, s, ok := m.sessions.ending.Min()
 		if !ok {
 			break
 		}
@@ -77,19 +77,19 @@ func (m *Machine) tickOnce(spareBefore int64) {
 	m.dropIdleQueues()
 	m.releaseDueResults()
 	for m.budget > 0 {
-		it, ok := m.batchDue.First()
+		it, ok := m.batches.due.First()
 		if !ok || it.At > m.now {
 			break
 		}
 		m.budget--
-		m.dropBatch(m.batchStates[it.ID])
+		m.dropBatch(m.batches.states[it.ID])
 	}
 }
 
 // continueUnfinished continues what exceeded the budget of earlier entries.
 func (m *Machine) continueUnfinished() {
 	for m.budget > 0 {
-		_, b, ok := m.activeBatches.Min()
+		_, b, ok := m.batches.active.Min()
 		if !ok {
 			break
 		}
@@ -103,11 +103,11 @@ func (m *Machine) continueUnfinished() {
 
 // HasUnfinished reports whether earlier entries have left something unfinished.
 func (m *Machine) HasUnfinished() bool {
-	return m.ending.Len() > 0 || m.activeBroadcasts.Len() > 0 || m.activeBatches.Len() > 0 || m.endedParents.Len() > 0 || m.retriedParents.Len() > 0 || len(m.deadRetries)+len(m.activeSweeps) > 0 ||
-		m.visits.Len()+m.unbalanced.Len()+m.relistings.Len() > 0 || m.roomReview != nil || m.oldCallers != 0
+	return m.admission.hasWork() || m.batches.hasWork() || m.broadcasts.hasWork() || m.childTasks.hasWork() ||
+		m.dead.hasWork() || m.dependencies.hasWork() || m.retention.hasWork() || m.sessions.hasWork() || m.sweeps.hasWork()
 }
 
-// NextFromProto returns the task that is due next; timeouts up to spareBefore do not count.
+// nextTask returns the task that is due next; timeouts up to spareBefore do not count.
 func (m *Machine) nextTask(spareBefore int64) (index.Key, bool) {
 	next, ok := m.due.First()
 	it, runs := m.timeouts.after(spareBefore)
@@ -200,21 +200,10 @@ func (m *Machine) NextDueSparing(before int64) int64 {
 	if it, ok := m.dryKeys.Min(); ok && (next == 0 || it.at < next) {
 		next = it.at
 	}
-	if it, ok := m.batchDue.First(); ok && (next == 0 || it.At < next) {
-		next = it.At
-	}
-	if it, ok := m.resultsDue.First(); ok {
-		next = base.Earliest(next, it.At)
-	}
-	if it, ok := m.blobs.unowned.First(); ok {
-		next = base.Earliest(next, it.At)
-	}
-	if at := m.allTokens.NextExpiry(); at != 0 && (next == 0 || at < next) {
-		next = at
-	}
-	if at := m.nextIdleDue(); at != 0 && (next == 0 || at < next) {
-		next = at
-	}
+	next = base.Earliest(next, m.batches.nextDeadline())
+	next = base.Earliest(next, m.blobs.nextDeadline())
+	next = base.Earliest(next, m.allTokens.NextExpiry())
+	next = base.Earliest(next, m.nextIdleDue())
 	if next == 0 {
 		return 0
 	}

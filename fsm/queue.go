@@ -91,7 +91,7 @@ type queueState struct {
 	left       map[waitingKey]struct{} // keys with a turn, but without waiting tasks
 
 	unrestricted  pool             // ready tasks that require no labels and no amounts
-	pools         map[string]*pool // those that do, by Task.poolKey
+	pools         map[string]*pool // those that do, by poolKey
 	avoidingPools int
 	poolsByLabel  map[string][]*pool
 	keys          map[string]*concurrencyKey
@@ -111,7 +111,7 @@ type queueState struct {
 	counts            [Cancelled + 1]int64
 	deferred          int64         // tasks of batches without records yet; see batch_stage.go
 	ids               index.IDSet   // of all its tasks
-	largeCount        int64         // its key in Machine.largeQueues; 0: not there
+	largeCount        int64         // its key in retentionState.largeQueues; 0: not there
 	runningBroadcasts int64         // broadcasts and their targets that run
 	targets           queueLength   // unfinished targets of broadcasts
 	called            []queueLength // unfinished child tasks, by depth from 1
@@ -138,7 +138,7 @@ func (q *queueState) applySettings() {
 
 // room returns how many tasks may start now by the queue's own limits.
 func (m *Machine) room(q *queueState) int {
-	if q.rec.paused || m.heldForGrowth(q) {
+	if q.rec.paused || m.admission.heldForGrowth(q) {
 		return 0
 	}
 	room := q.maxRunning
@@ -161,8 +161,8 @@ func (m *Machine) heldBy(q *queueState) HoldReason {
 	switch {
 	case q.rec.paused:
 		return HeldByPause
-	case m.heldForGrowth(q):
-		return m.shortage
+	case m.admission.heldForGrowth(q):
+		return m.admission.shortage
 	case q.running() >= q.maxRunning:
 		return HeldByConcurrency
 	case q.rate.every != 0 && m.tokens(q) == 0:

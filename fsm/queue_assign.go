@@ -5,7 +5,7 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 // assign gives tasks to a session: the state machine alone chooses which (S9). Targets of
 // broadcasts come first and take none of the session's ordinary slots.
 func (m *Machine) assign(c *fsmpb.Assign) Result {
-	s := m.sessionStates[c.GetSession()]
+	s := m.sessions.states[c.GetSession()]
 	if s == nil || s.rec.Ending != CauseNone {
 		return Result{Outcome: NoSession}
 	}
@@ -65,7 +65,7 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 	}
 	clear(heads.all)
 	if len(got) > 0 {
-		m.editSession(s).AssignedTotal += uint64(len(got))
+		m.sessions.edit(s).AssignedTotal += uint64(len(got))
 	}
 	return got
 }
@@ -82,11 +82,11 @@ func (m *Machine) choose(s *sessionState, heads []queueHead) candidate {
 	best, solo, soloWaits, makeRoom := m.candidates(s, heads)
 	m.setMakesRoom(s, makeRoom)
 	if !soloWaits {
-		m.setClearing(s, false)
+		m.sessions.setClearing(s, false)
 		return best
 	}
 	if s.held.Len() == 0 {
-		m.setClearing(s, false)
+		m.sessions.setClearing(s, false)
 		if m.startsBefore(s, solo, best) {
 			return solo
 		}
@@ -95,8 +95,8 @@ func (m *Machine) choose(s *sessionState, heads []queueHead) candidate {
 	if s.rec.Clearing {
 		return candidate{}
 	}
-	if m.startsBefore(s, solo, best) && !m.alreadyClearing(solo.queue) {
-		m.setClearing(s, true)
+	if m.startsBefore(s, solo, best) && !m.sessions.alreadyClearing(solo.queue) {
+		m.sessions.setClearing(s, true)
 		return candidate{}
 	}
 	return best

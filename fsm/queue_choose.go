@@ -217,23 +217,11 @@ func (m *Machine) chargeStart(s *sessionState, c candidate, t *Task) {
 		m.takeToken(c.queue)
 	}
 	if s.weighted {
-		rec := m.editSession(s)
+		rec := m.sessions.edit(s)
 		at := rec.turnOf(c.index)
 		rec.servedAll = at
 		rec.served[c.index] = at + stride/uint64(min(rec.Queues[c.index].Weight, stride))
 	}
-}
-
-// alreadyClearing reports whether a session that serves the queue is being cleared already.
-func (m *Machine) alreadyClearing(q *queueState) bool {
-	found := false
-	m.clearing.Scan(func(_ uint64, s *sessionState) bool {
-		for _, served := range s.rec.Queues {
-			found = found || served.Queue == q.rec.name
-		}
-		return !found
-	})
-	return found
 }
 
 // Demand returns what a queue could start now in sessions with this ability, and how many unfinished
@@ -272,7 +260,7 @@ func (q *queueState) notRunnable(a *Ability) int64 {
 // clear the session for a task that runs alone, or to begin or end making room for a large one. It is
 // positive exactly when an Assign would change something.
 func (m *Machine) Assignable(session uint64, limit int) int {
-	s := m.sessionStates[session]
+	s := m.sessions.states[session]
 	if s == nil {
 		return 0
 	}
@@ -289,7 +277,7 @@ func (m *Machine) Assignable(session uint64, limit int) int {
 	case s.held.Len() == 0:
 	case s.rec.Clearing:
 		return least
-	case m.startsBefore(s, solo, best) && !m.alreadyClearing(solo.queue):
+	case m.startsBefore(s, solo, best) && !m.sessions.alreadyClearing(solo.queue):
 		return 1
 	}
 	if best.queue == nil {

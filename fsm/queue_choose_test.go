@@ -38,7 +38,7 @@ type waitingTenant struct {
 // alone, nor for large ones that have waited for long, nor what the end of a batch brings: then it
 // says so.
 func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
-	s := m.sessionStates[id]
+	s := m.sessions.states[id]
 	if s == nil || s.rec.Draining || s.drained || s.rec.Ending != CauseNone {
 		return nil, true
 	}
@@ -65,7 +65,7 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 		switch {
 		case t.State == Ready && len(t.Needs()) > 0 && t.EligibleAt <= m.now-ClearAfter && c.seat(t) >= 0:
 			return nil, false // tasks that need less may be held back for it
-		case t.State == Ready && len(t.Needs()) > 0 && m.atLevel(feature.Reservations) && m.makingRoom.Len() > 0:
+		case t.State == Ready && len(t.Needs()) > 0 && m.atLevel(feature.Reservations) && m.sessions.makingRoom.Len() > 0:
 			return nil, false // a reservation may have passed to it
 		case t.Target() != nil && t.State == Ready && t.Target().Until <= m.now:
 			return nil, false // with it its broadcast may end, and with that a batch
@@ -78,7 +78,7 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 			return nil, true
 		case t.HeldBySession():
 			c.runs(t)
-		case t.State == Ready && (t.Extras != nil && t.Extras.Batch != 0 || m.sweptBy(t.ID) != 0) && (m.inCancelledBatch(t) || m.sweptBy(t.ID) != 0 || t.Expiry() != 0 && t.Expiry() <= m.now):
+		case t.State == Ready && (t.Extras != nil && t.Extras.Batch != 0 || m.sweeps.cancelling(t.ID) != 0) && (m.batches.isCancelling(t) || m.sweeps.cancelling(t.ID) != 0 || t.Expiry() != 0 && t.Expiry() <= m.now):
 			return nil, false // its end may be its batch's, with which others are submitted
 		case t.State == Ready && t.Crashes >= SoloAfterCrashes && c.seat(t) >= 0:
 			return nil, false

@@ -100,14 +100,14 @@ func (m *Machine) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) uint64 {
 
 // DeadLossOfRetention returns how many dead letters retention deletes after a SetRetention.
 func (m *Machine) DeadLossOfRetention(c *fsmpb.SetRetention) uint64 {
-	return m.lossOverAll([2]uint64{}, cmp.Or(c.GetCount(), m.defaultRetainCount()), nil)
+	return m.lossOverAll([2]uint64{}, cmp.Or(c.GetCount(), m.retention.defaultMaxCount()), nil)
 }
 
 // lossOverAll adds the effect of the limit over all queues to the loss of one queue, which may be nil. The
 // records of other queues with paused retention count towards that limit, and stay.
 func (m *Machine) lossOverAll(ofQueue [2]uint64, limit uint64, changed *queueState) (lost uint64) {
 	for i, class := range [...]recordClass{deadLetter, deadDependent} {
-		all, paused := uint64(m.kept[class]), uint64(0)
+		all, paused := uint64(m.retention.counts[class]), uint64(0)
 		m.queues.Scan(func(name string, rec *queueRecord) bool {
 			if rec.retentionPaused && m.queueStates[name] != changed {
 				paused += uint64(m.queueStates[name].kept[class].count)

@@ -23,7 +23,7 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 		return Result{Outcome: NoQueue}
 	}
 	unfinished, schedules := uint64(q.unfinished())+m.stagedFor(name), uint64(0)
-	m.schedules.Scan(func(_ string, s *Schedule) bool {
+	m.schedules.records.Scan(func(_ string, s *Schedule) bool {
 		if queueName(s.Task.GetQueue()) == name {
 			schedules++
 		}
@@ -50,7 +50,7 @@ func (m *Machine) finishDeletion(q *queueState) {
 	switch {
 	case q.unfinished() > 0 || m.stagedFor(q.rec.name) > 0:
 		m.editQueue(q).deleting = false
-		m.setTrimDue(q)
+		m.retention.indexQueue(q)
 		m.updateIdle(q)
 	case q.records() == 0:
 		m.dropQueue(q)
@@ -72,7 +72,7 @@ func (m *Machine) stagedFor(name string) (n uint64) {
 	if m.queueUsers[name] == 0 {
 		return 0
 	}
-	m.batches.Scan(func(_ uint64, b *batchRecord) bool {
+	m.batches.records.Scan(func(_ uint64, b *batchRecord) bool {
 		for _, c := range b.chunks {
 			for _, spec := range c.tasks {
 				if b.committedAt == 0 && queueName(spec.GetQueue()) == name {

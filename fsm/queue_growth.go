@@ -32,7 +32,7 @@ func (m *Machine) queueSize(name string) int64 {
 }
 
 func (m *Machine) aboveCeiling(queue string) bool {
-	ceiling, _ := m.growth.ceilings.Get(queue)
+	ceiling, _ := m.admission.growth.ceilings.Get(queue)
 	return m.queueSize(queue) > ceiling
 }
 
@@ -49,10 +49,10 @@ func eachWithCallbacks(specs []*fsmpb.TaskSpec, do func(*fsmpb.TaskSpec)) {
 // queue above its ceiling. They do if they take more room than the task has freed, or if they leave a queue that
 // has grown: otherwise a chain could multiply in one queue and pile up in the next.
 func (m *Machine) limitGrowth(t *Task, next []*fsmpb.TaskSpec) {
-	if m.shortage == NotHeld {
+	if m.admission.shortage == NotHeld {
 		return
 	}
-	g, gain := &m.growth, -recordSize-len(t.Payload)
+	g, gain := &m.admission.growth, -recordSize-len(t.Payload)
 	eachWithCallbacks(next, func(s *fsmpb.TaskSpec) { gain += recordSize + len(s.GetPayload()) })
 	_, hasGrown := g.ceilings.Get(t.Queue)
 	eachWithCallbacks(next, func(s *fsmpb.TaskSpec) {
@@ -68,22 +68,14 @@ func (m *Machine) limitGrowth(t *Task, next []*fsmpb.TaskSpec) {
 	})
 }
 
-func (m *Machine) heldForGrowth(q *queueState) bool {
-	if m.shortage == NotHeld {
-		return false
-	}
-	_, held := m.growth.holds.Get(q.rec.name)
-	return held
-}
-
 // endedHolds returns the held queues that may start tasks again.
 func (m *Machine) endedHolds() []string {
-	if m.growth.holds.Len() == 0 {
+	if m.admission.growth.holds.Len() == 0 {
 		return nil
 	}
 	var queues []string
-	for queue, grown := range m.growth.holds.Scan {
-		if m.shortage == NotHeld || !slices.ContainsFunc(grown, m.aboveCeiling) {
+	for queue, grown := range m.admission.growth.holds.Scan {
+		if m.admission.shortage == NotHeld || !slices.ContainsFunc(grown, m.aboveCeiling) {
 			queues = append(queues, queue)
 		}
 	}
@@ -93,32 +85,12 @@ func (m *Machine) endedHolds() []string {
 // releaseHolds is the end of every tick.
 func (m *Machine) releaseHolds() {
 	for _, name := range m.endedHolds() {
-		m.growth.holds.Delete(name)
+		m.admission.growth.holds.Delete(name)
 		if m.queueStates[name] != nil {
 			m.emit(Event{Kind: QueueOpened, Name: name})
 		}
 	}
-	if m.shortage == NotHeld {
-		m.growth.ceilings.Clear()
-	}
-}
-
-func (g *growth) record() (ceilings []*fsmpb.QueueCeiling, holds []*fsmpb.QueueHold) {
-	for queue, size := range g.ceilings.Scan {
-		ceilings = append(ceilings, &fsmpb.QueueCeiling{Queue: queue, Size: size})
-	}
-	for queue, grown := range g.holds.Scan {
-		holds = append(holds, &fsmpb.QueueHold{Queue: queue, Feeds: grown})
-	}
-	return ceilings, holds
-}
-
-func (g *growth) load(r *fsmpb.Meta) {
-	g.headroom = r.Headroom
-	for _, c := range r.Ceilings {
-		g.ceilings.Set(c.Queue, c.Size)
-	}
-	for _, h := range r.Holds {
-		g.holds.Set(h.Queue, h.Feeds)
+	if m.admission.shortage == NotHeld {
+		m.admission.growth.ceilings.Clear()
 	}
 }

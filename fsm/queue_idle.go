@@ -113,11 +113,11 @@ func (m *Machine) dropQueue(q *queueState) {
 	}
 	name, rec := q.rec.name, q.rec
 	if m.queueUsers[name] > 0 {
-		m.forgetCachedQueue(q)
+		m.sessions.forgetCachedQueue(q)
 	}
 	m.setNameDue(dueToken, name, rec.rateDry, 0)
 	for class := range recordClasses {
-		m.setClassDue(q, class, 0)
+		m.retention.setClassDue(q, class, 0)
 	}
 	q.clearRounds()
 	m.changeKeyRate(q, rate{})
@@ -130,17 +130,6 @@ func (m *Machine) dropQueue(q *queueState) {
 	delete(m.queueStates, name)
 	m.recentQueue = nil
 	m.emit(Event{Kind: QueueRemoved, Name: name})
-}
-
-// forgetCachedQueue removes a queue from the sessions that serve it: the next one of that name is
-// another one.
-func (m *Machine) forgetCachedQueue(q *queueState) {
-	m.sessions.Scan(func(id uint64, _ *sessionRecord) bool {
-		if s := m.sessionStates[id]; slices.Contains(s.queues, q) {
-			s.queues[slices.Index(s.queues, q)] = nil
-		}
-		return true
-	})
 }
 
 // hasRoomForQueues reports whether n more queues can be added. Idle ones make room, the one that

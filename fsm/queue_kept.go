@@ -32,7 +32,7 @@ type keptRecords struct {
 	order index.Sorted // those that retention may remove, in the order in which it does
 	count int64
 	bytes int64
-	dueAt int64 // the queue's time in Machine.dueQueues; 0: not there
+	dueAt int64 // the queue's time in retentionState.dueQueues; 0: not there
 }
 
 // classOf returns the class of a task's record. Targets are removed with their broadcast, so they
@@ -47,7 +47,7 @@ func (m *Machine) classOf(t *Task) recordClass {
 	if !t.State.Terminal() {
 		return ordinaryRecord
 	}
-	switch pin := m.pinOf(t); {
+	switch pin := m.retention.pinOf(t); {
 	case pin == firmPin, m.blocksKey(t):
 		return neededRecord
 	case t.State == Dead:
@@ -67,7 +67,7 @@ func (q *queueState) keptKey(class recordClass, t *Task) index.Key {
 	case class == ordinaryRecord:
 	case class == neededRecord:
 		return index.Key{ID: t.ID}
-	case q.m.awaitsRetry(class, t):
+	case q.m.retention.awaitsRetry(class, t):
 		retain = whileNeeded
 	case class != retryInput:
 		return index.Key{At: q.deadLimitsFor(t).expiry(t), ID: t.ID}
@@ -75,12 +75,6 @@ func (q *queueState) keptKey(class recordClass, t *Task) index.Key {
 		retain = max(retain, q.deadLimitsFor(t).age)
 	}
 	return index.Key{At: base.AddTime(t.FinishedAt, retain), ID: t.ID}
-}
-
-// awaitsRetry reports whether a record has no age limit while the task that needs it can be retried: it is
-// that task's input, or a called task that the retry would resume.
-func (m *Machine) awaitsRetry(class recordClass, t *Task) bool {
-	return class == retryInput && t.State == Succeeded || t.IsChild() && m.pinOf(t) == loosePin
 }
 
 // whileNeeded is the age at which something expires that a retry needs. In effect only a limit on its number or
@@ -94,7 +88,7 @@ func (m *Machine) KeptUntil(t *Task) int64 {
 		return 0
 	}
 	q, class := m.queueStates[t.Queue], m.classOf(t)
-	if q.rec.retentionPaused || m.awaitsRetry(class, t) {
+	if q.rec.retentionPaused || m.retention.awaitsRetry(class, t) {
 		return 0
 	}
 	return q.keptKey(class, t).At
@@ -125,7 +119,7 @@ func (m *Machine) rekeep(q *queueState, t *Task, from, to recordClass) {
 	if from != to && t.Broadcast() != nil {
 		m.moveTargets(q, t, from, to)
 	}
-	m.setTrimDue(q)
+	m.retention.indexQueue(q)
 }
 
 // moveTargets moves the finished targets of a broadcast to another list.
@@ -142,7 +136,7 @@ func (m *Machine) keep(q *queueState, class recordClass, t *Task) {
 		return
 	}
 	k := &q.kept[class]
-	m.kept[class]++
+	m.retention.counts[class]++
 	k.count++
 	k.bytes += t.RetainedBytes()
 	if trimmable(t) {
@@ -159,7 +153,7 @@ func (m *Machine) unkeep(q *queueState, class recordClass, t *Task) {
 		return
 	}
 	k := &q.kept[class]
-	m.kept[class]--
+	m.retention.counts[class]--
 	k.count--
 	k.bytes -= t.RetainedBytes()
 	if trimmable(t) {
@@ -201,7 +195,7 @@ func (m *Machine) raiseDeadLimits(was uint16) {
 		if deadLimitsOf(rec.settings, was).age != q.deadLimits().age {
 			m.reorderDeadLetters(q)
 		}
-		m.setTrimDue(q)
+		m.retention.indexQueue(q)
 		return true
 	})
 }

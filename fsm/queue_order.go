@@ -157,7 +157,7 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 		return
 	}
 	if from == Unordered {
-		m.reviewRoom()
+		m.admission.beginReview()
 	}
 	q.countFirsts(-1)
 	for _, k := range q.keys { // order-free: each by itself

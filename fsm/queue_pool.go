@@ -42,7 +42,7 @@ type readyList struct {
 	merged       *index.Sorted // where the first of each priority is, too; nil: the pool has no other class
 }
 
-// ConcurrencyKey is a key in use: by a task that is ready or running, or in its line.
+// concurrencyKey is a key in use: by a task that is ready or running, or in its line.
 type concurrencyKey struct {
 	name    string
 	queue   *queueState // nil: it was dropped

@@ -4,8 +4,6 @@ import (
 	"math"
 	"strconv"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -23,35 +21,20 @@ func relistingKey(batch uint64, queue string) string {
 	return strconv.FormatUint(batch, 10) + "/" + queue
 }
 
-// listedBy returns the value of a batch or a queue by which one of its records is listed.
-func (m *Machine) listedBy(batch uint64, queue string, id uint64, present int64) int64 {
-	if m.relistings.Len() == 0 {
-		return present
-	}
-	switch r, ok := m.relistings.Get(relistingKey(batch, queue)); {
-	case !ok:
-		return present
-	case id <= r.Next:
-		return r.Old
-	default:
-		return r.New
-	}
-}
-
 // deadLimitsFor returns the limits by which a record is listed.
 func (q *queueState) deadLimitsFor(t *Task) deadLimits {
 	l := q.deadLimits()
-	l.age = q.m.listedBy(0, q.rec.name, t.ID, l.age)
+	l.age = q.m.retention.listedBy(0, q.rec.name, t.ID, l.age)
 	return l
 }
 
 // relist follows a change of a value. r.New is the value before, as if a pass for that one had just ended.
 func (m *Machine) relist(r *fsmpb.Relisting) {
 	key := relistingKey(r.Batch, r.Queue)
-	if _, busy := m.relistings.Get(key); busy {
+	if _, busy := m.retention.relistings.Get(key); busy {
 		return
 	}
-	m.relistings.Set(key, r)
+	m.retention.relistings.Set(key, r)
 	if m.loading || !m.atLevel(feature.Cascades) {
 		m.advanceRelisting(r, math.MinInt)
 	} else {
@@ -61,8 +44,8 @@ func (m *Machine) relist(r *fsmpb.Relisting) {
 
 // continueRelistings continues relistings within the entry's budget.
 func (m *Machine) continueRelistings() {
-	for m.budget > 0 && m.relistings.Len() > 0 {
-		_, r, _ := m.relistings.Min()
+	for m.budget > 0 && m.retention.relistings.Len() > 0 {
+		_, r, _ := m.retention.relistings.Min()
 		m.advanceRelisting(r, 0)
 	}
 }
@@ -71,7 +54,7 @@ func (m *Machine) continueRelistings() {
 func (m *Machine) advanceRelisting(r *fsmpb.Relisting, floor int) {
 	present, states := r.New, []uint32{uint32(Dead), uint32(Cancelled)}
 	if r.Batch != 0 {
-		present, states = int64(m.pinnedBatches[r.Batch].strongest()), append(states, uint32(Succeeded))
+		present, states = int64(m.retention.pinnedBatches[r.Batch].strongest()), append(states, uint32(Succeeded))
 	} else if q := m.queueStates[r.Queue]; q != nil {
 		present, r.Last = q.deadLimits().age, m.lastTask
 	}
@@ -88,7 +71,7 @@ func (m *Machine) advanceRelisting(r *fsmpb.Relisting, floor int) {
 		}
 		r.Next = 0
 	}
-	m.relistings.Delete(relistingKey(r.Batch, r.Queue))
+	m.retention.relistings.Delete(relistingKey(r.Batch, r.Queue))
 }
 
 // relistRecord makes a change on which the place of a finished task's record depends.
@@ -103,12 +86,4 @@ func (m *Machine) relistRecord(id uint64, change func()) {
 	m.unkeep(q, from, t)
 	change()
 	m.rekeep(q, t, from, m.classOf(t))
-}
-
-func (m *Machine) copyRelistings() []*fsmpb.Relisting {
-	all := m.relistings.Values()
-	for i, r := range all {
-		all[i] = proto.CloneOf(r)
-	}
-	return all
 }

@@ -17,7 +17,7 @@ func (m *Machine) setRetention(c *fsmpb.SetRetention) Result {
 	if c != nil && c.BlobBytes != nil {
 		m.blobs.limit = *c.BlobBytes
 	} else {
-		m.retainCount = c.GetCount()
+		m.retention.maxCount = c.GetCount()
 	}
 	return Result{Outcome: Accepted, Count: m.RetainCount()}
 }
@@ -25,23 +25,15 @@ func (m *Machine) setRetention(c *fsmpb.SetRetention) Result {
 // RetainCount returns how many records of ended tasks are kept over all queues. Unless somebody has
 // set that, the queue that may keep the most can do so.
 func (m *Machine) RetainCount() uint64 {
-	if m.retainCount != 0 {
-		return m.retainCount
+	if m.retention.maxCount != 0 {
+		return m.retention.maxCount
 	}
-	return m.defaultRetainCount()
-}
-
-func (m *Machine) defaultRetainCount() uint64 {
-	most := uint64(DefaultRetainAll)
-	if it, ok := m.largeQueues.Max(); ok {
-		most = max(most, uint64(it.at))
-	}
-	return most
+	return m.retention.defaultMaxCount()
 }
 
 // EndedTasks returns how many records of ended tasks the table has.
 func (m *Machine) EndedTasks() (n int) {
-	for _, kept := range m.kept {
+	for _, kept := range m.retention.counts {
 		n += int(kept)
 	}
 	return n
@@ -50,40 +42,22 @@ func (m *Machine) EndedTasks() (n int) {
 // keepsTooMany reports whether there are more records of a class than are kept over all queues, and
 // one that can be removed.
 func (m *Machine) keepsTooMany(class recordClass) bool {
-	return m.kept[class] > 0 && uint64(m.kept[class]) > m.RetainCount() &&
-		m.atLevel(feature.ClusterRetention) && class != neededRecord && m.dueQueues[class].Len() > 0
+	return m.retention.counts[class] > 0 && uint64(m.retention.counts[class]) > m.RetainCount() &&
+		m.atLevel(feature.ClusterRetention) && class != neededRecord && m.retention.dueQueues[class].Len() > 0
 }
 
 // trimAll removes at most n records above what is kept over all queues, and returns how many.
 func (m *Machine) trimAll(n int) (removed int) {
 	for class := range recordClasses {
 		for ; removed < n && m.keepsTooMany(class); removed++ {
-			it, _ := m.dueQueues[class].Min()
+			it, _ := m.retention.dueQueues[class].Min()
 			q := m.queueNamed(it.name)
 			if q.kept[class].order.Len() == 0 { // a tick is to delete the queue
 				break
 			}
 			m.trim(q, class)
-			m.setTrimDue(q)
+			m.retention.indexQueue(q)
 		}
 	}
 	return removed
-}
-
-// noteRetainCount notes whether a queue may keep more than all queues do by default.
-func (m *Machine) noteRetainCount(q *queueState) {
-	now := int64(0)
-	if n := min(max(q.rec.settings.GetRetainCount(), q.rec.settings.GetRetainDeadCount()), 1<<63-1); n > DefaultRetainAll {
-		now = int64(n)
-	}
-	if now == q.largeCount {
-		return
-	}
-	if q.largeCount != 0 {
-		m.largeQueues.Delete(dueName{at: q.largeCount, name: q.rec.name})
-	}
-	if now != 0 {
-		m.largeQueues.Set(dueName{at: now, name: q.rec.name})
-	}
-	q.largeCount = now
 }

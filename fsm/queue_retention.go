@@ -13,8 +13,8 @@ const trimsPerFinish = 4
 
 // retain removes records above the limits of the queue and of all queues, oldest first.
 func (m *Machine) retain(q *queueState) {
-	if m.relistings.Len() > 0 { // a record that is needed may still be in a list of those that are not
-		m.setTrimDue(q)
+	if m.retention.relistings.Len() > 0 { // a record that is needed may still be in a list of those that are not
+		m.retention.indexQueue(q)
 		return
 	}
 	for class := range recordClasses {
@@ -22,7 +22,7 @@ func (m *Machine) retain(q *queueState) {
 			m.trim(q, class)
 		}
 	}
-	m.setTrimDue(q)
+	m.retention.indexQueue(q)
 	m.trimAll(trimsPerFinish)
 }
 
@@ -34,7 +34,7 @@ func (m *Machine) trimDue(q *queueState) {
 	for again := true; again; {
 		again = m.trimLists(q) && q.rec.deleting
 	}
-	m.setTrimDue(q)
+	m.retention.indexQueue(q)
 	if q.rec.deleting && !q.hasTrimmable() {
 		m.finishDeletion(q)
 	}
@@ -120,7 +120,7 @@ func (q *queueState) trimReason(class recordClass) TrimReason {
 
 // discard drops the record of an ended task, and counts it as trimmed.
 func (m *Machine) discard(q *queueState, t *Task, why TrimReason) {
-	m.trimmed++
+	m.retention.trimmed++
 	rec := m.editQueue(q)
 	rec.trimmed++
 	m.countUnnamed(q, 0, 1)
@@ -129,7 +129,7 @@ func (m *Machine) discard(q *queueState, t *Task, why TrimReason) {
 	}
 	m.drop(q, t)
 	if !t.Extras.Plain() {
-		m.discardBlobs(t, why)
+		m.blobs.taskRemoved(t, why)
 	}
 	if why == TrimDeleted {
 		m.recordDeleted(t)
@@ -164,21 +164,6 @@ func (q *queueState) trimAt(class recordClass) int64 {
 func (m *Machine) pauseRetention(q *queueState) {
 	if m.atLevel(feature.PausedRetention) {
 		m.editQueue(q).retentionPaused = true
-		m.setTrimDue(q)
+		m.retention.indexQueue(q)
 	}
-}
-
-// setTrimDue updates the queue's due times for retention. There is one for each class of records.
-func (m *Machine) setTrimDue(q *queueState) {
-	for class := range recordClasses {
-		if k := &q.kept[class]; class == ordinaryRecord || k.dueAt != 0 || k.order.Len() > 0 {
-			m.setClassDue(q, class, q.trimAt(class))
-		}
-	}
-}
-
-func (m *Machine) setClassDue(q *queueState, class recordClass, at int64) {
-	k := &q.kept[class]
-	setDue(m.dueQueues[class], dueQueue, q.rec.name, k.dueAt, at)
-	k.dueAt = at
 }

@@ -24,7 +24,7 @@ type roomLine struct {
 	depth uint32 // of the children
 }
 
-// roomRequestOf is a place in a line.
+// roomRequest is a place in a line.
 type roomRequest struct {
 	roomLine
 	task  uint64
@@ -36,7 +36,7 @@ func (a roomRequest) before(b roomRequest) bool {
 }
 
 // Shortage returns what the leader was low on at the last tick.
-func (m *Machine) Shortage() HoldReason { return m.shortage }
+func (m *Machine) Shortage() HoldReason { return m.admission.shortage }
 
 // lacksRoom returns why a queue does not admit more child tasks, or NotHeld.
 func (m *Machine) lacksRoom(line roomLine, more queueLength, shortage HoldReason) HoldReason {
@@ -85,55 +85,19 @@ func roomRequestOf(t *Task) roomRequest {
 	return roomRequest{roomLine{d.Queue, t.Depth() + uint32(base.Bit(t.Unfinished()))}, t.ID, d.Bytes}
 }
 
-// indexDeferral updates the lines from old to t; either may be absent.
-func (m *Machine) indexDeferral(old, t *Task) {
-	if was, is := roomRequestOf(old), roomRequestOf(t); was != is {
-		m.deferred.Delete(was)
-		if is.task != 0 {
-			m.deferred.Set(is)
-		}
-	}
-}
-
 // dropDeferred tells the caller of a child that was deleted while it waited for room.
 func (m *Machine) dropDeferred(t *Task) {
 	if t.Deferral() != nil {
-		m.indexDeferral(t, &record.Absent)
-		m.planVisit(t.ID, t.Extras.Follows)
-	}
-}
-
-// firstFrom returns the first place of a line, or of the next line that has one; zero: there is none.
-func (m *Machine) firstFrom(line roomLine) roomRequest {
-	return m.placeFrom(roomRequest{roomLine: line})
-}
-
-func (m *Machine) placeFrom(from roomRequest) roomRequest {
-	if m.deferred.Len() == 0 {
-		return roomRequest{}
-	}
-	var first roomRequest
-	m.deferred.Ascend(from, func(r roomRequest) bool {
-		first = r
-		return false
-	})
-	return first
-}
-
-func (m *Machine) hasLine(line roomLine) bool { return m.firstFrom(line).roomLine == line }
-
-// lineHeads yields the first place of each line.
-func (m *Machine) lineHeads(yield func(roomRequest) bool) {
-	for r := m.firstFrom(roomLine{}); r.task != 0 && yield(r); {
-		r = m.firstFrom(roomLine{r.queue, r.depth + 1})
+		m.admission.indexTask(t, &record.Absent)
+		m.childTasks.planVisit(t.ID, t.Extras.Follows)
 	}
 }
 
 // admissionDue is when admitDeferred has work; 0: not before a queue has more room.
 func (m *Machine) admissionDue() int64 {
-	for r := range m.lineHeads {
-		if m.lacksRoom(r.roomLine, queueLength{1, r.bytes}, m.shortage) == NotHeld {
-			return max(m.admitAt, 1)
+	for r := range m.admission.lineHeads {
+		if m.lacksRoom(r.roomLine, queueLength{1, r.bytes}, m.admission.shortage) == NotHeld {
+			return max(m.admission.admitAt, 1)
 		}
 	}
 	return 0
@@ -141,16 +105,16 @@ func (m *Machine) admissionDue() int64 {
 
 // admitDeferred lets as many tasks of each line continue as there is room for, within the entry's budget.
 func (m *Machine) admitDeferred() {
-	if m.admitAt > m.now {
+	if m.admission.admitAt > m.now {
 		return
 	}
-	for head := range m.lineHeads {
+	for head := range m.admission.lineHeads {
 		var offered queueLength
-		for r := head; r.roomLine == head.roomLine && r.task != 0 && m.budget > 0; r = m.firstFrom(head.roomLine) {
-			if offered = offered.plus(queueLength{1, r.bytes}); m.lacksRoom(r.roomLine, offered, m.shortage) != NotHeld {
+		for r := head; r.roomLine == head.roomLine && r.task != 0 && m.budget > 0; r = m.admission.firstFrom(head.roomLine) {
+			if offered = offered.plus(queueLength{1, r.bytes}); m.lacksRoom(r.roomLine, offered, m.admission.shortage) != NotHeld {
 				break
 			}
-			m.admitAt = base.AddTime(m.now, admitEvery)
+			m.admission.admitAt = base.AddTime(m.now, admitEvery)
 			t, _ := m.tasks.Get(r.task)
 			m.endWaitForRoom(t)
 		}
@@ -166,5 +130,5 @@ func (m *Machine) endWaitForRoom(old *Task) {
 	}
 	t.ClearDeferral()
 	m.put(q, old, &t)
-	m.planVisit(t.ID, t.Extras.Follows)
+	m.childTasks.planVisit(t.ID, t.Extras.Follows)
 }

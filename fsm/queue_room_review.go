@@ -5,31 +5,24 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 // A task that waits for room can come to meet an order (mayBlockRoom): a queue is made ordered, or a workflow
 // above it is moved or retried. Ticks then review all lines, and let such tasks continue (S35).
 
-// reviewRoom begins a review, or begins it again.
-func (m *Machine) reviewRoom() {
-	if m.deferred.Len() > 0 {
-		m.roomReview = new(fsmpb.RoomPlace)
-	}
-}
-
 // reviewRoomBelow begins a review if a workflow that was moved or retried runs in the turn of a key.
 func (m *Machine) reviewRoomBelow(t *Task) {
-	if m.deferred.Len() > 0 && (len(t.Steps().Calls) > 0 || t.Deferral() != nil) && m.mayBlockRoom(t, "") {
-		m.reviewRoom()
+	if m.admission.waiting.Len() > 0 && (len(t.Steps().Calls) > 0 || t.Deferral() != nil) && m.mayBlockRoom(t, "") {
+		m.admission.beginReview()
 	}
 }
 
 // continueRoomReview continues a review within the entry's budget.
 func (m *Machine) continueRoomReview() {
-	for m.budget > 0 && m.roomReview != nil {
-		at := m.roomReview
-		r := m.placeFrom(roomRequest{roomLine: roomLine{at.Queue, at.Depth}, task: at.Task})
+	for m.budget > 0 && m.admission.review != nil {
+		at := m.admission.review
+		r := m.admission.requestFrom(roomRequest{roomLine: roomLine{at.Queue, at.Depth}, task: at.Task})
 		if r.task == 0 {
-			m.roomReview = nil
+			m.admission.review = nil
 			return
 		}
 		m.budget--
-		m.roomReview = &fsmpb.RoomPlace{Queue: r.queue, Depth: r.depth, Task: r.task + 1}
+		m.admission.review = &fsmpb.RoomPlace{Queue: r.queue, Depth: r.depth, Task: r.task + 1}
 		if t, _ := m.tasks.Get(r.task); m.mustNotWait(t) {
 			m.endWaitForRoom(t)
 		}

@@ -43,7 +43,7 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 		m.applyChanged(q, settings)
 	}
 	if changes || resumesRetention {
-		m.setTrimDue(q)
+		m.retention.indexQueue(q)
 	}
 	m.updateIdle(q)
 	m.emit(Event{Kind: QueueChanged, Name: name})
@@ -89,7 +89,7 @@ func (m *Machine) applyChanged(q *queueState, settings *fsmpb.QueueSettings) {
 		m.relist(&fsmpb.Relisting{Queue: q.rec.name, New: retainDead})
 	}
 	m.changeOrdering(q, Ordering(settings.GetOrdered()))
-	m.noteRetainCount(q)
+	m.retention.indexQueueLimit(q)
 }
 
 // changedSettings returns settings with some fields unset and others set.

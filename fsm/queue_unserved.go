@@ -15,8 +15,8 @@ type Presence struct {
 // Presence costs O(sessions and their queues).
 func (m *Machine) Presence() Presence {
 	p := Presence{m, make(map[string][]*sessionState)}
-	m.sessions.Scan(func(id uint64, rec *sessionRecord) bool {
-		if s := m.sessionStates[id]; s.takesTasks() {
+	m.sessions.records.Scan(func(id uint64, rec *sessionRecord) bool {
+		if s := m.sessions.states[id]; s.takesTasks() {
 			for _, q := range rec.Queues {
 				p.serving[q.Queue] = append(p.serving[q.Queue], s)
 			}
@@ -89,8 +89,8 @@ func (m *Machine) WaitsForWorker(t *Task) (u Unserved, waits bool) {
 		return u, false
 	}
 	waits = true
-	m.sessions.Scan(func(id uint64, rec *sessionRecord) bool {
-		s := m.sessionStates[id]
+	m.sessions.records.Scan(func(id uint64, rec *sessionRecord) bool {
+		s := m.sessions.states[id]
 		serves := func(q QueueWeight) bool { return q.Queue == t.Queue }
 		waits = !(s.takesTasks() && slices.ContainsFunc(rec.Queues, serves) && s.couldRun(u.Class, u.Require, u.Needs))
 		return waits

@@ -35,7 +35,7 @@ func (c *generator) queue() string { return c.pick("", "mail", "news") }
 // that was replaced or is new.
 func (c *generator) worker() (worker, boot string) {
 	worker = c.pick("w1", "w2", "w3")
-	w := c.m.workerStates[worker]
+	w := c.m.sessions.workerStates[worker]
 	switch {
 	case w == nil:
 		return worker, "b0"
@@ -54,10 +54,10 @@ func (c *generator) fence() uint64 { return uint64(c.n(0, int64(c.m.lastFence)+1
 func (c *generator) givenFence() uint64 { return uint64(c.n(0, int64(c.m.lastFence))) }
 
 func (c *generator) session() uint64 {
-	if ids := c.m.sessions.Keys(); len(ids) > 0 && !c.one(10) {
+	if ids := c.m.sessions.records.Keys(); len(ids) > 0 && !c.one(10) {
 		return ids[c.n(0, int64(len(ids))-1)]
 	}
-	return uint64(c.n(0, int64(c.m.lastSession)+1))
+	return uint64(c.n(0, int64(c.m.sessions.lastID)+1))
 }
 
 // attempt draws a report's worker and attempt: mostly a current one.
@@ -241,7 +241,7 @@ func (c *generator) batch() *fsmpb.BatchSpec {
 
 // batchCommand draws one command about a batch: mostly what comes next for an open one.
 func (c *generator) batchCommand() *fsmpb.Command {
-	id := uint64(c.n(0, int64(c.m.lastBatch)+1))
+	id := uint64(c.n(0, int64(c.m.batches.lastID)+1))
 	total := uint64(0)
 	if b := c.m.Batch(id); b != nil {
 		total = b.Total

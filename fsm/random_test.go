@@ -158,7 +158,7 @@ func checkNextDue(t *rapid.T, w *table, spare int64) []Event {
 	}
 	records := func(m *Machine) string {
 		tasks, sessions, _ := m.Counts()
-		return fmt.Sprint(tasks, sessions, m.workers.Len(), m.requests.Len(), m.clients.Len(), m.batches.Len(), m.activeBroadcasts.Len(), m.allTokens.Hash())
+		return fmt.Sprint(tasks, sessions, m.sessions.workers.Len(), m.requests.Len(), m.clients.Len(), m.batches.records.Len(), m.broadcasts.active.Len(), m.allTokens.Hash())
 	}
 	w.now = max(w.now, due)
 	before := records(w.m)

@@ -50,7 +50,7 @@ type Schedule struct {
 // setSchedule creates or replaces a schedule. It takes effect now. A definition never ends a pause:
 // deployments apply theirs again and again, and know nothing of an operator's reason for it.
 func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
-	old, exists := m.schedules.Get(c.GetSchedule())
+	old, exists := m.schedules.records.Get(c.GetSchedule())
 	s := &Schedule{
 		Name: c.GetSchedule(), Cron: c.GetCron(), TimeZone: c.GetTimeZone(), Task: m.scheduleTemplate(c.GetTask()),
 		Misfire: Misfire(c.GetMisfire()), MaxMisfires: c.GetMaxMisfires(), Overlap: Overlap(c.GetOverlap()),
@@ -64,11 +64,11 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 		return Result{Outcome: Existing}
 	case exists && !(c.GetReplace() && m.callerControls(old)):
 		return Result{Outcome: ScheduleExists}
-	case !exists && m.schedules.Len() >= MaxSchedules:
+	case !exists && m.schedules.records.Len() >= MaxSchedules:
 		return Result{Outcome: SchedulesFull}
 	case exists:
 		if queueName(s.Task.GetQueue()) != queueName(old.Task.GetQueue()) && m.atLevel(feature.DeletionTraces) {
-			old = m.eraseRunErrors(old, func(uint64) bool { return true })
+			old = m.schedules.eraseRunErrors(old, func(uint64) bool { return true })
 		}
 		next := *old
 		next.Cron, next.TimeZone, next.Task, next.Maker, next.Jitter = s.Cron, s.TimeZone, s.Task, s.Maker, s.Jitter
@@ -106,7 +106,7 @@ func (s *Schedule) same(o *Schedule) bool {
 // pauseSchedule pauses or resumes a schedule. Fire times during the pause are no misfires: the
 // schedule continues from now.
 func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
-	old, ok := m.schedules.Get(c.GetSchedule())
+	old, ok := m.schedules.records.Get(c.GetSchedule())
 	switch {
 	case !ok:
 		return Result{Outcome: NoSchedule}
@@ -122,8 +122,8 @@ func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 // plan stores a schedule that starts again: a fire time that the leader has computed before no
 // longer counts, nor does a Fire that is under way.
 func (m *Machine) plan(old, s *Schedule) {
-	m.lastVersion++
-	s.Version, s.UpdatedAt = m.lastVersion, m.now
+	m.schedules.lastVersion++
+	s.Version, s.UpdatedAt = m.schedules.lastVersion, m.now
 	s.Planned, s.NextFire, s.PlanFrom, s.CaughtUp = false, 0, m.now, 0
 	m.putSchedule(old, s)
 	m.emit(Event{Kind: ScheduleChanged, Name: s.Name})
@@ -131,11 +131,11 @@ func (m *Machine) plan(old, s *Schedule) {
 
 // deleteSchedule removes a schedule; its tasks stay.
 func (m *Machine) deleteSchedule(c *fsmpb.DeleteSchedule) Result {
-	old, ok := m.schedules.Get(c.GetSchedule())
+	old, ok := m.schedules.records.Get(c.GetSchedule())
 	if !ok || !m.callerControls(old) {
 		return Result{Outcome: NoSchedule}
 	}
-	m.schedules.Delete(old.Name)
+	m.schedules.records.Delete(old.Name)
 	m.indexSchedule(old, nil)
 	m.emit(Event{Kind: ScheduleChanged, Name: old.Name})
 	return Result{Outcome: Accepted}
@@ -144,18 +144,18 @@ func (m *Machine) deleteSchedule(c *fsmpb.DeleteSchedule) Result {
 // putSchedule stores s in place of old (nil: a new schedule).
 func (m *Machine) putSchedule(old, s *Schedule) {
 	m.budget--
-	m.schedules.Set(s.Name, s)
+	m.schedules.records.Set(s.Name, s)
 	m.indexSchedule(old, s)
 }
 
 // indexSchedule updates the indexes from old to s; nil: none.
 func (m *Machine) indexSchedule(old, s *Schedule) {
-	var was, is, wasCancel, isCancel int64
+	var wasCancel, isCancel int64
 	if s != nil {
-		is, isCancel = s.planAt(), s.cancelAt()
+		isCancel = s.cancelAt()
 	}
 	if old != nil {
-		was, wasCancel = old.planAt(), old.cancelAt()
+		wasCancel = old.cancelAt()
 	}
 	if old == nil || s == nil || old.Task != s.Task {
 		if s != nil {
@@ -165,14 +165,7 @@ func (m *Machine) indexSchedule(old, s *Schedule) {
 			m.countUsers(queueName(old.Task.GetQueue()), -1)
 		}
 	}
-	if was != is {
-		if was != 0 {
-			m.dueSchedules.Delete(dueName{at: was, name: old.Name})
-		}
-		if is != 0 {
-			m.dueSchedules.Set(dueName{at: is, name: s.Name})
-		}
-	}
+	m.schedules.indexPlanTime(old, s)
 	if wasCancel != isCancel {
 		m.setNameDue(dueSchedule, cmp.Or(s, old).Name, wasCancel, isCancel)
 	}

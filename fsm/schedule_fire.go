@@ -23,7 +23,7 @@ func (m *Machine) fire(c *fsmpb.Fire) Result {
 
 func (m *Machine) fireOne(it *fsmpb.FireItem) (Outcome, uint64) {
 	at, next := it.GetFireTime(), it.GetNextFire()
-	old, ok := m.schedules.Get(it.GetSchedule())
+	old, ok := m.schedules.records.Get(it.GetSchedule())
 	switch {
 	case !ok:
 		return NoSchedule, 0
@@ -91,7 +91,7 @@ func (l launching) backfill() bool { return l.manual && l.queued }
 // result in s, which is not stored yet. Without tasks it returns one id: the task that is in the way,
 // or 0.
 func (m *Machine) launch(s *Schedule, how launching) (Outcome, []uint64) {
-	open := m.scheduleTasks[s.Name]
+	open := m.schedules.unfinishedRuns[s.Name]
 	if open.Len() > 0 && s.Overlap == OverlapSkip && !how.queued {
 		if !how.manual {
 			s.OverlapsTotal++
@@ -165,7 +165,7 @@ func (m *Machine) cancelOld(s *Schedule) {
 		return
 	}
 	var ids []uint64
-	for id := range m.scheduleTasks[s.Name].From(0) {
+	for id := range m.schedules.unfinishedRuns[s.Name].From(0) {
 		if id >= s.cancelBelow || len(ids) > m.budget {
 			break
 		}
@@ -185,7 +185,7 @@ func (m *Machine) cancelOld(s *Schedule) {
 
 // continueCancelOld continues cancelOld. Called by ticks.
 func (m *Machine) continueCancelOld(name string) {
-	old, _ := m.schedules.Get(name)
+	old, _ := m.schedules.records.Get(name)
 	s := *old
 	m.cancelOld(&s)
 	m.putSchedule(old, &s)
@@ -194,7 +194,7 @@ func (m *Machine) continueCancelOld(name string) {
 // triggerSchedule submits a schedule's task now, or once for each of the given fire times. The
 // schedule's own fire times do not change.
 func (m *Machine) triggerSchedule(c *fsmpb.TriggerSchedule) Result {
-	old, ok := m.schedules.Get(c.GetSchedule())
+	old, ok := m.schedules.records.Get(c.GetSchedule())
 	if !ok {
 		return Result{Outcome: NoSchedule}
 	}

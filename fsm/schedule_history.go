@@ -54,42 +54,22 @@ func (m *Machine) endRun(t *Task) {
 		why = ""
 	}
 	run := Run{FireTime: t.Extras.FireTime, Task: t.ID, State: t.State, At: m.now, Error: strings.Clone(Clip(why, maxRunError))}
-	m.endedRuns = append(m.endedRuns, endedRun{t.Schedule(), run})
+	m.schedules.endedRuns = append(m.schedules.endedRuns, endedRun{t.Schedule(), run})
 }
 
 // settleRuns adds the tasks that have finished to the histories, and releases the tasks that waited for
 // them.
 func (m *Machine) settleRuns() {
-	for i := 0; i < len(m.endedRuns); i++ { // a released broadcast may finish at once
-		e := m.endedRuns[i]
+	for i := 0; i < len(m.schedules.endedRuns); i++ { // a released broadcast may finish at once
+		e := m.schedules.endedRuns[i]
 		if old := m.Schedule(e.schedule); old != nil {
 			s := *old
 			s.History, s.LastRun = record.AppendCopy(s.History, e.Run, KeepRuns), e.Run
-			m.schedules.Set(s.Name, &s) // no index changes
+			m.schedules.records.Set(s.Name, &s) // no index changes
 		}
 		m.releaseRun(e.schedule)
 	}
-	m.endedRuns = nil
-}
-
-// eraseRunErrors removes the errors of some tasks from a schedule's history, and returns the schedule.
-func (m *Machine) eraseRunErrors(old *Schedule, of func(task uint64) bool) *Schedule {
-	meant := func(r Run) bool { return r.Error != "" && of(r.Task) }
-	if !meant(old.LastRun) && !slices.ContainsFunc(old.History, meant) {
-		return old
-	}
-	s := *old
-	s.History = slices.Clone(s.History)
-	for i, r := range s.History {
-		if meant(r) {
-			s.History[i].Error = ""
-		}
-	}
-	if meant(s.LastRun) {
-		s.LastRun.Error = ""
-	}
-	m.schedules.Set(s.Name, &s) // no index changes
-	return &s
+	m.schedules.endedRuns = nil
 }
 
 // recordSkip adds a fire time without a task to the history of s, which is not stored yet.
@@ -109,7 +89,7 @@ func (m *Machine) recordSkip(s *Schedule, at int64, why Outcome) {
 // ActiveRuns returns the oldest unfinished tasks of a schedule, at most limit, and how many there are in
 // all.
 func (m *Machine) ActiveRuns(name string, limit int) (oldest []*Task, total int) {
-	ids := m.scheduleTasks[name]
+	ids := m.schedules.unfinishedRuns[name]
 	for id := range ids.From(0) {
 		if len(oldest) == limit {
 			break

@@ -3,7 +3,6 @@ package fsm
 import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/internal/index"
-	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // From level 4 on, the tasks of a schedule run one at a time unless its overlap policy is OverlapAllow
@@ -13,7 +12,7 @@ import (
 // runMustWait reports whether a task that joins the schedule's unfinished tasks now is held. s is nil if
 // the schedule was deleted.
 func (m *Machine) runMustWait(s *Schedule) bool {
-	return s != nil && s.Overlap != OverlapAllow && m.scheduleTasks[s.Name].Len() > 0 && m.atLevel(feature.ScheduleRuns)
+	return s != nil && s.Overlap != OverlapAllow && m.schedules.unfinishedRuns[s.Name].Len() > 0 && m.atLevel(feature.ScheduleRuns)
 }
 
 // retriedRunMustWait is runMustWait for a finished task that is retried. A task with a concurrency key
@@ -26,21 +25,13 @@ func (m *Machine) retriedRunMustWait(t *Task) bool {
 // releaseRun releases the oldest held task of a schedule of which a task has finished, if it is its
 // turn. If the policy has changed to OverlapAllow, it is always its turn.
 func (m *Machine) releaseRun(name string) {
-	held := m.heldRuns[name]
+	held := m.schedules.heldRuns[name]
 	if held.Len() == 0 {
 		return
 	}
-	if s := m.Schedule(name); held.Len() == m.scheduleTasks[name].Len() || s != nil && s.Overlap == OverlapAllow {
+	if s := m.Schedule(name); held.Len() == m.schedules.unfinishedRuns[name].Len() || s != nil && s.Overlap == OverlapAllow {
 		t, _ := m.tasks.Get(held.Lowest())
 		m.parentsEnded(m.queueStates[t.Queue], t)
-	}
-}
-
-// indexFired updates which tasks of a schedule are unfinished, and which of these are held.
-func (m *Machine) indexFired(old, t *Task) {
-	if name := t.Schedule(); name != "" {
-		indexRun(m.scheduleTasks, name, t.ID, old != &record.Absent && !old.State.Terminal(), !t.State.Terminal())
-		indexRun(m.heldRuns, name, t.ID, old.IsBlocked(), t.IsBlocked())
 	}
 }
 

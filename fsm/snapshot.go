@@ -63,54 +63,57 @@ func (k recordKind) counted() recordKind { return min(k, countedKinds-1) }
 // Snapshot is a frozen copy of the table, taken in an instant under the write lock
 // and written outside it.
 type Snapshot struct {
-	meta      *fsmpb.Meta // without tokens
-	tokens    *Tokens
-	members   ordered.Map[string, *fsmpb.SetMember]
-	queues    ordered.Map[string, *queueRecord]
-	workers   ordered.Map[string, *workerRecord]
-	sessions  ordered.Map[uint64, *sessionRecord]
-	batches   ordered.Map[uint64, *batchRecord]
-	releasing ordered.Map[uint64, *parentEnd]
-	retried   ordered.Map[uint64, uint64]
-	lost      ordered.Map[uint64, struct{}]
-	visits    ordered.Map[uint64, uint64]
-	deleted   ordered.Map[uint64, uint64]
-	tasks     taskTable
-	requests  packed.Store[request]
-	clients   ordered.Map[string, *client]
-	schedules ordered.Map[string, *Schedule]
-	sweeps    ordered.Map[uint64, *sweepRecord]
-	pushes    ordered.Map[string, *Push]
-	blobs     ordered.Map[uint64, *fsmpb.BlobRecord]
-	chunks    chunkStore
+	meta     *fsmpb.Meta // without the lists that take longer than an instant to build
+	tokens   *Tokens
+	members  ordered.Map[string, *fsmpb.SetMember]
+	queues   ordered.Map[string, *queueRecord]
+	clients  ordered.Map[string, *client]
+	tasks    taskTable
+	requests packed.Store[request]
+
+	batches      batchSnapshot
+	blobs        blobSnapshot
+	childTasks   childTaskSnapshot
+	dependencies dependencySnapshot
+	schedules    scheduleSnapshot
+	sessions     sessionSnapshot
+	sweeps       sweepSnapshot
+	uniqueKeys   uniqueKeySnapshot
 }
 
 // Snapshot returns a copy of the table in O(1). It needs the write lock: from now on the table
 // shares its records with the snapshot, and copies each before it changes it.
 func (m *Machine) Snapshot() *Snapshot {
 	m.epoch++
-	ceilings, holds := m.growth.record()
+	meta := &fsmpb.Meta{
+		Index: m.index, Term: m.term, Now: m.now, Level: uint32(m.level),
+		LastTask: m.lastTask, LastFence: m.lastFence, LastToken: m.lastToken,
+		HashChain: uint64(m.chain), HashSum: uint64(m.totalSum()),
+		RemovedSubmitted: m.removed.submitted, RemovedTrimmed: m.removed.trimmed,
+		UnnamedSubmitted: m.unnamed.submitted, UnnamedTrimmed: m.unnamed.trimmed,
+		Locked: m.lock.Locked, LockChanges: m.lock.Changes,
+		RestoreId: []byte(m.restoreID), Restores: m.restores, Archive: m.archive.record(),
+	}
+	m.admission.snapshot(meta)
+	m.dead.snapshot(meta)
+	m.retention.snapshot(meta)
 	return &Snapshot{
-		tokens: m.allTokens,
-		meta: &fsmpb.Meta{
-			Index: m.index, Term: m.term, Now: m.now, Level: uint32(m.level),
-			LastTask: m.lastTask, LastFence: m.lastFence, LastSession: m.lastSession, TrimmedTotal: m.trimmed,
-			LastBatch: m.lastBatch, DeadRetries: m.deadRetries,
-			LastVersion: m.lastVersion, LastSweep: m.lastSweep,
-			HashChain: uint64(m.chain), HashSum: uint64(m.sum),
-			RemovedSubmitted: m.removed.submitted, RemovedTrimmed: m.removed.trimmed,
-			UnnamedSubmitted: m.unnamed.submitted, UnnamedTrimmed: m.unnamed.trimmed,
-			Locked: m.lock.Locked, LockChanges: m.lock.Changes, LastToken: m.lastToken, RetainCount: m.retainCount,
-			RestoreId: []byte(m.restoreID), Restores: m.restores, Archive: m.archive.record(),
-			Relistings: m.copyRelistings(), Shortage: uint32(m.shortage), AdmitAt: m.admitAt,
-			Headroom: m.growth.headroom, Ceilings: ceilings, Holds: holds, RoomReview: m.roomReview, OldCallers: m.oldCallers,
-			LastUpload: m.blobs.lastUpload, BlobLimit: m.blobs.limit, BlobsRejected: m.blobs.rejected,
-		},
-		members: ordered.Copy(m.members), queues: ordered.Copy(m.queues), workers: ordered.Copy(m.workers), sessions: ordered.Copy(m.sessions),
-		batches: ordered.Copy(m.batches), releasing: ordered.Copy(m.endedParents), retried: ordered.Copy(m.retriedParents), lost: ordered.Copy(m.lostParents),
-		tasks: m.tasks.Copy(), requests: m.requests.Copy(), clients: ordered.Copy(m.clients),
-		schedules: ordered.Copy(m.schedules), sweeps: ordered.Copy(m.sweeps), pushes: ordered.Copy(m.pushes), visits: ordered.Copy(m.visits),
-		deleted: ordered.Copy(m.deletedKeys), blobs: ordered.Copy(m.blobs.records), chunks: m.blobs.chunks.Copy(),
+		meta:     meta,
+		tokens:   m.allTokens,
+		members:  ordered.Copy(m.members),
+		queues:   ordered.Copy(m.queues),
+		clients:  ordered.Copy(m.clients),
+		tasks:    m.tasks.Copy(),
+		requests: m.requests.Copy(),
+
+		batches:      m.batches.snapshot(meta),
+		blobs:        m.blobs.snapshot(meta),
+		childTasks:   m.childTasks.snapshot(),
+		dependencies: m.dependencies.snapshot(),
+		schedules:    m.schedules.snapshot(meta),
+		sessions:     m.sessions.snapshot(meta),
+		sweeps:       m.sweeps.snapshot(meta),
+		uniqueKeys:   m.uniqueKeys.snapshot(),
 	}
 }
 
@@ -133,7 +136,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (n int64, err error) {
 		s.requests.Scan(func(_ uint64, r *request) bool { return sorter.add(r) })
 		sorter.flush()
 	})
-	s.chunks.Scan(func(_ uint64, c *blobChunk) bool { return b.blobChunk(c) })
+	s.blobs.chunks.Scan(func(_ uint64, c *blobChunk) bool { return b.blobChunk(c) })
 	b.trailer()
 	return b.n, b.Err
 }
@@ -143,13 +146,9 @@ func (s *Snapshot) write(b *snapshotWriter, version uint16, stores func()) {
 	b.write(binary.BigEndian.AppendUint16([]byte(snapshotMagic), version))
 	meta := proto.CloneOf(s.meta)
 	s.tokens.AddToSnapshot(meta)
-	meta.LostParents = s.lost.Keys()
-	for id, resumer := range s.visits.Scan {
-		meta.Visits = append(meta.Visits, id, resumer)
-	}
-	for slot, id := range s.deleted.Scan {
-		meta.DeletedKeys = append(meta.DeletedKeys, slot, id)
-	}
+	s.childTasks.addToMeta(meta)
+	s.dependencies.addToMeta(meta)
+	s.uniqueKeys.addToMeta(meta)
 	b.record(metaKind, &fsmpb.Record{Kind: &fsmpb.Record_Meta{Meta: meta}})
 	s.members.Scan(func(_ string, c *fsmpb.SetMember) bool {
 		return b.record(memberKind, &fsmpb.Record{Kind: &fsmpb.Record_Member{Member: &fsmpb.MemberRecord{Member: c}}})
@@ -157,45 +156,17 @@ func (s *Snapshot) write(b *snapshotWriter, version uint16, stores func()) {
 	s.queues.Scan(func(_ string, q *queueRecord) bool {
 		return b.record(queueKind, &fsmpb.Record{Kind: &fsmpb.Record_Queue{Queue: recordOfQueue(q)}})
 	})
-	s.workers.Scan(func(_ string, wk *workerRecord) bool {
-		return b.record(workerKind, &fsmpb.Record{Kind: &fsmpb.Record_Worker{Worker: recordOfWorker(wk)}})
-	})
-	s.sessions.Scan(func(_ uint64, r *sessionRecord) bool {
-		return b.record(sessionKind, &fsmpb.Record{Kind: &fsmpb.Record_Session{Session: recordOfSession(r)}})
-	})
-	s.batches.Scan(func(_ uint64, r *batchRecord) bool {
-		return b.record(batchKind, &fsmpb.Record{Kind: &fsmpb.Record_Batch{Batch: recordOfBatch(r)}})
-	})
-	s.batches.Scan(func(_ uint64, r *batchRecord) bool {
-		for _, c := range r.chunks {
-			b.record(chunkKind, &fsmpb.Record{Kind: &fsmpb.Record_Chunk{Chunk: recordOfChunk(r.id, c)}})
-		}
-		return b.Err == nil
-	})
-	s.releasing.Scan(func(parent uint64, r *parentEnd) bool {
-		return b.record(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: recordOfRelease(parent, r)}})
-	})
-	s.retried.Scan(func(parent, after uint64) bool {
-		return b.record(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: &fsmpb.ReleaseRecord{Parent: parent, After: after, Retry: true}}})
-	})
+	s.sessions.write(b)
+	s.batches.write(b)
+	s.dependencies.write(b)
 	stores()
 	s.clients.Scan(func(_ string, c *client) bool {
 		return b.record(clientKind, &fsmpb.Record{Kind: &fsmpb.Record_Client{Client: recordOfClient(c)}})
 	})
-	s.schedules.Scan(func(_ string, c *Schedule) bool {
-		return b.record(scheduleKind, &fsmpb.Record{Kind: &fsmpb.Record_Schedule{Schedule: recordOfSchedule(c)}})
-	})
-	s.sweeps.Scan(func(_ uint64, r *sweepRecord) bool {
-		return b.record(sweepKind, &fsmpb.Record{Kind: &fsmpb.Record_Sweep{Sweep: recordOfSweep(r)}})
-	})
-	s.pushes.Scan(func(addr string, p *Push) bool {
-		return b.record(pushKind, &fsmpb.Record{Kind: &fsmpb.Record_Push{Push: &fsmpb.PushRecord{
-			Addr: addr, Worker: p.Worker, Fixed: p.Fixed, AddedAt: p.AddedAt, Token: p.Token,
-		}}})
-	})
-	s.blobs.Scan(func(_ uint64, r *fsmpb.BlobRecord) bool {
-		return b.record(blobKind, &fsmpb.Record{Kind: &fsmpb.Record_Blob{Blob: r}})
-	})
+	s.schedules.write(b)
+	s.sweeps.write(b)
+	s.sessions.writePushes(b)
+	s.blobs.write(b)
 }
 
 // snapshotWriter collects records into checksummed blocks.

@@ -83,7 +83,7 @@ func (m *Machine) beginLineage(f RebasePoint) {
 	if m.lastFence > largestExactFence { // an older version may have restored this backup, too
 		m.lastFence = rebasedFence(m.lastFence, f.Now)
 	}
-	for _, last := range []*uint64{&m.lastTask, &m.lastFence, &m.lastSession, &m.lastBatch, &m.lastSweep} {
+	for _, last := range []*uint64{&m.lastTask, &m.lastFence, &m.sessions.lastID, &m.batches.lastID, &m.sweeps.lastID} {
 		*last = continuedAt(*last, microseconds(taken), microseconds(f.Now), random)
 	}
 	r.SkippedTo = m.lastTask
@@ -111,7 +111,7 @@ func continuedAt(last, taken, now, random uint64) uint64 {
 // rebasePushes drops the push workers whose tokens are gone, so that they can register with new ones. It keeps
 // those that registered with this cluster before the restore, because nothing tells them to do so again.
 func (m *Machine) rebasePushes(f RebasePoint) {
-	for _, p := range m.pushes.Values() {
+	for _, p := range m.sessions.pushes.Values() {
 		if p.Token != 0 && m.allTokens.Numbered(p.Token) == nil {
 			m.dropPushesOf(p.Token)
 		}
@@ -125,8 +125,8 @@ func (m *Machine) rebasePushes(f RebasePoint) {
 			}
 			own.Token = m.allTokens.Named(t.Name).Number
 		}
-		if old, listed := m.pushes.Get(p.Addr); listed && !old.Fixed || !listed && m.pushes.Len() < MaxPushes {
-			m.pushes.Set(p.Addr, &own)
+		if old, listed := m.sessions.pushes.Get(p.Addr); listed && !old.Fixed || !listed && m.sessions.pushes.Len() < MaxPushes {
+			m.sessions.pushes.Set(p.Addr, &own)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func TestRestoresShareNoNumbers(t *testing.T) {
 					both[i] = w
 				}
 				a, b := both[0].m, both[1].m
-				for _, n := range [][2]uint64{{a.lastTask, b.lastTask}, {a.lastFence, b.lastFence}, {a.lastBatch, b.lastBatch}, {a.lastSession, b.lastSession}, {a.lastSweep, b.lastSweep}} {
+				for _, n := range [][2]uint64{{a.lastTask, b.lastTask}, {a.lastFence, b.lastFence}, {a.batches.lastID, b.batches.lastID}, {a.sessions.lastID, b.sessions.lastID}, {a.sweeps.lastID, b.sweeps.lastID}} {
 					if max(n[0], n[1])-min(n[0], n[1]) < 1_000_000 || clocks[0] > epochStart && n[1] < n[0] {
 						t.Errorf("two restores continue at %d", n)
 					}
@@ -67,7 +67,7 @@ func TestRestoresShareNoNumbers(t *testing.T) {
 // A restore of level 3 is in released logs, so its result is frozen.
 func TestRestoreWithoutIdentity(t *testing.T) {
 	m := newTable(t).rebased(RebasePoint{Now: fenceOrigin + 24*Hour, Level: feature.LoggedRestore, RestoreID: "a", Pushes: []*Push{{Addr: "a:1"}}}).m
-	if _, known := m.Task(7); !known || m.lastTask != 1_000_000_000 || m.lastFence != 86_400_000_000 || m.restores != nil || m.pushes.Len() > 0 {
+	if _, known := m.Task(7); !known || m.lastTask != 1_000_000_000 || m.lastFence != 86_400_000_000 || m.restores != nil || m.sessions.pushes.Len() > 0 {
 		t.Errorf("ids continue at %d and fences at %d, with the lineage %v", m.lastTask, m.lastFence, m.restores)
 	}
 }

@@ -27,7 +27,7 @@ func (s *Snapshot) WriteLocal(w io.Writer, l Local) (int64, error) {
 		writeStore(b, l, &s.tasks, taskKind, b.task)
 		writeStore(b, l, &s.requests, requestKind, b.request)
 	})
-	writeStore(b, l, &s.chunks, blobChunkKind, b.blobChunk)
+	writeStore(b, l, &s.blobs.chunks, blobChunkKind, b.blobChunk)
 	b.trailer()
 	return b.n, b.Err
 }

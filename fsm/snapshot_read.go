@@ -16,7 +16,6 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/logcodec"
-	"github.com/taskraft/taskraft/fsm/internal/record"
 	"github.com/taskraft/taskraft/fsm/internal/tokens"
 )
 
@@ -181,7 +180,7 @@ func (l *loader) record(r *fsmpb.Record) error {
 	case *fsmpb.Record_Queue:
 		return l.queue(k.Queue)
 	case *fsmpb.Record_Worker:
-		return l.worker(k.Worker)
+		return l.m.sessions.loadWorker(k.Worker)
 	case *fsmpb.Record_Session:
 		return l.session(k.Session)
 	case *fsmpb.Record_Batch:
@@ -189,7 +188,7 @@ func (l *loader) record(r *fsmpb.Record) error {
 	case *fsmpb.Record_Chunk:
 		return l.chunk(k.Chunk)
 	case *fsmpb.Record_Release:
-		return l.release(k.Release)
+		return l.m.dependencies.load(k.Release)
 	case *fsmpb.Record_Task:
 		return l.task(k.Task)
 	case *fsmpb.Record_Request:
@@ -199,11 +198,12 @@ func (l *loader) record(r *fsmpb.Record) error {
 	case *fsmpb.Record_Schedule:
 		return l.schedule(k.Schedule)
 	case *fsmpb.Record_Sweep:
-		return l.sweep(k.Sweep)
+		return l.m.sweeps.load(k.Sweep, l.m.lastTask)
 	case *fsmpb.Record_Push:
-		return l.push(k.Push)
+		return l.m.sessions.loadPush(k.Push)
 	case *fsmpb.Record_Blob:
-		return l.blob(k.Blob)
+		l.missingBytes += int64(k.Blob.Written)
+		return l.m.blobs.load(k.Blob)
 	case *fsmpb.Record_BlobChunk:
 		return l.blobChunk(k.BlobChunk)
 	case *fsmpb.Record_Block:
@@ -226,30 +226,30 @@ func (l *loader) meta(r *fsmpb.Meta) error {
 		return fmt.Errorf("feature level %d: %w", r.Level, ErrNewer)
 	}
 	m := l.m
-	m.index, m.term, m.now, m.level = r.Index, r.Term, r.Now, uint16(r.Level)
-	m.lastTask, m.lastFence, m.lastSession, m.trimmed = r.LastTask, r.LastFence, r.LastSession, r.TrimmedTotal
-	m.lastVersion, m.lastSweep = r.LastVersion, r.LastSweep
-	m.lastBatch, m.deadRetries = r.LastBatch, r.DeadRetries
+	m.index = r.Index
+	m.term = r.Term
+	m.now = r.Now
+	m.level = uint16(r.Level)
+	m.lastTask = r.LastTask
+	m.lastFence = r.LastFence
+	m.lastToken = r.LastToken
 	m.removed = queueTotals{r.RemovedSubmitted, r.RemovedTrimmed}
 	m.unnamed = queueTotals{r.UnnamedSubmitted, r.UnnamedTrimmed}
 	m.lock = Lock{r.Locked, r.LockChanges}
-	m.lastToken, m.retainCount, m.restoreID = r.LastToken, r.RetainCount, string(r.RestoreId)
-	for _, id := range r.LostParents {
-		m.lostParents.Set(id, struct{}{})
-	}
-	for i := 1; i < len(r.Visits); i += 2 {
-		m.visits.Set(r.Visits[i-1], r.Visits[i])
-	}
-	for i := 1; i < len(r.DeletedKeys); i += 2 {
-		m.deletedKeys.Set(r.DeletedKeys[i-1], r.DeletedKeys[i])
-	}
-	for _, one := range r.Relistings {
-		m.relistings.Set(relistingKey(one.Batch, one.Queue), one)
-	}
-	m.shortage, m.admitAt = HoldReason(r.Shortage), r.AdmitAt
-	m.growth.load(r)
-	m.blobs.lastUpload, m.blobs.limit, m.blobs.rejected = r.LastUpload, r.BlobLimit, r.BlobsRejected
-	m.roomReview, m.oldCallers = r.RoomReview, r.OldCallers
+	m.restoreID = string(r.RestoreId)
+
+	m.admission.loadMeta(r)
+	m.batches.loadMeta(r)
+	m.blobs.loadMeta(r)
+	m.childTasks.loadMeta(r)
+	m.dead.loadMeta(r)
+	m.dependencies.loadMeta(r)
+	m.retention.loadMeta(r)
+	m.schedules.loadMeta(r)
+	m.sessions.loadMeta(r)
+	m.sweeps.loadMeta(r)
+	m.uniqueKeys.loadMeta(r)
+
 	allTokens, tokensOK := tokens.FromSnapshot(r)
 	m.allTokens = allTokens
 	m.chain, l.sum = base.Hash(r.HashChain), base.Hash(r.HashSum)
@@ -286,7 +286,7 @@ func (l *loader) queue(r *fsmpb.QueueRecord) error {
 	}
 	q.applySettings()
 	q.rec.moved, q.ordering = r.Moved, Ordering(r.Settings.GetOrdered())
-	l.m.noteRetainCount(q)
+	l.m.retention.indexQueueLimit(q)
 	q.rate, q.keyRate = rateOf(r.Settings.GetRate()), rateOf(r.Settings.GetRatePerKey())
 	l.m.setNameDue(dueToken, r.Name, 0, r.RateDry)
 	if err := cmp.Or(q.loadRounds(r.Rounds), l.m.loadSpent(q, r.Spent)); err != nil {
@@ -296,50 +296,18 @@ func (l *loader) queue(r *fsmpb.QueueRecord) error {
 		r.TrimmedTotal >= r.TrimmedCount+r.TrimmedBytes+r.TrimmedDeleted)
 }
 
-func (l *loader) worker(r *fsmpb.WorkerRecord) error {
-	last, _, some := l.m.workers.Max()
-	rec := &workerRecord{
-		epoch: l.m.epoch, name: r.Worker, boot: r.Boot, retired: r.RetiredBoots, seenAt: r.SeenAt, drained: r.Drained, token: r.Token,
-	}
-	l.m.workers.Set(r.Worker, rec)
-	l.m.workerStates[r.Worker] = &workerState{rec: rec}
-	return consistentIf((!some || last < r.Worker) && r.SeenAt >= 0 && len(r.RetiredBoots) <= MaxRetiredBoots)
-}
-
 func (l *loader) session(r *fsmpb.SessionRecord) error {
-	if r.EndingCause > uint32(record.LastCause) {
-		return fmt.Errorf("cause %d: %w", r.EndingCause, ErrNewer)
-	}
-	w := l.m.workerStates[r.Worker]
-	last, _, _ := l.m.sessions.Max()
-	if r.Id <= last || r.Id > l.m.lastSession || r.Slots > MaxSlots || w == nil || w.session != nil ||
-		w.rec.boot != r.Boot || r.Ending != (r.EndingCause != 0) {
-		return base.ErrInconsistent
-	}
-	s := &sessionState{drained: w.rec.drained, token: w.rec.token, rec: sessionOf(r, l.m.epoch)}
-	s.queues = make([]*queueState, len(s.rec.Queues))
-	s.compareWeights()
-	s.indexLabels()
-	s.ability = abilityOf(s.rec)
-	s.taken = make([]uint64, len(s.rec.Has))
-	if s.weighted != (len(r.Served) > 0) || s.weighted && len(r.Served) != len(r.Queues) {
-		return base.ErrInconsistent
-	}
-	for _, q := range s.rec.Queues {
+	for _, q := range r.Queues {
 		l.m.queueUsers[q.Queue]++
 	}
-	w.session = s
-	l.m.sessions.Set(r.Id, s.rec)
-	l.m.sessionStates[r.Id] = s
-	if r.Clearing {
-		l.m.clearing.Set(r.Id, s)
+	return l.m.sessions.loadSession(r)
+}
+
+func (l *loader) schedule(r *fsmpb.ScheduleRecord) error {
+	if err := l.m.schedules.load(r, l.m.lastTask); err != nil {
+		return err
 	}
-	if r.MakesRoom {
-		l.m.makingRoom.Set(r.Id, s)
-	}
-	if r.Ending {
-		l.m.ending.Set(r.Id, s)
-	}
+	l.m.indexSchedule(nil, l.m.Schedule(r.Name))
 	return nil
 }
 
@@ -361,28 +329,6 @@ func (l *loader) client(r *fsmpb.ClientRecord) error {
 	l.m.clients.Set(c.id, c)
 	l.m.setNameDue(dueClient, c.id, 0, c.due())
 	return nil
-}
-
-func (l *loader) schedule(r *fsmpb.ScheduleRecord) error {
-	if r.Misfire > uint32(logcodec.LastMisfire) || r.Overlap > uint32(logcodec.LastOverlap) || r.LastRefusal > uint32(record.LastOutcome) ||
-		newerInRun(r.LastRun) || slices.ContainsFunc(r.History, newerInRun) {
-		return fmt.Errorf("schedule %s: unknown policy or outcome: %w", r.Name, ErrNewer)
-	}
-	last, _, some := l.m.schedules.Max()
-	s := scheduleOf(r)
-	if some && last >= s.Name || s.Name == "" || s.Task == nil || s.Version == 0 || s.Version > l.m.lastVersion ||
-		s.Jitter < 0 || len(s.History) > KeepRuns || s.NextFire < 0 || s.NextFire > 0 && !s.Planned || s.cancelBelow > l.m.lastTask+1 || l.m.schedules.Len() >= MaxSchedules {
-		return base.ErrInconsistent
-	}
-	l.m.schedules.Set(s.Name, s)
-	l.m.indexSchedule(nil, s)
-	return nil
-}
-
-func (l *loader) push(r *fsmpb.PushRecord) error {
-	last, _, some := l.m.pushes.Max()
-	l.m.pushes.Set(r.Addr, &Push{Addr: r.Addr, Worker: r.Worker, Fixed: r.Fixed, AddedAt: r.AddedAt, Token: r.Token})
-	return consistentIf((!some || last < r.Addr) && r.AddedAt >= 0 && l.m.pushes.Len() <= MaxPushes)
 }
 
 // finish checks the trailer's counts and that no bytes follow, and builds the indexes that need
@@ -418,8 +364,8 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 	if l.missingBytes != 0 {
 		return fmt.Errorf("snapshot's blobs miss chunks: %w", ErrCorrupt) // S49
 	}
-	if l.m.sum != l.sum {
-		return fmt.Errorf("snapshot's tasks have hash %x, not %x: %w", l.m.sum, l.sum, ErrCorrupt)
+	if l.m.totalSum() != l.sum {
+		return fmt.Errorf("snapshot's tasks have hash %x, not %x: %w", l.m.totalSum(), l.sum, ErrCorrupt)
 	}
 	slices.SortFunc(l.attempts, func(a, b *Task) int { return cmp.Compare(a.Fence, b.Fence) })
 	last := uint64(0)
@@ -440,12 +386,12 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 	if err := l.endBatches(); err != nil {
 		return err
 	}
-	trimmed := l.m.trimmed - l.m.removed.trimmed
+	trimmed := l.m.retention.trimmed - l.m.removed.trimmed
 	conserved := true
 	l.m.loading = false
 	l.m.queues.Scan(func(name string, rec *queueRecord) bool {
 		q := l.m.queueStates[name]
-		l.m.setTrimDue(q)
+		l.m.retention.indexQueue(q)
 		q.countFirsts(1)
 		q.findLeft()
 		trimmed -= rec.trimmed
@@ -460,11 +406,11 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 	if !conserved || trimmed != 0 {
 		return fmt.Errorf("snapshot's queues miss tasks: %w", ErrCorrupt)
 	}
-	if l.m.sum != l.sum { // a waiting key had no turn, and has got one
+	if l.m.totalSum() != l.sum { // a waiting key had no turn, and has got one
 		return fmt.Errorf("snapshot's queues miss turns: %w", ErrCorrupt)
 	}
-	l.m.workers.Scan(func(name string, _ *workerRecord) bool {
-		l.m.setNameDue(dueWorker, name, 0, l.m.workerStates[name].due())
+	l.m.sessions.workers.Scan(func(name string, _ *workerRecord) bool {
+		l.m.setNameDue(dueWorker, name, 0, l.m.sessions.workerStates[name].due())
 		return true
 	})
 	return nil

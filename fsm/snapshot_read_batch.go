@@ -11,26 +11,17 @@ import (
 )
 
 func (l *loader) batch(r *fsmpb.BatchRecord) error {
-	last, _, _ := l.m.batches.Max()
-	_, twice := l.m.batchIDs[batchRequest{r.Maker, r.RequestId}]
-	committed := r.CommittedAt != 0
-	end := r.First + r.Total
-	if r.Id <= last || r.Id > l.m.lastBatch || twice || r.Unpacked > r.Total || end < r.First || r.TouchedAt <= 0 ||
-		committed != (r.First != 0) || !committed && (r.Unpacked != 0 || r.FinishedAt != 0 || r.CancelledAt != 0) ||
-		committed && (r.Total == 0 && !l.m.atLevel(feature.EmptyBatches) || end > l.m.lastTask+1 || r.Widest > r.Total) ||
-		r.CancelledAt != 0 && (r.CancelFrom < r.First || r.CancelFrom > end) {
-		return base.ErrInconsistent
+	if err := l.m.batches.load(r, l.m.lastTask, l.m.atLevel(feature.EmptyBatches)); err != nil {
+		return err
 	}
-	b := &batchState{rec: batchOf(r, l.m.epoch)}
-	l.m.batches.Set(r.Id, b.rec)
-	l.m.indexBatch(b)
+	l.m.reindexBatch(l.m.batches.states[r.Id])
 	return nil
 }
 
 // chunk adds a chunk to its batch. Chunks come in order and without gaps; the first one contains
 // the first deferred task.
 func (l *loader) chunk(r *fsmpb.ChunkRecord) error {
-	b := l.m.batchStates[r.Batch]
+	b := l.m.batches.states[r.Batch]
 	if b == nil {
 		return base.ErrInconsistent
 	}
@@ -62,34 +53,20 @@ func (l *loader) chunk(r *fsmpb.ChunkRecord) error {
 	return nil
 }
 
-func (l *loader) release(r *fsmpb.ReleaseRecord) error {
-	if r.Retry {
-		last, _, _ := l.m.retriedParents.Max()
-		l.m.retriedParents.Set(r.Parent, r.After)
-		return consistentIf(r.Parent > last)
-	}
-	if r.State > uint32(Cancelled) {
-		return fmt.Errorf("state %d: %w", r.State, ErrNewer)
-	}
-	last, _, _ := l.m.endedParents.Max()
-	l.m.endedParents.Set(r.Parent, &parentEnd{generation: r.Generation, state: State(r.State), after: r.After, last: r.Last})
-	return consistentIf(r.Parent > last && r.After < r.Last && State(r.State).Terminal())
-}
-
 // endBatches builds the indexes that need the whole table, and checks that every task of a batch
 // has a record or is in a chunk.
 func (l *loader) endBatches() error {
 	for _, id := range l.waiting {
 		t := l.m.tasks.Head(id)
 		l.m.waitForParents(t)
-		if l.m.pendingParents[t.ID] == 0 {
+		if l.m.dependencies.pendingParents[t.ID] == 0 {
 			return fmt.Errorf("snapshot task %d waits for nothing: %w", t.ID, ErrCorrupt)
 		}
 	}
 	l.m.setBatchesDue()
 	whole, ends := true, make(map[uint64]uint64) // first → end of the ids of deferred tasks
-	l.m.batches.Scan(func(id uint64, r *batchRecord) bool {
-		b, staged, count := l.m.batchStates[id], r.created, uint64(0)
+	l.m.batches.records.Scan(func(id uint64, r *batchRecord) bool {
+		b, staged, count := l.m.batches.states[id], r.created, uint64(0)
 		if n := len(r.chunks); n > 0 {
 			staged = r.chunks[n-1].end()
 		}
@@ -129,9 +106,9 @@ func (l *loader) inBatch(t *Task) bool {
 	if t.Extras == nil || t.Extras.Batch == 0 {
 		return true
 	}
-	b := l.m.batchStates[t.Extras.Batch]
+	b := l.m.batches.states[t.Extras.Batch]
 	if b == nil { // long finished and forgotten
-		return t.Extras.Batch <= l.m.lastBatch
+		return t.Extras.Batch <= l.m.batches.lastID
 	}
 	return b.rec.first <= t.ID && t.ID < b.rec.first+b.rec.created
 }

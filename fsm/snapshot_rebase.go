@@ -27,7 +27,7 @@ type RebasePoint struct {
 
 // RebasePoint returns what this table's cluster keeps when a copy replaces the table.
 func (m *Machine) RebasePoint() RebasePoint {
-	return RebasePoint{Level: m.level, Lock: m.lock, Tokens: m.allTokens, Members: m.members.Values(), Pushes: m.pushes.Values()}
+	return RebasePoint{Level: m.level, Lock: m.lock, Tokens: m.allTokens, Members: m.members.Values(), Pushes: m.sessions.pushes.Values()}
 }
 
 // RestoreID identifies the restore that made this table from a backup, so that a retry of that
@@ -62,7 +62,7 @@ func (m *Machine) Rebase(f RebasePoint) {
 		m.beginLineage(f)
 	} else {
 		m.lastFence = rebasedFence(m.lastFence, f.Now)
-		for _, last := range []*uint64{&m.lastTask, &m.lastSession, &m.lastBatch, &m.lastSweep} {
+		for _, last := range []*uint64{&m.lastTask, &m.sessions.lastID, &m.batches.lastID, &m.sweeps.lastID} {
 			*last = (*last/rebaseIDStep + 1) * rebaseIDStep
 		}
 	}
@@ -73,7 +73,7 @@ func (m *Machine) Rebase(f RebasePoint) {
 	for _, member := range f.Members {
 		m.members.Set(member.GetName(), member)
 	}
-	for _, s := range m.sessionsByID() {
+	for _, s := range m.sessions.all() {
 		m.endSession(s, CauseClosed)
 		m.returnHeld(s, s.held.Len())
 	}
@@ -109,7 +109,7 @@ func (m *Machine) pauseAll() {
 			m.pauseRetention(m.queueStates[name])
 		}
 	}
-	for _, name := range m.schedules.Keys() {
+	for _, name := range m.schedules.records.Keys() {
 		m.pauseSchedule(&fsmpb.PauseSchedule{Schedule: name, Paused: true})
 	}
 }
@@ -145,7 +145,7 @@ func (m *Machine) rebaseTokens(own *Tokens, keep bool) {
 			draft.Put(&next)
 		}
 	}
-	owners := m.scheduleOwners()
+	owners := m.schedules.owners()
 	for t := range m.allTokens.All() {
 		if m.atLevel(feature.RestoredRoles) && owners[t.Number] && draft.Numbered(t.Number) == nil { // as in dropTokens
 			m.pauseSchedulesOf(t, false)
@@ -154,20 +154,11 @@ func (m *Machine) rebaseTokens(own *Tokens, keep bool) {
 	m.replaceTokens(draft)
 }
 
-func (m *Machine) sessionsByID() []*sessionState {
-	var out []*sessionState
-	m.sessions.Scan(func(id uint64, _ *sessionRecord) bool {
-		out = append(out, m.sessionStates[id])
-		return true
-	})
-	return out
-}
-
 // redeemableTasks returns the tasks whose lost attempt could still be completed, by id. It reads no
 // other task: most of a backlog is on disk.
 func (m *Machine) redeemableTasks() []*Task {
 	var out []*Task
-	for _, lost := range m.lostFences { // order-free: sorted below
+	for _, lost := range m.sessions.lostFences { // order-free: sorted below
 		for _, id := range lost.All() {
 			t, _ := m.tasks.Get(id)
 			out = append(out, t)
@@ -180,7 +171,7 @@ func (m *Machine) redeemableTasks() []*Task {
 // NeverUsed reports whether the table has never stored anything. Only then may another one replace
 // it.
 func (m *Machine) NeverUsed() bool {
-	return m.lastTask == 0 && m.lastFence == 0 && m.lastBatch == 0 && m.queues.Len() == 0 && m.schedules.Len() == 0
+	return m.lastTask == 0 && m.lastFence == 0 && m.batches.lastID == 0 && m.queues.Len() == 0 && m.schedules.records.Len() == 0
 }
 
 // LastFence returns the newest fence.

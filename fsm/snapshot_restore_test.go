@@ -222,9 +222,9 @@ func exercise(t *testing.T, m *Machine) {
 		return
 	}
 	for i, c := range []*fsmpb.Command{
-		tickCmd(), openCmd(&fsmpb.OpenSession{Worker: "w1", Boot: "z", Takeover: true, Slots: 9}), assignCmd(m.lastSession, 9),
+		tickCmd(), openCmd(&fsmpb.OpenSession{Worker: "w1", Boot: "z", Takeover: true, Slots: 9}), assignCmd(m.sessions.lastID, 9),
 		completeCmd("w2", &fsmpb.Completion{Task: 1, Fence: 1}), retryCmd(1, 2, 3), cancelCmd("", 1, 2, 3, 4), expireCmd(1), tickCmd(),
-		commitCmd(m.lastBatch, 3, 0), cancelBatchCmd(m.lastBatch, ""), retryDeadCmd(&fsmpb.RetryDead{}), tickCmd(), cancelCmd("", m.lastTask), tickCmd(),
+		commitCmd(m.batches.lastID, 3, 0), cancelBatchCmd(m.batches.lastID, ""), retryDeadCmd(&fsmpb.RetryDead{}), tickCmd(), cancelCmd("", m.lastTask), tickCmd(),
 	} {
 		now += Hour
 		m.Apply(index+uint64(i)+1, term, &Entry{Header: Header{Level: 1, Term: term, Now: now}, Commands: []*fsmpb.Command{c}})

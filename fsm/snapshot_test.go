@@ -110,10 +110,10 @@ func (w *table) batches() {
 	ended.State, ended.FinishedAt = Cancelled, w.now
 	ended.SetReason(ReasonCancelled)
 	w.m.put(w.m.queueStates[t.Queue], t, &ended)
-	w.m.setTrimDue(w.m.queueStates[t.Queue])
+	w.m.retention.indexQueue(w.m.queueStates[t.Queue])
 	w.m.endParent(&ended)
 	w.m.notifyChildrenOf(parent, 1)
-	w.m.deadRetries = append(w.m.deadRetries, &fsmpb.DeadRetry{What: &fsmpb.RetryDead{Queue: "gone"}, Until: 1, Cursor: 2})
+	w.m.dead.retries = append(w.m.dead.retries, &fsmpb.DeadRetry{What: &fsmpb.RetryDead{Queue: "gone"}, Until: 1, Cursor: 2})
 }
 
 // TestSnapshotGolden keeps the format of a snapshot and that its bytes are a
@@ -148,8 +148,8 @@ func TestSnapshotIsFrozen(t *testing.T) {
 	for i := range 20 {
 		w.do(openCmd(&fsmpb.OpenSession{Worker: "w6", Boot: "a"}))
 		w.do(submitCmd(&fsmpb.TaskSpec{Priority: proto.Int32(99)}))
-		w.do(assignCmd(w.m.lastSession, 1))
-		w.do(expireCmd(w.m.lastSession))
+		w.do(assignCmd(w.m.sessions.lastID, 1))
+		w.do(expireCmd(w.m.sessions.lastID))
 		want := snapshotBytes(t, w.m)
 		redeem := &fsmpb.Completion{Task: w.m.lastTask, Fence: w.m.lastFence}
 		s := w.m.Snapshot()

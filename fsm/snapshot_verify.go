@@ -32,7 +32,7 @@ func (l *loader) consistent(t *Task) bool {
 	}
 	switch {
 	case t.HeldBySession():
-		s := l.m.sessionStates[t.Session]
+		s := l.m.sessions.states[t.Session]
 		return ok && s != nil && s.rec.Worker == t.Worker && s.rec.Boot == t.Boot && t.Deadline > 0 &&
 			!t.Redeemable && (t.StopCause != CauseNone) == (t.State == Stopping)
 	case t.Redeemable:
@@ -59,7 +59,7 @@ func (l *loader) consistentExtras(t *Task) bool {
 		return true
 	}
 	whole, _ := l.m.tasks.Get(x.Broadcast)
-	if whole == nil || whole.Broadcast() == nil || whole.Queue != t.Queue || x.Until <= 0 || l.m.targetLists[x.Broadcast].of(x.Worker) != 0 {
+	if whole == nil || whole.Broadcast() == nil || whole.Queue != t.Queue || x.Until <= 0 || l.m.broadcasts.targets[x.Broadcast].of(x.Worker) != 0 {
 		return false
 	}
 	t.Payload = whole.Payload

@@ -219,7 +219,7 @@ func (s *story) verb(verb string, o options) *fsmpb.Command {
 	case "open":
 		open := o.open()
 		if ses := s.m.SessionOf(open.Worker); ses == nil || ses.Boot != open.Boot && open.Takeover {
-			s.opening[open.Worker] = s.m.lastSession + uint64(len(s.opening)) + 1
+			s.opening[open.Worker] = s.m.sessions.lastID + uint64(len(s.opening)) + 1
 		}
 		return openCmd(open)
 	case "update":

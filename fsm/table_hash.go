@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/taskraft/taskraft/fsm/internal/base"
+
 // The state hash (C1): masters that have applied the same entries have the same hash at the same
 // index. It has two parts, both updated with every entry:
 //
@@ -42,13 +44,17 @@ func (m *Machine) extendChain(a *Applied) {
 	m.chain = h
 }
 
-// Hash is the state hash after the last entry.
+// totalSum is the part of the state hash that Restore recomputes.
+func (m *Machine) totalSum() base.Hash { return m.sum + m.blobs.sum }
+
+// Hash is the state hash after the last entry. Its order is frozen, and interleaves the counters of the older subjects. A
+// new subject appends an addToHash that changes nothing while the subject is unused.
 func (m *Machine) Hash() uint64 {
-	h := m.chain.Word(uint64(m.sum)).Word(uint64(m.now)).
-		Word(m.lastTask).Word(m.lastFence).Word(m.lastSession).Word(m.lastBatch).Word(m.trimmed)
+	h := m.chain.Word(uint64(m.totalSum())).Word(uint64(m.now)).
+		Word(m.lastTask).Word(m.lastFence).Word(m.sessions.lastID).Word(m.batches.lastID).Word(m.retention.trimmed)
 	for _, n := range []int{
-		m.tasks.Len(), m.queues.Len(), m.sessions.Len(), m.workers.Len(), m.requests.Len(), m.clients.Len(),
-		m.members.Len(), m.batches.Len(), m.schedules.Len(), m.sweeps.Len(), m.pushes.Len(),
+		m.tasks.Len(), m.queues.Len(), m.sessions.records.Len(), m.sessions.workers.Len(), m.requests.Len(), m.clients.Len(),
+		m.members.Len(), m.batches.records.Len(), m.schedules.records.Len(), m.sweeps.records.Len(), m.sessions.pushes.Len(),
 	} {
 		h = h.Word(uint64(n))
 	}
@@ -56,18 +62,12 @@ func (m *Machine) Hash() uint64 {
 		h = h.Word(m.lastToken).Word(uint64(m.allTokens.Hash()))
 	}
 	h = m.restores.addTo(h)
-	if n := m.lostParents.Len(); n > 0 {
-		h = h.Word(uint64(n))
+	h = m.dependencies.addToHash(h)
+	if n := m.childTasks.visits.Len() + m.retention.relistings.Len(); n > 0 || m.admission.shortage != NotHeld {
+		h = h.Word(uint64(n)).Word(uint64(m.admission.shortage))
 	}
-	if n := m.visits.Len() + m.relistings.Len(); n > 0 || m.shortage != NotHeld {
-		h = h.Word(uint64(n)).Word(uint64(m.shortage))
-	}
-	if x := &m.blobs; x.lastUpload|x.limit != 0 {
-		h = h.Word(x.lastUpload).Word(x.limit)
-	}
-	if m.retainCount != 0 {
-		h = h.Word(m.retainCount)
-	}
+	h = m.blobs.addToHash(h)
+	h = m.retention.addToHash(h)
 	if a := &m.archive; !a.unused() {
 		h = h.Word(uint64(a.Retain)).Word(a.Counts[SeriesSucceeded]).Word(a.Counts[SeriesFailed]).Word(a.Erased)
 	}

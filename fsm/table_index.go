@@ -11,7 +11,7 @@ import (
 // the same code, and tests compare them with a recount.
 
 // put stores t in place of old (nil: a new task). Every change of a task goes through here, and
-// each costs one transition. Callers that change ended tasks also call retain or setTrimDue for
+// each costs one transition. Callers that change ended tasks also call retain or retention.indexQueue for
 // the queue.
 func (m *Machine) put(q *queueState, old, t *Task) {
 	m.tasks.Set(t.ID, t)
@@ -27,7 +27,7 @@ func (m *Machine) changed(q *queueState, old, t *Task) {
 	m.rehash(old, t)
 	m.reindex(q, old, t)
 	if len(m.blobs.attempts) > 0 && old != nil && old.Fence != t.Fence && !(base.Mutated("S49") && t.State == Ready) {
-		m.releaseUploads(old.Fence)
+		m.blobs.releaseUploads(old.Fence)
 	}
 }
 
@@ -74,13 +74,13 @@ func (m *Machine) drop(q *queueState, t *Task) {
 	m.sum -= t.Hash()
 	q.counts[t.State]--
 	if !t.Extras.Plain() {
-		m.dropBroadcast(t)
-		m.indexVersion(t, &record.Absent)
-		m.indexDependent(cancelledWithParent(t), false, t)
+		m.broadcasts.removeTask(t)
+		m.uniqueKeys.indexVersion(t, &record.Absent)
+		m.dependencies.indexCancelled(cancelledWithParent(t), false, t)
 	}
 	m.indexKept(q, t, &record.Absent)
 	if t.State == Dead {
-		m.dropDead(t)
+		m.dead.remove(t)
 		q.unindexReady(t)
 	}
 	m.searchIndex.Remove(&q.ids, t)
@@ -88,7 +88,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 	if !t.Extras.Plain() {
 		m.trimmedFromBatch(t)
 		m.indexPins(t, &record.Absent)
-		m.indexNeededParents(t, &record.Absent)
+		m.dependencies.indexNeededParents(t, &record.Absent)
 		m.dropDeferred(t)
 		m.indexBlobs(t, &record.Absent)
 	}
@@ -117,10 +117,11 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 		}
 	}
 	if !t.Extras.Plain() {
-		m.indexUnique(old, t)
+		m.uniqueKeys.indexTask(old, t)
 	}
 	if !t.Extras.Plain() && (t.Extras.Broadcast != nil || t.Extras.Target != nil) {
-		m.indexBroadcast(old, t)
+		m.queueStates[t.Queue].countBroadcasts(old, t)
+		m.broadcasts.indexTask(old, t)
 	}
 	if t.Target() == nil {
 		q.indexReady(old, t)
@@ -129,9 +130,9 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 		m.dueIn(old).remove(was, t.ID)
 		m.dueIn(t).add(is, t.ID)
 	}
-	m.indexHeld(old, t)
+	m.sessions.indexHeld(old, t)
 	if old.Redeemable != t.Redeemable {
-		m.indexLost(old, t)
+		m.sessions.indexLost(old, t)
 	}
 	if old.State.Terminal() || t.State.Terminal() {
 		m.indexKept(q, old, t)
@@ -151,67 +152,18 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 // indexExtras updates the indexes that only few tasks are in.
 func (m *Machine) indexExtras(old, t *Task) {
 	if t.Extras.Batch != 0 && old.State != t.State {
-		m.countInBatch(old, t)
+		m.batches.indexTask(old, t)
 	}
-	m.indexFired(old, t)
-	m.indexFanOut(old, t)
-	m.indexDeferral(old, t)
-	m.indexReserved(old, t)
+	m.schedules.indexTask(old, t)
+	m.childTasks.indexTask(old, t)
+	m.admission.indexTask(old, t)
+	m.sessions.indexReserved(old, t)
 	m.indexPins(old, t)
 	m.indexBlobs(old, t)
-	m.indexNeededParents(old, t)
-	m.indexDependent(cancelledWithParent(old), cancelledWithParent(t), t)
+	m.dependencies.indexNeededParents(old, t)
+	m.dependencies.indexCancelled(cancelledWithParent(old), cancelledWithParent(t), t)
 	if old.IsBlocked() && !t.IsBlocked() {
-		delete(m.pendingParents, t.ID)
-	}
-}
-
-// indexHeld updates the sessions' lists of the attempts that they hold.
-func (m *Machine) indexHeld(old, t *Task) {
-	was, is := old.HeldBySession(), t.HeldBySession()
-	if was == is && old.Session == t.Session && old.Fence == t.Fence {
-		return
-	}
-	if was {
-		s := m.sessionStates[old.Session]
-		s.held.Remove(old.Fence)
-		s.giveBack(old.Needs())
-		if old.Solo {
-			s.solo--
-		}
-		if old.Target() != nil {
-			s.targets--
-		}
-	}
-	if is {
-		s := m.sessionStates[t.Session]
-		s.held.Add(t.Fence, t.ID)
-		s.take(t.Needs())
-		if t.Solo {
-			s.solo++
-		}
-		if t.Target() != nil {
-			s.targets++
-		}
-	}
-}
-
-// indexLost updates the workers' lists of the fences that they may still redeem, of which t has
-// got or lost one.
-func (m *Machine) indexLost(old, t *Task) {
-	if t.Redeemable {
-		f := m.lostFences[t.Worker]
-		if f == nil {
-			f = new(index.Fences)
-			m.lostFences[t.Worker] = f
-		}
-		f.Add(t.Fence, t.ID)
-		return
-	}
-	f := m.lostFences[old.Worker]
-	f.Remove(old.Fence)
-	if f.Len() == 0 {
-		delete(m.lostFences, old.Worker)
+		delete(m.dependencies.pendingParents, t.ID)
 	}
 }
 
@@ -253,6 +205,14 @@ func (x *dueIndex) move(id uint64, at *int64, to int64) {
 		x.add(to, id)
 		*at = to
 	}
+}
+
+// next returns the earliest due time, or 0.
+func (x *dueIndex) next() int64 {
+	if first, ok := x.First(); ok {
+		return first.At
+	}
+	return 0
 }
 
 // after returns the earliest that is due after a time.
@@ -312,10 +272,8 @@ func setDue(of ordered.Set[dueName], kind dueKind, name string, was, is int64) {
 // nextDueName returns the name that is due next.
 func (m *Machine) nextDueName() (dueName, bool) {
 	next, ok := m.dueNames.Min()
-	for _, queues := range m.dueQueues {
-		if q, some := queues.Min(); some && (!ok || q.before(next)) {
-			next, ok = q, true
-		}
+	if q, some := m.retention.nextDue(); some && (!ok || q.before(next)) {
+		return q, true
 	}
 	return next, ok
 }

@@ -20,7 +20,7 @@ func (m *Machine) searchFor(f *fsmpb.TaskFilter) search.Query {
 		}
 	}
 	if f.GetGroup() != 0 {
-		if g, ok := m.deadGroups.Get(f.GetGroup()); ok {
+		if g, ok := m.dead.groups.Get(f.GetGroup()); ok {
 			s.Require(&g.ids)
 		} else {
 			s.Require(nil)
@@ -42,7 +42,7 @@ func (m *Machine) labelTerms(id uint64) [][]byte {
 // ids are given in the order of submission.
 func (m *Machine) narrowSearch(s *search.Query, f *fsmpb.TaskFilter) {
 	if f.GetBatch() != 0 {
-		b := m.batchStates[f.GetBatch()]
+		b := m.batches.states[f.GetBatch()]
 		if b == nil || b.rec.committedAt == 0 {
 			s.Require(nil)
 			return
@@ -79,7 +79,7 @@ func (m *Machine) nextSubmit(id uint64) (at int64, ok bool) {
 	if t := m.tasks.Next(id); t != nil {
 		next, at, ok = t.ID, t.SubmittedAt, true
 	}
-	m.activeBatches.Scan(func(_ uint64, b *batchState) bool {
+	m.batches.active.Scan(func(_ uint64, b *batchState) bool {
 		r := b.rec
 		if first := max(id, r.first+r.created); first < r.first+r.total && first < next {
 			next, at, ok = first, r.committedAt, true

@@ -53,11 +53,7 @@ func (m *Machine) holdStores(exclusive bool) {
 
 // tidyStores packs and compacts what is due. It changes nothing that can be observed.
 func (m *Machine) tidyStores() {
-	finished := int64(0)
-	for _, n := range m.kept {
-		finished += n
-	}
-	m.tasks.SetFinished(m.now, finished)
+	m.tasks.SetFinished(m.now, m.retention.finishedTasks())
 	m.tasks.PackAndCompact()
 	m.requests.PackAndCompact()
 	m.blobs.chunks.PackAndCompact()

@@ -37,7 +37,7 @@ func (m *Machine) stores() [storeKinds]anyStore {
 }
 
 func (s *Snapshot) stores() [storeKinds]anyStore {
-	return [...]anyStore{&s.tasks, &s.requests, &s.chunks}
+	return [...]anyStore{&s.tasks, &s.requests, &s.blobs.chunks}
 }
 
 // storeOf returns the store that a fsmpb.BlockRecord or a fsmpb.RowsRecord belongs to.

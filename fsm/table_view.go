@@ -24,7 +24,7 @@ func (m *Machine) atLevel(n uint16) bool { return m.level >= n }
 // and its record is trimmed.
 func (m *Machine) Task(id uint64) (t *Task, known bool) {
 	t, ok := m.tasks.Get(id)
-	if !ok && m.activeBatches.Len() > 0 {
+	if !ok && m.batches.active.Len() > 0 {
 		t = m.preview(id)
 	}
 	return t, m.issued(id)
@@ -44,13 +44,13 @@ func (m *Machine) Ready(id uint64) bool { return m.searchIndex.InState(Ready).Ha
 // TasksBefore yields tasks with id < before (0: from the newest), newest first.
 func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
-		if m.activeBatches.Len() == 0 {
+		if m.batches.active.Len() == 0 {
 			m.tasks.Descend(before-1, func(_ uint64, t *Task) bool { return yield(t) })
 			return
 		}
 		at, more := before-1, true
 		previews := func(down uint64) { // yields deferred tasks with ids from at down to above down
-			for id := m.lastDeferredUpTo(at); id > down && more; id = m.lastDeferredUpTo(id - 1) {
+			for id := m.batches.lastDeferredUpTo(at); id > down && more; id = m.batches.lastDeferredUpTo(id - 1) {
 				more = yield(m.preview(id))
 			}
 		}
@@ -69,7 +69,7 @@ func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {
 
 // Session returns a session by id, or nil.
 func (m *Machine) Session(id uint64) *Session {
-	if s := m.sessionStates[id]; s != nil {
+	if s := m.sessions.states[id]; s != nil {
 		return s.view()
 	}
 	return nil
@@ -78,7 +78,7 @@ func (m *Machine) Session(id uint64) *Session {
 // SessionOf returns the session of a worker, or nil. A session that has ended does not count, even
 // while its tasks are still being returned.
 func (m *Machine) SessionOf(worker string) *Session {
-	if w := m.workerStates[worker]; w != nil && w.session != nil && w.session.rec.Ending == CauseNone {
+	if w := m.sessions.workerStates[worker]; w != nil && w.session != nil && w.session.rec.Ending == CauseNone {
 		return w.session.view()
 	}
 	return nil
@@ -87,13 +87,13 @@ func (m *Machine) SessionOf(worker string) *Session {
 // Sessions yields all sessions by id.
 func (m *Machine) Sessions() iter.Seq[*Session] {
 	return func(yield func(*Session) bool) {
-		m.sessions.Scan(func(id uint64, _ *sessionRecord) bool { return yield(m.sessionStates[id].view()) })
+		m.sessions.records.Scan(func(id uint64, _ *sessionRecord) bool { return yield(m.sessions.states[id].view()) })
 	}
 }
 
 // Worker returns what the table knows about a worker, or nil.
 func (m *Machine) Worker(name string) *Worker {
-	if w := m.workerStates[name]; w != nil {
+	if w := m.sessions.workerStates[name]; w != nil {
 		return w.view()
 	}
 	return nil
@@ -102,8 +102,8 @@ func (m *Machine) Worker(name string) *Worker {
 // WorkersAfter yields workers with name > after, by name.
 func (m *Machine) WorkersAfter(after string) iter.Seq[*Worker] {
 	return func(yield func(*Worker) bool) {
-		m.workers.Ascend(after, func(name string, _ *workerRecord) bool {
-			return name == after || yield(m.workerStates[name].view())
+		m.sessions.workers.Ascend(after, func(name string, _ *workerRecord) bool {
+			return name == after || yield(m.sessions.workerStates[name].view())
 		})
 	}
 }
@@ -117,8 +117,8 @@ func (m *Machine) Clearing() iter.Seq[uint64] {
 			more = yield(id)
 			return more
 		}
-		if m.clearing.Scan(each); more {
-			m.makingRoom.Scan(each)
+		if m.sessions.clearing.Scan(each); more {
+			m.sessions.makingRoom.Scan(each)
 		}
 	}
 }
@@ -126,14 +126,14 @@ func (m *Machine) Clearing() iter.Seq[uint64] {
 // HasUnlisted reports whether the session runs an attempt that its process does not list. A poll
 // with that list sends it again.
 func (m *Machine) HasUnlisted(session uint64, listed []uint64) bool {
-	s := m.sessionStates[session]
+	s := m.sessions.states[session]
 	return s != nil && s.held.Len() > 0 && len(m.unlistedAttempts(s, listed, 1)) > 0
 }
 
 // Held yields the tasks that a session holds (Running and Stopping), by fence.
 func (m *Machine) Held(session uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
-		s := m.sessionStates[session]
+		s := m.sessions.states[session]
 		if s == nil {
 			return
 		}
@@ -164,7 +164,7 @@ func (m *Machine) QueuesAfter(after string) iter.Seq[*Queue] {
 
 // Batch returns a batch's progress, or nil.
 func (m *Machine) Batch(id uint64) *Batch {
-	if b := m.batchStates[id]; b != nil {
+	if b := m.batches.states[id]; b != nil {
 		return b.view()
 	}
 	return nil
@@ -173,17 +173,17 @@ func (m *Machine) Batch(id uint64) *Batch {
 // BatchesBefore yields batches with id < before (0: from the newest), newest first.
 func (m *Machine) BatchesBefore(before uint64) iter.Seq[*Batch] {
 	return func(yield func(*Batch) bool) {
-		m.batches.Descend(before-1, func(id uint64, _ *batchRecord) bool { return yield(m.batchStates[id].view()) })
+		m.batches.records.Descend(before-1, func(id uint64, _ *batchRecord) bool { return yield(m.batches.states[id].view()) })
 	}
 }
 
 // Awaits returns how many parents a task still waits for.
-func (m *Machine) Awaits(id uint64) int { return m.pendingParents[id] }
+func (m *Machine) Awaits(id uint64) int { return m.dependencies.pendingParents[id] }
 
 // AwaitedBy yields the tasks that wait for the end of one, oldest first.
 func (m *Machine) AwaitedBy(id uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
-		for _, child := range m.children[id] {
+		for _, child := range m.dependencies.waiting[id] {
 			if t := m.waitingTask(child); t != nil && !yield(t) {
 				return
 			}
@@ -201,11 +201,11 @@ func (m *Machine) Members() iter.Seq[*fsmpb.SetMember] {
 // Counts returns the number of records in the table.
 func (m *Machine) Counts() (tasks, sessions, queues int) {
 	packed := uint64(0)
-	m.activeBatches.Scan(func(_ uint64, b *batchState) bool {
+	m.batches.active.Scan(func(_ uint64, b *batchState) bool {
 		packed += b.rec.total - b.rec.created
 		return true
 	})
-	return m.tasks.Len() + int(packed), m.sessions.Len(), m.queues.Len()
+	return m.tasks.Len() + int(packed), m.sessions.records.Len(), m.queues.Len()
 }
 
 // RequestIDs returns how many request ids are remembered.
@@ -213,14 +213,14 @@ func (m *Machine) RequestIDs() int { return m.requests.Len() }
 
 // Schedule returns a schedule's frozen record, or nil.
 func (m *Machine) Schedule(name string) *Schedule {
-	s, _ := m.schedules.Get(name)
+	s, _ := m.schedules.records.Get(name)
 	return s
 }
 
 // SchedulesAfter yields schedules with name > after, by name.
 func (m *Machine) SchedulesAfter(after string) iter.Seq[*Schedule] {
 	return func(yield func(*Schedule) bool) {
-		m.schedules.Ascend(after, func(name string, s *Schedule) bool { return name == after || yield(s) })
+		m.schedules.records.Ascend(after, func(name string, s *Schedule) bool { return name == after || yield(s) })
 	}
 }
 
@@ -228,6 +228,6 @@ func (m *Machine) SchedulesAfter(after string) iter.Seq[*Schedule] {
 // If a schedule's next fire time is still to be computed, that is at once.
 func (m *Machine) SchedulesByTime() iter.Seq2[int64, *Schedule] {
 	return func(yield func(int64, *Schedule) bool) {
-		m.dueSchedules.Scan(func(it dueName) bool { return yield(it.at, m.Schedule(it.name)) })
+		m.schedules.byPlanTime.Scan(func(it dueName) bool { return yield(it.at, m.Schedule(it.name)) })
 	}
 }

@@ -30,7 +30,7 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 		r := attemptReport{c.GetWorker(), c.GetBoot(), it.GetTask(), it.GetFence(), VerbComplete, it.GetDigest()}
 		t, o := m.checkFence(r)
 		switch {
-		case o == Accepted && !(m.attemptOwns(t, it.GetResultBlob()) && m.attemptOwns(t, it.GetAttachments()...)):
+		case o == Accepted && !(m.blobs.attemptOwns(t, it.GetResultBlob()) && m.blobs.attemptOwns(t, it.GetAttachments()...)):
 			m.failForBlob(t, r.digest)
 			o = Conflict
 		case o == Accepted:
@@ -59,7 +59,7 @@ func (m *Machine) failed(c *fsmpb.Fail) Result {
 		r := attemptReport{c.GetWorker(), c.GetBoot(), it.GetTask(), it.GetFence(), VerbFail, it.GetDigest()}
 		t, o := m.checkFence(r)
 		switch {
-		case o == Accepted && !m.attemptOwns(t, it.GetResultBlob(), it.GetRestart().GetPayloadBlob()):
+		case o == Accepted && !m.blobs.attemptOwns(t, it.GetResultBlob(), it.GetRestart().GetPayloadBlob()):
 			m.failForBlob(t, r.digest)
 		case o == Accepted:
 			m.endWithoutSuccess(t, it)
@@ -197,7 +197,7 @@ func (m *Machine) recordRefusedReport(old *Task, r attemptReport, o Outcome, res
 			Result: slices.Clone(kept), Truncated: len(kept) < len(result), At: m.now,
 		}, KeepSuperseded)
 		m.put(q, old, &t)
-		m.setTrimDue(q)
+		m.retention.indexQueue(q)
 		old = &t
 	}
 	if confirms {
@@ -213,7 +213,7 @@ func (m *Machine) find(id uint64) (*Task, Outcome) {
 	if !m.issued(id) {
 		return nil, UnknownTask
 	}
-	if m.activeBatches.Len() > 0 {
+	if m.batches.active.Len() > 0 {
 		if t := m.createUpTo(id); t != nil {
 			return t, OutcomeNone
 		}

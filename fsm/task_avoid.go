@@ -56,7 +56,7 @@ func (m *Machine) avoid(q *queueState, t *Task) bool {
 		return false
 	}
 	x.Avoids = slices.Insert(slices.Clone(x.Avoids), i, t.Session)
-	return q.hasOtherSession(m.sessionStates[t.Session], avoidanceOf(t), x.Require, x.Needs)
+	return q.hasOtherSession(m.sessions.states[t.Session], avoidanceOf(t), x.Require, x.Needs)
 }
 
 // passesOver reports whether tasks wait for another session than s.
@@ -65,8 +65,8 @@ func (q *queueState) passesOver(s *sessionState, a avoidance, require []Label, n
 }
 
 func (q *queueState) hasOtherSession(avoided *sessionState, a avoidance, require []Label, needs []Amount) bool {
-	a.class.Blobs = avoided.rec.Blobs      // a ready task can gain those, too
-	for id, s := range q.m.sessionStates { // order-free: any will do
+	a.class.Blobs = avoided.rec.Blobs        // a ready task can gain those, too
+	for id, s := range q.m.sessions.states { // order-free: any will do
 		if s.takesTasks() && !slices.Contains(a.sessions, id) && s.couldRun(a.class, require, needs) &&
 			slices.ContainsFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == q.rec.name }) {
 			return true

@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"slices"
-
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
@@ -28,23 +26,6 @@ func (m *Machine) callerMayName(b *fsmpb.BlobsRecord) bool {
 		m.blobs.needed = append(m.blobs.needed, ref)
 	}
 	return true
-}
-
-// attemptOwns reports whether t's attempt has uploaded these blobs. References may be empty.
-func (m *Machine) attemptOwns(t *Task, refs ...string) bool {
-	for _, ref := range refs {
-		if ref != "" && !slices.Contains(m.blobs.byRef[ref].GetFences(), t.Fence) {
-			return false
-		}
-	}
-	return true
-}
-
-// attemptOwnsCalls is attemptOwns for the blobs of child tasks.
-func (m *Machine) attemptOwnsCalls(t *Task, waits []*fsmpb.Park) bool {
-	return !slices.ContainsFunc(waits, func(p *fsmpb.Park) bool {
-		return !m.attemptOwns(t, record.BlobRefs(record.BlobsOfSpec(p.GetCall()))...)
-	})
 }
 
 func (m *Machine) failForBlob(t *Task, digest uint64) {
@@ -80,18 +61,6 @@ func spareKey(t *Task, class recordClass) (_ index.Key, ok bool) {
 		return index.Key{}, false
 	}
 	return index.Key{At: base.AddTime(t.FinishedAt, KeepResultBlob*int64(base.Bit(t.Blobs().GetResult() != ""))), ID: t.ID}, true
-}
-
-// discardBlobs sets the deadlines of the blobs of a record that is removed. A client that has waited for the task
-// still has to download its result.
-func (m *Machine) discardBlobs(t *Task, why TrimReason) {
-	if why != TrimDeleted {
-		m.editBlob(t.Blobs().GetResult(), func(b *fsmpb.BlobRecord) { b.Deadline = max(b.Deadline, base.AddTime(t.FinishedAt, KeepResultBlob)) })
-		return
-	}
-	for _, ref := range t.OwnedBlobs() {
-		m.clearBlobDeadline(ref)
-	}
 }
 
 // releaseAttachments frees the files of tasks whose client has collected them.

@@ -40,7 +40,7 @@ func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, from [
 		m.enter(w.Task, spec, &origin{
 			follows: caller.ID, called: true, maker: m.maker(), fallback: q,
 			depth: caller.Depth() + 1, cancelSignal: from[i].GetCancelSignal(),
-			fanOut: fanOut, held: m.fanOutIsFull(caller.ID, fanOut),
+			fanOut: fanOut, held: m.childTasks.fanOutIsFull(caller.ID, fanOut),
 			nested: m.lendsTurn(caller, queueName(spec.GetQueue()), spec.GetConcurrencyKey()),
 		})
 	}
@@ -108,13 +108,13 @@ func (m *Machine) openCall(caller, called uint64) (*Task, *Wait) {
 // answerCall tells its caller how a task has ended, if one waits for it. A caller that was retried does not learn
 // of a cancellation that it is about to undo.
 func (m *Machine) answerCall(called *Task) {
-	resumer, _ := m.visits.Get(called.ID)
+	resumer, _ := m.childTasks.visits.Get(called.ID)
 	switch caller, w := m.openCall(called.Extras.Follows, called.ID); {
 	case w == nil:
 	case m.atLevel(feature.Cascades) && (w.Resume || called.State == Cancelled && (caller.Attempts == 0 || resumer != 0)):
-		m.planVisit(called.ID, caller.ID)
+		m.childTasks.planVisit(called.ID, caller.ID)
 	case w.Resume:
-		m.callWork = append(m.callWork, callWork{resumeCalls, caller.ID})
+		m.childTasks.work = append(m.childTasks.work, callWork{resumeCalls, caller.ID})
 	default:
 		m.deliverEnd(caller, w, called)
 	}

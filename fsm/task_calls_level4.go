@@ -68,7 +68,7 @@ func (m *Machine) releaseNext(s *Steps, closed *Wait) {
 			continue
 		}
 		if n++; n == closed.Limit {
-			m.callWork = append(m.callWork, callWork{releaseCalled, w.Task})
+			m.childTasks.work = append(m.childTasks.work, callWork{releaseCalled, w.Task})
 			return
 		}
 	}

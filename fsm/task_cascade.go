@@ -12,7 +12,7 @@ import (
 // visits of that child's children. Visits are charged to the entry's budget, and ticks continue them (S36).
 //
 // A visit compares the child with its caller as both are by then, so the order of visits does not matter, nor
-// what has happened since they were planned. Machine.visits has the id of the caller if the visit may resume
+// what has happened since they were planned. childTaskState.visits has the id of the caller if the visit may resume
 // the child, and otherwise 0.
 
 // maxAncestors bounds a walk from a task to its callers.
@@ -36,18 +36,13 @@ const (
 	resumeCalls   // it is a caller whose called tasks are to go on
 )
 
-func (m *Machine) planVisit(child, resumer uint64) {
-	m.visits.Set(child, resumer)
-	m.callWork = append(m.callWork, callWork{visitCalled, child})
-}
-
 // abandon has the tasks of these calls cancelled.
 func (m *Machine) abandon(calls []*Wait) {
 	for _, w := range calls {
 		if m.atLevel(feature.Cascades) {
-			m.planVisit(w.Task, 0)
+			m.childTasks.planVisit(w.Task, 0)
 		} else {
-			m.callWork = append(m.callWork, callWork{cancelCalled, w.Task})
+			m.childTasks.work = append(m.childTasks.work, callWork{cancelCalled, w.Task})
 		}
 	}
 }
@@ -58,7 +53,7 @@ func (m *Machine) resumeChildren(caller *Task) {
 	m.handDownLimits(caller)
 	m.spend(len(caller.Steps().Calls) / partsPerTransition)
 	for _, w := range caller.Steps().Calls {
-		m.planVisit(w.Task, caller.ID)
+		m.childTasks.planVisit(w.Task, caller.ID)
 	}
 }
 
@@ -70,37 +65,37 @@ func (m *Machine) renestTree(t *Task) {
 	m.renest(t)
 	m.spend(len(t.Steps().Calls) / partsPerTransition)
 	for _, w := range t.Steps().Calls {
-		resumer, _ := m.visits.Get(w.Task)
-		m.planVisit(w.Task, resumer)
+		resumer, _ := m.childTasks.visits.Get(w.Task)
+		m.childTasks.planVisit(w.Task, resumer)
 	}
 }
 
 // settleCalls does the work that the last command has planned. A small cascade thus never waits behind a large one.
 func (m *Machine) settleCalls() {
-	for i := 0; i < len(m.callWork); i++ { // it grows meanwhile
-		if work := m.callWork[i]; work.what != visitCalled {
+	for i := 0; i < len(m.childTasks.work); i++ { // it grows meanwhile
+		if work := m.childTasks.work[i]; work.what != visitCalled {
 			m.doCallWork(work)
 		} else if m.budget > 0 || base.Mutated("S36") {
 			m.visit(work.task)
 		}
 	}
-	m.callWork = nil
+	m.childTasks.work = nil
 }
 
 // continueVisits continues cascades within the entry's budget. The newest task comes first, so that a tree is
 // walked depth first and few visits are planned at a time.
 func (m *Machine) continueVisits() {
-	planned := len(m.callWork)
-	for m.budget > 0 && m.visits.Len() > 0 {
-		id, _, _ := m.visits.Max()
+	planned := len(m.childTasks.work)
+	for m.budget > 0 && m.childTasks.visits.Len() > 0 {
+		id, _, _ := m.childTasks.visits.Max()
 		m.visit(id)
 	}
-	m.callWork = m.callWork[:planned] // else settleCalls would exceed the tick's part of the budget
+	m.childTasks.work = m.childTasks.work[:planned] // else settleCalls would exceed the tick's part of the budget
 }
 
 // visitBeforeStart makes a visit that could keep t from starting, and reports whether there was one (S14).
 func (m *Machine) visitBeforeStart(t *Task) bool {
-	for n := 0; m.visits.Len() > 0 && t != nil && t.IsChild() && n < maxAncestors; n++ {
+	for n := 0; m.childTasks.visits.Len() > 0 && t != nil && t.IsChild() && n < maxAncestors; n++ {
 		if m.visit(t.ID) {
 			return true
 		}
@@ -111,12 +106,12 @@ func (m *Machine) visitBeforeStart(t *Task) bool {
 
 // visit makes the planned visit of a child, and reports whether there was one.
 func (m *Machine) visit(id uint64) bool {
-	resumer, planned := m.visits.Delete(id)
+	resumer, planned := m.childTasks.visits.Delete(id)
 	if !planned {
 		return false
 	}
 	m.budget--
-	m.visited++
+	m.childTasks.visited++
 	t, ok := m.tasks.Get(id)
 	if !ok || t.State.Terminal() || t.Cancelling() {
 		if caller, w := m.openCall(resumer, id); w != nil && caller.Attempts > 0 {
@@ -139,7 +134,7 @@ func (m *Machine) resumeCall(caller *Task, w *Wait, child *Task) {
 	}
 	m.setResume(caller, w, child.Cancelling())
 	q, size := m.queueStates[child.Queue], m.reentrySize(child)
-	switch reason := m.lacksRoom(roomLine{child.Queue, child.Depth()}, queueLength{1, size}, m.shortage); {
+	switch reason := m.lacksRoom(roomLine{child.Queue, child.Depth()}, queueLength{1, size}, m.admission.shortage); {
 	case child.Cancelling():
 	case reason == NotHeld, !child.IsChild(), m.mayBlockRoom(caller, child.Queue):
 		m.retryTask(q, child, retrying{})

@@ -51,20 +51,11 @@ func (m *Machine) groupOf(t *Task) uint64 { return GroupID(t.Queue, t.Kind, m.de
 // indexDead updates the groups.
 func (m *Machine) indexDead(old, t *Task) {
 	if old.State == Dead {
-		m.dropDead(old)
+		m.dead.remove(old)
 	}
-	if t.State != Dead {
-		return
+	if t.State == Dead {
+		m.dead.add(t, m.groupOf(t))
 	}
-	key := m.groupOf(t)
-	g, ok := m.deadGroups.Get(key)
-	if !ok {
-		g = &deadGroup{queue: t.Queue, kind: t.Kind}
-		m.deadGroups.Set(key, g)
-	}
-	g.tasks.Add(index.Key{At: t.FinishedAt, ID: t.ID})
-	g.ids.Add(t.ID)
-	m.groupOfDead.Set(t.ID, key)
 }
 
 // finishDeadRetries completes the bulk retries in progress, beyond the entry's budget. They refer to
@@ -78,21 +69,10 @@ func (m *Machine) finishDeadRetries() {
 
 // regroupDead moves every dead task to its group of feature level 4.
 func (m *Machine) regroupDead() {
-	for _, id := range m.groupOfDead.Keys() {
+	for _, id := range m.dead.groupOfTask.Keys() {
 		t, _ := m.tasks.Get(id)
 		m.indexDead(t, t)
 	}
-}
-
-func (m *Machine) dropDead(t *Task) {
-	key, _ := m.groupOfDead.Get(t.ID)
-	g, _ := m.deadGroups.Get(key)
-	g.tasks.Remove(index.Key{At: t.FinishedAt, ID: t.ID})
-	g.ids.Remove(t.ID)
-	if g.tasks.Len() == 0 {
-		m.deadGroups.Delete(key)
-	}
-	m.groupOfDead.Delete(t.ID)
 }
 
 // matches reports whether a command applies to the group; what is unset matches all.
@@ -104,7 +84,7 @@ func (g *deadGroup) matches(key uint64, c *fsmpb.RetryDead) bool {
 // DeadGroups yields the groups that a RetryDead would retry, by id from after on.
 func (m *Machine) DeadGroups(c *fsmpb.RetryDead, after uint64) iter.Seq[*DeadGroup] {
 	return func(yield func(*DeadGroup) bool) {
-		m.deadGroups.Ascend(after, func(key uint64, g *deadGroup) bool {
+		m.dead.groups.Ascend(after, func(key uint64, g *deadGroup) bool {
 			return key == after || !g.matches(key, c) || yield(m.viewDead(key, g))
 		})
 	}
@@ -124,8 +104,8 @@ func (m *Machine) viewDead(key uint64, g *deadGroup) *DeadGroup {
 // groups that a RetryDead would retry, newest id first.
 func (m *Machine) DeadBefore(c *fsmpb.RetryDead, before uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
-		m.groupOfDead.Descend(before-1, func(id, key uint64) bool {
-			if g, _ := m.deadGroups.Get(key); !g.matches(key, c) {
+		m.dead.groupOfTask.Descend(before-1, func(id, key uint64) bool {
+			if g, _ := m.dead.groups.Get(key); !g.matches(key, c) {
 				return true
 			}
 			t, _ := m.tasks.Get(id)
@@ -157,10 +137,10 @@ func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 	if r.Count == 0 {
 		return r
 	}
-	if len(m.deadRetries) >= MaxDeadRetries {
+	if len(m.dead.retries) >= MaxDeadRetries {
 		return Result{Outcome: RetriesFull}
 	}
-	m.deadRetries = append(m.deadRetries[:len(m.deadRetries):len(m.deadRetries)], &fsmpb.DeadRetry{What: c, Until: m.now})
+	m.dead.retries = append(m.dead.retries[:len(m.dead.retries):len(m.dead.retries)], &fsmpb.DeadRetry{What: c, Until: m.now})
 	m.emit(Event{Kind: DeadRetried})
 	m.continueDeadRetries()
 	m.continueDependentRetries()
@@ -171,11 +151,11 @@ func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 // a group in the order in which they died, and none twice: a retried task may be dead again at the
 // very same time, as a broadcast without matching workers is.
 func (m *Machine) continueDeadRetries() {
-	for m.budget > 0 && len(m.deadRetries) > 0 {
-		r := m.deadRetries[0]
-		key, g := m.firstDead(r)
+	for m.budget > 0 && len(m.dead.retries) > 0 {
+		r := m.dead.retries[0]
+		key, g := m.dead.nextGroup(r)
 		if g == nil {
-			m.deadRetries = m.deadRetries[1:]
+			m.dead.retries = m.dead.retries[1:]
 			continue
 		}
 		next := &fsmpb.DeadRetry{What: r.What, Until: r.Until, Cursor: key, Again: r.Again, Full: r.Full}
@@ -199,22 +179,7 @@ func (m *Machine) continueDeadRetries() {
 			m.budget--
 		}
 		if !proto.Equal(next, r) {
-			m.deadRetries = append([]*fsmpb.DeadRetry{next}, m.deadRetries[1:]...)
+			m.dead.retries = append([]*fsmpb.DeadRetry{next}, m.dead.retries[1:]...)
 		}
 	}
-}
-
-// firstDead returns the first group that a bulk retry still has tasks in, or nil.
-func (m *Machine) firstDead(r *fsmpb.DeadRetry) (key uint64, found *deadGroup) {
-	m.deadGroups.Ascend(r.Cursor, func(k uint64, g *deadGroup) bool {
-		from := r
-		if k != r.Cursor {
-			from = &fsmpb.DeadRetry{Until: r.Until, Again: r.Again}
-		}
-		if first := g.after(from); g.matches(k, r.What) && first.ID != 0 && first.At <= r.Until {
-			key, found = k, g
-		}
-		return found == nil
-	})
-	return key, found
 }

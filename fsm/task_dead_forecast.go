@@ -27,7 +27,7 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 		f.keys, f.added = map[string]bool{}, map[string]queueLength{}
 	}
 	failed := func(p Parent) bool { return m.hasFailed(p.Task) && !f.tasks.Has(p.Task) }
-	m.deadGroups.Ascend(f.group, func(key uint64, g *deadGroup) bool {
+	m.dead.groups.Ascend(f.group, func(key uint64, g *deadGroup) bool {
 		if !g.matches(key, c) {
 			return true
 		}

@@ -54,7 +54,7 @@ func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferr
 	if !m.atLevel(feature.Admission) {
 		return fresh, false
 	}
-	left, why := m.withoutRoom(t, fresh, m.shortage)
+	left, why := m.withoutRoom(t, fresh, m.admission.shortage)
 	admitted = left.removeFrom(fresh)
 	if why = cmp.Or(why, leaders); why == nil || deferredNow(t) != nil {
 		return admitted, deferredNow(t) != nil
@@ -114,7 +114,7 @@ func (m *Machine) withoutRoom(caller *Task, fresh []*fsmpb.Park, shortage HoldRe
 		case reason != NotHeld:
 		case open >= shortageTasks && shortage != NotHeld: // each call may have a queue of its own
 			reason = shortage
-		case caller.Deferral() == nil && m.hasLine(line): // others have waited longer
+		case caller.Deferral() == nil && m.admission.hasLine(line): // others have waited longer
 			reason = cmp.Or(shortage, HeldByLength)
 		}
 		if reason == NotHeld && deferredNow(caller) == nil {

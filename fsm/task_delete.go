@@ -19,9 +19,9 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 			outcomes[i] = o
 		case !t.State.Terminal():
 			outcomes[i] = NotTerminal
-		case m.awaited(id), t.Extras != nil && m.heldByBroadcast(t):
+		case m.dependencies.awaited(id), t.Extras != nil && m.heldByBroadcast(t):
 			outcomes[i] = TaskAwaited
-		case m.inUnfinishedBatch(t) && !m.blocksKey(t): // else the batch could not finish
+		case m.batches.inUnfinished(t) && !m.blocksKey(t): // else the batch could not finish
 			outcomes[i] = BatchUnfinished
 		default:
 			m.remove(m.queueStates[t.Queue], t)
@@ -44,20 +44,5 @@ func (m *Machine) remove(q *queueState, t *Task) {
 	}
 	m.eraseCopies(t.ID)
 	m.discard(q, t, TrimDeleted)
-	m.setTrimDue(q)
-}
-
-// awaited reports whether another task still waits for this ended one, or will do so when its
-// batch is committed.
-func (m *Machine) awaited(id uint64) bool {
-	_, telling := m.endedParents.Get(id)
-	return telling || m.parentRefs[id] > 0
-}
-
-func (m *Machine) inUnfinishedBatch(t *Task) bool {
-	if t.Extras == nil || t.Extras.Batch == 0 {
-		return false
-	}
-	b := m.batchStates[t.Extras.Batch]
-	return b != nil && b.rec.finishedAt == 0
+	m.retention.indexQueue(q)
 }

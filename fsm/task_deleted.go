@@ -13,14 +13,8 @@ import (
 
 // MayHaveDeletedSuccessor reports whether a later task with the unique key of t may have been deleted.
 func (m *Machine) MayHaveDeletedSuccessor(t *Task) bool {
-	id, _ := m.deletedKeys.Get(uint64(t.KeySlot()))
+	id, _ := m.uniqueKeys.lastDeleted.Get(uint64(t.KeySlot()))
 	return id > t.ID
-}
-
-func (m *Machine) noteDeletedKey(slot uint32, id uint64) {
-	if newest, _ := m.deletedKeys.Get(uint64(slot)); slot != 0 && id > newest {
-		m.deletedKeys.Set(uint64(slot), id)
-	}
 }
 
 // recordDeleted follows the deletion of a record.
@@ -28,9 +22,9 @@ func (m *Machine) recordDeleted(t *Task) {
 	if !m.atLevel(feature.DeletionTraces) || t.Extras.Plain() {
 		return
 	}
-	m.noteDeletedKey(t.KeySlot(), t.ID)
+	m.uniqueKeys.noteDeleted(t.KeySlot(), t.ID)
 	if s := m.Schedule(t.Schedule()); s != nil {
-		m.eraseRunErrors(s, func(id uint64) bool { return id == t.ID })
+		m.schedules.eraseRunErrors(s, func(id uint64) bool { return id == t.ID })
 	}
 }
 
@@ -44,10 +38,10 @@ func (m *Machine) archivedDeleted(c *fsmpb.Delete, outcomes []Outcome) {
 		deleted[c.Tasks[i]] = o == Accepted || o == Forgotten
 	}
 	if len(c.Tasks) > 0 && deleted[c.Tasks[0]] {
-		m.noteDeletedKey(c.KeySlot, c.Tasks[0])
+		m.uniqueKeys.noteDeleted(c.KeySlot, c.Tasks[0])
 	}
-	m.budget -= m.schedules.Len() / partsPerTransition
-	for _, s := range m.schedules.Values() {
-		m.eraseRunErrors(s, func(id uint64) bool { return deleted[id] })
+	m.budget -= m.schedules.records.Len() / partsPerTransition
+	for _, s := range m.schedules.records.Values() {
+		m.schedules.eraseRunErrors(s, func(id uint64) bool { return deleted[id] })
 	}
 }

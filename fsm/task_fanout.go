@@ -3,7 +3,6 @@ package fsm
 import (
 	"slices"
 
-	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
@@ -53,58 +52,11 @@ func joinGroups(s *Steps, added []*Wait, deferred bool) {
 	}
 }
 
-// fanOutIsFull reports whether a child that joins a fan-out, which may be nil, is held.
-func (m *Machine) fanOutIsFull(caller uint64, f *FanOut) bool {
-	if f == nil {
-		return false
-	}
-	s := m.fanOuts[fanOutKey{caller, f.Group}]
-	return s != nil && (s.placed >= int(f.Limit) || s.held.Len() > 0)
-}
-
-func (m *Machine) retriedCallMustWait(t *Task) bool {
-	return t.IsChild() && m.fanOutIsFull(t.Extras.Follows, t.Extras.FanOut) && !base.Mutated("S37")
-}
-
-// indexFanOut updates the fan-out of a task from old, which may be absent, to t.
-func (m *Machine) indexFanOut(old, t *Task) {
-	f := t.Extras.FanOut
-	if f == nil {
-		return
-	}
-	key := fanOutKey{t.Extras.Follows, f.Group}
-	s := m.fanOuts[key]
-	if s == nil {
-		s = &fanOutState{unstarted: ordered.NewMap[uint64, struct{}](), held: ordered.NewMap[uint64, uint32]()}
-		m.fanOuts[key] = s
-	}
-	first, _, _ := s.held.Min()
-	m.unbalanced.Delete(first)
-	if _, held := s.held.Delete(t.ID); !held && old.Unfinished() && old.Extras.FanOut != nil {
-		s.placed--
-		s.unstarted.Delete(t.ID)
-	}
-	if t.IsBlocked() {
-		s.held.Set(t.ID, f.Limit)
-	} else if t.Unfinished() {
-		if s.placed++; t.IsPending() && t.Attempts == 0 {
-			s.unstarted.Set(t.ID, struct{}{})
-		}
-	}
-	last, _, _ := s.unstarted.Max()
-	switch first, limit, some := s.held.Min(); {
-	case some && (s.placed < int(limit) || last > first):
-		m.unbalanced.Set(first, s)
-	case !some && s.placed == 0:
-		delete(m.fanOuts, key)
-	}
-}
-
 // balanceFanOuts gives places to the held children that should have them, within the entry's budget.
 func (m *Machine) balanceFanOuts() {
-	for m.budget > 0 && m.unbalanced.Len() > 0 {
-		m.balanced++
-		first, s, _ := m.unbalanced.Min()
+	for m.budget > 0 && m.childTasks.unbalanced.Len() > 0 {
+		m.childTasks.balanced++
+		first, s, _ := m.childTasks.unbalanced.Min()
 		if t, _ := m.tasks.Get(first); s.placed < int(t.Extras.FanOut.Limit) {
 			m.parentsEnded(m.queueStates[t.Queue], t)
 			continue

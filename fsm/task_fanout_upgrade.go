@@ -13,19 +13,19 @@ import (
 
 // beginFanOuts begins the upgrade. Callers have pinned all children that can still run.
 func (m *Machine) beginFanOuts() {
-	if len(m.pinnedTasks) > 0 {
-		m.oldCallers = m.lastTask
+	if len(m.retention.pinnedTasks) > 0 {
+		m.childTasks.oldCallers = m.lastTask
 		m.continueFanOutUpgrade()
 	}
 }
 
 // continueFanOutUpgrade continues the upgrade within the entry's budget.
 func (m *Machine) continueFanOutUpgrade() {
-	if m.oldCallers == 0 {
+	if m.childTasks.oldCallers == 0 {
 		return
 	}
 	states := []uint32{uint32(Scheduled), uint32(Ready), uint32(Running), uint32(Stopping), uint32(Dead), uint32(Cancelled)}
-	s := m.searchFor(&fsmpb.TaskFilter{States: states, Last: m.oldCallers})
+	s := m.searchFor(&fsmpb.TaskFilter{States: states, Last: m.childTasks.oldCallers})
 	for id := range s.Descending {
 		if m.budget <= 0 {
 			return
@@ -34,14 +34,14 @@ func (m *Machine) continueFanOutUpgrade() {
 		if t := m.tasks.Head(id); t != nil {
 			m.handDownLimits(t)
 		}
-		m.oldCallers = id - 1
+		m.childTasks.oldCallers = id - 1
 	}
-	m.oldCallers = 0
+	m.childTasks.oldCallers = 0
 }
 
 // handDownLimits gives the children that can still run the limits of their calls, unless that has been done.
 func (m *Machine) handDownLimits(caller *Task) {
-	if caller.ID > m.oldCallers {
+	if caller.ID > m.childTasks.oldCallers {
 		return
 	}
 	m.budget -= caller.Steps().Len() / partsPerTransition

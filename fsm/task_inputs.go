@@ -50,18 +50,6 @@ func pinHeldBy(t *Task) pin {
 	return firmPin
 }
 
-// pinOf returns how strongly a task's record is needed.
-func (m *Machine) pinOf(t *Task) pin {
-	p := noPin
-	if len(m.pinnedTasks) > 0 {
-		p = m.pinnedTasks[t.ID].strongest()
-	}
-	if !t.Extras.Plain() && t.Extras.Batch != 0 {
-		p = max(p, pin(m.listedBy(t.Extras.Batch, "", t.ID, int64(m.pinnedBatches[t.Extras.Batch].strongest()))))
-	}
-	return p
-}
-
 // replace returns p with another pin in place of one.
 func (p pins) replace(was, is pin) pins {
 	p[was]--
@@ -78,9 +66,9 @@ func setPins(counts map[uint64]pins, key uint64, p pins) {
 
 // repinTask replaces one pin on a task.
 func (m *Machine) repinTask(id uint64, was, is pin) {
-	before := m.pinnedTasks[id]
+	before := m.retention.pinnedTasks[id]
 	after := before.replace(was, is)
-	set := func() { setPins(m.pinnedTasks, id, after) }
+	set := func() { setPins(m.retention.pinnedTasks, id, after) }
 	if before.strongest() != after.strongest() && m.searchIndex.HasFinished(id) {
 		m.relistRecord(id, set)
 	} else if was != is {
@@ -93,8 +81,8 @@ func (m *Machine) repinTasksOf(batch, first, n uint64, was, is pin) {
 	if was == is || n == 0 {
 		return
 	}
-	before := m.pinnedBatches[batch]
-	setPins(m.pinnedBatches, batch, before.replace(was, is))
+	before := m.retention.pinnedBatches[batch]
+	setPins(m.retention.pinnedBatches, batch, before.replace(was, is))
 	m.relist(&fsmpb.Relisting{Batch: batch, First: first, Last: first + n - 1, New: int64(before.strongest())})
 }
 

@@ -3,7 +3,6 @@ package fsm
 import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
-	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
@@ -60,7 +59,7 @@ func (m *Machine) reserve(t *Task) bool {
 		return s.WakeAt > m.now && t.KeptAttempt() != nil
 	}
 	s.Handler.ReplayAt = 0
-	session := m.sessionStates[s.Handler.Session]
+	session := m.sessions.states[s.Handler.Session]
 	if t.KeptAttempt() == nil || session == nil || session.rec.Draining || session.drained {
 		return false
 	}
@@ -80,33 +79,17 @@ func (m *Machine) wakeOrReserve(q *queueState, old, t *Task) {
 
 // Reserved returns how many reserved tasks an Assign for this session could wake now.
 func (m *Machine) Reserved(session uint64) int {
-	if ids := m.reserved[session]; ids != nil && m.sessionStates[session] != nil {
-		return min(ids.Len(), m.sessionStates[session].freeSlots())
+	if ids := m.sessions.reserved[session]; ids != nil && m.sessions.states[session] != nil {
+		return min(ids.Len(), m.sessions.states[session].freeSlots())
 	}
 	return 0
 }
 
 // wakeReserved wakes at most n of the tasks that are reserved for a session, the oldest first.
 func (m *Machine) wakeReserved(session uint64, n int) {
-	for ; n > 0 && m.budget > 0 && m.reserved[session] != nil; n-- {
-		id, _ := m.reserved[session].First()
+	for ; n > 0 && m.budget > 0 && m.sessions.reserved[session] != nil; n-- {
+		id, _ := m.sessions.reserved[session].First()
 		old, _ := m.tasks.Get(id)
 		m.wake(m.queueStates[old.Queue], old, new(*old))
-	}
-}
-
-func (m *Machine) indexReserved(old, t *Task) {
-	switch was, is := &old.Steps().Handler, &t.Steps().Handler; {
-	case was.Reserved == is.Reserved:
-	case is.Reserved:
-		if m.reserved[is.Session] == nil {
-			m.reserved[is.Session] = new(index.IDSet)
-		}
-		m.reserved[is.Session].Add(t.ID)
-	default:
-		ids := m.reserved[was.Session]
-		if ids.Remove(t.ID); ids.Len() == 0 {
-			delete(m.reserved, was.Session)
-		}
 	}
 }

@@ -73,7 +73,7 @@ func (m *Machine) endReplayTimer(t *Task) bool {
 	if k.ReplayAt == 0 || k.ReplayAt > m.now {
 		return false
 	}
-	if k.ReplayLimit > m.now && m.sessionStates[k.Session] != nil {
+	if k.ReplayLimit > m.now && m.sessions.states[k.Session] != nil {
 		k.ReplayAt = min(k.ReplayLimit, base.AddTime(m.now, workerCheckEvery))
 		return false
 	}

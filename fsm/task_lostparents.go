@@ -15,28 +15,10 @@ func needsParents(t *Task) bool {
 	return t.State != Succeeded && t.Extras != nil && len(t.Extras.After) > 0 && !t.Extras.AfterRun
 }
 
-// indexNeededParents updates Machine.neededParents from old to t; either may be absent.
-func (m *Machine) indexNeededParents(old, t *Task) {
-	switch was, is := needsParents(old), needsParents(t); {
-	case was == is:
-	case is:
-		for _, p := range t.Extras.After {
-			m.neededParents[p.Task]++
-		}
-	default:
-		for _, p := range old.Extras.After {
-			if m.neededParents[p.Task]--; m.neededParents[p.Task] == 0 {
-				delete(m.neededParents, p.Task)
-				m.lostParents.Delete(p.Task)
-			}
-		}
-	}
-}
-
 // loseParent notes that a task has no record and has not succeeded.
 func (m *Machine) loseParent(id uint64) {
-	if m.neededParents[id] > 0 && m.atLevel(feature.LateRetries) {
-		m.lostParents.Set(id, struct{}{})
+	if m.dependencies.neededParents[id] > 0 && m.atLevel(feature.LateRetries) {
+		m.dependencies.lostParents.Set(id, struct{}{})
 	}
 }
 
@@ -54,7 +36,7 @@ func (m *Machine) hasFailed(parent uint64) bool {
 	if t, ok := m.tasks.Get(parent); ok {
 		return t.State.Terminal() && t.State != Succeeded
 	}
-	_, lost := m.lostParents.Get(parent)
+	_, lost := m.dependencies.lostParents.Get(parent)
 	return lost && !base.Mutated("S34")
 }
 

@@ -38,7 +38,7 @@ func TestLateRetryKnowsItsParents(t *testing.T) {
 				if r := w.do(retryCmd(pay)); r.Outcomes[0] != ParentFailed || r.IDs[0] != approve {
 					t.Errorf("%s, from level %d: the retry gives %v %v, want PARENT_FAILED (S34)", name, level, r.Outcomes, r.IDs)
 				}
-				if w.advance(14 * oneDay); w.m.lostParents.Len()+len(w.m.neededParents) > 0 {
+				if w.advance(14 * oneDay); w.m.dependencies.lostParents.Len()+len(w.m.dependencies.neededParents) > 0 {
 					t.Errorf("%s, from level %d: a parent is remembered without a dependent", name, level)
 				}
 			}
@@ -85,7 +85,7 @@ func TestBatchGoesWithItsDeadLetters(t *testing.T) {
 	w := tableAtLevel(t, Level)
 	w.apply(submitBatchCmd(&fsmpb.BatchSpec{OnSuccess: []*fsmpb.TaskSpec{{}}}, &fsmpb.TaskSpec{}, &fsmpb.TaskSpec{}, &fsmpb.TaskSpec{}), killCmd("", 2), cancelCmd("", 3))
 	w.succeedReady()
-	if w.advance(14 * oneDay); w.m.batches.Len()+w.m.tasks.Len() > 0 {
-		t.Errorf("%d batches and %d tasks are left", w.m.batches.Len(), w.m.tasks.Len())
+	if w.advance(14 * oneDay); w.m.batches.records.Len()+w.m.tasks.Len() > 0 {
+		t.Errorf("%d batches and %d tasks are left", w.m.batches.records.Len(), w.m.tasks.Len())
 	}
 }

@@ -50,14 +50,14 @@ func (m *Machine) parents(spec *fsmpb.TaskSpec, from *origin) []Parent {
 // edgePending reports whether an edge is not counted yet, and whether it belongs to a parent whose
 // children are being notified.
 func (m *Machine) edgePending(p Parent, child uint64) (pending, telling bool) {
-	if r, ok := m.endedParents.Get(p.Task); ok && r.generation == p.Generation {
+	if r, ok := m.dependencies.endedParents.Get(p.Task); ok && r.generation == p.Generation {
 		pending = r.after < child && child <= r.last
 		return pending, pending
 	}
 	if t, ok := m.tasks.Get(p.Task); ok {
 		return t.Generation == p.Generation && !t.State.Terminal(), false
 	}
-	return m.deferredIn(p.Task) != nil, false
+	return m.batches.deferredIn(p.Task) != nil, false
 }
 
 // failedParent returns a parent that ended without success, if there is one and t must not run
@@ -94,15 +94,15 @@ func (m *Machine) waitForParents(t *Task) {
 		pending, telling := m.edgePending(p, t.ID)
 		switch {
 		case telling:
-			m.notifying[p.Task] = enter(m.notifying[p.Task], t.ID)
+			m.dependencies.notifying[p.Task] = enter(m.dependencies.notifying[p.Task], t.ID)
 		case pending:
-			m.children[p.Task] = enter(m.children[p.Task], t.ID)
+			m.dependencies.waiting[p.Task] = enter(m.dependencies.waiting[p.Task], t.ID)
 		default:
 			continue
 		}
 		n++
 	}
-	m.pendingParents[t.ID] = n
+	m.dependencies.pendingParents[t.ID] = n
 }
 
 // enter adds an id to a sorted list of children. It is usually the last. Only a task that was
@@ -118,28 +118,28 @@ func enter(ids []uint64, id uint64) []uint64 {
 // endParent begins to notify the children of a task that has ended. The last child stored is one
 // that still waits: a restored table does not know about the others.
 func (m *Machine) endParent(t *Task) {
-	if len(m.children) == 0 && m.endedParents.Len() == 0 {
+	if len(m.dependencies.waiting) == 0 && m.dependencies.endedParents.Len() == 0 {
 		return
 	}
-	if _, busy := m.endedParents.Get(t.ID); busy { // for its previous generation
-		m.notifyChildrenOf(t.ID, len(m.notifying[t.ID]))
+	if _, busy := m.dependencies.endedParents.Get(t.ID); busy { // for its previous generation
+		m.notifyChildrenOf(t.ID, len(m.dependencies.notifying[t.ID]))
 	}
-	kids := m.children[t.ID]
-	delete(m.children, t.ID)
+	kids := m.dependencies.waiting[t.ID]
+	delete(m.dependencies.waiting, t.ID)
 	for len(kids) > 0 && m.waitingTask(kids[len(kids)-1]) == nil {
 		kids = kids[:len(kids)-1]
 	}
 	if len(kids) == 0 {
 		return
 	}
-	m.notifying[t.ID] = kids
-	m.endedParents.Set(t.ID, &parentEnd{generation: t.Generation, state: t.State, last: kids[len(kids)-1]})
+	m.dependencies.notifying[t.ID] = kids
+	m.dependencies.endedParents.Set(t.ID, &parentEnd{generation: t.Generation, state: t.State, last: kids[len(kids)-1]})
 }
 
 // notifyChildren continues what endParent began, within the entry's budget.
 func (m *Machine) notifyChildren() {
 	for m.budget > 0 {
-		parent, _, ok := m.endedParents.Min()
+		parent, _, ok := m.dependencies.endedParents.Min()
 		if !ok {
 			return
 		}
@@ -147,7 +147,7 @@ func (m *Machine) notifyChildren() {
 			m.notifyChildrenOf(parent, m.budget)
 			continue
 		}
-		for ; ok && m.budget > 0; _, ok = m.endedParents.Get(parent) { // a few at a time, because they may be large
+		for ; ok && m.budget > 0; _, ok = m.dependencies.endedParents.Get(parent) { // a few at a time, because they may be large
 			m.notifyChildrenOf(parent, min(m.budget, MaxTransitions*bytesPerTransition/MaxPayload))
 		}
 	}
@@ -157,16 +157,16 @@ func (m *Machine) notifyChildren() {
 // meanwhile are still in its list, but not in that of a restored table: they do not count towards
 // n.
 func (m *Machine) notifyChildrenOf(parent uint64, n int) {
-	r, _ := m.endedParents.Get(parent)
-	kids, after := m.notifying[parent], r.after
+	r, _ := m.dependencies.endedParents.Get(parent)
+	kids, after := m.dependencies.notifying[parent], r.after
 	for i, child := range kids {
 		t := m.waitingTask(child)
 		if t == nil {
 			continue
 		}
 		if n == 0 {
-			m.notifying[parent] = kids[i:]
-			m.endedParents.Set(parent, &parentEnd{generation: r.generation, state: r.state, after: after, last: r.last})
+			m.dependencies.notifying[parent] = kids[i:]
+			m.dependencies.endedParents.Set(parent, &parentEnd{generation: r.generation, state: r.state, after: after, last: r.last})
 			return
 		}
 		n--
@@ -174,8 +174,8 @@ func (m *Machine) notifyChildrenOf(parent uint64, n int) {
 		after = child
 		m.countEdge(t, parent, r.state)
 	}
-	m.endedParents.Delete(parent)
-	delete(m.notifying, parent)
+	m.dependencies.endedParents.Delete(parent)
+	delete(m.dependencies.notifying, parent)
 }
 
 // waitingTask returns the task if it waits for parents, else nil.
@@ -193,8 +193,8 @@ func (m *Machine) countEdge(t *Task, parent uint64, state State) {
 		m.cancelWithParent(q, t, parent, state)
 		return
 	}
-	m.pendingParents[t.ID]--
-	if m.pendingParents[t.ID] == 0 {
+	m.dependencies.pendingParents[t.ID]--
+	if m.dependencies.pendingParents[t.ID] == 0 {
 		m.parentsEnded(q, t)
 	}
 }
@@ -202,7 +202,7 @@ func (m *Machine) countEdge(t *Task, parent uint64, state State) {
 // isMissing reports whether a task has no record, and no batch is about to create one.
 func (m *Machine) isMissing(id uint64) bool {
 	_, ok := m.tasks.Get(id)
-	return !ok && m.deferredIn(id) == nil
+	return !ok && m.batches.deferredIn(id) == nil
 }
 
 // noParent returns a parent of the spec that does not exist, if there is one.

@@ -8,7 +8,6 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
-	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
 // A submit may replace the waiting task of its unique key, so that a burst of submits runs once, with
@@ -44,30 +43,13 @@ func isOlderVersion(t *Task) bool {
 		isVersion(t) && (t.Unfinished() || !t.IsReplaced())
 }
 
-// indexVersion updates Machine.olderVersions; old or t may be absent.
-func (m *Machine) indexVersion(old, t *Task) {
-	switch was, is := isOlderVersion(old), isOlderVersion(t); {
-	case was == is:
-	case is:
-		if m.olderVersions[t.Extras.UniqueKey] == nil {
-			m.olderVersions[t.Extras.UniqueKey] = new(index.IDSet)
-		}
-		m.olderVersions[t.Extras.UniqueKey].Add(t.ID)
-	default:
-		ids := m.olderVersions[old.Extras.UniqueKey]
-		if ids.Remove(old.ID); ids.Len() == 0 {
-			delete(m.olderVersions, old.Extras.UniqueKey)
-		}
-	}
-}
-
 // olderThan returns the older versions that a spec replaces, by id. Those that the caller may not
 // cancel are none of its business.
 func (m *Machine) olderThan(spec *fsmpb.TaskSpec) (older []*Task) {
 	if !m.atLevel(feature.LastVersionWins) || !mayReplace(spec) {
 		return nil
 	}
-	for id := range m.olderVersions[spec.GetUniqueKey()].From(0) {
+	for id := range m.uniqueKeys.olderVersions[spec.GetUniqueKey()].From(0) {
 		if t, _ := m.tasks.Get(id); m.callerOperates(t) {
 			older = append(older, t)
 		}
@@ -90,13 +72,13 @@ func (m *Machine) replacedBy(spec *fsmpb.TaskSpec) *Task {
 // cancelSwept cancels at once the tasks that specs would replace and that a sweep is still to cancel:
 // what is submitted after a sweep is no part of it (S14).
 func (m *Machine) cancelSwept(specs []*fsmpb.TaskSpec) {
-	if len(m.activeSweeps) == 0 {
+	if len(m.sweeps.active) == 0 {
 		return
 	}
 	for _, spec := range specs {
 		for _, t := range append(m.olderThan(spec), m.replacedBy(spec)) {
 			switch {
-			case t == nil || !t.IsPending() || m.sweptBy(t.ID) == 0:
+			case t == nil || !t.IsPending() || m.sweeps.cancelling(t.ID) == 0:
 			case t.HasExpired(m.now):
 				m.expire(m.queueStates[t.Queue], t)
 			default:
@@ -161,7 +143,7 @@ func (m *Machine) markReplaced(older []*Task, by uint64) {
 			}
 			t.EditExtras().ReplacedBy = by
 			m.put(q, old, &t)
-			m.setTrimDue(q)
+			m.retention.indexQueue(q)
 		}
 	}
 }

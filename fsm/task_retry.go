@@ -6,7 +6,6 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
-	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
@@ -67,7 +66,7 @@ func (m *Machine) retryOne(t *Task, how retrying) Outcome {
 		m.change(retried, how.change)
 	}
 	if how.dependents {
-		m.retryDependents(t.ID)
+		m.dependencies.planRetry(t.ID)
 	}
 	return Accepted
 }
@@ -90,7 +89,7 @@ func (m *Machine) retryOutcomeWith(t *Task, how retrying) Outcome {
 	if target {
 		t = m.broadcastOfTarget(t)
 	}
-	if t.Broadcast() != nil && m.targetsTrimmed(t) {
+	if t.Broadcast() != nil && m.broadcasts.targetsTrimmed(t) {
 		return Forgotten
 	}
 	if target {
@@ -112,27 +111,6 @@ func cancelledWithParent(t *Task) bool {
 	return t.State == Cancelled && t.Reason == ReasonParent && t.Attempts == 0 && t.Error != "" && t.Extras != nil && len(t.Extras.After) > 0
 }
 
-// indexDependent updates which tasks a retry of their parents may include.
-func (m *Machine) indexDependent(was, is bool, t *Task) {
-	if was == is {
-		return
-	}
-	for _, p := range t.Extras.After {
-		ids := m.dependents[p.Task]
-		if is {
-			if ids == nil {
-				ids = new(index.IDSet)
-				m.dependents[p.Task] = ids
-			}
-			ids.Add(t.ID)
-			continue
-		}
-		if ids.Remove(t.ID); ids.Len() == 0 {
-			delete(m.dependents, p.Task)
-		}
-	}
-}
-
 // waitAgain has t, a copy that is retried, wait for the present generations of its parents. It
 // reports whether one of them has not finished.
 func (m *Machine) waitAgain(t *Task) bool {
@@ -146,9 +124,9 @@ func (m *Machine) waitAgain(t *Task) bool {
 		if u, ok := m.tasks.Get(p.Task); ok {
 			p.Generation = u.Generation
 		}
-		if kids := m.notifying[p.Task]; len(kids) > 0 { // as a child of an earlier generation, cancelled since
+		if kids := m.dependencies.notifying[p.Task]; len(kids) > 0 { // as a child of an earlier generation, cancelled since
 			if at, found := slices.BinarySearch(kids, t.ID); found {
-				m.notifying[p.Task] = slices.Delete(kids, at, at+1)
+				m.dependencies.notifying[p.Task] = slices.Delete(kids, at, at+1)
 			}
 		}
 	}
@@ -156,33 +134,25 @@ func (m *Machine) waitAgain(t *Task) bool {
 	return x.Waiting
 }
 
-// retryDependents has the dependents retried that the failure of a task had cancelled, now that it
-// is retried itself.
-func (m *Machine) retryDependents(id uint64) {
-	if m.dependents[id].Len() > 0 {
-		m.retriedParents.Set(id, 0)
-	}
-}
-
-// continueDependentRetries continues what retryDependents began, within the entry's budget: task by
+// continueDependentRetries continues what dependencyGraph.planRetry began, within the entry's budget: task by
 // task, with the dependents of each. One stays cancelled while another parent has not succeeded, or
 // if it cannot be retried. Bulk retries come first: they may retry that parent.
 func (m *Machine) continueDependentRetries() {
-	for m.budget > 0 && len(m.deadRetries) == 0 {
-		parent, after, ok := m.retriedParents.Min()
+	for m.budget > 0 && len(m.dead.retries) == 0 {
+		parent, after, ok := m.dependencies.retriedParents.Min()
 		if !ok {
 			return
 		}
 		id := uint64(0)
-		for id = range m.dependents[parent].From(after + 1) {
+		for id = range m.dependencies.cancelled[parent].From(after + 1) {
 			break
 		}
 		if id == 0 {
-			m.retriedParents.Delete(parent)
+			m.dependencies.retriedParents.Delete(parent)
 			continue
 		}
 		m.budget--
-		m.retriedParents.Set(parent, id)
+		m.dependencies.retriedParents.Set(parent, id)
 		t, _ := m.tasks.Get(id)
 		m.retryOne(t, retrying{dependents: true})
 	}

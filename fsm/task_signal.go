@@ -52,7 +52,7 @@ func (m *Machine) recipientOf(c *fsmpb.Signal, permitted func(*Task) bool) uint6
 			older = append(older, p.Task)
 		}
 	}
-	for id := range m.olderVersions[key].From(0) {
+	for id := range m.uniqueKeys.olderVersions[key].From(0) {
 		if !m.searchIndex.HasFinished(id) {
 			older = append(older, id)
 		}

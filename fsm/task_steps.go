@@ -105,7 +105,7 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 		return StepsFull
 	}
 	switch {
-	case !m.attemptOwns(old, s.Blob):
+	case !m.blobs.attemptOwns(old, s.Blob):
 		return NoBlob
 	case steps.BlobBytes() > MaxStepBlobs+stepBlobSlack:
 		return StepsFull

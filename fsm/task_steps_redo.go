@@ -31,7 +31,7 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 		t.ReplaceSteps(s.Before(from)).Round++
 	}
 	if s = t.ReplaceSteps(m.withoutFailures(t.Steps())); len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
-		m.callWork = append(m.callWork, callWork{resumeCalls, t.ID})
+		m.childTasks.work = append(m.childTasks.work, callWork{resumeCalls, t.ID})
 	}
 	q.classSteps(t)
 }
@@ -81,7 +81,7 @@ func (m *Machine) isAbandoned(t *Task) bool {
 			return caller.Steps().FindCall(t.ID) == nil
 		case caller.IsReplaced() && m.atLevel(feature.Cascades): // it cannot be retried (S28)
 			return true
-		case caller.Steps().FindCall(t.ID) == nil && !m.unhandled.of(caller.Steps())[t.ID]:
+		case caller.Steps().FindCall(t.ID) == nil && !m.childTasks.unhandled.of(caller.Steps())[t.ID]:
 			return true
 		}
 		t = caller

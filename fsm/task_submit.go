@@ -68,7 +68,7 @@ func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, fro
 				continue
 			}
 		}
-		from.held = m.fanOutIsFull(from.follows, from.fanOut)
+		from.held = m.childTasks.fanOutIsFull(from.follows, from.fanOut)
 		r.Outcomes[i], r.IDs[i] = Accepted, m.create(spec, from)
 		if key := spec.GetUniqueKey(); key != "" && len(specs) > 1 {
 			if entered == nil {

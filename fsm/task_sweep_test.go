@@ -84,7 +84,7 @@ func TestSweepsFull(t *testing.T) {
 	for range KeepSweeps {
 		w.do(sweepCmd(&fsmpb.Sweep{}))
 	}
-	if n := w.m.sweeps.Len(); n != KeepSweeps {
+	if n := w.m.sweeps.records.Len(); n != KeepSweeps {
 		t.Errorf("%d sweeps are remembered, want %d", n, KeepSweeps)
 	}
 }

@@ -18,21 +18,9 @@ func heldUniqueKey(t *Task) string {
 	return x.UniqueKey
 }
 
-func (m *Machine) indexUnique(old, t *Task) {
-	m.indexVersion(old, t)
-	was, is := heldUniqueKey(old), heldUniqueKey(t)
-	switch {
-	case was == is:
-	case is != "":
-		m.uniqueKeys.Add(index.HashOf(is), t.ID)
-	default:
-		m.uniqueKeys.Remove(index.HashOf(was), t.ID)
-	}
-}
-
 // TaskOfUniqueKey returns the task that holds a unique key, 0 if the key is free.
 func (m *Machine) TaskOfUniqueKey(key string) uint64 {
-	for id := range m.uniqueKeys.Find(index.HashOf(key)) {
+	for id := range m.uniqueKeys.holders.Find(index.HashOf(key)) {
 		if t := m.head(id); t != nil && t.Extras.UniqueKey == key { // nil: its batch is being committed
 			return id
 		}

@@ -134,6 +134,6 @@ func (m *Machine) exchangeFinished(old, t *Task) {
 	q.liveBytes -= int64(len(t.Payload))
 	m.keep(q, m.classOf(t), t)
 	m.indexDead(old, t)
-	m.setTrimDue(from)
-	m.setTrimDue(q)
+	m.retention.indexQueue(from)
+	m.retention.indexQueue(q)
 }

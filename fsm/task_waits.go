@@ -207,7 +207,7 @@ func (m *Machine) startWaitsBeside(old *Task, c *fsmpb.StepDone) Outcome {
 	if !hasRoomForWaits(old.Steps(), fresh) {
 		return StepsFull
 	}
-	if !m.attemptOwnsCalls(old, fresh) {
+	if !m.blobs.attemptOwnsCalls(old, fresh) {
 		return NoBlob
 	}
 	q, t := m.queueStates[old.Queue], *old
@@ -229,8 +229,8 @@ func (m *Machine) startWaitsBeside(old *Task, c *fsmpb.StepDone) Outcome {
 // park ends an attempt that waits. That is no failure. If something that it waits for has arrived
 // meanwhile, the task is ready again at once.
 func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend) {
-	if !m.attemptOwnsCalls(old, c.GetStart()) {
-		if fresh, _ := newWaits(old.Steps(), c.GetStart()); !m.attemptOwnsCalls(old, fresh) {
+	if !m.blobs.attemptOwnsCalls(old, c.GetStart()) {
+		if fresh, _ := newWaits(old.Steps(), c.GetStart()); !m.blobs.attemptOwnsCalls(old, fresh) {
 			m.failForBlob(old, digest)
 			return
 		}

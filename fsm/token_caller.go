@@ -69,7 +69,7 @@ func clientOf(call *fsmpb.Call, token uint64) string {
 // BelongsToOther reports whether a worker belongs to the holder of another token than this one (0:
 // none). It does while the table knows both: the worker, and the token of its last process.
 func (m *Machine) BelongsToOther(worker string, token uint64) bool {
-	w := m.workerStates[worker]
+	w := m.sessions.workerStates[worker]
 	return token != 0 && w != nil && w.rec.token != 0 && w.rec.token != token && m.allTokens.Numbered(w.rec.token) != nil
 }
 
@@ -80,8 +80,8 @@ func (m *Machine) isForeign(worker string) bool {
 
 // ownWorker makes a session's worker the caller's.
 func (m *Machine) ownWorker(s *sessionState) {
-	if s.token = m.maker(); m.workerStates[s.rec.Worker].rec.token != s.token {
-		m.setWorker(m.workerStates[s.rec.Worker], func(_ *workerState, rec *workerRecord) { rec.token = s.token })
+	if s.token = m.maker(); m.sessions.workerStates[s.rec.Worker].rec.token != s.token {
+		m.setWorker(m.sessions.workerStates[s.rec.Worker], func(_ *workerState, rec *workerRecord) { rec.token = s.token })
 	}
 }
 
@@ -168,8 +168,8 @@ func (m *Machine) endUnrightful(tokens ...*Token) {
 		changed[t.Number] = true
 	}
 	var over []*sessionState
-	m.sessions.Scan(func(id uint64, rec *sessionRecord) bool {
-		if s := m.sessionStates[id]; changed[s.token] && rec.Ending == CauseNone && !m.mayGoOn(s) {
+	m.sessions.records.Scan(func(id uint64, rec *sessionRecord) bool {
+		if s := m.sessions.states[id]; changed[s.token] && rec.Ending == CauseNone && !m.mayGoOn(s) {
 			over = append(over, s)
 		}
 		return true
@@ -188,20 +188,11 @@ func (m *Machine) endUnrightful(tokens ...*Token) {
 // pauseSchedulesOf pauses schedules of a token that has ended: all of them, or those that it was no
 // longer allowed to run. Without their token, those would start again.
 func (m *Machine) pauseSchedulesOf(token *Token, all bool) {
-	for _, old := range m.schedules.Values() {
+	for _, old := range m.schedules.records.Values() {
 		if old.Maker == token.Number && !old.Paused && (all || !m.mayFire(token, old)) {
 			s := *old
 			s.Paused = true
 			m.plan(old, &s)
 		}
 	}
-}
-
-// scheduleOwners returns the numbers of the tokens that own a schedule.
-func (m *Machine) scheduleOwners() map[uint64]bool {
-	owners := make(map[uint64]bool)
-	for _, s := range m.schedules.Values() {
-		owners[s.Maker] = true
-	}
-	return owners
 }

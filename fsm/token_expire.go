@@ -18,7 +18,7 @@ func (m *Machine) expireTokens() {
 	draft := m.allTokens.Clone()
 	var changed []Event
 	var touched, expired []*Token
-	owners := m.scheduleOwners()
+	owners := m.schedules.owners()
 	for t := range m.allTokens.All() {
 		next := *t
 		next.Secrets = slices.DeleteFunc(slices.Clone(t.Secrets), func(s TokenSecret) bool { return over(s.Expires) })

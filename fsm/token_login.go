@@ -62,7 +62,7 @@ func (m *Machine) makeRoomForToken() bool {
 		return true
 	}
 	var idle *Token
-	owners := m.scheduleOwners()
+	owners := m.schedules.owners()
 	for t := range m.allTokens.All() {
 		if t.Person != nil && len(t.Secrets) == 0 && !owners[t.Number] && (idle == nil || t.Person.LoginAt < idle.Person.LoginAt) {
 			idle = t

@@ -61,7 +61,7 @@ func (m *Machine) dropTokens(draft *Tokens, why EventKind, pauseSchedules bool, 
 	}
 	m.replaceTokens(draft)
 	m.endUnrightful(gone...)
-	owners := m.scheduleOwners()
+	owners := m.schedules.owners()
 	for _, t := range gone {
 		if owners[t.Number] {
 			m.pauseSchedulesOf(t, pauseSchedules)

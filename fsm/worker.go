@@ -56,11 +56,11 @@ func (w *workerState) due() int64 {
 // setWorker changes a worker's record (a copy if a snapshot shares it) and updates the index.
 func (m *Machine) setWorker(w *workerState, change func(*workerState, *workerRecord)) {
 	was := w.due()
-	if w.rec.epoch != m.epoch {
+	if w.rec.epoch != m.sessions.epoch {
 		c := *w.rec
-		c.epoch = m.epoch
+		c.epoch = m.sessions.epoch
 		w.rec = &c
-		m.workers.Set(c.name, w.rec)
+		m.sessions.workers.Set(c.name, w.rec)
 	}
 	change(w, w.rec)
 	m.setNameDue(dueWorker, w.rec.name, was, w.due())
@@ -70,9 +70,9 @@ func (m *Machine) setWorker(w *workerState, change func(*workerState, *workerRec
 // for ever and its fences expire.
 func (m *Machine) registerProcess(w *workerState, name, boot string) *workerState {
 	if w == nil {
-		w = &workerState{rec: &workerRecord{epoch: m.epoch, name: name, boot: boot, seenAt: m.now}}
-		m.workerStates[name] = w
-		m.workers.Set(name, w.rec)
+		w = &workerState{rec: &workerRecord{epoch: m.sessions.epoch, name: name, boot: boot, seenAt: m.now}}
+		m.sessions.workerStates[name] = w
+		m.sessions.workers.Set(name, w.rec)
 		m.setNameDue(dueWorker, name, 0, w.due())
 	}
 	if w.rec.boot != boot {
@@ -95,13 +95,13 @@ func (w *workerRecord) retire(boot string) {
 // Replaced reports whether another process has taken the worker over from this one, or an operator
 // has removed it: it is refused for ever.
 func (m *Machine) Replaced(name, boot string) bool {
-	w := m.workerStates[name]
+	w := m.sessions.workerStates[name]
 	return w != nil && slices.Contains(w.rec.retired, boot)
 }
 
 // voidOtherProcesses expires the redeemable fences of the worker's other processes.
 func (m *Machine) voidOtherProcesses(name, boot string) {
-	f := m.lostFences[name]
+	f := m.sessions.lostFences[name]
 	if f == nil {
 		return
 	}
@@ -116,15 +116,15 @@ func (m *Machine) voidOtherProcesses(name, boot string) {
 func (m *Machine) forgetWorker(name string) {
 	m.budget--
 	m.unregister(name, false)
-	m.setNameDue(dueWorker, name, m.workerStates[name].due(), 0)
-	delete(m.workerStates, name)
-	m.workers.Delete(name)
+	m.setNameDue(dueWorker, name, m.sessions.workerStates[name].due(), 0)
+	delete(m.sessions.workerStates, name)
+	m.sessions.workers.Delete(name)
 }
 
 // drainWorker stops or resumes the assignment of tasks to a worker. The setting survives the
 // worker's processes: a restart does not undo it for an operator who drains a host.
 func (m *Machine) drainWorker(c *fsmpb.DrainWorker) Result {
-	w := m.workerStates[c.GetWorker()]
+	w := m.sessions.workerStates[c.GetWorker()]
 	switch {
 	case w == nil:
 		return Result{Outcome: NoWorker}
@@ -151,7 +151,7 @@ func (m *Machine) setDrained(w *workerState, on bool) {
 // removeWorker ends a worker's session, removes the address that the leader dials for it, and
 // refuses its process for ever. A new process may use the id again.
 func (m *Machine) removeWorker(c *fsmpb.RemoveWorker) Result {
-	w := m.workerStates[c.GetWorker()]
+	w := m.sessions.workerStates[c.GetWorker()]
 	if w == nil {
 		if m.unregister(c.GetWorker(), true) { // by its address
 			return Result{Outcome: Accepted}

@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
-	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // KindCommand is the kind of tasks whose payload names a program.
@@ -97,15 +95,6 @@ func contains(sorted []string, name string) bool {
 	return ok
 }
 
-// setAbility sets what the process of a session says that it runs. What it has refused before is
-// forgotten.
-func (m *Machine) setAbility(s *sessionState, c *fsmpb.OpenSession) {
-	rec := m.editSession(s)
-	rec.Kinds, rec.Programs, rec.Refused = sortedNames(c.GetKinds()), sortedNames(c.GetPrograms()), nil
-	rec.Steps, rec.Blobs = c.GetSteps(), c.GetBlobs()
-	s.ability = abilityOf(rec)
-}
-
 // Names reports whether the session's process has said that it runs these kinds and programs, and
 // whether it knows steps.
 func (s *Session) Names(kinds, programs []string, steps bool) bool {
@@ -120,18 +109,9 @@ func sortedNames(names []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// refuse makes a session get no more tasks of a class, until its process attaches again.
-func (m *Machine) refuse(s *sessionState, class Class) {
-	if class.Steps, class.Blobs = false, false; s.ability.Runs(class) {
-		rec := m.editSession(s)
-		rec.Refused = record.AppendCopy(rec.Refused, class, MaxRefused)
-		s.ability = abilityOf(rec)
-	}
-}
-
 // Ability returns what a session can run, nil if that is everything.
 func (m *Machine) Ability(session uint64) *Ability {
-	if s := m.sessionStates[session]; s != nil {
+	if s := m.sessions.states[session]; s != nil {
 		return s.ability
 	}
 	return nil

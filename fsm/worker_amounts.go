@@ -35,17 +35,7 @@ func (m *Machine) shouldMakeRoom(s *sessionState, heads []queueHead) bool {
 	if large.queue == nil || m.waitsSince(large.queue, large.task) > m.now-ClearAfter || !m.startsBefore(s, large, fits) {
 		return false
 	}
-	return s.rec.MakesRoom || fits.queue != nil && !m.alreadyMakingRoom(large.queue)
-}
-
-// alreadyMakingRoom reports whether a session that serves the queue makes room already.
-func (m *Machine) alreadyMakingRoom(q *queueState) bool {
-	found := false
-	m.makingRoom.Scan(func(_ uint64, s *sessionState) bool {
-		found = slices.ContainsFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == q.rec.name })
-		return !found
-	})
-	return found
+	return s.rec.MakesRoom || fits.queue != nil && !m.sessions.alreadyMakingRoom(large.queue)
 }
 
 // makingRoom is whether a session makes room and, from level 4 on, for which task.
@@ -60,11 +50,11 @@ func (m *Machine) setMakesRoom(s *sessionState, to makingRoom) {
 	if s.rec.MakesRoom == on {
 		return
 	}
-	m.editSession(s).MakesRoom = on
+	m.sessions.edit(s).MakesRoom = on
 	if on {
-		m.makingRoom.Set(s.rec.ID, s)
+		m.sessions.makingRoom.Set(s.rec.ID, s)
 	} else {
-		m.makingRoom.Delete(s.rec.ID)
+		m.sessions.makingRoom.Delete(s.rec.ID)
 	}
 }
 
@@ -78,7 +68,7 @@ func (m *Machine) setAmounts(s *sessionState, has []Amount) {
 	if len(has)+len(s.rec.Has) == 0 {
 		return
 	}
-	m.editSession(s).Has = has
+	m.sessions.edit(s).Has = has
 	s.taken = make([]uint64, len(has))
 	for _, id := range s.held.Tasks() {
 		t, _ := m.tasks.Get(id)
@@ -106,7 +96,7 @@ func (m *Machine) setStuck(s *sessionState, fences []uint64) {
 			keeps = append(keeps, s.rec.Keeps[i])
 		}
 	}
-	rec := m.editSession(s)
+	rec := m.sessions.edit(s)
 	rec.Stuck, rec.Keeps = fences, keeps
 }
 

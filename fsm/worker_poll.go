@@ -31,7 +31,7 @@ func (m *Machine) poll(s *sessionState, c *fsmpb.UpdateSession) []*Task {
 		got = append(got, m.startTarget(s)...)
 	}
 	got = append(got, m.startTasks(s, n-len(got))...)
-	rec := m.editSession(s)
+	rec := m.sessions.edit(s)
 	rec.PollSeq, rec.PollTasks = seq, make([]uint64, len(got))
 	for i, t := range got {
 		rec.PollTasks[i] = t.ID

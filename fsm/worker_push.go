@@ -18,7 +18,7 @@ type Push struct {
 // setPush adds an address to the list or removes it. An address that an operator added stays when
 // the worker registers itself, or closes its session.
 func (m *Machine) setPush(c *fsmpb.SetPush) Result {
-	old, ok := m.pushes.Get(c.GetAddr())
+	old, ok := m.sessions.pushes.Get(c.GetAddr())
 	switch {
 	case c.GetRemove() && !ok:
 		return Result{Outcome: NoWorker}
@@ -27,7 +27,7 @@ func (m *Machine) setPush(c *fsmpb.SetPush) Result {
 		return Result{Outcome: Accepted}
 	case ok && (old.Fixed || !c.GetFixed()):
 		return Result{Outcome: Duplicate}
-	case !ok && m.pushes.Len() >= MaxPushes:
+	case !ok && m.sessions.pushes.Len() >= MaxPushes:
 		return Result{Outcome: PushesFull}
 	}
 	p := Push{Addr: c.GetAddr(), Fixed: c.GetFixed(), AddedAt: m.now}
@@ -37,28 +37,19 @@ func (m *Machine) setPush(c *fsmpb.SetPush) Result {
 	if ok {
 		p.Worker, p.AddedAt, p.Token = old.Worker, old.AddedAt, old.Token
 	}
-	m.pushes.Set(p.Addr, &p)
+	m.sessions.pushes.Set(p.Addr, &p)
 	m.emit(Event{Kind: PushChanged, Name: p.Addr})
 	return Result{Outcome: Accepted}
 }
 
 func (m *Machine) removePush(addr string) {
-	m.pushes.Delete(addr)
+	m.sessions.pushes.Delete(addr)
 	m.emit(Event{Kind: PushChanged, Name: addr})
-}
-
-// recordPushWorker stores which worker a leader found at an address.
-func (m *Machine) recordPushWorker(s *sessionState) {
-	if p, ok := m.pushes.Get(s.rec.Push); ok && p.Worker != s.rec.Worker {
-		c := *p
-		c.Worker = s.rec.Worker
-		m.pushes.Set(c.Addr, &c)
-	}
 }
 
 // dropPushesOf removes the addresses that workers registered with a token that has ended.
 func (m *Machine) dropPushesOf(token uint64) {
-	for _, p := range m.pushes.Values() {
+	for _, p := range m.sessions.pushes.Values() {
 		if p.Token == token && !p.Fixed {
 			m.removePush(p.Addr)
 		}
@@ -69,7 +60,7 @@ func (m *Machine) dropPushesOf(token uint64) {
 // an operator added for it.
 func (m *Machine) unregister(worker string, fixed bool) (any bool) {
 	var gone []string
-	m.pushes.Scan(func(addr string, p *Push) bool {
+	m.sessions.pushes.Scan(func(addr string, p *Push) bool {
 		if (p.Worker == worker || addr == worker) && (fixed || !p.Fixed) {
 			gone = append(gone, addr)
 		}
@@ -84,6 +75,6 @@ func (m *Machine) unregister(worker string, fixed bool) (any bool) {
 // Pushes yields the addresses that the leader dials, sorted.
 func (m *Machine) Pushes() iter.Seq[*Push] {
 	return func(yield func(*Push) bool) {
-		m.pushes.Scan(func(_ string, p *Push) bool { return yield(p) })
+		m.sessions.pushes.Scan(func(_ string, p *Push) bool { return yield(p) })
 	}
 }

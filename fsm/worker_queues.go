@@ -17,7 +17,7 @@ func (m *Machine) setSessionQueues(s *sessionState, queues []*fsmpb.QueueWeight)
 			served = append(served, QueueWeight{name, max(q.GetWeight(), 1)})
 		}
 	}
-	rec := m.editSession(s)
+	rec := m.sessions.edit(s)
 	old := rec.Queues
 	rec.Queues = served
 	m.countServed(served, 1)

@@ -97,7 +97,7 @@ func (s *sessionState) ranks(a, b candidate) bool { return a.queue == b.queue ||
 // the estimate may be wrong.
 func (m *Machine) makesRoomSooner(s *sessionState, t *Task) bool {
 	others, soonest := 0, int64(0)
-	m.makingRoom.Scan(func(_ uint64, o *sessionState) bool {
+	m.sessions.makingRoom.Scan(func(_ uint64, o *sessionState) bool {
 		if o != s && o.rec.RoomFor == t.ID && m.reservationOf(o).queue != nil {
 			others++
 			soonest = base.Earliest(soonest, m.timeToRoom(o, t.Needs()))
@@ -147,11 +147,11 @@ func (r reservation) fitsIn(s *sessionState) bool { return !r.blocked && s.fitti
 // mayStartIn reports whether the limits of a queue let the session start one of its tasks now.
 func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 	room := m.room(q)
-	if room != 1 || m.makingRoom.Len() == 0 {
+	if room != 1 || m.sessions.makingRoom.Len() == 0 {
 		return room > 0
 	}
 	kept := false
-	m.makingRoom.Scan(func(_ uint64, o *sessionState) bool {
+	m.sessions.makingRoom.Scan(func(_ uint64, o *sessionState) bool {
 		if o != s {
 			r := m.reservationOf(o)
 			kept = r.queue == q && r.fitsIn(o)
@@ -164,7 +164,7 @@ func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 // opensSoon reports whether a task of the queue may start now, or lacks only a token that comes within
 // ClearAfter. Other tasks could take every token the moment it comes.
 func (m *Machine) opensSoon(q *queueState) bool {
-	return !q.rec.paused && !m.heldForGrowth(q) && q.running() < q.maxRunning &&
+	return !q.rec.paused && !m.admission.heldForGrowth(q) && q.running() < q.maxRunning &&
 		(q.rate.every == 0 || q.rec.rateAt-q.rate.ahead <= base.AddTime(m.now, ClearAfter))
 }
 
@@ -182,5 +182,5 @@ func (m *Machine) setRoomFor(s *sessionState, id uint64) {
 		m.queueStates[t.Queue].gains++
 		m.emit(Event{Kind: QueueOpened, Name: t.Queue})
 	}
-	m.editSession(s).RoomFor = id
+	m.sessions.edit(s).RoomFor = id
 }

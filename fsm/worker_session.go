@@ -84,7 +84,7 @@ type sessionState struct {
 	token   uint64        // its worker's
 
 	weighted  bool     // the queues' weights are not all equal
-	labelKeys []string // the labels, as Label.append writes them; sorted
+	labelKeys []string // the labels, as Label.Append writes them; sorted
 
 	ability *Ability // nil: it runs everything
 	taken   []uint64 // what the held attempts take, for each of rec.Has
@@ -115,22 +115,10 @@ func (m *Machine) resolveQueues(s *sessionState) {
 	}
 }
 
-// editSession returns the session's record for changes: a copy if a snapshot shares it.
-func (m *Machine) editSession(s *sessionState) *sessionRecord {
-	if s.rec.epoch != m.epoch {
-		c := *s.rec
-		c.epoch = m.epoch
-		c.served = slices.Clone(c.served)
-		s.rec = &c
-		m.sessions.Set(c.ID, s.rec)
-	}
-	return s.rec
-}
-
 // openSession registers a worker process. The same process keeps its session. A process with
 // another boot id takes the worker over only if the leader has confirmed that the old one is gone.
 func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
-	w := m.workerStates[c.GetWorker()]
+	w := m.sessions.workerStates[c.GetWorker()]
 	if m.isForeign(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
 	}
@@ -150,12 +138,12 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 		}
 	}
 	w = m.registerProcess(w, c.GetWorker(), c.GetBoot())
-	m.lastSession++
-	s := &sessionState{drained: w.rec.drained && !base.Mutated("W1"), rec: &sessionRecord{epoch: m.epoch, Session: Session{
-		ID: m.lastSession, Worker: w.rec.name, Boot: w.rec.boot, OpenedAt: m.now,
+	m.sessions.lastID++
+	s := &sessionState{drained: w.rec.drained && !base.Mutated("W1"), rec: &sessionRecord{epoch: m.sessions.epoch, Session: Session{
+		ID: m.sessions.lastID, Worker: w.rec.name, Boot: w.rec.boot, OpenedAt: m.now,
 	}}}
-	m.sessions.Set(s.rec.ID, s.rec)
-	m.sessionStates[s.rec.ID] = s
+	m.sessions.records.Set(s.rec.ID, s.rec)
+	m.sessions.states[s.rec.ID] = s
 	m.setWorker(w, func(w *workerState, rec *workerRecord) { w.session, rec.seenAt = s, m.now })
 	m.emit(Event{Kind: SessionOpened, Session: s.rec.ID, Name: s.rec.Worker})
 	return m.attach(s, c)
@@ -165,7 +153,7 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 // with those that the table has.
 func (m *Machine) attach(s *sessionState, c *fsmpb.OpenSession) Result {
 	m.ownWorker(s)
-	rec := m.editSession(s)
+	rec := m.sessions.edit(s)
 	rec.Labels, rec.Draining, rec.Pull = c.GetLabels(), false, c.GetPull()
 	rec.Slots, rec.TTL = clampSlots(c.GetSlots()), c.GetTtl()
 	if rec.TTL <= 0 {
@@ -173,14 +161,14 @@ func (m *Machine) attach(s *sessionState, c *fsmpb.OpenSession) Result {
 	}
 	rec.Host, rec.PID, rec.Version, rec.Push = c.GetHost(), c.GetPid(), c.GetVersion(), c.GetPush()
 	if rec.Push != "" {
-		m.recordPushWorker(s)
+		m.sessions.recordPushWorker(s)
 	}
 	m.setStuck(s, c.GetStuck())
 	s.indexLabels()
-	m.setAbility(s, c)
+	m.sessions.setAbility(s, c)
 	m.setAmounts(s, record.AmountsFromProto(c.GetHas()))
 	m.setSessionQueues(s, c.GetQueues())
-	if m.joinableBroadcasts.Len() > 0 {
+	if m.broadcasts.joinable.Len() > 0 {
 		m.joinLate(s)
 	}
 	r := Result{Outcome: Accepted}
@@ -205,7 +193,7 @@ func (m *Machine) reconcile(s *sessionState, listed []uint64, r *Result) {
 			}
 			continue
 		}
-		if id, ok := m.lostBy(s.rec.Worker, fence); ok {
+		if id, ok := m.sessions.lostBy(s.rec.Worker, fence); ok {
 			t, _ := m.tasks.Get(id)
 			if q := m.queueStates[t.Queue]; q.hasRoomFor(t) && m.mayRestore(s, t) && m.callerMay(rights.Work, t.Queue) {
 				m.restoreAttempt(s, q, t)
@@ -227,20 +215,11 @@ func (m *Machine) reconcile(s *sessionState, listed []uint64, r *Result) {
 	}
 }
 
-// lostBy returns the task whose lost attempt a worker may continue under that fence.
-func (m *Machine) lostBy(worker string, fence uint64) (task uint64, ok bool) {
-	f := m.lostFences[worker]
-	if f == nil {
-		return 0, false
-	}
-	return f.Get(fence)
-}
-
 // updateSession changes the fields that are set: queues, labels and slots if not empty, draining
 // (until a new attach) and beats only to true, stuck slots if the list is there. Then it answers a
 // poll, if there is one.
 func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
-	s := m.sessionStates[c.GetSession()]
+	s := m.sessions.states[c.GetSession()]
 	if s == nil || s.rec.Ending != CauseNone {
 		return Result{Outcome: NoSession}
 	}
@@ -251,19 +230,19 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 		m.setSessionQueues(s, c.GetQueues())
 	}
 	if c.GetDraining() && !s.rec.Draining {
-		m.editSession(s).Draining = true
+		m.sessions.edit(s).Draining = true
 		m.stopClearing(s)
 	}
 	if len(c.GetLabels()) > 0 && !maps.Equal(c.GetLabels(), s.rec.Labels) {
-		m.editSession(s).Labels = c.GetLabels()
+		m.sessions.edit(s).Labels = c.GetLabels()
 		s.indexLabels()
 		m.joinLate(s)
 	}
 	if c.GetSlots() > 0 {
-		m.editSession(s).Slots = clampSlots(c.GetSlots())
+		m.sessions.edit(s).Slots = clampSlots(c.GetSlots())
 	}
 	if c.GetBeats() && !s.rec.Beats {
-		m.editSession(s).Beats = true
+		m.sessions.edit(s).Beats = true
 	}
 	if c.Stuck != nil {
 		m.setStuck(s, c.Stuck.GetFences())

@@ -4,7 +4,7 @@ import "github.com/taskraft/taskraft/fsm/feature"
 
 // closeSession ends a session that was closed by its worker, or whose heartbeats have stopped.
 func (m *Machine) closeSession(id uint64, cause Cause) Result {
-	s := m.sessionStates[id]
+	s := m.sessions.states[id]
 	if s == nil {
 		return Result{Outcome: NoSession}
 	}
@@ -26,8 +26,8 @@ func (m *Machine) endSession(s *sessionState, cause Cause) {
 		return
 	}
 	m.stopClearing(s)
-	m.editSession(s).Ending = cause
-	m.ending.Set(s.rec.ID, s)
+	m.sessions.edit(s).Ending = cause
+	m.sessions.ending.Set(s.rec.ID, s)
 	if cause == CauseClosed && s.rec.Push != "" {
 		m.unregister(s.rec.Worker, false)
 	}
@@ -44,31 +44,17 @@ func (m *Machine) returnHeld(s *sessionState, n int) {
 		t, _ := m.tasks.Get(id)
 		m.lose(m.queueStates[t.Queue], t, s.rec.Ending)
 	}
-	m.ending.Delete(s.rec.ID)
+	m.sessions.ending.Delete(s.rec.ID)
 	m.countServed(s.rec.Queues, -1)
-	m.sessions.Delete(s.rec.ID)
-	delete(m.sessionStates, s.rec.ID)
-	m.setWorker(m.workerStates[s.rec.Worker], func(w *workerState, rec *workerRecord) {
+	m.sessions.records.Delete(s.rec.ID)
+	delete(m.sessions.states, s.rec.ID)
+	m.setWorker(m.sessions.workerStates[s.rec.Worker], func(w *workerState, rec *workerRecord) {
 		w.session, rec.seenAt = nil, m.now
 	})
 }
 
 // stopClearing ends both kinds of waiting for a task that needs the session, or much of it.
 func (m *Machine) stopClearing(s *sessionState) {
-	m.setClearing(s, false)
+	m.sessions.setClearing(s, false)
 	m.setMakesRoom(s, makingRoom{})
-}
-
-// setClearing starts or ends the clearing of a session: it gets no tasks until it is empty, so
-// that a task can run alone in it.
-func (m *Machine) setClearing(s *sessionState, on bool) {
-	if s.rec.Clearing == on {
-		return
-	}
-	m.editSession(s).Clearing = on
-	if on {
-		m.clearing.Set(s.rec.ID, s)
-	} else {
-		m.clearing.Delete(s.rec.ID)
-	}
 }

@@ -1,0 +1,82 @@
+package fsm
+
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+)
+
+// batchSnapshot is the part of a Snapshot that a batchTable has.
+type batchSnapshot struct {
+	records ordered.Map[uint64, *batchRecord]
+}
+
+// snapshot adds the counters to meta, and returns a copy of the records in constant time.
+func (x *batchTable) snapshot(meta *fsmpb.Meta) batchSnapshot {
+	x.epoch++
+	meta.LastBatch = x.lastID
+	return batchSnapshot{ordered.Copy(x.records)}
+}
+
+func (s batchSnapshot) write(b *snapshotWriter) {
+	s.records.Scan(func(_ uint64, r *batchRecord) bool {
+		return b.record(batchKind, &fsmpb.Record{Kind: &fsmpb.Record_Batch{Batch: recordOfBatch(r)}})
+	})
+	s.records.Scan(func(_ uint64, r *batchRecord) bool {
+		for _, c := range r.chunks {
+			b.record(chunkKind, &fsmpb.Record{Kind: &fsmpb.Record_Chunk{Chunk: recordOfChunk(r.id, c)}})
+		}
+		return b.Err == nil
+	})
+}
+
+// loadMeta loads what snapshot has added to meta.
+func (x *batchTable) loadMeta(meta *fsmpb.Meta) { x.lastID = meta.LastBatch }
+
+// load loads the next batch of a snapshot, without its chunks. The caller must then call Machine.reindexBatch.
+func (x *batchTable) load(r *fsmpb.BatchRecord, lastTask uint64, mayBeEmpty bool) error {
+	last, _, _ := x.records.Max()
+	_, twice := x.byRequest[batchRequest{r.Maker, r.RequestId}]
+	committed := r.CommittedAt != 0
+	end := r.First + r.Total
+	if r.Id <= last || r.Id > x.lastID || twice || r.Unpacked > r.Total || end < r.First || r.TouchedAt <= 0 ||
+		committed != (r.First != 0) || (!committed && (r.Unpacked != 0 || r.FinishedAt != 0 || r.CancelledAt != 0)) ||
+		(committed && ((r.Total == 0 && !mayBeEmpty) || end > lastTask+1 || r.Widest > r.Total)) ||
+		(r.CancelledAt != 0 && (r.CancelFrom < r.First || r.CancelFrom > end)) {
+		return base.ErrInconsistent
+	}
+	x.add(batchOf(r, x.epoch))
+	return nil
+}
+
+func recordOfBatch(b *batchRecord) *fsmpb.BatchRecord {
+	return &fsmpb.BatchRecord{
+		Id: b.id, Name: b.name, RequestId: b.requestID, ContentDigest: b.digest,
+		OpenedAt: b.openedAt, TouchedAt: b.touchedAt, CommittedAt: b.committedAt, FinishedAt: b.finishedAt,
+		First: b.first, Total: b.total, Unpacked: b.created,
+		GoneSucceeded: uint64(b.trimmed[Succeeded]), GoneDead: uint64(b.trimmed[Dead]), GoneCancelled: uint64(b.trimmed[Cancelled]),
+		CancelReason: b.reason, CancelledAt: b.cancelledAt, CancelFrom: b.cancelFrom,
+		FollowUp: b.followUp, OnSuccess: b.onSuccess, Widest: b.maxParentItem, Maker: b.maker, KeepsTasks: b.keepsTasks,
+		KeepResults: b.keepResults, ResultsReleased: b.resultsReleased,
+	}
+}
+
+// batchOf is the inverse; chunks have records of their own.
+func batchOf(r *fsmpb.BatchRecord, epoch uint64) *batchRecord {
+	b := &batchRecord{
+		epoch: epoch, id: r.Id, name: r.Name, requestID: r.RequestId, digest: r.ContentDigest,
+		openedAt: r.OpenedAt, touchedAt: r.TouchedAt, committedAt: r.CommittedAt, finishedAt: r.FinishedAt,
+		first: r.First, total: r.Total, created: r.Unpacked,
+		reason: r.CancelReason, cancelledAt: r.CancelledAt, cancelFrom: r.CancelFrom,
+		followUp: r.FollowUp, onSuccess: r.OnSuccess, maxParentItem: r.Widest, maker: r.Maker, keepsTasks: r.KeepsTasks,
+		keepResults: r.KeepResults, resultsReleased: r.ResultsReleased,
+	}
+	b.trimmed[Succeeded] = int64(r.GoneSucceeded)
+	b.trimmed[Dead] = int64(r.GoneDead)
+	b.trimmed[Cancelled] = int64(r.GoneCancelled)
+	return b
+}
+
+func recordOfChunk(batch uint64, c *chunk) *fsmpb.ChunkRecord {
+	return &fsmpb.ChunkRecord{Batch: batch, Offset: c.offset, Digest: c.digest, Tasks: c.tasks}
+}

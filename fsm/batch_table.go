@@ -1,0 +1,118 @@
+package fsm
+
+import (
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+	"github.com/taskraft/taskraft/fsm/internal/record"
+)
+
+// batchTable holds the batches, with the staged tasks that have no records yet.
+type batchTable struct {
+	records ordered.Map[uint64, *batchRecord] // by ID
+	lastID  uint64                            // the latest ID that was issued
+	epoch   uint64                            // rises with each snapshot; a record from an earlier epoch is copied before a change
+
+	// Indexes.
+	states     map[uint64]*batchState           // by ID
+	byRequest  map[batchRequest]uint64          // idempotency key → batch
+	due        dueIndex                         // by when a batch is dropped
+	evictable  dueIndex                         // the committed batches in due
+	resultsDue dueIndex                         // by when a batch releases its results
+	active     ordered.Map[uint64, *batchState] // the batches whose tasks ticks still have to create or cancel
+	staged     stagedSize                       // of all batches
+}
+
+func newBatchTable() batchTable {
+	return batchTable{
+		records:   ordered.NewMap[uint64, *batchRecord](),
+		epoch:     1,
+		states:    make(map[uint64]*batchState),
+		byRequest: make(map[batchRequest]uint64),
+		active:    ordered.NewMap[uint64, *batchState](),
+	}
+}
+
+// hasWork reports whether ticks have to continue creating or cancelling the tasks of a batch.
+func (x *batchTable) hasWork() bool { return x.active.Len() > 0 }
+
+// nextDeadline returns when the next batch is dropped or releases its results, or 0.
+func (x *batchTable) nextDeadline() int64 { return base.Earliest(x.due.next(), x.resultsDue.next()) }
+
+// add adds a batch. The caller must then call Machine.reindexBatch.
+func (x *batchTable) add(rec *batchRecord) *batchState {
+	b := &batchState{rec: rec}
+	x.records.Set(rec.id, rec)
+	x.states[rec.id] = b
+	if rec.requestID != "" {
+		x.byRequest[rec.request()] = rec.id
+	}
+	return b
+}
+
+// edit returns the batch's record for changes: a copy if a snapshot shares it.
+func (x *batchTable) edit(b *batchState) *batchRecord {
+	if b.rec.epoch != x.epoch {
+		c := *b.rec
+		c.epoch = x.epoch
+		b.rec = &c
+		x.records.Set(c.id, b.rec)
+	}
+	return b.rec
+}
+
+// indexTask updates the counters of a task's batch when its state changes. old may be absent.
+func (x *batchTable) indexTask(old, t *Task) {
+	b := x.states[t.Extras.Batch]
+	if b == nil {
+		return // dropped
+	}
+	b.counts[t.State]++
+	if old != &record.Absent {
+		b.counts[old.State]--
+	}
+}
+
+// isCancelling reports whether t belongs to a cancelled batch and ticks have not cancelled it
+// yet: it must not start.
+func (x *batchTable) isCancelling(t *Task) bool {
+	if t.Extras.Plain() || t.Extras.Batch == 0 {
+		return false
+	}
+	b := x.states[t.Extras.Batch]
+	return b != nil && b.rec.cancelledAt != 0 && t.ID >= b.rec.cancelFrom
+}
+
+// inUnfinished reports whether t belongs to a batch that has not finished.
+func (x *batchTable) inUnfinished(t *Task) bool {
+	if t.Extras == nil || t.Extras.Batch == 0 {
+		return false
+	}
+	b := x.states[t.Extras.Batch]
+	return b != nil && b.rec.finishedAt == 0
+}
+
+// deferredIn returns the committed batch that has yet to create the record of the task with this ID, or nil.
+func (x *batchTable) deferredIn(id uint64) *batchState {
+	if x.active.Len() == 0 {
+		return nil
+	}
+	var found *batchState
+	x.active.Scan(func(_ uint64, b *batchState) bool {
+		if r := b.rec; r.first+r.created <= id && id < r.first+r.total {
+			found = b
+		}
+		return found == nil
+	})
+	return found
+}
+
+// lastDeferredUpTo returns the highest ID up to id of a task whose batch has yet to create its record, or 0.
+func (x *batchTable) lastDeferredUpTo(id uint64) (found uint64) {
+	x.active.Scan(func(_ uint64, b *batchState) bool {
+		if r := b.rec; r.created < r.total && r.first+r.created <= id {
+			found = max(found, min(id, r.first+r.total-1))
+		}
+		return true
+	})
+	return found
+}

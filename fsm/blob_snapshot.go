@@ -1,0 +1,77 @@
+package fsm
+
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+)
+
+// blobSnapshot is the part of a Snapshot that a blobTable has.
+type blobSnapshot struct {
+	records ordered.Map[uint64, *fsmpb.BlobRecord]
+	chunks  chunkStore
+}
+
+// snapshot adds the counters to meta, and returns a copy of the records in constant time.
+func (x *blobTable) snapshot(meta *fsmpb.Meta) blobSnapshot {
+	meta.LastUpload = x.lastUpload
+	meta.BlobLimit = x.limit
+	meta.BlobsRejected = x.rejected
+	return blobSnapshot{ordered.Copy(x.records), x.chunks.Copy()}
+}
+
+// write writes the blobs without their chunks, whose form depends on the kind of snapshot.
+func (s *blobSnapshot) write(b *snapshotWriter) {
+	s.records.Scan(func(_ uint64, r *fsmpb.BlobRecord) bool {
+		return b.record(blobKind, &fsmpb.Record{Kind: &fsmpb.Record_Blob{Blob: r}})
+	})
+}
+
+// loadMeta loads what snapshot has added to meta.
+func (x *blobTable) loadMeta(meta *fsmpb.Meta) {
+	x.lastUpload = meta.LastUpload
+	x.limit = meta.BlobLimit
+	x.rejected = meta.BlobsRejected
+}
+
+// load loads the next blob of a snapshot, without its chunks.
+func (x *blobTable) load(b *fsmpb.BlobRecord) error {
+	last, _, _ := x.records.Max()
+	if b.Upload <= last || b.Upload > x.lastUpload || b.Size > MaxBlob || b.Written > b.Size || len(b.Tokens) == 0 ||
+		(b.Blob != "") != (b.Written == b.Size) || x.byRef[b.Blob] != nil {
+		return base.ErrInconsistent
+	}
+	x.put(nil, b)
+	for _, fence := range b.Fences {
+		x.attempts[fence] = append(x.attempts[fence], b.Blob)
+	}
+	return nil
+}
+
+// blobChunk adds the record of a chunk.
+func (b *snapshotWriter) blobChunk(c *blobChunk) bool {
+	return b.record(blobChunkKind, &fsmpb.Record{Kind: &fsmpb.Record_BlobChunk{BlobChunk: &fsmpb.BlobChunkRecord{Id: c.id, Data: c.data}}})
+}
+
+func (l *loader) blobChunk(r *fsmpb.BlobChunkRecord) error {
+	c := &blobChunk{r.Id, r.Data}
+	err := l.addBlobChunk(c)
+	if err == nil && l.whole == nil {
+		l.m.blobs.chunks.Set(c.id, c)
+		l.m.blobs.chunks.PackAndCompact()
+	}
+	return err
+}
+
+// addBlobChunk checks the next chunk against its blob.
+func (l *loader) addBlobChunk(c *blobChunk) error {
+	if l.whole != nil {
+		l.whole.blobChunk(c)
+		return nil
+	}
+	b, _ := l.m.blobs.records.Get(c.id >> chunkBits)
+	last, rest := l.lastChunk, int(b.GetWritten())-int(c.id%(1<<chunkBits))*BlobChunk
+	l.lastChunk = c.id
+	l.missingBytes = l.missingBytes - int64(len(c.data))
+	return consistentIf(last < c.id && rest > 0 && len(c.data) == min(rest, BlobChunk))
+}

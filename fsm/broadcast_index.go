@@ -1,0 +1,104 @@
+package fsm
+
+import (
+	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+	"github.com/taskraft/taskraft/fsm/internal/record"
+)
+
+// broadcastIndex indexes broadcasts and their targets. All of it is derived from the tasks, so no snapshot or hash
+// contains it.
+type broadcastIndex struct {
+	targets      map[uint64]*targetList        // by broadcast
+	readyTargets map[string]*index.Sorted      // worker → its Ready targets
+	active       ordered.Map[uint64, struct{}] // the broadcasts whose targets ticks still have to create or change
+	joinable     index.Sorted                  // the broadcasts that accept late joiners, by deadline
+}
+
+func newBroadcastIndex() broadcastIndex {
+	return broadcastIndex{
+		targets:      make(map[uint64]*targetList),
+		readyTargets: make(map[string]*index.Sorted),
+		active:       ordered.NewMap[uint64, struct{}](),
+	}
+}
+
+// hasWork reports whether ticks have to continue creating or changing targets.
+func (x *broadcastIndex) hasWork() bool { return x.active.Len() > 0 }
+
+// indexTask follows the change of a broadcast or a target from old, which may be absent, to t.
+func (x *broadcastIndex) indexTask(old, t *Task) {
+	if target := t.Target(); target != nil {
+		x.indexReadyTarget(target.Worker, old, t)
+		if old == &record.Absent {
+			x.targetListOf(target.Broadcast).add(t.ID, target.Worker)
+		}
+	}
+	if t.Broadcast() == nil {
+		return
+	}
+	if old == &record.Absent {
+		x.targetListOf(t.ID)
+	}
+	if was, is := old.Broadcast() != nil && old.Broadcast().HasWork(), t.Broadcast().HasWork(); is {
+		x.active.Set(t.ID, struct{}{})
+	} else if was {
+		x.active.Delete(t.ID)
+	}
+	if joinable(old) {
+		x.joinable.Remove(index.Key{At: old.Broadcast().Until, ID: t.ID})
+	}
+	if joinable(t) {
+		x.joinable.Add(index.Key{At: t.Broadcast().Until, ID: t.ID})
+	}
+}
+
+// indexReadyTarget updates the list of a worker's ready targets.
+func (x *broadcastIndex) indexReadyTarget(worker string, old, t *Task) {
+	lane := x.readyTargets[worker]
+	if old.State == Ready {
+		lane.Remove(readyAt(old))
+		if lane.Len() == 0 {
+			delete(x.readyTargets, worker)
+			lane = nil
+		}
+	}
+	if t.State == Ready {
+		if lane == nil {
+			lane = new(index.Sorted)
+			x.readyTargets[worker] = lane
+		}
+		lane.Add(readyAt(t))
+	}
+}
+
+// removeTask follows the removal of a task's record. Targets are removed before their broadcast, newest first.
+func (x *broadcastIndex) removeTask(t *Task) {
+	if target := t.Target(); target != nil {
+		r := x.targets[target.Broadcast]
+		r.ids = r.ids[:len(r.ids)-1]
+		delete(r.workers, target.Worker)
+	}
+	if t.Broadcast() != nil {
+		delete(x.targets, t.ID)
+		if joinable(t) {
+			x.joinable.Remove(index.Key{At: t.Broadcast().Until, ID: t.ID})
+		}
+	}
+}
+
+// targetListOf returns the list of a broadcast's targets, and creates it if necessary.
+func (x *broadcastIndex) targetListOf(broadcast uint64) *targetList {
+	r := x.targets[broadcast]
+	if r == nil {
+		r = &targetList{workers: make(map[string]uint64)}
+		x.targets[broadcast] = r
+	}
+	return r
+}
+
+// targetsTrimmed reports whether retention has begun to remove the targets of a broadcast: it is
+// no longer known which workers had one and how each ended.
+func (x *broadcastIndex) targetsTrimmed(t *Task) bool {
+	return len(x.targets[t.ID].ids) < int(t.Broadcast().Targets)
+}

@@ -1,0 +1,157 @@
+package fsm
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+)
+
+// retentionState holds the part of retention that concerns all queues. Each queueState lists its own finished tasks.
+type retentionState struct {
+	maxCount   uint64                                // finished tasks that are kept over all queues; 0: the default
+	trimmed    uint64                                // how many tasks were ever removed
+	relistings ordered.Map[string, *fsmpb.Relisting] // see queue_relist.go
+
+	// Indexes.
+	counts        [recordClasses]int64                // finished tasks over all queues
+	dueQueues     [recordClasses]ordered.Set[dueName] // the queues, by when their next finished task expires
+	largeQueues   ordered.Set[dueName]                // the queues that may keep more than DefaultRetainAll, by that number
+	pinnedTasks   map[uint64]pins                     // see task_inputs.go
+	pinnedBatches map[uint64]pins                     // pins on all tasks of a batch
+}
+
+func newRetentionState() retentionState {
+	return retentionState{
+		relistings:    ordered.NewMap[string, *fsmpb.Relisting](),
+		dueQueues:     [recordClasses]ordered.Set[dueName]{newDueNames(), newDueNames(), newDueNames(), newDueNames(), newDueNames()},
+		largeQueues:   newDueNames(),
+		pinnedTasks:   make(map[uint64]pins),
+		pinnedBatches: make(map[uint64]pins),
+	}
+}
+
+// snapshot adds everything except the indexes to meta.
+func (x *retentionState) snapshot(meta *fsmpb.Meta) {
+	meta.RetainCount = x.maxCount
+	meta.TrimmedTotal = x.trimmed
+	for _, r := range x.relistings.Values() {
+		meta.Relistings = append(meta.Relistings, proto.CloneOf(r))
+	}
+}
+
+// loadMeta loads what snapshot has added to meta.
+func (x *retentionState) loadMeta(meta *fsmpb.Meta) {
+	x.maxCount = meta.RetainCount
+	x.trimmed = meta.TrimmedTotal
+	for _, r := range meta.Relistings {
+		x.relistings.Set(relistingKey(r.Batch, r.Queue), r)
+	}
+}
+
+func (x *retentionState) addToHash(h base.Hash) base.Hash {
+	if x.maxCount == 0 {
+		return h
+	}
+	return h.Word(x.maxCount)
+}
+
+// hasWork reports whether ticks have to continue a relisting.
+func (x *retentionState) hasWork() bool { return x.relistings.Len() > 0 }
+
+// nextDue returns the queue whose next finished task expires first, if there is one.
+func (x *retentionState) nextDue() (next dueName, ok bool) {
+	for _, queues := range x.dueQueues {
+		if q, some := queues.Min(); some && (!ok || q.before(next)) {
+			next = q
+			ok = true
+		}
+	}
+	return next, ok
+}
+
+// finishedTasks returns how many finished tasks are kept.
+func (x *retentionState) finishedTasks() (n int64) {
+	for _, count := range x.counts {
+		n += count
+	}
+	return n
+}
+
+// pinOf returns how strongly a task's record is needed.
+func (x *retentionState) pinOf(t *Task) pin {
+	p := noPin
+	if len(x.pinnedTasks) > 0 {
+		p = x.pinnedTasks[t.ID].strongest()
+	}
+	if !t.Extras.Plain() && t.Extras.Batch != 0 {
+		p = max(p, pin(x.listedBy(t.Extras.Batch, "", t.ID, int64(x.pinnedBatches[t.Extras.Batch].strongest()))))
+	}
+	return p
+}
+
+// awaitsRetry reports whether a record has no age limit while the task that needs it can be retried: it is
+// that task's input, or a called task that the retry would resume.
+func (x *retentionState) awaitsRetry(class recordClass, t *Task) bool {
+	return (class == retryInput && t.State == Succeeded) || (t.IsChild() && x.pinOf(t) == loosePin)
+}
+
+// listedBy returns the value of a batch's pin or a queue's setting that applies to one finished task. During a
+// relisting, the tasks that it has not reached still have the old value. Otherwise the result is present.
+func (x *retentionState) listedBy(batch uint64, queue string, id uint64, present int64) int64 {
+	if x.relistings.Len() == 0 {
+		return present
+	}
+	switch r, ok := x.relistings.Get(relistingKey(batch, queue)); {
+	case !ok:
+		return present
+	case id <= r.Next:
+		return r.Old
+	default:
+		return r.New
+	}
+}
+
+// defaultMaxCount returns DefaultRetainAll, or the limit of a single queue if that is higher.
+func (x *retentionState) defaultMaxCount() uint64 {
+	most := uint64(DefaultRetainAll)
+	if it, ok := x.largeQueues.Max(); ok {
+		most = max(most, uint64(it.at))
+	}
+	return most
+}
+
+// indexQueueLimit updates largeQueues after a change of a queue's settings.
+func (x *retentionState) indexQueueLimit(q *queueState) {
+	now := int64(0)
+	if n := min(max(q.rec.settings.GetRetainCount(), q.rec.settings.GetRetainDeadCount()), 1<<63-1); n > DefaultRetainAll {
+		now = int64(n)
+	}
+	if now == q.largeCount {
+		return
+	}
+	if q.largeCount != 0 {
+		x.largeQueues.Delete(dueName{at: q.largeCount, name: q.rec.name})
+	}
+	if now != 0 {
+		x.largeQueues.Set(dueName{at: now, name: q.rec.name})
+	}
+	q.largeCount = now
+}
+
+// indexQueue updates dueQueues after a change of a queue's finished tasks or settings.
+func (x *retentionState) indexQueue(q *queueState) {
+	for class := range recordClasses {
+		if k := &q.kept[class]; class == ordinaryRecord || k.dueAt != 0 || k.order.Len() > 0 {
+			x.setClassDue(q, class, q.trimAt(class))
+		}
+	}
+}
+
+// setClassDue sets when the next finished task of one class expires in a queue. 0 means never.
+func (x *retentionState) setClassDue(q *queueState, class recordClass, at int64) {
+	k := &q.kept[class]
+	setDue(x.dueQueues[class], dueQueue, q.rec.name, k.dueAt, at)
+	k.dueAt = at
+}

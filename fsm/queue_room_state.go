@@ -1,0 +1,111 @@
+package fsm
+
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+)
+
+// admissionState holds back the work that accepted tasks create, when a queue is full or the leader is low on disk or
+// memory (S35).
+type admissionState struct {
+	shortage HoldReason       // what the leader was low on at the last tick
+	admitAt  int64            // when room may be offered again; see Machine.admitDeferred
+	growth   growth           // see queue_growth.go
+	review   *fsmpb.RoomPlace // how far queue_room_review.go has come, or nil; replaced instead of changed
+
+	// An index.
+	waiting ordered.Set[roomRequest] // the tasks that wait for room, in one line per queue and depth
+}
+
+func newAdmissionState() admissionState {
+	return admissionState{
+		growth:  growth{ceilings: ordered.NewMap[string, int64](), holds: ordered.NewMap[string, []string]()},
+		waiting: ordered.NewSet(roomRequest.before),
+	}
+}
+
+// snapshot adds everything except the index to meta.
+func (x *admissionState) snapshot(meta *fsmpb.Meta) {
+	meta.Shortage = uint32(x.shortage)
+	meta.AdmitAt = x.admitAt
+	meta.RoomReview = x.review
+	meta.Headroom = x.growth.headroom
+	for queue, size := range x.growth.ceilings.Scan {
+		meta.Ceilings = append(meta.Ceilings, &fsmpb.QueueCeiling{Queue: queue, Size: size})
+	}
+	for queue, grown := range x.growth.holds.Scan {
+		meta.Holds = append(meta.Holds, &fsmpb.QueueHold{Queue: queue, Feeds: grown})
+	}
+}
+
+// loadMeta loads what snapshot has added to meta.
+func (x *admissionState) loadMeta(meta *fsmpb.Meta) {
+	x.shortage = HoldReason(meta.Shortage)
+	x.admitAt = meta.AdmitAt
+	x.review = meta.RoomReview
+	x.growth.headroom = meta.Headroom
+	for _, c := range meta.Ceilings {
+		x.growth.ceilings.Set(c.Queue, c.Size)
+	}
+	for _, h := range meta.Holds {
+		x.growth.holds.Set(h.Queue, h.Feeds)
+	}
+}
+
+// hasWork reports whether ticks have to continue a review.
+func (x *admissionState) hasWork() bool { return x.review != nil }
+
+// indexTask follows the change of a task from old to t. Either may be absent.
+func (x *admissionState) indexTask(old, t *Task) {
+	if was, is := roomRequestOf(old), roomRequestOf(t); was != is {
+		x.waiting.Delete(was)
+		if is.task != 0 {
+			x.waiting.Set(is)
+		}
+	}
+}
+
+// firstFrom returns the first request in a line, or in the next line that has one, or the zero value.
+func (x *admissionState) firstFrom(line roomLine) roomRequest {
+	return x.requestFrom(roomRequest{roomLine: line})
+}
+
+// requestFrom returns the first waiting request that is not before from, or the zero value.
+func (x *admissionState) requestFrom(from roomRequest) roomRequest {
+	if x.waiting.Len() == 0 {
+		return roomRequest{}
+	}
+	var first roomRequest
+	x.waiting.Ascend(from, func(r roomRequest) bool {
+		first = r
+		return false
+	})
+	return first
+}
+
+// hasLine reports whether any task waits in a line.
+func (x *admissionState) hasLine(line roomLine) bool { return x.firstFrom(line).roomLine == line }
+
+// lineHeads yields the first request of each line.
+func (x *admissionState) lineHeads(yield func(roomRequest) bool) {
+	for r := x.firstFrom(roomLine{}); r.task != 0 && yield(r); {
+		r = x.firstFrom(roomLine{r.queue, r.depth + 1})
+	}
+}
+
+// heldForGrowth reports whether a queue may start no task, because its follow-ups have filled another queue during a
+// shortage.
+func (x *admissionState) heldForGrowth(q *queueState) bool {
+	if x.shortage == NotHeld {
+		return false
+	}
+	_, held := x.growth.holds.Get(q.rec.name)
+	return held
+}
+
+// beginReview makes ticks check all waiting tasks for deadlocks, from the first.
+func (x *admissionState) beginReview() {
+	if x.waiting.Len() > 0 {
+		x.review = new(fsmpb.RoomPlace)
+	}
+}

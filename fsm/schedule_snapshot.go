@@ -1,0 +1,83 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/logcodec"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+	"github.com/taskraft/taskraft/fsm/internal/record"
+)
+
+// scheduleSnapshot is the part of a Snapshot that a scheduleTable has.
+type scheduleSnapshot struct {
+	records ordered.Map[string, *Schedule]
+}
+
+// snapshot adds the counters to meta, and returns a copy of the records in constant time.
+func (x *scheduleTable) snapshot(meta *fsmpb.Meta) scheduleSnapshot {
+	meta.LastVersion = x.lastVersion
+	return scheduleSnapshot{ordered.Copy(x.records)}
+}
+
+func (s scheduleSnapshot) write(b *snapshotWriter) {
+	s.records.Scan(func(_ string, c *Schedule) bool {
+		return b.record(scheduleKind, &fsmpb.Record{Kind: &fsmpb.Record_Schedule{Schedule: recordOfSchedule(c)}})
+	})
+}
+
+// loadMeta loads what snapshot has added to meta.
+func (x *scheduleTable) loadMeta(meta *fsmpb.Meta) { x.lastVersion = meta.LastVersion }
+
+// load loads the next schedule of a snapshot. The caller must index it.
+func (x *scheduleTable) load(r *fsmpb.ScheduleRecord, lastTask uint64) error {
+	if r.Misfire > uint32(logcodec.LastMisfire) || r.Overlap > uint32(logcodec.LastOverlap) || r.LastRefusal > uint32(record.LastOutcome) ||
+		newerInRun(r.LastRun) || slices.ContainsFunc(r.History, newerInRun) {
+		return fmt.Errorf("schedule %s: unknown policy or outcome: %w", r.Name, ErrNewer)
+	}
+	last, _, some := x.records.Max()
+	s := scheduleOf(r)
+	if (some && last >= s.Name) || s.Name == "" || s.Task == nil || s.Version == 0 || s.Version > x.lastVersion ||
+		s.Jitter < 0 || len(s.History) > KeepRuns || s.NextFire < 0 || (s.NextFire > 0 && !s.Planned) || s.cancelBelow > lastTask+1 || x.records.Len() >= MaxSchedules {
+		return base.ErrInconsistent
+	}
+	x.records.Set(s.Name, s)
+	return nil
+}
+
+func recordOfSchedule(s *Schedule) *fsmpb.ScheduleRecord {
+	r := &fsmpb.ScheduleRecord{
+		Name: s.Name, Cron: s.Cron, TimeZone: s.TimeZone, Task: s.Task,
+		Misfire: uint32(s.Misfire), MaxMisfires: s.MaxMisfires, Overlap: uint32(s.Overlap), Paused: s.Paused,
+		Version: s.Version, Planned: s.Planned, NextFire: s.NextFire, PlanFrom: s.PlanFrom, CaughtUp: s.CaughtUp,
+		CreatedAt: s.CreatedAt, UpdatedAt: s.UpdatedAt,
+		LastFire: s.LastFire, LastTask: s.LastTask, LastRefusal: uint32(s.LastRefusal),
+		FiredTotal: s.FiredTotal, MisfiresTotal: s.MisfiresTotal, OverlapsTotal: s.OverlapsTotal, RefusedTotal: s.RefusedTotal,
+		CancelBelow: s.cancelBelow, Maker: s.Maker, Jitter: s.Jitter,
+	}
+	for _, run := range s.History {
+		r.History = append(r.History, run.record())
+	}
+	if s.LastRun.Task != 0 {
+		r.LastRun = s.LastRun.record()
+	}
+	return r
+}
+
+func scheduleOf(r *fsmpb.ScheduleRecord) *Schedule {
+	s := &Schedule{
+		Name: r.Name, Cron: r.Cron, TimeZone: r.TimeZone, Task: r.Task,
+		Misfire: Misfire(r.Misfire), MaxMisfires: r.MaxMisfires, Overlap: Overlap(r.Overlap), Paused: r.Paused,
+		Version: r.Version, Planned: r.Planned, NextFire: r.NextFire, PlanFrom: r.PlanFrom, CaughtUp: r.CaughtUp,
+		CreatedAt: r.CreatedAt, UpdatedAt: r.UpdatedAt,
+		LastFire: r.LastFire, LastTask: r.LastTask, LastRefusal: Outcome(r.LastRefusal),
+		FiredTotal: r.FiredTotal, MisfiresTotal: r.MisfiresTotal, OverlapsTotal: r.OverlapsTotal, RefusedTotal: r.RefusedTotal,
+		cancelBelow: r.CancelBelow, Maker: r.Maker, Jitter: r.Jitter, LastRun: runOf(r.LastRun),
+	}
+	for _, run := range r.History {
+		s.History = append(s.History, runOf(run))
+	}
+	return s
+}

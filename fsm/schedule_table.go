@@ -1,0 +1,79 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+	"github.com/taskraft/taskraft/fsm/internal/record"
+)
+
+// scheduleTable holds the cron schedules, and indexes the tasks that they have submitted.
+type scheduleTable struct {
+	records     ordered.Map[string, *Schedule] // by name; immutable
+	lastVersion uint64                         // the latest Schedule.Version that was issued
+
+	// Indexes.
+	byPlanTime     ordered.Set[dueName]    // the schedules that are not paused, by when the leader must plan or fire them
+	unfinishedRuns map[string]*index.IDSet // schedule → its unfinished tasks
+	heldRuns       map[string]*index.IDSet // schedule → its tasks that wait for an earlier run
+
+	// Of the command being applied.
+	endedRuns []endedRun // see Machine.settleRuns
+}
+
+func newScheduleTable() scheduleTable {
+	return scheduleTable{
+		records:        ordered.NewMap[string, *Schedule](),
+		byPlanTime:     newDueNames(),
+		unfinishedRuns: make(map[string]*index.IDSet),
+		heldRuns:       make(map[string]*index.IDSet),
+	}
+}
+
+// indexPlanTime updates byPlanTime when s replaces old. Either may be nil.
+func (x *scheduleTable) indexPlanTime(old, s *Schedule) {
+	if old != nil && old.planAt() != 0 {
+		x.byPlanTime.Delete(dueName{at: old.planAt(), name: old.Name})
+	}
+	if s != nil && s.planAt() != 0 {
+		x.byPlanTime.Set(dueName{at: s.planAt(), name: s.Name})
+	}
+}
+
+// indexTask follows the change of a task from old to t, if a schedule has submitted it.
+func (x *scheduleTable) indexTask(old, t *Task) {
+	if name := t.Schedule(); name != "" {
+		indexRun(x.unfinishedRuns, name, t.ID, old != &record.Absent && !old.State.Terminal(), !t.State.Terminal())
+		indexRun(x.heldRuns, name, t.ID, old.IsBlocked(), t.IsBlocked())
+	}
+}
+
+// eraseRunErrors removes the errors of some tasks from a schedule's history, and returns the schedule.
+func (x *scheduleTable) eraseRunErrors(old *Schedule, of func(task uint64) bool) *Schedule {
+	meant := func(r Run) bool { return r.Error != "" && of(r.Task) }
+	if !meant(old.LastRun) && !slices.ContainsFunc(old.History, meant) {
+		return old
+	}
+	s := *old
+	s.History = slices.Clone(s.History)
+	for i, r := range s.History {
+		if meant(r) {
+			s.History[i].Error = ""
+		}
+	}
+	if meant(s.LastRun) {
+		s.LastRun.Error = ""
+	}
+	x.records.Set(s.Name, &s) // no index changes
+	return &s
+}
+
+// owners returns the numbers of the tokens that own a schedule.
+func (x *scheduleTable) owners() map[uint64]bool {
+	owners := make(map[uint64]bool)
+	for _, s := range x.records.Values() {
+		owners[s.Maker] = true
+	}
+	return owners
+}

@@ -1,0 +1,113 @@
+package fsm
+
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+)
+
+// childTaskState holds the pending work of cascades over child tasks, and the state of fan-outs.
+type childTaskState struct {
+	visits     ordered.Map[uint64, uint64] // child → the caller that may resume it, or 0; see task_cascade.go
+	oldCallers uint64                      // the highest ID that task_fanout_upgrade.go has yet to handle
+
+	// Indexes.
+	fanOuts    map[fanOutKey]*fanOutState        // see task_fanout.go
+	unbalanced ordered.Map[uint64, *fanOutState] // the fan-outs in which a held child should get a place, by that child
+	unhandled  unhandledCalls                    // see Machine.isAbandoned
+
+	// Of the entry being applied.
+	work     []callWork // see Machine.settleCalls
+	visited  int        // see Machine.Cascaded
+	balanced int        // see Machine.Cascaded
+}
+
+func newChildTaskState() childTaskState {
+	return childTaskState{
+		visits:     ordered.NewMap[uint64, uint64](),
+		fanOuts:    make(map[fanOutKey]*fanOutState),
+		unbalanced: ordered.NewMap[uint64, *fanOutState](),
+	}
+}
+
+// childTaskSnapshot is the part of a Snapshot that a childTaskState has.
+type childTaskSnapshot struct {
+	visits     ordered.Map[uint64, uint64]
+	oldCallers uint64
+}
+
+// snapshot takes constant time.
+func (x *childTaskState) snapshot() childTaskSnapshot {
+	return childTaskSnapshot{ordered.Copy(x.visits), x.oldCallers}
+}
+
+func (s childTaskSnapshot) addToMeta(meta *fsmpb.Meta) {
+	meta.Visits = flattenPairs(s.visits)
+	meta.OldCallers = s.oldCallers
+}
+
+func (x *childTaskState) loadMeta(meta *fsmpb.Meta) {
+	loadPairs(x.visits, meta.Visits)
+	x.oldCallers = meta.OldCallers
+}
+
+// hasWork reports whether ticks have to continue a cascade, the balancing of a fan-out, or the upgrade to level 5.
+func (x *childTaskState) hasWork() bool {
+	return x.visits.Len() > 0 || x.unbalanced.Len() > 0 || x.oldCallers != 0
+}
+
+// planVisit queues a child task to be compared with its caller. resumer is that caller's ID if the visit may retry the
+// child, and otherwise 0.
+func (x *childTaskState) planVisit(child, resumer uint64) {
+	x.visits.Set(child, resumer)
+	x.work = append(x.work, callWork{visitCalled, child})
+}
+
+// fanOutIsFull reports whether a new child in a caller's fan-out, which may be nil, has to wait for a place.
+func (x *childTaskState) fanOutIsFull(caller uint64, f *FanOut) bool {
+	if f == nil {
+		return false
+	}
+	s := x.fanOuts[fanOutKey{caller, f.Group}]
+	return s != nil && (s.placed >= int(f.Limit) || s.held.Len() > 0)
+}
+
+// retriedCallMustWait reports whether t is a child task whose retry has to wait for a place in its fan-out.
+func (x *childTaskState) retriedCallMustWait(t *Task) bool {
+	return t.IsChild() && x.fanOutIsFull(t.Extras.Follows, t.Extras.FanOut) && !base.Mutated("S37")
+}
+
+// indexTask updates the fan-out of a task from old, which may be absent, to t.
+func (x *childTaskState) indexTask(old, t *Task) {
+	f := t.Extras.FanOut
+	if f == nil {
+		return
+	}
+	key := fanOutKey{t.Extras.Follows, f.Group}
+	s := x.fanOuts[key]
+	if s == nil {
+		s = &fanOutState{unstarted: ordered.NewMap[uint64, struct{}](), held: ordered.NewMap[uint64, uint32]()}
+		x.fanOuts[key] = s
+	}
+	first, _, _ := s.held.Min()
+	x.unbalanced.Delete(first)
+	if _, held := s.held.Delete(t.ID); !held && old.Unfinished() && old.Extras.FanOut != nil {
+		s.placed--
+		s.unstarted.Delete(t.ID)
+	}
+	if t.IsBlocked() {
+		s.held.Set(t.ID, f.Limit)
+	} else if t.Unfinished() {
+		s.placed++
+		if t.IsPending() && t.Attempts == 0 {
+			s.unstarted.Set(t.ID, struct{}{})
+		}
+	}
+	last, _, _ := s.unstarted.Max()
+	switch first, limit, some := s.held.Min(); {
+	case some && (s.placed < int(limit) || last > first):
+		x.unbalanced.Set(first, s)
+	case !some && s.placed == 0:
+		delete(x.fanOuts, key)
+	}
+}

@@ -1,0 +1,72 @@
+package fsm
+
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+)
+
+// deadLetterTable groups the Dead tasks, and holds the bulk retries of these groups.
+type deadLetterTable struct {
+	retries []*fsmpb.DeadRetry // in progress, oldest first; snapshots share the slice, so it is replaced instead of changed
+
+	// Indexes.
+	groups      ordered.Map[uint64, *deadGroup] // by GroupID
+	groupOfTask ordered.Map[uint64, uint64]     // task → GroupID
+}
+
+func newDeadLetterTable() deadLetterTable {
+	return deadLetterTable{
+		groups:      ordered.NewMap[uint64, *deadGroup](),
+		groupOfTask: ordered.NewMap[uint64, uint64](),
+	}
+}
+
+// snapshot adds the bulk retries to meta.
+func (x *deadLetterTable) snapshot(meta *fsmpb.Meta) { meta.DeadRetries = x.retries }
+
+// loadMeta loads what snapshot has added to meta.
+func (x *deadLetterTable) loadMeta(meta *fsmpb.Meta) { x.retries = meta.DeadRetries }
+
+// hasWork reports whether ticks have to continue a bulk retry.
+func (x *deadLetterTable) hasWork() bool { return len(x.retries) > 0 }
+
+// add adds a Dead task to the group with this ID.
+func (x *deadLetterTable) add(t *Task, key uint64) {
+	g, ok := x.groups.Get(key)
+	if !ok {
+		g = &deadGroup{queue: t.Queue, kind: t.Kind}
+		x.groups.Set(key, g)
+	}
+	g.tasks.Add(index.Key{At: t.FinishedAt, ID: t.ID})
+	g.ids.Add(t.ID)
+	x.groupOfTask.Set(t.ID, key)
+}
+
+// remove removes a Dead task from its group.
+func (x *deadLetterTable) remove(t *Task) {
+	key, _ := x.groupOfTask.Get(t.ID)
+	g, _ := x.groups.Get(key)
+	g.tasks.Remove(index.Key{At: t.FinishedAt, ID: t.ID})
+	g.ids.Remove(t.ID)
+	if g.tasks.Len() == 0 {
+		x.groups.Delete(key)
+	}
+	x.groupOfTask.Delete(t.ID)
+}
+
+// nextGroup returns the first group that a bulk retry still has tasks in, or nil.
+func (x *deadLetterTable) nextGroup(r *fsmpb.DeadRetry) (key uint64, found *deadGroup) {
+	x.groups.Ascend(r.Cursor, func(k uint64, g *deadGroup) bool {
+		from := r
+		if k != r.Cursor {
+			from = &fsmpb.DeadRetry{Until: r.Until, Again: r.Again}
+		}
+		if first := g.after(from); g.matches(k, r.What) && first.ID != 0 && first.At <= r.Until {
+			key = k
+			found = g
+		}
+		return found == nil
+	})
+	return key, found
+}

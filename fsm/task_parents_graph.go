@@ -1,0 +1,155 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+)
+
+// dependencyGraph holds the edges between tasks and the parents that they depend on. task_parents.go has the rules.
+type dependencyGraph struct {
+	endedParents   ordered.Map[uint64, *parentEnd] // the finished tasks whose dependents are being notified
+	retriedParents ordered.Map[uint64, uint64]     // retried task → the last of its dependents that was considered for a retry
+	lostParents    ordered.Map[uint64, struct{}]   // failed parents whose records are gone; see task_lostparents.go
+
+	// Indexes.
+	waiting        map[uint64][]uint64     // unfinished parent → the tasks that wait for it, ascending
+	notifying      map[uint64][]uint64     // finished parent → the tasks that are not notified yet
+	cancelled      map[uint64]*index.IDSet // parent → the tasks that were cancelled because a parent did not succeed
+	pendingParents map[uint64]int          // waiting task → the number of its unfinished parents
+	neededParents  map[uint64]int          // parent → the number of tasks that run only if it succeeds
+	stagedRefs     map[uint64]int          // parent → the number of staged tasks that will wait for it
+}
+
+func newDependencyGraph() dependencyGraph {
+	return dependencyGraph{
+		endedParents:   ordered.NewMap[uint64, *parentEnd](),
+		retriedParents: ordered.NewMap[uint64, uint64](),
+		lostParents:    ordered.NewMap[uint64, struct{}](),
+		waiting:        make(map[uint64][]uint64),
+		notifying:      make(map[uint64][]uint64),
+		cancelled:      make(map[uint64]*index.IDSet),
+		pendingParents: make(map[uint64]int),
+		neededParents:  make(map[uint64]int),
+		stagedRefs:     make(map[uint64]int),
+	}
+}
+
+// dependencySnapshot is the part of a Snapshot that a dependencyGraph has.
+type dependencySnapshot struct {
+	endedParents   ordered.Map[uint64, *parentEnd]
+	retriedParents ordered.Map[uint64, uint64]
+	lostParents    ordered.Map[uint64, struct{}]
+}
+
+// snapshot takes constant time.
+func (x *dependencyGraph) snapshot() dependencySnapshot {
+	return dependencySnapshot{ordered.Copy(x.endedParents), ordered.Copy(x.retriedParents), ordered.Copy(x.lostParents)}
+}
+
+func (s dependencySnapshot) addToMeta(meta *fsmpb.Meta) { meta.LostParents = s.lostParents.Keys() }
+
+func (s dependencySnapshot) write(b *snapshotWriter) {
+	s.endedParents.Scan(func(parent uint64, r *parentEnd) bool {
+		return b.record(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: recordOfRelease(parent, r)}})
+	})
+	s.retriedParents.Scan(func(parent, after uint64) bool {
+		return b.record(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: &fsmpb.ReleaseRecord{Parent: parent, After: after, Retry: true}}})
+	})
+}
+
+func recordOfRelease(parent uint64, r *parentEnd) *fsmpb.ReleaseRecord {
+	return &fsmpb.ReleaseRecord{Parent: parent, Generation: r.generation, State: uint32(r.state), After: r.after, Last: r.last}
+}
+
+func (x *dependencyGraph) loadMeta(meta *fsmpb.Meta) {
+	for _, id := range meta.LostParents {
+		x.lostParents.Set(id, struct{}{})
+	}
+}
+
+// load loads the next finished or retried parent of a snapshot.
+func (x *dependencyGraph) load(r *fsmpb.ReleaseRecord) error {
+	if r.Retry {
+		last, _, _ := x.retriedParents.Max()
+		x.retriedParents.Set(r.Parent, r.After)
+		return consistentIf(r.Parent > last)
+	}
+	if r.State > uint32(Cancelled) {
+		return fmt.Errorf("state %d: %w", r.State, ErrNewer)
+	}
+	last, _, _ := x.endedParents.Max()
+	x.endedParents.Set(r.Parent, &parentEnd{generation: r.Generation, state: State(r.State), after: r.After, last: r.Last})
+	return consistentIf(r.Parent > last && r.After < r.Last && State(r.State).Terminal())
+}
+
+func (x *dependencyGraph) addToHash(h base.Hash) base.Hash {
+	if x.lostParents.Len() == 0 {
+		return h
+	}
+	return h.Word(uint64(x.lostParents.Len()))
+}
+
+// hasWork reports whether ticks have to continue notifying or retrying dependents.
+func (x *dependencyGraph) hasWork() bool {
+	return x.endedParents.Len() > 0 || x.retriedParents.Len() > 0
+}
+
+// awaited reports whether another task still waits for this ended one, or will do so when its
+// batch is committed.
+func (x *dependencyGraph) awaited(id uint64) bool {
+	_, telling := x.endedParents.Get(id)
+	return telling || x.stagedRefs[id] > 0
+}
+
+// indexCancelled adds t to the cancelled dependents of its parents, or removes it. was and is say whether it belongs
+// there before and after a change.
+func (x *dependencyGraph) indexCancelled(was, is bool, t *Task) {
+	if was == is {
+		return
+	}
+	for _, p := range t.Extras.After {
+		ids := x.cancelled[p.Task]
+		if is {
+			if ids == nil {
+				ids = new(index.IDSet)
+				x.cancelled[p.Task] = ids
+			}
+			ids.Add(t.ID)
+			continue
+		}
+		ids.Remove(t.ID)
+		if ids.Len() == 0 {
+			delete(x.cancelled, p.Task)
+		}
+	}
+}
+
+// indexNeededParents updates neededParents for the change of a task from old to t. Either may be absent.
+func (x *dependencyGraph) indexNeededParents(old, t *Task) {
+	switch was, is := needsParents(old), needsParents(t); {
+	case was == is:
+	case is:
+		for _, p := range t.Extras.After {
+			x.neededParents[p.Task]++
+		}
+	default:
+		for _, p := range old.Extras.After {
+			x.neededParents[p.Task]--
+			if x.neededParents[p.Task] == 0 {
+				delete(x.neededParents, p.Task)
+				x.lostParents.Delete(p.Task)
+			}
+		}
+	}
+}
+
+// planRetry queues the dependents that the failure of a task had cancelled for a retry.
+func (x *dependencyGraph) planRetry(id uint64) {
+	if x.cancelled[id].Len() > 0 {
+		x.retriedParents.Set(id, 0)
+	}
+}

@@ -1,0 +1,127 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+)
+
+// sweepTable holds the bulk operations (sweeps) in progress, and the latest finished ones.
+type sweepTable struct {
+	records ordered.Map[uint64, *sweepRecord] // by ID
+	lastID  uint64                            // the latest ID that was issued
+	epoch   uint64                            // rises with each snapshot; a record from an earlier epoch is copied before a change
+
+	// An index.
+	active []uint64 // the IDs of the unfinished sweeps, ascending
+}
+
+func newSweepTable() sweepTable {
+	return sweepTable{
+		records: ordered.NewMap[uint64, *sweepRecord](),
+		epoch:   1,
+	}
+}
+
+// sweepSnapshot is the part of a Snapshot that a sweepTable has.
+type sweepSnapshot struct {
+	records ordered.Map[uint64, *sweepRecord]
+}
+
+// snapshot adds the counters to meta, and returns a copy of the records in constant time.
+func (x *sweepTable) snapshot(meta *fsmpb.Meta) sweepSnapshot {
+	x.epoch++
+	meta.LastSweep = x.lastID
+	return sweepSnapshot{ordered.Copy(x.records)}
+}
+
+func (s sweepSnapshot) write(b *snapshotWriter) {
+	s.records.Scan(func(_ uint64, r *sweepRecord) bool {
+		return b.record(sweepKind, &fsmpb.Record{Kind: &fsmpb.Record_Sweep{Sweep: recordOfSweep(r)}})
+	})
+}
+
+// loadMeta loads what snapshot has added to meta.
+func (x *sweepTable) loadMeta(meta *fsmpb.Meta) { x.lastID = meta.LastSweep }
+
+func recordOfSweep(r *sweepRecord) *fsmpb.SweepRecord {
+	return &fsmpb.SweepRecord{
+		Id: r.id, What: r.what, Reason: r.reason, StartedAt: r.startedAt, FinishedAt: r.finishedAt,
+		Matched: r.matched, Cancelled: r.cancelled, Ended: r.ended, Left: r.left.Runs(),
+		Action: uint32(r.action), Change: r.change, Dependents: r.dependents, Mover: r.mover, Full: r.full,
+	}
+}
+
+// load loads the next sweep of a snapshot.
+func (x *sweepTable) load(r *fsmpb.SweepRecord, lastTask uint64) error {
+	last, _, _ := x.records.Max()
+	left, ok := index.IDsOfRuns(r.Left, lastTask)
+	rec := &sweepRecord{
+		epoch: x.epoch, id: r.Id, what: r.What, reason: r.Reason, startedAt: r.StartedAt, finishedAt: r.FinishedAt,
+		matched: r.Matched, cancelled: r.Cancelled, ended: r.Ended, left: left,
+		action: SweepAction(r.Action), change: r.Change, dependents: r.Dependents, mover: r.Mover, full: r.Full,
+	}
+	if !ok || r.Id <= last || r.Id > x.lastID || r.Matched != r.Cancelled+r.Ended+uint64(left.Len()) ||
+		(r.FinishedAt != 0 && left.Len() > 0) {
+		return base.ErrInconsistent
+	}
+	x.records.Set(r.Id, rec)
+	if r.FinishedAt == 0 {
+		x.active = append(x.active, r.Id)
+	}
+	return consistentIf(len(x.active) <= MaxSweeps && x.records.Len() <= KeepSweeps+MaxSweeps && slices.IsSorted(x.active))
+}
+
+// hasWork reports whether ticks have to continue a sweep.
+func (x *sweepTable) hasWork() bool { return len(x.active) > 0 }
+
+// edit returns a sweep's record for changes: a copy if a snapshot shares it.
+func (x *sweepTable) edit(id uint64) *sweepRecord {
+	rec, _ := x.records.Get(id)
+	if rec.epoch != x.epoch {
+		c := *rec
+		c.epoch = x.epoch
+		c.left = rec.left.Clone()
+		rec = &c
+		x.records.Set(id, rec)
+	}
+	return rec
+}
+
+// finish finishes a sweep, and drops the oldest ones beyond KeepSweeps.
+func (x *sweepTable) finish(rec *sweepRecord, now int64) {
+	rec.finishedAt = now
+	x.active = x.active[1:]
+	for x.records.Len() > KeepSweeps+len(x.active) {
+		oldest := uint64(0)
+		x.records.Scan(func(id uint64, r *sweepRecord) bool {
+			oldest = id
+			return r.finishedAt == 0
+		})
+		x.records.Delete(oldest)
+	}
+}
+
+// cancelling returns the ID of a sweep that has yet to cancel a task, or 0. Such a task must not start.
+func (x *sweepTable) cancelling(id uint64) (sweep uint64) {
+	for _, s := range x.active {
+		if rec, _ := x.records.Get(s); rec.action == SweepCancel && rec.left.Has(id) {
+			return s
+		}
+	}
+	return 0
+}
+
+// removeTask removes a retried task from the sweeps that were about its earlier generation.
+func (x *sweepTable) removeTask(id uint64) {
+	for _, s := range x.active {
+		if rec, _ := x.records.Get(s); rec.left.Has(id) {
+			rec = x.edit(s)
+			rec.left.Remove(id)
+			rec.ended++
+		}
+	}
+}

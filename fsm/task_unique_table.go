@@ -1,0 +1,75 @@
+package fsm
+
+import (
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+)
+
+// uniqueKeyTable finds tasks by their unique keys.
+type uniqueKeyTable struct {
+	lastDeleted ordered.Map[uint64, uint64] // Task.KeySlot → the newest deleted task; see task_deleted.go
+
+	// Indexes.
+	holders       index.Hashed            // the hash of a key → the task that holds it
+	olderVersions map[string]*index.IDSet // key → the tasks that have released it and could run again
+}
+
+func newUniqueKeyTable() uniqueKeyTable {
+	return uniqueKeyTable{
+		lastDeleted:   ordered.NewMap[uint64, uint64](),
+		olderVersions: make(map[string]*index.IDSet),
+	}
+}
+
+// uniqueKeySnapshot is the part of a Snapshot that a uniqueKeyTable has.
+type uniqueKeySnapshot struct{ lastDeleted ordered.Map[uint64, uint64] }
+
+// snapshot takes constant time.
+func (x *uniqueKeyTable) snapshot() uniqueKeySnapshot {
+	return uniqueKeySnapshot{ordered.Copy(x.lastDeleted)}
+}
+
+func (s uniqueKeySnapshot) addToMeta(meta *fsmpb.Meta) {
+	meta.DeletedKeys = flattenPairs(s.lastDeleted)
+}
+
+func (x *uniqueKeyTable) loadMeta(meta *fsmpb.Meta) { loadPairs(x.lastDeleted, meta.DeletedKeys) }
+
+// indexTask follows the change of a task from old, which may be absent, to t.
+func (x *uniqueKeyTable) indexTask(old, t *Task) {
+	x.indexVersion(old, t)
+	was, is := heldUniqueKey(old), heldUniqueKey(t)
+	switch {
+	case was == is:
+	case is != "":
+		x.holders.Add(index.HashOf(is), t.ID)
+	default:
+		x.holders.Remove(index.HashOf(was), t.ID)
+	}
+}
+
+// indexVersion updates olderVersions for the change of a task from old to t. Either may be absent.
+func (x *uniqueKeyTable) indexVersion(old, t *Task) {
+	switch was, is := isOlderVersion(old), isOlderVersion(t); {
+	case was == is:
+	case is:
+		if x.olderVersions[t.Extras.UniqueKey] == nil {
+			x.olderVersions[t.Extras.UniqueKey] = new(index.IDSet)
+		}
+		x.olderVersions[t.Extras.UniqueKey].Add(t.ID)
+	default:
+		ids := x.olderVersions[old.Extras.UniqueKey]
+		ids.Remove(old.ID)
+		if ids.Len() == 0 {
+			delete(x.olderVersions, old.Extras.UniqueKey)
+		}
+	}
+}
+
+// noteDeleted remembers the deletion of a task with this Task.KeySlot. It ignores the slot 0.
+func (x *uniqueKeyTable) noteDeleted(slot uint32, id uint64) {
+	if newest, _ := x.lastDeleted.Get(uint64(slot)); slot != 0 && id > newest {
+		x.lastDeleted.Set(uint64(slot), id)
+	}
+}

@@ -1,0 +1,147 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+	"github.com/taskraft/taskraft/fsm/internal/record"
+)
+
+// sessionSnapshot is the part of a Snapshot that a sessionTable has.
+type sessionSnapshot struct {
+	workers  ordered.Map[string, *workerRecord]
+	sessions ordered.Map[uint64, *sessionRecord]
+	pushes   ordered.Map[string, *Push]
+}
+
+// snapshot adds the counters to meta, and returns a copy of the records in constant time.
+func (x *sessionTable) snapshot(meta *fsmpb.Meta) sessionSnapshot {
+	x.epoch++
+	meta.LastSession = x.lastID
+	return sessionSnapshot{ordered.Copy(x.workers), ordered.Copy(x.records), ordered.Copy(x.pushes)}
+}
+
+// write writes the workers and the sessions. The push addresses come later in a snapshot.
+func (s sessionSnapshot) write(b *snapshotWriter) {
+	s.workers.Scan(func(_ string, wk *workerRecord) bool {
+		return b.record(workerKind, &fsmpb.Record{Kind: &fsmpb.Record_Worker{Worker: recordOfWorker(wk)}})
+	})
+	s.sessions.Scan(func(_ uint64, r *sessionRecord) bool {
+		return b.record(sessionKind, &fsmpb.Record{Kind: &fsmpb.Record_Session{Session: recordOfSession(r)}})
+	})
+}
+
+func (s sessionSnapshot) writePushes(b *snapshotWriter) {
+	s.pushes.Scan(func(addr string, p *Push) bool {
+		return b.record(pushKind, &fsmpb.Record{Kind: &fsmpb.Record_Push{Push: &fsmpb.PushRecord{
+			Addr: addr, Worker: p.Worker, Fixed: p.Fixed, AddedAt: p.AddedAt, Token: p.Token,
+		}}})
+	})
+}
+
+// loadMeta loads what snapshot has added to meta.
+func (x *sessionTable) loadMeta(meta *fsmpb.Meta) { x.lastID = meta.LastSession }
+
+// loadWorker loads the next worker of a snapshot.
+func (x *sessionTable) loadWorker(r *fsmpb.WorkerRecord) error {
+	last, _, some := x.workers.Max()
+	rec := &workerRecord{
+		epoch: x.epoch, name: r.Worker, boot: r.Boot, retired: r.RetiredBoots, seenAt: r.SeenAt, drained: r.Drained, token: r.Token,
+	}
+	x.workers.Set(r.Worker, rec)
+	x.workerStates[r.Worker] = &workerState{rec: rec}
+	return consistentIf((!some || last < r.Worker) && r.SeenAt >= 0 && len(r.RetiredBoots) <= MaxRetiredBoots)
+}
+
+// loadSession loads the next session of a snapshot, whose worker must be loaded already.
+func (x *sessionTable) loadSession(r *fsmpb.SessionRecord) error {
+	if r.EndingCause > uint32(record.LastCause) {
+		return fmt.Errorf("cause %d: %w", r.EndingCause, ErrNewer)
+	}
+	w := x.workerStates[r.Worker]
+	last, _, _ := x.records.Max()
+	if r.Id <= last || r.Id > x.lastID || r.Slots > MaxSlots || w == nil || w.session != nil ||
+		w.rec.boot != r.Boot || r.Ending != (r.EndingCause != 0) {
+		return base.ErrInconsistent
+	}
+	s := &sessionState{drained: w.rec.drained, token: w.rec.token, rec: sessionOf(r, x.epoch)}
+	s.queues = make([]*queueState, len(s.rec.Queues))
+	s.compareWeights()
+	s.indexLabels()
+	s.ability = abilityOf(s.rec)
+	s.taken = make([]uint64, len(s.rec.Has))
+	if s.weighted != (len(r.Served) > 0) || (s.weighted && len(r.Served) != len(r.Queues)) {
+		return base.ErrInconsistent
+	}
+	w.session = s
+	x.records.Set(r.Id, s.rec)
+	x.states[r.Id] = s
+	if r.Clearing {
+		x.clearing.Set(r.Id, s)
+	}
+	if r.MakesRoom {
+		x.makingRoom.Set(r.Id, s)
+	}
+	if r.Ending {
+		x.ending.Set(r.Id, s)
+	}
+	return nil
+}
+
+// loadPush loads the next push address of a snapshot.
+func (x *sessionTable) loadPush(r *fsmpb.PushRecord) error {
+	last, _, some := x.pushes.Max()
+	x.pushes.Set(r.Addr, &Push{Addr: r.Addr, Worker: r.Worker, Fixed: r.Fixed, AddedAt: r.AddedAt, Token: r.Token})
+	return consistentIf((!some || last < r.Addr) && r.AddedAt >= 0 && x.pushes.Len() <= MaxPushes)
+}
+
+func recordOfSession(s *sessionRecord) *fsmpb.SessionRecord {
+	r := &fsmpb.SessionRecord{
+		Id: s.ID, Worker: s.Worker, Boot: s.Boot, Labels: s.Labels, Slots: uint32(s.Slots), Ttl: s.TTL,
+		Draining: s.Draining, Pull: s.Pull, Beats: s.Beats, Clearing: s.Clearing,
+		Host: s.Host, Pid: s.PID, Version: s.Version, OpenedAt: s.OpenedAt,
+		AssignedTotal: s.AssignedTotal, PollSeq: s.PollSeq, PollTasks: s.PollTasks,
+		CompletedTotal: s.CompletedTotal, FailedTotal: s.FailedTotal, Push: s.Push,
+		Ending: s.Ending != CauseNone, EndingCause: uint32(s.Ending),
+		Served: s.served, ServedAll: s.servedAll,
+		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Blobs: s.Blobs, Stuck: s.Stuck, Has: record.AmountsToProto(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor,
+	}
+	for _, k := range s.Keeps {
+		r.StuckNeeds = append(r.StuckNeeds, &fsmpb.StuckNeedsRecord{Fence: k.Fence, Needs: record.AmountsToProto(k.Needs), Gpus: uint64(k.GPUs)})
+	}
+	for _, class := range s.Refused {
+		r.Refused = append(r.Refused, class.Encode())
+	}
+	for _, q := range s.Queues {
+		r.Queues = append(r.Queues, &fsmpb.QueueWeight{Queue: q.Queue, Weight: q.Weight})
+	}
+	return r
+}
+
+func sessionOf(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
+	s := &sessionRecord{epoch: epoch, served: r.Served, servedAll: r.ServedAll, Session: Session{
+		ID: r.Id, Worker: r.Worker, Boot: r.Boot, Labels: r.Labels, Slots: int(r.Slots), TTL: r.Ttl,
+		Draining: r.Draining, Pull: r.Pull, Beats: r.Beats, Clearing: r.Clearing,
+		Host: r.Host, PID: r.Pid, Version: r.Version, OpenedAt: r.OpenedAt,
+		AssignedTotal: r.AssignedTotal, PollSeq: r.PollSeq, PollTasks: r.PollTasks,
+		CompletedTotal: r.CompletedTotal, FailedTotal: r.FailedTotal, Push: r.Push,
+		Ending: Cause(r.EndingCause), Queues: make([]QueueWeight, len(r.Queues)),
+		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Blobs: r.Blobs, Stuck: r.Stuck, Has: record.AmountsFromProto(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor,
+	}}
+	for _, k := range r.StuckNeeds {
+		s.Keeps = append(s.Keeps, StuckNeeds{k.Fence, record.AmountsFromProto(k.Needs), GPUs(k.Gpus)})
+	}
+	for _, text := range r.Refused {
+		s.Refused = append(s.Refused, record.DecodeClass(text))
+	}
+	for i, q := range r.Queues {
+		s.Queues[i] = QueueWeight{q.Queue, q.Weight}
+	}
+	return s
+}
+
+func recordOfWorker(w *workerRecord) *fsmpb.WorkerRecord {
+	return &fsmpb.WorkerRecord{Worker: w.name, Boot: w.boot, RetiredBoots: w.retired, SeenAt: w.seenAt, Drained: w.drained, Token: w.token}
+}

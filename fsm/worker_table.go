@@ -1,0 +1,223 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
+	"github.com/taskraft/taskraft/fsm/internal/record"
+)
+
+// sessionTable holds the workers, their sessions, and the addresses of push workers.
+type sessionTable struct {
+	records ordered.Map[uint64, *sessionRecord] // by ID
+	workers ordered.Map[string, *workerRecord]  // by name
+	pushes  ordered.Map[string, *Push]          // by address; immutable
+	lastID  uint64                              // the latest ID that was issued
+	epoch   uint64                              // rises with each snapshot; a record from an earlier epoch is copied before a change
+
+	// Indexes.
+	states       map[uint64]*sessionState           // by ID
+	workerStates map[string]*workerState            // by name
+	lostFences   map[string]*index.Fences           // worker → the lost attempts that it may still redeem
+	clearing     ordered.Map[uint64, *sessionState] // the sessions that are emptied for a task that must run alone
+	makingRoom   ordered.Map[uint64, *sessionState] // the sessions that keep resources free for a large task
+	ending       ordered.Map[uint64, *sessionState] // the closed sessions that still hold tasks
+	reserved     map[uint64]*index.IDSet            // session → the tasks that wait for their kept handlers there; see task_kept.go
+}
+
+func newSessionTable() sessionTable {
+	return sessionTable{
+		records:      ordered.NewMap[uint64, *sessionRecord](),
+		workers:      ordered.NewMap[string, *workerRecord](),
+		pushes:       ordered.NewMap[string, *Push](),
+		epoch:        1,
+		states:       make(map[uint64]*sessionState),
+		workerStates: make(map[string]*workerState),
+		lostFences:   make(map[string]*index.Fences),
+		clearing:     ordered.NewMap[uint64, *sessionState](),
+		makingRoom:   ordered.NewMap[uint64, *sessionState](),
+		ending:       ordered.NewMap[uint64, *sessionState](),
+		reserved:     make(map[uint64]*index.IDSet),
+	}
+}
+
+// hasWork reports whether ticks have to continue taking tasks from a closed session.
+func (x *sessionTable) hasWork() bool { return x.ending.Len() > 0 }
+
+// edit returns the session's record for changes: a copy if a snapshot shares it.
+func (x *sessionTable) edit(s *sessionState) *sessionRecord {
+	if s.rec.epoch != x.epoch {
+		c := *s.rec
+		c.epoch = x.epoch
+		c.served = slices.Clone(c.served)
+		s.rec = &c
+		x.records.Set(c.ID, s.rec)
+	}
+	return s.rec
+}
+
+// all returns the sessions in the order of their IDs.
+func (x *sessionTable) all() []*sessionState {
+	var out []*sessionState
+	x.records.Scan(func(id uint64, _ *sessionRecord) bool {
+		out = append(out, x.states[id])
+		return true
+	})
+	return out
+}
+
+// indexHeld updates the sessions' lists of the attempts that they hold.
+func (x *sessionTable) indexHeld(old, t *Task) {
+	was, is := old.HeldBySession(), t.HeldBySession()
+	if was == is && old.Session == t.Session && old.Fence == t.Fence {
+		return
+	}
+	if was {
+		s := x.states[old.Session]
+		s.held.Remove(old.Fence)
+		s.giveBack(old.Needs())
+		if old.Solo {
+			s.solo--
+		}
+		if old.Target() != nil {
+			s.targets--
+		}
+	}
+	if is {
+		s := x.states[t.Session]
+		s.held.Add(t.Fence, t.ID)
+		s.take(t.Needs())
+		if t.Solo {
+			s.solo++
+		}
+		if t.Target() != nil {
+			s.targets++
+		}
+	}
+}
+
+// indexLost updates lostFences when a task's attempt becomes redeemable, or ceases to be.
+func (x *sessionTable) indexLost(old, t *Task) {
+	if t.Redeemable {
+		f := x.lostFences[t.Worker]
+		if f == nil {
+			f = new(index.Fences)
+			x.lostFences[t.Worker] = f
+		}
+		f.Add(t.Fence, t.ID)
+		return
+	}
+	f := x.lostFences[old.Worker]
+	f.Remove(old.Fence)
+	if f.Len() == 0 {
+		delete(x.lostFences, old.Worker)
+	}
+}
+
+// indexReserved updates reserved for the change of a task from old to t.
+func (x *sessionTable) indexReserved(old, t *Task) {
+	switch was, is := &old.Steps().Handler, &t.Steps().Handler; {
+	case was.Reserved == is.Reserved:
+	case is.Reserved:
+		if x.reserved[is.Session] == nil {
+			x.reserved[is.Session] = new(index.IDSet)
+		}
+		x.reserved[is.Session].Add(t.ID)
+	default:
+		ids := x.reserved[was.Session]
+		ids.Remove(t.ID)
+		if ids.Len() == 0 {
+			delete(x.reserved, was.Session)
+		}
+	}
+}
+
+// lostBy returns the task whose lost attempt a worker may continue under that fence.
+func (x *sessionTable) lostBy(worker string, fence uint64) (task uint64, ok bool) {
+	f := x.lostFences[worker]
+	if f == nil {
+		return 0, false
+	}
+	return f.Get(fence)
+}
+
+// setClearing starts or ends the clearing of a session: it gets no tasks until it is empty, so
+// that a task can run alone in it.
+func (x *sessionTable) setClearing(s *sessionState, on bool) {
+	if s.rec.Clearing == on {
+		return
+	}
+	x.edit(s).Clearing = on
+	if on {
+		x.clearing.Set(s.rec.ID, s)
+	} else {
+		x.clearing.Delete(s.rec.ID)
+	}
+}
+
+// alreadyClearing reports whether a session that serves the queue is being cleared already.
+func (x *sessionTable) alreadyClearing(q *queueState) bool {
+	found := false
+	x.clearing.Scan(func(_ uint64, s *sessionState) bool {
+		for _, served := range s.rec.Queues {
+			found = found || served.Queue == q.rec.name
+		}
+		return !found
+	})
+	return found
+}
+
+// alreadyMakingRoom reports whether a session that serves the queue makes room already.
+func (x *sessionTable) alreadyMakingRoom(q *queueState) bool {
+	found := false
+	x.makingRoom.Scan(func(_ uint64, s *sessionState) bool {
+		found = slices.ContainsFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == q.rec.name })
+		return !found
+	})
+	return found
+}
+
+// setAbility stores the kinds, programs and features that a session's worker supports, and forgets the classes that it
+// has rejected.
+func (x *sessionTable) setAbility(s *sessionState, c *fsmpb.OpenSession) {
+	rec := x.edit(s)
+	rec.Kinds = sortedNames(c.GetKinds())
+	rec.Programs = sortedNames(c.GetPrograms())
+	rec.Refused = nil
+	rec.Steps = c.GetSteps()
+	rec.Blobs = c.GetBlobs()
+	s.ability = abilityOf(rec)
+}
+
+// refuse makes a session get no more tasks of a class, until its process attaches again.
+func (x *sessionTable) refuse(s *sessionState, class Class) {
+	class.Steps = false
+	class.Blobs = false
+	if s.ability.Runs(class) {
+		rec := x.edit(s)
+		rec.Refused = record.AppendCopy(rec.Refused, class, MaxRefused)
+		s.ability = abilityOf(rec)
+	}
+}
+
+// recordPushWorker stores which worker a leader found at an address.
+func (x *sessionTable) recordPushWorker(s *sessionState) {
+	if p, ok := x.pushes.Get(s.rec.Push); ok && p.Worker != s.rec.Worker {
+		c := *p
+		c.Worker = s.rec.Worker
+		x.pushes.Set(c.Addr, &c)
+	}
+}
+
+// forgetCachedQueue removes a deleted queue from the caches of its sessions, because a later queue can have the same
+// name.
+func (x *sessionTable) forgetCachedQueue(q *queueState) {
+	x.records.Scan(func(id uint64, _ *sessionRecord) bool {
+		if s := x.states[id]; slices.Contains(s.queues, q) {
+			s.queues[slices.Index(s.queues, q)] = nil
+		}
+		return true
+	})
+}
