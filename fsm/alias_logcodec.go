@@ -7,17 +7,28 @@ import (
 
 // These types are documented in fsm/internal/logcodec.
 type (
-	Archiving      = logcodec.Archiving
-	Decoder        = logcodec.Decoder
-	Header         = logcodec.Header
-	Entry          = logcodec.Entry
-	Requirement    = logcodec.Requirement
-	HoldReason     = logcodec.HoldReason
-	Ordering       = logcodec.Ordering
-	Misfire        = logcodec.Misfire
-	Overlap        = logcodec.Overlap
+	// Archiving is a queue's choice of the tasks that are archived.
+	Archiving = logcodec.Archiving
+	// Decoder decodes entries.
+	Decoder = logcodec.Decoder
+	// Header opens every entry.
+	Header = logcodec.Header
+	// Entry is one log entry.
+	Entry = logcodec.Entry
+	// Requirement names a field or value in a command, and the feature level that has added it.
+	Requirement = logcodec.Requirement
+	// HoldReason is why tasks cannot start, or why child tasks are not created yet.
+	HoldReason = logcodec.HoldReason
+	// Ordering is a queue's setting for the order within a concurrency key.
+	Ordering = logcodec.Ordering
+	// Misfire is the policy for fire times that are more than MisfireAfter late because no master led.
+	Misfire = logcodec.Misfire
+	// Overlap is the policy for a fire time at which an earlier task of the schedule has not ended.
+	Overlap = logcodec.Overlap
+	// HandbackReason is why a worker releases a task without finishing it.
 	HandbackReason = logcodec.HandbackReason
-	SweepAction    = logcodec.SweepAction
+	// SweepAction is what a bulk operation (a sweep) does to the tasks that match its filter.
+	SweepAction = logcodec.SweepAction
 )
 
 // These constants are documented in fsm/internal/logcodec.

@@ -4,33 +4,60 @@ import "github.com/taskraft/taskraft/fsm/internal/record"
 
 // These types are documented in fsm/internal/record.
 type (
-	Broadcast     = record.Broadcast
+	// Broadcast holds the settings and progress of a task that every matching worker runs.
+	Broadcast = record.Broadcast
+	// TargetsAction is a change of all targets of a broadcast.
 	TargetsAction = record.TargetsAction
-	Target        = record.Target
-	Outcome       = record.Outcome
-	Class         = record.Class
-	Label         = record.Label
-	State         = record.State
-	Cause         = record.Cause
-	Verb          = record.Verb
-	Task          = record.Task
-	Attempt       = record.Attempt
-	ResultFields  = record.ResultFields
-	EndedAttempt  = record.EndedAttempt
-	Superseded    = record.Superseded
-	TaskExtras    = record.TaskExtras
-	RareExtras    = record.RareExtras
-	Parent        = record.Parent
-	FanOut        = record.FanOut
-	Options       = record.Options
-	StepKind      = record.StepKind
-	StepKey       = record.StepKey
-	Step          = record.Step
-	Steps         = record.Steps
-	Trace         = record.Trace
-	Wait          = record.Wait
-	Amount        = record.Amount
-	GPUs          = record.GPUs
+	// Target is the part of a task that makes it a broadcast's task for one worker.
+	Target = record.Target
+	// Outcome is the state machine's answer to a command, or to one of its items.
+	Outcome = record.Outcome
+	// Class is what a worker must support to run a task.
+	Class = record.Class
+	// Label is a key and a value.
+	Label = record.Label
+	// State is the state of a task.
+	State = record.State
+	// Cause is why an attempt ended or is stopping.
+	Cause = record.Cause
+	// Verb is what a worker reported about an attempt.
+	Verb = record.Verb
+	// Task is one unit of work.
+	Task = record.Task
+	// Attempt is the current attempt of a Running or Stopping task.
+	Attempt = record.Attempt
+	// ResultFields hold what a task's last attempt has reported, and why the task is in its state.
+	ResultFields = record.ResultFields
+	// EndedAttempt is an entry in a task's history of attempts.
+	EndedAttempt = record.EndedAttempt
+	// Superseded is a result that was rejected because its fence had expired.
+	Superseded = record.Superseded
+	// TaskExtras holds the fields that most tasks do not use.
+	TaskExtras = record.TaskExtras
+	// RareExtras holds the extras that link a task to other tasks, or that have indexes of their own.
+	RareExtras = record.RareExtras
+	// Parent is a dependency of a task.
+	Parent = record.Parent
+	// FanOut is the group of calls that a child task belongs to, with the number that may run at once.
+	FanOut = record.FanOut
+	// Options are the settings of a task, from its submit or else from its queue.
+	Options = record.Options
+	// StepKind distinguishes the entries of a workflow's history.
+	StepKind = record.StepKind
+	// StepKey identifies a step of a task, and the wait for it.
+	StepKey = record.StepKey
+	// Step is an entry in a workflow's history.
+	Step = record.Step
+	// Steps holds the history and the open waits of a task.
+	Steps = record.Steps
+	// Trace is the trace that a task belongs to.
+	Trace = record.Trace
+	// Wait is a sleep, signal or child task that a workflow waits for.
+	Wait = record.Wait
+	// Amount is a quantity of a named resource, which a task requests or a worker offers.
+	Amount = record.Amount
+	// GPUs is a set of a session's GPUs.
+	GPUs = record.GPUs
 )
 
 // These constants are documented in fsm/internal/record.

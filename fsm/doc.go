@@ -89,7 +89,7 @@
 //	machine.go       the tables, Apply, which function applies a command
 //	lifecycle.go     every change of a task's state, and a table of them
 //
-//	alias_*       the exported names of the packages below
+//	alias_*          the exported names of the packages below
 //	machine_*        results, limits; ticks; results of repeated calls
 //	task_*           submit, reports on attempts (attempt, handback), cancel, sweep (bulk cancel),
 //	                 retry of dead tasks (dead), delete; parents, follow-ups, request ids,
@@ -99,7 +99,7 @@
 //	queue_*          which task a session gets (assign, choose, heads), ready lists (pool, class, keys),
 //	                 order per key, rate limits, settings, retention (retainall: over all queues)
 //	batch_*          batches; staging in chunks
-//	blob_*        large values and their uploads
+//	blob_*           large values and their uploads
 //	broadcast_*      one task for every matching worker; its targets
 //	worker_*         workers, their sessions, what these can run (ability), polls, addresses to
 //	                 dial (push)
