@@ -6,7 +6,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// batchSnapshot is the part of a Snapshot that a batchTable has.
+// batchSnapshot is the batchTable's part of a Snapshot.
 type batchSnapshot struct {
 	records ordered.Map[uint64, *batchRecord]
 }
@@ -36,13 +36,16 @@ func (x *batchTable) loadMeta(meta *fsmpb.Meta) { x.lastID = meta.LastBatch }
 // load loads the next batch of a snapshot, without its chunks. The caller must then call Machine.reindexBatch.
 func (x *batchTable) load(r *fsmpb.BatchRecord, lastTask uint64, mayBeEmpty bool) error {
 	last, _, _ := x.records.Max()
-	_, twice := x.byRequest[batchRequest{r.Maker, r.RequestId}]
+	_, duplicate := x.byRequest[batchRequest{r.Maker, r.RequestId}]
 	committed := r.CommittedAt != 0
 	end := r.First + r.Total
-	if r.Id <= last || r.Id > x.lastID || twice || r.Unpacked > r.Total || end < r.First || r.TouchedAt <= 0 ||
-		committed != (r.First != 0) || (!committed && (r.Unpacked != 0 || r.FinishedAt != 0 || r.CancelledAt != 0)) ||
-		(committed && ((r.Total == 0 && !mayBeEmpty) || end > lastTask+1 || r.Widest > r.Total)) ||
-		(r.CancelledAt != 0 && (r.CancelFrom < r.First || r.CancelFrom > end)) {
+	switch {
+	case r.Id <= last || r.Id > x.lastID || duplicate,
+		r.Unpacked > r.Total || end < r.First || r.TouchedAt <= 0,
+		committed != (r.First != 0),
+		!committed && (r.Unpacked != 0 || r.FinishedAt != 0 || r.CancelledAt != 0),
+		committed && ((r.Total == 0 && !mayBeEmpty) || end > lastTask+1 || r.Widest > r.Total),
+		r.CancelledAt != 0 && (r.CancelFrom < r.First || r.CancelFrom > end):
 		return base.ErrInconsistent
 	}
 	x.add(batchOf(r, x.epoch))
@@ -61,7 +64,7 @@ func recordOfBatch(b *batchRecord) *fsmpb.BatchRecord {
 	}
 }
 
-// batchOf is the inverse; chunks have records of their own.
+// batchOf is the inverse of recordOfBatch. Chunks have records of their own.
 func batchOf(r *fsmpb.BatchRecord, epoch uint64) *batchRecord {
 	b := &batchRecord{
 		epoch: epoch, id: r.Id, name: r.Name, requestID: r.RequestId, digest: r.ContentDigest,

@@ -285,7 +285,7 @@ func (m *Machine) countChunk(b *batchState, c *chunk, sign int) {
 		m.countUsers(name, sign*n)
 	}
 	for _, spec := range c.tasks {
-		m.blobs.own(record.BlobRefs(record.BlobsOfSpec(spec)), sign)
+		m.blobs.addRefs(record.BlobRefs(record.BlobsOfSpec(spec)), sign)
 		for _, parent := range spec.GetAfter() {
 			if m.dependencies.stagedRefs[parent] += sign; m.dependencies.stagedRefs[parent] == 0 {
 				delete(m.dependencies.stagedRefs, parent)

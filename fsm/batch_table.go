@@ -49,7 +49,7 @@ func (x *batchTable) add(rec *batchRecord) *batchState {
 	return b
 }
 
-// edit returns the batch's record for changes: a copy if a snapshot shares it.
+// edit returns the batch's writable record, after copying it if a snapshot shares it.
 func (x *batchTable) edit(b *batchState) *batchRecord {
 	if b.rec.epoch != x.epoch {
 		c := *b.rec

@@ -19,22 +19,22 @@ import (
 
 // blobTable holds the blobs and the uploads in progress.
 type blobTable struct {
-	records    ordered.Map[uint64, *fsmpb.BlobRecord] // by upload; frozen
+	records    ordered.Map[uint64, *fsmpb.BlobRecord] // by upload ID; immutable
 	chunks     chunkStore
-	lastUpload uint64
-	limit      uint64 // 0: DefaultBlobBytes
-	rejected   uint64
+	lastUpload uint64 // the latest upload ID that was issued
+	limit      uint64 // the most bytes for all blobs; 0: DefaultBlobBytes
+	rejected   uint64 // how many uploads the limit has rejected
 
 	// The indexes.
 	sum       base.Hash // of the hashes of all records
-	used      int64
+	used      int64     // bytes that count towards the limit
 	byRef     map[string]*fsmpb.BlobRecord
 	refCounts map[string]int              // reference → how often tasks and staged tasks name it
-	attempts  map[uint64][]string         // fence → what the attempt has uploaded
+	attempts  map[uint64][]string         // fence → the blobs that the attempt has uploaded
 	unowned   dueIndex                    // by deadline
-	spare     [recordClasses]index.Sorted // see spareKey
+	spare     [recordClasses]index.Sorted // the finished tasks that can be removed to free their blobs; see spareKey
 
-	needed []string // by the command being applied
+	needed []string // the blobs that the command being applied refers to
 }
 
 func newBlobTable() blobTable {
@@ -54,8 +54,8 @@ func (x *blobTable) addToHash(h base.Hash) base.Hash {
 // nextDeadline returns when the next blob without an owner is removed, or 0.
 func (x *blobTable) nextDeadline() int64 { return x.unowned.next() }
 
-// roomFor is what a blob takes of the limit.
-func roomFor(size uint32) int64 { return max(int64(size), leastBlobRoom) }
+// chargedBlobBytes returns how many bytes a blob of this size counts towards the limit.
+func chargedBlobBytes(size uint32) int64 { return max(int64(size), leastBlobRoom) }
 
 // dueAt returns when a blob, which may be nil, is removed; 0: it has an owner.
 func (x *blobTable) dueAt(b *fsmpb.BlobRecord) int64 {
@@ -65,8 +65,8 @@ func (x *blobTable) dueAt(b *fsmpb.BlobRecord) int64 {
 	return max(b.Deadline, 1)
 }
 
-// own adds n to the reference count of each of these blobs.
-func (x *blobTable) own(refs []string, n int) {
+// addRefs adds n to the reference count of each of these blobs.
+func (x *blobTable) addRefs(refs []string, n int) {
 	for _, ref := range refs {
 		b := x.byRef[ref]
 		at := x.dueAt(b)
@@ -90,7 +90,7 @@ func hashBlob(b *fsmpb.BlobRecord) base.Hash {
 func (x *blobTable) put(old, b *fsmpb.BlobRecord) {
 	if old != nil {
 		x.sum -= hashBlob(old)
-		x.used -= roomFor(old.Size)
+		x.used -= chargedBlobBytes(old.Size)
 		x.unowned.remove(x.dueAt(old), old.Upload)
 		x.records.Delete(old.Upload)
 		delete(x.byRef, old.Blob)
@@ -99,7 +99,7 @@ func (x *blobTable) put(old, b *fsmpb.BlobRecord) {
 		return
 	}
 	x.sum += hashBlob(b)
-	x.used += roomFor(b.Size)
+	x.used += chargedBlobBytes(b.Size)
 	x.unowned.add(x.dueAt(b), b.Upload)
 	x.records.Set(b.Upload, b)
 	if b.Blob != "" {
@@ -131,7 +131,7 @@ func (x *blobTable) drop(b *fsmpb.BlobRecord) {
 	x.put(b, nil)
 }
 
-// dropUnowned removes the blobs that have neither an owner nor time left.
+// dropUnowned removes the blobs without an owner whose deadlines have passed.
 func (x *blobTable) dropUnowned(now int64) {
 	for it, ok := x.unowned.First(); ok && it.At <= now; it, ok = x.unowned.First() {
 		b, _ := x.records.Get(it.ID)
@@ -151,7 +151,7 @@ func (x *blobTable) endCommand(o Outcome, now int64) {
 	x.dropUnowned(now)
 }
 
-// releaseUploads ends an attempt's ownership of what it has uploaded.
+// releaseUploads ends an attempt's ownership of the blobs that it has uploaded.
 func (x *blobTable) releaseUploads(fence uint64) {
 	for _, ref := range x.attempts[fence] {
 		x.edit(ref, func(b *fsmpb.BlobRecord) {
@@ -190,13 +190,13 @@ func (x *blobTable) taskRemoved(t *Task, why TrimReason) {
 	}
 }
 
-// BlobUsage is how much room blobs take and may take, in bytes.
+// BlobUsage is the storage that blobs use, and its limit, in bytes.
 type BlobUsage struct {
 	Used, Limit int64
-	Rejected    uint64 // uploads that had no room
+	Rejected    uint64 // uploads that the limit has rejected
 }
 
-// BlobUsage returns the room of blobs.
+// BlobUsage returns the storage that blobs use.
 func (m *Machine) BlobUsage() BlobUsage {
 	limit := min(cmp.Or(m.blobs.limit, DefaultBlobBytes), 1<<62)
 	return BlobUsage{m.blobs.used, int64(limit), m.blobs.rejected}

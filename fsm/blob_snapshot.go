@@ -6,7 +6,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// blobSnapshot is the part of a Snapshot that a blobTable has.
+// blobSnapshot is the blobTable's part of a Snapshot.
 type blobSnapshot struct {
 	records ordered.Map[uint64, *fsmpb.BlobRecord]
 	chunks  chunkStore
@@ -70,8 +70,10 @@ func (l *loader) addBlobChunk(c *blobChunk) error {
 		return nil
 	}
 	b, _ := l.m.blobs.records.Get(c.id >> chunkBits)
-	last, rest := l.lastChunk, int(b.GetWritten())-int(c.id%(1<<chunkBits))*BlobChunk
+	offset := int(c.id%(1<<chunkBits)) * BlobChunk
+	rest := int(b.GetWritten()) - offset
+	last := l.lastChunk
 	l.lastChunk = c.id
-	l.missingBytes = l.missingBytes - int64(len(c.data))
+	l.missingBytes -= int64(len(c.data))
 	return consistentIf(last < c.id && rest > 0 && len(c.data) == min(rest, BlobChunk))
 }

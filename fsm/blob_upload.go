@@ -27,7 +27,7 @@ func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 	case m.callerHasBlob(c.Blob):
 		m.noteUpload(c.Blob, fence)
 		return Result{Outcome: Existing}
-	case roomFor(c.Size) > limit || !m.trimBlobsTo(limit-roomFor(c.Size)):
+	case chargedBlobBytes(c.Size) > limit || !m.trimBlobsTo(limit-chargedBlobBytes(c.Size)):
 		m.blobs.rejected++
 		return Result{Outcome: BlobsFull}
 	case c.Prepare:

@@ -26,7 +26,7 @@ func newBroadcastIndex() broadcastIndex {
 // hasWork reports whether ticks have to continue creating or changing targets.
 func (x *broadcastIndex) hasWork() bool { return x.active.Len() > 0 }
 
-// indexTask follows the change of a broadcast or a target from old, which may be absent, to t.
+// indexTask updates the indexes for the change of a broadcast or a target from old, which may be absent, to t.
 func (x *broadcastIndex) indexTask(old, t *Task) {
 	if target := t.Target(); target != nil {
 		x.indexReadyTarget(target.Worker, old, t)
@@ -40,9 +40,9 @@ func (x *broadcastIndex) indexTask(old, t *Task) {
 	if old == &record.Absent {
 		x.targetListOf(t.ID)
 	}
-	if was, is := old.Broadcast() != nil && old.Broadcast().HasWork(), t.Broadcast().HasWork(); is {
+	if t.Broadcast().HasWork() {
 		x.active.Set(t.ID, struct{}{})
-	} else if was {
+	} else if old.Broadcast() != nil && old.Broadcast().HasWork() {
 		x.active.Delete(t.ID)
 	}
 	if joinable(old) {
@@ -55,24 +55,24 @@ func (x *broadcastIndex) indexTask(old, t *Task) {
 
 // indexReadyTarget updates the list of a worker's ready targets.
 func (x *broadcastIndex) indexReadyTarget(worker string, old, t *Task) {
-	lane := x.readyTargets[worker]
+	ready := x.readyTargets[worker]
 	if old.State == Ready {
-		lane.Remove(readyAt(old))
-		if lane.Len() == 0 {
+		ready.Remove(readyAt(old))
+		if ready.Len() == 0 {
 			delete(x.readyTargets, worker)
-			lane = nil
+			ready = nil
 		}
 	}
 	if t.State == Ready {
-		if lane == nil {
-			lane = new(index.Sorted)
-			x.readyTargets[worker] = lane
+		if ready == nil {
+			ready = new(index.Sorted)
+			x.readyTargets[worker] = ready
 		}
-		lane.Add(readyAt(t))
+		ready.Add(readyAt(t))
 	}
 }
 
-// removeTask follows the removal of a task's record. Targets are removed before their broadcast, newest first.
+// removeTask updates the indexes for the removal of a task's record. Targets are removed before their broadcast, newest first.
 func (x *broadcastIndex) removeTask(t *Task) {
 	if target := t.Target(); target != nil {
 		r := x.targets[target.Broadcast]
@@ -89,12 +89,12 @@ func (x *broadcastIndex) removeTask(t *Task) {
 
 // targetListOf returns the list of a broadcast's targets, and creates it if necessary.
 func (x *broadcastIndex) targetListOf(broadcast uint64) *targetList {
-	r := x.targets[broadcast]
-	if r == nil {
-		r = &targetList{workers: make(map[string]uint64)}
-		x.targets[broadcast] = r
+	list := x.targets[broadcast]
+	if list == nil {
+		list = &targetList{workers: make(map[string]uint64)}
+		x.targets[broadcast] = list
 	}
-	return r
+	return list
 }
 
 // targetsTrimmed reports whether retention has begun to remove the targets of a broadcast: it is

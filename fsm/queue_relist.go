@@ -24,7 +24,7 @@ func relistingKey(batch uint64, queue string) string {
 // deadLimitsFor returns the limits by which a record is listed.
 func (q *queueState) deadLimitsFor(t *Task) deadLimits {
 	l := q.deadLimits()
-	l.age = q.m.retention.listedBy(0, q.rec.name, t.ID, l.age)
+	l.age = q.m.retention.effectiveValue(0, q.rec.name, t.ID, l.age)
 	return l
 }
 

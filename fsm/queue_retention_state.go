@@ -12,13 +12,13 @@ import (
 type retentionState struct {
 	maxCount   uint64                                // finished tasks that are kept over all queues; 0: the default
 	trimmed    uint64                                // how many tasks were ever removed
-	relistings ordered.Map[string, *fsmpb.Relisting] // see queue_relist.go
+	relistings ordered.Map[string, *fsmpb.Relisting] // changes of a pin or a setting that ticks are still applying; see queue_relist.go
 
 	// Indexes.
 	counts        [recordClasses]int64                // finished tasks over all queues
 	dueQueues     [recordClasses]ordered.Set[dueName] // the queues, by when their next finished task expires
 	largeQueues   ordered.Set[dueName]                // the queues that may keep more than DefaultRetainAll, by that number
-	pinnedTasks   map[uint64]pins                     // see task_inputs.go
+	pinnedTasks   map[uint64]pins                     // reference counts of the tasks whose records others need; see task_inputs.go
 	pinnedBatches map[uint64]pins                     // pins on all tasks of a batch
 }
 
@@ -86,26 +86,27 @@ func (x *retentionState) pinOf(t *Task) pin {
 		p = x.pinnedTasks[t.ID].strongest()
 	}
 	if !t.Extras.Plain() && t.Extras.Batch != 0 {
-		p = max(p, pin(x.listedBy(t.Extras.Batch, "", t.ID, int64(x.pinnedBatches[t.Extras.Batch].strongest()))))
+		batchPin := x.pinnedBatches[t.Extras.Batch].strongest()
+		p = max(p, pin(x.effectiveValue(t.Extras.Batch, "", t.ID, int64(batchPin))))
 	}
 	return p
 }
 
 // awaitsRetry reports whether a record has no age limit while the task that needs it can be retried: it is
-// that task's input, or a called task that the retry would resume.
+// that task's input, or a child task that the retry would resume.
 func (x *retentionState) awaitsRetry(class recordClass, t *Task) bool {
 	return (class == retryInput && t.State == Succeeded) || (t.IsChild() && x.pinOf(t) == loosePin)
 }
 
-// listedBy returns the value of a batch's pin or a queue's setting that applies to one finished task. During a
-// relisting, the tasks that it has not reached still have the old value. Otherwise the result is present.
-func (x *retentionState) listedBy(batch uint64, queue string, id uint64, present int64) int64 {
+// effectiveValue returns the value of a batch's pin or a queue's setting that applies to one finished task. During a
+// relisting, the tasks that it has not reached still have the old value. Otherwise it returns current.
+func (x *retentionState) effectiveValue(batch uint64, queue string, id uint64, current int64) int64 {
 	if x.relistings.Len() == 0 {
-		return present
+		return current
 	}
 	switch r, ok := x.relistings.Get(relistingKey(batch, queue)); {
 	case !ok:
-		return present
+		return current
 	case id <= r.Next:
 		return r.Old
 	default:
@@ -124,20 +125,20 @@ func (x *retentionState) defaultMaxCount() uint64 {
 
 // indexQueueLimit updates largeQueues after a change of a queue's settings.
 func (x *retentionState) indexQueueLimit(q *queueState) {
-	now := int64(0)
+	limit := int64(0)
 	if n := min(max(q.rec.settings.GetRetainCount(), q.rec.settings.GetRetainDeadCount()), 1<<63-1); n > DefaultRetainAll {
-		now = int64(n)
+		limit = int64(n)
 	}
-	if now == q.largeCount {
+	if limit == q.largeCount {
 		return
 	}
 	if q.largeCount != 0 {
 		x.largeQueues.Delete(dueName{at: q.largeCount, name: q.rec.name})
 	}
-	if now != 0 {
-		x.largeQueues.Set(dueName{at: now, name: q.rec.name})
+	if limit != 0 {
+		x.largeQueues.Set(dueName{at: limit, name: q.rec.name})
 	}
-	q.largeCount = now
+	q.largeCount = limit
 }
 
 // indexQueue updates dueQueues after a change of a queue's finished tasks or settings.

@@ -10,8 +10,8 @@ import (
 type admissionState struct {
 	shortage HoldReason       // what the leader was low on at the last tick
 	admitAt  int64            // when room may be offered again; see Machine.admitDeferred
-	growth   growth           // see queue_growth.go
-	review   *fsmpb.RoomPlace // how far queue_room_review.go has come, or nil; replaced instead of changed
+	growth   growth           // limits how far follow-ups grow queues during a shortage; see queue_growth.go
+	review   *fsmpb.RoomPlace // the cursor of the deadlock check in queue_room_review.go, or nil; immutable
 
 	// An index.
 	waiting ordered.Set[roomRequest] // the tasks that wait for room, in one line per queue and depth
@@ -52,10 +52,10 @@ func (x *admissionState) loadMeta(meta *fsmpb.Meta) {
 	}
 }
 
-// hasWork reports whether ticks have to continue a review.
+// hasWork reports whether ticks have to continue a deadlock check.
 func (x *admissionState) hasWork() bool { return x.review != nil }
 
-// indexTask follows the change of a task from old to t. Either may be absent.
+// indexTask updates the indexes for the change of a task from old to t. Either may be absent.
 func (x *admissionState) indexTask(old, t *Task) {
 	if was, is := roomRequestOf(old), roomRequestOf(t); was != is {
 		x.waiting.Delete(was)
@@ -83,8 +83,8 @@ func (x *admissionState) requestFrom(from roomRequest) roomRequest {
 	return first
 }
 
-// hasLine reports whether any task waits in a line.
-func (x *admissionState) hasLine(line roomLine) bool { return x.firstFrom(line).roomLine == line }
+// hasWaiters reports whether any task waits in this line.
+func (x *admissionState) hasWaiters(line roomLine) bool { return x.firstFrom(line).roomLine == line }
 
 // lineHeads yields the first request of each line.
 func (x *admissionState) lineHeads(yield func(roomRequest) bool) {

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// scheduleSnapshot is the part of a Snapshot that a scheduleTable has.
+// scheduleSnapshot is the scheduleTable's part of a Snapshot.
 type scheduleSnapshot struct {
 	records ordered.Map[string, *Schedule]
 }
@@ -33,14 +33,20 @@ func (x *scheduleTable) loadMeta(meta *fsmpb.Meta) { x.lastVersion = meta.LastVe
 
 // load loads the next schedule of a snapshot. The caller must index it.
 func (x *scheduleTable) load(r *fsmpb.ScheduleRecord, lastTask uint64) error {
-	if r.Misfire > uint32(logcodec.LastMisfire) || r.Overlap > uint32(logcodec.LastOverlap) || r.LastRefusal > uint32(record.LastOutcome) ||
+	if r.Misfire > uint32(logcodec.LastMisfire) || r.Overlap > uint32(logcodec.LastOverlap) ||
+		r.LastRefusal > uint32(record.LastOutcome) ||
 		newerInRun(r.LastRun) || slices.ContainsFunc(r.History, newerInRun) {
 		return fmt.Errorf("schedule %s: unknown policy or outcome: %w", r.Name, ErrNewer)
 	}
 	last, _, some := x.records.Max()
 	s := scheduleOf(r)
-	if (some && last >= s.Name) || s.Name == "" || s.Task == nil || s.Version == 0 || s.Version > x.lastVersion ||
-		s.Jitter < 0 || len(s.History) > KeepRuns || s.NextFire < 0 || (s.NextFire > 0 && !s.Planned) || s.cancelBelow > lastTask+1 || x.records.Len() >= MaxSchedules {
+	switch {
+	case (some && last >= s.Name) || s.Name == "" || s.Task == nil,
+		s.Version == 0 || s.Version > x.lastVersion,
+		s.Jitter < 0 || len(s.History) > KeepRuns,
+		s.NextFire < 0 || (s.NextFire > 0 && !s.Planned),
+		s.cancelBelow > lastTask+1,
+		x.records.Len() >= MaxSchedules:
 		return base.ErrInconsistent
 	}
 	x.records.Set(s.Name, s)

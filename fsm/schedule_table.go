@@ -19,7 +19,7 @@ type scheduleTable struct {
 	heldRuns       map[string]*index.IDSet // schedule → its tasks that wait for an earlier run
 
 	// Of the command being applied.
-	endedRuns []endedRun // see Machine.settleRuns
+	endedRuns []endedRun // the finished tasks that Machine.settleRuns has yet to add to the histories
 }
 
 func newScheduleTable() scheduleTable {
@@ -41,7 +41,7 @@ func (x *scheduleTable) indexPlanTime(old, s *Schedule) {
 	}
 }
 
-// indexTask follows the change of a task from old to t, if a schedule has submitted it.
+// indexTask updates unfinishedRuns and heldRuns when a schedule's task changes from old to t.
 func (x *scheduleTable) indexTask(old, t *Task) {
 	if name := t.Schedule(); name != "" {
 		indexRun(x.unfinishedRuns, name, t.ID, old != &record.Absent && !old.State.Terminal(), !t.State.Terminal())
@@ -49,20 +49,20 @@ func (x *scheduleTable) indexTask(old, t *Task) {
 	}
 }
 
-// eraseRunErrors removes the errors of some tasks from a schedule's history, and returns the schedule.
-func (x *scheduleTable) eraseRunErrors(old *Schedule, of func(task uint64) bool) *Schedule {
-	meant := func(r Run) bool { return r.Error != "" && of(r.Task) }
-	if !meant(old.LastRun) && !slices.ContainsFunc(old.History, meant) {
+// eraseRunErrors removes the errors of the selected tasks from a schedule's history, and returns the schedule.
+func (x *scheduleTable) eraseRunErrors(old *Schedule, selected func(task uint64) bool) *Schedule {
+	mustErase := func(r Run) bool { return r.Error != "" && selected(r.Task) }
+	if !mustErase(old.LastRun) && !slices.ContainsFunc(old.History, mustErase) {
 		return old
 	}
 	s := *old
 	s.History = slices.Clone(s.History)
 	for i, r := range s.History {
-		if meant(r) {
+		if mustErase(r) {
 			s.History[i].Error = ""
 		}
 	}
-	if meant(s.LastRun) {
+	if mustErase(s.LastRun) {
 		s.LastRun.Error = ""
 	}
 	x.records.Set(s.Name, &s) // no index changes

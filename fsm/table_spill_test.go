@@ -102,14 +102,14 @@ func packAll(m *Machine) {
 
 // The tests place their sizes around these thresholds of package packed.
 const (
-	pageIDs            = 256
-	leastRead          = 320
-	leastSharedPayload = 512
-	rowsAhead          = 512
-	readGap            = 8 << 10
-	largePayload       = 32 << 10
-	sparseBlocks       = 64
-	finishedGrace      = 5 * Second
+	pageIDs          = 256
+	minRead          = 320
+	minSharedPayload = 512
+	rowsAhead        = 512
+	readGap          = 8 << 10
+	largePayload     = 32 << 10
+	sparseBlocks     = 64
+	finishedGrace    = 5 * Second
 )
 
 // watchFirstBlock returns a pointer that becomes nil when nothing refers to the first block of a store any more.
@@ -239,11 +239,11 @@ func TestSpilledPayloads(t *testing.T) {
 					t.Errorf("task %d has a payload of %d bytes that begins with %x", id, len(p), p[:8])
 				}
 			}
-			if most := len(ids) * (size + 2*leastRead); disk.read > most {
+			if most := len(ids) * (size + 2*minRead); disk.read > most {
 				t.Errorf("%d bytes were read for %d tasks, want at most %d", disk.read, len(ids), most)
 			}
 			disk.read = 0
-			if head := w.m.tasks.Head(100); disk.read > leastRead || head.EligibleAt != w.now || len(head.Payload) != size {
+			if head := w.m.tasks.Head(100); disk.read > minRead || head.EligibleAt != w.now || len(head.Payload) != size {
 				t.Errorf("%d bytes were read for the head %+v", disk.read, head)
 			}
 		}
@@ -288,7 +288,7 @@ func TestSweepOfSpilledTasks(t *testing.T) {
 	disk := new(fakeDisk)
 	w := spilledTable(t, disk, size)
 	w.apply(sweepCmd(&fsmpb.Sweep{What: &fsmpb.TaskFilter{Queue: "bench"}}))
-	if disk.read == 0 || disk.read > disk.kept+4*leastRead {
+	if disk.read == 0 || disk.read > disk.kept+4*minRead {
 		t.Errorf("%d bytes were read to cancel tasks that have %d", disk.read, disk.kept)
 	}
 	for id := uint64(1); id <= pageIDs; id++ {

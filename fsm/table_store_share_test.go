@@ -21,7 +21,7 @@ func (d *fakeDisk) join(sections []*io.SectionReader) io.ReaderAt {
 
 // TestChangesSharePayloads: from level 5 on, only a payload that has changed is written again.
 func TestChangesSharePayloads(t *testing.T) {
-	for _, size := range []int{leastSharedPayload, largePayload} {
+	for _, size := range []int{minSharedPayload, largePayload} {
 		for _, raised := range []bool{false, true} {
 			disk := new(fakeDisk)
 			w := spilledTable(t, disk, size)

@@ -71,7 +71,7 @@ func someTask(id uint64, rnd *rand.Rand) *Task {
 	if rnd.IntN(2) == 0 {
 		t.State, t.Attempts, t.FinishedAt = Succeeded, 1, 20
 		t.Ended = []EndedAttempt{{Fence: id, Worker: "w" + strconv.Itoa(rnd.IntN(3)), Boot: "b", Digest: rnd.Uint64(), At: 20, StartedAt: 19}}
-		t.ResultFields = &ResultFields{Result: make([]byte, 1+rnd.IntN(2*leastRead)), ResultContentType: "text/plain"}
+		t.ResultFields = &ResultFields{Result: make([]byte, 1+rnd.IntN(2*minRead)), ResultContentType: "text/plain"}
 	}
 	return t
 }

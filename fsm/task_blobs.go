@@ -37,15 +37,15 @@ func (m *Machine) indexBlobs(old, t *Task) {
 	m.countBlobs(old, -1)
 	m.countBlobs(t, 1)
 	if was, is := old.Blobs(), t.Blobs(); was != is {
-		m.blobs.own(record.BlobRefs(is), 1)
-		m.blobs.own(record.BlobRefs(was), -1)
+		m.blobs.addRefs(record.BlobRefs(is), 1)
+		m.blobs.addRefs(record.BlobRefs(was), -1)
 	}
 	if base.Mutated("S49b") {
 		return
 	}
 	gone, added := sinceAppend(old.Steps().OwnedBlobs(), t.Steps().OwnedBlobs())
-	m.blobs.own(added, 1)
-	m.blobs.own(gone, -1)
+	m.blobs.addRefs(added, 1)
+	m.blobs.addRefs(gone, -1)
 }
 
 func (m *Machine) countBlobs(t *Task, sign int64) {

@@ -8,18 +8,18 @@ import (
 
 // childTaskState holds the pending work of cascades over child tasks, and the state of fan-outs.
 type childTaskState struct {
-	visits     ordered.Map[uint64, uint64] // child → the caller that may resume it, or 0; see task_cascade.go
-	oldCallers uint64                      // the highest ID that task_fanout_upgrade.go has yet to handle
+	visits     ordered.Map[uint64, uint64] // child that a cascade has yet to check → the caller that may resume it, or 0
+	oldCallers uint64                      // the highest caller ID whose fan-outs are not upgraded to level 5 yet, or 0
 
 	// Indexes.
-	fanOuts    map[fanOutKey]*fanOutState        // see task_fanout.go
+	fanOuts    map[fanOutKey]*fanOutState        // the groups of child tasks with a concurrency limit; see task_fanout.go
 	unbalanced ordered.Map[uint64, *fanOutState] // the fan-outs in which a held child should get a place, by that child
-	unhandled  unhandledCalls                    // see Machine.isAbandoned
+	unhandled  unhandledCalls                    // caches the failed children that a retry of one caller would resume
 
 	// Of the entry being applied.
-	work     []callWork // see Machine.settleCalls
-	visited  int        // see Machine.Cascaded
-	balanced int        // see Machine.Cascaded
+	work     []callWork // the changes of children that Machine.settleCalls makes after the command
+	visited  int        // how many children cascades have checked
+	balanced int        // how many children have gained or lost a place in a fan-out
 }
 
 func newChildTaskState() childTaskState {
@@ -30,13 +30,13 @@ func newChildTaskState() childTaskState {
 	}
 }
 
-// childTaskSnapshot is the part of a Snapshot that a childTaskState has.
+// childTaskSnapshot is the childTaskState's part of a Snapshot.
 type childTaskSnapshot struct {
 	visits     ordered.Map[uint64, uint64]
 	oldCallers uint64
 }
 
-// snapshot takes constant time.
+// snapshot returns a copy of the replicated fields in constant time.
 func (x *childTaskState) snapshot() childTaskSnapshot {
 	return childTaskSnapshot{ordered.Copy(x.visits), x.oldCallers}
 }
@@ -91,7 +91,8 @@ func (x *childTaskState) indexTask(old, t *Task) {
 	}
 	first, _, _ := s.held.Min()
 	x.unbalanced.Delete(first)
-	if _, held := s.held.Delete(t.ID); !held && old.Unfinished() && old.Extras.FanOut != nil {
+	_, wasHeld := s.held.Delete(t.ID)
+	if !wasHeld && old.Unfinished() && old.Extras.FanOut != nil {
 		s.placed--
 		s.unstarted.Delete(t.ID)
 	}

@@ -114,7 +114,7 @@ func (m *Machine) withoutRoom(caller *Task, fresh []*fsmpb.Park, shortage HoldRe
 		case reason != NotHeld:
 		case open >= shortageTasks && shortage != NotHeld: // each call may have a queue of its own
 			reason = shortage
-		case caller.Deferral() == nil && m.admission.hasLine(line): // others have waited longer
+		case caller.Deferral() == nil && m.admission.hasWaiters(line): // others have waited longer
 			reason = cmp.Or(shortage, HeldByLength)
 		}
 		if reason == NotHeld && deferredNow(caller) == nil {

@@ -38,18 +38,19 @@ func newDependencyGraph() dependencyGraph {
 	}
 }
 
-// dependencySnapshot is the part of a Snapshot that a dependencyGraph has.
+// dependencySnapshot is the dependencyGraph's part of a Snapshot.
 type dependencySnapshot struct {
 	endedParents   ordered.Map[uint64, *parentEnd]
 	retriedParents ordered.Map[uint64, uint64]
 	lostParents    ordered.Map[uint64, struct{}]
 }
 
-// snapshot takes constant time.
+// snapshot returns a copy of the replicated fields in constant time.
 func (x *dependencyGraph) snapshot() dependencySnapshot {
 	return dependencySnapshot{ordered.Copy(x.endedParents), ordered.Copy(x.retriedParents), ordered.Copy(x.lostParents)}
 }
 
+// addToMeta adds the lost parents to a snapshot's first record.
 func (s dependencySnapshot) addToMeta(meta *fsmpb.Meta) { meta.LostParents = s.lostParents.Keys() }
 
 func (s dependencySnapshot) write(b *snapshotWriter) {
@@ -57,10 +58,12 @@ func (s dependencySnapshot) write(b *snapshotWriter) {
 		return b.record(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: recordOfRelease(parent, r)}})
 	})
 	s.retriedParents.Scan(func(parent, after uint64) bool {
-		return b.record(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: &fsmpb.ReleaseRecord{Parent: parent, After: after, Retry: true}}})
+		r := &fsmpb.ReleaseRecord{Parent: parent, After: after, Retry: true}
+		return b.record(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: r}})
 	})
 }
 
+// recordOfRelease returns the snapshot record of a finished parent whose dependents are being notified.
 func recordOfRelease(parent uint64, r *parentEnd) *fsmpb.ReleaseRecord {
 	return &fsmpb.ReleaseRecord{Parent: parent, Generation: r.generation, State: uint32(r.state), After: r.after, Last: r.last}
 }
@@ -86,6 +89,7 @@ func (x *dependencyGraph) load(r *fsmpb.ReleaseRecord) error {
 	return consistentIf(r.Parent > last && r.After < r.Last && State(r.State).Terminal())
 }
 
+// addToHash adds only the number of lost parents to the state hash.
 func (x *dependencyGraph) addToHash(h base.Hash) base.Hash {
 	if x.lostParents.Len() == 0 {
 		return h
@@ -101,8 +105,8 @@ func (x *dependencyGraph) hasWork() bool {
 // awaited reports whether another task still waits for this ended one, or will do so when its
 // batch is committed.
 func (x *dependencyGraph) awaited(id uint64) bool {
-	_, telling := x.endedParents.Get(id)
-	return telling || x.stagedRefs[id] > 0
+	_, notifying := x.endedParents.Get(id)
+	return notifying || x.stagedRefs[id] > 0
 }
 
 // indexCancelled adds t to the cancelled dependents of its parents, or removes it. was and is say whether it belongs
@@ -147,7 +151,7 @@ func (x *dependencyGraph) indexNeededParents(old, t *Task) {
 	}
 }
 
-// planRetry queues the dependents that the failure of a task had cancelled for a retry.
+// planRetry queues a retry of the dependents that were cancelled because this task failed.
 func (x *dependencyGraph) planRetry(id uint64) {
 	if x.cancelled[id].Len() > 0 {
 		x.retriedParents.Set(id, 0)

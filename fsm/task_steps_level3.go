@@ -37,14 +37,18 @@ func (m *Machine) checkpointLevel3(c *fsmpb.Checkpoint) Result {
 }
 
 func (m *Machine) recordStepLevel3(old *Task, c *fsmpb.StepDone) Outcome {
-	step := Step{StepKey: StepKey{Kind: StepRun, Name: c.GetName()}, Result: c.GetResult(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence()}
+	step := Step{
+		StepKey: StepKey{Kind: StepRun, Name: c.GetName()},
+		Result:  c.GetResult(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence(),
+	}
 	if o := compareStep(old.Steps(), &step); o != Accepted {
 		return o
 	}
 	if !hasRoomForStepLevel3(old.Steps(), step.Size()) {
 		return StepsFull
 	}
-	q, t := m.queueStates[old.Queue], *old
+	q := m.queueStates[old.Queue]
+	t := *old
 	t.Crashes = 0
 	t.SoloCrashes = 0
 	t.EditSteps().Add(step)
@@ -62,6 +66,7 @@ func (m *Machine) endWithoutSuccessLevel3(q *queueState, t *Task, c *fsmpb.Failu
 	}
 }
 
+// parkLevel3 ends an attempt and suspends its task for one wait. If the awaited step has arrived, it requeues the task.
 func (m *Machine) parkLevel3(q *queueState, old *Task, digest uint64, p *fsmpb.Park) {
 	if !hasRoomForStepLevel3(old.Steps(), 0) {
 		m.failForFullHistory(q, old, digest)
@@ -89,6 +94,7 @@ func (m *Machine) parkLevel3(q *queueState, old *Task, digest uint64, p *fsmpb.P
 	}
 }
 
+// endCallLevel3 records the result or error of a finished child task, which is never nil at this level.
 func (m *Machine) endCallLevel3(s *Steps, w *Wait, child *Task) {
 	step := Step{StepKey: w.StepKey, Task: w.Task}
 	switch {

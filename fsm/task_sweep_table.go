@@ -26,7 +26,7 @@ func newSweepTable() sweepTable {
 	}
 }
 
-// sweepSnapshot is the part of a Snapshot that a sweepTable has.
+// sweepSnapshot is the sweepTable's part of a Snapshot.
 type sweepSnapshot struct {
 	records ordered.Map[uint64, *sweepRecord]
 }
@@ -78,7 +78,7 @@ func (x *sweepTable) load(r *fsmpb.SweepRecord, lastTask uint64) error {
 // hasWork reports whether ticks have to continue a sweep.
 func (x *sweepTable) hasWork() bool { return len(x.active) > 0 }
 
-// edit returns a sweep's record for changes: a copy if a snapshot shares it.
+// edit returns a sweep's writable record, after copying it if a snapshot shares it.
 func (x *sweepTable) edit(id uint64) *sweepRecord {
 	rec, _ := x.records.Get(id)
 	if rec.epoch != x.epoch {
@@ -91,7 +91,7 @@ func (x *sweepTable) edit(id uint64) *sweepRecord {
 	return rec
 }
 
-// finish finishes a sweep, and drops the oldest ones beyond KeepSweeps.
+// finish marks rec, which must be the first active sweep, as finished. It drops the oldest ones beyond KeepSweeps.
 func (x *sweepTable) finish(rec *sweepRecord, now int64) {
 	rec.finishedAt = now
 	x.active = x.active[1:]

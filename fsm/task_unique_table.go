@@ -22,10 +22,10 @@ func newUniqueKeyTable() uniqueKeyTable {
 	}
 }
 
-// uniqueKeySnapshot is the part of a Snapshot that a uniqueKeyTable has.
+// uniqueKeySnapshot is the uniqueKeyTable's part of a Snapshot.
 type uniqueKeySnapshot struct{ lastDeleted ordered.Map[uint64, uint64] }
 
-// snapshot takes constant time.
+// snapshot returns a copy of the replicated fields in constant time.
 func (x *uniqueKeyTable) snapshot() uniqueKeySnapshot {
 	return uniqueKeySnapshot{ordered.Copy(x.lastDeleted)}
 }
@@ -36,7 +36,7 @@ func (s uniqueKeySnapshot) addToMeta(meta *fsmpb.Meta) {
 
 func (x *uniqueKeyTable) loadMeta(meta *fsmpb.Meta) { loadPairs(x.lastDeleted, meta.DeletedKeys) }
 
-// indexTask follows the change of a task from old, which may be absent, to t.
+// indexTask updates the indexes for the change of a task from old, which may be absent, to t.
 func (x *uniqueKeyTable) indexTask(old, t *Task) {
 	x.indexVersion(old, t)
 	was, is := heldUniqueKey(old), heldUniqueKey(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// sessionSnapshot is the part of a Snapshot that a sessionTable has.
+// sessionSnapshot is the sessionTable's part of a Snapshot.
 type sessionSnapshot struct {
 	workers  ordered.Map[string, *workerRecord]
 	sessions ordered.Map[uint64, *sessionRecord]
@@ -106,7 +106,8 @@ func recordOfSession(s *sessionRecord) *fsmpb.SessionRecord {
 		CompletedTotal: s.CompletedTotal, FailedTotal: s.FailedTotal, Push: s.Push,
 		Ending: s.Ending != CauseNone, EndingCause: uint32(s.Ending),
 		Served: s.served, ServedAll: s.servedAll,
-		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Blobs: s.Blobs, Stuck: s.Stuck, Has: record.AmountsToProto(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor,
+		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Blobs: s.Blobs, Stuck: s.Stuck,
+		Has: record.AmountsToProto(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor,
 	}
 	for _, k := range s.Keeps {
 		r.StuckNeeds = append(r.StuckNeeds, &fsmpb.StuckNeedsRecord{Fence: k.Fence, Needs: record.AmountsToProto(k.Needs), Gpus: uint64(k.GPUs)})
@@ -128,7 +129,8 @@ func sessionOf(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
 		AssignedTotal: r.AssignedTotal, PollSeq: r.PollSeq, PollTasks: r.PollTasks,
 		CompletedTotal: r.CompletedTotal, FailedTotal: r.FailedTotal, Push: r.Push,
 		Ending: Cause(r.EndingCause), Queues: make([]QueueWeight, len(r.Queues)),
-		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Blobs: r.Blobs, Stuck: r.Stuck, Has: record.AmountsFromProto(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor,
+		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Blobs: r.Blobs, Stuck: r.Stuck,
+		Has: record.AmountsFromProto(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor,
 	}}
 	for _, k := range r.StuckNeeds {
 		s.Keeps = append(s.Keeps, StuckNeeds{k.Fence, record.AmountsFromProto(k.Needs), GPUs(k.Gpus)})

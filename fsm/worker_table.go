@@ -46,7 +46,7 @@ func newSessionTable() sessionTable {
 // hasWork reports whether ticks have to continue taking tasks from a closed session.
 func (x *sessionTable) hasWork() bool { return x.ending.Len() > 0 }
 
-// edit returns the session's record for changes: a copy if a snapshot shares it.
+// edit returns the session's writable record, after copying it if a snapshot shares it.
 func (x *sessionTable) edit(s *sessionState) *sessionRecord {
 	if s.rec.epoch != x.epoch {
 		c := *s.rec
@@ -169,7 +169,7 @@ func (x *sessionTable) alreadyClearing(q *queueState) bool {
 	return found
 }
 
-// alreadyMakingRoom reports whether a session that serves the queue makes room already.
+// alreadyMakingRoom reports whether a session that serves the queue already keeps resources free for a large task.
 func (x *sessionTable) alreadyMakingRoom(q *queueState) bool {
 	found := false
 	x.makingRoom.Scan(func(_ uint64, s *sessionState) bool {

@@ -23,8 +23,8 @@ type Decoder struct {
 	labelLists  slab.Slab[*fsmpb.Label]
 }
 
-// Reset reuses the memory of all entries decoded so far. They may have been applied: the table
-// keeps strings, payloads and results of them, but never the items themselves.
+// Reset invalidates all entries decoded so far, and reuses their memory. That is safe after they are applied, because
+// the state machine keeps their strings, payloads and results, but never their messages.
 func (d *Decoder) Reset() {
 	d.specs.Reset()
 	d.completions.Reset()
@@ -51,20 +51,20 @@ func (d *Decoder) commands(b []byte) ([]*fsmpb.Command, error) {
 		if err := proto.Unmarshal(body, &all[i]); err != nil {
 			return nil, fmt.Errorf("command %d: %w: %w", i, base.ErrCorrupt, err)
 		}
-		if err := refuseUnknownInCommand(i, &all[i]); err != nil {
+		if err := rejectUnknownInCommand(i, &all[i]); err != nil {
 			return nil, err
 		}
 	}
 	return cmds, nil
 }
 
-// decodeWithProtobuf decodes the whole body by protobuf.
+// decodeWithProtobuf decodes the body of an entry without the generated code.
 func decodeWithProtobuf(b []byte) ([]*fsmpb.Command, error) {
 	var body fsmpb.Commands
 	if err := proto.Unmarshal(b, &body); err != nil {
 		return nil, fmt.Errorf("entry body: %w: %w", base.ErrCorrupt, err)
 	}
-	return body.Commands, refuseUnknownFields(&body)
+	return body.Commands, rejectUnknownFields(&body)
 }
 
 // command decodes a Submit, an Assign or a Complete with the generated code. If it returns false, protobuf must decode
@@ -73,15 +73,17 @@ func (d *Decoder) command(b []byte, c *fsmpb.Command) bool {
 	return d.readCommand(b, c) && c.Kind != nil
 }
 
-// These give the generated code the memory for n items.
+// submitTasks allocates a Submit.Tasks list of n items for the generated code.
 func (d *Decoder) submitTasks(n int) protofast.List[fsmpb.TaskSpec] {
 	return protofast.ListOf(d.specs.Take(n))
 }
 
+// completeItems allocates a Complete.Items list of n items for the generated code.
 func (d *Decoder) completeItems(n int) protofast.List[fsmpb.Completion] {
 	return protofast.ListOf(d.completions.Take(n))
 }
 
+// taskSpecLabels allocates a TaskSpec.Labels list of n items for the generated code.
 func (d *Decoder) taskSpecLabels(n int) protofast.List[fsmpb.Label] {
 	return protofast.ListIn(d.labels.Take(n), d.labelLists.Take(n))
 }

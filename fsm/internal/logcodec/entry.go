@@ -20,7 +20,7 @@ const headerSize = 1 + 2 + 8 + 8
 type Header struct {
 	Level uint16
 	Term  uint64 // the proposer's term; another raft term makes the entry a no-op
-	Now   int64  // the table's clock, Unix nanoseconds, > 0
+	Now   int64  // the state machine's clock, Unix nanoseconds, > 0
 }
 
 // Entry is one log entry: a header and commands, which are applied in their order.
@@ -29,9 +29,8 @@ type Entry struct {
 	Commands []*fsmpb.Command
 }
 
-// EncodeEntry appends the entry's bytes to dst. Equal entries give equal bytes.
-// It fails on a command without a kind and on an entry above MaxEntry: what it
-// returns, DecodeEntry accepts.
+// EncodeEntry appends the entry's bytes to dst. Equal entries give equal bytes. It fails on a command without a kind
+// and on an entry above base.MaxEntry, which DecodeEntry would reject.
 func EncodeEntry(dst []byte, e *Entry) ([]byte, error) {
 	for i, c := range e.Commands {
 		if c.GetKind() == nil {
@@ -53,7 +52,7 @@ func EncodeEntry(dst []byte, e *Entry) ([]byte, error) {
 	return dst, nil
 }
 
-// DecodeEntry reads an entry. It refuses unknown formats, levels, kinds, enum
+// DecodeEntry reads an entry. It rejects unknown formats, levels, kinds, enum
 // values and fields with ErrNewer, anything else with ErrCorrupt. The entry does
 // not alias b.
 func DecodeEntry(b []byte) (*Entry, error) { return new(Decoder).Entry(b) }

@@ -17,7 +17,7 @@ const lastHandback = HandbackUnwell
 // SweepAction is what a bulk operation (a sweep) does to the tasks that match its filter.
 type SweepAction uint8
 
-// The actions. Their numbers stand in the log and in snapshots.
+// The actions. Their numbers are stored in the log and in snapshots.
 const (
 	SweepCancel SweepAction = iota
 	SweepUpdate
@@ -32,12 +32,12 @@ func (a SweepAction) String() string {
 // HoldReason is why tasks cannot start, or why child tasks are not created yet.
 type HoldReason uint8
 
-// The reasons. Their numbers stand in the log: append, never reuse.
+// The reasons. Their numbers are stored in the log: append, never reuse.
 const (
 	NotHeld HoldReason = iota
 	HeldByPause
 	HeldByConcurrency // max_running are running
-	HeldByRate        // no token now
+	HeldByRate        // the rate limit is reached
 	// These hold only the tasks of one concurrency key.
 	HeldByKeyConcurrency
 	HeldByKeyRate
@@ -59,7 +59,7 @@ func (h HoldReason) String() string { return base.EnumName(holdReasonNames[:], i
 // Ordering is a queue's setting for the order within a concurrency key.
 type Ordering uint8
 
-// The orderings. Their numbers stand in the log and in snapshots.
+// The orderings. Their numbers are stored in the log and in snapshots.
 const (
 	Unordered       Ordering = iota
 	Ordered                  // a Dead task lets the next one start
@@ -69,7 +69,7 @@ const (
 // String returns the setting's value, as in "strict".
 func (o Ordering) String() string { return base.EnumName([]string{"off", "on", "strict"}, int(o)) }
 
-// Archiving is a queue's choice of the tasks that are archived. The numbers stand in the log.
+// Archiving is a queue's choice of the tasks that are archived. The numbers are stored in the log.
 type Archiving uint8
 
 // The choices.
@@ -82,7 +82,7 @@ const (
 // Misfire is the policy for fire times that are more than MisfireAfter late because no master led.
 type Misfire uint8
 
-// The misfire policies. Their numbers stand in the log: append, never reuse.
+// The misfire policies. Their numbers are stored in the log: append, never reuse.
 const (
 	MisfireLast Misfire = iota // the newest fires, unless a later time is on time
 	MisfireSkip                // none fires
@@ -95,10 +95,10 @@ const LastMisfire = MisfireAll
 // Overlap is the policy for a fire time at which an earlier task of the schedule has not ended.
 type Overlap uint8
 
-// The overlap policies. Their numbers stand in the log: append, never reuse.
+// The overlap policies. Their numbers are stored in the log: append, never reuse.
 const (
 	OverlapAllow     Overlap = iota
-	OverlapSkip              // this time makes no task
+	OverlapSkip              // the fire time is skipped
 	OverlapCancelOld         // the others are cancelled; from level 4 on, its task waits until they have stopped
 	OverlapQueue             // level 4: its task waits until the others have finished
 )

@@ -51,7 +51,8 @@ func valueRequirement(c *fsmpb.Command) (r Requirement) {
 			}
 		}
 	case *fsmpb.Command_Fail:
-		if slices.ContainsFunc(k.Fail.GetItems(), func(f *fsmpb.Failure) bool { return record.StepKind(f.GetPark().GetKind()) > record.StepCall }) {
+		hasNewerKind := func(f *fsmpb.Failure) bool { return record.StepKind(f.GetPark().GetKind()) > record.StepCall }
+		if slices.ContainsFunc(k.Fail.GetItems(), hasNewerKind) {
 			return Requirement{"this kind of wait", feature.Workflows}
 		}
 	}
@@ -65,14 +66,15 @@ func levelOfField(f protoreflect.FieldDescriptor) uint16 {
 	return max(addedFields[string(f.Parent().Name()+"."+f.Name())], 1)
 }
 
-// messageLevels are the fields of a message that were added, or that lead to added fields. A cluster
-// can run for long before it is finalized, so its submits are not searched field by field.
+// messageLevels lists the fields of a message type that were added after level 1, or that contain such fields. Exceeds
+// checks only these, because a cluster can run at an old level for a long time.
 type messageLevels struct{ fields []fieldLevel }
 
+// fieldLevel is a protobuf field with the feature level that added it.
 type fieldLevel struct {
 	protoreflect.FieldDescriptor
 	level  uint16
-	inside *messageLevels // nil: nothing to search
+	nested *messageLevels // of the field's message type; nil: it has no added fields
 }
 
 var commandLevels = levelsOf((*fsmpb.Command)(nil).ProtoReflect().Descriptor(), map[protoreflect.FullName]*messageLevels{})
@@ -89,9 +91,9 @@ func levelsOf(d protoreflect.MessageDescriptor, known map[protoreflect.FullName]
 		f := fieldLevel{FieldDescriptor: d.Fields().Get(i)}
 		f.level = levelOfField(f)
 		if f.Message() != nil && !f.IsMap() {
-			f.inside = levelsOf(f.Message(), known)
+			f.nested = levelsOf(f.Message(), known)
 		}
-		if f.level > 1 || f.inside != nil {
+		if f.level > 1 || f.nested != nil {
 			l.fields = append(l.fields, f)
 		}
 	}
@@ -101,19 +103,20 @@ func levelsOf(d protoreflect.MessageDescriptor, known map[protoreflect.FullName]
 	return known[d.FullName()]
 }
 
+// exceeds returns the first field that is set in m, at any depth, and that a feature level lacks.
 func (l *messageLevels) exceeds(m protoreflect.Message, level uint16) (r Requirement, exceeds bool) {
 	for _, f := range l.fields {
 		switch {
-		case f.level <= level && f.inside == nil, !m.Has(f.FieldDescriptor):
+		case f.level <= level && f.nested == nil, !m.Has(f.FieldDescriptor):
 		case f.level > level:
 			return Requirement{string(f.Name()), f.level}, true
 		case f.IsList():
 			list := m.Get(f.FieldDescriptor).List()
 			for i := 0; i < list.Len() && !exceeds; i++ {
-				r, exceeds = f.inside.exceeds(list.Get(i).Message(), level)
+				r, exceeds = f.nested.exceeds(list.Get(i).Message(), level)
 			}
 		default:
-			r, exceeds = f.inside.exceeds(m.Get(f.FieldDescriptor).Message(), level)
+			r, exceeds = f.nested.exceeds(m.Get(f.FieldDescriptor).Message(), level)
 		}
 		if exceeds {
 			break

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Level is that of the imagined next version. It has one more command, Led, and one
-// more field, SetMember.version: devtools/vnext generates their messages.
+// Level is the feature level of a simulated next version, for upgrade tests. It adds the command Led and the field
+// SetMember.version, whose messages devtools/vnext generates.
 const Level = feature.Newest + 1
 
 func unknownInNext(c *fsmpb.Command) bool {

@@ -11,23 +11,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// refuseUnknownFields refuses fields and kinds that this binary does not know: a command that is
-// only partly understood would make this master's table differ from the others'. protobuf sets
-// unknown fields aside; every message that can occur in an entry is checked for them.
-func refuseUnknownFields(body *fsmpb.Commands) error {
+// rejectUnknownFields returns base.ErrNewer if any message in an entry has a field or kind that this version does not
+// know. Applying a partly understood command would make this master's state diverge.
+func rejectUnknownFields(body *fsmpb.Commands) error {
 	if HasUnknownFields(body) {
 		return fmt.Errorf("entry body: unknown field: %w", base.ErrNewer)
 	}
 	for i, c := range body.Commands {
-		if err := refuseUnknownInCommand(i, c); err != nil {
+		if err := rejectUnknownInCommand(i, c); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// refuseUnknownInCommand is refuseUnknownFields for the i-th command.
-func refuseUnknownInCommand(i int, c *fsmpb.Command) error {
+// rejectUnknownInCommand is rejectUnknownFields for the i-th command.
+func rejectUnknownInCommand(i int, c *fsmpb.Command) error {
 	if HasUnknownFields(c) || (c.Call != nil && HasUnknownFields(c.Call)) || unknownInKind(c) {
 		return fmt.Errorf("command %d: unknown kind or field: %w", i, base.ErrNewer)
 	}
@@ -42,7 +41,8 @@ func refuseUnknownInCommand(i int, c *fsmpb.Command) error {
 func unknownInKind(c *fsmpb.Command) bool {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_Submit:
-		return HasUnknownFields(k.Submit) || UnknownInSpecs(k.Submit.Tasks) || (k.Submit.Batch != nil && unknownInBatch(k.Submit.Batch)) ||
+		return HasUnknownFields(k.Submit) || UnknownInSpecs(k.Submit.Tasks) ||
+			(k.Submit.Batch != nil && unknownInBatch(k.Submit.Batch)) ||
 			(k.Submit.FanOut != nil && HasUnknownFields(k.Submit.FanOut)) || (k.Submit.Signal != nil && HasUnknownFields(k.Submit.Signal))
 	case *fsmpb.Command_Assign:
 		return HasUnknownFields(k.Assign)
@@ -66,7 +66,8 @@ func unknownInKind(c *fsmpb.Command) bool {
 		return HasUnknownFields(u) || AnyHasUnknownFields(u.Queues) || (u.PollHeld != nil && HasUnknownFields(u.PollHeld)) ||
 			(u.Stuck != nil && HasUnknownFields(u.Stuck))
 	case *fsmpb.Command_SetQueue:
-		return HasUnknownFields(k.SetQueue) || unknownInSettings(k.SetQueue.Settings) || slices.ContainsFunc(k.SetQueue.Unset, unknownSetting)
+		return HasUnknownFields(k.SetQueue) || unknownInSettings(k.SetQueue.Settings) ||
+			slices.ContainsFunc(k.SetQueue.Unset, unknownSetting)
 	case *fsmpb.Command_DeleteQueue:
 		return HasUnknownFields(k.DeleteQueue)
 	case *fsmpb.Command_Cancel:
@@ -89,7 +90,8 @@ func unknownInKind(c *fsmpb.Command) bool {
 	case *fsmpb.Command_Tick:
 		return HasUnknownFields(k.Tick) || k.Tick.Shortage > uint32(lastHoldReason)
 	case *fsmpb.Command_SetSchedule:
-		return HasUnknownFields(k.SetSchedule) || (k.SetSchedule.Task != nil && UnknownInSpecs([]*fsmpb.TaskSpec{k.SetSchedule.Task})) ||
+		return HasUnknownFields(k.SetSchedule) ||
+			(k.SetSchedule.Task != nil && UnknownInSpecs([]*fsmpb.TaskSpec{k.SetSchedule.Task})) ||
 			k.SetSchedule.Misfire > uint32(LastMisfire) || k.SetSchedule.Overlap > uint32(LastOverlap)
 	case *fsmpb.Command_PauseSchedule:
 		return HasUnknownFields(k.PauseSchedule)
@@ -169,7 +171,8 @@ func unknownInIssuer(i *fsmpb.Issuer) bool {
 func unknownInChange(c *fsmpb.Change) bool { return c != nil && HasUnknownFields(c) }
 
 func unknownInPark(p *fsmpb.Park) bool {
-	return HasUnknownFields(p) || p.Kind > uint32(record.LastStepKind) || (p.Call != nil && UnknownInSpecs([]*fsmpb.TaskSpec{p.Call}))
+	return HasUnknownFields(p) || p.Kind > uint32(record.LastStepKind) ||
+		(p.Call != nil && UnknownInSpecs([]*fsmpb.TaskSpec{p.Call}))
 }
 
 func unknownInSuspend(s *fsmpb.Suspend) bool {
@@ -200,7 +203,9 @@ func unknownSetting(n uint32) bool {
 // UnknownInSpecs reports whether submitted tasks, or their callbacks, have an unknown field.
 func UnknownInSpecs(specs []*fsmpb.TaskSpec) bool {
 	return slices.ContainsFunc(specs, func(s *fsmpb.TaskSpec) bool {
-		return HasUnknownFields(s) || AnyHasUnknownFields(s.Require) || AnyHasUnknownFields(s.Needs) || AnyHasUnknownFields(s.Labels) || (s.Broadcast != nil && unknownInBroadcast(s.Broadcast)) || UnknownInSpecs(s.OnSuccess) || UnknownInSpecs(s.OnDead)
+		return HasUnknownFields(s) || AnyHasUnknownFields(s.Require) || AnyHasUnknownFields(s.Needs) ||
+			AnyHasUnknownFields(s.Labels) || (s.Broadcast != nil && unknownInBroadcast(s.Broadcast)) ||
+			UnknownInSpecs(s.OnSuccess) || UnknownInSpecs(s.OnDead)
 	})
 }
 

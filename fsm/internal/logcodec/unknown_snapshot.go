@@ -23,12 +23,16 @@ func UnknownInRecord(r *fsmpb.Record) bool {
 		return HasUnknownFields(k.Member) || (k.Member.Member != nil && HasUnknownFields(k.Member.Member))
 	case *fsmpb.Record_Queue:
 		return HasUnknownFields(k.Queue) || unknownInSettings(k.Queue.Settings) || AnyHasUnknownFields(k.Queue.Spent) ||
-			slices.ContainsFunc(k.Queue.Rounds, func(r *fsmpb.RoundsRecord) bool { return HasUnknownFields(r) || AnyHasUnknownFields(r.Turns) })
+			slices.ContainsFunc(k.Queue.Rounds, func(r *fsmpb.RoundsRecord) bool {
+				return HasUnknownFields(r) || AnyHasUnknownFields(r.Turns)
+			})
 	case *fsmpb.Record_Worker:
 		return HasUnknownFields(k.Worker)
 	case *fsmpb.Record_Session:
 		return HasUnknownFields(k.Session) || AnyHasUnknownFields(k.Session.Queues) || AnyHasUnknownFields(k.Session.Has) ||
-			slices.ContainsFunc(k.Session.StuckNeeds, func(n *fsmpb.StuckNeedsRecord) bool { return HasUnknownFields(n) || AnyHasUnknownFields(n.Needs) })
+			slices.ContainsFunc(k.Session.StuckNeeds, func(n *fsmpb.StuckNeedsRecord) bool {
+				return HasUnknownFields(n) || AnyHasUnknownFields(n.Needs)
+			})
 	case *fsmpb.Record_Task:
 		return HasUnknownFields(k.Task) || AnyHasUnknownFields(k.Task.Ended) || AnyHasUnknownFields(k.Task.Superseded) ||
 			UnknownInSpecs(k.Task.OnSuccess) || UnknownInSpecs(k.Task.OnDead) || UnknownInExtras(k.Task)
@@ -68,14 +72,16 @@ func UnknownInRecord(r *fsmpb.Record) bool {
 }
 
 func unknownInTokens(r *fsmpb.Meta) bool {
-	return AnyHasUnknownFields(r.RemovedTokens) || slices.ContainsFunc(r.Issuers, unknownInIssuer) || slices.ContainsFunc(r.Tokens, func(t *fsmpb.TokenRecord) bool {
-		return HasUnknownFields(t) || (t.Token != nil && unknownInToken(t.Token))
-	})
+	return AnyHasUnknownFields(r.RemovedTokens) || slices.ContainsFunc(r.Issuers, unknownInIssuer) ||
+		slices.ContainsFunc(r.Tokens, func(t *fsmpb.TokenRecord) bool {
+			return HasUnknownFields(t) || (t.Token != nil && unknownInToken(t.Token))
+		})
 }
 
 // UnknownInExtras reports whether the rare extras of a task in a snapshot have an unknown field.
 func UnknownInExtras(r *fsmpb.TaskRecord) bool {
-	return AnyHasUnknownFields(r.Require) || AnyHasUnknownFields(r.Needs) || unknownInSteps(r) || (r.Target != nil && HasUnknownFields(r.Target)) ||
+	return AnyHasUnknownFields(r.Require) || AnyHasUnknownFields(r.Needs) || unknownInSteps(r) ||
+		(r.Target != nil && HasUnknownFields(r.Target)) ||
 		(r.Blobs != nil && HasUnknownFields(r.Blobs)) ||
 		(r.Deferral != nil && (HasUnknownFields(r.Deferral) || unknownInDeferral(r.Deferral.What))) ||
 		(r.Broadcast != nil && (HasUnknownFields(r.Broadcast) || (r.Broadcast.Spec != nil && unknownInBroadcast(r.Broadcast.Spec))))

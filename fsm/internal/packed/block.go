@@ -10,13 +10,13 @@ import (
 )
 
 // block holds packed items: first the heads of all, then their payloads. A restart reads only the heads.
-// Local snapshots name blocks, so their format is part of the stored format. A head is
+// Local snapshots refer to blocks, so their format is part of the stored format. A head is
 //
 //	4 bytes   the size of what follows the checksum
 //	4 bytes   its CRC32C
 //	varints   the item's id, and the offset and size of its payload among the payloads
 //	4 bytes   the payload's CRC32C
-//	the rest  what format.AppendHead has written
+//	the rest  what Encoder.AppendHead has written
 //
 // with little-endian numbers. Each item has its own checksums, so one can be read without the others.
 type block struct {

@@ -10,18 +10,18 @@ import (
 )
 
 const (
-	// leastRead is enough for most heads.
-	leastRead = 320
-	// readAhead is how much is read at a time while items are wanted in their order: each at most
-	// readGap behind what was read for the one before.
+	// minRead is the smallest read from disk, in bytes. It covers most heads.
+	minRead = 320
+	// readAhead is the size of a read during sequential access, which means that an item starts at most
+	// readGap bytes after the cached range.
 	readAhead = 32 << 10
 	readGap   = 8 << 10
-	// readCost is how many bytes take as long to read as one more call. Once the calls for a block have cost as much
-	// as reading all of it, that is done: retention over many queues removes a block's tasks in no order.
+	// readCost is the overhead of one read, in bytes. Once random reads of a block have cost as much as reading
+	// all of it, it is read whole. Retention over many queues causes such reads.
 	readCost = 16 << 10
-	// sharedPayloads is the size up to which the payloads of a block in memory are not copied. They all stay
-	// as long as one task uses its own, so a task that runs for long may keep this much.
-	sharedPayloads = 64 << 10
+	// maxUncopiedPayloads is the total size up to which the payloads of a block in memory are returned without a copy.
+	// One long-running task can therefore keep this much memory alive.
+	maxUncopiedPayloads = 64 << 10
 )
 
 var errMalformed = errors.New("a block is malformed")
@@ -31,7 +31,7 @@ var zeros [base.MaxPayload]byte
 
 // blockReader reads packed items, for one goroutine. The zero value is ready for use.
 type blockReader struct {
-	heads, payloads readCache // apart, because a head is still in use while its payload is read
+	heads, payloads readCache // separate, because a head is still in use while its payload is read
 }
 
 // readCache holds the bytes that were last read from each of a few blocks on disk.
@@ -45,7 +45,7 @@ type readWindow struct {
 	block *block
 	at    int // the offset of b
 	b     []byte
-	reads int
+	reads int // cache misses for this block
 }
 
 // forget drops a block from the caches, so that its file can be deleted.
@@ -63,12 +63,12 @@ func (r *blockReader) item(b *block, id uint64, at int, part Part) (head, payloa
 	if head, err = r.head(b, at); err != nil {
 		return nil, nil, err
 	}
-	c := HeadReader{b: head}
-	found := c.Uvarint()
-	from := c.Uvarint()
-	size := c.Uvarint()
-	sum := binary.LittleEndian.Uint32(c.Take(4))
-	if all := uint64(b.size - b.headBytes); c.bad || found != id || from > all || size > all-from {
+	fields := HeadReader{b: head}
+	found := fields.Uvarint()
+	from := fields.Uvarint()
+	size := fields.Uvarint()
+	sum := binary.LittleEndian.Uint32(fields.Take(4))
+	if all := uint64(b.size - b.headBytes); fields.bad || found != id || from > all || size > all-from {
 		return nil, nil, errMalformed
 	}
 	switch {
@@ -77,12 +77,12 @@ func (r *blockReader) item(b *block, id uint64, at int, part Part) (head, payloa
 		payload = zeros[:size]
 	case b.extent != nil:
 		payload, err = r.payload(b, int(b.headBytes)+int(from), int(size), sum)
-	case len(b.payloads) <= sharedPayloads || b.items == 1:
+	case len(b.payloads) <= maxUncopiedPayloads || b.items == 1:
 		payload = b.payloads[from : from+size : from+size]
 	default:
 		payload = bytes.Clone(b.payloads[from : from+size])
 	}
-	return head[c.at:], payload, err
+	return head[fields.at:], payload, err
 }
 
 // head returns the head at an offset, without its prefix.
@@ -91,7 +91,8 @@ func (r *blockReader) head(b *block, at int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	size, sum := binary.LittleEndian.Uint32(prefix), binary.LittleEndian.Uint32(prefix[4:])
+	size := binary.LittleEndian.Uint32(prefix)
+	sum := binary.LittleEndian.Uint32(prefix[4:])
 	head, err := r.headBytes(b, at, headPrefix+int(size))
 	if err != nil {
 		return nil, err
@@ -142,9 +143,9 @@ func (r *blockReader) items(b *block) ([]blockItem, error) {
 	return all, nil
 }
 
-func (x *readCache) find(b *block) *readWindow {
-	for i := range x.all {
-		if w := &x.all[i]; w.block == b {
+func (c *readCache) find(b *block) *readWindow {
+	for i := range c.all {
+		if w := &c.all[i]; w.block == b {
 			return w
 		}
 	}
@@ -153,18 +154,19 @@ func (x *readCache) find(b *block) *readWindow {
 
 // read returns size bytes from offset at of a block. It may read ahead within the range from begin to end. The bytes
 // are valid until the next call.
-func (x *readCache) read(b *block, at, size, begin, end int) ([]byte, error) {
-	w := x.find(b)
+func (c *readCache) read(b *block, at, size, begin, end int) ([]byte, error) {
+	w := c.find(b)
 	if w == nil {
-		w = &x.all[x.oldest]
-		x.oldest = (x.oldest + 1) % len(x.all)
-		*w = (readWindow{block: b, at: end, b: w.b[:0]})
+		w = &c.all[c.oldest]
+		c.oldest = (c.oldest + 1) % len(c.all)
+		*w = readWindow{block: b, at: end, b: w.b[:0]}
 		if cap(w.b) > 2*BlockBytes {
 			w.b = nil
 		}
 	}
 	if at < w.at || at+size > w.at+len(w.b) {
-		from, n := at, leastRead
+		from := at
+		n := minRead
 		w.reads++
 		switch {
 		case at > w.at && at <= w.at+len(w.b)+readGap:

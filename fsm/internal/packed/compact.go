@@ -27,11 +27,11 @@ func (s *Store[T]) compact(number uint32) error {
 }
 
 // isStale reports whether items have left a block, or whether it is in memory only because the disk was full.
-func (k *packer) isStale(b *block) bool {
+func (p *packer) isStale(b *block) bool {
 	if b == nil {
 		return false
 	}
-	return b.live < b.items || (b.extent == nil && k.spills(b.class, k.inMemory[b.class]-2*base.MaxPayload))
+	return b.live < b.items || (b.extent == nil && p.spills(b.class, p.inMemory[b.class]-2*base.MaxPayload))
 }
 
 // StaleBlocks yields the number of each block that is worth compacting, and the percentage of its items that are live.

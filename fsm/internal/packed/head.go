@@ -50,64 +50,64 @@ type HeadReader struct {
 func NewHeadReader(b []byte) HeadReader { return HeadReader{b: b} }
 
 // Uvarint reads an unsigned varint. Unlike binary.Uvarint it is small enough to be inlined.
-func (c *HeadReader) Uvarint() (v uint64) {
-	for shift := uint(0); uint(c.at) < uint(len(c.b)) && shift < 64; shift += 7 {
-		b := c.b[c.at]
-		c.at++
+func (r *HeadReader) Uvarint() (v uint64) {
+	for shift := uint(0); uint(r.at) < uint(len(r.b)) && shift < 64; shift += 7 {
+		b := r.b[r.at]
+		r.at++
 		v |= uint64(b&0x7f) << shift
 		if b < 0x80 {
 			return v
 		}
 	}
-	c.bad = true
+	r.bad = true
 	return 0
 }
 
 // Varint reads a signed varint.
-func (c *HeadReader) Varint() int64 {
-	v := c.Uvarint()
+func (r *HeadReader) Varint() int64 {
+	v := r.Uvarint()
 	return int64(v>>1) ^ -int64(v&1)
 }
 
 // Count reads the length of a list. It fails if fewer bytes remain than the list has elements.
-func (c *HeadReader) Count() int {
-	n := c.Uvarint()
-	if n > uint64(len(c.b)-c.at) {
-		c.bad = true
+func (r *HeadReader) Count() int {
+	n := r.Uvarint()
+	if n > uint64(len(r.b)-r.at) {
+		r.bad = true
 		return 0
 	}
 	return int(n)
 }
 
 // Take reads n bytes, without copying them.
-func (c *HeadReader) Take(n int) []byte {
-	if n > len(c.b)-c.at {
-		c.bad = true
+func (r *HeadReader) Take(n int) []byte {
+	if n > len(r.b)-r.at {
+		r.bad = true
 		return make([]byte, n)
 	}
-	c.at += n
-	return c.b[c.at-n : c.at]
+	r.at += n
+	return r.b[r.at-n : r.at]
 }
 
 // Uint64 reads 8 little-endian bytes.
-func (c *HeadReader) Uint64() uint64 { return binary.LittleEndian.Uint64(c.Take(8)) }
+func (r *HeadReader) Uint64() uint64 { return binary.LittleEndian.Uint64(r.Take(8)) }
 
 // Bytes reads a byte slice, without copying it.
-func (c *HeadReader) Bytes() []byte { return c.Take(c.Count()) }
+func (r *HeadReader) Bytes() []byte { return r.Take(r.Count()) }
 
 // String reads a string. It allocates nothing if the string equals last.
-func (c *HeadReader) String(last string) string {
-	if b := c.Bytes(); string(b) != last {
+func (r *HeadReader) String(last string) string {
+	if b := r.Bytes(); string(b) != last {
 		return string(b)
 	}
 	return last
 }
 
 // Done reports whether the whole input was read without failure.
-func (c *HeadReader) Done() bool { return !c.bad && c.at == len(c.b) }
+func (r *HeadReader) Done() bool { return !r.bad && r.at == len(r.b) }
 
 // Failed reports whether a read has met malformed input.
-func (c *HeadReader) Failed() bool { return c.bad }
+func (r *HeadReader) Failed() bool { return r.bad }
 
 // Rest returns the unread bytes, without consuming them.
-func (c *HeadReader) Rest() []byte { return c.b[c.at:] }
+func (r *HeadReader) Rest() []byte { return r.b[r.at:] }

@@ -2,17 +2,22 @@ package packed
 
 // A million delayed tasks can become due in one second, in an order that is random on disk. So a packed task becomes
 // ready without being rewritten: its location gets a mark, which is applied whenever the task is read. Most are not even
-// read, because their outline tells the indexes all that they need.
+// read, because their outline, a summary in memory, tells the indexes all that they need.
 
-// A head begins before BlockBytes, which leaves these bits of location.at.
+// The offset of a head is below BlockBytes, which leaves these bits of location.at free.
 const (
 	markBit     = 1 << 31              // the item is marked; local snapshots store this bit
 	outlineBits = markBit - BlockBytes // a number from packer.outlines, or 0; local snapshots do not store it
 )
 
-func (r location) offset() uint32  { return r.at % BlockBytes }
-func (r location) outline() uint32 { return r.at & outlineBits / BlockBytes }
-func (r location) marked() bool    { return r.at&markBit != 0 }
+// offset returns where the item's head starts in its block.
+func (loc location) offset() uint32 { return loc.at % BlockBytes }
+
+// outline returns the number of the item's Format.Outline in packer.outlines, or 0 if it has none.
+func (loc location) outline() uint32 { return loc.at & outlineBits / BlockBytes }
+
+// marked reports whether Store.Mark was called for the item.
+func (loc location) marked() bool { return loc.at&markBit != 0 }
 
 // Outline reports whether an existing item is packed, and returns its Format.Outline without reading it. The outline
 // can be nil for any item, because a store remembers only a limited number.
@@ -28,9 +33,9 @@ func (s *Store[T]) Outline(id uint64) (o any, packed bool) {
 // Mark changes a packed item without rewriting it: from now on, every read applies Format.ApplyMark to it.
 func (s *Store[T]) Mark(id uint64) {
 	locations := &s.pageFor(id).locations
-	r := &locations.items[locations.used.rank(uint8(id))]
-	s.packer.outlines.release(r.outline())
-	r.at = r.offset() | markBit
+	loc := &locations.items[locations.used.rank(uint8(id))]
+	s.packer.outlines.release(loc.outline())
+	loc.at = loc.offset() | markBit
 }
 
 // outlineTable numbers the distinct outlines from 1, so that a location needs only a few bits for its outline.
@@ -46,39 +51,39 @@ type outlineEntry struct {
 }
 
 // acquire adds a reference to an outline, and returns its number, or 0 if the table is full.
-func (x *outlineTable) acquire(o any) uint32 {
-	n := x.numbers[o]
+func (t *outlineTable) acquire(o any) uint32 {
+	n := t.numbers[o]
 	if n == 0 {
-		switch last := len(x.unused) - 1; {
+		switch last := len(t.unused) - 1; {
 		case last >= 0:
-			n = x.unused[last]
-			x.unused = x.unused[:last]
-		case len(x.all) == outlineBits/BlockBytes:
+			n = t.unused[last]
+			t.unused = t.unused[:last]
+		case len(t.all) == outlineBits/BlockBytes:
 			return 0
 		default:
-			x.all = append(x.all, outlineEntry{})
-			n = uint32(len(x.all))
+			t.all = append(t.all, outlineEntry{})
+			n = uint32(len(t.all))
 		}
-		if x.numbers == nil {
-			x.numbers = make(map[any]uint32)
+		if t.numbers == nil {
+			t.numbers = make(map[any]uint32)
 		}
-		x.numbers[o] = n
-		x.all[n-1].value = o
+		t.numbers[o] = n
+		t.all[n-1].value = o
 	}
-	x.all[n-1].refCount++
+	t.all[n-1].refCount++
 	return n
 }
 
 // release undoes acquire. It ignores the number 0.
-func (x *outlineTable) release(n uint32) {
+func (t *outlineTable) release(n uint32) {
 	if n == 0 {
 		return
 	}
-	o := &x.all[n-1]
+	o := &t.all[n-1]
 	o.refCount--
 	if o.refCount == 0 {
-		delete(x.numbers, o.value)
+		delete(t.numbers, o.value)
 		o.value = nil
-		x.unused = append(x.unused, n)
+		t.unused = append(t.unused, n)
 	}
 }

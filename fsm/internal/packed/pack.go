@@ -18,39 +18,40 @@ const (
 	packBytes = 1 << 20
 	// finishedGrace is how long finished tasks stay records if they all fit.
 	finishedGrace = 5 * base.Second
-	// sparseBlocks is how many blocks may be half empty before one is compacted. Those that queues are
-	// working through will be empty before it is their turn.
+	// sparseBlocks is how many blocks may be half empty before one is compacted. The delay lets blocks
+	// that queues are draining become empty without compaction.
 	sparseBlocks = 64
-	// compactedAtOnce bounds what compaction adds to the time of one entry.
-	compactedAtOnce = 16
+	// maxCompactions is the most blocks that one PackAndCompact compacts, which bounds the latency of an entry.
+	maxCompactions = 16
 )
 
-// inMemoryShares is how many times Config.Above the blocks of a class may take in memory. What one queue
+// memoryFactors is how many times Config.Above the blocks of a class may take in memory. What one queue
 // retains by default fits, so a busy queue does not write each task to disk only to remove it.
-var inMemoryShares = [Classes]int64{Waiting: 1, Finished: 3}
+var memoryFactors = [Classes]int64{Waiting: 1, Finished: 3}
 
 // packer holds the state for packing and compaction, which read-only copies of a store do not need.
 type packer struct {
-	accesses int // see Store.Accesses
+	accesses int // reads and writes of single items during exclusive use
 
 	config  *Config // nil: all blocks stay in memory
 	divisor int64   // the store gets this fraction of recentBytes and of Config.Above
 
-	now, finished int64 // see Store.SetFinished
+	now      int64 // the time of the last Store.SetFinished
+	finished int64 // the number of Finished items at that time
 
-	queues   [Classes]packQueue
-	inMemory [Classes]int64 // bytes of blocks
-	unused   []uint32       // block numbers that can be reused
-	sparse   []uint32       // blocks that have become half empty, oldest first
+	queues   [Classes]packQueue // the records that wait to be packed
+	inMemory [Classes]int64     // bytes of blocks
+	unused   []uint32           // block numbers that can be reused
+	sparse   []uint32           // blocks that have become half empty, oldest first
 
-	outlines outlineTable // see mark.go
+	outlines outlineTable // the distinct Format.Outline values of packed items
 
-	shares  bool                   // see Store.SharePayloads
+	shares  bool                   // new blocks may refer to payloads that are already on disk
 	origins map[uint64]extentRange // by id: where the payloads of records were on disk
 	scratch []byte
 
 	writer    blockWriter
-	exclusive bool // see Store.SetExclusive
+	exclusive bool // only one goroutine uses the store
 }
 
 // packQueue lists the records of one class that are not packed yet.
@@ -61,15 +62,15 @@ type packQueue struct {
 }
 
 // add appends a record. It reuses the memory of those that have left the front of the queue.
-func (c *packQueue) add(one queuedRecord) {
-	if n := len(c.all); n == cap(c.all) {
-		if len(c.array) <= n*3/2 || len(c.array) > 8*(n+BlockItems) {
-			c.array = make([]queuedRecord, 2*(n+1))
+func (q *packQueue) add(one queuedRecord) {
+	if n := len(q.all); n == cap(q.all) {
+		if len(q.array) <= n*3/2 || len(q.array) > 8*(n+BlockItems) {
+			q.array = make([]queuedRecord, 2*(n+1))
 		}
-		c.all = c.array[:copy(c.array, c.all)]
+		q.all = q.array[:copy(q.array, q.all)]
 	}
-	c.all = append(c.all, one)
-	c.bytes = c.bytes + one.bytes
+	q.all = append(q.all, one)
+	q.bytes += one.bytes
 }
 
 // queuedRecord is an entry of a packQueue, with the record's memory size and the time at which it was set.
@@ -84,32 +85,35 @@ func (s *Store[T]) enqueue(p *page[T], id uint64, item *T) {
 	if p.queued[class].has(uint8(id)) {
 		return
 	}
-	if n, c := int64(s.format.MemorySize(item)), &s.packer.queues[class]; n > 0 {
+	if n := int64(s.format.MemorySize(item)); n > 0 {
 		p.queued[class].set(uint8(id))
-		c.add(queuedRecord{id, n, s.packer.now})
+		s.packer.queues[class].add(queuedRecord{id, n, s.packer.now})
 	}
 }
 
 // PackAndCompact compacts some half-empty blocks, and packs the oldest records if records take too much memory. No item
 // changes its value.
 func (s *Store[T]) PackAndCompact() {
-	k := s.packer
-	for n := 0; n < compactedAtOnce && len(k.sparse) > sparseBlocks; k.sparse = k.sparse[1:] {
-		if b := s.blocks[k.sparse[0]]; b != nil && 2*b.live <= b.items {
-			k.mustRead(s.compact(k.sparse[0]))
+	packer := s.packer
+	for n := 0; n < maxCompactions && len(packer.sparse) > sparseBlocks; {
+		if b := s.blocks[packer.sparse[0]]; b != nil && 2*b.live <= b.items {
+			packer.mustRead(s.compact(packer.sparse[0]))
 			n++
 		}
+		packer.sparse = packer.sparse[1:]
 	}
 	for class := range Classes {
-		switch c, most := &k.queues[class], k.recordLimit(class); {
-		case c.bytes <= most:
+		queue := &packer.queues[class]
+		limit := packer.recordLimit(class)
+		switch {
+		case queue.bytes <= limit:
 		case class != Finished:
-			s.packDownTo(class, max(most-packBytes/k.divisor, 0))
-		case !k.finishedFit():
-			s.packDownTo(class, max(c.bytes-recentBytes, 0))
+			s.packDownTo(class, max(limit-packBytes/packer.divisor, 0))
+		case !packer.finishedFit():
+			s.packDownTo(class, max(queue.bytes-recentBytes, 0))
 		default:
-			for c.bytes > most && c.all[0].at < k.now-finishedGrace {
-				s.packDownTo(class, max(c.bytes-packBytes, 0))
+			for queue.bytes > limit && queue.all[0].at < packer.now-finishedGrace {
+				s.packDownTo(class, max(queue.bytes-packBytes, 0))
 			}
 		}
 	}
@@ -125,34 +129,36 @@ func (s *Store[T]) SetFinished(now, count int64) {
 	s.packer.finished = count
 }
 
-// finishedFit reports whether all finished tasks would fit into two thirds of their memory as records.
-func (k *packer) finishedFit() bool {
-	c, room := &k.queues[Finished], int64(base.DefaultRetainBytes)
-	if k.config != nil {
-		room = 2 * k.config.Above
+// finishedFit reports whether all finished tasks would fit into two thirds of their memory limit as records.
+func (p *packer) finishedFit() bool {
+	queue := &p.queues[Finished]
+	room := int64(base.DefaultRetainBytes)
+	if p.config != nil {
+		room = 2 * p.config.Above
 	}
-	return k.finished > 0 && k.finished*(c.bytes/int64(len(c.all))) <= room
+	return p.finished > 0 && p.finished*(queue.bytes/int64(len(queue.all))) <= room
 }
 
 // recordLimit returns how much memory the records of a class may take.
-func (k *packer) recordLimit(class Class) int64 {
+func (p *packer) recordLimit(class Class) int64 {
 	switch {
-	case k.config != nil && k.config.Eager:
+	case p.config != nil && p.config.Eager:
 		return 0
 	case class == Finished:
 		return BlockBytes
-	case k.config == nil:
-		return recentBytes / k.divisor
+	case p.config == nil:
+		return recentBytes / p.divisor
 	}
-	return min(max(k.config.Above/2, packBytes), recentBytes) / k.divisor
+	return min(max(p.config.Above/2, packBytes), recentBytes) / p.divisor
 }
 
 // packDownTo packs the oldest records of a class until the remaining ones take at most this many bytes.
 func (s *Store[T]) packDownTo(class Class, bytes int64) {
-	c, w := &s.packer.queues[class], &s.packer.writer
-	for ; c.bytes > bytes; c.all = c.all[1:] {
-		id := c.all[0].id
-		c.bytes -= c.all[0].bytes
+	queue := &s.packer.queues[class]
+	w := &s.packer.writer
+	for ; queue.bytes > bytes; queue.all = queue.all[1:] {
+		id := queue.all[0].id
+		queue.bytes -= queue.all[0].bytes
 		i, ok := s.findPage(id >> idBits)
 		if !ok || !s.pages[i].queued[class].has(uint8(id)) {
 			continue
@@ -178,14 +184,14 @@ func (s *Store[T]) packDownTo(class Class, bytes int64) {
 // never moves between memory and disk. When memory is short the newest blocks therefore go to disk, and their items are
 // needed last.
 func (s *Store[T]) finishBlock(class Class) {
-	k := s.packer
-	w := &k.writer
+	packer := s.packer
+	w := &packer.writer
 	if len(w.items) == 0 {
 		return
 	}
-	b := k.toDiskSharing()
-	if b == nil && k.spills(class, k.inMemory[class]) {
-		b = w.toDisk(k.config.Keep)
+	b := packer.toDiskSharing()
+	if b == nil && packer.spills(class, packer.inMemory[class]) {
+		b = w.toDisk(packer.config.Keep)
 	}
 	if b == nil {
 		b = w.toMemory()
@@ -201,25 +207,26 @@ func (s *Store[T]) finishBlock(class Class) {
 }
 
 // spills reports whether blocks of a class go to disk once they take so many bytes in memory.
-func (k *packer) spills(class Class, bytes int64) bool {
-	return k.config != nil && k.config.Keep != nil && bytes >= k.config.Above/k.divisor*inMemoryShares[class]
+func (p *packer) spills(class Class, bytes int64) bool {
+	return p.config != nil && p.config.Keep != nil && bytes >= p.config.Above/p.divisor*memoryFactors[class]
 }
 
 // addBlock registers a new block and returns its number. The caller must add locations that point into it.
 func (s *Store[T]) addBlock(b *block) uint32 {
-	k := s.packer
-	k.inMemory[b.class] += b.memory()
-	last := len(k.unused) - 1
+	packer := s.packer
+	packer.inMemory[b.class] += b.memory()
+	last := len(packer.unused) - 1
 	if last < 0 {
 		s.blocks = append(s.blocks, b)
 		return uint32(len(s.blocks) - 1)
 	}
-	number := k.unused[last]
-	k.unused = k.unused[:last]
+	number := packer.unused[last]
+	packer.unused = packer.unused[:last]
 	s.blocks[number] = b
 	return number
 }
 
+// addLocation records where an item is packed, with its outline, and counts it as live in its block.
 func (s *Store[T]) addLocation(p *page[T], id uint64, at location, item *T) {
 	if o := s.format.Outline(item); o != nil {
 		at.at |= s.packer.outlines.acquire(o) * BlockBytes
@@ -235,29 +242,30 @@ func (s *Store[T]) dropLocation(p *page[T], id uint64) bool {
 	if !ok {
 		return false
 	}
-	k, b := s.packer, s.blocks[at.block]
-	k.outlines.release(at.outline())
+	packer := s.packer
+	b := s.blocks[at.block]
+	packer.outlines.release(at.outline())
 	b.live--
 	switch b.live {
 	case 0:
-		k.inMemory[b.class] -= b.memory()
-		k.unused = append(k.unused, at.block)
+		packer.inMemory[b.class] -= b.memory()
+		packer.unused = append(packer.unused, at.block)
 		s.blocks[at.block] = nil
 		s.sharedReader.forget(b)
 	case b.items / 2:
-		k.sparse = append(k.sparse, at.block)
+		packer.sparse = append(packer.sparse, at.block)
 	}
 	return true
 }
 
-// mustRead reports an error to Config.Lost and then panics. A copy of a store, whose k is nil, only panics.
-func (k *packer) mustRead(err error) {
+// mustRead reports an error to Config.Lost and then panics. A copy of a store, whose packer is nil, only panics.
+func (p *packer) mustRead(err error) {
 	if err == nil {
 		return
 	}
 	lost := &SpillError{err}
-	if k != nil && k.config != nil && k.config.Lost != nil {
-		k.config.Lost(lost)
+	if p != nil && p.config != nil && p.config.Lost != nil {
+		p.config.Lost(lost)
 	}
 	panic(lost)
 }

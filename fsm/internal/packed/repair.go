@@ -89,14 +89,15 @@ func (s *Store[T]) ExportItem(out []byte, id uint64, item *T) []byte {
 
 // ScanExported calls f with each intact item that ExportItem has written.
 func (s *Store[T]) ScanExported(items []byte, f func(id uint64, item *T)) {
-	for c := (HeadReader{b: items}); !c.Done(); {
-		id := c.Uvarint()
-		headBytes := c.Uvarint()
-		size := c.Count()
-		if c.bad || headBytes > uint64(size) {
+	for r := (HeadReader{b: items}); !r.Done(); {
+		id := r.Uvarint()
+		headBytes := r.Uvarint()
+		size := r.Count()
+		if r.bad || headBytes > uint64(size) {
 			return
 		}
-		alone := Store[T]{format: s.format, blocks: []*block{{extent: bytes.NewReader(c.Take(size)), headBytes: uint32(headBytes), size: uint32(size), items: 1}}}
+		b := &block{extent: bytes.NewReader(r.Take(size)), headBytes: uint32(headBytes), size: uint32(size), items: 1}
+		alone := Store[T]{format: s.format, blocks: []*block{b}}
 		if item, err := alone.unpack(s.newReader(), id, location{}, WithPayload); err == nil {
 			f(id, item)
 		}

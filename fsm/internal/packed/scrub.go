@@ -43,21 +43,21 @@ func CheckBlock(extent io.ReaderAt, headBytes, size uint32, buf *[]byte) error {
 		if len(heads) < headPrefix || uint64(binary.LittleEndian.Uint32(heads)) > uint64(len(heads)-headPrefix) {
 			return errMalformed
 		}
-		c := HeadReader{b: heads[headPrefix:][:binary.LittleEndian.Uint32(heads)]}
-		if err := VerifyChecksum(c.b, binary.LittleEndian.Uint32(heads[4:])); err != nil {
+		fields := HeadReader{b: heads[headPrefix:][:binary.LittleEndian.Uint32(heads)]}
+		if err := VerifyChecksum(fields.b, binary.LittleEndian.Uint32(heads[4:])); err != nil {
 			return err
 		}
-		c.Uvarint() // the ID
-		from := c.Uvarint()
-		n := c.Uvarint()
-		sum := binary.LittleEndian.Uint32(c.Take(4))
-		if all := uint64(len(payloads)); c.bad || from > all || n > all-from {
+		fields.Uvarint() // the ID
+		from := fields.Uvarint()
+		n := fields.Uvarint()
+		sum := binary.LittleEndian.Uint32(fields.Take(4))
+		if all := uint64(len(payloads)); fields.bad || from > all || n > all-from {
 			return errMalformed
 		}
 		if err := VerifyChecksum(payloads[from:][:n], sum); err != nil {
 			return err
 		}
-		heads = heads[headPrefix+len(c.b):]
+		heads = heads[headPrefix+len(fields.b):]
 	}
 	return nil
 }

@@ -147,7 +147,8 @@ func (l *Loader[T]) readItems(out []loadedItem[T], firstBuffer, n int) []loadedI
 }
 
 func (l *Loader[T]) addItems(items []loadedItem[T], lastID *uint64, visit func(*T) error) error {
-	s, stream := l.store, l.options.Stream
+	s := l.store
+	stream := l.options.Stream
 	for _, it := range items {
 		if it.id <= *lastID {
 			return base.ErrInconsistent

@@ -39,7 +39,7 @@ const runBytes = 512 << 10
 // SnapshotSink receives the parts of a store in a local snapshot. Each function reports whether to continue.
 type SnapshotSink[T any] struct {
 	Block func(*fsmpb.BlockRecord) bool
-	// Locations gets a run of packed items. Each is three varints: the step from the previous ID, the position of its
+	// Locations gets a run of packed items. Each is three varints: the delta from the previous ID, the position of its
 	// block in the snapshot, and its offset.
 	Locations func([]byte) bool
 	Record    func(*T) bool

@@ -59,7 +59,7 @@ func (s *sparseArray[T]) take(i uint8) (item T, ok bool) {
 	at := s.used.rank(i)
 	s.used.clear(i)
 	item = s.items[at]
-	if at == 0 { // the oldest go first, as a rule
+	if at == 0 { // the oldest items are usually removed first
 		clear(s.items[:1])
 		s.items = s.items[1:]
 	} else {

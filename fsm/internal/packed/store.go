@@ -122,7 +122,7 @@ func (s *Store[T]) Delete(id uint64) {
 	s.count--
 	switch {
 	case len(p.records.items)+len(p.locations.items) > 0:
-	case i < len(s.pages)/2: // the oldest go first, as a rule
+	case i < len(s.pages)/2: // the oldest pages are usually removed first
 		copy(s.pages[1:], s.pages[:i])
 		s.pages[0] = numberedPage[T]{}
 		s.pages = s.pages[1:]
@@ -141,7 +141,7 @@ type Stats struct {
 	SharedPayloads int   // records whose payloads are known to be on disk already; 0 for a Copy
 }
 
-// Stats takes time in proportion to the number of blocks and pages.
+// Stats counts the packed items and blocks. It takes time in proportion to the number of blocks and pages.
 func (s *Store[T]) Stats() (stats Stats) {
 	for _, p := range s.pages {
 		stats.Items += len(p.locations.items)

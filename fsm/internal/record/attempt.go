@@ -14,7 +14,7 @@ type Attempt struct {
 	Worker     string
 	Boot       string // identifies the worker's process
 	StartedAt  int64
-	Deadline   int64 // end of the attempt's timeout; when Stopping: end of the grace
+	Deadline   int64 // end of the attempt's timeout; when Stopping: end of the grace period
 	Solo       bool  // it runs alone in its session, because workers have crashed with the task
 	Redeemable bool
 	SelfFence  bool // its worker stops it when it cannot reach any master

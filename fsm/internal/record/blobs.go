@@ -38,7 +38,7 @@ func (t *Task) InputBlob() string {
 	return t.Blobs().GetPayload()
 }
 
-// NewBlobs returns nil if there are no references.
+// NewBlobs returns a record with these references, or nil if all are empty.
 func NewBlobs(payload, result string, attachments []string) *fsmpb.BlobsRecord {
 	if len(payload)+len(result)+len(attachments) == 0 {
 		return nil
@@ -71,4 +71,4 @@ func InputBlobBytes(b *fsmpb.BlobsRecord) (n int64) {
 }
 
 // NeedsBlobs reports whether a worker must be able to download blobs to run t.
-func (t *Task) NeedsBlobs() bool { return InputBlobBytes(t.Blobs()) > 0 || t.Steps().namesBlobs }
+func (t *Task) NeedsBlobs() bool { return InputBlobBytes(t.Blobs()) > 0 || t.Steps().refersToBlobs }

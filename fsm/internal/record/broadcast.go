@@ -7,7 +7,7 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 type Broadcast struct {
 	Selector []Label // a session must have all of them; none: every session matches
 	Require  uint32  // acknowledgements that make it SUCCEEDED; 0: from all targets
-	Patience int64   // from its opening to the deadline
+	Patience int64   // the timeout, from its opening to the deadline
 	Late     bool    // workers that join before the deadline become targets, too
 
 	Until      int64         // the deadline; 0: not opened yet
@@ -16,7 +16,7 @@ type Broadcast struct {
 	Failed     uint32        // of these, DEAD or CANCELLED
 	Audience   []string      // workers that are to get a target and have none yet
 	Action     TargetsAction // a change that is being applied to all targets
-	ActionDone uint32        // how many targets have had it
+	ActionDone uint32        // how many targets Action was applied to
 }
 
 // TargetsAction is a change of all targets of a broadcast. With many targets it takes several
@@ -64,7 +64,7 @@ func broadcastFromProto(r *fsmpb.BroadcastRecord) *Broadcast {
 	}
 	b := BroadcastFromSpec(r.Spec)
 	if b == nil {
-		b = new(Broadcast) // no table writes this: the checks refuse it later
+		b = new(Broadcast) // only in a corrupt snapshot, which the loader rejects later
 	}
 	b.Until = r.Until
 	b.Targets = r.Targets
@@ -105,7 +105,7 @@ func (t *Task) EditBroadcast() *Broadcast {
 // Target is the part of a task that makes it a broadcast's task for one worker. Only a session of
 // that worker gets it, in a slot reserved for targets. While the worker has no session, its target
 // waits: if the same process attaches again it keeps its attempt, a new process is assigned the
-// target anew.
+// target again.
 type Target struct {
 	Broadcast uint64 // the id of the broadcast
 	Worker    string
@@ -122,14 +122,14 @@ func (t *Task) Target() *Target {
 
 // EditTarget replaces the Target of the draft t with a copy, which the caller may change.
 func (t *Task) EditTarget() *Target {
-	a := *t.Extras.Target
-	t.EditExtras().Target = &a
-	return &a
+	target := *t.Extras.Target
+	t.EditExtras().Target = &target
+	return &target
 }
 
-// toProto returns x as a snapshot stores it.
-func (x *Target) toProto() *fsmpb.TargetRecord {
-	return &fsmpb.TargetRecord{Broadcast: x.Broadcast, Worker: x.Worker, Until: x.Until}
+// toProto returns t as a snapshot stores it.
+func (t *Target) toProto() *fsmpb.TargetRecord {
+	return &fsmpb.TargetRecord{Broadcast: t.Broadcast, Worker: t.Worker, Until: t.Until}
 }
 
 // targetFromProto is the inverse of toProto. It returns nil for nil.

@@ -24,10 +24,10 @@ type TaskExtras struct {
 type RareExtras struct {
 	Broadcast *Broadcast // set for a broadcast: every matching worker runs it
 	Target    *Target    // set for a target: a broadcast's task for one worker
-	Steps     *Steps     // nil: it has recorded none, and is not parked
+	Steps     *Steps     // nil: it has recorded none, and is not suspended
 
 	Require    []Label  // a session must have all of them; sorted, without duplicates
-	Needs      []Amount // what it takes of its session's amounts; sorted, without duplicates and zeros
+	Needs      []Amount // its resource requests; sorted, without duplicates and zeros
 	UniqueKey  string   // no other task with this key is accepted while this one holds it
 	UntilStart bool     // it holds the key until it has started, not until it has ended
 
@@ -38,12 +38,12 @@ type RareExtras struct {
 
 	Batch uint64 // the batch that it was submitted in; 0: none
 
-	After    []Parent // by id
+	After    []Parent // its dependencies, sorted by ID
 	AfterRun bool     // it also runs if a parent did not succeed
-	Waiting  bool     // see Task.IsBlocked
+	Waiting  bool     // it is blocked by other tasks; see Task.IsBlocked
 
-	OnSuccess []*fsmpb.TaskSpec // submitted once it has succeeded, then nil
-	OnDead    []*fsmpb.TaskSpec // the same once it is dead
+	OnSuccess []*fsmpb.TaskSpec // callbacks that are submitted when it succeeds, then nil
+	OnDead    []*fsmpb.TaskSpec // callbacks that are submitted when it is Dead, then nil
 
 	Superseded []Superseded // oldest first, at most KeepSuperseded
 
@@ -51,12 +51,12 @@ type RareExtras struct {
 	FollowsBatch uint64 // the batch that it is a follow-up of; 0: none
 
 	// From level 4 on.
-	TimeLimit     int64  // how long a generation may take; 0: any time
-	TimeLimitAt   int64  // when that passes
-	BatchFirst    uint64 // the tasks of FollowsBatch
-	BatchTotal    uint32
+	TimeLimit     int64  // how long a generation may take; 0: no limit
+	TimeLimitAt   int64  // the deadline that results from TimeLimit
+	BatchFirst    uint64 // the ID of the first task of FollowsBatch
+	BatchTotal    uint32 // the number of tasks in FollowsBatch
 	FollowUpBytes int32  // of the payloads of OnSuccess and OnDead when it was submitted
-	Called        bool   // Follows is its caller
+	Called        bool   // it is a child task, and Follows is its caller
 	ReadsInputs   bool   // retention keeps its inputs for it
 	Nested        bool   // it runs in the turn of a caller with the same queue and concurrency key
 	ReplacedBy    uint64 // the newer task of its unique key; 0: there is none
@@ -64,7 +64,7 @@ type RareExtras struct {
 
 	// From level 5 on.
 	Revision     uint32                // how often a retry has changed its payload
-	Depth        uint32                // how many callers it has, one above the other
+	Depth        uint32                // its nesting depth as a child task
 	FanOut       *FanOut               // nil: it is in no group of calls with a limit
 	Deferral     *fsmpb.DeferralRecord // why its child tasks, or its own retry, wait for room; see fsm/task_deferral.go
 	CancelSignal string                // it gets this signal when its caller abandons it, instead of being cancelled
@@ -101,8 +101,7 @@ type Parent struct {
 	Generation uint32
 }
 
-// Trace is the trace that a task belongs to. The table stores it and never interprets it: only
-// submitters and tracing systems do.
+// Trace is the W3C trace context of a task. The state machine stores it, and never interprets it.
 type Trace struct {
 	Parent []byte
 	State  string
@@ -116,7 +115,7 @@ func newTrace(parent []byte, state string) *Trace {
 	return &Trace{parent, state}
 }
 
-// FanOut is the group of calls that a child task belongs to, with the number that may run at once.
+// FanOut is the group of calls that a child task belongs to, with the number that may run concurrently.
 type FanOut struct {
 	Group string
 	Limit uint32

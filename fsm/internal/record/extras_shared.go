@@ -9,28 +9,28 @@ const maxSharedExtras = 1 << 14
 
 // ForKey returns the extras for a task that has only this concurrency key, and whether they are cached. The empty key
 // has nil extras.
-func (all SharedExtras) ForKey(key string) (x *TaskExtras, ok bool) {
+func (s SharedExtras) ForKey(key string) (x *TaskExtras, ok bool) {
 	if key == "" {
 		return nil, true
 	}
-	x, ok = all[key]
+	x, ok = s[key]
 	return x, ok
 }
 
 // Add caches the extras of a new task, if they consist of only a concurrency key.
-func (all *SharedExtras) Add(x *TaskExtras) {
+func (s *SharedExtras) Add(x *TaskExtras) {
 	if x == nil || x.shared != 0 || !x.isOnlyKey() {
 		return
 	}
-	if len(*all) >= maxSharedExtras {
-		clear(*all)
+	if len(*s) >= maxSharedExtras {
+		clear(*s)
 	}
-	if *all == nil {
-		*all = make(SharedExtras)
+	if *s == nil {
+		*s = make(SharedExtras)
 	}
-	x.shared = uint16(len(*all) + 1)
+	x.shared = uint16(len(*s) + 1)
 	x.sharedHash = x.hashSubmitted()
-	(*all)[x.ConcurrencyKey] = x
+	(*s)[x.ConcurrencyKey] = x
 }
 
 // isOnlyKey reports whether x has a concurrency key and nothing else.

@@ -7,18 +7,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// CheapReplay is the number of steps below which keeping a handler does not pay.
+// CheapReplay is the number of steps below which a replay is cheaper than keeping the handler in memory.
 const CheapReplay = 20
 
-// The keep time grows with the history, so that a replay after a lapse takes a small part of the wait before it.
-const keepBase, keepPerStep = base.Second, 5 * base.Millisecond
+// keepBase and keepPerStep give the time for which a suspended handler stays in memory. It grows with the history, so
+// that a replay is short compared with the wait before it.
+const (
+	keepBase    = base.Second
+	keepPerStep = 5 * base.Millisecond
+)
 
 // HandlerState describes the latest handler of a task that stayed in its worker's memory during a suspension, or may
 // have had unfinished work. fsm/task_kept.go has the rules.
 type HandlerState struct {
 	Fence, Session uint64 // of the attempt that was suspended
 	Asked          uint64 // the latest attempt whose handler has asked to be resumed
-	Reserved       bool   // the task is parked until that session has a free slot, or until WakeAt
+	Reserved       bool   // the task is suspended until that session has a free slot, or until WakeAt
 	Lapses         uint32 // how many handlers in a row were kept in vain
 	AdvisedFrom    uint32 // the number of the first attempt that should keep its handler again
 	HandlerReports
@@ -49,25 +53,26 @@ func (r *HandlerReports) Apply(fence uint64, c *fsmpb.HandlerReport) {
 	}
 }
 
-func (k HandlerState) addToHash(h base.Hash) base.Hash {
-	if k == (HandlerState{}) {
+func (s HandlerState) addToHash(h base.Hash) base.Hash {
+	if s == (HandlerState{}) {
 		return h
 	}
-	h = h.Pair(k.Fence, k.Session).Pair(k.Asked, base.Bit(k.Reserved)).Pair(uint64(k.Lapses), uint64(k.AdvisedFrom))
-	if k.HandlerReports == (HandlerReports{}) {
+	h = h.Pair(s.Fence, s.Session).Pair(s.Asked, base.Bit(s.Reserved)).Pair(uint64(s.Lapses), uint64(s.AdvisedFrom))
+	if s.HandlerReports == (HandlerReports{}) {
 		return h
 	}
-	return h.Pair(k.Dropped, k.Settled).Pair(k.CutOff, uint64(k.ReplayAt)).Pair(base.Bit(k.Reported), base.Bit(k.TimedOut)).Word(uint64(k.ReplayLimit))
+	return h.Pair(s.Dropped, s.Settled).Pair(s.CutOff, uint64(s.ReplayAt)).
+		Pair(base.Bit(s.Reported), base.Bit(s.TimedOut)).Word(uint64(s.ReplayLimit))
 }
 
-func (k HandlerState) toProto() *fsmpb.KeptRecord {
-	if k == (HandlerState{}) {
+func (s HandlerState) toProto() *fsmpb.KeptRecord {
+	if s == (HandlerState{}) {
 		return nil
 	}
 	return &fsmpb.KeptRecord{
-		Fence: k.Fence, Session: k.Session, Asked: k.Asked, Reserved: k.Reserved, Lapses: k.Lapses, AdvisedFrom: k.AdvisedFrom,
-		Reported: k.Reported, Dropped: k.Dropped, Settled: k.Settled, CutOff: k.CutOff, ReplayAt: k.ReplayAt, TimedOut: k.TimedOut,
-		ReplayLimit: k.ReplayLimit,
+		Fence: s.Fence, Session: s.Session, Asked: s.Asked, Reserved: s.Reserved, Lapses: s.Lapses, AdvisedFrom: s.AdvisedFrom,
+		Reported: s.Reported, Dropped: s.Dropped, Settled: s.Settled, CutOff: s.CutOff, ReplayAt: s.ReplayAt, TimedOut: s.TimedOut,
+		ReplayLimit: s.ReplayLimit,
 	}
 }
 
@@ -101,7 +106,7 @@ func (t *Task) KeptAttempt() *EndedAttempt {
 	return nil
 }
 
-// Resumes returns the fence of the attempt whose handler the present attempt continues; 0: it replays.
+// Resumes returns the fence of the attempt whose handler the current attempt continues; 0: it replays.
 func (t *Task) Resumes() uint64 {
 	if e := t.KeptAttempt(); e != nil && e.Worker == t.Worker && e.Boot == t.Boot {
 		return e.Fence
@@ -109,14 +114,15 @@ func (t *Task) Resumes() uint64 {
 	return 0
 }
 
-// IsSecondRun reports whether the present attempt replays a handler that is known to have had more to do.
+// IsSecondRun reports whether the current attempt replays a handler that is known to have had more to do.
 func (t *Task) IsSecondRun() bool {
-	k := &t.Steps().Handler
-	return k.Reported && t.Resumes() == 0 && (k.Asked == k.Fence || (k.TimedOut && k.CutOff == k.Fence))
+	handler := &t.Steps().Handler
+	return handler.Reported && t.Resumes() == 0 &&
+		(handler.Asked == handler.Fence || (handler.TimedOut && handler.CutOff == handler.Fence))
 }
 
-// KeepAdvice returns for how long the present attempt should keep its handler when it is suspended, and whether it may.
-// A kept handler would go on using the resources that its task needs.
+// KeepAdvice returns for how long the current attempt should keep its handler when it is suspended, and whether it may.
+// A kept handler would continue to use the resources that its task requests.
 func (t *Task) KeepAdvice() (keep int64, allowed bool) {
 	switch s := t.Steps(); {
 	case len(t.Needs()) > 0 || t.KeepLapsed():
@@ -129,7 +135,7 @@ func (t *Task) KeepAdvice() (keep int64, allowed bool) {
 }
 
 // KeepLapsed reports whether a worker of level 5 has kept t's handler in vain: the current attempt replays it, or
-// continues it without any news.
+// continues it although no step has arrived.
 func (t *Task) KeepLapsed() bool {
 	s := t.Steps()
 	return !s.Handler.Reported && t.KeptAttempt() != nil && (t.Resumes() == 0 || s.Handler.Asked < s.Handler.Fence) &&

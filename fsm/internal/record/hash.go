@@ -13,8 +13,7 @@ func (t *Task) Hash() base.Hash { return t.submittedHash + t.HashChanging() }
 // a draft whose payload, options or keys have changed.
 func (t *Task) RehashSubmitted() { t.submittedHash = t.hashSubmitted() }
 
-// hashSubmitted covers the fields that never change after the submit, so that they are hashed only
-// once.
+// hashSubmitted covers the fields that no transition changes, so that they are rarely hashed again.
 func (t *Task) hashSubmitted() base.Hash {
 	o := t.Options
 	h := base.Hash(0).Word(t.ID).Word(uint64(t.SubmittedAt)).Bytes(t.Payload).
@@ -31,7 +30,7 @@ func (t *Task) hashSubmitted() base.Hash {
 	return h + t.Extras.hashSubmitted() - noExtrasHash
 }
 
-// hashSubmitted covers the fields that never change after the submit.
+// hashSubmitted covers the fields that no transition changes.
 func (x *TaskExtras) hashSubmitted() base.Hash {
 	h := base.Hash(0).Word(x.Batch).Word(x.Follows).Word(x.FollowsBatch).Word(uint64(x.FireTime)).
 		Word(base.Bit(x.UntilStart) | base.Bit(x.AfterRun)<<1).
@@ -40,7 +39,8 @@ func (x *TaskExtras) hashSubmitted() base.Hash {
 		h = h.Text(l.Key).Text(l.Value)
 	}
 	if x.Called || x.ReadsInputs || x.FollowUpBytes != 0 || x.TimeLimit != 0 {
-		h = h.Word(base.Bit(x.Called) | base.Bit(x.ReadsInputs)<<1 | uint64(x.FollowUpBytes)<<2 | base.Bit(x.Nested)<<63).Word(uint64(x.TimeLimit)).Word(x.BatchFirst).Word(uint64(x.BatchTotal))
+		h = h.Word(base.Bit(x.Called) | base.Bit(x.ReadsInputs)<<1 | uint64(x.FollowUpBytes)<<2 | base.Bit(x.Nested)<<63).
+			Word(uint64(x.TimeLimit)).Word(x.BatchFirst).Word(uint64(x.BatchTotal))
 	}
 	return h
 }

@@ -108,7 +108,8 @@ func (o *Options) appendPacked(b []byte) []byte {
 
 // unpackOptions is the inverse of appendPacked. It returns nil if b is malformed.
 func unpackOptions(b []byte) *Options {
-	o, f := new(Options), protofast.Read(b)
+	o := new(Options)
+	f := protofast.Read(b)
 	for f.Next() {
 		switch f.Num {
 		case 1:

@@ -6,7 +6,7 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 // error. It is defined here because tasks store the outcomes of rejected reports.
 type Outcome uint8
 
-// The outcomes. Their numbers stand in snapshots and in remembered calls:
+// The outcomes. Their numbers are stored in snapshots and in remembered calls:
 // append, never reuse.
 const (
 	OutcomeNone     Outcome = iota
@@ -28,7 +28,7 @@ const (
 	CallsFull         // more than MaxCallsPerClient calls without an answer
 	NoSession         // that session does not exist (any more)
 	WorkerIDInUse     // another process of this worker has a live session
-	BootReplaced      // a newer process of this worker took over; for ever
+	BootReplaced      // a newer process of this worker took over, permanently
 	NotTerminal       // retry: the task is not DEAD or CANCELLED; delete: it has not ended
 	NoQueue           // no such queue
 	LevelRefused      // finalize: not every voter supports it, or it would go down
@@ -39,18 +39,18 @@ const (
 	BatchFull       // stage: more than MaxStagedTasks
 	BatchesFull     // open, submit: MaxBatches, none of them finished
 	StagingFull     // stage: open batches hold MaxStagedBytes
-	RetriesFull     // retry dead: MaxDeadRetries are under way
+	RetriesFull     // retry dead: MaxDeadRetries are in progress
 	NoSchedule      // no such schedule
 	ScheduleExists  // set schedule: another one has that name
 	SchedulesFull   // set schedule: MaxSchedules reached
 	ScheduleBusy    // fire, trigger: an earlier task has not ended, and the overlap policy is skip
-	FireStale       // fire: another time, version or state than the table's
+	FireStale       // fire: another time, version or state than the schedule's
 	FireRefused     // fire: too early, or not what the misfire policy says
 	QueueFull       // submit, retry, fire: the queue's limit of length is reached; commit: IDs is the index of the task
 	UniqueKeyTaken  // batch, retry, fire, replace in another queue: an unfinished task has this unique key; commit: IDs are the index and that task, if it is not of the batch
 	TaskAwaited     // delete: tasks still wait for it
 	BatchUnfinished // delete: its batch has tasks that have not ended
-	SweepsFull      // sweep: MaxSweeps are under way
+	SweepsFull      // sweep: MaxSweeps are in progress
 	NoSweep         // no such sweep, or its record is dropped
 	NoWorker        // no such worker
 	WorkerBusy      // remove worker: it holds tasks
@@ -58,7 +58,7 @@ const (
 	QueueInUse      // delete queue: IDs are its unfinished tasks, the schedules that submit to it and its records
 	ParentFailed    // retry: the task would wait for a parent that has not succeeded; IDs has that parent
 
-	TokenChanged // the caller's token is gone, or another than when its rights were looked up: nothing was done
+	TokenChanged // the caller's token was revoked or changed after its permissions were checked: nothing was done
 	KeyTaken     // submit: this request id or unique key belongs to a task that the caller may not see, or not replace
 	OtherToken   // the worker belongs to the holder of another token
 	NoToken      // no such token
@@ -66,22 +66,22 @@ const (
 	TokensFull   // set token: MaxTokens reached
 
 	StepsFull // checkpoint, signal: the task has MaxSteps, or MaxStepBytes
-	NoHandler // signal: a broadcast has none, only its targets have
+	NoHandler // signal: a broadcast has no handler, only its targets do
 
 	NotWaiting // kill: a worker has the task, or a broadcast its targets
 
-	Replaced // submit: the waiting task of this unique key has become this one
+	Replaced // submit: the waiting task of this unique key was replaced with this one
 
-	TooLate // submit: its time is over, and nothing was done
+	TooLate // submit: its deadline has passed, and nothing was done
 
-	AgeingShared // set queue: a queue with ageing cannot share
-	WeightsFull  // set queue: more than MaxWeights keys would have one
+	AgeingShared // set queue: ageing cannot be combined with fair scheduling
+	WeightsFull  // set queue: more than MaxWeights keys would have a weight
 
 	CallReused // the call number belongs to another call: nothing was done
 
 	NotPermitted // signal: the caller's token may not signal this task; login: no rule matches
 	NoStep       // retry: the task has no step of that name
-	Abandoned    // retry: the task was called by one that has gone on without it
+	Abandoned    // retry: the task is a child whose caller has continued without it
 
 	Outdated      // retry: a newer task of its unique key has replaced it
 	NotChangeable // update, retry with changes: the task is not waiting, or is of a sort that cannot take the change

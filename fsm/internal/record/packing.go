@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// What a packed task has beside the fields that all have.
+// These flags say which optional parts a packed task has.
 const (
 	hasResult = 1 << iota
 	hasOrdinaryExtras
@@ -22,9 +22,9 @@ const (
 // The fields of ordinary tasks are written one after the other. All others are written as in a snapshot, so a new rare
 // field needs no change here.
 type Packer struct {
-	last  *Options
-	bytes []byte
-	all   map[*Options][]byte
+	last  *Options            // the options that were encoded last
+	bytes []byte              // the encoding of last
+	all   map[*Options][]byte // cached encodings
 }
 
 // AppendHead appends the head of t.
@@ -115,9 +115,9 @@ type Buffer struct {
 
 // Unpack decodes a task into a buffer, or into new memory if into is nil. It returns nil if the head is malformed. The
 // task refers to payload, but not to head.
-func (r *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
-	c := packed.NewHeadReader(head)
-	has := c.Uvarint()
+func (u *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
+	r := packed.NewHeadReader(head)
+	has := r.Uvarint()
 	var own *endedTask
 	if into != nil {
 		own = &into.endedTask
@@ -126,54 +126,59 @@ func (r *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
 	}
 	t := &own.Task
 	*t = Task{ID: id, State: State(has >> 3), Payload: payload, Attempt: &NoAttempt, ResultFields: &NoResultFields}
-	t.Options = r.optionsOf(c.Bytes())
-	t.submittedHash = base.Hash(c.Uint64())
-	t.SubmittedAt = int64(c.Uint64())
-	t.EligibleAt = t.SubmittedAt + c.Varint()
-	t.ExpiresAt = c.Varint()
-	t.FinishedAt = c.Varint()
-	t.Generation = uint32(c.Uvarint())
-	t.Attempts = uint32(c.Uvarint())
-	t.Failures = uint32(c.Uvarint())
-	t.Crashes = uint32(c.Uvarint())
-	t.SoloCrashes = uint32(c.Uvarint())
-	t.RequestID = c.String("")
-	if n := c.Count(); n == 1 {
+	t.Options = u.optionsOf(r.Bytes())
+	t.submittedHash = base.Hash(r.Uint64())
+	t.SubmittedAt = int64(r.Uint64())
+	t.EligibleAt = t.SubmittedAt + r.Varint()
+	t.ExpiresAt = r.Varint()
+	t.FinishedAt = r.Varint()
+	t.Generation = uint32(r.Uvarint())
+	t.Attempts = uint32(r.Uvarint())
+	t.Failures = uint32(r.Uvarint())
+	t.Crashes = uint32(r.Uvarint())
+	t.SoloCrashes = uint32(r.Uvarint())
+	t.RequestID = r.String("")
+	if n := r.Count(); n == 1 {
 		t.Ended = own.ended[:]
 	} else if n > 1 {
 		t.Ended = make([]EndedAttempt, n)
 	}
 	for i := range t.Ended {
 		e := &t.Ended[i]
-		e.Fence = c.Uvarint()
-		e.Worker = c.String(r.worker)
-		e.Boot = c.String(r.boot)
-		e.Cause = Cause(c.Uvarint())
-		e.Verb = Verb(c.Uvarint())
-		e.Digest = c.Uint64()
-		e.StartedAt = t.SubmittedAt + c.Varint()
-		e.At = e.StartedAt + c.Varint()
-		e.Error = c.String("")
-		r.worker = e.Worker
-		r.boot = e.Boot
+		e.Fence = r.Uvarint()
+		e.Worker = r.String(u.worker)
+		e.Boot = r.String(u.boot)
+		e.Cause = Cause(r.Uvarint())
+		e.Verb = Verb(r.Uvarint())
+		e.Digest = r.Uint64()
+		e.StartedAt = t.SubmittedAt + r.Varint()
+		e.At = e.StartedAt + r.Varint()
+		e.Error = r.String("")
+		u.worker = e.Worker
+		u.boot = e.Boot
 	}
 	if has&hasResult != 0 {
-		t.ResultFields = &ResultFields{Result: CloneBytes(c.Bytes()), ResultContentType: c.String(r.resultType), Error: c.String(""), Reason: c.String("")}
-		r.resultType = t.ResultContentType
+		t.ResultFields = &ResultFields{
+			Result:            CloneBytes(r.Bytes()),
+			ResultContentType: r.String(u.resultType),
+			Error:             r.String(""),
+			Reason:            r.String(""),
+		}
+		u.resultType = t.ResultContentType
 	}
 	switch {
 	case has&hasOrdinaryExtras != 0 && into != nil:
-		t.Extras = into.extras.decode(&c)
+		t.Extras = into.extras.decode(&r)
 	case has&hasOrdinaryExtras != 0:
-		t.Extras = new(ordinaryExtras).decode(&c)
+		t.Extras = new(ordinaryExtras).decode(&r)
 	case has&hasOtherExtras != 0:
 		var record fsmpb.TaskRecord
-		if proto.Unmarshal(c.Take(len(c.Rest())), &record) != nil {
+		if proto.Unmarshal(r.Take(len(r.Rest())), &record) != nil {
 			return nil
 		}
 		t.Extras = ExtrasFromProto(&record)
 	}
-	if !c.Done() || t.Options == nil || t.State > Cancelled {
+	if !r.Done() || t.Options == nil || t.State > Cancelled {
 		return nil
 	}
 	return t
@@ -191,21 +196,21 @@ func CloneBytes(b []byte) []byte {
 const maxCachedOptions = 1 << 12
 
 // optionsOf is unpackOptions with a cache.
-func (r *Unpacker) optionsOf(b []byte) *Options {
-	if r.last != nil && bytes.Equal(b, r.lastBytes) {
-		return r.last
+func (u *Unpacker) optionsOf(b []byte) *Options {
+	if u.last != nil && bytes.Equal(b, u.lastBytes) {
+		return u.last
 	}
-	o := r.options[string(b)]
+	o := u.options[string(b)]
 	if o == nil {
 		o = unpackOptions(b)
-		if r.last != nil { // most readers read one task
-			if r.options == nil || len(r.options) >= maxCachedOptions {
-				r.options = make(map[string]*Options)
+		if u.last != nil { // most readers read one task
+			if u.options == nil || len(u.options) >= maxCachedOptions {
+				u.options = make(map[string]*Options)
 			}
-			r.options[string(b)] = o
+			u.options[string(b)] = o
 		}
 	}
-	r.last = o
-	r.lastBytes = append(r.lastBytes[:0], b...)
+	u.last = o
+	u.lastBytes = append(u.lastBytes[:0], b...)
 	return o
 }

@@ -15,14 +15,16 @@ type ordinaryExtras struct {
 	labels [2]Label
 	trace  Trace
 	parent [32]byte
-	rare   *RareExtras // for the next decode
+	rare   *RareExtras // reused by the next decode
 }
 
 // isOrdinary reports whether x has nothing but what appendOrdinary writes.
 func (x *RareExtras) isOrdinary() bool {
 	return x.Schedule == "" && x.pool == "" && x.Follows|x.FollowsBatch|uint64(x.FireTime) == 0 && !x.AfterRun && !x.Waiting &&
-		x.Broadcast == nil && x.Target == nil && x.Steps == nil && x.Revision == 0 && x.Depth == 0 && x.FanOut == nil && x.Deferral == nil && x.CancelSignal == "" &&
-		x.Blobs == nil && x.BatchFirst == 0 && x.BatchTotal == 0 && x.FollowUpBytes == 0 && x.GPUs == 0 && !x.Called && !x.ReadsInputs && !x.Nested && x.ReplacedBy == 0 &&
+		x.Broadcast == nil && x.Target == nil && x.Steps == nil && x.Revision == 0 && x.Depth == 0 && x.FanOut == nil &&
+		x.Deferral == nil && x.CancelSignal == "" &&
+		x.Blobs == nil && x.BatchFirst == 0 && x.BatchTotal == 0 && x.FollowUpBytes == 0 && x.GPUs == 0 && !x.Called &&
+		!x.ReadsInputs && !x.Nested && x.ReplacedBy == 0 &&
 		len(x.Avoids)+len(x.Require)+len(x.Needs)+len(x.After)+len(x.OnSuccess)+len(x.OnDead)+len(x.Superseded) == 0
 }
 
@@ -50,18 +52,18 @@ func (x *TaskExtras) appendOrdinary(w *packed.HeadWriter) {
 	}
 }
 
-// decode is the inverse of appendOrdinary, for the end of a head.
-func (o *ordinaryExtras) decode(c *packed.HeadReader) *TaskExtras {
+// decode is the inverse of appendOrdinary. The extras must be the last part of the head.
+func (o *ordinaryExtras) decode(r *packed.HeadReader) *TaskExtras {
 	x := &o.TaskExtras
-	batch := c.Uvarint()
-	untilStart := c.Uvarint() != 0
-	limit := c.Varint()
-	limitAt := c.Varint()
-	o.trace.Parent = append(o.parent[:0], c.Bytes()...)
-	all := string(c.Rest()) // the strings share one allocation
+	batch := r.Uvarint()
+	untilStart := r.Uvarint() != 0
+	limit := r.Varint()
+	limitAt := r.Varint()
+	o.trace.Parent = append(o.parent[:0], r.Bytes()...)
+	all := string(r.Rest()) // the strings share one allocation
 	text := func() string {
-		n := len(c.Bytes())
-		end := len(all) - len(c.Rest())
+		n := len(r.Bytes())
+		end := len(all) - len(r.Rest())
 		return all[end-n : end]
 	}
 	o.trace.State = text()
@@ -69,7 +71,8 @@ func (o *ordinaryExtras) decode(c *packed.HeadReader) *TaskExtras {
 	x.Trace = nil
 	x.Labels = nil
 	x.RareExtras = &NoRareExtras
-	if key := text(); key != "" || batch != 0 || untilStart || limit|limitAt != 0 {
+	key := text()
+	if key != "" || batch != 0 || untilStart || limit|limitAt != 0 {
 		if o.rare == nil {
 			o.rare = new(RareExtras)
 		}
@@ -83,8 +86,9 @@ func (o *ordinaryExtras) decode(c *packed.HeadReader) *TaskExtras {
 	if len(o.trace.Parent) > 0 {
 		x.Trace = &o.trace
 	}
-	if n := c.Count(); n > 0 {
-		x.Labels = o.roomForLabels(n)
+	n := r.Count()
+	if n > 0 {
+		x.Labels = o.allocLabels(n)
 	}
 	for i := range x.Labels {
 		x.Labels[i] = Label{text(), text()}
@@ -98,7 +102,7 @@ func PlainExtrasOfSpec(spec *fsmpb.TaskSpec) *TaskExtras {
 	o.ConcurrencyKey = spec.GetConcurrencyKey()
 	o.RareExtras = &NoRareExtras
 	if n := len(spec.GetLabels()); n > 0 {
-		o.Labels = labelsInto(o.roomForLabels(n), spec.GetLabels())
+		o.Labels = labelsInto(o.allocLabels(n), spec.GetLabels())
 	}
 	if parent := spec.GetTraceparent(); len(parent) > 0 {
 		o.trace = Trace{parent, spec.GetTracestate()}
@@ -107,7 +111,7 @@ func PlainExtrasOfSpec(spec *fsmpb.TaskSpec) *TaskExtras {
 	return &o.TaskExtras
 }
 
-func (o *ordinaryExtras) roomForLabels(n int) []Label {
+func (o *ordinaryExtras) allocLabels(n int) []Label {
 	if n > len(o.labels) {
 		return make([]Label, n)
 	}

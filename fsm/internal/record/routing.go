@@ -14,7 +14,7 @@ import (
 // of the protocol.
 type Class struct {
 	Kind, Program string
-	Steps         bool // it must know steps, since the task has recorded some
+	Steps         bool // it must support durable steps, since the task has recorded some
 	Blobs         bool // it must be able to download blobs
 }
 
@@ -149,5 +149,6 @@ func (t *Task) NeedsSameWorker(other *Task) bool {
 		}
 		return t.Extras.pool
 	}
-	return t.Queue == other.Queue && t.Class() == other.Class() && pool(t) == pool(other) && t.Target() == nil && other.Target() == nil
+	return t.Queue == other.Queue && t.Class() == other.Class() && pool(t) == pool(other) && t.Target() == nil &&
+		other.Target() == nil
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// RetainedBytes returns what a finished task counts towards its queue's retain_bytes.
+// RetainedBytes returns the bytes that a finished task counts towards its queue's retain_bytes.
 func (t *Task) RetainedBytes() int64 {
 	n := len(t.Result) + len(t.Error) + len(t.Kind) + len(t.RequestID)
 	for i := range t.Ended {
@@ -70,12 +70,12 @@ func (s *Steps) Size() int { return s.bytes }
 // BlobBytes returns the size of the blobs that the steps own.
 func (s *Steps) BlobBytes() int64 { return s.blobBytes }
 
-// Size returns what a step adds to Steps.Size.
+// Size returns the bytes that a step adds to Steps.Size.
 func (s *Step) Size() int {
 	return len(s.Name) + len(s.Result) + len(s.Blob) + len(s.ContentType) + len(s.Error) + len(s.Sender) + len(s.RequestID)
 }
 
-// size returns what an open wait adds to Steps.Size. Waits from before level 4 add nothing.
+// size returns the bytes that an open wait adds to Steps.Size. Waits from before level 4 add nothing.
 func (w *Wait) size() int {
 	if w.Fence == 0 {
 		return 0
@@ -84,7 +84,7 @@ func (w *Wait) size() int {
 }
 
 const (
-	// About what a record takes without its payload, and what extras add.
+	// The approximate memory of a Task without its payload, of its TaskExtras, and of its RareExtras.
 	taskBytes   = 256
 	extrasBytes = 256
 	rareBytes   = 384

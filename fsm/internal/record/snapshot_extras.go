@@ -67,14 +67,16 @@ func IsPlainProto(r *fsmpb.TaskRecord) bool {
 func ExtrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
 	x := &TaskExtras{ConcurrencyKey: r.ConcurrencyKey, Labels: LabelsFromProto(r.Labels), Trace: newTrace(r.Traceparent, r.Tracestate)}
 	x.RareExtras = &RareExtras{
-		Require: LabelsFromProto(r.Require), Needs: AmountsFromProto(r.Needs), UniqueKey: r.UniqueKey, UntilStart: r.UniqueUntilStart, GPUs: GPUs(r.Gpus),
+		Require: LabelsFromProto(r.Require), Needs: AmountsFromProto(r.Needs), UniqueKey: r.UniqueKey,
+		UntilStart: r.UniqueUntilStart, GPUs: GPUs(r.Gpus),
 		Schedule: r.Schedule, FireTime: r.FireTime,
 		Batch: r.Batch, AfterRun: r.AfterRun, Waiting: r.Waiting, Follows: r.Follows, FollowsBatch: r.FollowsBatch,
 		OnSuccess: r.OnSuccess, OnDead: r.OnDead, Broadcast: broadcastFromProto(r.Broadcast), Target: targetFromProto(r.Target),
 		Steps: stepsFromProto(r), Blobs: r.Blobs,
 		TimeLimit: r.TimeLimit, TimeLimitAt: r.TimeLimitAt, BatchFirst: r.BatchFirst, BatchTotal: r.BatchTotal,
 		FollowUpBytes: r.FollowUpBytes, Called: r.Called, ReadsInputs: r.ReadsInputs, Nested: r.Nested, ReplacedBy: r.ReplacedBy,
-		Revision: r.Revision, Depth: r.Depth, FanOut: NewFanOut(r.FanOut, r.FanOutLimit), Deferral: r.Deferral, CancelSignal: r.CancelSignal, Avoids: slices.Clone(r.Avoids),
+		Revision: r.Revision, Depth: r.Depth, FanOut: NewFanOut(r.FanOut, r.FanOutLimit), Deferral: r.Deferral,
+		CancelSignal: r.CancelSignal, Avoids: slices.Clone(r.Avoids),
 	}
 	for i, id := range r.After {
 		p := Parent{id, 1}

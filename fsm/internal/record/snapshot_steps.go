@@ -10,7 +10,8 @@ func (s *Steps) toProto() *fsmpb.TaskRecord {
 		r.Steps = append(r.Steps, &fsmpb.StepRecord{
 			Kind: uint32(d.Kind), Name: d.Name, Result: d.Result, ContentType: d.ContentType, Error: d.Error,
 			At: d.At, Fence: d.Fence, Task: d.Task, Blob: d.Blob,
-			Index: d.Index, LastFence: d.LastFence, Sender: d.Sender, RequestId: d.RequestID, Omitted: d.Omitted, Ends: d.Ends.toProto(), Unreceived: d.Unreceived,
+			Index: d.Index, LastFence: d.LastFence, Sender: d.Sender, RequestId: d.RequestID, Omitted: d.Omitted,
+			Ends: d.Ends.toProto(), Unreceived: d.Unreceived,
 		})
 	}
 	for w := range s.Open() {
@@ -43,12 +44,16 @@ func stepsFromProto(r *fsmpb.TaskRecord) *Steps {
 	if !hasSteps(r) {
 		return nil
 	}
-	s := &Steps{Done: make([]Step, 0, len(r.Steps)), Parked: r.Wait != nil || r.Parked, WakeAt: r.WakeAt, Round: r.Round, Handler: handlerFromProto(r.Kept)}
+	s := &Steps{
+		Done: make([]Step, 0, len(r.Steps)), Parked: r.Wait != nil || r.Parked,
+		WakeAt: r.WakeAt, Round: r.Round, Handler: handlerFromProto(r.Kept),
+	}
 	for _, d := range r.Steps {
 		s.Add(Step{
 			StepKey: StepKey{StepKind(d.Kind), d.Index, d.Name}, Result: d.Result, ContentType: d.ContentType, Error: d.Error,
 			At: d.At, Fence: d.Fence, Task: d.Task, Blob: d.Blob,
-			LastFence: d.LastFence, Sender: d.Sender, RequestID: d.RequestId, Omitted: d.Omitted, Ends: waitFromProto(d.Ends), Unreceived: d.Unreceived,
+			LastFence: d.LastFence, Sender: d.Sender, RequestID: d.RequestId, Omitted: d.Omitted, Ends: waitFromProto(d.Ends),
+			Unreceived: d.Unreceived,
 		})
 	}
 	var open []*Wait

@@ -7,7 +7,7 @@ type State uint8
 
 // The states of a task. Terminal states never change within a generation.
 const (
-	Scheduled State = iota + 1 // not before a time
+	Scheduled State = iota + 1 // waits for a time, a signal or other tasks
 	Ready                      // waits for a worker
 	Running                    // a worker runs it
 	Stopping                   // its attempt was cancelled or timed out, and the worker has not confirmed that yet
@@ -28,7 +28,7 @@ func (s State) Terminal() bool { return s >= Succeeded }
 // Cause is why an attempt ended or is stopping.
 type Cause uint8
 
-// The causes. Their numbers stand in snapshots: append, never reuse.
+// The causes. Their numbers are stored in snapshots: append, never reuse.
 const (
 	CauseNone Cause = iota
 	CauseCompleted
@@ -44,7 +44,7 @@ const (
 	CauseCannot  // its worker cannot run tasks of its class
 	CauseUnwell  // its worker lacked memory, processes or the like
 	CauseLeft    // its worker had announced its shutdown, and then its heartbeats stopped
-	CauseRevoked // its worker's token was removed, expired or lost the right to work on its queues
+	CauseRevoked // its worker's token was revoked, expired or lost the permission to work on its queues
 	CauseParked  // its task was suspended, or has restarted
 )
 

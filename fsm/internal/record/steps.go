@@ -39,22 +39,22 @@ func (k StepKey) hashByte() byte { return byte(base.Hash(k.Kind).Word(uint64(k.I
 // Step is an entry in a workflow's history. A replay gets its result instead of repeating it.
 type Step struct {
 	StepKey
-	Result      []byte // nil once the task has succeeded; see endSteps
+	Result      []byte // usually dropped when the task succeeds; see fsm/task_steps.go
 	ContentType string
-	Error       string // of a signal that did not come in time, and of a call or a try that failed
+	Error       string // of a signal that timed out, and of a call or a try that failed
 	At          int64
 	Fence       uint64 // of the attempt that recorded it; 0: it has arrived from outside
 	Task        uint64 // the child task of a call
 
-	// LastFence the newest fence when it arrived; only attempts with a greater fence have seen it
-	LastFence uint64 // when it arrived: only attempts with a greater fence have seen it
+	// From level 4 on.
+	LastFence uint64 // the newest fence when it arrived; only attempts with a greater fence have seen it
 	Ends      *Wait  // the wait that it has ended, or nil; for a step that ran beside a failure, when it began
 	Sender    string // of a signal: the name of the token
 	RequestID string // of a signal; of a restart: the receipts of the signals that earlier rounds received
-	Omitted   bool   // the call's result or error is in the called task's record only
+	Omitted   bool   // the call's result or error is in the child task's record only
 
 	Unreceived bool   // level 5: the task has succeeded without this signal
-	Blob       string // level 5: instead of Result. For a call, which is then Omitted, the called task owns it
+	Blob       string // level 5: instead of Result. For a call, which is then Omitted, the child task owns it
 }
 
 // IsSignal reports whether a step is a signal, and not the timeout of a wait for one.
@@ -63,23 +63,23 @@ func (s *Step) IsSignal() bool { return s.Kind == StepSignal && s.Error == "" }
 // Steps holds the history and the open waits of a task. Task.EditSteps changes it.
 type Steps struct {
 	Done   []Step  // in the order in which they were recorded
-	Waits  []*Wait // for times and signals, oldest first
-	Calls  []*Wait // for called tasks, by their ids
+	Waits  []*Wait // for timers and signals, oldest first
+	Calls  []*Wait // for child tasks, by their ids
 	Parked bool    // the task is Scheduled until a wait ends
-	WakeAt int64   // the parked task wakes at this time, even if no further wait ends; 0: it does not
+	WakeAt int64   // the suspended task wakes at this time, even if no further wait ends; 0: it does not
 	Round  uint32  // how often steps were dropped so that they are done again
 
 	Handler        HandlerState
-	neededChildren []uint64 // see NeededChildren
-	hashBytes      []byte   // StepKey.hashByte of each step in Done, which makes Find fast
-	signals        int      // how many steps are signals or their timeouts
-	bytes          int
+	neededChildren []uint64  // see NeededChildren
+	hashBytes      []byte    // StepKey.hashByte of each step in Done, which makes Find fast
+	signals        int       // how many steps are signals or their timeouts
+	bytes          int       // see Size
 	hash           base.Hash // of Done, so that a change of the task need not hash all steps again
 	openHash       base.Hash // of Waits and Calls
 
-	blobs      []string // see OwnedBlobs
-	blobBytes  int64
-	namesBlobs bool // a step refers to a blob, which a child task may own
+	blobs         []string // see OwnedBlobs
+	blobBytes     int64
+	refersToBlobs bool // a step refers to a blob, which a child task may own
 }
 
 var noSteps Steps
@@ -146,14 +146,15 @@ func (s *Steps) Add(step Step) {
 	s.hash = s.hash.Word(uint64(step.Kind)).Text(step.Name).Bytes(step.Result).Text(step.ContentType).
 		Text(step.Error).Word(uint64(step.At)).Word(step.Fence).Word(step.Task)
 	if step.LastFence != 0 || step.Index != 0 || step.Sender != "" || step.RequestID != "" {
-		s.hash = s.hash.Word(step.LastFence).Word(uint64(step.Index) | base.Bit(step.Omitted)<<32).Text(step.Sender).Text(step.RequestID)
+		s.hash = s.hash.Word(step.LastFence).Word(uint64(step.Index) | base.Bit(step.Omitted)<<32).Text(step.Sender).
+			Text(step.RequestID)
 	}
 	if step.Blob != "" {
 		s.hash = s.hash.Text(step.Blob)
-		s.namesBlobs = true
+		s.refersToBlobs = true
 		if !step.Omitted {
 			s.blobs = append(s.blobs, step.Blob)
-			s.blobBytes = s.blobBytes + BlobSize(step.Blob)
+			s.blobBytes += BlobSize(step.Blob)
 		}
 	}
 	if step.Unreceived {
@@ -186,7 +187,7 @@ func (s *Steps) AsSeen(since uint64) iter.Seq[*Step] {
 	done := s.AddedSince(since)
 	return func(yield func(*Step) bool) {
 		next := 0 // the arrivals before it have been yielded
-		arrivals := func(end int, seenBy uint64) bool {
+		yieldArrivals := func(end int, seenBy uint64) bool {
 			for ; next < end && (done[next].Fence != 0 || done[next].LastFence < seenBy); next++ {
 				if done[next].Fence == 0 && !yield(&done[next]) {
 					return false
@@ -195,11 +196,15 @@ func (s *Steps) AsSeen(since uint64) iter.Seq[*Step] {
 			return true
 		}
 		for i := range done {
-			if d := &done[i]; d.Fence != 0 && (!arrivals(i, d.Fence) || !yield(d)) {
+			d := &done[i]
+			if d.Fence == 0 {
+				continue
+			}
+			if !yieldArrivals(i, d.Fence) || !yield(d) {
 				return
 			}
 		}
-		arrivals(len(done), ^uint64(0))
+		yieldArrivals(len(done), ^uint64(0))
 	}
 }
 

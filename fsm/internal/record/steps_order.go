@@ -22,15 +22,15 @@ func (s *Steps) BeginningOf(i int) Beginning {
 // Beginning returns when the handler started the wait.
 func (w *Wait) Beginning() Beginning { return Beginning{w.Fence, w.Since, -1} }
 
-// Follows reports whether the handler had seen the step at position i when it began a.
-func (a Beginning) Follows(s *Steps, i int) bool {
+// Follows reports whether the handler had seen the step at position i when it began b.
+func (b Beginning) Follows(s *Steps, i int) bool {
 	switch d := &s.Done[i]; {
 	case d.LastFence != 0:
-		return a.Fence > d.LastFence
-	case a.Position >= 0:
-		return a.Position > i
+		return b.Fence > d.LastFence
+	case b.Position >= 0:
+		return b.Position > i
 	default:
-		return a.At >= d.At
+		return b.At >= d.At
 	}
 }
 
@@ -39,17 +39,17 @@ func (a Beginning) Follows(s *Steps, i int) bool {
 // did not cause them. So does a restart, which holds the handler's input.
 func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name })
-	dropped := func(n string, a Beginning) bool { return n == name || (first >= 0 && a.Follows(s, first)) }
+	dropped := func(n string, start Beginning) bool { return n == name || (first >= 0 && start.Follows(s, first)) }
 	began := make(map[string]Beginning) // the tries of a step stay or go together
 	for i, d := range s.Done {
-		a := s.BeginningOf(i)
+		start := s.BeginningOf(i)
 		if d.Kind == StepRun || d.Kind == StepFailure || d.Kind == StepBackoff {
 			if _, tried := began[d.Name]; !tried {
-				began[d.Name] = a
+				began[d.Name] = start
 			}
-			a = began[d.Name]
+			start = began[d.Name]
 		}
-		if (d.IsSignal() && d.Name != name) || d.Kind == StepRestart || !dropped(d.Name, a) {
+		if (d.IsSignal() && d.Name != name) || d.Kind == StepRestart || !dropped(d.Name, start) {
 			done = append(done, d)
 		}
 	}

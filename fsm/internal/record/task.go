@@ -108,7 +108,7 @@ func (t *Task) HasStarted() bool {
 func (t *Task) Detach() *Task {
 	c := *t
 	c.Ended = slices.Clone(t.Ended)
-	if t.Target() == nil { // else its broadcast and the other targets have the same
+	if t.Target() == nil { // a target shares the payload of its broadcast
 		c.Payload = slices.Clone(t.Payload)
 	}
 	if t.Extras != nil && t.Extras.shared == 0 {

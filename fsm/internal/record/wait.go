@@ -12,14 +12,14 @@ import (
 type Wait struct {
 	StepKey
 	Since int64
-	Until int64  // 0: no end
+	Until int64  // its deadline; 0: none
 	Task  uint64 // the child task of a call
 
 	// From level 4 on.
 	Fence  uint64 // of the attempt that started it
 	Group  string // the calls of a group wake their task when all of them have ended
-	Limit  uint32 // how many calls of the group run at once; 0: all
-	Resume bool   // the called task was still stopping when its caller was retried
+	Limit  uint32 // how many calls of the group run concurrently; 0: all
+	Resume bool   // the child task was still stopping when its caller was retried
 
 	InputDigest uint64 // level 6: of a call, as its worker has computed it
 }
@@ -29,11 +29,12 @@ func (w *Wait) hash() base.Hash {
 	if w.Fence == 0 && !w.Resume {
 		return 0
 	}
-	return base.Hash(w.Fence ^ w.InputDigest).Word(uint64(w.Kind) | uint64(w.Index)<<8 | base.Bit(w.Resume)<<40).Word(w.Task).Word(uint64(w.Limit)).
+	return base.Hash(w.Fence ^ w.InputDigest).Word(uint64(w.Kind) | uint64(w.Index)<<8 | base.Bit(w.Resume)<<40).
+		Word(w.Task).Word(uint64(w.Limit)).
 		Word(uint64(w.Since)).Word(uint64(w.Until)).Text(w.Name).Text(w.Group)
 }
 
-// Open yields the open waits: those for times and signals, then the calls.
+// Open yields the open waits: those for timers and signals, then the calls.
 func (s *Steps) Open() iter.Seq[*Wait] {
 	return func(yield func(*Wait) bool) {
 		for _, list := range [...][]*Wait{s.Waits, s.Calls} {
@@ -82,7 +83,7 @@ func (s *Steps) AddWaits(waits []*Wait) {
 func (s *Steps) RemoveWait(w *Wait) {
 	list := s.listOf(w.Kind)
 	i := slices.Index(*list, w)
-	if i == 0 { // as most calls of a large fan-out are
+	if i == 0 { // the usual case in a large fan-out, which needs no copy
 		*list = (*list)[1:]
 	} else {
 		*list = slices.Concat((*list)[:i], (*list)[i+1:])

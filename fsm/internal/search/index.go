@@ -15,7 +15,7 @@ type Index struct {
 	labels  index.Terms // its terms are labels in the form of Label.Append
 	term    []byte      // a buffer for one such term
 	workers idSets      // by the worker that holds a task, or held it last
-	waits   idSets      // by the step that a parked task waits for
+	waits   idSets      // by the step that a suspended task waits for
 	empty   index.IDSet // always empty
 }
 
@@ -24,83 +24,83 @@ func NewIndex() Index {
 	return Index{kinds: newIDSets(), workers: newIDSets(), waits: newIDSets()}
 }
 
-// Update follows the change of a task from old to t, apart from its labels. For a new task, old is &record.Absent.
-func (c *Index) Update(queue *index.IDSet, old, t *record.Task) {
+// Update reindexes a task that changes from old to t, apart from its labels. For a new task, old is &record.Absent.
+func (x *Index) Update(queue *index.IDSet, old, t *record.Task) {
 	if old == &record.Absent {
-		c.addFixed(queue, t.ID, t.Kind)
-		c.states[t.State].Add(t.ID)
+		x.addFixed(queue, t.ID, t.Kind)
+		x.states[t.State].Add(t.ID)
 	} else if old.State != t.State {
-		c.states[old.State].Remove(t.ID)
-		c.states[t.State].Add(t.ID)
+		x.states[old.State].Remove(t.ID)
+		x.states[t.State].Add(t.ID)
 	}
 	if was, is := old.LastWorker(), t.LastWorker(); was != is {
-		c.workers.remove(was, t.ID)
-		c.workers.add(is, t.ID)
+		x.workers.remove(was, t.ID)
+		x.workers.add(is, t.ID)
 	}
 	if was, is := old.Steps(), t.Steps(); was != is && (was.Parked || is.Parked) {
 		for _, name := range awaitedNames(was) {
-			c.waits.remove(name, t.ID)
+			x.waits.remove(name, t.ID)
 		}
 		for _, name := range awaitedNames(is) {
-			c.waits.add(name, t.ID)
+			x.waits.add(name, t.ID)
 		}
 	}
 }
 
 // Remove removes a task, apart from its labels.
-func (c *Index) Remove(queue *index.IDSet, t *record.Task) {
-	c.states[t.State].Remove(t.ID)
-	c.removeFixed(queue, t.ID, t.Kind)
-	c.workers.remove(t.LastWorker(), t.ID)
+func (x *Index) Remove(queue *index.IDSet, t *record.Task) {
+	x.states[t.State].Remove(t.ID)
+	x.removeFixed(queue, t.ID, t.Kind)
+	x.workers.remove(t.LastWorker(), t.ID)
 }
 
 // AddStaged adds a task of a committed batch that has no record yet. It counts as Scheduled.
-func (c *Index) AddStaged(queue *index.IDSet, id uint64, kind string) {
-	c.states[record.Scheduled].Add(id)
-	c.addFixed(queue, id, kind)
+func (x *Index) AddStaged(queue *index.IDSet, id uint64, kind string) {
+	x.states[record.Scheduled].Add(id)
+	x.addFixed(queue, id, kind)
 }
 
 // RemoveStaged undoes AddStaged.
-func (c *Index) RemoveStaged(queue *index.IDSet, id uint64, kind string) {
-	c.states[record.Scheduled].Remove(id)
-	c.removeFixed(queue, id, kind)
+func (x *Index) RemoveStaged(queue *index.IDSet, id uint64, kind string) {
+	x.states[record.Scheduled].Remove(id)
+	x.removeFixed(queue, id, kind)
 }
 
 // InState returns the IDs of the tasks in a state. The caller must not change the set.
-func (c *Index) InState(state record.State) *index.IDSet { return &c.states[state] }
+func (x *Index) InState(state record.State) *index.IDSet { return &x.states[state] }
 
 // HasFinished reports whether a task is in the index, and has finished.
-func (c *Index) HasFinished(id uint64) bool {
-	return c.states[record.Succeeded].Has(id) || c.states[record.Dead].Has(id) || c.states[record.Cancelled].Has(id)
+func (x *Index) HasFinished(id uint64) bool {
+	return x.states[record.Succeeded].Has(id) || x.states[record.Dead].Has(id) || x.states[record.Cancelled].Has(id)
 }
 
 // Contents returns every set under a descriptive name, and the number of tasks with labels. Tests compare them with a
 // rebuilt index.
-func (c *Index) Contents() (sets map[string]*index.IDSet, labelled int) {
+func (x *Index) Contents() (sets map[string]*index.IDSet, labelled int) {
 	sets = make(map[string]*index.IDSet)
-	for state := range c.states {
-		sets[record.State(state).String()] = &c.states[state]
+	for state := range x.states {
+		sets[record.State(state).String()] = &x.states[state]
 	}
 	add := func(prefix string, from idSets) {
 		for key, set := range from.all { // order-free: the names differ
 			sets[prefix+key] = set
 		}
 	}
-	add("kind ", c.kinds)
-	add("worker ", c.workers)
-	add("waits for ", c.waits)
-	return sets, c.labels.Len()
+	add("kind ", x.kinds)
+	add("worker ", x.workers)
+	add("waits for ", x.waits)
+	return sets, x.labels.Len()
 }
 
 // addFixed indexes a task by its queue and kind, which no transition changes.
-func (c *Index) addFixed(queue *index.IDSet, id uint64, kind string) {
+func (x *Index) addFixed(queue *index.IDSet, id uint64, kind string) {
 	queue.Add(id)
-	c.kinds.add(kind, id)
+	x.kinds.add(kind, id)
 }
 
-func (c *Index) removeFixed(queue *index.IDSet, id uint64, kind string) {
+func (x *Index) removeFixed(queue *index.IDSet, id uint64, kind string) {
 	queue.Remove(id)
-	c.kinds.remove(kind, id)
+	x.kinds.remove(kind, id)
 }
 
 // searchedCalls is how many of its open calls a suspended task can be found by.

@@ -23,83 +23,83 @@ type Query struct {
 
 // Query translates a filter, in which unset fields match all tasks up to lastID. The caller has to apply the filter's
 // queue, dead-letter group, batch and times, with Require, From and UpTo.
-func (c *Index) Query(f *fsmpb.TaskFilter, lastID uint64, termsOf index.TermsOf) Query {
-	s := Query{index: c, termsOf: termsOf, low: max(f.GetFirst(), 1), high: lastID}
+func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, termsOf index.TermsOf) Query {
+	q := Query{index: x, termsOf: termsOf, low: max(f.GetFirst(), 1), high: lastID}
 	if f.GetLast() != 0 {
-		s.UpTo(f.GetLast())
+		q.UpTo(f.GetLast())
 	}
 	for _, state := range f.GetStates() {
-		if state < uint32(len(c.states)) {
-			s.states = append(s.states, &c.states[state])
+		if state < uint32(len(x.states)) {
+			q.states = append(q.states, &x.states[state])
 		}
 	}
 	if len(f.GetStates()) == 0 {
-		s.StatesBefore(record.Cancelled + 1)
+		q.StatesBefore(record.Cancelled + 1)
 	}
 	if f.GetKind() != "" {
-		s.Require(c.kinds.all[f.GetKind()])
+		q.Require(x.kinds.all[f.GetKind()])
 	}
 	for _, label := range f.GetLabels() {
 		if label.GetKey()+label.GetValue() == "" {
-			s.Require(nil)
+			q.Require(nil)
 		}
-		s.labels = append(s.labels, record.Label{Key: label.GetKey(), Value: label.GetValue()}.Append(nil))
+		q.labels = append(q.labels, record.Label{Key: label.GetKey(), Value: label.GetValue()}.Append(nil))
 	}
 	if f.GetWorker() != "" {
-		s.Require(c.workers.all[f.GetWorker()])
+		q.Require(x.workers.all[f.GetWorker()])
 	}
 	if f.GetWaitsFor() != "" {
-		s.Require(c.waits.all[f.GetWaitsFor()])
+		q.Require(x.waits.all[f.GetWaitsFor()])
 	}
 	if len(f.GetRuns()) > 0 {
 		ids, _ := index.IDsOfRuns(f.GetRuns(), lastID) // up to the first run that is invalid
-		s.Require(ids)
+		q.Require(ids)
 	}
-	return s
+	return q
 }
 
 // Require restricts the query to the IDs in a set. With nil, nothing matches.
-func (s *Query) Require(set *index.IDSet) {
-	s.required = append(s.required, cmp.Or(set, &s.index.empty))
+func (q *Query) Require(set *index.IDSet) {
+	q.required = append(q.required, cmp.Or(set, &q.index.empty))
 }
 
 // From excludes the IDs below first.
-func (s *Query) From(first uint64) { s.low = max(s.low, first) }
+func (q *Query) From(first uint64) { q.low = max(q.low, first) }
 
 // UpTo excludes the IDs above last.
-func (s *Query) UpTo(last uint64) { s.high = min(s.high, last) }
+func (q *Query) UpTo(last uint64) { q.high = min(q.high, last) }
 
 // StatesBefore replaces the wanted states with all states whose numbers are below end.
-func (s *Query) StatesBefore(end record.State) {
-	s.states = nil
+func (q *Query) StatesBefore(end record.State) {
+	q.states = nil
 	for state := range end {
-		s.states = append(s.states, s.index.InState(state))
+		q.states = append(q.states, q.index.InState(state))
 	}
 }
 
 // candidateBlocks returns the numbers of the blocks that may contain results, in order.
-func (s *Query) candidateBlocks() []uint64 {
+func (q *Query) candidateBlocks() []uint64 {
 	var out []uint64
-	for i, label := range s.labels {
-		if in := s.index.labels.Bases(label, s.low>>index.BlockBits, s.high>>index.BlockBits); i == 0 || len(in) < len(out) {
+	for i, label := range q.labels {
+		if in := q.index.labels.Bases(label, q.low>>index.BlockBits, q.high>>index.BlockBits); i == 0 || len(in) < len(out) {
 			out = in
 		}
 	}
-	if len(s.labels) > 0 {
+	if len(q.labels) > 0 {
 		return out
 	}
 	take := func(set *index.IDSet) {
 		for i := range set.Blocks() {
-			if base := set.Base(i); base >= s.low>>index.BlockBits && base <= s.high>>index.BlockBits {
+			if base := set.Base(i); base >= q.low>>index.BlockBits && base <= q.high>>index.BlockBits {
 				out = append(out, base)
 			}
 		}
 	}
-	if len(s.required) > 0 {
-		take(slices.MinFunc(s.required, func(a, b *index.IDSet) int { return a.Blocks() - b.Blocks() }))
+	if len(q.required) > 0 {
+		take(slices.MinFunc(q.required, func(a, b *index.IDSet) int { return a.Blocks() - b.Blocks() }))
 		return out
 	}
-	for _, set := range s.states {
+	for _, set := range q.states {
 		take(set)
 	}
 	slices.Sort(out)
@@ -107,16 +107,16 @@ func (s *Query) candidateBlocks() []uint64 {
 }
 
 // matchesIn returns a bit for each matching ID in a block.
-func (s *Query) matchesIn(base uint64) index.BlockMask {
+func (q *Query) matchesIn(base uint64) index.BlockMask {
 	var found, one index.BlockMask
-	for _, set := range s.states {
+	for _, set := range q.states {
 		if set.Block(base, &one) {
 			for w := range found {
 				found[w] |= one[w]
 			}
 		}
 	}
-	for _, set := range s.required {
+	for _, set := range q.required {
 		if !set.Block(base, &one) {
 			return index.BlockMask{}
 		}
@@ -124,18 +124,18 @@ func (s *Query) matchesIn(base uint64) index.BlockMask {
 			found[w] &= one[w]
 		}
 	}
-	if start := base << index.BlockBits; start < s.low || start+index.BlockIDs-1 > s.high {
+	if start := base << index.BlockBits; start < q.low || start+index.BlockIDs-1 > q.high {
 		for w, word := range found {
 			for ; word != 0; word &= word - 1 {
 				in := 64*w + bits.TrailingZeros64(word)
-				if id := start + uint64(in); id < s.low || id > s.high {
+				if id := start + uint64(in); id < q.low || id > q.high {
 					found[w] &^= 1 << (in % 64)
 				}
 			}
 		}
 	}
-	for i := 0; i < len(s.labels) && found != (index.BlockMask{}); i++ { // last, because this reads a task
-		for w, word := range s.index.labels.Block(s.labels[i], base, s.termsOf) {
+	for i := 0; i < len(q.labels) && found != (index.BlockMask{}); i++ { // last, because this reads a task
+		for w, word := range q.index.labels.Block(q.labels[i], base, q.termsOf) {
 			found[w] &= word
 		}
 	}
@@ -143,9 +143,9 @@ func (s *Query) matchesIn(base uint64) index.BlockMask {
 }
 
 // Descending yields the matching IDs, newest first.
-func (s *Query) Descending(yield func(uint64) bool) {
-	for _, base := range slices.Backward(s.candidateBlocks()) {
-		mask := s.matchesIn(base)
+func (q *Query) Descending(yield func(uint64) bool) {
+	for _, base := range slices.Backward(q.candidateBlocks()) {
+		mask := q.matchesIn(base)
 		for w, word := range slices.Backward(mask[:]) {
 			for word != 0 {
 				in := bits.Len64(word) - 1
@@ -159,19 +159,19 @@ func (s *Query) Descending(yield func(uint64) bool) {
 }
 
 // IDs returns all matching IDs.
-func (s *Query) IDs() *index.IDSet {
+func (q *Query) IDs() *index.IDSet {
 	out := new(index.IDSet)
-	for _, base := range s.candidateBlocks() {
-		mask := s.matchesIn(base)
+	for _, base := range q.candidateBlocks() {
+		mask := q.matchesIn(base)
 		out.Append(base, &mask)
 	}
 	return out
 }
 
 // Count returns the number of matching IDs.
-func (s *Query) Count() (n int) {
-	for _, base := range s.candidateBlocks() {
-		for _, word := range s.matchesIn(base) {
+func (q *Query) Count() (n int) {
+	for _, base := range q.candidateBlocks() {
+		for _, word := range q.matchesIn(base) {
 			n += bits.OnesCount64(word)
 		}
 	}

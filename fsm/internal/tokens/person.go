@@ -22,7 +22,8 @@ func (p *Person) hasClaim(claim string) bool {
 // WithClaims returns a copy of a person's token with the roles that an issuer's rules grant for claims. Nothing else
 // gives a person a role. Without a matching rule the copy has no secrets either, which ends the person's logins.
 func (t *Token) WithClaims(issuer *fsmpb.Issuer, claims []string) *Token {
-	next, offered := *t, Person{Claims: slices.Sorted(slices.Values(claims))}
+	next := *t
+	offered := Person{Claims: slices.Sorted(slices.Values(claims))}
 	next.Person = &Person{LoginAt: t.Person.LoginAt, KeepUntil: t.Person.KeepUntil}
 	var grants []rights.Grant
 	for _, rule := range issuer.Rules {

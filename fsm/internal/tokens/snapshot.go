@@ -9,8 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Tokens are a part of a snapshot's first record: older versions know no other place for them, and
-// read the snapshots of tables that have none.
+// Tokens are stored in a snapshot's first record, so that older versions can still read a snapshot without tokens.
 
 // AddToSnapshot writes the tokens, issuers and tombstones into a snapshot's first record.
 func (t *Table) AddToSnapshot(r *fsmpb.Meta) {
@@ -52,7 +51,8 @@ func FromSnapshot(r *fsmpb.Meta) (*Table, bool) {
 		}
 		t.PutIssuer(proto.CloneOf(in))
 	}
-	last, seen := "", make(map[uint64]bool)
+	last := ""
+	seen := make(map[uint64]bool)
 	for i, in := range r.Tokens {
 		v := FromSpec(in.GetToken())
 		if (i > 0 && v.Name <= last) || in.Number == 0 || in.Number > r.LastToken || seen[in.Number] || v.Revision == 0 {

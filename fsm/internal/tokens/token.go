@@ -13,7 +13,7 @@ type Token struct {
 	Number   uint64 // its ID, which is never reused
 	Revision uint64 // 1 at first; each change adds one
 	Name     string
-	Secrets  []Secret // two while one replaces the other, or one for each login; the newest last
+	Secrets  []Secret // two during a rotation, or one for each login; the newest last
 	Rights   rights.Rights
 	Expires  int64    // Unix nanoseconds; 0: never
 	From     []string // the IP prefixes from which it is accepted; empty: any address

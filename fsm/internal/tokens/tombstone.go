@@ -29,12 +29,12 @@ func NewTombstone(name string, secrets []Secret, r Tombstone) *Tombstone {
 }
 
 // hash covers all fields of the tombstone.
-func (r *Tombstone) hash() base.Hash {
-	h := base.Hash(1).Text(r.Name).Word(uint64(r.At)).Text(r.By).Word(base.Bit(r.Expired) | base.Bit(r.Renewed)<<1)
-	for _, id := range r.IDs {
+func (t *Tombstone) hash() base.Hash {
+	h := base.Hash(1).Text(t.Name).Word(uint64(t.At)).Text(t.By).Word(base.Bit(t.Expired) | base.Bit(t.Renewed)<<1)
+	for _, id := range t.IDs {
 		h = h.Bytes(id[:])
 	}
-	for _, sum := range r.Sums {
+	for _, sum := range t.Sums {
 		h = h.Bytes(sum[:])
 	}
 	return h
@@ -50,34 +50,34 @@ func (t *Table) RemovedWithID(id [16]byte) *Tombstone { return t.removedID[id] }
 func (t *Table) RemovedWithSum(sum [32]byte) *Tombstone { return t.removedSum[sum] }
 
 // AddTombstone adds the newest tombstone. Beyond base.MaxTokens the oldest is dropped.
-func (t *Table) AddTombstone(r *Tombstone) {
+func (t *Table) AddTombstone(tombstone *Tombstone) {
 	if len(t.removed) >= base.MaxTokens {
 		t.dropOldestTombstone()
 	}
-	t.removed = append(t.removed, r)
-	for _, id := range r.IDs {
-		t.removedID[id] = r
+	t.removed = append(t.removed, tombstone)
+	for _, id := range tombstone.IDs {
+		t.removedID[id] = tombstone
 	}
-	for _, sum := range r.Sums {
-		t.removedSum[sum] = r
+	for _, sum := range tombstone.Sums {
+		t.removedSum[sum] = tombstone
 	}
-	t.contentHash += r.hash()
+	t.contentHash += tombstone.hash()
 }
 
 func (t *Table) dropOldestTombstone() {
-	r := t.removed[0]
+	oldest := t.removed[0]
 	t.removed = slices.Delete(t.removed, 0, 1)
-	for _, id := range r.IDs {
-		if t.removedID[id] == r {
+	for _, id := range oldest.IDs {
+		if t.removedID[id] == oldest {
 			delete(t.removedID, id)
 		}
 	}
-	for _, sum := range r.Sums {
-		if t.removedSum[sum] == r {
+	for _, sum := range oldest.Sums {
+		if t.removedSum[sum] == oldest {
 			delete(t.removedSum, sum)
 		}
 	}
-	t.contentHash -= r.hash()
+	t.contentHash -= oldest.hash()
 }
 
 // DropExpiredTombstones drops the tombstones that are at least base.KeepRemovedToken old.
