@@ -126,7 +126,7 @@ func (m *Machine) packedToStart(it index.Key) *Task {
 	case outline != nil:
 		return new(delayedTask(it.ID, it.At, outline.(*Options)))
 	}
-	if t := m.entryBuffers.read(&m.tasks, it.ID, packed.WithoutPayload); !t.HasExpired(m.now) && !t.Steps().Parked {
+	if t := m.entryBuffers.read(m.tasks, it.ID, packed.WithoutPayload); !t.HasExpired(m.now) && !t.Steps().Parked {
 		return t
 	}
 	return nil

@@ -69,7 +69,7 @@ func (q *queueState) hasTrimmable() bool {
 // one by one, then the broadcast.
 func (m *Machine) trim(q *queueState, class recordClass) {
 	it, _ := q.kept[class].order.First()
-	t := m.entryBuffers.read(&m.tasks, it.ID, packed.WithPayload)
+	t := m.entryBuffers.read(m.tasks, it.ID, packed.WithPayload)
 	if last := m.lastTarget(t); last != nil {
 		t = last
 	}

@@ -24,10 +24,10 @@ var LocalHeaders = [...]string{snapshotMagic + "\x00\x02", snapshotMagic + "\x00
 func (s *Snapshot) WriteLocal(w io.Writer, l Local) (int64, error) {
 	b := &snapshotWriter{w: w}
 	s.write(b, localVersion, func() {
-		writeStore(b, l, &s.tasks, taskKind, b.task)
-		writeStore(b, l, &s.requests, requestKind, b.request)
+		writeStore(b, l, s.tasks, taskKind, b.task)
+		writeStore(b, l, s.requests, requestKind, b.request)
 	})
-	writeStore(b, l, &s.blobs.chunks, blobChunkKind, b.blobChunk)
+	writeStore(b, l, s.blobs.chunks, blobChunkKind, b.blobChunk)
 	b.trailer()
 	return b.n, b.Err
 }
@@ -64,7 +64,7 @@ func (s *Snapshot) ForgetKept() {
 }
 
 // writeStore writes the records of a store in a local snapshot. writeItem writes an item that is not packed.
-func writeStore[T any](w *snapshotWriter, l Local, s *packed.Store[T], kind recordKind, writeItem func(*T) bool) {
+func writeStore[T any](w *snapshotWriter, l Local, s packed.Store[T], kind recordKind, writeItem func(*T) bool) {
 	if w.Err != nil {
 		return
 	}

@@ -27,9 +27,9 @@ type packedLoaders struct {
 func (l *loader) newPackedLoaders() packedLoaders {
 	options := packed.LoadOptions{Stream: l.whole != nil, Beside: l.spill.Beside, Prefetch: l.spill.Prefetch}
 	return packedLoaders{
-		tasks:    packed.NewLoader(&l.m.tasks, options),
-		requests: packed.NewLoader(&l.m.requests.Store, options),
-		chunks:   packed.NewLoader(&l.m.blobs.chunks, options),
+		tasks:    packed.NewLoader(l.m.tasks, options),
+		requests: packed.NewLoader(l.m.requests.Store, options),
+		chunks:   packed.NewLoader(l.m.blobs.chunks, options),
 	}
 }
 

@@ -113,7 +113,7 @@ const (
 )
 
 // watchFirstBlock returns a pointer that becomes nil when nothing refers to the first block of a store any more.
-func watchFirstBlock[T any](s *packed.Store[T]) weak.Pointer[byte] {
+func watchFirstBlock[T any](s packed.Store[T]) weak.Pointer[byte] {
 	return weak.Make((*byte)(reflect.ValueOf(s).Elem().FieldByName("blocks").Index(0).UnsafePointer()))
 }
 
@@ -336,7 +336,7 @@ func TestStragglersKeepNoBlocks(t *testing.T) {
 		w.apply(submitCmd(specs...))
 	}
 	packAll(w.m)
-	first := watchFirstBlock(&w.m.tasks)
+	first := watchFirstBlock(w.m.tasks)
 	w.drain("bench")
 	for w.m.tasks.Len() > tasks/stays+1 {
 		w.apply(tickCmd())
@@ -363,7 +363,7 @@ func TestFinishedTasksArePacked(t *testing.T) {
 	if w.m.tasks.Stats().Items != 200 || !bytes.Equal(before, snapshotBytes(t, w.m)) {
 		t.Errorf("%d tasks are packed, or that has changed the snapshot", w.m.tasks.Stats().Items)
 	}
-	blocks := []weak.Pointer[byte]{watchFirstBlock(&w.m.tasks), watchFirstBlock(&w.m.requests.Store)}
+	blocks := []weak.Pointer[byte]{watchFirstBlock(w.m.tasks), watchFirstBlock(w.m.requests.Store)}
 	for outcome, digest := range map[Outcome]uint64{Duplicate: 1, Conflict: 2} {
 		if got := w.do(completeCmd("bench/a", &fsmpb.Completion{Task: 100, Fence: 100, Digest: digest})).Outcomes[0]; got != outcome {
 			t.Errorf("a repeated completion with digest %d is %s, want %s", digest, got, outcome)

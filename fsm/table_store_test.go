@@ -21,8 +21,8 @@ func TestTaskTable(t *testing.T) {
 	configs := []*packed.Config{nil, {Keep: new(fakeDisk).keep}}
 	for _, ids := range []uint64{40, 3 * pageIDs, 100_000} {
 		rnd := rand.New(rand.NewPCG(2, ids))
-		table, want := &New().tasks, map[uint64]*Task{}
-		copies := map[*taskTable]map[uint64]*Task{table: want}
+		table, want := New().tasks, map[uint64]*Task{}
+		copies := map[taskTable]map[uint64]*Task{table: want}
 		for i := range 20_000 {
 			id := 1 + rnd.Uint64N(ids)
 			if got, ok := table.Get(id); !reflect.DeepEqual(got, want[id]) || ok != (got != nil) {
@@ -30,7 +30,7 @@ func TestTaskTable(t *testing.T) {
 			}
 			switch {
 			case i%2000 == 1999:
-				copies[new(table.Copy())] = maps.Clone(want)
+				copies[table.Copy()] = maps.Clone(want)
 			case i%20 == 19:
 				table.Configure(configs[rnd.IntN(2)])
 				table.SetExclusive(rnd.IntN(2) == 0)
@@ -76,7 +76,7 @@ func someTask(id uint64, rnd *rand.Rand) *Task {
 	return t
 }
 
-func compareTable(t *testing.T, table *taskTable, want map[uint64]*Task, from uint64) {
+func compareTable(t *testing.T, table taskTable, want map[uint64]*Task, from uint64) {
 	t.Helper()
 	ids := slices.Sorted(maps.Keys(want))
 	var up, down []uint64

@@ -1,11 +1,6 @@
 package fsm
 
-import (
-	"io"
-
-	"github.com/taskraft/taskraft/fsm/fsmpb"
-	"github.com/taskraft/taskraft/fsm/internal/packed"
-)
+import "github.com/taskraft/taskraft/fsm/internal/packed"
 
 // storeKind numbers the stores of a table.
 type storeKind uint8
@@ -17,27 +12,12 @@ const (
 	storeKinds
 )
 
-// anyStore is what can be done to a store without knowing its items.
-type anyStore interface {
-	Configure(*packed.Config)
-	Stats() packed.Stats
-	PackAll(packed.Class)
-	StaleBlocks(yield func(number uint32, livePercent int) bool)
-	CompactIfStale(number uint32) error
-	BlockNumbers() int
-	DiskBlock(number int) (packed.DiskBlock, bool)
-	Extents(yield func(io.ReaderAt) bool)
-	ForgetDiskCopies()
-	LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (io.ReaderAt, error)) error
-	FinishLoad()
+func (m *Machine) stores() [storeKinds]packed.Blocks {
+	return [...]packed.Blocks{m.tasks, m.requests.Store, m.blobs.chunks}
 }
 
-func (m *Machine) stores() [storeKinds]anyStore {
-	return [...]anyStore{&m.tasks, &m.requests, &m.blobs.chunks}
-}
-
-func (s *Snapshot) stores() [storeKinds]anyStore {
-	return [...]anyStore{&s.tasks, &s.requests, &s.blobs.chunks}
+func (s *Snapshot) stores() [storeKinds]packed.Blocks {
+	return [...]packed.Blocks{s.tasks, s.requests, s.blobs.chunks}
 }
 
 // storeOf returns the store that a fsmpb.BlockRecord or a fsmpb.RowsRecord belongs to.

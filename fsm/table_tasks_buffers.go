@@ -25,7 +25,7 @@ const (
 )
 
 // read returns a task that is valid until the next entry is applied.
-func (b *entryBuffers) read(tasks *taskTable, id uint64, part packed.Part) *Task {
+func (b *entryBuffers) read(tasks taskTable, id uint64, part packed.Part) *Task {
 	return tasks.ReadWith(b, id, part)
 }
 

@@ -11,7 +11,7 @@ import (
 // TestImportersOfFSMStaySmall compiles packages that only name a type of fsm. Their size is what the compiler does
 // again for each of the dozens of real importers, in every build.
 func TestImportersOfFSMStaySmall(t *testing.T) {
-	for name, limit := range map[string]int64{"Task": 600 << 10, "Applied": 600 << 10, "Machine": 3200 << 10} {
+	for name, limit := range map[string]int64{"Task": 600 << 10, "Applied": 600 << 10, "Machine": 1500 << 10} {
 		dir := t.TempDir()
 		source := filepath.Join(dir, "importer.go")
 		archive := filepath.Join(dir, "importer.a")

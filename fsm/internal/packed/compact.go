@@ -5,7 +5,7 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 // A block keeps the bytes of the items that have left it. Compaction frees that space, and erases those bytes.
 
 // compact decodes a block's live items and frees the block. The items are packed again later.
-func (s *Store[T]) compact(number uint32) error {
+func (s *pagedStore[T]) compact(number uint32) error {
 	items, err := s.sharedReader.items(s.blocks[number])
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func (p *packer) isStale(b *block) bool {
 }
 
 // StaleBlocks yields the number of each block that is worth compacting, and the percentage of its items that are live.
-func (s *Store[T]) StaleBlocks(yield func(number uint32, livePercent int) bool) {
+func (s *pagedStore[T]) StaleBlocks(yield func(number uint32, livePercent int) bool) {
 	for number, b := range s.blocks {
 		if s.packer.isStale(b) && !yield(uint32(number), 100*int(b.live)/int(b.items)) {
 			return
@@ -45,7 +45,7 @@ func (s *Store[T]) StaleBlocks(yield func(number uint32, livePercent int) bool) 
 
 // CompactIfStale turns the live items of a block into records, if StaleBlocks would still yield it. A block that cannot
 // be read stays.
-func (s *Store[T]) CompactIfStale(number uint32) error {
+func (s *pagedStore[T]) CompactIfStale(number uint32) error {
 	if int(number) >= len(s.blocks) || !s.packer.isStale(s.blocks[number]) {
 		return nil
 	}

@@ -25,7 +25,7 @@ type Config struct {
 }
 
 // Configure applies to the blocks that are made from now on. With nil, they stay in memory.
-func (s *Store[T]) Configure(config *Config) { s.packer.config = config }
+func (s *pagedStore[T]) Configure(config *Config) { s.packer.config = config }
 
 // SpillError is the value with which a store panics if it cannot read an item back from disk. The state machine cannot
 // continue without the item.

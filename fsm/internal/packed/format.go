@@ -45,6 +45,7 @@ const (
 // Part says whether the payload of a packed item is read.
 type Part bool
 
+// The parts that a read can return.
 const (
 	WithPayload    Part = true
 	WithoutPayload Part = false // zeros of the same length stand for it

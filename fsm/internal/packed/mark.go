@@ -21,7 +21,7 @@ func (loc location) marked() bool { return loc.at&markBit != 0 }
 
 // Outline reports whether an existing item is packed, and returns its Format.Outline without reading it. The outline
 // can be nil for any item, because a store remembers only a limited number.
-func (s *Store[T]) Outline(id uint64) (o any, packed bool) {
+func (s *pagedStore[T]) Outline(id uint64) (o any, packed bool) {
 	i, _ := s.findPage(id >> idBits)
 	at, packed := s.pages[i].locations.get(uint8(id))
 	if n := at.outline(); n > 0 {
@@ -31,7 +31,7 @@ func (s *Store[T]) Outline(id uint64) (o any, packed bool) {
 }
 
 // Mark changes a packed item without rewriting it: from now on, every read applies Format.ApplyMark to it.
-func (s *Store[T]) Mark(id uint64) {
+func (s *pagedStore[T]) Mark(id uint64) {
 	locations := &s.pageFor(id).locations
 	loc := &locations.items[locations.used.rank(uint8(id))]
 	s.packer.outlines.release(loc.outline())

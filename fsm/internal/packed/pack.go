@@ -80,7 +80,7 @@ type queuedRecord struct {
 }
 
 // enqueue adds a record to the queue of its class, unless it is already there or cannot be packed.
-func (s *Store[T]) enqueue(p *page[T], id uint64, item *T) {
+func (s *pagedStore[T]) enqueue(p *page[T], id uint64, item *T) {
 	class := s.format.Class(item)
 	if p.queued[class].has(uint8(id)) {
 		return
@@ -93,7 +93,7 @@ func (s *Store[T]) enqueue(p *page[T], id uint64, item *T) {
 
 // PackAndCompact compacts some half-empty blocks, and packs the oldest records if records take too much memory. No item
 // changes its value.
-func (s *Store[T]) PackAndCompact() {
+func (s *pagedStore[T]) PackAndCompact() {
 	packer := s.packer
 	for n := 0; n < maxCompactions && len(packer.sparse) > sparseBlocks; {
 		if b := s.blocks[packer.sparse[0]]; b != nil && 2*b.live <= b.items {
@@ -120,11 +120,11 @@ func (s *Store[T]) PackAndCompact() {
 }
 
 // PackAll packs all records of a class that can be packed.
-func (s *Store[T]) PackAll(class Class) { s.packDownTo(class, 0) }
+func (s *pagedStore[T]) PackAll(class Class) { s.packDownTo(class, 0) }
 
 // SetFinished gives PackAndCompact the current time and the number of items of the class Finished. Without it, those
 // items get no grace period.
-func (s *Store[T]) SetFinished(now, count int64) {
+func (s *pagedStore[T]) SetFinished(now, count int64) {
 	s.packer.now = now
 	s.packer.finished = count
 }
@@ -153,7 +153,7 @@ func (p *packer) recordLimit(class Class) int64 {
 }
 
 // packDownTo packs the oldest records of a class until the remaining ones take at most this many bytes.
-func (s *Store[T]) packDownTo(class Class, bytes int64) {
+func (s *pagedStore[T]) packDownTo(class Class, bytes int64) {
 	queue := &s.packer.queues[class]
 	w := &s.packer.writer
 	for ; queue.bytes > bytes; queue.all = queue.all[1:] {
@@ -183,7 +183,7 @@ func (s *Store[T]) packDownTo(class Class, bytes int64) {
 // finishBlock turns the writer's content into a block, and replaces the records of its items with locations. A block
 // never moves between memory and disk. When memory is short the newest blocks therefore go to disk, and their items are
 // needed last.
-func (s *Store[T]) finishBlock(class Class) {
+func (s *pagedStore[T]) finishBlock(class Class) {
 	packer := s.packer
 	w := &packer.writer
 	if len(w.items) == 0 {
@@ -212,7 +212,7 @@ func (p *packer) spills(class Class, bytes int64) bool {
 }
 
 // addBlock registers a new block and returns its number. The caller must add locations that point into it.
-func (s *Store[T]) addBlock(b *block) uint32 {
+func (s *pagedStore[T]) addBlock(b *block) uint32 {
 	packer := s.packer
 	packer.inMemory[b.class] += b.memory()
 	last := len(packer.unused) - 1
@@ -227,7 +227,7 @@ func (s *Store[T]) addBlock(b *block) uint32 {
 }
 
 // addLocation records where an item is packed, with its outline, and counts it as live in its block.
-func (s *Store[T]) addLocation(p *page[T], id uint64, at location, item *T) {
+func (s *pagedStore[T]) addLocation(p *page[T], id uint64, at location, item *T) {
 	if o := s.format.Outline(item); o != nil {
 		at.at |= s.packer.outlines.acquire(o) * BlockBytes
 	}
@@ -237,7 +237,7 @@ func (s *Store[T]) addLocation(p *page[T], id uint64, at location, item *T) {
 
 // dropLocation removes the location of an ID, and reports whether it had one. A block is freed when its last location
 // is removed.
-func (s *Store[T]) dropLocation(p *page[T], id uint64) bool {
+func (s *pagedStore[T]) dropLocation(p *page[T], id uint64) bool {
 	at, ok := p.locations.take(uint8(id))
 	if !ok {
 		return false

@@ -7,7 +7,7 @@ import (
 )
 
 // liveItems returns the items that are still in a block, with the offsets of their locations.
-func (s *Store[T]) liveItems(d DiskBlock) (items []blockItem) {
+func (s *pagedStore[T]) liveItems(d DiskBlock) (items []blockItem) {
 	if int(d.number) >= len(s.blocks) || s.blocks[d.number] != d.block {
 		return nil
 	}
@@ -25,7 +25,7 @@ func (s *Store[T]) liveItems(d DiskBlock) (items []blockItem) {
 }
 
 // LiveIDs returns the IDs of the items that are still in a block, without reading it.
-func (s *Store[T]) LiveIDs(d DiskBlock) (ids []uint64) {
+func (s *pagedStore[T]) LiveIDs(d DiskBlock) (ids []uint64) {
 	for _, item := range s.liveItems(d) {
 		ids = append(ids, item.id)
 	}
@@ -33,7 +33,7 @@ func (s *Store[T]) LiveIDs(d DiskBlock) (ids []uint64) {
 }
 
 // Salvage turns the intact items of a damaged block into records, and returns the IDs of the others.
-func (s *Store[T]) Salvage(d DiskBlock) (lost []uint64) {
+func (s *pagedStore[T]) Salvage(d DiskBlock) (lost []uint64) {
 	r := s.newReader()
 	for _, it := range s.liveItems(d) {
 		if item, err := s.unpack(r, it.id, location{d.number, it.at}, WithPayload); err == nil {
@@ -46,7 +46,7 @@ func (s *Store[T]) Salvage(d DiskBlock) (lost []uint64) {
 }
 
 // ScanIntact calls f with each item from an ID on, until f returns false. It skips the items that cannot be read.
-func (s *Store[T]) ScanIntact(from uint64, f func(id uint64, item *T) bool) {
+func (s *pagedStore[T]) ScanIntact(from uint64, f func(id uint64, item *T) bool) {
 	r := s.newReader()
 	s.each(from, func(id uint64, item *T, at location) bool {
 		if item == nil {
@@ -57,7 +57,7 @@ func (s *Store[T]) ScanIntact(from uint64, f func(id uint64, item *T) bool) {
 }
 
 // Export calls ExportItem for each of the IDs whose item exists and is intact.
-func (s *Store[T]) Export(out []byte, ids []uint64) []byte {
+func (s *pagedStore[T]) Export(out []byte, ids []uint64) []byte {
 	for _, id := range ids {
 		s.ScanIntact(id, func(found uint64, item *T) bool {
 			if found == id {
@@ -72,7 +72,7 @@ func (s *Store[T]) Export(out []byte, ids []uint64) []byte {
 // ExportItem appends an item to out for the repair of another master's store. The encoding is the ID, the sizes of the
 // head and of the whole, and a block with only this item. An item that cannot be packed is left out: it must have
 // changed since the other master packed it.
-func (s *Store[T]) ExportItem(out []byte, id uint64, item *T) []byte {
+func (s *pagedStore[T]) ExportItem(out []byte, id uint64, item *T) []byte {
 	if s.format.MemorySize(item) == 0 {
 		return out
 	}
@@ -88,7 +88,7 @@ func (s *Store[T]) ExportItem(out []byte, id uint64, item *T) []byte {
 }
 
 // ScanExported calls f with each intact item that ExportItem has written.
-func (s *Store[T]) ScanExported(items []byte, f func(id uint64, item *T)) {
+func (s *pagedStore[T]) ScanExported(items []byte, f func(id uint64, item *T)) {
 	for r := (HeadReader{b: items}); !r.Done(); {
 		id := r.Uvarint()
 		headBytes := r.Uvarint()
@@ -97,7 +97,7 @@ func (s *Store[T]) ScanExported(items []byte, f func(id uint64, item *T)) {
 			return
 		}
 		b := &block{extent: bytes.NewReader(r.Take(size)), headBytes: uint32(headBytes), size: uint32(size), items: 1}
-		alone := Store[T]{format: s.format, blocks: []*block{b}}
+		alone := pagedStore[T]{format: s.format, blocks: []*block{b}}
 		if item, err := alone.unpack(s.newReader(), id, location{}, WithPayload); err == nil {
 			f(id, item)
 		}
@@ -106,7 +106,7 @@ func (s *Store[T]) ScanExported(items []byte, f func(id uint64, item *T)) {
 
 // Repair replaces the items that are left in a damaged block with those that another master has exported, and reports
 // whether the block is gone. Both stores must use the same IDs.
-func (s *Store[T]) Repair(d DiskBlock, items []byte) bool {
+func (s *pagedStore[T]) Repair(d DiskBlock, items []byte) bool {
 	lost := s.liveItems(d)
 	s.ScanExported(items, func(id uint64, item *T) {
 		if i := slices.IndexFunc(lost, func(it blockItem) bool { return it.id == id }); i >= 0 {

@@ -14,10 +14,10 @@ type DiskBlock struct {
 }
 
 // BlockNumbers returns an upper bound for the numbers of the store's blocks.
-func (s *Store[T]) BlockNumbers() int { return len(s.blocks) }
+func (s *pagedStore[T]) BlockNumbers() int { return len(s.blocks) }
 
 // DiskBlock returns the block with this number, if it exists and is on disk.
-func (s *Store[T]) DiskBlock(number int) (DiskBlock, bool) {
+func (s *pagedStore[T]) DiskBlock(number int) (DiskBlock, bool) {
 	if number >= len(s.blocks) || s.blocks[number] == nil || s.blocks[number].extent == nil {
 		return DiskBlock{}, false
 	}

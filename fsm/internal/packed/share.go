@@ -14,13 +14,13 @@ import (
 const minSharedPayload = 512
 
 // SharePayloads says whether new blocks may refer to payloads in older extents. It has no effect without Config.Join.
-func (s *Store[T]) SharePayloads(allowed bool) {
+func (s *pagedStore[T]) SharePayloads(allowed bool) {
 	packer := s.packer
 	packer.shares = allowed && packer.config != nil && packer.config.Join != nil
 }
 
 // noteOrigin remembers where on disk the payload of a packed item is, before a record replaces the item.
-func (s *Store[T]) noteOrigin(p *page[T], id uint64, item *T) {
+func (s *pagedStore[T]) noteOrigin(p *page[T], id uint64, item *T) {
 	packer := s.packer
 	size := len(s.format.Payload(item))
 	if size < minSharedPayload || !packer.shares {

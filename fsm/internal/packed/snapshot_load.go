@@ -20,7 +20,7 @@ const (
 )
 
 // LoadBlock adds the next block of a local snapshot to a store that is being loaded. open returns the extent of a name.
-func (s *Store[T]) LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (io.ReaderAt, error)) error {
+func (s *pagedStore[T]) LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (io.ReaderAt, error)) error {
 	if r.Items == 0 || r.Items > BlockItems || r.Heads == 0 || r.Heads > r.Size {
 		return base.ErrInconsistent
 	}
@@ -46,7 +46,7 @@ func (s *Store[T]) LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (io.Re
 }
 
 // FinishLoad queues the loaded blocks that are at least half empty for compaction.
-func (s *Store[T]) FinishLoad() {
+func (s *pagedStore[T]) FinishLoad() {
 	for number, b := range s.blocks {
 		if b != nil && 2*b.live <= b.items {
 			s.packer.sparse = append(s.packer.sparse, uint32(number))
@@ -66,7 +66,7 @@ type LoadOptions struct {
 
 // Loader adds the packed items of a local snapshot to a store that has loaded their blocks.
 type Loader[T any] struct {
-	store   *Store[T]
+	store   *pagedStore[T]
 	options LoadOptions
 
 	// readItems changes only these fields, so it can run beside addItems.
@@ -85,8 +85,9 @@ type loadedItem[T any] struct {
 	item *T
 }
 
-// NewLoader returns a Loader for s.
-func NewLoader[T any](s *Store[T], options LoadOptions) *Loader[T] {
+// NewLoader returns a Loader for a store.
+func NewLoader[T any](store Store[T], options LoadOptions) *Loader[T] {
+	s := store.(*pagedStore[T])
 	return &Loader[T]{store: s, options: options, reader: s.newReader(), prefetched: make(map[*block]bool)}
 }
 

@@ -47,7 +47,7 @@ type SnapshotSink[T any] struct {
 
 // WriteLocal passes all blocks to sink, and then all items in the order of their IDs. It returns the first error of
 // local.Name. Only one local snapshot may be written at a time.
-func (s *Store[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
+func (s *pagedStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 	w := &localWriter{Local: local}
 	positions := make([]uint64, len(s.blocks))
 	written := uint64(0)
@@ -85,7 +85,7 @@ func (s *Store[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 }
 
 // Extents yields the extents of the blocks on disk, and of the copies that local snapshots have made of the other blocks.
-func (s *Store[T]) Extents(yield func(io.ReaderAt) bool) {
+func (s *pagedStore[T]) Extents(yield func(io.ReaderAt) bool) {
 	for _, b := range s.blocks {
 		if b == nil {
 			continue
@@ -97,7 +97,7 @@ func (s *Store[T]) Extents(yield func(io.ReaderAt) bool) {
 }
 
 // ForgetDiskCopies releases the copies that local snapshots have made, so that their files can be deleted.
-func (s *Store[T]) ForgetDiskCopies() {
+func (s *pagedStore[T]) ForgetDiskCopies() {
 	for _, b := range s.blocks {
 		if b != nil {
 			b.diskCopy = nil

@@ -6,12 +6,9 @@ import (
 	"slices"
 )
 
-// Store maps IDs to items, of which there may be millions. Set stores a record, and Get decodes a packed item, so
-// callers need not know which form an item has. Stored items are immutable.
-//
-// Items with neighbouring IDs share a page. A Copy shares all pages that have not changed since, and all blocks, which
-// never change.
-type Store[T any] struct {
+// pagedStore implements Store. Items with neighbouring IDs share a page. A Copy shares all pages that have not changed
+// since, and all blocks, which never change.
+type pagedStore[T any] struct {
 	pages  []numberedPage[T] // by number; none is empty
 	blocks []*block          // by number; nil: the number is not in use
 	count  int
@@ -28,7 +25,7 @@ const NoMemory = math.MaxInt64
 
 // New returns an empty store. Its memory limits, such as Config.Above, are divided by divisor.
 func New[T any](format Format[T], divisor int64) Store[T] {
-	s := Store[T]{format: format, encoder: format.NewEncoder(), packer: &packer{divisor: divisor}}
+	s := &pagedStore[T]{format: format, encoder: format.NewEncoder(), packer: &packer{divisor: divisor}}
 	s.sharedReader = s.newReader()
 	return s
 }
@@ -60,18 +57,18 @@ type page[T any] struct {
 type location struct{ block, at uint32 }
 
 // Copy returns a read-only copy, which other goroutines may use while s changes.
-func (s *Store[T]) Copy() Store[T] {
+func (s *pagedStore[T]) Copy() Store[T] {
 	s.owner = new(pageOwner)
 	s.packer.origins = nil // so later blocks share only what the copy has, and a long attempt keeps no old file
-	return Store[T]{pages: slices.Clone(s.pages), blocks: slices.Clone(s.blocks), count: s.count, format: s.format}
+	return &pagedStore[T]{pages: slices.Clone(s.pages), blocks: slices.Clone(s.blocks), count: s.count, format: s.format}
 }
 
 // Len returns the number of items.
-func (s *Store[T]) Len() int { return s.count }
+func (s *pagedStore[T]) Len() int { return s.count }
 
 // findPage returns the index of the page with this number, or where to insert it. Ids are dense, so it
 // can usually be computed.
-func (s *Store[T]) findPage(number uint64) (i int, ok bool) {
+func (s *pagedStore[T]) findPage(number uint64) (i int, ok bool) {
 	if last := len(s.pages) - 1; last >= 0 {
 		if back := s.pages[last].number - number; back <= uint64(last) && s.pages[last-int(back)].number == number {
 			return last - int(back), true
@@ -81,7 +78,7 @@ func (s *Store[T]) findPage(number uint64) (i int, ok bool) {
 }
 
 // writablePage returns the i-th page, after copying it if a Copy shares it.
-func (s *Store[T]) writablePage(i int) *page[T] {
+func (s *pagedStore[T]) writablePage(i int) *page[T] {
 	p := s.pages[i].page
 	if p.owner != s.owner {
 		p = &page[T]{owner: s.owner, records: p.records.clone(), locations: p.locations.clone(), queued: p.queued}
@@ -91,7 +88,7 @@ func (s *Store[T]) writablePage(i int) *page[T] {
 }
 
 // pageFor returns the writable page of an ID. If that page is new, the caller must add an item to it.
-func (s *Store[T]) pageFor(id uint64) *page[T] {
+func (s *pagedStore[T]) pageFor(id uint64) *page[T] {
 	i, ok := s.findPage(id >> idBits)
 	if !ok {
 		s.pages = slices.Insert(s.pages, i, numberedPage[T]{id >> idBits, &page[T]{owner: s.owner}})
@@ -100,7 +97,7 @@ func (s *Store[T]) pageFor(id uint64) *page[T] {
 }
 
 // Set stores a record under its id, in place of the item that is there.
-func (s *Store[T]) Set(id uint64, item *T) {
+func (s *pagedStore[T]) Set(id uint64, item *T) {
 	s.countAccess()
 	p := s.pageFor(id)
 	s.noteOrigin(p, id, item)
@@ -111,7 +108,7 @@ func (s *Store[T]) Set(id uint64, item *T) {
 }
 
 // Delete removes an item, which must exist.
-func (s *Store[T]) Delete(id uint64) {
+func (s *pagedStore[T]) Delete(id uint64) {
 	i, _ := s.findPage(id >> idBits)
 	p := s.writablePage(i)
 	if _, ok := p.records.take(uint8(id)); !ok {
@@ -142,7 +139,7 @@ type Stats struct {
 }
 
 // Stats counts the packed items and blocks. It takes time in proportion to the number of blocks and pages.
-func (s *Store[T]) Stats() (stats Stats) {
+func (s *pagedStore[T]) Stats() (stats Stats) {
 	for _, p := range s.pages {
 		stats.Items += len(p.locations.items)
 	}

@@ -9,12 +9,12 @@ type itemReader[T any] struct {
 	buffer  int // the argument for decoder.Decode
 }
 
-func (s *Store[T]) newReader() *itemReader[T] {
+func (s *pagedStore[T]) newReader() *itemReader[T] {
 	return &itemReader[T]{decoder: s.format.NewDecoder(), buffer: NoBuffer}
 }
 
 // reader returns a reader that no other goroutine uses.
-func (s *Store[T]) reader() *itemReader[T] {
+func (s *pagedStore[T]) reader() *itemReader[T] {
 	if s.packer != nil && s.packer.exclusive {
 		return s.sharedReader
 	}
@@ -22,30 +22,30 @@ func (s *Store[T]) reader() *itemReader[T] {
 }
 
 // SetExclusive says whether one goroutine has the store to itself. Its reads then share caches, and are counted.
-func (s *Store[T]) SetExclusive(exclusive bool) { s.packer.exclusive = exclusive }
+func (s *pagedStore[T]) SetExclusive(exclusive bool) { s.packer.exclusive = exclusive }
 
 // Accesses returns how many reads and writes of single items there have been during exclusive use.
-func (s *Store[T]) Accesses() int { return s.packer.accesses }
+func (s *pagedStore[T]) Accesses() int { return s.packer.accesses }
 
-func (s *Store[T]) countAccess() {
+func (s *pagedStore[T]) countAccess() {
 	if s.packer != nil && s.packer.exclusive {
 		s.packer.accesses++
 	}
 }
 
 // Get returns the item with this ID. Like all reads, it panics with a *SpillError if the disk fails.
-func (s *Store[T]) Get(id uint64) (item *T, ok bool) {
+func (s *pagedStore[T]) Get(id uint64) (item *T, ok bool) {
 	item = s.read(id, WithPayload)
 	return item, item != nil
 }
 
 // Head returns the item with this ID, or nil. The payload of a packed item is not read: zeros stand for it, so the
 // result must not be stored.
-func (s *Store[T]) Head(id uint64) *T { return s.read(id, WithoutPayload) }
+func (s *pagedStore[T]) Head(id uint64) *T { return s.read(id, WithoutPayload) }
 
 // ReadWith is Get or Head with the caller's decoder, which can put a packed item into memory of its choice. It requires
 // exclusive use.
-func (s *Store[T]) ReadWith(decoder Decoder[T], id uint64, part Part) *T {
+func (s *pagedStore[T]) ReadWith(decoder Decoder[T], id uint64, part Part) *T {
 	own := s.sharedReader.decoder
 	s.sharedReader.decoder = decoder
 	item := s.read(id, part)
@@ -53,7 +53,7 @@ func (s *Store[T]) ReadWith(decoder Decoder[T], id uint64, part Part) *T {
 	return item
 }
 
-func (s *Store[T]) read(id uint64, part Part) *T {
+func (s *pagedStore[T]) read(id uint64, part Part) *T {
 	s.countAccess()
 	i, ok := s.findPage(id >> idBits)
 	if !ok {
@@ -70,7 +70,7 @@ func (s *Store[T]) read(id uint64, part Part) *T {
 }
 
 // unpack reads and decodes an item.
-func (s *Store[T]) unpack(r *itemReader[T], id uint64, at location, part Part) (*T, error) {
+func (s *pagedStore[T]) unpack(r *itemReader[T], id uint64, at location, part Part) (*T, error) {
 	head, payload, err := r.item(s.blocks[at.block], id, int(at.offset()), part)
 	if err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func (s *Store[T]) unpack(r *itemReader[T], id uint64, at location, part Part) (
 	return item, nil
 }
 
-func (s *Store[T]) mustUnpack(r *itemReader[T], id uint64, at location, part Part) *T {
+func (s *pagedStore[T]) mustUnpack(r *itemReader[T], id uint64, at location, part Part) *T {
 	item, err := s.unpack(r, id, at, part)
 	s.packer.mustRead(err)
 	return item
@@ -93,7 +93,7 @@ func (s *Store[T]) mustUnpack(r *itemReader[T], id uint64, at location, part Par
 
 // each calls f for each item from an ID on, until f returns false. For a packed item, record is nil and at is its
 // location.
-func (s *Store[T]) each(from uint64, f func(id uint64, record *T, at location) bool) {
+func (s *pagedStore[T]) each(from uint64, f func(id uint64, record *T, at location) bool) {
 	i, _ := s.findPage(from >> idBits)
 	for _, p := range s.pages[i:] {
 		for id := max(from, p.number<<idBits); id>>idBits == p.number; id++ {
@@ -114,7 +114,7 @@ func (p *page[T]) visit(id uint64, f func(id uint64, record *T, at location) boo
 }
 
 // unpacking adapts f, which takes items, to each, which yields records and locations.
-func (s *Store[T]) unpacking(r *itemReader[T], part Part, f func(uint64, *T) bool) func(uint64, *T, location) bool {
+func (s *pagedStore[T]) unpacking(r *itemReader[T], part Part, f func(uint64, *T) bool) func(uint64, *T, location) bool {
 	return func(id uint64, item *T, at location) bool {
 		if item == nil {
 			item = s.mustUnpack(r, id, at, part)
@@ -124,14 +124,14 @@ func (s *Store[T]) unpacking(r *itemReader[T], part Part, f func(uint64, *T) boo
 }
 
 // Scan calls f with each item, by id, until it returns false. An item is valid only until f returns.
-func (s *Store[T]) Scan(f func(id uint64, item *T) bool) {
+func (s *pagedStore[T]) Scan(f func(id uint64, item *T) bool) {
 	r := s.newReader()
 	r.buffer = 0
 	s.each(0, s.unpacking(r, WithPayload, f))
 }
 
 // Next returns the first item whose ID is at least from, or nil. As with Head, its payload is not read.
-func (s *Store[T]) Next(from uint64) (next *T) {
+func (s *pagedStore[T]) Next(from uint64) (next *T) {
 	s.each(from, s.unpacking(s.reader(), WithoutPayload, func(_ uint64, item *T) bool {
 		next = item
 		return false
@@ -140,7 +140,7 @@ func (s *Store[T]) Next(from uint64) (next *T) {
 }
 
 // Descend calls f with each item from an id down, until it returns false.
-func (s *Store[T]) Descend(from uint64, f func(id uint64, item *T) bool) {
+func (s *pagedStore[T]) Descend(from uint64, f func(id uint64, item *T) bool) {
 	i, ok := s.findPage(from >> idBits)
 	if ok {
 		i++

@@ -49,16 +49,16 @@ func (noteFormat) Decode(_ uint64, head, payload []byte, _ int) *note {
 	return &note{title: r.String(""), class: Class(r.Uvarint()), body: payload}
 }
 
-func newNotes(config *Config) *Store[note] {
+func newNotes(config *Config) *pagedStore[note] {
 	s := New[note](noteFormat{}, 1)
 	s.Configure(config)
-	return &s
+	return s.(*pagedStore[note])
 }
 
 func keepCopy(b []byte) io.ReaderAt { return bytes.NewReader(bytes.Clone(b)) }
 
 // reload returns the store that a local snapshot of s gives.
-func reload(t *testing.T, s *Store[note]) *Store[note] {
+func reload(t *testing.T, s *pagedStore[note]) *pagedStore[note] {
 	var extents []io.ReaderAt
 	local := Local{Keep: keepCopy, Name: func(extent io.ReaderAt) ([]byte, error) {
 		extents = append(extents, extent)
@@ -87,13 +87,13 @@ func reload(t *testing.T, s *Store[note]) *Store[note] {
 func TestStoreIsAMap(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(2, 3))
 	s, want := newNotes(nil), map[uint64]*note{}
-	copies := map[*Store[note]]map[uint64]*note{s: want}
+	copies := map[Store[note]]map[uint64]*note{s: want}
 	for i := range 10_000 {
 		id := 1 + rnd.Uint64N(3*pageIDs)
 		class := Class(rnd.IntN(int(Classes)))
 		switch {
 		case i%1000 == 999:
-			copies[new(s.Copy())] = maps.Clone(want)
+			copies[s.Copy()] = maps.Clone(want)
 			copies[reload(t, s)] = maps.Clone(want)
 		case i%20 == 19:
 			s.Configure([]*Config{nil, {Keep: keepCopy}}[rnd.IntN(2)])

@@ -1,0 +1,72 @@
+package packed
+
+import (
+	"io"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// Store maps IDs to items, of which there may be millions. Set stores a record, and Get decodes a packed item, so
+// callers need not know which form an item has. Stored items are immutable. The methods are documented where pagedStore
+// implements them.
+//
+// It is an interface to save compile time, as those of package ordered are. Otherwise every package that names the state
+// machine would compile all methods again, for each type of item.
+type Store[T any] interface {
+	Blocks
+
+	// Writing: store.go and mark.go.
+	Set(id uint64, item *T)
+	Delete(id uint64)
+	Mark(id uint64)
+
+	// Reading: store_read.go and mark.go.
+	Len() int
+	Get(id uint64) (item *T, ok bool)
+	Head(id uint64) *T
+	ReadWith(decoder Decoder[T], id uint64, part Part) *T
+	Next(from uint64) (next *T)
+	Scan(f func(id uint64, item *T) bool)
+	Descend(from uint64, f func(id uint64, item *T) bool)
+	Outline(id uint64) (o any, packed bool)
+
+	// Snapshots: store.go and snapshot_write.go.
+	Copy() Store[T]
+	WriteLocal(local Local, sink SnapshotSink[T]) error
+
+	// Repair: repair.go.
+	ScanIntact(from uint64, f func(id uint64, item *T) bool)
+	ExportItem(out []byte, id uint64, item *T) []byte
+	ScanExported(items []byte, f func(id uint64, item *T))
+}
+
+// Blocks is the part of a Store that does not depend on the type of its items.
+type Blocks interface {
+	// Settings and counters.
+	Configure(config *Config)
+	SetExclusive(exclusive bool)
+	SetFinished(now, count int64)
+	SharePayloads(allowed bool)
+	Accesses() int
+	Stats() (stats Stats)
+
+	// Packing and compaction: pack.go and compact.go.
+	PackAndCompact()
+	PackAll(class Class)
+	StaleBlocks(yield func(number uint32, livePercent int) bool)
+	CompactIfStale(number uint32) error
+
+	// Local snapshots: snapshot_write.go and snapshot_load.go.
+	Extents(yield func(io.ReaderAt) bool)
+	ForgetDiskCopies()
+	LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (io.ReaderAt, error)) error
+	FinishLoad()
+
+	// Scrubbing and repair: scrub.go and repair.go.
+	BlockNumbers() int
+	DiskBlock(number int) (DiskBlock, bool)
+	LiveIDs(d DiskBlock) (ids []uint64)
+	Salvage(d DiskBlock) (lost []uint64)
+	Export(out []byte, ids []uint64) []byte
+	Repair(d DiskBlock, items []byte) bool
+}
