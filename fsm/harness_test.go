@@ -82,18 +82,25 @@ func applyBytes(tb reporter, m *Machine, index uint64, b []byte) *Applied {
 	}
 	a := m.Apply(index, 1, e)
 	d.Reset()
-	if _, err := d.Entry(garbageEntry); err != nil {
-		tb.Fatal(err)
-	}
+	overwriteItems(e)
 	a.Events = slices.Clone(a.Events) // tests look at them after the next entry
 	return a
 }
 
-// garbageEntry overwrites the memory that a decoder has taken back, to which the table must not refer.
-var garbageEntry, _ = EncodeEntry(nil, &Entry{Header: Header{Level: 1, Term: 1, Now: 1}, Commands: []*fsmpb.Command{
-	submitCmd(slices.Repeat([]*fsmpb.TaskSpec{{Queue: "!", Kind: "!", Payload: []byte("!"), RequestId: "!", Delay: 1, ContentDigest: 1}}, 8)...),
-	completeCmd("!/!", slices.Repeat([]*fsmpb.Completion{{Task: 1, Fence: 1, Digest: 1, Result: []byte("!"), ContentType: "!"}}, 8)...),
-}})
+// overwriteItems fills the messages that a decoder reuses with garbage, because the table must not refer to them. Only a
+// batch keeps its specs, which protobuf has decoded.
+func overwriteItems(e *Entry) {
+	for _, c := range e.Commands {
+		for _, s := range c.GetSubmit().GetTasks() {
+			if c.GetSubmit().Batch == nil {
+				*s = fsmpb.TaskSpec{Queue: "!", Kind: "!", Payload: []byte("!"), RequestId: "!", Delay: 1, ContentDigest: 1}
+			}
+		}
+		for _, it := range c.GetComplete().GetItems() {
+			*it = fsmpb.Completion{Task: 1, Fence: 1, Digest: 1, Result: []byte("!"), ContentType: "!"}
+		}
+	}
+}
 
 // advance moves the clock by d with a tick at everything that falls due.
 func (w *table) advance(d int64) {

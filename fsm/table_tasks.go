@@ -46,7 +46,7 @@ func (d *taskDecoder) Decode(id uint64, head, payload []byte, buffer int) *Task 
 		return d.unpacker.Unpack(id, head, payload, nil)
 	}
 	if buffer >= len(d.buffers) { // earlier tasks stay valid in the old array
-		d.buffers = make([]record.Buffer, 2*buffer+1)
+		d.buffers = make([]record.Buffer, max(2*buffer, 1))
 	}
 	return d.unpacker.Unpack(id, head, payload, &d.buffers[buffer])
 }
