@@ -94,7 +94,7 @@ var Rows = []Row{
 	{ID: "D04", Input: "join address that the leader cannot dial back", Tests: []string{"cluster", "e2e"}},
 	{ID: "D05", Input: "add 3 nodes at once, remove below quorum, remove the last voter, remove self as leader", Tests: []string{"cluster", "e2e"}},
 	{ID: "D06", Input: "peers file with own stale address after IP change", Tests: []string{"cluster"}},
-	{ID: "D07", Input: "version skew > 1 minor; unknown raft command version; unknown snapshot version", Tests: []string{"e2e", "fsm", "rpc"}},
+	{ID: "D07", Input: "version skew > 1 minor; unknown raft command version; unknown snapshot version", Tests: []string{"e2e", "fsm/internal/logcodec", "rpc"}},
 	{ID: "D08", Input: "downgrade after new-format entries", Tests: []string{"cluster", "e2e"}},
 	{ID: "D09", Input: "different FSM-affecting config per node (e.g. retention)", Waits: "the first setting of the table that a file could hold"},
 	{ID: "D10", Input: "two clusters behind one load balancer", Waits: "a case in internal/calls/leaderconn"},
