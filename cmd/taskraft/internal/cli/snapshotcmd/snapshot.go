@@ -47,7 +47,7 @@ func OneFile(_ *cobra.Command, args []string) []settings.Problem {
 }
 
 func snapshotSaveCommand(a *app.App) *cobra.Command {
-	var from string
+	var from, dataDir string
 	var stale bool
 	return a.Command(app.Spec{
 		Use: "save FILE|- [flags]", Short: "Back up a running cluster",
@@ -63,6 +63,7 @@ applied the most.`,
 		Rows: slices.Concat(a.DataRows(), settings.Table{
 			{Flag: "from", Arg: "HOST:PORT", Value: settings.Text(&from, settings.Dial), Doc: "gRPC address of the master to take the backup from"},
 			{Flag: "stale", Value: settings.Switch(&stale), Doc: "save a master's state as it is, without a leader"},
+			{Flag: "leave-room-for", Arg: "DIR", Value: settings.Text(&dataDir, nil), Doc: "fail before the file would make the disk of this data directory low"},
 		}),
 		Args: OneFile,
 		Run: func(ctx context.Context, args []string) error {
@@ -78,7 +79,7 @@ applied the most.`,
 				if args[0] == Piped {
 					return savePiped(ctx, a, c, source.addr, source.minIndex)
 				}
-				v, err := save(ctx, a, c, source.addr, source.minIndex, args[0])
+				v, err := save(ctx, a, c, source.addr, source.minIndex, args[0], dataDir)
 				if err != nil {
 					return err
 				}
@@ -89,8 +90,14 @@ applied the most.`,
 }
 
 // save has a master write its table to a file.
-func save(ctx context.Context, a *app.App, c *client.Client, from string, minIndex uint64, name string) (*BackupView, error) {
-	return NewBackup(name, func(f *os.File) error { return c.SaveSnapshot(ctx, from, minIndex, f) })
+func save(ctx context.Context, a *app.App, c *client.Client, from string, minIndex uint64, name, dataDir string) (*BackupView, error) {
+	return NewBackup(name, func(f *os.File) error {
+		w, err := leavingRoom(f, dataDir)
+		if err != nil {
+			return exit.With(exit.Data, "check --leave-room-for", "%w", err)
+		}
+		return c.SaveSnapshot(ctx, from, minIndex, w)
+	})
 }
 
 // NewBackup has a backup written to a temporary name, checks it, and gives it its name.
@@ -113,7 +120,7 @@ func NewBackup(name string, write func(*os.File) error) (*BackupView, error) {
 	if err != nil {
 		return nil, backupFailure(name, err)
 	}
-	if err := errors.Join(f.Sync(), os.Link(f.Name(), name)); err != nil {
+	if err := publish(f, name, os.Link); err != nil {
 		return nil, exit.With(exit.Data, "choose another directory", "%w", err)
 	}
 	return &BackupView{File: name, Size: archive.Size, Info: archive.Info}, nil

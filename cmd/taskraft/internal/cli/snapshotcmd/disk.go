@@ -1,0 +1,61 @@
+package snapshotcmd
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+
+	"github.com/taskraft/taskraft/cluster/store/datadir"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+)
+
+// publish syncs and closes a temporary file, and gives it its final name without replacing another file. On a file system
+// without hard links, that check is not atomic.
+func publish(f *os.File, name string, link func(from, to string) error) error {
+	if err := errors.Join(f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	linkErr := link(f.Name(), name)
+	if _, err := os.Lstat(name); linkErr == nil || !errors.Is(err, fs.ErrNotExist) {
+		return linkErr
+	}
+	return os.Rename(f.Name(), name)
+}
+
+// masterHeadroom is how far above its limit for a low disk a master stays when a backup is written beside it.
+const masterHeadroom = 256 << 20
+
+// leavingRoom returns a writer to f that fails before the disk of a master's data directory becomes low. It has no limit
+// if there is no such directory, or if f is on another file system.
+func leavingRoom(f *os.File, dataDir string) (io.Writer, error) {
+	if _, err := os.Stat(dataDir); dataDir == "" || errors.Is(err, fs.ErrNotExist) {
+		return f, nil
+	}
+	master, err := datadir.Measure(dataDir)
+	if err != nil {
+		return nil, err
+	}
+	own, err := datadir.Measure(f.Name())
+	if err != nil || own.Total != master.Total { // unlike a device number, the size is the same for all subvolumes
+		return f, err
+	}
+	return sparingWriter{f, func() (datadir.Space, error) { return datadir.Measure(dataDir) }}, nil
+}
+
+// sparingWriter measures the free space before each write.
+type sparingWriter struct {
+	to      io.Writer
+	measure func() (datadir.Space, error)
+}
+
+func (w sparingWriter) Write(b []byte) (int, error) {
+	space, err := w.measure()
+	if err != nil {
+		return 0, err
+	}
+	if space.AboveWatermark()-int64(len(b)) < masterHeadroom {
+		return 0, exit.With(exit.Data, "delete old backups, or save to another disk", "the backup would leave the master too little disk space")
+	}
+	return w.to.Write(b)
+}
