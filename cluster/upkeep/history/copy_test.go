@@ -125,7 +125,7 @@ func TestRestoreOfHistoryOutlastsAnOutage(t *testing.T) {
 		backups := chain.Config{Repository: chain.Repository{Store: bucket}, Retention: time.Hour, History: true}
 		origin := startMaster(t)
 		archiveTask(origin, "a")
-		uploader := mirror.NewUploader(backups, origin.Dir.Identity().ClusterID, new(chain.Counters), origin.History.Sources()...)
+		uploader := mirror.NewUploader(backups, origin.Dir.Identity().ClusterID, new(chain.Counters), origin.Log, origin.History.Sources()...)
 		must(t, uploader.Pass(t.Context(), mirror.State{Now: time.Now(), Complete: true}))
 
 		bucket.Down.Store(true)

@@ -134,7 +134,7 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() { shipper.Run(term) })
 	if s.Backups.History {
-		uploader = mirror.NewUploader(s.Backups, s.Dir.Identity().ClusterID, &s.counters, s.History.Sources()...)
+		uploader = mirror.NewUploader(s.Backups, s.Dir.Identity().ClusterID, &s.counters, s.Log, s.History.Sources()...)
 		wg.Go(func() { s.keepUploading(term, uploader) })
 	}
 	s.shipper.Store(shipper)

@@ -268,3 +268,15 @@ func TestDir(t *testing.T) {
 		}
 	}
 }
+
+func TestLockedFilesFailNoBackup(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.cfg.FullInterval, w.cfg.Retention = time.Minute, time.Minute
+		w.undeletable = true
+		w.lead()
+		w.work(50)
+		if n := w.counters.Failures.Load(); n > 0 {
+			t.Errorf("%d backups have failed", n)
+		}
+	})
+}

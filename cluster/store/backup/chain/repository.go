@@ -33,6 +33,8 @@ type Store interface {
 type Cipher interface {
 	// KeyID identifies the key that Encrypt uses, with letters and digits.
 	KeyID() string
+	// CheckKey returns an error unless Decrypt has this key.
+	CheckKey(keyID string) error
 	Encrypt(w io.Writer, associatedData []byte) (io.WriteCloser, error)
 	Decrypt(keyID string, r io.Reader, associatedData []byte) (io.Reader, error)
 }
@@ -161,13 +163,23 @@ func (r Repository) Check(ctx context.Context, f File) error {
 	return r.download(ctx, f, func(io.Reader) error { return nil })
 }
 
-// Read copies the decrypted content of a file to w. The content is valid only if Read returns nil.
-func (r Repository) Read(ctx context.Context, f File, w io.Writer) error {
+// CheckKey returns an error unless the repository has the key of a file.
+func (r Repository) CheckKey(f File) error {
 	switch {
 	case r.Cipher == nil && f.Key != noKey:
 		return fmt.Errorf("the backup is encrypted with key %s, but no key file was given", f.Key)
 	case r.Cipher != nil && f.Key == noKey: // anyone who can write to the store could have made it
 		return errors.New("the backup is not encrypted, but a key file was given")
+	case r.Cipher != nil:
+		return r.Cipher.CheckKey(f.Key)
+	}
+	return nil
+}
+
+// Read copies the decrypted content of a file to w. The content is valid only if Read returns nil.
+func (r Repository) Read(ctx context.Context, f File, w io.Writer) error {
+	if err := r.CheckKey(f); err != nil {
+		return err
 	}
 	return r.download(ctx, f, func(content io.Reader) (err error) {
 		if r.Cipher != nil {

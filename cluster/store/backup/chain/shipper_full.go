@@ -65,8 +65,9 @@ func (s *Shipper) takeFull(ctx context.Context) error {
 	s.update(func() { s.full, s.logBytes, s.fullAt, s.safeAt = f, 0, began, later(s.safeAt, began) })
 	s.log.Info("full backup stored", slog.Uint64("index", f.Last), slog.Int64("bytes", f.Size), slog.Duration("dur", time.Since(began)))
 	for _, old := range expired(files, f, f.Time.Add(-s.cfg.Retention)) {
-		if err := s.cfg.Remove(ctx, old); err != nil {
-			return err
+		if err := s.cfg.Remove(ctx, old); err != nil { // a bucket may lock its objects for longer than the retention
+			s.log.Warn("expired backup file not deleted yet", slog.Any("err", err))
+			break
 		}
 	}
 	return nil

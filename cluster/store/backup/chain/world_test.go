@@ -27,6 +27,8 @@ type world struct {
 	dir      string
 	counters Counters
 
+	undeletable bool
+
 	mu        sync.Mutex
 	table     *fsm.Machine
 	entries   []Entry
@@ -115,6 +117,9 @@ func (w *world) List(context.Context, string) (map[string]int64, error) {
 }
 
 func (w *world) Delete(_ context.Context, name string) error {
+	if w.undeletable {
+		return errors.New("the object is locked")
+	}
 	w.locked(func() { delete(w.files, name) })
 	return nil
 }

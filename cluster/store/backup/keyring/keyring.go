@@ -55,9 +55,16 @@ func (k *Keys) Encrypt(w io.Writer, associatedData []byte) (io.WriteCloser, erro
 
 // Decrypt returns a reader that fails if r was changed or truncated.
 func (k *Keys) Decrypt(keyID string, r io.Reader, associatedData []byte) (io.Reader, error) {
-	key := k.byID[keyID]
-	if key == nil {
-		return nil, fmt.Errorf("the key file lacks key %s", keyID)
+	if err := k.CheckKey(keyID); err != nil {
+		return nil, err
 	}
-	return key.NewDecryptingReader(r, associatedData)
+	return k.byID[keyID].NewDecryptingReader(r, associatedData)
+}
+
+// CheckKey returns an error unless the key file has this key.
+func (k *Keys) CheckKey(keyID string) error {
+	if k.byID[keyID] == nil {
+		return fmt.Errorf("the key file lacks key %s", keyID)
+	}
+	return nil
 }

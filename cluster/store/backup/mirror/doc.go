@@ -6,7 +6,10 @@
 //
 //	CLUSTER_history/STREAM-FIRST-LAST-TIME-ERASED-SUM-KEY.history   blocks of package segment
 //
-// TIME is that of the upload, and ERASED the number of deletions before it. Ranges can overlap. A file never
-// changes: it is deleted after another one has replaced it, or when the cluster no longer keeps its range.
+// TIME is when the oldest content was read from the cluster, and ERASED the number of deletions before that. A file never
+// changes. Small files are merged from their stored bytes, so a later deletion takes nothing out of a backup. A range
+// that is uploaded again lacks the tasks that were deleted meanwhile. Its older file therefore stays for as long as a
+// restore can go back before that upload, and a restore prefers it.
+//
 // A manifest lists the ranges, so that Verify notices a lost file. A restore does not need it.
 package mirror

@@ -18,6 +18,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
+var quiet = slog.New(slog.DiscardHandler)
+
 // tape is a stream with a byte at each position.
 type tape struct {
 	have segment.Spans
@@ -46,7 +48,7 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, source, counters, erased := t.TempDir(), new(tape), new(chain.Counters), uint64(0)
 		cfg := chain.Config{Repository: chain.Repository{Store: chain.Dir(dir)}, Retention: time.Hour}
-		u := NewUploader(cfg, "c", counters, source)
+		u := NewUploader(cfg, "c", counters, quiet, source)
 		pass := func(complete bool) (files []string) {
 			t.Helper()
 			time.Sleep(time.Second)
@@ -62,7 +64,7 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 		restores := func(when string, want int) {
 			t.Helper()
 			to := new(tape)
-			err := Restore{cfg.Repository, "c", []Source{to}, func() uint64 { return erased }, func(uint64) {}, slog.New(slog.DiscardHandler)}.Run(t.Context())
+			err := Restore{cfg.Repository, "c", []Source{to}, func() uint64 { return erased }, func(uint64) {}, quiet}.Run(t.Context())
 			if got := bytes.Count(to.data[:], []byte("x")); got != want || (err != nil) != strings.HasPrefix(when, "with ") {
 				t.Errorf("%s: %d positions are restored, want %d; %v", when, got, want, err)
 			}
@@ -72,7 +74,7 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 			if pass(true); n < mergeCount && counters.Bytes.Load() != n+1 {
 				t.Fatalf("%d bytes are uploaded for %d", counters.Bytes.Load(), n+1)
 			}
-			u = NewUploader(cfg, "c", counters, source) // another leader
+			u = NewUploader(cfg, "c", counters, quiet, source) // another leader
 		}
 		files := pass(true)
 		if restores("merged", 40); len(files) > mergeCount {
@@ -95,7 +97,7 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 		pass(true)
 		restores("after many deletions", 38)
 		source.data[5] = 0
-		time.Sleep(maxAge)
+		time.Sleep(maxAge + cfg.Retention)
 		pass(true)
 		restores("long after one deletion", 37)
 
@@ -105,7 +107,7 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 				t.Fatal(err)
 			}
 			cfg.Cipher = keys
-			u = NewUploader(cfg, "c", counters, source)
+			u = NewUploader(cfg, "c", counters, quiet, source)
 			pass(true)
 			restores("after a change of the key", 37)
 		}
@@ -124,7 +126,7 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 
 func TestRangeThatNoMasterOffersIsUploadedLater(t *testing.T) {
 	r, source := chain.Repository{Store: chain.Dir(t.TempDir())}, &tape{have: segment.Between(0, 3)}
-	u := NewUploader(chain.Config{Repository: r}, "c", new(chain.Counters), source)
+	u := NewUploader(chain.Config{Repository: r}, "c", new(chain.Counters), quiet, source)
 	for i, more := range []segment.Span{{From: 8, To: 9}, {From: 4, To: 7}} {
 		source.have = source.have.Plus(more)
 		failed := u.Pass(t.Context(), State{Now: time.Now(), Complete: true})

@@ -28,18 +28,17 @@ func (u *Uploader) writeManifest(ctx context.Context, kept map[string]segment.Sp
 	if err != nil || bytes.Equal(body, u.manifest) {
 		return err
 	}
-	old, n := u.files[manifestStream], u.current(manifestStream).Last()+1
+	old := u.files[manifestStream]
+	n := u.spansWhere(manifestStream, func(*stored) bool { return true }).Last() + 1
 	if len(listed) > 0 {
 		if _, err := u.write(ctx, manifestStream, segment.Span{From: n, To: n}, body, s); err != nil {
 			return err
 		}
 	}
 	for _, f := range old {
-		if err := u.cfg.Remove(ctx, f.File); err != nil {
-			return err
-		}
+		f.outdated = true
 	}
-	u.files[manifestStream], u.manifest = u.files[manifestStream][len(old):], body
+	u.manifest = body
 	return nil
 }
 

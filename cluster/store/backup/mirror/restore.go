@@ -10,6 +10,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/store/backup"
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
+	"github.com/taskraft/taskraft/cluster/store/segment"
 	"github.com/taskraft/taskraft/fsm"
 )
 
@@ -29,32 +30,75 @@ type Restore struct {
 	Log     *slog.Logger
 }
 
-// Run offers every file to the sources, the newest of a stream first. After an error it can run again, and then
-// downloads only what is still missing.
+// Run offers the oldest usable file of each range to the sources, because later ones can lack deleted tasks. After an
+// error it can run again, and then downloads only what is still missing.
 func (r Restore) Run(ctx context.Context) error {
-	files, err := r.List(ctx, Dir(r.Origin))
-	if err != nil || len(files) == 0 {
+	listed, err := r.List(ctx, Dir(r.Origin))
+	if err != nil || len(listed) == 0 {
 		return cmp.Or(err, ErrNone)
 	}
-	slices.SortFunc(files, func(a, b chain.File) int {
-		return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(b.Last, a.Last), b.Time.Compare(a.Time))
+	var files []*stored
+	for _, f := range listed {
+		files = append(files, &stored{File: f})
+	}
+	unusable := map[*stored]error{}
+	for before := -1; before != len(files); {
+		before = len(files)
+		if err := r.offerOldest(ctx, files, unusable); err != nil {
+			return err
+		}
+		files = slices.DeleteFunc(files, func(f *stored) bool { return unusable[f] != nil })
+	}
+	return r.reportMissing(files, unusable)
+}
+
+// offerOldest offers the files that are not redundant, from the end of each stream. It notes those that another try
+// would not change in unusable, and returns any other error.
+func (r Restore) offerOldest(ctx context.Context, files []*stored, unusable map[*stored]error) (failed error) {
+	redundant := redundantFiles(files)
+	files = slices.DeleteFunc(slices.Clone(files), func(f *stored) bool { return redundant[f] })
+	slices.SortFunc(files, func(a, b *stored) int {
+		return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(b.Last, a.Last), olderFirst(a, b))
 	})
 	var left int64
-	var skipped error
 	for _, f := range files {
 		left += f.Size
 	}
 	for _, f := range files {
 		r.Left(uint64(left))
 		left -= f.Size
-		if failed := r.offer(ctx, f); errors.Is(failed, backup.ErrDamaged) || errors.Is(failed, errOutdated) {
-			skipped = ErrSkipped
-			r.Log.Error("a part of the history is not restored", slog.String("file", f.Name()), slog.Any("err", failed))
-		} else if err = cmp.Or(err, failed); ctx.Err() != nil {
+		switch err := r.offer(ctx, f.File); {
+		case ctx.Err() != nil:
 			return ctx.Err()
+		case errors.Is(err, backup.ErrDamaged), errors.Is(err, errOutdated), err != nil && r.CheckKey(f.File) != nil:
+			unusable[f] = err
+		default:
+			failed = cmp.Or(failed, err)
 		}
 	}
-	return cmp.Or(err, skipped)
+	return failed
+}
+
+// reportMissing returns an error unless other files have stood in for the unusable ones, without lacking any task.
+func (r Restore) reportMissing(usable []*stored, unusable map[*stored]error) error {
+	complete := map[string]segment.Spans{}
+	for _, f := range usable {
+		if erasedSince(f.File, r.Erased()) >= 0 { // it has no deletion that the restored state lacks
+			complete[f.Timeline] = complete[f.Timeline].Plus(spanOf(f.File))
+		}
+	}
+	var missingKey, skipped error
+	for f, err := range unusable {
+		switch {
+		case covers(complete[f.Timeline], f.File):
+		case r.CheckKey(f.File) != nil:
+			missingKey = err
+		default:
+			skipped = ErrSkipped
+			r.Log.Error("a part of the history is not restored", slog.String("file", f.Name()), slog.Any("err", err))
+		}
+	}
+	return cmp.Or(missingKey, skipped)
 }
 
 var errOutdated = errors.New("the file may have tasks whose deletion the cluster has forgotten")
@@ -65,8 +109,8 @@ func (r Restore) offer(ctx context.Context, f chain.File) error {
 			return nil, errOutdated
 		}
 		var content bytes.Buffer
-		if err := r.Read(ctx, f, &content); err != nil {
-			return nil, cmp.Or(r.Check(ctx, f), err) // a cipher cannot tell damage from a wrong key
+		if err := readFile(ctx, r.Repository, f, &content); err != nil {
+			return nil, err
 		}
 		return content.Bytes(), nil
 	}
@@ -74,6 +118,14 @@ func (r Restore) offer(ctx context.Context, f chain.File) error {
 		if err := s.Import(ctx, f.Timeline, spanOf(f), read); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// readFile appends the content of a file to a buffer. Damage is backup.ErrDamaged, also in an encrypted file.
+func readFile(ctx context.Context, r chain.Repository, f chain.File, to *bytes.Buffer) error {
+	if err := r.Read(ctx, f, to); err != nil {
+		return cmp.Or(r.Check(ctx, f), err) // a cipher cannot tell damage from a wrong key
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -15,10 +16,8 @@ import (
 
 const (
 	fileBytes = 8 << 20
-	// mergeCount small files in a row are replaced by one, or a quiet cluster would leave thousands a day.
-	mergeCount = 16
-	// maxAge bounds how long a deleted task stays in the store. It exceeds the archive's default retention.
-	maxAge = 35 * 24 * time.Hour
+	// maxAge is when a range is uploaded again, which removes deleted tasks. It exceeds the archive's default retention.
+	maxAge = 31 * 24 * time.Hour
 	// listEvery is how often the store is listed to find out whether it has lost a file.
 	listEvery = time.Hour
 )
@@ -36,12 +35,14 @@ type Uploader struct {
 	dir       string
 	sources   []Source
 	counters  *chain.Counters
+	log       *slog.Logger
 	currentAt atomic.Pointer[time.Time]
 
 	files    map[string][]*stored // by stream
 	listedAt time.Time
 	manifest []byte                   // the last one written since then
 	failing  bool                     // the last pass has failed
+	warnedAt time.Time                // about a deletion that the store has refused
 	unneeded map[chain.File]time.Time // since when the cluster has kept nothing of a file
 }
 
@@ -51,8 +52,8 @@ type stored struct {
 }
 
 // NewUploader returns an Uploader for a master that has just become the leader.
-func NewUploader(cfg chain.Config, cluster string, counters *chain.Counters, sources ...Source) *Uploader {
-	return &Uploader{cfg: cfg, dir: Dir(cluster), sources: sources, counters: counters, unneeded: map[chain.File]time.Time{}}
+func NewUploader(cfg chain.Config, cluster string, counters *chain.Counters, log *slog.Logger, sources ...Source) *Uploader {
+	return &Uploader{cfg: cfg, dir: Dir(cluster), sources: sources, counters: counters, log: log, unneeded: map[chain.File]time.Time{}}
 }
 
 // Age returns for how long passes have been failing or hanging.
@@ -71,12 +72,17 @@ func (u *Uploader) Pass(ctx context.Context, s State) (failed error) {
 	if err := u.list(ctx); err != nil {
 		return err
 	}
+	for stream, files := range u.files {
+		if stream != manifestStream {
+			u.markOutdated(files, s)
+		}
+	}
 	kept := map[string]segment.Spans{}
 	for _, source := range u.sources {
 		have, keeps := source.Streams()
 		maps.Copy(kept, keeps)
 		for _, stream := range slices.Sorted(maps.Keys(have)) {
-			u.markOutdated(u.files[stream], have[stream], s)
+			failed = cmp.Or(failed, u.merge(ctx, stream, have[stream]))
 			failed = cmp.Or(failed, u.upload(ctx, source, stream, have[stream], s))
 		}
 	}
@@ -84,8 +90,8 @@ func (u *Uploader) Pass(ctx context.Context, s State) (failed error) {
 		failed = u.writeManifest(ctx, kept, s)
 	}
 	for stream := range u.files {
-		if failed == nil && stream != manifestStream {
-			failed = u.prune(ctx, stream, kept[stream], s)
+		if failed == nil {
+			u.prune(ctx, stream, kept[stream], s)
 		}
 	}
 	return failed
@@ -106,33 +112,23 @@ func (u *Uploader) list(ctx context.Context) error {
 	return nil
 }
 
-// markOutdated chooses the files of a stream that are replaced. A restore relies on the state's memory of deletions,
-// so a file must go before the state forgets those that followed its upload.
-func (u *Uploader) markOutdated(files []*stored, have segment.Spans, s State) {
-	slices.SortFunc(files, func(a, b *stored) int { return cmp.Compare(a.First, b.First) })
-	for i, f := range files {
+// markOutdated chooses the files of a stream that are uploaded again. A restore relies on the state's memory of
+// deletions, so a file needs a replacement before the state forgets those that followed its upload.
+func (u *Uploader) markOutdated(files []*stored, s State) {
+	for _, f := range files {
 		f.outdated = f.Key != u.cfg.KeyID() || s.Now.Sub(f.Time) >= maxAge || erasedSince(f.File, s.Erased) > fsm.KeepErasures/2
-		if run := files[max(i+1-mergeCount, 0) : i+1]; worthMerging(run, have) {
-			for _, f := range run {
-				f.outdated = true
-			}
-		}
 	}
 }
 
-// worthMerging requires that the largest file at least doubles, which bounds how often a byte is uploaded.
-func worthMerging(run []*stored, have segment.Spans) bool {
-	var sum, largest int64
-	for _, f := range run {
-		sum, largest = sum+f.Size, max(largest, f.Size)
-	}
-	return len(run) == mergeCount && sum <= fileBytes/2 && largest <= sum/2 && len(segment.Between(run[0].First, run[mergeCount-1].Last).Minus(have)) == 0
+// current returns the positions in the files of a stream that are not outdated.
+func (u *Uploader) current(stream string) segment.Spans {
+	return u.spansWhere(stream, func(f *stored) bool { return !f.outdated })
 }
 
-// current returns what the files of a stream have that are not outdated.
-func (u *Uploader) current(stream string) (all segment.Spans) {
+// spansWhere returns the positions in the selected files of a stream.
+func (u *Uploader) spansWhere(stream string, selected func(*stored) bool) (all segment.Spans) {
 	for _, f := range u.files[stream] {
-		if !f.outdated {
+		if selected(f) {
 			all = append(all, spanOf(f.File))
 		}
 	}
@@ -140,7 +136,10 @@ func (u *Uploader) current(stream string) (all segment.Spans) {
 }
 
 func (u *Uploader) upload(ctx context.Context, source Source, stream string, have segment.Spans, s State) error {
-	for _, want := range have.Minus(u.current(stream)) {
+	// No file mixes new positions with those of outdated files, so that a restore can do without the replacement.
+	missing := have.Minus(u.current(stream))
+	outdated := u.spansWhere(stream, func(f *stored) bool { return f.outdated })
+	for _, want := range slices.Concat(missing.Minus(outdated), missing.Within(outdated)) {
 		for want.From <= want.To {
 			blocks, last, err := source.Export(ctx, stream, want, fileBytes)
 			if err = cmp.Or(err, ctx.Err()); err != nil {
@@ -161,38 +160,13 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 
 func (u *Uploader) write(ctx context.Context, stream string, span segment.Span, content []byte, s State) (chain.File, error) {
 	f := chain.File{Cluster: u.dir, Timeline: stream, Kind: chain.History, First: span.From, Last: span.To, Time: s.Now.UTC(), Mark: uint32(s.Erased)}
-	f, err := u.cfg.Write(ctx, f, content)
-	if err == nil {
-		u.files[stream] = append(u.files[stream], &stored{File: f})
-	}
-	return f, err
+	return u.put(ctx, f, content)
 }
 
-// prune deletes the files of a stream that were replaced, and those that no restore within the retention needs.
-func (u *Uploader) prune(ctx context.Context, stream string, kept segment.Spans, s State) (failed error) {
-	current := u.current(stream)
-	u.files[stream] = slices.DeleteFunc(u.files[stream], func(f *stored) bool {
-		own := segment.Spans{spanOf(f.File)}
-		if f.outdated {
-			own = own.Minus(current)
-		}
-		since := cmp.Or(u.unneeded[f.File], time.Now())
-		delete(u.unneeded, f.File)
-		switch {
-		case len(own) == 0, s.Complete && s.Now.Sub(f.Time) >= maxAge:
-		case !s.Complete, len(own.Within(kept)) > 0:
-			return false
-		case time.Since(since) < u.cfg.Retention:
-			u.unneeded[f.File] = since
-			return false
-		}
-		if failed == nil {
-			failed = u.cfg.Remove(ctx, f.File)
-		}
-		return failed == nil
-	})
-	if len(u.files[stream]) == 0 {
-		delete(u.files, stream)
+func (u *Uploader) put(ctx context.Context, f chain.File, content []byte) (chain.File, error) {
+	f, err := u.cfg.Write(ctx, f, content)
+	if err == nil {
+		u.files[f.Timeline] = append(u.files[f.Timeline], &stored{File: f})
 	}
-	return failed
+	return f, err
 }

@@ -1,0 +1,74 @@
+package mirror
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/taskraft/taskraft/cluster/store/backup"
+	"github.com/taskraft/taskraft/cluster/store/segment"
+)
+
+// mergeCount small files in a row are replaced by one, or a quiet cluster would leave thousands a day.
+const mergeCount = 16
+
+// merge joins runs of small files of a stream. prune then deletes the parts.
+func (u *Uploader) merge(ctx context.Context, stream string, have segment.Spans) error {
+	if len(u.files[stream]) < mergeCount {
+		return nil
+	}
+	mergeable := have.Minus(u.spansWhere(stream, func(f *stored) bool { return f.outdated }))
+	redundant := redundantFiles(u.files[stream])
+	files := slices.DeleteFunc(slices.Clone(u.files[stream]), func(f *stored) bool {
+		return redundant[f] || !covers(mergeable, f.File)
+	})
+	slices.SortFunc(files, func(a, b *stored) int { return cmp.Compare(a.First, b.First) })
+	for len(files) >= mergeCount {
+		if !worthMerging(files[:mergeCount]) {
+			files = files[1:]
+			continue
+		}
+		if err := u.join(ctx, files[:mergeCount]); err != nil {
+			return err
+		}
+		files = files[mergeCount:]
+	}
+	return nil
+}
+
+// worthMerging requires adjacent ranges, and that the largest file at least doubles. That bounds how often a byte is uploaded.
+func worthMerging(run []*stored) bool {
+	var sum, largest int64
+	for i, f := range run {
+		if i > 0 && f.First != run[i-1].Last+1 {
+			return false
+		}
+		sum += f.Size
+		largest = max(largest, f.Size)
+	}
+	return sum <= fileBytes/2 && largest <= sum/2
+}
+
+// join stores the content of adjacent files as one file, which counts as old as the oldest of them.
+func (u *Uploader) join(ctx context.Context, run []*stored) error {
+	var content bytes.Buffer
+	for _, f := range run {
+		err := readFile(ctx, u.cfg.Repository, f.File, &content)
+		if errors.Is(err, backup.ErrDamaged) { // the next pass finds it missing, and uploads its range
+			return errors.Join(err, u.cfg.Remove(ctx, f.File))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	joined := slices.MinFunc(run, olderFirst).File
+	joined.First = run[0].First
+	joined.Last = run[len(run)-1].Last
+	joined, err := u.put(ctx, joined, content.Bytes())
+	if err == nil {
+		u.counters.Bytes.Add(uint64(joined.Size))
+	}
+	return err
+}

@@ -1,0 +1,39 @@
+package mirror
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/taskraft/taskraft/cluster/store/backup/chain"
+	"github.com/taskraft/taskraft/cluster/store/segment"
+)
+
+// covers reports whether spans have every position of a file.
+func covers(spans segment.Spans, f chain.File) bool {
+	return len(segment.Spans{spanOf(f)}.Minus(spans)) == 0
+}
+
+// olderFirst orders files by the age of their content. A merged file comes before its parts.
+func olderFirst(a, b *stored) int {
+	return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(b.Last-b.First, a.Last-a.First), cmp.Compare(a.Sum, b.Sum))
+}
+
+// redundantFiles returns the files that add nothing to older files of their streams. An outdated file and its
+// replacement do not count for each other.
+func redundantFiles(files []*stored) map[*stored]bool {
+	type group struct {
+		stream   string
+		outdated bool
+	}
+	older := map[group]segment.Spans{}
+	redundant := map[*stored]bool{}
+	for _, f := range slices.SortedFunc(slices.Values(files), olderFirst) {
+		g := group{f.Timeline, f.outdated}
+		if covers(older[g], f.File) {
+			redundant[f] = true
+		} else {
+			older[g] = older[g].Plus(spanOf(f.File))
+		}
+	}
+	return redundant
+}

@@ -1,0 +1,142 @@
+package mirror
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/taskraft/taskraft/cluster/store/backup/chain"
+	"github.com/taskraft/taskraft/cluster/store/backup/keyring"
+	"github.com/taskraft/taskraft/cluster/store/segment"
+	"github.com/taskraft/taskraft/fsm"
+)
+
+// lockingStore refuses to delete files that are younger than lock.
+type lockingStore struct {
+	chain.Dir
+	lock    time.Duration
+	created map[string]time.Time
+}
+
+func (s lockingStore) Put(ctx context.Context, name string, content *io.SectionReader) error {
+	s.created[name] = time.Now()
+	return s.Dir.Put(ctx, name, content)
+}
+
+func (s lockingStore) Delete(ctx context.Context, name string) error {
+	if time.Since(s.created[name]) < s.lock {
+		return errors.New("the object is locked")
+	}
+	return s.Dir.Delete(ctx, name)
+}
+
+// backedUpTape is a tape with its uploader.
+type backedUpTape struct {
+	*testing.T
+	tape
+	cfg      chain.Config
+	uploader *Uploader
+	erased   uint64
+}
+
+func newBackedUpTape(t *testing.T, lock time.Duration) *backedUpTape {
+	store := lockingStore{chain.Dir(t.TempDir()), lock, map[string]time.Time{}}
+	b := &backedUpTape{T: t, cfg: chain.Config{Repository: chain.Repository{Store: store}, Retention: time.Hour}}
+	b.newLeader()
+	return b
+}
+
+func (b *backedUpTape) newLeader() {
+	b.uploader = NewUploader(b.cfg, "c", new(chain.Counters), quiet, &b.tape)
+}
+
+func (b *backedUpTape) useKeys(text string) {
+	keys, err := keyring.Parse(text)
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.cfg.Cipher = keys
+	b.newLeader()
+}
+
+func (b *backedUpTape) passAfter(d time.Duration) {
+	<-time.After(d)
+	failed := b.uploader.Pass(b.Context(), State{time.Now(), b.erased, true})
+	if got, err := Verify(b.Context(), b.cfg.Repository, "c"); failed != nil || err != nil || len(got.Lost)+len(got.Gaps) > 0 {
+		b.Fatalf("pass: %v; verification: %+v, %v", failed, got, err)
+	}
+}
+
+func (b *backedUpTape) grow(positions int) {
+	for range positions {
+		n := b.have.Count()
+		b.data[n] = 'x'
+		b.have = segment.Between(0, n)
+		b.passAfter(time.Second)
+	}
+}
+
+// restored returns how many positions a restore gets, to a state with so many deletions.
+func (b *backedUpTape) restored(erased uint64) int {
+	to := new(tape)
+	err := Restore{b.cfg.Repository, "c", []Source{to}, func() uint64 { return erased }, func(uint64) {}, quiet}.Run(b.Context())
+	if err != nil {
+		b.Error(err)
+	}
+	return bytes.Count(to.data[:], []byte("x"))
+}
+
+func TestARestoreToBeforeADeletionHasItsTasks(t *testing.T) {
+	const oldKey, newKey = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=", "EEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEE="
+	for name, rewrite := range map[string]func(*backedUpTape){
+		"a merge":   func(*backedUpTape) {},
+		"a new key": func(b *backedUpTape) { b.useKeys(newKey + "\n" + oldKey) },
+		"old age":   func(b *backedUpTape) { b.passAfter(maxAge) },
+		"many deletions": func(b *backedUpTape) {
+			for range 3 {
+				b.erased += fsm.KeepErasures
+				b.passAfter(time.Second)
+			}
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBackedUpTape(t, 0)
+			b.useKeys(oldKey)
+			b.grow(3)
+			b.data[1] = 0
+			b.erased++
+			rewrite(b)
+			b.grow(mergeCount + 1)
+			b.newLeader()
+			b.passAfter(b.cfg.Retention / 2)
+			if got := b.restored(0); got != 20 {
+				t.Errorf("after %s, %d of 20 positions are restored", name, got)
+			}
+			if name == "a merge" {
+				b.passAfter(maxAge)
+			}
+			b.passAfter(b.cfg.Retention)
+			if got := b.restored(0); got != 19 {
+				t.Errorf("long after %s, the store has %d positions, want 19", name, got)
+			}
+		})
+	}
+}
+
+func TestLockedFilesAreDeletedLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBackedUpTape(t, time.Minute)
+		b.grow(mergeCount + 1)
+		b.newLeader()
+		b.grow(1)
+		b.passAfter(time.Minute)
+		files, err := b.cfg.List(t.Context(), Dir("c"))
+		if got := b.restored(0); err != nil || len(files) != 4 || got != mergeCount+2 {
+			t.Errorf("%d files have %d positions, want a merged file, two others and a manifest: %v", len(files), got, err)
+		}
+	})
+}
