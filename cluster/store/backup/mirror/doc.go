@@ -11,5 +11,5 @@
 // that is uploaded again lacks the tasks that were deleted meanwhile. Its older file therefore stays for as long as a
 // restore can go back before that upload, and a restore prefers it.
 //
-// A manifest lists the ranges, so that Verify notices a lost file. A restore does not need it.
+// A manifest lists the ranges, so that Verify and a restore notice a lost file.
 package mirror

@@ -140,3 +140,18 @@ func TestLockedFilesAreDeletedLater(t *testing.T) {
 		}
 	})
 }
+
+func TestARestoreReportsALostFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBackedUpTape(t, 0)
+		b.grow(2)
+		if err := b.cfg.Remove(t.Context(), b.uploader.files["tape"][0].File); err != nil {
+			t.Fatal(err)
+		}
+		to := new(tape)
+		err := Restore{b.cfg.Repository, "c", []Source{to}, func() uint64 { return 0 }, func(uint64) {}, quiet}.Run(t.Context())
+		if !errors.Is(err, ErrSkipped) || to.data[1] != 'x' {
+			t.Errorf("got %v and %q, want ErrSkipped and the other file", err, to.data[:2])
+		}
+	})
+}

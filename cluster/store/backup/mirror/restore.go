@@ -18,7 +18,7 @@ import (
 var ErrNone = errors.New("the backup store has no history of the restored cluster")
 
 // ErrSkipped means that everything was restored except for files that another try would not change.
-var ErrSkipped = errors.New("some files of the history are damaged or outdated")
+var ErrSkipped = errors.New("some files of the history are missing, damaged or outdated")
 
 // Restore brings back the history of the cluster from whose backup this one was restored.
 type Restore struct {
@@ -49,7 +49,17 @@ func (r Restore) Run(ctx context.Context) error {
 		}
 		files = slices.DeleteFunc(files, func(f *stored) bool { return unusable[f] != nil })
 	}
-	return r.reportMissing(files, unusable)
+	return cmp.Or(r.reportMissing(files, unusable), r.reportLost(ctx))
+}
+
+// reportLost returns ErrSkipped if the manifest lists a range that no file has. A restore works without a readable manifest.
+func (r Restore) reportLost(ctx context.Context) error {
+	report, _ := Verify(ctx, r.Repository, r.Origin)
+	if len(report.Lost) == 0 {
+		return ctx.Err()
+	}
+	r.Log.Error("a part of the history is not restored", slog.Any("missing", report.Lost))
+	return ErrSkipped
 }
 
 // offerOldest offers the files that are not redundant, from the end of each stream. It notes those that another try

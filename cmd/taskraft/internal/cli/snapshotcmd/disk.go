@@ -27,9 +27,9 @@ func publish(f *os.File, name string, link func(from, to string) error) error {
 const masterHeadroom = 256 << 20
 
 // leavingRoom returns a writer to f that fails before the disk of a master's data directory becomes low. It has no limit
-// if there is no such directory, or if f is on another file system.
+// if dataDir is empty, or if f is on another file system.
 func leavingRoom(f *os.File, dataDir string) (io.Writer, error) {
-	if _, err := os.Stat(dataDir); dataDir == "" || errors.Is(err, fs.ErrNotExist) {
+	if dataDir == "" {
 		return f, nil
 	}
 	master, err := datadir.Measure(dataDir)
@@ -55,7 +55,8 @@ func (w sparingWriter) Write(b []byte) (int, error) {
 		return 0, err
 	}
 	if space.AboveWatermark()-int64(len(b)) < masterHeadroom {
-		return 0, exit.With(exit.Data, "delete old backups, or save to another disk", "the backup would leave the master too little disk space")
+		return 0, exit.With(exit.Data, "delete old backups, or save to another disk",
+			"the backup would bring the master within %d MiB of a low disk (%d MiB are free)", masterHeadroom>>20, space.Free>>20)
 	}
 	return w.to.Write(b)
 }

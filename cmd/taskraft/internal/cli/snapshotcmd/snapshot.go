@@ -67,6 +67,9 @@ applied the most.`,
 		}),
 		Args: OneFile,
 		Run: func(ctx context.Context, args []string) error {
+			if args[0] == Piped && dataDir != "" {
+				return exit.With(exit.Usage, "name a file", "--leave-room-for does not work with standard output")
+			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				choose := currentSource
 				if stale {
@@ -94,7 +97,7 @@ func save(ctx context.Context, a *app.App, c *client.Client, from string, minInd
 	return NewBackup(name, func(f *os.File) error {
 		w, err := leavingRoom(f, dataDir)
 		if err != nil {
-			return exit.With(exit.Data, "check --leave-room-for", "%w", err)
+			return exit.With(exit.Data, "check --leave-room-for", "measure the free space of %s: %w", dataDir, err)
 		}
 		return c.SaveSnapshot(ctx, from, minIndex, w)
 	})
