@@ -38,7 +38,7 @@
 // continue it: the tasks of an ended session (Session.Ending), deferred tasks of batches,
 // cancelled batches, children of an ended parent, bulk retries, sweeps, cascades over child
 // tasks, relistings of kept records. What an entry's own items
-// ask for is always done.
+// ask for is always done. Expired request ids have a budget of their own.
 //
 // # The table
 //

@@ -285,6 +285,9 @@ func indexesOf(m *Machine) indexes {
 		}
 		x.Ready[name+" failed firsts"], x.Packed[name+" dead firsts"] = slices.Collect(q.failedFirsts.From(0)), q.deadFirsts
 	}
+	for queue, g := range m.requests.groups {
+		x.Packed[queue+" request ids"] = int64(g.count)
+	}
 	for key, ids := range m.uniqueKeys.olderVersions {
 		x.Fired["versions of "+key] = slices.Collect(ids.From(0))
 	}
@@ -348,10 +351,12 @@ func dueNamesOf(m *Machine) []dueName {
 	for name := range m.dueNames.Scan {
 		all.Set(name)
 	}
-	for number := range m.requests.free.From(0) {
-		r := m.requests.Head(number)
-		if _, twice := all.Set(dueName{r.expiry(), dueRequest, r.id}); twice {
-			panic("a request id is due twice")
+	for _, g := range m.requests.groups {
+		for number := range g.free.From(0) {
+			r := m.requests.Head(number)
+			if _, twice := all.Set(dueName{r.expiry(g.window), dueRequest, r.id}); twice {
+				panic("a request id is due twice")
+			}
 		}
 	}
 	return all.Items()

@@ -355,6 +355,8 @@ func setLevel6Fields(c *fsmpb.Command) {
 		k.OpenBlob.NoDisk = true
 	case *fsmpb.Command_Delete:
 		k.Delete.Queue = "q"
+	case *fsmpb.Command_SetQueue:
+		k.SetQueue.Settings.IdempotencyWindow = new(int64(Minute))
 	case *fsmpb.Command_SetToken:
 		k.SetToken.Pattern = true
 	case *fsmpb.Command_SetIssuer:
@@ -365,7 +367,7 @@ func setLevel6Fields(c *fsmpb.Command) {
 }
 
 func TestLevel6Golden(t *testing.T) {
-	for _, name := range []string{"fail", "checkpoint", "tick", "open_blob", "retry", "delete", "set_token", "set_issuer", "login"} {
+	for _, name := range []string{"fail", "checkpoint", "tick", "open_blob", "retry", "delete", "set_token", "set_issuer", "login", "set_queue"} {
 		c := proto.CloneOf(everyCommand()[name])
 		setLaterFields(c)
 		setLevel6Fields(c)

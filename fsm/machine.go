@@ -95,7 +95,7 @@ func New() *Machine {
 		allTokens:   new(Tokens),
 		tasks:       packed.New[Task](taskFormat{}, 1),
 		queues:      ordered.NewMap[string, *queueRecord](),
-		requests:    requestTable{Store: packed.New[request](requestFormat{}, requestPart)},
+		requests:    newRequestTable(),
 		clients:     ordered.NewMap[string, *client](),
 		members:     ordered.NewMap[string, *fsmpb.SetMember](),
 		queueStates: make(map[string]*queueState),

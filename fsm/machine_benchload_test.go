@@ -2,9 +2,11 @@ package fsm
 
 import (
 	"encoding/binary"
+	"fmt"
 	"strconv"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -18,6 +20,7 @@ type load struct {
 	completions []*fsmpb.Complete
 	submit      *fsmpb.Command
 	assigned    uint64
+	interval    int64 // between two entries
 	buf         []byte
 }
 
@@ -26,7 +29,7 @@ const loadWorkers = 4
 // newLoad spreads the tasks over queues, and over concurrency keys if there are any. Each worker
 // serves a part of the queues.
 func newLoad(w *table, queues, keys int) *load {
-	l := &load{w: w, entry: Entry{Header: Header{Level: 1, Term: 1}}, submit: submitCmd(benchSpecs(benchBatch)...)}
+	l := &load{w: w, interval: Millisecond, entry: Entry{Header: Header{Level: 1, Term: 1}}, submit: submitCmd(benchSpecs(benchBatch)...)}
 	l.submit.Call = &fsmpb.Call{Client: make([]byte, 16)}
 	served := make([][]*fsmpb.QueueWeight, loadWorkers)
 	for i := range max(queues, loadWorkers) {
@@ -69,7 +72,7 @@ func (l *load) next(tb testing.TB) {
 	l.submit.Call.Seq++
 	l.submit.Call.AckedBelow = l.submit.Call.Seq
 	binary.BigEndian.PutUint64(l.submit.Call.Client, l.submit.Call.Seq%8)
-	l.entry.Now = epochStart + int64(l.submit.Call.Seq)*Millisecond
+	l.entry.Now = epochStart + int64(l.submit.Call.Seq)*l.interval
 	var err error
 	if l.buf, err = EncodeEntry(l.buf[:0], &l.entry); err != nil {
 		tb.Fatal(err)
@@ -136,6 +139,63 @@ func benchmarkLoad(b *testing.B, backlog, queues, keys int) {
 	b.ReportMetric(float64(cpu()-before)/float64(b.N*benchBatch), "cpu-ns/task")
 	if done := w.m.EndedTasks(); done != most || l.assigned-assigned != uint64(b.N*benchBatch) {
 		b.Fatalf("%d records are kept, %d of %d tasks were assigned", done, l.assigned-assigned, b.N*benchBatch)
+	}
+}
+
+// BenchmarkKeyed is the steady state of 10,000 tasks a second with idempotency keys of 36 bytes: each entry creates as
+// many keys as its tick drops. That tick has the least limit that a leader gives it beside so many submits. The
+// bytes are the growth of the live heap and of the blocks over the second half of the window, for each key.
+func BenchmarkKeyed(b *testing.B) {
+	for _, c := range []struct {
+		window time.Duration
+		queues int
+	}{{5 * time.Minute, 1}, {5 * time.Minute, 100}, {30 * time.Minute, 1}} {
+		b.Run(fmt.Sprintf("window=%v/queues=%d", c.window, c.queues), func(b *testing.B) { benchmarkKeyed(b, int64(c.window), c.queues) })
+	}
+}
+
+func benchmarkKeyed(b *testing.B, window int64, queues int) {
+	w := newTable(b)
+	w.raise()
+	spill := fileSpill(b)
+	spill.Above = 32 << 20
+	w.m.Spill(spill)
+	l := newLoad(w, queues, 0)
+	l.interval = benchBatch * Second / 10_000
+	l.entry.Commands = append(l.entry.Commands, limitedTickCmd(2*benchBatch))
+	for i := range queues {
+		w.do(windowCmd(loadQueue(i), window))
+	}
+	key := uint64(1e17)
+	run := func(entries int64) {
+		for range entries {
+			for _, spec := range l.submit.GetSubmit().Tasks {
+				key++
+				spec.RequestId = "order-confirmation" + strconv.FormatUint(key, 10)
+			}
+			l.next(b)
+		}
+	}
+	sizes := func() (heap, blocks float64) {
+		return float64(liveHeap()), float64(w.m.requests.Stats().Bytes)
+	}
+	entries := window / l.interval
+	live := entries * benchBatch
+	run(entries / 2)
+	halfHeap, halfBlocks := sizes()
+	run(entries/2 + entries/10)
+	heap, blocks := sizes()
+	b.ReportAllocs()
+	before := cpu()
+	for b.Loop() {
+		run(1)
+	}
+	b.ReportMetric(float64(cpu()-before)/float64(b.N*benchBatch), "cpu-ns/task")
+	b.ReportMetric((heap-halfHeap)/float64(live/2), "heap-B/key")
+	b.ReportMetric((blocks-halfBlocks)/float64(live/2), "disk-B/key")
+	b.ReportMetric(heap/(1<<20), "heap-MiB")
+	if got := int64(w.m.RequestIDs()); got != live {
+		b.Fatalf("%d keys are stored, want %d", got, live)
 	}
 }
 

@@ -7,11 +7,11 @@ const (
 	MaxBatch          = 1000 // tasks in one atomic submit
 	MaxTransitions    = 4096 // per applied entry; larger work goes on in ticks
 	MaxQueues         = 100_000
-	MaxRearranged     = 100_000 // tasks of a queue whose ordering changes, or keys of one whose sharing does
-	MaxNamedQueues    = 1000    // whose counters monitoring shows by name
-	MaxSlots          = 4096    // per session
-	MaxRequestIDs     = 20_000_000
-	MaxWeights        = 1000 // keys of a queue with a weight of their own, and with a limit of their own
+	MaxRearranged     = 100_000    // tasks of a queue whose ordering changes, or keys of one whose sharing does
+	MaxNamedQueues    = 1000       // whose counters monitoring shows by name
+	MaxSlots          = 4096       // per session
+	MaxRequestIDs     = 20_000_000 // at levels 4 and 5
+	MaxWeights        = 1000       // keys of a queue with a weight of their own, and with a limit of their own
 	MaxWeight         = 1000
 	MaxPushes         = 10_000 // addresses of workers that the leader dials
 	MaxIssuers        = 8
@@ -55,7 +55,7 @@ const (
 	PoisonCrashes    = 3 // crashes while alone that make it Dead
 
 	StopGrace     = 10 * Second
-	KeepRequestID = 24 * Hour
+	KeepRequestID = 24 * Hour // unless its queue has an idempotency window
 	KeepClient    = Hour
 	KeepWorker    = 24 * Hour
 	KeepBatch     = 24 * Hour   // from its end

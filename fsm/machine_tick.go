@@ -14,12 +14,17 @@ import (
 // could not report. The leader may keep a part of the budget for the commands behind it.
 func (m *Machine) tick(c *fsmpb.Tick) Result {
 	spareBefore, kept := c.GetSpareBefore(), 0
+	most := MaxTransitions
 	if c.GetMost() > 0 {
-		kept = max(m.budget-int(min(c.GetMost(), MaxTransitions)), 0)
+		most = int(min(c.GetMost(), MaxTransitions))
+		kept = max(m.budget-most, 0)
 	}
 	m.budget -= kept
 	m.admission.shortage, m.admission.growth.headroom = HoldReason(c.GetShortage()), c.GetHeadroom()
 	m.expireTokens() // whatever is left of the budget
+	if m.atLevel(feature.KeyWindows) {
+		m.expireRequests(most)
+	}
 	for left := -1; m.budget > 0 && m.budget != left; {
 		if due := m.NextDueSparing(spareBefore); due == 0 || due > m.now {
 			break
@@ -35,7 +40,7 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 
 // tickOnce does what is due: first what earlier entries left unfinished (ends of sessions,
 // batches, children to notify, bulk retries, sweeps), then tasks, then queues, workers, request
-// ids, clients, schedules, idle queues and batches, each in the order of their times. Cascades come after
+// ids before level 6, clients, schedules, idle queues and batches, each in the order of their times. Cascades come after
 // the tasks, whose timers they would delay, and before retention, which must not overtake a relisting.
 func (m *Machine) tickOnce(spareBefore int64) {
 	for m.budget > 0 {
@@ -196,7 +201,7 @@ func (m *Machine) NextDueSparing(before int64) int64 {
 	if it, ok := m.nextDueName(); ok && (next == 0 || it.at < next) {
 		next = it.at
 	}
-	next = base.Earliest(next, m.requests.firstDue)
+	next = base.Earliest(next, m.requests.nextDeadline())
 	next = base.Earliest(next, m.admissionDue())
 	next = base.Earliest(next, m.startHoldsDue())
 	if it, ok := m.dryKeys.Min(); ok && (next == 0 || it.at < next) {

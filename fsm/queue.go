@@ -31,6 +31,7 @@ type Queue struct {
 	Wanted         int64                   // slots of workers that it could use now
 	BlockedKeys    int64                   // of an ordered queue: keys whose first task has failed,
 	DeadKeys       int64                   // and of these the ones whose first task is Dead
+	RequestIDs     int                     // that follow its idempotency window
 
 	RetentionPaused bool // by a restore, until the queue is resumed
 }
@@ -184,6 +185,7 @@ func (m *Machine) viewQueue(q *queueState) *Queue {
 		HeldBy: m.heldBy(q), Wanted: m.wanted(q), TrimmedBy: q.rec.trimmedBy, IdleSince: q.rec.idleSince, Named: q.rec.named,
 		DeadEvicted: q.rec.deadEvicted, DeadEvictedAt: q.rec.deadEvictedAt,
 		BlockedKeys: int64(q.failedFirsts.Len()), DeadKeys: q.deadFirsts, RetentionPaused: q.rec.retentionPaused,
+		RequestIDs: m.requests.countOf(q.rec.name),
 	}
 	v.TrimmedBy[TrimAge] = v.TrimmedTotal - v.TrimmedBy[TrimCount] - v.TrimmedBy[TrimBytes] - v.TrimmedBy[TrimDeleted]
 	v.Counts[Scheduled] += q.deferred

@@ -121,6 +121,7 @@ func (m *Machine) dropQueue(q *queueState) {
 	}
 	q.clearRounds()
 	m.changeKeyRate(q, rate{})
+	m.requests.setWindow(name, KeepRequestID)
 	m.removed.submitted += rec.submitted
 	m.removed.trimmed += rec.trimmed
 	if rec.named {

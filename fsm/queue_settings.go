@@ -90,6 +90,7 @@ func (m *Machine) applyChanged(q *queueState, settings *fsmpb.QueueSettings) {
 	}
 	m.changeOrdering(q, Ordering(settings.GetOrdered()))
 	m.retention.indexQueueLimit(q)
+	m.requests.setWindow(q.rec.name, m.requestWindow(q.rec.name))
 }
 
 // changedSettings returns settings with some fields unset and others set.
@@ -177,5 +178,8 @@ func (m *Machine) raiseLevel(level uint16) {
 	}
 	if passes(feature.Weights) {
 		m.beginLevel6()
+	}
+	if passes(feature.KeyWindows) {
+		m.unqueueDueRequests()
 	}
 }

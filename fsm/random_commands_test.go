@@ -173,6 +173,10 @@ func (c *generator) settings() *fsmpb.SetQueue {
 		q.Settings.Ordered, q.Unset = new(uint32(c.n(0, 2))), []uint32{10}
 		return q
 	}
+	if c.m.atLevel(feature.KeyWindows) && c.one(4) {
+		q.Settings.IdempotencyWindow = new(c.n(0, 60) * Second)
+		return q
+	}
 	switch c.n(0, 11) {
 	case 8, 9:
 		q.Settings.Share = new(!c.one(4))

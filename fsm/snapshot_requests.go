@@ -11,7 +11,7 @@ import (
 )
 
 // A whole snapshot has the request ids in alphabetical order up to level 3, so writing and reading it
-// needs all of them in memory. From level 4 on there may be ten times as many, and they are in the order
+// needs all of them in memory. From level 4 on there may be many more, and they are in the order
 // of their creation, as the table has them: only those of one instant are sorted by id.
 
 // recordRequest is the field number of Record.request.
@@ -26,6 +26,7 @@ func (w *snapshotWriter) request(r *request) bool {
 	w.Fixed(3, r.digest)
 	w.Number(4, uint64(r.createdAt))
 	w.Number(5, r.maker)
+	w.Text(6, r.queue)
 	w.Close(kind)
 	return w.end(requestKind, start)
 }
@@ -56,7 +57,7 @@ func (s *requestSorter) flush() {
 
 // request loads the record of a request.
 func (l *loader) request(record *fsmpb.RequestRecord) error {
-	r := &request{id: record.RequestId, task: record.Task, digest: record.ContentDigest, createdAt: record.CreatedAt, maker: record.Maker}
+	r := &request{id: record.RequestId, task: record.Task, digest: record.ContentDigest, createdAt: record.CreatedAt, maker: record.Maker, queue: record.Queue}
 	if l.version != localVersion && (l.version == localVersion2 || !l.m.atLevel(feature.PackedStorage)) {
 		sorted := len(l.requests) == 0 || l.requests[len(l.requests)-1].id < r.id
 		l.requests = append(l.requests, r)
@@ -88,6 +89,8 @@ func (l *loader) addRequest(r *request) error {
 	switch {
 	case r.id == "" || r.task == 0 || r.task > l.m.lastTask || r.createdAt < 0 || last != nil && last.createdAt > r.createdAt:
 		return base.ErrInconsistent
+	case r.queue != "" && !l.m.atLevel(feature.KeyWindows):
+		return base.ErrInconsistent
 	case l.whole != nil:
 		l.whole.requests.add(r)
 		return nil
@@ -102,7 +105,7 @@ func (l *loader) addRequest(r *request) error {
 		all.PackAndCompact()
 	}
 	if !l.holdsRequest(r) {
-		all.setFree(r)
+		all.setFree(r, l.m.requestWindow(r.queue))
 	}
 	return nil
 }

@@ -352,6 +352,7 @@ func (o options) queue() *fsmpb.SetQueue {
 		d.RetainCount = new(o.num("retain_count"))
 	}
 	d.RetainDead = o.optDur("retain_dead")
+	d.IdempotencyWindow = o.optDur("window")
 	if _, ok := o.set["retain_dead_count"]; ok {
 		d.RetainDeadCount = new(o.num("retain_dead_count"))
 	}

@@ -2,21 +2,39 @@ package fsm
 
 import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/ordered"
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // requestTable holds the request ids, which the API calls idempotency keys. It numbers them in the order
-// in which they were created, which is also the order in which they expire. The numbers are this master's
-// own: no result depends on them.
+// in which they were created. The numbers are this master's own: no result depends on them.
 type requestTable struct {
 	packed.Store[request]
 	last uint64       // the last number
 	byID index.Hashed // numbers
 
+	groups map[string]*requestGroup // by request.queue; none is empty
+	due    ordered.Set[dueName]     // the groups that have free requests, by requestGroup.due
+}
+
+// requestGroup indexes the requests of one queue. They share a window, so they expire in the order of their
+// numbers, and only the first needs a due time.
+type requestGroup struct {
+	count int
+
 	// free has those that may be dropped when they expire, unless Machine.dueNames has them already.
 	free      index.IDSet
-	firstFree uint64 // 0: there is none
-	firstDue  int64  // when that one expires
+	firstFree *request // nil: there is none
+	window    int64    // valid while there is one
+	due       int64    // when firstFree expires; 0: never
+}
+
+func newRequestTable() requestTable {
+	return requestTable{
+		Store:  packed.New[request](requestFormat{}, requestPart),
+		groups: make(map[string]*requestGroup),
+		due:    newDueNames(),
+	}
 }
 
 // requestPart is which part of the memory for tasks the request ids get.
@@ -42,37 +60,92 @@ func (x *requestTable) add(r *request) {
 func (x *requestTable) index(r *request) {
 	x.last = r.number
 	x.byID.Add(index.HashOf(r.id), r.number)
+	g := x.groups[r.queue]
+	if g == nil {
+		g = new(requestGroup)
+		x.groups[r.queue] = g
+	}
+	g.count++
 }
 
 // remove removes a request that is not free.
 func (x *requestTable) remove(r *request) {
 	x.byID.Remove(index.HashOf(r.id), r.number)
 	x.Delete(r.number)
+	g := x.groups[r.queue]
+	g.count--
+	if g.count == 0 {
+		delete(x.groups, r.queue)
+	}
 }
 
-func (x *requestTable) setFree(r *request) {
-	x.free.Add(r.number)
-	if x.firstFree == 0 || r.number < x.firstFree {
-		x.firstFree, x.firstDue = r.number, r.expiry()
+// countOf returns how many requests follow a queue's window.
+func (x *requestTable) countOf(queue string) int {
+	if g := x.groups[queue]; g != nil {
+		return g.count
+	}
+	return 0
+}
+
+// setFree lets a request expire at the end of its queue's window.
+func (x *requestTable) setFree(r *request, window int64) {
+	g := x.groups[r.queue]
+	g.free.Add(r.number)
+	if g.firstFree == nil || r.number < g.firstFree.number {
+		g.firstFree = r
+		g.window = window
+		x.indexGroup(r.queue, g)
 	}
 }
 
 // unsetFree is the inverse, for a request that may or may not be free.
 func (x *requestTable) unsetFree(r *request) {
-	if x.free.Remove(r.number); r.number != x.firstFree {
+	g := x.groups[r.queue]
+	g.free.Remove(r.number)
+	if g.firstFree == nil || r.number != g.firstFree.number {
 		return
 	}
-	if x.firstFree, _ = x.free.First(); x.firstFree == 0 {
-		x.firstDue = 0
-	} else {
-		x.firstDue = x.Head(x.firstFree).expiry()
+	g.firstFree = nil
+	if number, ok := g.free.First(); ok {
+		g.firstFree = x.Head(number)
 	}
+	x.indexGroup(r.queue, g)
+}
+
+// setWindow changes when the free requests of a queue expire, in constant time.
+func (x *requestTable) setWindow(queue string, window int64) {
+	if g := x.groups[queue]; g != nil {
+		g.window = window
+		x.indexGroup(queue, g)
+	}
+}
+
+// indexGroup updates a group's due time.
+func (x *requestTable) indexGroup(queue string, g *requestGroup) {
+	was := g.due
+	g.due = 0
+	if g.firstFree != nil {
+		g.due = g.firstFree.expiry(g.window)
+	}
+	setDue(x.due, dueRequest, queue, was, g.due)
+}
+
+// nextDeadline returns when the next free request expires, or 0.
+func (x *requestTable) nextDeadline() int64 {
+	it, _ := x.due.Min()
+	return it.at
+}
+
+// nextToExpire returns the request that expires at nextDeadline. There must be one.
+func (x *requestTable) nextToExpire() *request {
+	it, _ := x.due.Min()
+	return x.groups[it.name].firstFree
 }
 
 // requestFormat packs requests.
 type requestFormat struct{}
 
-func (requestFormat) MemorySize(r *request) int   { return 96 + len(r.id) }
+func (requestFormat) MemorySize(r *request) int   { return 112 + len(r.id) }
 func (requestFormat) IsLong(*request) bool        { return false }
 func (requestFormat) Class(*request) packed.Class { return packed.Waiting }
 func (requestFormat) ApplyMark(*request)          {}
@@ -88,11 +161,17 @@ func (requestFormat) AppendHead(w *packed.HeadWriter, r *request) {
 	w.Uint64(r.digest)
 	w.Uint64(uint64(r.createdAt))
 	w.Uvarint(r.maker)
+	if r.queue != "" { // older levels have no such field
+		w.String(r.queue)
+	}
 }
 
 func (requestFormat) Decode(number uint64, head, _ []byte, _ int) *request {
 	c := packed.NewHeadReader(head)
 	r := &request{number: number, id: c.String(""), task: c.Uvarint(), digest: c.Uint64(), createdAt: int64(c.Uint64()), maker: c.Uvarint()}
+	if len(c.Rest()) > 0 {
+		r.queue = c.String("")
+	}
 	if !c.Done() {
 		return nil
 	}

@@ -26,6 +26,8 @@ type origin struct {
 	fireTime     int64
 	maker        uint64      // Options.Maker
 	fallback     *queueState // its queue if no more queues can be added; nil: there is room for one
+
+	releasesRequests bool // its submit has a deadline, so the caller can release its request id
 }
 
 // parent returns the id of an item of the same call or batch.

@@ -97,7 +97,7 @@ func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *origin) (Outcome, uint64)
 	}
 	older := m.olderThan(spec)
 	if holder != nil && neverStarted(holder) && waitsForAll(holder, older) {
-		m.replace(holder, spec)
+		m.replace(holder, spec, from)
 		m.markReplaced(older, holder.ID)
 		m.cancelReplaced(older)
 		return Replaced, holder.ID
@@ -160,7 +160,7 @@ func (m *Machine) cancelReplaced(older []*Task) {
 
 // replace gives the waiting task old what a spec says. The request id of the submit before still
 // stands for the task, for as long as if that one had ended.
-func (m *Machine) replace(old *Task, spec *fsmpb.TaskSpec) {
+func (m *Machine) replace(old *Task, spec *fsmpb.TaskSpec, from *origin) {
 	q := m.queueStates[old.Queue]
 	t := m.build(old.ID, spec, q, &origin{schedule: old.Extras.Schedule, fireTime: old.Extras.FireTime}) // no follow-up has a unique key
 	t.Options = q.internOptions(m.optionsOf(spec, q.rec, old.Maker))
@@ -172,7 +172,7 @@ func (m *Machine) replace(old *Task, spec *fsmpb.TaskSpec) {
 		t.EligibleAt = min(old.EligibleAt, m.now) // who waits for a worker keeps his place
 	}
 	m.freeRequest(old)
-	m.nameRequest(t, spec, m.maker())
+	m.nameRequest(t, spec, m.maker(), from)
 	m.admitInstead(old, t)
 }
 

@@ -15,17 +15,24 @@ type request struct {
 	digest    uint64
 	createdAt int64
 	maker     uint64 // who submitted that; the task may have another maker, or no record any more
+	queue     string // whose window applies, even if the task moves or the queue is removed; "": KeepRequestID
 }
 
-// expiry is when a request id may be dropped, if its task has ended or is trimmed by then: the
-// later of KeepRequestID and the task's end.
-func (r *request) expiry() int64 { return base.AddTime(r.createdAt, KeepRequestID) }
+// expiry is when a request id may be dropped, if its task has ended or is trimmed by then.
+func (r *request) expiry(window int64) int64 { return base.AddTime(r.createdAt, window) }
 
-func (m *Machine) maxRequestIDs() int {
-	if !m.atLevel(feature.PackedStorage) {
-		return maxUnpackedRequestIDs
+// requestWindow returns for how long the request ids of a queue are kept. A change applies to the stored ids too:
+// otherwise nothing could free the memory that they take.
+func (m *Machine) requestWindow(queue string) int64 {
+	q := m.queueStates[queue]
+	if q == nil {
+		return KeepRequestID
 	}
-	return MaxRequestIDs
+	return max(firstSet(nil, q.rec.settings.IdempotencyWindow, KeepRequestID), 1)
+}
+
+func (m *Machine) requestHasExpired(r *request) bool {
+	return r.expiry(m.requestWindow(r.queue)) <= m.now
 }
 
 // TaskOfRequest returns the task that a request id has created, 0 if none is known. Its record may be
@@ -38,21 +45,28 @@ func (m *Machine) TaskOfRequest(id string) uint64 {
 }
 
 // nameRequest has the request id of a maker's spec stand for t, whose task it is.
-func (m *Machine) nameRequest(t *Task, spec *fsmpb.TaskSpec, maker uint64) {
-	if t.RequestID != "" {
-		m.requests.add(&request{id: t.RequestID, task: t.ID, digest: spec.GetContentDigest(), createdAt: m.now, maker: maker})
+func (m *Machine) nameRequest(t *Task, spec *fsmpb.TaskSpec, maker uint64, from *origin) {
+	if t.RequestID == "" {
+		return
 	}
+	r := &request{id: t.RequestID, task: t.ID, digest: spec.GetContentDigest(), createdAt: m.now, maker: maker}
+	// Outbox relays resend a row for almost KeepRequestID, whatever its queue, and release its id themselves.
+	needsFullDay := from.releasesRequests && m.requestWindow(t.Queue) <= KeepRequestID
+	if m.atLevel(feature.KeyWindows) && !needsFullDay {
+		r.queue = t.Queue
+	}
+	m.requests.add(r)
 }
 
 // freeRequest lets the request id of an ended task expire: at its time, or at once if that has
 // passed.
 func (m *Machine) freeRequest(t *Task) {
 	if r := m.requestOf(t); r != nil {
-		if r.expiry() <= m.now {
+		if m.requestHasExpired(r) {
 			m.dropRequest(r)
 			return
 		}
-		m.requests.setFree(r)
+		m.requests.setFree(r, m.requestWindow(r.queue))
 	}
 }
 
@@ -119,23 +133,23 @@ func (m *Machine) dropRequest(r *request) {
 // stopExpiry undoes freeRequest.
 func (m *Machine) stopExpiry(r *request) {
 	m.requests.unsetFree(r)
-	m.setNameDue(dueRequest, r.id, r.expiry(), 0)
+	if !m.atLevel(feature.KeyWindows) {
+		m.setNameDue(dueRequest, r.id, r.expiry(KeepRequestID), 0)
+	}
 }
 
-// queueDueRequests moves the request ids that expire first to the due names, if it is their turn. Those
-// of one instant expire in alphabetical order.
-func (m *Machine) queueDueRequests() {
-	all := &m.requests
-	at := all.firstDue
-	if at == 0 || at > m.now {
-		return
-	}
-	if next, ok := m.nextDueName(); ok && next.at < at {
-		return
-	}
-	for all.firstDue == at {
-		r := all.Head(all.firstFree)
-		all.unsetFree(r)
-		m.setNameDue(dueRequest, r.id, 0, at)
+// expireRequests drops expired request ids, about as many as limit. They do not count against the entry's
+// budget, so the millions that a shorter window makes due delay nothing else, and nothing else delays them. Those of
+// one instant go together, because their order differs between masters. One entry has created them, so they are few.
+func (m *Machine) expireRequests(limit int) {
+	for dropped := 0; dropped < limit; {
+		at := m.requests.nextDeadline()
+		if at == 0 || at > m.now {
+			return
+		}
+		for m.requests.nextDeadline() == at {
+			m.dropRequest(m.requests.nextToExpire())
+			dropped++
+		}
 	}
 }

@@ -43,3 +43,84 @@ func TestRequestIDsExpireInOrder(t *testing.T) {
 		check(t, m)
 	}
 }
+
+// submitFinished submits and cancels n tasks with request ids in one entry. The ids descend, so a snapshot reorders them.
+func submitFinished(w *table, queue string, n int) {
+	var specs []*fsmpb.TaskSpec
+	var ids []uint64
+	for i := range n {
+		ids = append(ids, w.m.lastTask+uint64(i)+1)
+		specs = append(specs, &fsmpb.TaskSpec{Queue: queue, RequestId: fmt.Sprint(1_000_000 - ids[i]), Retain: new(int64(1000 * Hour))})
+	}
+	w.apply(submitCmd(specs...), cancelCmd("", ids...))
+}
+
+func windowCmd(queue string, window int64) *fsmpb.Command {
+	set := &fsmpb.SetQueue{Queue: queue, Settings: &fsmpb.QueueSettings{IdempotencyWindow: &window}}
+	return &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: set}}
+}
+
+func limitedTickCmd(most uint32) *fsmpb.Command {
+	return &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{Most: most}}}
+}
+
+// TestShorterWindowExpiresInSteps: each tick drops a bounded part of the ids that a shorter window has made due, the
+// same part on every master, and still does its other work.
+func TestShorterWindowExpiresInSteps(t *testing.T) {
+	w := newTable(t)
+	w.raise()
+	for range 10 {
+		w.now++
+		submitFinished(w, "q", 30)
+	}
+	w.do(submitCmd(&fsmpb.TaskSpec{Delay: Hour}))
+	delayed := w.m.lastTask
+	w.now += Hour
+	w.do(windowCmd("q", Minute))
+	packAll(w.m)
+	for _, m := range []*Machine{restored(t, snapshotBytes(t, w.m)), new(fakeDisk).restore(t, w.m, 0), w.m} {
+		other := *w
+		other.m = m
+		for _, left := range []int{180, 60, 0} {
+			other.apply(limitedTickCmd(100))
+			if m.RequestIDs() != left || !m.Ready(delayed) {
+				t.Fatalf("%d request ids are left, want %d; the delayed task is ready: %v", m.RequestIDs(), left, m.Ready(delayed))
+			}
+			check(t, m)
+		}
+		if len(m.requests.groups) != 0 {
+			t.Errorf("%d groups are left", len(m.requests.groups))
+		}
+	}
+}
+
+// TestUpgradeAmidExpiry: the level rises while a tick has stopped among the request ids of one instant.
+func TestUpgradeAmidExpiry(t *testing.T) {
+	w := newTable(t)
+	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: Level}), finalizeCmd(5))
+	submitFinished(w, "q", 30)
+	w.now += KeepRequestID
+	w.apply(limitedTickCmd(10))
+	for _, m := range []*Machine{restored(t, snapshotBytes(t, w.m)), w.m} {
+		other := *w
+		other.m = m
+		before := m.RequestIDs()
+		other.apply(finalizeCmd(Level), limitedTickCmd(1))
+		if before != 20 || m.RequestIDs() != 0 {
+			t.Errorf("%d request ids before the upgrade and %d after it, want 20 and 0", before, m.RequestIDs())
+		}
+		check(t, m)
+	}
+}
+
+func TestNoLimitOnRequestIDsAtLevel6(t *testing.T) {
+	w := newTable(t)
+	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: Level}), finalizeCmd(5))
+	if !w.m.hasRoomForRequests(MaxRequestIDs) || w.m.hasRoomForRequests(MaxRequestIDs+1) {
+		t.Error("level 5 has another limit than MaxRequestIDs")
+	}
+	w.raise()
+	if !w.m.hasRoomForRequests(100 * MaxRequestIDs) {
+		t.Error("level 6 has a limit")
+	}
+}

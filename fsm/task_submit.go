@@ -28,7 +28,7 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if r.Outcome != Accepted {
 		return r
 	}
-	from := &origin{items: r.IDs, maker: firstSet(c.Maker, nil, m.maker())}
+	from := &origin{items: r.IDs, maker: firstSet(c.Maker, nil, m.maker()), releasesRequests: c.GetUntil() != 0}
 	if f := c.FanOut; f != nil && m.issued(f.Caller) { // like a child that is retried after its caller has gone on
 		from.follows, from.called, from.depth, from.fanOut = f.Caller, true, 1, record.NewFanOut(f.Group, f.Limit)
 	}
@@ -141,7 +141,7 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 // in is nil, unique keys and lengths are checked later.
 func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, in *admission) Outcome {
 	whole := Accepted
-	ids, noBlob := 0, false
+	noBlob := false
 	var newQueues map[string]bool
 	var newIDs map[string]uint64 // request id → content digest, within this batch
 	for n := range specs {
@@ -187,7 +187,7 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 				newIDs = make(map[string]uint64, len(specs)-n)
 			}
 			newIDs[id] = spec.GetContentDigest()
-			if ids++; m.requests.Len()+ids > m.maxRequestIDs() {
+			if !m.hasRoomForRequests(len(newIDs)) {
 				r.Outcomes[i], whole = RequestIDsFull, RequestIDsFull
 				continue
 			}
@@ -209,7 +209,7 @@ func (m *Machine) staysKnown(id string) bool {
 		return false
 	}
 	r := m.requests.get(id)
-	return r != nil && r.expiry() > m.now
+	return r != nil && !m.requestHasExpired(r)
 }
 
 // create creates the task of a spec.
@@ -238,7 +238,7 @@ func (m *Machine) enter(id uint64, spec *fsmpb.TaskSpec, from *origin) {
 	if q.rec.idleSince != 0 {
 		m.setIdleSince(q, 0)
 	}
-	m.nameRequest(t, spec, t.Maker)
+	m.nameRequest(t, spec, t.Maker, from)
 	m.admit(q, t)
 }
 

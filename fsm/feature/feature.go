@@ -94,4 +94,5 @@ const (
 	Shares         = 6 // each queue has a share of the room for blobs, and one that lacks room starts fewer tasks
 	Wildcards      = 6 // a * in a new rule or bound subject matches any text
 	Addresses      = 6 // a person's token records their addresses, and an issuer can allow unverified ones in rules
+	KeyWindows     = 6 // each queue has its own window for idempotency keys, and their number has no fixed limit
 )

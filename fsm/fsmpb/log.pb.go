@@ -4693,7 +4693,8 @@ func (x *ExpireSession) GetSession() uint64 {
 	return 0
 }
 
-// Tick carries out what is due at the entry's now.
+// Tick carries out what is due at the entry's now. From level 6 on it first drops expired request ids, outside the
+// entry's budget: oldest expiry first, all of one instant together, until it has dropped `most`, or 4,096 without that.
 type Tick struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Timeouts that fell due up to this time wait: nobody led then, and the workers
@@ -4934,6 +4935,7 @@ type QueueSettings struct {
 	KeepOutput        *uint64                `protobuf:"varint,40,opt,name=keep_output,json=keepOutput,proto3,oneof" json:"keep_output,omitempty"`                                                                  // feature.Output: bytes of an attempt's output; the table only stores it
 	Archive           *uint32                `protobuf:"varint,50,opt,name=archive,proto3,oneof" json:"archive,omitempty"`                                                                                          // feature.Archive: fsm.Archiving
 	ArchivePayloads   *bool                  `protobuf:"varint,51,opt,name=archive_payloads,json=archivePayloads,proto3,oneof" json:"archive_payloads,omitempty"`                                                   // feature.Archive: none: true
+	IdempotencyWindow *int64                 `protobuf:"varint,62,opt,name=idempotency_window,json=idempotencyWindow,proto3,oneof" json:"idempotency_window,omitempty"`                                             // feature.KeyWindows: ns for which the request ids of its submits are kept; none: 24 hours
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -5162,6 +5164,13 @@ func (x *QueueSettings) GetArchivePayloads() bool {
 		return *x.ArchivePayloads
 	}
 	return false
+}
+
+func (x *QueueSettings) GetIdempotencyWindow() int64 {
+	if x != nil && x.IdempotencyWindow != nil {
+		return *x.IdempotencyWindow
+	}
+	return 0
 }
 
 // RateLimit bounds how many attempts start: in any time at most burst, and tokens
@@ -6820,7 +6829,7 @@ func (x *FireItem) GetSkip() bool {
 //
 // A producer can name a blob that its token has uploaded, and any blob if it has no token. Otherwise the outcome is
 // NO_BLOB, which comes after all rejections but BATCHES_FULL and STAGING_FULL. A spec needs no blob if an earlier command
-// has used its request id within 24 hours, nor does a step or call that the task already has. From level 6 on, the outcome
+// has used its request id within that id's window, nor does a step or call that the task already has. From level 6 on, the outcome
 // is BLOBS_FULL instead if the different blobs of the command and of its batch exceed the limit, and a call's step owns the
 // child's result. A worker can name what its attempt has uploaded. Otherwise a Checkpoint's item is NO_BLOB, and any other
 // report is a retryable failure.
@@ -7519,7 +7528,7 @@ const file_log_proto_rawDesc = "" +
 	"\vDeleteQueue\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\bR\arecords\x12\x1a\n" +
-	"\barchived\x18\x03 \x01(\bR\barchived\"\x92\r\n" +
+	"\barchived\x18\x03 \x01(\bR\barchived\"\xdd\r\n" +
 	"\rQueueSettings\x12\x1f\n" +
 	"\bpriority\x18\x01 \x01(\x11H\x00R\bpriority\x88\x01\x01\x12\x1d\n" +
 	"\atimeout\x18\x02 \x01(\x03H\x01R\atimeout\x88\x01\x01\x12&\n" +
@@ -7558,7 +7567,8 @@ const file_log_proto_rawDesc = "" +
 	"\vkeep_output\x18( \x01(\x04H\x15R\n" +
 	"keepOutput\x88\x01\x01\x12\x1d\n" +
 	"\aarchive\x182 \x01(\rH\x16R\aarchive\x88\x01\x01\x12.\n" +
-	"\x10archive_payloads\x183 \x01(\bH\x17R\x0farchivePayloads\x88\x01\x01\x1a:\n" +
+	"\x10archive_payloads\x183 \x01(\bH\x17R\x0farchivePayloads\x88\x01\x01\x122\n" +
+	"\x12idempotency_window\x18> \x01(\x03H\x18R\x11idempotencyWindow\x88\x01\x01\x1a:\n" +
 	"\fWeightsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a<\n" +
@@ -7593,7 +7603,8 @@ const file_log_proto_rawDesc = "" +
 	"\f_keep_outputB\n" +
 	"\n" +
 	"\b_archiveB\x13\n" +
-	"\x11_archive_payloads\"Q\n" +
+	"\x11_archive_payloadsB\x15\n" +
+	"\x13_idempotency_window\"Q\n" +
 	"\tRateLimit\x12\x16\n" +
 	"\x06tokens\x18\x01 \x01(\rR\x06tokens\x12\x16\n" +
 	"\x06period\x18\x02 \x01(\x03R\x06period\x12\x14\n" +

@@ -4290,6 +4290,7 @@ type RequestRecord struct {
 	ContentDigest uint64                 `protobuf:"fixed64,3,opt,name=content_digest,json=contentDigest,proto3" json:"content_digest,omitempty"`
 	CreatedAt     int64                  `protobuf:"varint,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	Maker         uint64                 `protobuf:"varint,5,opt,name=maker,proto3" json:"maker,omitempty"` // of the task: a token's number
+	Queue         string                 `protobuf:"bytes,6,opt,name=queue,proto3" json:"queue,omitempty"`  // level 6: whose idempotency window applies; none: 24 hours
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4357,6 +4358,13 @@ func (x *RequestRecord) GetMaker() uint64 {
 		return x.Maker
 	}
 	return 0
+}
+
+func (x *RequestRecord) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
 }
 
 type CallRecord struct {
@@ -6678,7 +6686,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\rretired_boots\x18\x03 \x03(\tR\fretiredBoots\x12\x17\n" +
 	"\aseen_at\x18\x04 \x01(\x03R\x06seenAt\x12\x18\n" +
 	"\adrained\x18\x05 \x01(\bR\adrained\x12\x14\n" +
-	"\x05token\x18\x06 \x01(\x04R\x05token\"\x9e\x01\n" +
+	"\x05token\x18\x06 \x01(\x04R\x05token\"\xb4\x01\n" +
 	"\rRequestRecord\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -6686,7 +6694,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x0econtent_digest\x18\x03 \x01(\x06R\rcontentDigest\x12\x1d\n" +
 	"\n" +
 	"created_at\x18\x04 \x01(\x03R\tcreatedAt\x12\x14\n" +
-	"\x05maker\x18\x05 \x01(\x04R\x05maker\"P\n" +
+	"\x05maker\x18\x05 \x01(\x04R\x05maker\x12\x14\n" +
+	"\x05queue\x18\x06 \x01(\tR\x05queue\"P\n" +
 	"\n" +
 	"CallRecord\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x18\n" +

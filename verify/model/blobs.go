@@ -144,7 +144,7 @@ func (m *Table) attemptHas(t *Task, all []string) bool {
 func (m *Table) claimBlobs(r *Result, specs []*fsmpb.TaskSpec, batched bool, staged ...*fsmpb.TaskSpec) {
 	var needed []string
 	for _, s := range specs {
-		if old := m.requests[s.GetRequestId()]; batched || old == nil || old.created+keepRequest <= m.now {
+		if old := m.requests[s.GetRequestId()]; batched || old == nil || m.windowEnd(old) <= m.now {
 			needed = append(needed, blobsOf(s)...)
 		}
 	}

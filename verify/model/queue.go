@@ -33,7 +33,7 @@ func (m *Table) queue(name string) *queue {
 
 // setQueue changes what the command names: what it unsets first, then what it sets.
 func (m *Table) setQueue(c *fsmpb.SetQueue) Result {
-	knownFields(c.GetSettings().ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 30, 40, 50, 51, 60, 61)
+	knownFields(c.GetSettings().ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 30, 40, 50, 51, 60, 61, 62)
 	set := new(fsmpb.QueueSettings)
 	if q := m.queues[c.GetQueue()]; q != nil {
 		set = proto.CloneOf(q.set)

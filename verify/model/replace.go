@@ -135,7 +135,8 @@ func (m *Table) replace(t *Task, s *fsmpb.TaskSpec) {
 		r.over = true
 	}
 	if n.RequestID != "" {
-		m.requests[n.RequestID] = &request{task: t.ID, digest: s.GetContentDigest(), created: m.now, maker: m.caller.number()}
+		m.requests[n.RequestID] = m.newRequest(n, s)
+		m.requests[n.RequestID].maker = m.caller.number()
 	}
 	*t = *n
 	m.touch(t)

@@ -2,6 +2,7 @@ package model
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -17,7 +18,52 @@ type request struct {
 	created int64
 	maker   uint64 // who submitted that
 	over    bool   // another submit has replaced what this one said
+	queue   string // whose window it has; "": 24 hours
 }
+
+// newRequest returns the key of a task that is submitted now. From level 6 on it follows the window of the task's queue,
+// unless the submit has an until and that window is at most 24 hours.
+func (m *Table) newRequest(t *Task, s *fsmpb.TaskSpec) *request {
+	r := &request{task: t.ID, digest: s.GetContentDigest(), created: m.now}
+	if m.level >= 6 && (m.until == 0 || m.windowOf(t.Queue) > keepRequest) {
+		r.queue = t.Queue
+	}
+	return r
+}
+
+// windowOf returns the idempotency window that a queue has now.
+func (m *Table) windowOf(queue string) int64 {
+	if q := m.queues[queue]; q != nil && q.set.IdempotencyWindow != nil {
+		return q.set.GetIdempotencyWindow()
+	}
+	return keepRequest
+}
+
+func (m *Table) windowEnd(r *request) int64 { return r.created + m.windowOf(r.queue) }
+
+// expireRequests drops the keys whose windows and tasks have ended: the earliest first, and those of one instant together,
+// until it has dropped a number of them.
+func (m *Table) expireRequests(most int) {
+	expired := make(map[int64][]string)
+	for id, r := range m.requests {
+		t, end := m.tasks[r.task], m.windowEnd(r)
+		if end <= m.now && (t == nil || t.Terminal() || r.over) {
+			expired[end] = append(expired[end], id)
+		}
+	}
+	for _, end := range slices.Sorted(maps.Keys(expired)) {
+		if most <= 0 {
+			return
+		}
+		for _, id := range expired[end] {
+			delete(m.requests, id)
+		}
+		most -= len(expired[end])
+	}
+}
+
+// RequestIDs returns how many idempotency keys are stored.
+func (m *Table) RequestIDs() int { return len(m.requests) }
 
 // clientCalls are the results of an SDK client's calls.
 type clientCalls struct {
@@ -85,6 +131,7 @@ func (m *Table) submit(c *fsmpb.Submit) Result {
 	if c.GetUntil() != 0 && c.GetUntil() < m.now {
 		return Result{Outcome: "TOO_LATE"}
 	}
+	m.until = c.GetUntil()
 	if c.GetSignal() != nil {
 		return m.signalOrStart(c.GetSignal(), c.GetTasks()[0])
 	}
@@ -199,7 +246,7 @@ func (m *Table) enterAs(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 		m.mayStore[t.Queue] += m.weight(t)
 	}
 	if t.RequestID != "" {
-		m.requests[t.RequestID] = &request{task: t.ID, digest: s.GetContentDigest(), created: m.now}
+		m.requests[t.RequestID] = m.newRequest(t, s)
 	}
 	return t
 }
@@ -317,7 +364,7 @@ func (m *Table) forgetRequests(c *fsmpb.ForgetRequests) Result {
 // forgetRequest drops an idempotency key that is older than it must be kept and
 // whose task has ended.
 func (m *Table) forgetRequest(t *Task) {
-	if r := m.requests[t.RequestID]; t.RequestID != "" && r != nil && r.task == t.ID && r.created+keepRequest <= m.now {
+	if r := m.requests[t.RequestID]; t.RequestID != "" && r != nil && r.task == t.ID && m.windowEnd(r) <= m.now {
 		delete(m.requests, t.RequestID)
 	}
 }

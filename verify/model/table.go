@@ -89,6 +89,7 @@ type Table struct {
 	// The entry being applied.
 	touched                 map[uint64]bool
 	caller                  *Token // of the command being applied; nil: he has none
+	until                   int64  // of the latest submit
 	later                   []chore
 	finishedRuns            []finishedRun
 	needed, neededBatches   map[uint64]demand // see findNeeds

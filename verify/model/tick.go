@@ -207,6 +207,9 @@ func (m *Table) deleteTasks(c *fsmpb.Delete) Result {
 func (m *Table) tick(c *fsmpb.Tick) Result {
 	m.short, m.headroom = c.GetShortage() != 0, int(c.GetHeadroom())
 	m.expireTokens()
+	if m.level >= 6 {
+		m.expireRequests(int(cmp.Or(c.GetMost(), 4096)))
+	}
 	for again := true; again && !m.cut; {
 		records := len(m.tasks) + len(m.batches)
 		m.tickOnce(c)
@@ -324,10 +327,8 @@ func sooner(a, b int64) int64 {
 
 // forget drops idempotency keys, clients and workers that are no longer needed.
 func (m *Table) forget() {
-	for id, r := range m.requests {
-		if t := m.tasks[r.task]; r.created+keepRequest <= m.now && (t == nil || t.Terminal() || r.over) {
-			delete(m.requests, id)
-		}
+	if m.level < 6 {
+		m.expireRequests(len(m.requests))
 	}
 	for id, c := range m.clients {
 		if idle := c.used + keepClient; idle+(minute-idle%minute)%minute <= m.now { // at the next full minute

@@ -152,6 +152,9 @@ func (env *simEnv) compareAll() {
 	if tasks, _, _ := env.table.Counts(); tasks != len(ids) {
 		failf("entry %d: %d tasks, the model has %d (S2)", env.index, tasks, len(ids))
 	}
+	if n := env.table.RequestIDs(); n != env.model.RequestIDs() {
+		failf("entry %d: %d idempotency keys, the model has %d (S3)", env.index, n, env.model.RequestIDs())
+	}
 	env.compareBlobBytes(env.table)
 	env.compareSweeps()
 	env.compareOrder()

@@ -116,6 +116,7 @@ var addedFields = map[string]uint16{
 	"QueueSettings.keep_output":         feature.Output,
 	"QueueSettings.archive":             feature.Archive,
 	"QueueSettings.archive_payloads":    feature.Archive,
+	"QueueSettings.idempotency_window":  feature.KeyWindows,
 	"SetRetention.blob_bytes":           feature.Blobs,
 	"SetToken.issuer":                   feature.Issuers,
 	"SetToken.subject":                  feature.Issuers,

@@ -22,7 +22,7 @@ const (
 
 	Existing          // submit: an earlier task with this request id or unique key
 	RequestIDConflict // submit: this request id, other content
-	RequestIDsFull    // submit: MaxRequestIDs reached
+	RequestIDsFull    // submit, before level 6: MaxRequestIDs reached
 	QueuesFull        // submit, set queue: MaxQueues reached, none of them idle
 	CallForgotten     // a repeat whose first outcome is no longer known
 	CallsFull         // more than MaxCallsPerClient calls without an answer

@@ -1,0 +1,45 @@
+package fsm
+
+import "github.com/taskraft/taskraft/fsm/feature"
+
+// Before level 6 the number of request ids is limited, and they expire among the due names.
+
+// hasRoomForRequests reports whether n more request ids can be stored. From level 6 on only the leader's memory and
+// disk limit them.
+func (m *Machine) hasRoomForRequests(n int) bool {
+	switch {
+	case m.atLevel(feature.KeyWindows):
+		return true
+	case m.atLevel(feature.PackedStorage):
+		return m.requests.Len()+n <= MaxRequestIDs
+	}
+	return m.requests.Len()+n <= maxUnpackedRequestIDs
+}
+
+// queueDueRequests moves the request ids that expire first to the due names, if it is their turn. Those
+// of one instant expire in alphabetical order.
+func (m *Machine) queueDueRequests() {
+	at := m.requests.nextDeadline()
+	if at == 0 || at > m.now || m.atLevel(feature.KeyWindows) {
+		return
+	}
+	if next, ok := m.nextDueName(); ok && next.at < at {
+		return
+	}
+	for m.requests.nextDeadline() == at {
+		r := m.requests.nextToExpire()
+		m.requests.unsetFree(r)
+		m.setNameDue(dueRequest, r.id, 0, at)
+	}
+}
+
+// unqueueDueRequests undoes queueDueRequests when the table reaches level 6. A master that has loaded a snapshot since
+// has none of them among its due names, and both must drop the same ids (C1).
+func (m *Machine) unqueueDueRequests() {
+	for _, it := range m.dueNames.Items() {
+		if it.kind == dueRequest {
+			m.dueNames.Delete(it)
+			m.requests.setFree(m.requests.get(it.name), KeepRequestID)
+		}
+	}
+}
