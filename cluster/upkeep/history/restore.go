@@ -73,7 +73,7 @@ func (h *Stores) restoreHistory(ctx context.Context, state *fsm.Archive) error {
 		await.Pause(ctx, restoreRetry)
 	}
 	err := mirror.Restore{
-		Repository: h.Backups.Repository, Origin: state.Origin, Erased: h.Applier.Erased().Count, Left: h.inherited.restore.SetLeft, Log: h.Log,
+		Repository: h.Backups.Repository, Origin: state.Origin, Archive: h.Table.Archive, Left: h.inherited.restore.SetLeft, Log: h.Log,
 		Sources: []mirror.Source{h.archive.Load(), h.output.Load(), h.inherited.ring.Load()},
 	}.Run(ctx)
 	switch {

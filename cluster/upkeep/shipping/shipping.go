@@ -29,6 +29,8 @@ const (
 	// recentIntervals is for how many log intervals every master keeps its log, so that it can continue
 	// the chain if it becomes the leader.
 	recentIntervals = 3
+	// saveDeletionsEvery is far less than bulk deletions need to fill the state's memory of them.
+	saveDeletionsEvery = 100 * time.Millisecond
 	// backupAlarmAfter is the age of the newest restorable state that raises cluster.AlarmBackupStale.
 	backupAlarmAfter = 15 * time.Minute
 	// shipperEndsWithin bounds the wait for a shipper, which can hang in a network file system.
@@ -136,6 +138,7 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 	if s.Backups.History {
 		uploader = mirror.NewUploader(s.Backups, s.Dir.Identity().ClusterID, &s.counters, s.Log, s.History.Sources()...)
 		wg.Go(func() { s.keepUploading(term, uploader) })
+		wg.Go(func() { s.keepSavingDeletions(term, uploader) })
 	}
 	s.shipper.Store(shipper)
 	s.uploader.Store(uploader)
@@ -177,9 +180,24 @@ func (s *Service) keepUploading(ctx context.Context, u *mirror.Uploader) {
 	}
 }
 
+// keepSavingDeletions keeps up with bulk deletions, also during a long upload. A failure is left to keepUploading, which
+// tries the same and reports it.
+func (s *Service) keepSavingDeletions(ctx context.Context, u *mirror.Uploader) {
+	for pause := saveDeletionsEvery; await.Pause(ctx, pause); {
+		pause = saveDeletionsEvery
+		if u.SaveDeletions(ctx, s.historyState()) != nil {
+			pause = time.Second
+		}
+	}
+}
+
 func (s *Service) uploadHistory(ctx context.Context, u *mirror.Uploader) error {
+	return u.Pass(ctx, s.historyState())
+}
+
+func (s *Service) historyState() mirror.State {
 	state := s.Table.Archive() // the archive knows all deletions that the table has
-	return u.Pass(ctx, mirror.State{Now: time.Unix(0, s.Now()), Erased: state.Erased, Erasures: state.Erasures, Complete: s.History.Copy().Done})
+	return mirror.State{Now: time.Unix(0, s.Now()), Erased: state.Erased, Erasures: state.Erasures, Complete: s.History.Copy().Done}
 }
 
 func (s *Service) trackRecent(ctx context.Context) {

@@ -1,9 +1,11 @@
 package mirror
 
 import (
+	"math"
 	"slices"
 	"sort"
 
+	"github.com/taskraft/taskraft/cluster/store/erasure"
 	"github.com/taskraft/taskraft/cluster/store/segment"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -15,56 +17,72 @@ type taskSet map[uint64]uint64
 func (s taskSet) add(id uint64)      { s[id/64] |= 1 << (id % 64) }
 func (s taskSet) has(id uint64) bool { return s[id/64]&(1<<(id%64)) != 0 }
 
-// deletions is the set of the deletions that are due.
+// deletions is a set of erasures, which tells what to purge from a file.
 type deletions struct {
-	until    int64            // the cluster's time before which they have happened
-	list     []*fsmpb.Erasure // oldest first
+	timeline []timedDeletion // oldest first
 	tasks    taskSet
-	queues   map[string]uint64 // the queue's tasks up to this id
-	inQueues taskSet           // the tasks that match has seen in those queues
+	reloads  map[uint64]*fsmpb.Erasure // by task
+	queues   map[string]*fsmpb.Erasure
+	inQueues taskSet // the tasks that match has seen in those queues
 }
 
-// advance makes the set that of the state's erasures before a time. Those from below level 6 have no time, and are left out.
-func (d *deletions) advance(erasures []*fsmpb.Erasure, until int64) {
-	if until <= d.until {
-		return
-	}
-	*d = deletions{until: until, tasks: taskSet{}, queues: map[string]uint64{}, inQueues: taskSet{}}
-	for _, e := range erasures {
-		if e.GetAt() == 0 || e.GetAt() >= until || fsm.IsReload(e) {
-			continue
-		}
-		d.list = append(d.list, e)
-		if e.GetTask() != 0 {
-			d.tasks.add(e.GetTask())
-		} else {
-			d.queues[e.GetQueue()] = e.GetLastTask()
-		}
-	}
+// timedDeletion is the time of an erasure, and the ids that it can affect.
+type timedDeletion struct {
+	at    int64
+	tasks segment.Span
 }
 
-// match reports whether a task was deleted, by itself or with its queue. If the queue is "", it relies on earlier calls
-// that have named it.
-func (d *deletions) match(task uint64, queue string) bool {
+func newDeletions() *deletions {
+	return &deletions{tasks: taskSet{}, reloads: map[uint64]*fsmpb.Erasure{}, queues: map[string]*fsmpb.Erasure{}, inQueues: taskSet{}}
+}
+
+// add adds an erasure that is not older than any other.
+func (d *deletions) add(e *fsmpb.Erasure) {
+	affected := segment.Span{From: e.GetTask(), To: e.GetTask()}
 	switch {
-	case d.tasks.has(task):
-		return true
-	case queue == "":
-		return d.inQueues.has(task)
-	case task > d.queues[queue]:
-		return false
+	case fsm.IsReload(e):
+		d.reloads[e.GetTask()] = e
+	case e.GetTask() != 0:
+		d.tasks.add(e.GetTask())
+	default:
+		d.queues[e.GetQueue()] = e
+		affected.To = math.MaxUint64
+		if e.GetLastTask() != 0 {
+			affected.To = e.GetLastTask()
+		}
 	}
-	d.inQueues.add(task)
-	return true
+	d.timeline = append(d.timeline, timedDeletion{e.GetAt(), affected})
 }
 
-// touches reports whether a deletion from a time on can be that of a task in a range.
+// match reports whether an item was erased. For an item without a queue, it relies on earlier calls that have named the queue.
+func (d *deletions) match(item erasure.Item) bool {
+	switch {
+	case d.tasks.has(item.Task), erasesRecord(d.reloads[item.Task], item), erasesRecord(d.queues[fsm.EveryQueue], item):
+		return true
+	case item.Queue == "":
+		return d.inQueues.has(item.Task)
+	}
+	ofQueue := d.queues[item.Queue]
+	erased := item.Task <= ofQueue.GetLastTask()
+	if item.Number != 0 { // exact, also for an older task that has moved into a new queue of that name
+		erased = erasesRecord(ofQueue, item)
+	}
+	if erased {
+		d.inQueues.add(item.Task)
+	}
+	return erased
+}
+
+// erasesRecord reports whether an item is a record that the archive had at the time of an erasure, which may be nil.
+func erasesRecord(e *fsmpb.Erasure, item erasure.Item) bool {
+	counts := e.GetCounts()
+	return item.Number != 0 && int(item.Series) < len(counts) && item.Number <= counts[item.Series]
+}
+
+// touches reports whether an erasure from a time on can affect a task in a range.
 func (d *deletions) touches(tasks segment.Span, since int64) bool {
-	first := sort.Search(len(d.list), func(i int) bool { return d.list[i].GetAt() >= since })
-	return slices.ContainsFunc(d.list[first:], func(e *fsmpb.Erasure) bool {
-		if e.GetTask() == 0 {
-			return tasks.From <= e.GetLastTask()
-		}
-		return tasks.From <= e.GetTask() && e.GetTask() <= tasks.To
+	first := sort.Search(len(d.timeline), func(i int) bool { return d.timeline[i].at >= since })
+	return slices.ContainsFunc(d.timeline[first:], func(x timedDeletion) bool {
+		return tasks.From <= x.tasks.To && x.tasks.From <= tasks.To
 	})
 }

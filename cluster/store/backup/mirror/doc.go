@@ -11,6 +11,9 @@
 // that is uploaded again lacks the tasks that were deleted meanwhile. Its older file therefore stays for as long as a
 // restore can go back before that upload, and a restore prefers it.
 //
+// A restore applies the deletions between a file's upload and the restore point. The state remembers only the latest,
+// so the store has them all, in a stream of their own.
+//
 // When the last restore point before a deletion has expired, the deleted tasks are purged from the stored bytes.
 //
 // A manifest lists the ranges, so that Verify and a restore notice a lost file.

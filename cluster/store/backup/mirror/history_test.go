@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -14,8 +15,10 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
 	"github.com/taskraft/taskraft/cluster/store/backup/keyring"
+	"github.com/taskraft/taskraft/cluster/store/erasure"
 	"github.com/taskraft/taskraft/cluster/store/segment"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -45,15 +48,26 @@ func (p *tape) Import(_ context.Context, stream string, span segment.Span, read 
 }
 
 // Purge takes each byte for the id of a task of the queue "q".
-func (p *tape) Purge(_ context.Context, _ string, read func() ([]byte, error), deleted func(uint64, string) bool) ([]byte, error) {
+func (p *tape) Purge(_ context.Context, _ string, read func() ([]byte, error), deleted func(erasure.Item) bool) ([]byte, error) {
 	b, err := read()
 	b = bytes.Clone(b)
 	for i, task := range b {
-		if task != 0 && deleted(uint64(task), "q") {
+		if task != 0 && deleted(erasure.Item{Task: uint64(task), Queue: "q"}) {
 			b[i] = 0
 		}
 	}
 	return b, err
+}
+
+// remembered returns a state after so many deletions of tasks that no tape has.
+func remembered(erased uint64) fsm.Archive {
+	return fsm.Archive{Erased: erased, Erasures: slices.Repeat([]*fsmpb.Erasure{{Task: 1000}}, int(min(erased, fsm.KeepErasures)))}
+}
+
+func restoreTape(t *testing.T, r chain.Repository, state fsm.Archive) (*tape, error) {
+	to := new(tape)
+	archive := func() fsm.Archive { return state }
+	return to, Restore{Repository: r, Origin: "c", Sources: []Source{to}, Archive: archive, Left: func(uint64) {}, Log: quiet}.Run(t.Context())
 }
 
 func TestStoreFollowsTheHistory(t *testing.T) {
@@ -64,7 +78,7 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 		pass := func(complete bool) (files []string) {
 			t.Helper()
 			time.Sleep(time.Second)
-			if err := u.Pass(t.Context(), State{Now: time.Now(), Erased: erased, Complete: complete}); err != nil {
+			if err := u.Pass(t.Context(), State{time.Now(), erased, complete, remembered(erased).Erasures}); err != nil {
 				t.Fatal(err)
 			}
 			if got, err := Verify(t.Context(), cfg.Repository, "c"); err != nil || len(got.Lost)+len(got.Gaps) > 0 {
@@ -75,8 +89,7 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 		}
 		restores := func(when string, want int) {
 			t.Helper()
-			to := new(tape)
-			err := Restore{cfg.Repository, "c", []Source{to}, func() uint64 { return erased }, func(uint64) {}, quiet}.Run(t.Context())
+			to, err := restoreTape(t, cfg.Repository, remembered(erased))
 			if got := bytes.Count(to.data[:], []byte("x")); got != want || (err != nil) != strings.HasPrefix(when, "with ") {
 				t.Errorf("%s: %d positions are restored, want %d; %v", when, got, want, err)
 			}
@@ -130,7 +143,7 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 			restores("within the retention", 37)
 			time.Sleep(cfg.Retention)
 		}
-		if files := pass(true); len(files) > 0 {
+		if files := pass(true); len(files) != 1 || !strings.Contains(files[0], deletionStream) {
 			t.Errorf("left after the retention: %v", files)
 		}
 	})

@@ -31,7 +31,7 @@ func (u *Uploader) writeManifest(ctx context.Context, kept map[string]segment.Sp
 	old := u.files[manifestStream]
 	n := u.spansWhere(manifestStream, func(*stored) bool { return true }).Last() + 1
 	if len(listed) > 0 {
-		if _, err := u.write(ctx, manifestStream, segment.Span{From: n, To: n}, body, s); err != nil {
+		if _, err := u.put(ctx, u.newFile(manifestStream, segment.Span{From: n, To: n}, s), body); err != nil {
 			return err
 		}
 	}

@@ -18,17 +18,21 @@ func olderFirst(a, b *stored) int {
 	return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(b.Last-b.First, a.Last-a.First), cmp.Compare(a.Sum, b.Sum))
 }
 
-// redundantFiles returns the files that add nothing to older files of their streams. An outdated file and its
-// replacement do not count for each other.
+// redundantFiles returns the files that add nothing to older files of their streams. An outdated file counts only for
+// outdated files after the same deletions, because each earlier copy of a range serves its own restore points.
 func redundantFiles(files []*stored) map[*stored]bool {
 	type group struct {
 		stream   string
 		outdated bool
+		mark     uint32
 	}
 	older := map[group]segment.Spans{}
 	redundant := map[*stored]bool{}
 	for _, f := range slices.SortedFunc(slices.Values(files), olderFirst) {
-		g := group{f.Timeline, f.outdated}
+		g := group{stream: f.Timeline, outdated: f.outdated}
+		if f.outdated {
+			g.mark = f.Mark
+		}
 		if covers(older[g], f.File) {
 			redundant[f] = true
 		} else {

@@ -22,14 +22,10 @@ func (u *Uploader) prune(ctx context.Context, stream string, kept segment.Spans,
 	}
 	window := u.restoreWindow()
 	current := u.current(stream)
-	// These replacements were uploaded before every remaining restore point.
-	settled := u.spansWhere(stream, func(f *stored) bool { return !f.outdated && s.Now.Sub(f.Time) >= window })
 	redundant := redundantFiles(u.files[stream])
+	superseded := supersededSpans(u.files[stream], func(f *stored) bool { return !redundant[f] && s.Now.Sub(f.Time) >= window })
 	u.remove(ctx, stream, func(f *stored) bool {
-		own := segment.Spans{spanOf(f.File)}
-		if f.outdated {
-			own = own.Minus(settled)
-		}
+		own := segment.Spans{spanOf(f.File)}.Minus(superseded[f])
 		switch {
 		case len(own) == 0, redundant[f] && covers(current, f.File), s.Complete && s.Now.Sub(f.Time) >= maxAge+window:
 			return true
@@ -40,6 +36,27 @@ func (u *Uploader) prune(ctx context.Context, stream string, kept segment.Spans,
 		u.unneeded[f.File] = cmp.Or(u.unneeded[f.File], time.Now())
 		return time.Since(u.unneeded[f.File]) >= window
 	})
+}
+
+// supersededSpans returns the positions of each outdated file that a settled replacement has too. A settled file was
+// uploaded before every remaining restore point.
+func supersededSpans(files []*stored, settled func(*stored) bool) map[*stored]segment.Spans {
+	superseded := map[*stored]segment.Spans{}
+	files = slices.SortedFunc(slices.Values(files), olderFirst)
+	slices.Reverse(files)
+	outdated := slices.DeleteFunc(slices.Clone(files), func(f *stored) bool { return !f.outdated })
+	current := slices.DeleteFunc(files, func(f *stored) bool { return f.outdated })
+	var later segment.Spans
+	for _, f := range slices.Concat(current, outdated) {
+		own := segment.Spans{spanOf(f.File)}
+		if f.outdated {
+			superseded[f] = own.Within(later)
+		}
+		if settled(f) {
+			later = later.Plus(own...)
+		}
+	}
+	return superseded
 }
 
 // remove deletes the expired files of a stream, oldest first. A bucket may lock its objects for a minimum time, so a
@@ -60,7 +77,13 @@ func (u *Uploader) remove(ctx context.Context, stream string, expired func(*stor
 	if len(u.files[stream]) == 0 {
 		delete(u.files, stream)
 	}
-	if refusal != nil && ctx.Err() == nil && time.Since(u.warnedAt) >= listEvery {
+	if refusal != nil {
+		u.warnNotDeleted(ctx, refusal)
+	}
+}
+
+func (u *Uploader) warnNotDeleted(ctx context.Context, refusal error) {
+	if ctx.Err() == nil && time.Since(u.warnedAt) >= listEvery {
 		u.warnedAt = time.Now()
 		u.log.Warn("expired backup file not deleted yet", slog.Any("err", refusal))
 	}

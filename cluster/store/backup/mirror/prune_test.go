@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -68,7 +69,7 @@ func (b *backedUpTape) useKeys(text string) {
 func (b *backedUpTape) passAfter(d time.Duration) {
 	<-time.After(d)
 	failed := b.uploader.Pass(b.Context(), State{time.Now(), b.erased, true, b.erasures})
-	if got, err := Verify(b.Context(), b.cfg.Repository, "c"); failed != nil || err != nil || len(got.Lost)+len(got.Gaps) > 0 {
+	if got, err := Verify(b.Context(), b.cfg.Repository, "c"); failed != nil || err != nil || len(got.Lost) > 0 || slices.Contains(got.Gaps, "tape") {
 		b.Fatalf("pass: %v; verification: %+v, %v", failed, got, err)
 	}
 }
@@ -84,8 +85,7 @@ func (b *backedUpTape) grow(positions int) {
 
 // restored returns how many positions a restore gets, to a state with so many deletions.
 func (b *backedUpTape) restored(erased uint64) int {
-	to := new(tape)
-	err := Restore{b.cfg.Repository, "c", []Source{to}, func() uint64 { return erased }, func(uint64) {}, quiet}.Run(b.Context())
+	to, err := restoreTape(b.T, b.cfg.Repository, remembered(erased))
 	if err != nil {
 		b.Error(err)
 	}
@@ -98,9 +98,9 @@ func TestARestoreToBeforeADeletionHasItsTasks(t *testing.T) {
 		"a merge":   func(*backedUpTape) {},
 		"a new key": func(b *backedUpTape) { b.useKeys(newKey + "\n" + oldKey) },
 		"old age":   func(b *backedUpTape) { b.passAfter(maxAge) },
-		"many deletions": func(b *backedUpTape) {
+		"a gap in the deletions": func(b *backedUpTape) {
 			for range 3 {
-				b.erased += fsm.KeepErasures
+				b.eraseOthers(2 * fsm.KeepErasures)
 				b.passAfter(time.Second)
 			}
 		},
@@ -110,7 +110,7 @@ func TestARestoreToBeforeADeletionHasItsTasks(t *testing.T) {
 			b.useKeys(oldKey)
 			b.grow(3)
 			b.data[1] = 0
-			b.erased++
+			b.erase(&fsmpb.Erasure{Task: 1000})
 			rewrite(b)
 			b.grow(mergeCount + 1)
 			b.newLeader()
@@ -150,8 +150,7 @@ func TestARestoreReportsALostFile(t *testing.T) {
 		if err := b.cfg.Remove(t.Context(), b.uploader.files["tape"][0].File); err != nil {
 			t.Fatal(err)
 		}
-		to := new(tape)
-		err := Restore{b.cfg.Repository, "c", []Source{to}, func() uint64 { return 0 }, func(uint64) {}, quiet}.Run(t.Context())
+		to, err := restoreTape(t, b.cfg.Repository, fsm.Archive{})
 		if !errors.Is(err, ErrSkipped) || to.data[1] != 'x' {
 			t.Errorf("got %v and %q, want ErrSkipped and the other file", err, to.data[:2])
 		}

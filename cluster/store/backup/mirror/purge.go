@@ -12,7 +12,9 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/store/backup"
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
+	"github.com/taskraft/taskraft/cluster/store/erasure"
 	"github.com/taskraft/taskraft/cluster/store/segment"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
 // A deletion is due when the oldest full backup has it, because no restore can then go back before it. The files that
@@ -27,8 +29,9 @@ const (
 
 // purger is the state of an Uploader's purging. A new leader lacks it, and reads the files that predate a deletion once.
 type purger struct {
-	listedAt time.Time // of the full backups
-	due      deletions
+	listedAt time.Time  // of the full backups
+	due      *deletions // nil: there are none
+	dueUntil int64      // the cluster's time before which they have happened
 	checked  map[chain.File]checkedFile
 }
 
@@ -60,7 +63,7 @@ func (u *Uploader) purge(ctx context.Context, s State) error {
 		}
 	}
 	for _, f := range suspects { // including those that no source knows
-		u.purger.checked[f.File] = checkedFile{u.purger.checked[f.File].tasks, u.purger.due.until}
+		u.purger.checked[f.File] = checkedFile{u.purger.checked[f.File].tasks, u.purger.dueUntil}
 	}
 	return nil
 }
@@ -72,7 +75,7 @@ func (u *Uploader) findDueDeletions(ctx context.Context, s State) error {
 	if n := len(s.Erasures); n > 0 {
 		latest = s.Erasures[n-1].GetAt()
 	}
-	if latest == 0 || latest < p.due.until || time.Since(p.listedAt) < min(listEvery, u.cfg.FullInterval) {
+	if latest == 0 || latest < p.dueUntil || time.Since(p.listedAt) < min(listEvery, u.cfg.FullInterval) {
 		return nil
 	}
 	files, err := u.cfg.List(ctx, u.cluster)
@@ -81,17 +84,29 @@ func (u *Uploader) findDueDeletions(ctx context.Context, s State) error {
 	}
 	p.listedAt = time.Now()
 	files = slices.DeleteFunc(files, func(f chain.File) bool { return f.Kind != chain.Full })
-	if len(files) > 0 {
-		oldest := slices.MinFunc(files, func(a, b chain.File) int { return a.Time.Compare(b.Time) })
-		p.due.advance(s.Erasures, oldest.Time.UnixNano())
+	if len(files) == 0 {
+		return nil
 	}
-	return nil
+	until := slices.MinFunc(files, func(a, b chain.File) int { return a.Time.Compare(b.Time) }).Time.UnixNano()
+	if until <= p.dueUntil {
+		return nil
+	}
+	due := newDeletions()
+	err = u.eachKnownDeletion(ctx, s, func(e *fsmpb.Erasure) {
+		if e.GetAt() != 0 && e.GetAt() < until { // those from below level 6 have no time
+			due.add(e)
+		}
+	})
+	if err == nil {
+		p.due, p.dueUntil = due, until
+	}
+	return err
 }
 
 // suspectFiles returns the files that can have a task whose deletion is due.
 func (u *Uploader) suspectFiles() (suspects []*stored) {
 	p := &u.purger
-	if len(p.due.list) == 0 {
+	if p.due == nil {
 		return nil
 	}
 	checked := map[chain.File]checkedFile{}
@@ -108,7 +123,7 @@ func (u *Uploader) suspectFiles() (suspects []*stored) {
 			if p.due.touches(known.tasks, known.until) {
 				suspects = append(suspects, f)
 			} else {
-				known.until = max(known.until, p.due.until)
+				known.until = max(known.until, p.dueUntil)
 			}
 			checked[f.File] = known
 		}
@@ -126,11 +141,11 @@ func (u *Uploader) purgeFile(ctx context.Context, source Source, f chain.File, s
 		err := readFile(ctx, u.cfg.Repository, f, &before)
 		return before.Bytes(), err
 	}
-	found := checkedFile{tasks: segment.Span{From: math.MaxUint64}, until: p.due.until}
-	deleted := func(task uint64, queue string) bool {
-		found.tasks.From = min(found.tasks.From, task)
-		found.tasks.To = max(found.tasks.To, task)
-		return p.due.match(task, queue)
+	found := checkedFile{tasks: segment.Span{From: math.MaxUint64}, until: p.dueUntil}
+	deleted := func(item erasure.Item) bool {
+		found.tasks.From = min(found.tasks.From, item.Task)
+		found.tasks.To = max(found.tasks.To, item.Task)
+		return p.due.match(item)
 	}
 	after, err := source.Purge(ctx, f.Timeline, read, deleted)
 	switch {
@@ -148,7 +163,7 @@ func (u *Uploader) purgeFile(ctx context.Context, source Source, f chain.File, s
 			return true, err
 		}
 		u.counters.Bytes.Add(uint64(purged.Size))
-		u.markOutdated(u.files[f.Timeline], s)
+		u.markOutdated(s)
 		p.checked[purged] = found
 	}
 	p.checked[f] = found

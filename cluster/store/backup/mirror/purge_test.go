@@ -8,6 +8,7 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
 	"github.com/taskraft/taskraft/cluster/store/segment"
+	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -32,8 +33,15 @@ func (b *backedUpTape) expire(f chain.File) {
 
 func (b *backedUpTape) erase(e *fsmpb.Erasure) {
 	e.At = time.Now().UnixNano()
-	b.erasures = append(b.erasures, e)
+	b.erasures = append(b.erasures[max(len(b.erasures)+1-fsm.KeepErasures, 0):], e)
 	b.erased++
+}
+
+// eraseOthers deletes tasks that the tape does not have.
+func (b *backedUpTape) eraseOthers(n int) {
+	for range n {
+		b.erase(&fsmpb.Erasure{Task: 1000 + b.erased})
+	}
 }
 
 // stored returns the tasks in all files of the tape.

@@ -25,9 +25,11 @@ type Restore struct {
 	chain.Repository
 	Origin  string
 	Sources []Source
-	Erased  func() uint64      // see fsm.Archive
+	Archive func() fsm.Archive // of the restored state, as it is now
 	Left    func(bytes uint64) // reports the progress
 	Log     *slog.Logger
+
+	forgotten *forgottenDeletions
 }
 
 // Run offers the oldest usable file of each range to the sources, because later ones can lack deleted tasks. After an
@@ -37,6 +39,8 @@ func (r Restore) Run(ctx context.Context) error {
 	if err != nil || len(listed) == 0 {
 		return cmp.Or(err, ErrNone)
 	}
+	r.forgotten = new(forgottenDeletions)
+	r.forgotten.files, listed = splitDeletionFiles(listed)
 	var files []*stored
 	for _, f := range listed {
 		files = append(files, &stored{File: f})
@@ -93,7 +97,7 @@ func (r Restore) offerOldest(ctx context.Context, files []*stored, unusable map[
 func (r Restore) reportMissing(usable []*stored, unusable map[*stored]error) error {
 	complete := map[string]segment.Spans{}
 	for _, f := range usable {
-		if erasedSince(f.File, r.Erased()) >= 0 { // it has no deletion that the restored state lacks
+		if erasedSince(f.File, r.Archive().Erased) >= 0 { // it has no deletion that the restored state lacks
 			complete[f.Timeline] = complete[f.Timeline].Plus(spanOf(f.File))
 		}
 	}
@@ -111,25 +115,35 @@ func (r Restore) reportMissing(usable []*stored, unusable map[*stored]error) err
 	return cmp.Or(missingKey, skipped)
 }
 
-var errOutdated = errors.New("the file may have tasks whose deletion the cluster has forgotten")
-
 func (r Restore) offer(ctx context.Context, f chain.File) error {
-	read := func() ([]byte, error) {
-		if erasedSince(f, r.Erased()) > fsm.KeepErasures {
-			return nil, errOutdated
+	for _, source := range r.Sources {
+		read := func() ([]byte, error) { return r.read(ctx, source, f) }
+		if err := source.Import(ctx, f.Timeline, spanOf(f), read); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+// read returns the content of a source's file, without the tasks whose deletion the state has forgotten.
+func (r Restore) read(ctx context.Context, source Source, f chain.File) ([]byte, error) {
+	download := func() ([]byte, error) {
 		var content bytes.Buffer
 		if err := readFile(ctx, r.Repository, f, &content); err != nil {
 			return nil, err
 		}
 		return content.Bytes(), nil
 	}
-	for _, s := range r.Sources {
-		if err := s.Import(ctx, f.Timeline, spanOf(f), read); err != nil {
-			return err
-		}
+	archive := r.Archive()
+	s := State{Erased: archive.Erased, Erasures: archive.Erasures}
+	if firstDeletionAfter(f, s.Erased) >= s.firstRemembered() {
+		return download()
 	}
-	return nil
+	forgotten, err := r.forgotten.since(ctx, r.Repository, f, s)
+	if err != nil {
+		return nil, err
+	}
+	return source.Purge(ctx, f.Timeline, download, forgotten.match)
 }
 
 // readFile appends the content of a file to a buffer. Damage is backup.ErrDamaged, also in an encrypted file.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
 	"github.com/taskraft/taskraft/cluster/store/segment"
-	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -19,6 +18,8 @@ const (
 	fileBytes = 8 << 20
 	// maxAge is when a range is uploaded again, which removes the deleted tasks that purging has missed. It exceeds the archive's default retention.
 	maxAge = 31 * 24 * time.Hour
+	// maxDeletions is after how many deletions a range is uploaded again, which bounds the memory for purging and restoring.
+	maxDeletions = 1 << 22
 	// listEvery is how often the store is listed to find out whether it has lost a file.
 	listEvery = time.Hour
 )
@@ -32,7 +33,7 @@ type State struct {
 	Erasures []*fsmpb.Erasure // see fsm.Archive
 }
 
-// Uploader backs up the history during one term of a leader. Only Age is safe for concurrent use.
+// Uploader backs up the history during one term of a leader. Only Age and SaveDeletions are safe for concurrent use.
 type Uploader struct {
 	cfg       chain.Config
 	cluster   string
@@ -41,6 +42,7 @@ type Uploader struct {
 	counters  *chain.Counters
 	log       *slog.Logger
 	currentAt atomic.Pointer[time.Time]
+	deletions deletionLog
 
 	files    map[string][]*stored // by stream
 	listedAt time.Time
@@ -78,11 +80,10 @@ func (u *Uploader) Pass(ctx context.Context, s State) (failed error) {
 	if err := u.list(ctx); err != nil {
 		return err
 	}
-	for stream, files := range u.files {
-		if stream != manifestStream {
-			u.markOutdated(files, s)
-		}
+	if err := u.SaveDeletions(ctx, s); err != nil {
+		return err
 	}
+	u.markOutdated(s)
 	kept := map[string]segment.Spans{}
 	for _, source := range u.sources {
 		have, keeps := source.Streams()
@@ -103,6 +104,9 @@ func (u *Uploader) Pass(ctx context.Context, s State) (failed error) {
 			u.prune(ctx, stream, kept[stream], s)
 		}
 	}
+	if failed == nil {
+		u.pruneDeletions(ctx, s)
+	}
 	return failed
 }
 
@@ -110,10 +114,14 @@ func (u *Uploader) list(ctx context.Context) error {
 	if time.Since(u.listedAt) < listEvery && !u.failing {
 		return nil
 	}
+	u.deletions.mu.Lock()
+	defer u.deletions.mu.Unlock()
 	files, err := u.cfg.List(ctx, u.dir)
 	if err != nil {
 		return err
 	}
+	u.deletions.files, files = splitDeletionFiles(files)
+	u.deletions.listed = true
 	u.files, u.listedAt, u.manifest = map[string][]*stored{}, time.Now(), nil
 	for _, f := range files {
 		u.files[f.Timeline] = append(u.files[f.Timeline], &stored{File: f})
@@ -121,11 +129,17 @@ func (u *Uploader) list(ctx context.Context) error {
 	return nil
 }
 
-// markOutdated chooses the files of a stream that are uploaded again. A restore relies on the state's memory of
-// deletions, so a file needs a replacement before the state forgets those that followed its upload.
-func (u *Uploader) markOutdated(files []*stored, s State) {
-	for _, f := range files {
-		f.outdated = f.Key != u.cfg.KeyID() || s.Now.Sub(f.Time) >= maxAge || erasedSince(f.File, s.Erased) > fsm.KeepErasures/2
+// markOutdated chooses the files that are uploaded again. A restore can use a file only if it knows all deletions since
+// the upload.
+func (u *Uploader) markOutdated(s State) {
+	known := int32(min(u.knownDeletions(s), maxDeletions))
+	for stream, files := range u.files {
+		if stream == manifestStream {
+			continue
+		}
+		for _, f := range files {
+			f.outdated = f.Key != u.cfg.KeyID() || s.Now.Sub(f.Time) >= maxAge || erasedSince(f.File, s.Erased) > known
+		}
 	}
 }
 
@@ -154,7 +168,7 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 			if err = cmp.Or(err, ctx.Err()); err != nil {
 				return err
 			}
-			f, err := u.write(ctx, stream, segment.Span{From: want.From, To: last}, blocks, s)
+			f, err := u.put(ctx, u.newFile(stream, segment.Span{From: want.From, To: last}, s), blocks)
 			if err != nil {
 				return err
 			}
@@ -167,9 +181,9 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 	return nil
 }
 
-func (u *Uploader) write(ctx context.Context, stream string, span segment.Span, content []byte, s State) (chain.File, error) {
-	f := chain.File{Cluster: u.dir, Timeline: stream, Kind: chain.History, First: span.From, Last: span.To, Time: s.Now.UTC(), Mark: uint32(s.Erased)}
-	return u.put(ctx, f, content)
+// newFile describes a file whose content is read from the cluster now.
+func (u *Uploader) newFile(stream string, span segment.Span, s State) chain.File {
+	return chain.File{Cluster: u.dir, Timeline: stream, Kind: chain.History, First: span.From, Last: span.To, Time: s.Now.UTC(), Mark: uint32(s.Erased)}
 }
 
 func (u *Uploader) put(ctx context.Context, f chain.File, content []byte) (chain.File, error) {

@@ -1,0 +1,174 @@
+package mirror
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/encoding/protodelim"
+
+	"github.com/taskraft/taskraft/cluster/store/backup"
+	"github.com/taskraft/taskraft/cluster/store/backup/chain"
+	"github.com/taskraft/taskraft/cluster/store/segment"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+const (
+	// deletionStream has the erasures, by their number, as length-delimited fsmpb.Erasure. The state remembers only the
+	// latest, but a file of the history is usable only with all that followed its upload.
+	deletionStream = "deletions"
+	// saveDeletions is how many erasures make a file. The state remembers the rest long enough.
+	saveDeletions = fsm.KeepErasures / 8
+)
+
+// deletionLog is an Uploader's list of the files of deletionStream.
+type deletionLog struct {
+	mu     sync.Mutex // held during a call to the store, so that a listing misses no upload
+	listed bool
+	files  []chain.File // in ascending order
+}
+
+// firstRemembered returns the number of the oldest erasure that a state has.
+func (s State) firstRemembered() uint64 { return s.Erased + 1 - uint64(len(s.Erasures)) }
+
+// SaveDeletions uploads the erasures that the state would soon forget. A pass can take hours, so call it often, and
+// beside Pass.
+func (u *Uploader) SaveDeletions(ctx context.Context, s State) error {
+	l := &u.deletions
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	first := max(u.savedDeletions().Last()+1, s.firstRemembered())
+	if !l.listed || first+saveDeletions > s.Erased+1 {
+		return nil
+	}
+	var content bytes.Buffer
+	for _, e := range s.Erasures[first-s.firstRemembered():] {
+		if _, err := protodelim.MarshalTo(&content, e); err != nil {
+			return err
+		}
+	}
+	f, err := u.cfg.Write(ctx, u.newFile(deletionStream, segment.Span{From: first, To: s.Erased}, s), content.Bytes())
+	if err != nil {
+		return err
+	}
+	l.files = append(l.files, f)
+	u.counters.Bytes.Add(uint64(f.Size))
+	return nil
+}
+
+// savedDeletions returns the numbers of the erasures that are stored with the current key. The caller holds the lock.
+func (u *Uploader) savedDeletions() (saved segment.Spans) {
+	for _, f := range u.deletions.files {
+		if f.Key == u.cfg.KeyID() {
+			saved = append(saved, spanOf(f))
+		}
+	}
+	return saved.Plus()
+}
+
+// knownDeletions returns how many of a state's latest erasures are known without a gap, to the state or the store.
+func (u *Uploader) knownDeletions(s State) uint64 {
+	u.deletions.mu.Lock()
+	defer u.deletions.mu.Unlock()
+	return s.Erased + 1 - firstWithoutGap(u.savedDeletions(), s)
+}
+
+// firstWithoutGap returns the number from which on each erasure is in saved, or remembered by the state.
+func firstWithoutGap(saved segment.Spans, s State) uint64 {
+	for _, span := range saved {
+		if span.From < s.firstRemembered() && s.firstRemembered() <= span.To {
+			return span.From
+		}
+	}
+	return s.firstRemembered()
+}
+
+// pruneDeletions removes the erasures that the state has forgotten and that precede every file of the history, and those
+// with a key that is no longer in use.
+func (u *Uploader) pruneDeletions(ctx context.Context, s State) {
+	needed := s.firstRemembered()
+	keysInUse := map[string]bool{u.cfg.KeyID(): true}
+	for _, files := range u.files {
+		for _, f := range files {
+			needed = min(needed, firstDeletionAfter(f.File, s.Erased))
+			keysInUse[f.Key] = true
+		}
+	}
+	l := &u.deletions
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var refusal error
+	l.files = slices.DeleteFunc(l.files, func(f chain.File) bool {
+		if refusal != nil || (f.Last >= needed && keysInUse[f.Key]) {
+			return false
+		}
+		refusal = u.cfg.Remove(ctx, f)
+		return refusal == nil
+	})
+	if refusal != nil {
+		u.warnNotDeleted(ctx, refusal)
+	}
+}
+
+// eachKnownDeletion visits the stored erasures that the state has forgotten, and then the remembered ones. It removes a
+// damaged file, and the gap makes the next pass replace the history that depends on that file.
+func (u *Uploader) eachKnownDeletion(ctx context.Context, s State, visit func(*fsmpb.Erasure)) error {
+	u.deletions.mu.Lock()
+	files := slices.Clone(u.deletions.files)
+	u.deletions.mu.Unlock()
+	var last uint64
+	for _, f := range files {
+		if f.First >= s.firstRemembered() || u.cfg.CheckKey(f) != nil {
+			continue
+		}
+		list, err := readDeletions(ctx, u.cfg.Repository, f)
+		if errors.Is(err, backup.ErrDamaged) {
+			return errors.Join(err, u.cfg.Remove(ctx, f))
+		}
+		if err != nil {
+			return err
+		}
+		for n := max(last+1, f.First); n <= f.Last && n < s.firstRemembered(); n++ {
+			visit(list[n-f.First])
+			last = n
+		}
+	}
+	for _, e := range s.Erasures {
+		visit(e)
+	}
+	return nil
+}
+
+// readDeletions returns the erasures of a file, one for each position.
+func readDeletions(ctx context.Context, r chain.Repository, f chain.File) (list []*fsmpb.Erasure, _ error) {
+	var content bytes.Buffer
+	if err := readFile(ctx, r, f, &content); err != nil {
+		return nil, err
+	}
+	for n := f.First; n <= f.Last; n++ {
+		e := new(fsmpb.Erasure)
+		if err := protodelim.UnmarshalFrom(&content, e); err != nil {
+			return nil, fmt.Errorf("%w: read %s: %w", backup.ErrDamaged, f.Name(), err)
+		}
+		list = append(list, e)
+	}
+	return list, nil
+}
+
+// splitDeletionFiles separates the files of deletionStream from the others.
+func splitDeletionFiles(files []chain.File) (ofDeletions, others []chain.File) {
+	for _, f := range files {
+		if f.Timeline == deletionStream {
+			ofDeletions = append(ofDeletions, f)
+		} else {
+			others = append(others, f)
+		}
+	}
+	slices.SortFunc(ofDeletions, func(a, b chain.File) int { return cmp.Compare(a.First, b.First) })
+	return ofDeletions, others
+}

@@ -1,0 +1,73 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/cluster/store/backup"
+	"github.com/taskraft/taskraft/cluster/store/backup/chain"
+	"github.com/taskraft/taskraft/cluster/store/segment"
+)
+
+var errOutdated = errors.New("the file may have tasks whose deletion the cluster has forgotten")
+
+// forgottenDeletions are the erasures that a restored state no longer remembers. The sources know only the others.
+type forgottenDeletions struct {
+	files []chain.File // of deletionStream
+
+	set     *deletions   // nil until a file needs it
+	numbers segment.Span // of the erasures in set
+}
+
+// since returns a set with all erasures after the upload of a file that a state has forgotten. Error: errOutdated if
+// the store lacks some.
+func (x *forgottenDeletions) since(ctx context.Context, r chain.Repository, f chain.File, s State) (*deletions, error) {
+	if x.set == nil {
+		if err := x.load(ctx, r, s); err != nil {
+			return nil, err
+		}
+	}
+	if firstDeletionAfter(f, s.Erased) < x.numbers.From || x.numbers.To+1 < s.firstRemembered() {
+		return nil, errOutdated
+	}
+	return x.set, nil
+}
+
+func (x *forgottenDeletions) load(ctx context.Context, r chain.Repository, s State) error {
+	set := newDeletions()
+	var numbers segment.Spans
+	// After the restore point, the restored cluster and its origin give the same numbers to different erasures. So the
+	// stored ones count only if they lead up to the state's oldest.
+	agree := false
+	for _, f := range x.files {
+		if f.First > s.firstRemembered() || r.CheckKey(f) != nil {
+			continue
+		}
+		list, err := readDeletions(ctx, r, f)
+		if errors.Is(err, backup.ErrDamaged) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if forgotten := s.firstRemembered() - f.First; forgotten < uint64(len(list)) {
+			agree = proto.Equal(list[forgotten], s.Erasures[0])
+			list = list[:forgotten]
+		}
+		numbers = numbers.Plus(spanOf(f))
+		for _, e := range list {
+			set.add(e)
+		}
+	}
+	if !agree {
+		set, numbers = newDeletions(), nil
+	}
+	for _, e := range s.Erasures { // the state may forget them during the restore
+		set.add(e)
+	}
+	x.set = set
+	x.numbers = segment.Span{From: firstWithoutGap(numbers, s), To: s.Erased}
+	return nil
+}
