@@ -76,7 +76,7 @@ func levelOfSettings(names []string) (level uint32) {
 	levels := map[string]uint32{
 		"keep_steps": feature.KeptSteps, "key_limits": feature.KeyOverrides,
 		"ordered": feature.OrderedQueues, "require_signal_role": feature.NarrowRoles, "keep_output": feature.Output,
-		"archive": feature.Archive, "archive_payloads": feature.Archive,
+		"archive": feature.Archive, "archive_payloads": feature.Archive, "idempotency_window": feature.KeyWindows,
 	}
 	for _, name := range names {
 		level = max(level, levels[name])

@@ -36,6 +36,10 @@ type QueueSettings struct {
 	RetainDead                       time.Duration
 	RetainDeadCount, RetainDeadBytes *uint64
 
+	// IdempotencyWindow is how long the Task.RequestID of a submit is kept, from a second to a year, and at least until
+	// its task has finished. The default is 24 hours. A change also applies to the stored keys. It needs feature level 6.
+	IdempotencyWindow time.Duration
+
 	MaxRunning       uint32        // concurrency limit, including STOPPING tasks
 	MaxRunningPerKey uint32        // concurrency limit for each ConcurrencyKey; the default is 1
 	Rate             *RateLimit    // rate limit on attempts that start
@@ -90,7 +94,7 @@ type QueueSettings struct {
 	// retain_bytes, retain_dead, retain_dead_count, retain_dead_bytes,
 	// max_running, max_running_per_key, rate, ageing, max_tasks,
 	// max_bytes, self_fence, share, weights, rate_per_key, require_signal_role, keep_steps, key_limits, ordered, keep_output,
-	// archive, archive_payloads.
+	// archive, archive_payloads, idempotency_window.
 	Unset []string
 }
 
@@ -127,7 +131,7 @@ func (s *QueueSettings) message() *taskraftv1.QueueSettings {
 		Priority: s.Priority, Timeout: duration(s.Timeout), Retain: duration(s.Retain),
 		RetainCount: s.RetainCount, RetainBytes: s.RetainBytes, Ageing: duration(s.Ageing),
 		RetainDead: duration(s.RetainDead), RetainDeadCount: s.RetainDeadCount, RetainDeadBytes: s.RetainDeadBytes, RequireSignalRole: s.RequireSignalRole,
-		KeepSteps: s.KeepSteps, KeyLimits: s.KeyLimits,
+		KeepSteps: s.KeepSteps, KeyLimits: s.KeyLimits, IdempotencyWindow: duration(s.IdempotencyWindow),
 		MaxTasks: s.MaxTasks, MaxBytes: s.MaxBytes, KeepOutput: s.KeepOutput,
 	}
 	if s.MaxAttempts != 0 {

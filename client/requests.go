@@ -13,12 +13,12 @@ import (
 
 // SubmitUntil is like [Client.SubmitMany], for tasks whose idempotency keys you will free with
 // [Client.ForgetRequests]. If the call reaches the masters after until, by their clock, it fails
-// with TOO_LATE. It requires feature level 2.
+// with TOO_LATE. The keys are kept for 24 hours even if their queue's window is shorter. It requires feature level 2.
 func (c *Client) SubmitUntil(ctx context.Context, until time.Time, tasks []Task) ([]Receipt, error) {
 	return c.submitMany(ctx, tasks, timestamppb.New(until))
 }
 
-// ForgetRequests frees up to 1,000 idempotency keys before their 24 hours are over. The client
+// ForgetRequests frees up to 1,000 idempotency keys before their window is over. The client
 // needs the permission to submit to the tasks' queues. It requires feature level 2.
 //
 // It returns the masters' current time, and does only that if there are no ids. Free a key only

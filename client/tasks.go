@@ -86,7 +86,8 @@ type Task struct {
 	OnSuccess, OnDead []Task
 
 	// RequestID is an idempotency key, which makes a submit safe to retry from any process. Submits
-	// with the same key and the same content create one task. It is at most 128 bytes long.
+	// with the same key and the same content create one task within the queue's IdempotencyWindow.
+	// It is at most 128 bytes long.
 	RequestID string
 
 	// Broadcast runs the task once on every matching worker.

@@ -15,10 +15,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// The masters remember a request id for a day, and a limited number of them. So that an outbox may have
-// more rows than that, its relays free the ids of rows that are gone. A submit that counted after
-// that would make a second task. It could come from a relay that hangs, from one that was killed
-// while its call was under way, or from a master that hangs. Therefore:
+// The masters remember the request id of a submit with an end for at least a day, whatever its queue's window.
+// That takes memory, and below feature level 6 their number is limited. So relays free the ids of rows
+// that are gone. A submit that counted after that would make a second task. It could come from a relay that
+// hangs, from one that was killed while its call was under way, or from a master that hangs. Therefore:
 //
 //  1. Each submit has an end by the masters' clock, later than which it does nothing.
 //  2. Before a relay sends a row, sent_until has the latest end of all its submits. A take changes

@@ -258,7 +258,7 @@ func queue(q *fsm.Queue, present fsm.Presence) *taskraftv1.Queue {
 		TrimmedByAge: q.TrimmedBy[fsm.TrimAge], TrimmedByCount: q.TrimmedBy[fsm.TrimCount],
 		TrimmedByBytes: q.TrimmedBy[fsm.TrimBytes], DeadEvictedTotal: q.DeadEvicted, DeadEvictedTime: timestamp(q.DeadEvictedAt),
 		BlockedKeys: blockedKeys(present.BlockedKeys(q.Name, maxBlockedKeys)), BlockedKeyCount: uint64(q.BlockedKeys), DeadKeyCount: uint64(q.DeadKeys),
-		Blobs: blobHoldings(q),
+		Blobs: blobHoldings(q), RequestIds: uint64(q.RequestIDs),
 	}
 }
 

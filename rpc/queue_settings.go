@@ -66,6 +66,9 @@ func (v *violations) settings(in *taskraftv1.QueueSettings, mask *fieldmaskpb.Fi
 	if d := in.GetRetainDead(); d != nil {
 		set.RetainDead = new(v.duration(prefix+"retain_dead", d, time.Second, year))
 	}
+	if d := in.GetIdempotencyWindow(); d != nil {
+		set.IdempotencyWindow = new(v.duration(prefix+"idempotency_window", d, time.Second, year))
+	}
 	if d := in.GetAgeing(); d != nil {
 		set.Ageing = new(v.duration(prefix+"ageing", d, time.Millisecond, year))
 	}
@@ -177,6 +180,9 @@ func settings(s *fsmpb.QueueSettings) *taskraftv1.QueueSettings {
 	}
 	if s.RetainDead != nil {
 		out.RetainDead = duration(*s.RetainDead)
+	}
+	if s.IdempotencyWindow != nil {
+		out.IdempotencyWindow = duration(*s.IdempotencyWindow)
 	}
 	if s.Ageing != nil {
 		out.Ageing = duration(*s.Ageing)

@@ -127,8 +127,8 @@ const (
 	TokensFull = "TOKENS_FULL"
 	// IssuersFull: RESOURCE_EXHAUSTED. The cluster has the maximum number of issuers. Remove one.
 	IssuersFull = "ISSUERS_FULL"
-	// RequestIDsFull: RESOURCE_EXHAUSTED. The cluster stores the maximum number of request ids.
-	// Submit without one, retry later, or release ids that you no longer need.
+	// RequestIDsFull: RESOURCE_EXHAUSTED. Below feature level 6, the cluster stores the maximum number of request ids.
+	// Finalize the upgrade, submit without one, or retry later.
 	RequestIDsFull = "REQUEST_IDS_FULL"
 	// TooManyCalls: RESOURCE_EXHAUSTED. The client has too many unacknowledged calls. Make fewer
 	// concurrent calls.

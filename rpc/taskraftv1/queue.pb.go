@@ -196,8 +196,12 @@ type QueueSettings struct {
 	// Whether archived tasks keep their payloads, results and steps. The default is true. Needs feature
 	// level 4.
 	ArchivePayloads *bool `protobuf:"varint,151,opt,name=archive_payloads,json=archivePayloads,proto3,oneof" json:"archive_payloads,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// How long the idempotency keys (request ids) of the queue's submits are kept, from 1 second to a year, and at least
+	// until their tasks have finished. The default is 24 hours. A change also applies to the stored keys. Needs feature
+	// level 6.
+	IdempotencyWindow *durationpb.Duration `protobuf:"bytes,160,opt,name=idempotency_window,json=idempotencyWindow,proto3" json:"idempotency_window,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *QueueSettings) Reset() {
@@ -419,6 +423,13 @@ func (x *QueueSettings) GetArchivePayloads() bool {
 	return false
 }
 
+func (x *QueueSettings) GetIdempotencyWindow() *durationpb.Duration {
+	if x != nil {
+		return x.IdempotencyWindow
+	}
+	return nil
+}
+
 // RateLimit is a token bucket. On average, tokens attempts start per period, and at most burst
 // attempts start together.
 type RateLimit struct {
@@ -521,7 +532,8 @@ type Queue struct {
 	// Only in the response to an update or a resume: how many dead letters retention deletes because
 	// of that change.
 	DeadLettersDeleted uint64         `protobuf:"varint,131,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"`
-	Blobs              []*BlobHolding `protobuf:"bytes,140,rep,name=blobs,proto3" json:"blobs,omitempty"` // The states whose tasks have large values.
+	Blobs              []*BlobHolding `protobuf:"bytes,140,rep,name=blobs,proto3" json:"blobs,omitempty"`                              // The states whose tasks have large values.
+	RequestIds         uint64         `protobuf:"varint,150,opt,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"` // Stored idempotency keys that follow the queue's idempotency_window.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -757,6 +769,13 @@ func (x *Queue) GetBlobs() []*BlobHolding {
 		return x.Blobs
 	}
 	return nil
+}
+
+func (x *Queue) GetRequestIds() uint64 {
+	if x != nil {
+		return x.RequestIds
+	}
+	return 0
 }
 
 // BlobHolding is the large values of a queue's tasks in one state.
@@ -1805,7 +1824,7 @@ var File_taskraft_v1_queue_proto protoreflect.FileDescriptor
 
 const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x17taskraft/v1/queue.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\"\xa7\r\n" +
+	"\x17taskraft/v1/queue.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\"\xf2\r\n" +
 	"\rQueueSettings\x12\x1f\n" +
 	"\bpriority\x18\x01 \x01(\x05H\x00R\bpriority\x88\x01\x01\x123\n" +
 	"\atimeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12&\n" +
@@ -1841,7 +1860,8 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\vkeep_output\x18\x82\x01 \x01(\x04H\x0fR\n" +
 	"keepOutput\x88\x01\x01\x126\n" +
 	"\aarchive\x18\x96\x01 \x01(\x0e2\x16.taskraft.v1.ArchivingH\x10R\aarchive\x88\x01\x01\x12/\n" +
-	"\x10archive_payloads\x18\x97\x01 \x01(\bH\x11R\x0farchivePayloads\x88\x01\x01\x1a:\n" +
+	"\x10archive_payloads\x18\x97\x01 \x01(\bH\x11R\x0farchivePayloads\x88\x01\x01\x12I\n" +
+	"\x12idempotency_window\x18\xa0\x01 \x01(\v2\x19.google.protobuf.DurationR\x11idempotencyWindow\x1a:\n" +
 	"\fWeightsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a<\n" +
@@ -1873,7 +1893,7 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\tRateLimit\x12\x16\n" +
 	"\x06tokens\x18\x01 \x01(\rR\x06tokens\x121\n" +
 	"\x06period\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\x92\t\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xb4\t\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x126\n" +
@@ -1904,7 +1924,9 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\x0edead_key_count\x18z \x01(\x04R\fdeadKeyCount\x12*\n" +
 	"\x10retention_paused\x18\x82\x01 \x01(\bR\x0fretentionPaused\x121\n" +
 	"\x14dead_letters_deleted\x18\x83\x01 \x01(\x04R\x12deadLettersDeleted\x12/\n" +
-	"\x05blobs\x18\x8c\x01 \x03(\v2\x18.taskraft.v1.BlobHoldingR\x05blobsB\t\n" +
+	"\x05blobs\x18\x8c\x01 \x03(\v2\x18.taskraft.v1.BlobHoldingR\x05blobs\x12 \n" +
+	"\vrequest_ids\x18\x96\x01 \x01(\x04R\n" +
+	"requestIdsB\t\n" +
 	"\a_wanted\"O\n" +
 	"\vBlobHolding\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\x12\x12\n" +
@@ -2073,58 +2095,59 @@ var file_taskraft_v1_queue_proto_depIdxs = []int32{
 	26, // 8: taskraft.v1.QueueSettings.retain_dead:type_name -> google.protobuf.Duration
 	1,  // 9: taskraft.v1.QueueSettings.ordered:type_name -> taskraft.v1.Ordering
 	0,  // 10: taskraft.v1.QueueSettings.archive:type_name -> taskraft.v1.Archiving
-	26, // 11: taskraft.v1.RateLimit.period:type_name -> google.protobuf.Duration
-	2,  // 12: taskraft.v1.Queue.settings:type_name -> taskraft.v1.QueueSettings
-	28, // 13: taskraft.v1.Queue.oldest_ready_time:type_name -> google.protobuf.Timestamp
-	28, // 14: taskraft.v1.Queue.dead_evicted_time:type_name -> google.protobuf.Timestamp
-	7,  // 15: taskraft.v1.Queue.unserved:type_name -> taskraft.v1.Unserved
-	6,  // 16: taskraft.v1.Queue.blocked_keys:type_name -> taskraft.v1.BlockedKey
-	5,  // 17: taskraft.v1.Queue.blobs:type_name -> taskraft.v1.BlobHolding
-	29, // 18: taskraft.v1.BlobHolding.state:type_name -> taskraft.v1.TaskState
-	29, // 19: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
-	28, // 20: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
-	24, // 21: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
-	25, // 22: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
-	30, // 23: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
-	31, // 24: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
-	32, // 25: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 26: taskraft.v1.ListQueuesResponse.queues:type_name -> taskraft.v1.Queue
-	31, // 27: taskraft.v1.ListQueuesResponse.position:type_name -> taskraft.v1.Position
-	32, // 28: taskraft.v1.GetQueueRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 29: taskraft.v1.GetQueueResponse.queue:type_name -> taskraft.v1.Queue
-	31, // 30: taskraft.v1.GetQueueResponse.position:type_name -> taskraft.v1.Position
-	30, // 31: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 32: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
-	31, // 33: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
-	30, // 34: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 35: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
-	31, // 36: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
-	2,  // 37: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
-	33, // 38: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
-	30, // 39: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 40: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
-	31, // 41: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
-	30, // 42: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
-	31, // 43: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
-	10, // 44: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
-	12, // 45: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
-	14, // 46: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
-	16, // 47: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
-	18, // 48: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
-	20, // 49: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
-	8,  // 50: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
-	11, // 51: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
-	13, // 52: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
-	15, // 53: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
-	17, // 54: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
-	19, // 55: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
-	21, // 56: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
-	9,  // 57: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
-	51, // [51:58] is the sub-list for method output_type
-	44, // [44:51] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	26, // 11: taskraft.v1.QueueSettings.idempotency_window:type_name -> google.protobuf.Duration
+	26, // 12: taskraft.v1.RateLimit.period:type_name -> google.protobuf.Duration
+	2,  // 13: taskraft.v1.Queue.settings:type_name -> taskraft.v1.QueueSettings
+	28, // 14: taskraft.v1.Queue.oldest_ready_time:type_name -> google.protobuf.Timestamp
+	28, // 15: taskraft.v1.Queue.dead_evicted_time:type_name -> google.protobuf.Timestamp
+	7,  // 16: taskraft.v1.Queue.unserved:type_name -> taskraft.v1.Unserved
+	6,  // 17: taskraft.v1.Queue.blocked_keys:type_name -> taskraft.v1.BlockedKey
+	5,  // 18: taskraft.v1.Queue.blobs:type_name -> taskraft.v1.BlobHolding
+	29, // 19: taskraft.v1.BlobHolding.state:type_name -> taskraft.v1.TaskState
+	29, // 20: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
+	28, // 21: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
+	24, // 22: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
+	25, // 23: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
+	30, // 24: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
+	31, // 25: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
+	32, // 26: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 27: taskraft.v1.ListQueuesResponse.queues:type_name -> taskraft.v1.Queue
+	31, // 28: taskraft.v1.ListQueuesResponse.position:type_name -> taskraft.v1.Position
+	32, // 29: taskraft.v1.GetQueueRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 30: taskraft.v1.GetQueueResponse.queue:type_name -> taskraft.v1.Queue
+	31, // 31: taskraft.v1.GetQueueResponse.position:type_name -> taskraft.v1.Position
+	30, // 32: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 33: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
+	31, // 34: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
+	30, // 35: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 36: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
+	31, // 37: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
+	2,  // 38: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
+	33, // 39: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
+	30, // 40: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 41: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
+	31, // 42: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
+	30, // 43: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
+	31, // 44: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
+	10, // 45: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
+	12, // 46: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
+	14, // 47: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
+	16, // 48: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
+	18, // 49: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
+	20, // 50: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
+	8,  // 51: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
+	11, // 52: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
+	13, // 53: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
+	15, // 54: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
+	17, // 55: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
+	19, // 56: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
+	21, // 57: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
+	9,  // 58: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
+	52, // [52:59] is the sub-list for method output_type
+	45, // [45:52] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_queue_proto_init() }

@@ -2957,7 +2957,8 @@ type SubmitTasksRequest struct {
 	Tasks []*TaskSpec            `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	Call  *Call                  `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
 	// A deadline on the masters' clock. If the call is applied later, it is rejected with TOO_LATE
-	// and nothing is submitted. Requires feature level 2.
+	// and nothing is submitted. The call's request ids are kept for 24 hours even if their queue has
+	// a shorter idempotency_window. Requires feature level 2.
 	Until         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

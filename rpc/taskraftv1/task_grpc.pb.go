@@ -88,7 +88,7 @@ type TaskServiceClient interface {
 	UpdateTasks(ctx context.Context, in *UpdateTasksRequest, opts ...grpc.CallOption) (*UpdateTasksResponse, error)
 	// DeleteTask deletes the record of a finished task, also from the archive, and releases its request id.
 	DeleteTask(ctx context.Context, in *DeleteTaskRequest, opts ...grpc.CallOption) (*DeleteTaskResponse, error)
-	// ForgetRequests releases request ids before their 24 hours have passed. The tasks are not
+	// ForgetRequests releases request ids before their window has passed. The tasks are not
 	// affected. A delayed submit with a released id would create a duplicate, so submit with until,
 	// and release the ids only after a response shows a later time.
 	ForgetRequests(ctx context.Context, in *ForgetRequestsRequest, opts ...grpc.CallOption) (*ForgetRequestsResponse, error)
@@ -401,7 +401,7 @@ type TaskServiceServer interface {
 	UpdateTasks(context.Context, *UpdateTasksRequest) (*UpdateTasksResponse, error)
 	// DeleteTask deletes the record of a finished task, also from the archive, and releases its request id.
 	DeleteTask(context.Context, *DeleteTaskRequest) (*DeleteTaskResponse, error)
-	// ForgetRequests releases request ids before their 24 hours have passed. The tasks are not
+	// ForgetRequests releases request ids before their window has passed. The tasks are not
 	// affected. A delayed submit with a released id would create a duplicate, so submit with until,
 	// and release the ids only after a response shows a later time.
 	ForgetRequests(context.Context, *ForgetRequestsRequest) (*ForgetRequestsResponse, error)

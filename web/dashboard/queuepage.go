@@ -71,6 +71,7 @@ func options(s *taskraftv1.QueueSettings) (out []option) {
 	long("Ageing", s.GetAgeing())
 	long("Retention time", s.GetRetain())
 	count("Retention count", s.RetainCount != nil, s.GetRetainCount())
+	long("Idempotency window", s.GetIdempotencyWindow())
 	long("Dead letter retention time", s.GetRetainDead())
 	count("Dead letter retention count", s.RetainDeadCount != nil, s.GetRetainDeadCount())
 	count("Stored output per attempt, in bytes", s.KeepOutput != nil, s.GetKeepOutput())

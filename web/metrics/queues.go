@@ -22,6 +22,7 @@ var perQueue = []struct {
 	{"queue_held", "1 while a pause, concurrency limit, rate limit or lack of room prevents all of the queue's tasks from starting (table).", false, func(q *fsm.Queue, _ int64) float64 { return truth(q.HeldBy != fsm.NotHeld) }},
 	{"queue_wanted", "Worker slots that the queue could use now: running tasks, plus ready tasks that its limits allow to start. Use it for autoscaling (table).", false, func(q *fsm.Queue, _ int64) float64 { return float64(q.Wanted) }},
 	{"queue_dead_keys", "Concurrency keys of a strictly ordered queue that a DEAD task blocks until it is retried or deleted (table).", false, func(q *fsm.Queue, _ int64) float64 { return float64(q.DeadKeys) }},
+	{"queue_request_ids", "Stored request ids (idempotency keys) that follow the queue's idempotency window (table).", false, func(q *fsm.Queue, _ int64) float64 { return float64(q.RequestIDs) }},
 	{"queue_oldest_ready_seconds", "Age of the oldest task that is ready to start (table).", false, func(q *fsm.Queue, now int64) float64 {
 		if q.OldestReadyAt == 0 {
 			return 0
@@ -89,6 +90,7 @@ func addQueue(all, q *fsm.Queue) {
 	}
 	all.Wanted += q.Wanted
 	all.DeadKeys += q.DeadKeys
+	all.RequestIDs += q.RequestIDs
 	if q.OldestReadyAt != 0 && (all.OldestReadyAt == 0 || q.OldestReadyAt < all.OldestReadyAt) {
 		all.OldestReadyAt = q.OldestReadyAt
 	}

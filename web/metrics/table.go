@@ -35,7 +35,7 @@ func (c *collector) table(s sink) {
 	s.gauge("queues", "Number of queues (table).", float64(count))
 	s.gauge("sessions", "Number of worker sessions (table).", float64(sessions))
 	s.gauge("schedules", "Number of schedules (table).", float64(schedules))
-	s.gauge("request_ids", "Number of stored request ids (idempotency keys), out of at most 20,000,000, or 2,000,000 below feature level 4 (table).", float64(requests))
+	s.gauge("request_ids", "Number of stored request ids (idempotency keys). Below feature level 6 there are at most 20,000,000, and below level 4 2,000,000 (table).", float64(requests))
 	s.gauge("session_slots", "Total slots of all worker sessions (table).", float64(slots))
 	s.gauge("session_held", "Number of attempts currently assigned to workers (table).", float64(held))
 	c.queues(s, now)

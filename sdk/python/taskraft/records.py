@@ -481,6 +481,10 @@ class QueueSettings(Record):
     archive_payloads: Field[bool | None] = optional(bool)
     """Whether archived tasks keep their payloads, results and steps. The default is true. Needs
     feature level 4."""
+    idempotency_window: Field[timedelta | None] = optional(read_duration)
+    """How long the idempotency keys (request ids) of the queue's submits are kept, from 1 second
+    to a year, and at least until their tasks have finished. The default is 24 hours. A change
+    also applies to the stored keys. Needs feature level 6."""
 
 
 class Unserved(Record):
@@ -575,6 +579,8 @@ class QueueRecord(Record):
     because of that change."""
     blobs: Field[list[BlobHolding]] = repeated(BlobHolding)
     """The states whose tasks have large values."""
+    request_ids: Field[int] = Field(int, 0)
+    """Stored idempotency keys that follow the queue's idempotency_window."""
 
 
 class ScheduleSpec(Record):

@@ -127,6 +127,7 @@ test("queues", async () => {
   assert.deepEqual([settings!.maxRunning, settings!.timeout, settings!.rate!.period, settings!.backoff], [2, 120, 1, { base: 2, max: 60 }]);
   const reset = (await client.queues.update("slow", { maxRunning: null })).settings!;
   assert.deepEqual([reset.maxRunning, reset.timeout], [undefined, 120]);
+  assert.equal((await client.queues.update("slow", { idempotencyWindow: "30m" })).settings?.idempotencyWindow, 1800);
   assert.deepEqual([(await client.queues.pause("slow")).paused, (await client.queues.resume("slow")).paused], [true, false]);
   await client.submit(call("a", 1, { queue: "slow" }));
   assert.equal((await client.queues.purge("slow", { dryRun: true })).count, 1);

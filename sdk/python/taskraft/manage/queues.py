@@ -37,6 +37,7 @@ class QueueOptions(TypedDict, total=False):
     retain_dead: Duration | None
     retain_dead_count: int | None
     retain_dead_bytes: int | None
+    idempotency_window: Duration | None
     keep_output: int | None
     archive: Literal["all", "failed", "none"] | None
     archive_payloads: bool | None
@@ -57,7 +58,7 @@ class QueueOptions(TypedDict, total=False):
 
 
 def _setting(name: str, value: Any) -> Any:
-    if name in ("timeout", "retain", "retain_dead", "ageing"):
+    if name in ("timeout", "retain", "retain_dead", "idempotency_window", "ageing"):
         return duration(value)
     if name == "backoff":
         return {"base": duration(value[0]), "max": duration(value[1])}

@@ -21,6 +21,7 @@ interface Friendlier {
   timeout: Duration;
   retain: Duration;
   retainDead: Duration;
+  idempotencyWindow: Duration;
   ageing: Duration;
   backoff: { base?: Duration | undefined; max?: Duration | undefined };
   rate: RateLimit;

@@ -556,6 +556,8 @@ export interface QueueRecord {
   deadLettersDeleted: number;
   /** The states whose tasks have large values. */
   blobs: Array<BlobHoldingRecord>;
+  /** Stored idempotency keys that follow the queue's idempotency_window. */
+  requestIds: number;
 }
 
 /** QueueSettings are a queue's options. An unset option uses the cluster's default. */
@@ -653,6 +655,12 @@ export interface QueueSettingsRecord {
   archive: "ARCHIVING_ALL" | "ARCHIVING_FAILED" | "ARCHIVING_NONE" | undefined;
   /** Whether archived tasks keep their payloads, results and steps. The default is true. Needs feature level 4. */
   archivePayloads: boolean | undefined;
+  /**
+   * How long the idempotency keys (request ids) of the queue's submits are kept, from 1 second to a year, and at
+   * least until their tasks have finished. The default is 24 hours. A change also applies to the stored keys.
+   * Needs feature level 6.
+   */
+  idempotencyWindow: number | undefined;
 }
 
 /**
@@ -1305,6 +1313,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     retention_paused: "boolean",
     dead_letters_deleted: "number",
     blobs: "BlobHolding[]",
+    request_ids: "number",
   },
   QueueSettings: {
     priority: "number?",
@@ -1334,6 +1343,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     keep_output: "number?",
     archive: "string?",
     archive_payloads: "boolean?",
+    idempotency_window: "duration?",
   },
   RateLimit: {
     tokens: "number",

@@ -104,7 +104,7 @@ func (f *benchFlags) shapeProblems() []settings.Problem {
 	problem := settings.Problem{Where: "--shape", Got: f.shape, Want: "bare, kinds or ordinary", Do: "use --start 3 instead of --masters"}
 	switch s := shape.Shape(f.shape); {
 	case s == shape.Keyed && f.start == "":
-		problem.Problem = "would use up the cluster's room for idempotency keys for a day"
+		problem.Problem = "would leave its idempotency keys in the cluster for a day"
 	case s == shape.Delayed && f.start == "":
 		problem.Problem = "would leave its tasks in the cluster for up to 30 days"
 	case s == shape.Delayed && f.killLeader > 0:

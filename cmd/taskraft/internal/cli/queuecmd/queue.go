@@ -117,6 +117,8 @@ func settingsOf(q *taskraftv1.Queue) []string {
 	add(s != nil && s.ArchivePayloads != nil, "archive payloads", strconv.FormatBool(s.GetArchivePayloads()))
 	add(s != nil && s.KeepOutput != nil, "keep output", settings.FormatSize(int64(s.GetKeepOutput())))
 	add(s != nil && s.RetainDeadBytes != nil, "retain dead bytes", settings.FormatSize(int64(s.GetRetainDeadBytes())))
+	add(s.GetIdempotencyWindow() != nil, "idempotency window", s.GetIdempotencyWindow().AsDuration().String())
+	add(q.GetRequestIds() > 0, "idempotency keys", strconv.FormatUint(q.GetRequestIds(), 10))
 	add(q.GetDeadEvictedTotal() > 0, "dead letters evicted", strconv.FormatUint(q.GetDeadEvictedTotal(), 10))
 	add(s != nil && s.MaxRunning != nil, "max running", strconv.Itoa(int(s.GetMaxRunning())))
 	add(s != nil && s.MaxRunningPerKey != nil, "max running per key", strconv.Itoa(int(s.GetMaxRunningPerKey())))

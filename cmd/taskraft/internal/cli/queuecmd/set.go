@@ -55,7 +55,7 @@ var settingNames = []string{
 	"priority", "timeout", "max-attempts", "backoff", "retain", "retain-count", "retain-bytes",
 	"retain-dead", "retain-dead-count", "retain-dead-bytes", "keep-output", "archive", "archive-payloads",
 	"max-running", "max-running-per-key", "rate", "ageing", "max-tasks", "max-bytes", "self-fence",
-	"share", "weights", "rate-per-key", "require-signal-role", "keep-steps", "key-limits", "ordered",
+	"share", "weights", "rate-per-key", "require-signal-role", "keep-steps", "key-limits", "ordered", "idempotency-window",
 }
 
 func (f *queueFlags) rows() settings.Table {
@@ -71,6 +71,7 @@ func (f *queueFlags) rows() settings.Table {
 		{Flag: "retain-dead", Arg: "DURATION", Value: settings.Duration(&f.set.RetainDead, time.Second, year), Doc: "how long dead letters are kept (default 14d, or --retain if that is longer); successes never evict them"},
 		{Flag: "retain-dead-count", Arg: "N", Value: settings.Int(&f.deadCount, 0, 1<<40, &f.deadCountGiven), Doc: "maximum number of dead letters that are kept (default 100000, or --retain-count if that is higher)"},
 		{Flag: "retain-dead-bytes", Arg: "SIZE", Value: givenSize(&f.deadBytes, &f.deadBytesGiven), Doc: "maximum total size of the dead letters that are kept, with their large values (default 64MiB without them, or --retain-bytes if that is higher)", Example: "64MiB"},
+		{Flag: "idempotency-window", Arg: "DURATION", Value: settings.Duration(&f.set.IdempotencyWindow, time.Second, year), Doc: "how long idempotency keys (--request-id) are kept, also those already stored (default 24h)", Example: "30m"},
 		{Flag: "archive", Arg: "WHICH", Among: app.ArchiveChoices, Value: settings.Text(&f.archive, settings.OneOf(app.ArchiveChoices...)), Doc: "which tasks are archived when retention removes them: all, failed or none (default all, except tasks for which a retention period is set)"},
 		{Flag: "archive-payloads", Value: settings.GivenSwitch(&f.payloads, &f.payloadsGiven), Doc: "with =false, archive tasks without their payloads, results and steps"},
 		{Flag: "keep-output", Arg: "SIZE", Value: sizeGiven{settings.Size(&f.keepOutput, 0, 1<<30), &f.keepOutputGiven}, Doc: "how much of each attempt's output is stored while the archive is on, besides its last 64KiB; 0B stores none (default 1MiB)", Example: "16MiB"},
