@@ -23,6 +23,9 @@ func TestLowMemoryRefusesSubmitsOnly(t *testing.T) {
 	c.startAll()
 	n := c.nodes[c.leader()]
 	id := c.submit("before")
+	live.Store(600)
+	eventually(t, "the warning is on", func() bool { return slices.Contains(n.Status().Alarms, AlarmMemoryFilling) })
+	c.submit("warned")
 	live.Store(900)
 	eventually(t, "the alarm is on", func() bool { return slices.Contains(n.Status().Alarms, AlarmMemoryLow) })
 	if _, _, err := n.Propose(t.Context(), oneTask("refused")); !errors.Is(err, leader.ErrMemoryLow) {

@@ -31,7 +31,7 @@ func everyTrouble() []findings.Finding {
 	}})
 	l.Masters(&findings.Cluster{Leader: "a", Masters: masters[:1], Members: []*taskraftv1.Member{{Name: "a", Voter: true, Reachable: true, FeatureLevel: 2}}})
 	l.Workers([]*taskraftv1.Worker{{WorkerId: "w", State: taskraftv1.WorkerState_WORKER_AWAY}})
-	l.Queues([]*taskraftv1.Queue{{Name: "mail", Unserved: []*taskraftv1.Unserved{{Kind: "<b>send</b>", Tasks: 3}}}})
+	l.Queues([]*taskraftv1.Queue{{Name: "mail", RequestIds: 18_000_000, Unserved: []*taskraftv1.Unserved{{Kind: "<b>send</b>", Tasks: 3}}}})
 	l.Finish()
 	return l.Findings
 }

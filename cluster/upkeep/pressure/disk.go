@@ -59,6 +59,12 @@ func (d *Disk) Run(ctx context.Context, handOver func(context.Context)) {
 // Low reports whether the free space is below the watermark.
 func (d *Disk) Low() bool { return d.low.Load() }
 
+// Filling reports whether the free space is less than twice the watermark, and submits are still accepted.
+func (d *Disk) Filling() bool {
+	s := d.space.Load()
+	return s != nil && s.Tight() && !d.Low()
+}
+
 // Slow reports whether writes take too long for the heartbeat.
 func (d *Disk) Slow() bool { return d.slow.Load() }
 

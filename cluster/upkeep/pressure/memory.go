@@ -13,7 +13,7 @@ import (
 )
 
 // Memory looks once a second at how much of the process's memory limit live
-// objects fill. The table only grows by what is submitted: above the watermark new
+// objects fill. The table only grows by what is submitted, tasks and their idempotency keys: above the watermark new
 // submits are refused, while completions make room. Without a limit (GOMEMLIMIT, or
 // that of the control group) it never acts.
 type Memory struct {
@@ -22,7 +22,8 @@ type Memory struct {
 	Measure func() Usage
 	collect func() // so that what was freed is seen
 
-	low atomic.Bool
+	low     atomic.Bool
+	filling atomic.Bool
 }
 
 // Usage is what the last collection found alive, and the limit of the process, which
@@ -35,6 +36,9 @@ const (
 	// for garbage, stacks and messages under way.
 	memoryWatermark = 75
 	memoryCalm      = 65
+	// The same for the warning, which leaves an operator a third of the way to the watermark.
+	memoryWarning     = 50
+	memoryWarningCalm = 45
 
 	memoryEvery = time.Second
 	// collectEvery is the pause between collections while memory is low.
@@ -64,12 +68,21 @@ func (w *Memory) Run(ctx context.Context) {
 // Low reports whether submits are rejected for lack of memory.
 func (w *Memory) Low() bool { return w.low.Load() }
 
+// Filling reports whether memory is on its way to the watermark, and submits are still accepted.
+func (w *Memory) Filling() bool { return w.filling.Load() && !w.Low() }
+
 // LowNow measures whether memory is above the watermark.
 func (w *Memory) LowNow() bool { return w.Measure().fills(memoryWatermark) }
 
 // look measures once.
 func (w *Memory) look() {
 	m := w.Measure()
+	switch {
+	case m.fills(memoryWarning):
+		w.filling.Store(true)
+	case !m.fills(memoryWarningCalm):
+		w.filling.Store(false)
+	}
 	switch {
 	case m.fills(memoryWatermark) && !w.low.Load():
 		w.log.Warn("memory is low, refusing submits", slog.Uint64("live", m.Live), slog.Uint64("limit", m.Limit))

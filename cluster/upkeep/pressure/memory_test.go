@@ -23,6 +23,21 @@ func TestMemoryWatermark(t *testing.T) {
 	}
 }
 
+// TestMemoryWarning: the warning comes well before submits are refused, and does not flap.
+func TestMemoryWarning(t *testing.T) {
+	w := NewMemory(func(bool) {}, slog.New(slog.DiscardHandler))
+	for i, step := range []struct {
+		live    uint64
+		filling bool
+	}{{500, false}, {510, true}, {750, true}, {760, false}, {650, true}, {460, true}, {450, false}, {490, false}} {
+		w.Measure = func() Usage { return Usage{Live: step.live, Limit: 1000} }
+		w.look()
+		if w.Filling() != step.filling {
+			t.Errorf("step %d, %d of 1000 alive: filling %v", i, step.live, w.Filling())
+		}
+	}
+}
+
 // TestMeasuredMemory: this process has live objects, and no limit unless one is set.
 func TestMeasuredMemory(t *testing.T) {
 	if m := measureMemory(); m.Limit == 0 || m.fills(100) {

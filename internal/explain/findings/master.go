@@ -64,6 +64,10 @@ func (l *List) alarm(m *Master, alarm string) {
 		l.Add(Problem, "disk_space", who, "free some disk space", "has %s of %s free: it rejects submits", wholeMiB(s.GetDiskFree()), wholeMiB(s.GetDiskTotal()))
 	case "MEMORY_LOW":
 		l.Add(Problem, "memory", who, "give the masters more memory, or purge tasks that you do not need: taskraft queue list", "is nearly out of memory: it rejects submits")
+	case "DISK_FILLING":
+		l.Add(Note, "disk_filling", who, "free some disk space, or give it a larger disk", "has %s of %s free: it will reject submits if its disk keeps filling", wholeMiB(s.GetDiskFree()), wholeMiB(s.GetDiskTotal()))
+	case "MEMORY_FILLING":
+		l.Add(Note, "memory_filling", who, "give the masters more memory, or find what grows: taskraft queue list", "uses about half of its memory limit or more: it will reject submits at three quarters")
 	case "SLOW_DISK":
 		l.Add(Note, "disk_speed", who, "use a faster disk, or a slower --raft-timing on every master", "takes %s for a durable write (p99)", quantity.Rough(s.GetFsyncP99().AsDuration()))
 	case "ARCHIVE_FAILED":

@@ -21,12 +21,13 @@ func (l *List) Workers(workers []*taskraftv1.Worker) {
 	}
 }
 
-// Queues finds tasks that no worker at their queue can run, dead letters that were evicted, and keys
-// that dead tasks block.
+// Queues finds tasks that no worker at their queue can run, dead letters that were evicted, keys
+// that dead tasks block, and idempotency keys that fill a master. Call it after Masters.
 func (l *List) Queues(queues []*taskraftv1.Queue) {
 	for _, q := range queues {
 		l.deadLetters(q)
 		l.deadKeys(q)
+		l.idempotencyKeys(q)
 		n := uint64(0)
 		for _, u := range q.GetUnserved() {
 			n += u.GetTasks()

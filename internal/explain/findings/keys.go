@@ -1,0 +1,27 @@
+package findings
+
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// manyKeys is how many idempotency keys of a queue are worth naming: they take 20 MB of memory, and 80 MB of disk.
+const manyKeys = 1_000_000
+
+// lacksRoom reports whether a master has been found short of memory or disk space.
+func (l *List) lacksRoom() bool {
+	return slices.ContainsFunc(l.Findings, func(f Finding) bool {
+		return slices.Contains([]string{"memory", "memory_filling", "disk_space", "disk_filling"}, f.Check)
+	})
+}
+
+// idempotencyKeys names a queue whose keys take the room that a master lacks. Unlike a backlog, they show in no list of tasks.
+func (l *List) idempotencyKeys(q *taskraftv1.Queue) {
+	if q.GetRequestIds() < manyKeys || !l.lacksRoom() {
+		return
+	}
+	l.Add(Note, "idempotency_keys", "", "shorten its --idempotency-window with taskraft queue set "+q.GetName(),
+		"queue %s stores %s, which take memory and disk space", q.GetName(), plural(int(q.GetRequestIds()), "idempotency key"))
+	l.Findings[len(l.Findings)-1].Queue = q.GetName()
+}
