@@ -191,9 +191,14 @@ func (m *Machine) reindexBatch(b *batchState) {
 	}
 }
 
-// admitBatch decides whether one more batch fits. At the limit the oldest finished one is dropped.
+// admitBatch decides whether one more batch fits. At the limit the oldest finished one is dropped. From level 6 on
+// only those that can be dropped count: the leader's memory bounds the others, as it does their tasks.
 func (m *Machine) admitBatch(spec *fsmpb.BatchSpec) Outcome {
-	if o := m.callbackOutcome(spec.GetFollowUp(), spec.GetOnSuccess()); o != Accepted || m.batches.records.Len() < MaxBatches {
+	counted := m.batches.records.Len()
+	if m.atLevel(feature.FairLimits) {
+		counted = m.batches.evictable.Len()
+	}
+	if o := m.callbackOutcome(spec.GetFollowUp(), spec.GetOnSuccess()); o != Accepted || counted < MaxBatches {
 		return o
 	}
 	it, ok := m.batches.evictable.First()

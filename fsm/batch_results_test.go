@@ -42,7 +42,7 @@ func TestRetryAfterResultsWereReleased(t *testing.T) {
 func TestAnOpenBatchDoesNotBlockEviction(t *testing.T) {
 	w := newFlows(t)
 	open := w.do(openBatchCmd(new(fsmpb.BatchSpec))).Batch
-	for range MaxBatches / 1000 {
+	for range MaxBatches/1000 + 1 {
 		for _, r := range w.apply(slices.Repeat([]*fsmpb.Command{submitBatchCmd(new(fsmpb.BatchSpec))}, 1000)...).Results {
 			if r.Outcome != Accepted {
 				t.Fatal(r.Outcome)

@@ -33,9 +33,12 @@ func (c *chunk) end() uint64 { return c.offset + uint64(len(c.tasks)) }
 // stagedSize is the size of all staged tasks.
 type stagedSize struct{ tasks, bytes int64 }
 
-func (s *stagedSize) add(c *chunk, sign int64) {
-	s.tasks += sign * int64(len(c.tasks))
-	s.bytes += sign * c.bytes
+// chunkQueue returns the queue that a whole chunk counts for: that of its first task.
+func chunkQueue(specs []*fsmpb.TaskSpec) string {
+	if len(specs) == 0 {
+		return DefaultQueue
+	}
+	return queueName(specs[0].GetQueue())
 }
 
 func newChunk(offset, digest uint64, tasks []*fsmpb.TaskSpec) *chunk {
@@ -91,7 +94,7 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	if r.Outcome != Accepted {
 		return r
 	}
-	if m.batches.staged.bytes+int64(proto.Size(c)) > MaxStagedBytes {
+	if !m.hasRoom(m.batches.stagedUse(chunkQueue(specs), m.maker()), int64(proto.Size(c)), MaxStagedBytes) {
 		r.Outcome = StagingFull
 		return r
 	}
@@ -280,7 +283,7 @@ func (m *Machine) countSpec(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 // countChunk adds a chunk to the counters, or removes it: its size, its blobs, and the tasks that its tasks
 // will wait for, which must not be deleted meanwhile, nor their queues.
 func (m *Machine) countChunk(b *batchState, c *chunk, sign int) {
-	m.batches.staged.add(c, int64(sign))
+	m.batches.countStaged(b, c, int64(sign))
 	for name, n := range c.queues() {
 		m.countUsers(name, sign*n)
 	}

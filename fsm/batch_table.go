@@ -20,6 +20,9 @@ type batchTable struct {
 	resultsDue dueIndex                         // by when a batch releases its results
 	active     ordered.Map[uint64, *batchState] // the batches whose tasks ticks still have to create or cancel
 	staged     stagedSize                       // of all batches
+
+	stagedByQueue map[string]int64 // the bytes of staged, by chunkQueue
+	stagedByMaker map[uint64]int64 // the same by token
 }
 
 func newBatchTable() batchTable {
@@ -29,6 +32,9 @@ func newBatchTable() batchTable {
 		states:    make(map[uint64]*batchState),
 		byRequest: make(map[batchRequest]uint64),
 		active:    ordered.NewMap[uint64, *batchState](),
+
+		stagedByQueue: make(map[string]int64),
+		stagedByMaker: make(map[uint64]int64),
 	}
 }
 
@@ -58,6 +64,27 @@ func (x *batchTable) edit(b *batchState) *batchRecord {
 		x.records.Set(c.id, b.rec)
 	}
 	return b.rec
+}
+
+// countStaged adds a chunk of a batch to the staged sizes, or removes it.
+func (x *batchTable) countStaged(b *batchState, c *chunk, sign int64) {
+	x.staged.tasks += sign * int64(len(c.tasks))
+	x.staged.bytes += sign * c.bytes
+	addCount(x.stagedByQueue, chunkQueue(c.tasks), sign*c.bytes)
+	addCount(x.stagedByMaker, b.rec.maker, sign*c.bytes)
+}
+
+// addCount changes a count in a map that holds no zeros.
+func addCount[K comparable](counts map[K]int64, key K, delta int64) {
+	counts[key] += delta
+	if counts[key] == 0 {
+		delete(counts, key)
+	}
+}
+
+// stagedUse returns how many bytes are staged.
+func (x *batchTable) stagedUse(queue string, maker uint64) roomUse {
+	return roomUse{total: x.staged.bytes, queue: x.stagedByQueue[queue], token: x.stagedByMaker[maker]}
 }
 
 // indexTask updates the counters of a task's batch when its state changes. old may be absent.

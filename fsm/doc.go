@@ -90,7 +90,7 @@
 //	lifecycle.go     every change of a task's state, and a table of them
 //
 //	alias_*          the exported names of the packages below
-//	machine_*        results, limits; ticks; results of repeated calls
+//	machine_*        results, limits and their shares (room); ticks; results of repeated calls
 //	task_*           submit, reports on attempts (attempt, handback), cancel, sweep (bulk cancel),
 //	                 retry of dead tasks (dead), delete; parents, follow-ups, request ids,
 //	                 unique keys and limits of length (unique); what handlers have done (steps);

@@ -285,6 +285,7 @@ func indexesOf(m *Machine) indexes {
 		}
 		x.Ready[name+" failed firsts"], x.Packed[name+" dead firsts"] = slices.Collect(q.failedFirsts.From(0)), q.deadFirsts
 	}
+	x.Children["staged bytes"] = fmt.Sprint(m.batches.stagedByQueue, m.batches.stagedByMaker)
 	for queue, g := range m.requests.groups {
 		x.Packed[queue+" request ids"] = int64(g.count)
 	}

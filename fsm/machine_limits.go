@@ -25,19 +25,19 @@ const (
 	MaxRefused        = 1000    // classes that a session has refused; beyond, the oldest is forgotten
 	MaxUnwell         = 5       // hand-backs in a row because a worker was unwell; the next one is a failure
 	MaxBackfill       = 1000    // fire times in one command
-	MaxSchedules      = 10_000
-	MaxMisfires       = 1000 // that a schedule catches up
+	MaxSchedules      = 10_000  // see hasRoom
+	MaxMisfires       = 1000    // that a schedule catches up
 
-	MaxBatches     = 100_000   // at the limit the oldest finished one is dropped
+	MaxBatches     = 100_000   // at the limit the oldest finished one is dropped; see admitBatch
 	MaxStagedTasks = 100_000   // in one batch
-	MaxStagedBytes = 256 << 20 // in all batches whose tasks have no records yet
+	MaxStagedBytes = 256 << 20 // in all batches whose tasks have no records yet; see hasRoom
 	MaxParents     = 10_000    // per task
 	MaxSteps       = 20_000    // that one task records or waits for; see task_history_limits.go
 	MaxStepBytes   = 2 << 20   // of their names, errors and signals
 	MaxWaits       = 1000      // open waits of one task for times and signals
 	MaxFollowUps   = 100       // in one completion, or with the end of one task or batch
 	MaxDeadRetries = 64        // bulk retries under way
-	MaxSweeps      = 16        // bulk cancellations under way
+	MaxSweeps      = 16        // bulk cancellations under way; see sweepGoesFirst
 	KeepSweeps     = 64        // of those that are done
 
 	// A step whose effect has happened is recorded this far beyond the limits. Workers check those

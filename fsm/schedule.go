@@ -64,7 +64,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 		return Result{Outcome: Existing}
 	case exists && !(c.GetReplace() && m.callerControls(old)):
 		return Result{Outcome: ScheduleExists}
-	case !exists && m.schedules.records.Len() >= MaxSchedules:
+	case !exists && !m.hasRoomForSchedule(s):
 		return Result{Outcome: SchedulesFull}
 	case exists:
 		if queueName(s.Task.GetQueue()) != queueName(old.Task.GetQueue()) && m.atLevel(feature.DeletionTraces) {
@@ -77,6 +77,23 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	}
 	m.plan(old, s)
 	return Result{Outcome: Accepted}
+}
+
+// hasRoomForSchedule reports whether a new schedule fits.
+func (m *Machine) hasRoomForSchedule(s *Schedule) bool {
+	used := roomUse{total: int64(m.schedules.records.Len())}
+	if used.total < MaxSchedules { // it fits whoever holds the others
+		return true
+	}
+	for _, other := range m.schedules.records.Scan {
+		if queueName(other.Task.GetQueue()) == queueName(s.Task.GetQueue()) {
+			used.queue++
+		}
+		if other.Maker == s.Maker {
+			used.token++
+		}
+	}
+	return m.hasRoom(used, 1, MaxSchedules)
 }
 
 // scheduleTemplate returns the spec of a schedule's tasks, without the fields that only make sense

@@ -96,8 +96,7 @@ func TestShorterWindowExpiresInSteps(t *testing.T) {
 
 // TestUpgradeAmidExpiry: the level rises while a tick has stopped among the request ids of one instant.
 func TestUpgradeAmidExpiry(t *testing.T) {
-	w := newTable(t)
-	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: Level}), finalizeCmd(5))
+	w := tableAtLevel(t, 5)
 	submitFinished(w, "q", 30)
 	w.now += KeepRequestID
 	w.apply(limitedTickCmd(10))
@@ -114,8 +113,7 @@ func TestUpgradeAmidExpiry(t *testing.T) {
 }
 
 func TestNoLimitOnRequestIDsAtLevel6(t *testing.T) {
-	w := newTable(t)
-	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: Level}), finalizeCmd(5))
+	w := tableAtLevel(t, 5)
 	if !w.m.hasRoomForRequests(MaxRequestIDs) || w.m.hasRoomForRequests(MaxRequestIDs+1) {
 		t.Error("level 5 has another limit than MaxRequestIDs")
 	}

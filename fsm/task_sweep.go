@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -51,20 +52,20 @@ type sweepRecord struct {
 
 // sweep fixes the set of matching tasks and begins to handle them.
 func (m *Machine) sweep(c *fsmpb.Sweep) Result {
-	if len(m.sweeps.active) >= MaxSweeps {
-		return Result{Outcome: SweepsFull}
-	}
 	s := m.searchFor(c.GetWhat())
 	if len(c.GetWhat().GetStates()) == 0 {
 		s.StatesBefore(Succeeded)
 	}
 	left := s.IDs()
-	m.sweeps.lastID++
 	rec := &sweepRecord{
-		epoch: m.sweeps.epoch, id: m.sweeps.lastID, what: c.GetWhat(), reason: Clip(c.GetReason(), MaxError),
+		epoch: m.sweeps.epoch, id: m.sweeps.lastID + 1, what: c.GetWhat(), reason: Clip(c.GetReason(), MaxError),
 		startedAt: m.now, matched: uint64(left.Len()), left: left,
 		action: SweepAction(c.GetAction()), change: c.GetChange(), dependents: c.GetDependents(),
 	}
+	if len(m.activeSweeps(m.sweepGoesFirst(rec))) >= MaxSweeps {
+		return Result{Outcome: SweepsFull}
+	}
+	m.sweeps.lastID++
 	if rec.change != nil && m.atLevel(feature.TrustedMoves) {
 		rec.mover = m.maker()
 	}
@@ -78,16 +79,34 @@ func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 	return Result{Outcome: Accepted, IDs: []uint64{rec.id}, Count: rec.matched}
 }
 
+// sweepGoesFirst reports whether a sweep overtakes the others, and has a limit apart from theirs. Otherwise purging one
+// queue's backlog would hold up every application that cancels by a filter. A Cancel of so many tasks can overtake them too.
+func (m *Machine) sweepGoesFirst(rec *sweepRecord) bool {
+	return m.atLevel(feature.FairLimits) && rec.action == SweepCancel && rec.matched <= MaxBatch
+}
+
+// activeSweeps returns the ids of the unfinished sweeps that go first, or of the others, oldest first.
+func (m *Machine) activeSweeps(first bool) (ids []uint64) {
+	for _, id := range m.sweeps.active {
+		if rec, _ := m.sweeps.records.Get(id); m.sweepGoesFirst(rec) == first {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // continueSweeps continues sweeps within the entry's budget. Deferred tasks of batches get their
 // records first.
 func (m *Machine) continueSweeps() {
 	retried := false
-	for m.budget > 0 && len(m.sweeps.active) > 0 && m.batches.active.Len() == 0 {
-		rec := m.sweeps.edit(m.sweeps.active[0])
+	order := slices.Concat(m.activeSweeps(true), m.activeSweeps(false))
+	for m.budget > 0 && len(order) > 0 && m.batches.active.Len() == 0 {
+		rec := m.sweeps.edit(order[0])
 		retried = retried || rec.action == SweepRetry
 		id, ok := rec.left.First()
 		if !ok {
 			m.sweeps.finish(rec, m.now)
+			order = order[1:]
 			continue
 		}
 		t, _ := m.tasks.Get(id)

@@ -72,7 +72,8 @@ func (x *sweepTable) load(r *fsmpb.SweepRecord, lastTask uint64) error {
 	if r.FinishedAt == 0 {
 		x.active = append(x.active, r.Id)
 	}
-	return consistentIf(len(x.active) <= MaxSweeps && x.records.Len() <= KeepSweeps+MaxSweeps && slices.IsSorted(x.active))
+	const mostActive = 2 * MaxSweeps // see sweepGoesFirst
+	return consistentIf(len(x.active) <= mostActive && x.records.Len() <= KeepSweeps+mostActive && slices.IsSorted(x.active))
 }
 
 // hasWork reports whether ticks have to continue a sweep.
@@ -91,10 +92,10 @@ func (x *sweepTable) edit(id uint64) *sweepRecord {
 	return rec
 }
 
-// finish marks rec, which must be the first active sweep, as finished. It drops the oldest ones beyond KeepSweeps.
+// finish marks an active sweep as finished. It drops the oldest ones beyond KeepSweeps.
 func (x *sweepTable) finish(rec *sweepRecord, now int64) {
 	rec.finishedAt = now
-	x.active = x.active[1:]
+	x.active = slices.DeleteFunc(x.active, func(id uint64) bool { return id == rec.id })
 	for x.records.Len() > KeepSweeps+len(x.active) {
 		oldest := uint64(0)
 		x.records.Scan(func(id uint64, r *sweepRecord) bool {

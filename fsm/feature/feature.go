@@ -95,4 +95,5 @@ const (
 	Wildcards      = 6 // a * in a new rule or bound subject matches any text
 	Addresses      = 6 // a person's token records their addresses, and an issuer can allow unverified ones in rules
 	KeyWindows     = 6 // each queue has its own window for idempotency keys, and their number has no fixed limit
+	FairLimits     = 6 // no queue or token can use up the room for batches, staged data, schedules or small bulk cancellations
 )

@@ -3932,7 +3932,8 @@ func (x *ForgetRequests) GetBatchResults() []uint64 {
 }
 
 // Sweep cancels all tasks that match, and have not ended, at its index. From level 4 on it may update
-// or retry the tasks that match instead.
+// or retry the tasks that match instead. Sweeps continue oldest first, and 16 can be unfinished. From level 6 on, those
+// that cancel at most 1,000 tasks go before the others, and 16 of them can be unfinished as well.
 type Sweep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	What          *TaskFilter            `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`

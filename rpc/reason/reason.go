@@ -117,8 +117,8 @@ const (
 	// QueuesFull: RESOURCE_EXHAUSTED. The cluster has the maximum number of queues. Use a shorter
 	// retention, so that unused queues are removed sooner.
 	QueuesFull = "QUEUES_FULL"
-	// SchedulesFull: RESOURCE_EXHAUSTED. The cluster has the maximum number of schedules. Delete
-	// some.
+	// SchedulesFull: RESOURCE_EXHAUSTED. The queue, the token or the cluster has the maximum number of
+	// schedules. Delete some.
 	SchedulesFull = "SCHEDULES_FULL"
 	// PushesFull: RESOURCE_EXHAUSTED. The cluster has the maximum number of push workers. Remove
 	// those that no longer exist.
@@ -139,8 +139,8 @@ const (
 	// StepsFull: RESOURCE_EXHAUSTED. The task has reached its limit on the number or size of steps or signals.
 	// Send the signal again when the workflow has restarted, or record fewer or smaller steps.
 	StepsFull = "STEPS_FULL"
-	// BatchesFull: RESOURCE_EXHAUSTED. The cluster has the maximum number of unfinished batches.
-	// Retry later.
+	// BatchesFull: RESOURCE_EXHAUSTED. Below feature level 6, the cluster has the maximum number of unfinished
+	// batches. Finalize the upgrade, or retry later.
 	BatchesFull = "BATCHES_FULL"
 	// StagingFull: RESOURCE_EXHAUSTED. Too much data is staged in batches that are still being
 	// submitted. Retry later.

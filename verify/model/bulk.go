@@ -35,10 +35,17 @@ func (s *Sweep) count(cancelled bool) {
 
 // sweep cancels the unfinished tasks that match at its log index, and no others (S14).
 func (m *Table) sweep(c *fsmpb.Sweep) Result {
-	if m.sweeping() >= maxSweeps {
+	what := c.GetWhat()
+	meant := m.all.sorted(func(t *Task) bool { return !t.Terminal() && m.matches(t, what) }, byID)
+	ahead := 0
+	for _, k := range m.bulkOps {
+		if k.kind == ofSweep && m.hurries(k.action, k.sweep.Matched) == m.hurries(c.GetAction(), uint64(len(meant))) {
+			ahead++
+		}
+	}
+	if ahead >= maxSweeps {
 		return Result{Outcome: "SWEEPS_FULL"}
 	}
-	what := c.GetWhat()
 	if c.GetAction() != cancels {
 		return m.sweepChanging(c)
 	}
@@ -47,7 +54,6 @@ func (m *Table) sweep(c *fsmpb.Sweep) Result {
 			panic(unmodelled("a sweep of what has ended"))
 		}
 	}
-	meant := m.all.sorted(func(t *Task) bool { return !t.Terminal() && m.matches(t, what) }, byID)
 	m.lastSweep++
 	s := &Sweep{
 		ID: m.lastSweep, Reason: reasonOf(c.GetReason()), Started: m.now, Matched: uint64(len(meant)),
@@ -56,6 +62,11 @@ func (m *Table) sweep(c *fsmpb.Sweep) Result {
 	m.addBulkOp(&bulkOperation{kind: ofSweep, left: idsOf(meant), reason: s.Reason, sweep: s})
 	s.carried = s.Finished == 0
 	return Result{Outcome: "ACCEPTED", IDs: []uint64{s.ID}, Count: s.Matched}
+}
+
+// hurries reports whether a sweep goes before the others.
+func (m *Table) hurries(action uint32, matched uint64) bool {
+	return m.level >= 6 && action == cancels && matched <= 1000
 }
 
 // sweeping counts the sweeps that go on.

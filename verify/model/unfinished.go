@@ -89,7 +89,15 @@ func (m *Table) batchHasWork(b *Batch) bool {
 
 // advance continues some of the bulk operations, as far as the entry goes.
 func (m *Table) advance(which func(*bulkOperation) bool) {
-	for _, k := range slices.Clone(m.bulkOps) {
+	var first, others []*bulkOperation
+	for _, k := range m.bulkOps {
+		if k.kind == ofSweep && m.hurries(k.action, k.sweep.Matched) {
+			first = append(first, k)
+		} else {
+			others = append(others, k)
+		}
+	}
+	for _, k := range slices.Concat(first, others) {
 		if !which(k) {
 			continue
 		}

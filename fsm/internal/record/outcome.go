@@ -37,7 +37,7 @@ const (
 	DependencyCycle // submit, commit: tasks wait for each other in a cycle; IDs: their indexes
 	NoBatch         // no such batch, or its record is dropped
 	BatchFull       // stage: more than MaxStagedTasks
-	BatchesFull     // open, submit: MaxBatches, none of them finished
+	BatchesFull     // open, submit, before level 6: MaxBatches, none of them finished
 	StagingFull     // stage: open batches hold MaxStagedBytes
 	RetriesFull     // retry dead: MaxDeadRetries are in progress
 	NoSchedule      // no such schedule
