@@ -1,6 +1,7 @@
 package rpc_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -35,9 +37,10 @@ func TestShorterWindowFreesStoredKeys(t *testing.T) {
 	if err := setWindow(time.Second); err != nil {
 		t.Fatal(err)
 	}
-	for deadline := time.Now().Add(time.Minute); submit(t, m, spec) == first; time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the key has not expired")
-		}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	expired := func() bool { return submit(t, m, spec) != first }
+	if err := localcluster.Poll(ctx, 20*time.Millisecond, "the key makes a new task", expired); err != nil {
+		t.Error(err)
 	}
 }
