@@ -9,7 +9,6 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
-	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
@@ -229,7 +228,7 @@ func (m *Machine) createNext(b *batchState) {
 	}
 	m.countSpec(id, spec, -1)
 	if key := spec.GetUniqueKey(); key != "" {
-		m.uniqueKeys.holders.Remove(index.HashOf(key), id) // the record holds it from now on, unless the task starts at once
+		m.uniqueKeys.holders.Remove(m.uniqueKeys.holders.HashOf(key), id) // the record holds it from now on, unless the task starts at once
 	}
 	m.enter(id, spec, rec.origin())
 	m.repinBatch(b, b.rec.needs())
@@ -256,7 +255,7 @@ func (m *Machine) countDeferred(b *batchState) (free bool) {
 			m.countSpec(b.rec.first+at, spec, 1)
 			if key := spec.GetUniqueKey(); key != "" {
 				free = free && m.TaskOfUniqueKey(key) == 0
-				m.uniqueKeys.holders.Add(index.HashOf(key), b.rec.first+at)
+				m.uniqueKeys.holders.Add(m.uniqueKeys.holders.HashOf(key), b.rec.first+at)
 			}
 		}
 	}

@@ -278,7 +278,7 @@ func BenchmarkShapes(b *testing.B) {
 	}
 }
 
-// BenchmarkRestart reads the local snapshot of a million waiting tasks, which came over 100 queues.
+// BenchmarkRestart reads the local snapshot and the index cache of a million waiting tasks, which came over 100 queues.
 func BenchmarkRestart(b *testing.B) {
 	const tasks = 1_000_000
 	for _, shape := range []string{"bare", "ordinary", "keyed", "delayed"} {
@@ -293,17 +293,19 @@ func BenchmarkRestart(b *testing.B) {
 				w.now += Millisecond
 				w.step(&Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(specs...)}})
 			}
-			local := disk.local(b, w.m)
-			w.m = nil
+			s := w.m.SnapshotWithIndexes()
+			local, cache := disk.localOf(b, s), indexCacheOf(b, s)
+			w.m, s = nil, nil
 			before := liveHeap()
 			for b.Loop() {
 				var err error
-				if w.m, err = disk.spill(0).Restore(bytes.NewReader(local)); err != nil {
+				if w.m, err = disk.restoreCached(local, cache, 0); err != nil {
 					b.Fatal(err)
 				}
 			}
 			b.ReportMetric(float64(liveHeap()-before)/tasks, "heap-B/task")
-			runtime.KeepAlive([]any{w, disk, local})
+			b.ReportMetric(float64(len(cache))/tasks, "cache-B/task")
+			runtime.KeepAlive([]any{w, disk, local, cache})
 		})
 	}
 }

@@ -81,6 +81,8 @@ type Snapshot struct {
 	sessions     sessionSnapshot
 	sweeps       sweepSnapshot
 	uniqueKeys   uniqueKeySnapshot
+
+	indexes *frozenIndexes // nil unless SnapshotWithIndexes has frozen them
 }
 
 // Snapshot returns a copy of the table in O(1). It needs the write lock: from now on the table

@@ -9,7 +9,7 @@ import (
 )
 
 // The records that only local snapshots have. Of the blocks that they name, the heads are read to build
-// the indexes, and the payloads are not.
+// the indexes, unless an index cache stands for them. The payloads are not read.
 
 // open opens a piece.
 func (l *loader) open(name []byte) (io.ReaderAt, error) {
@@ -24,13 +24,23 @@ type packedLoaders struct {
 	chunks   *packed.Loader[blobChunk]
 }
 
-func (l *loader) newPackedLoaders() packedLoaders {
+// beginPacked prepares the loading of packed items, when the queues are loaded.
+func (l *loader) beginPacked() error {
 	options := packed.LoadOptions{Stream: l.whole != nil, Beside: l.spill.Beside, Prefetch: l.spill.Prefetch}
-	return packedLoaders{
-		tasks:    packed.NewLoader(l.m.tasks, options),
-		requests: packed.NewLoader(l.m.requests.Store, options),
+	forTasks, forRequests := options, options
+	if l.spill.Indexes != nil && l.whole == nil {
+		if err := l.loadIndexes(); err != nil {
+			return err
+		}
+		forTasks.Cached = l.cache.tasks.take
+		forRequests.Cached = func(number uint64) (any, bool) { return nil, l.cache.requests.Has(number) }
+	}
+	l.packed = packedLoaders{
+		tasks:    packed.NewLoader(l.m.tasks, forTasks),
+		requests: packed.NewLoader(l.m.requests.Store, forRequests),
 		chunks:   packed.NewLoader(l.m.blobs.chunks, options),
 	}
+	return nil
 }
 
 // storedBlock loads a block, to which later records point.

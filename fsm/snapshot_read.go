@@ -43,9 +43,10 @@ type loader struct {
 
 	version uint16
 	spill   *Spill
-	packed  packedLoaders // only for a local snapshot
-	v2      *v2Loader     // nil: the snapshot has another version
-	whole   *wholeWriter  // nil: the table is wanted
+	packed  packedLoaders  // only for a local snapshot
+	cache   *cachedIndexes // nil: there is no index cache
+	v2      *v2Loader      // nil: the snapshot has another version
+	whole   *wholeWriter   // nil: the table is wanted
 
 	// Every record is decoded into these messages. Nearly all records are tasks, and a new message
 	// for each would be most of what a restore allocates. The table keeps what the fields point
@@ -108,8 +109,13 @@ func (l *loader) block(b []byte) error {
 	return nil
 }
 
-// begin adds what was held back of the records before one of this kind.
+// begin prepares a record of this kind, and adds what was held back of the records before it.
 func (l *loader) begin(k recordKind) error {
+	if k >= taskKind && l.last < taskKind && l.version == localVersion {
+		if err := l.beginPacked(); err != nil {
+			return err
+		}
+	}
 	if k > taskKind && l.last <= taskKind {
 		if err := l.v2.flush(l); err != nil {
 			return fmt.Errorf("snapshot's last tasks: %w", err)
@@ -366,6 +372,9 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 	if l.missingBytes != 0 {
 		return fmt.Errorf("snapshot's blobs miss chunks: %w", ErrCorrupt) // S49
 	}
+	if l.cache != nil { // the cached tasks were not read, so only their number is checked
+		l.m.sum = l.sum - l.m.blobs.sum
+	}
 	if l.m.totalSum() != l.sum {
 		return fmt.Errorf("snapshot's tasks have hash %x, not %x: %w", l.m.totalSum(), l.sum, ErrCorrupt)
 	}
@@ -387,6 +396,11 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 	}
 	if err := l.endBatches(); err != nil {
 		return err
+	}
+	if l.cache != nil {
+		if err := l.finishIndexes(); err != nil {
+			return err
+		}
 	}
 	trimmed := l.m.retention.trimmed - l.m.removed.trimmed
 	conserved := true

@@ -119,5 +119,8 @@ func (l *loader) consistentRequest(r *request) bool {
 // holdsRequest reports whether the task of a request has not ended, and was not replaced by a later
 // submit. Most tasks need not be read for that.
 func (l *loader) holdsRequest(r *request) bool {
+	if l.cache != nil { // the loader has not seen all tasks, and asks for few requests
+		return l.cache.search.IsUnfinished(r.task) && l.m.tasks.Head(r.task).RequestID == r.id
+	}
 	return l.unfinished.Has(r.task) && (!l.replaceable.Has(r.task) || l.m.tasks.Head(r.task).RequestID == r.id)
 }

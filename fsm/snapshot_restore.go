@@ -40,7 +40,6 @@ func (l *loader) read(r io.Reader) (err error) {
 	}
 	switch v, local := l.version, l.spill != nil && l.spill.Open != nil; {
 	case v == localVersion && local:
-		l.packed = l.newPackedLoaders()
 	case v == localVersion2 && local:
 		l.v2 = new(v2Loader)
 	case v > snapshotVersion:

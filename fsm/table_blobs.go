@@ -26,6 +26,7 @@ func (chunkFormat) MemorySize(c *blobChunk) int             { return len(c.data)
 func (chunkFormat) IsLong(*blobChunk) bool                  { return false }
 func (chunkFormat) Class(*blobChunk) packed.Class           { return packed.Waiting }
 func (chunkFormat) ApplyMark(*blobChunk)                    {}
+func (chunkFormat) IsSimple(*blobChunk) bool                { return false }
 func (chunkFormat) Outline(*blobChunk) any                  { return nil }
 func (chunkFormat) Payload(c *blobChunk) []byte             { return c.data }
 func (f chunkFormat) NewEncoder() packed.Encoder[blobChunk] { return f }

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"sort"
-
-	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
 // A damaged block is repaired by turning its items into records, after which it is dropped:
@@ -109,7 +107,7 @@ func (x *requestTable) repair(d DiskBlock, items []byte) {
 	lost := x.LiveIDs(d.DiskBlock)
 	matches := make([][]request, len(lost))
 	x.ScanExported(items, func(_ uint64, r *request) {
-		for number := range x.byID.Find(index.HashOf(r.id)) {
+		for number := range x.byID.Find(x.byID.HashOf(r.id)) {
 			i := slices.Index(lost, number)
 			if r.number = number; i >= 0 && !slices.Contains(matches[i], *r) {
 				matches[i] = append(matches[i], *r)

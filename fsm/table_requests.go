@@ -42,8 +42,8 @@ const requestPart = 4
 
 // get returns the request with this id, or nil.
 func (x *requestTable) get(id string) *request {
-	for number := range x.byID.Find(index.HashOf(id)) {
-		if r := x.Head(number); r.id == id {
+	for number := range x.byID.Find(x.byID.HashOf(id)) {
+		if r := x.Head(number); r != nil && r.id == id { // a cached index is loaded before the requests
 			return r
 		}
 	}
@@ -59,7 +59,7 @@ func (x *requestTable) add(r *request) {
 
 func (x *requestTable) index(r *request) {
 	x.last = r.number
-	x.byID.Add(index.HashOf(r.id), r.number)
+	x.byID.Add(x.byID.HashOf(r.id), r.number)
 	g := x.groups[r.queue]
 	if g == nil {
 		g = new(requestGroup)
@@ -70,7 +70,7 @@ func (x *requestTable) index(r *request) {
 
 // remove removes a request that is not free.
 func (x *requestTable) remove(r *request) {
-	x.byID.Remove(index.HashOf(r.id), r.number)
+	x.byID.Remove(x.byID.HashOf(r.id), r.number)
 	x.Delete(r.number)
 	g := x.groups[r.queue]
 	g.count--
@@ -102,14 +102,18 @@ func (x *requestTable) setFree(r *request, window int64) {
 func (x *requestTable) unsetFree(r *request) {
 	g := x.groups[r.queue]
 	g.free.Remove(r.number)
-	if g.firstFree == nil || r.number != g.firstFree.number {
-		return
+	if g.firstFree != nil && r.number == g.firstFree.number {
+		x.findFirstFree(r.queue, g)
 	}
+}
+
+// findFirstFree updates firstFree after a change of a group's free requests.
+func (x *requestTable) findFirstFree(queue string, g *requestGroup) {
 	g.firstFree = nil
 	if number, ok := g.free.First(); ok {
 		g.firstFree = x.Head(number)
 	}
-	x.indexGroup(r.queue, g)
+	x.indexGroup(queue, g)
 }
 
 // setWindow changes when the free requests of a queue expire, in constant time.
@@ -148,6 +152,7 @@ type requestFormat struct{}
 func (requestFormat) MemorySize(r *request) int   { return 112 + len(r.id) }
 func (requestFormat) IsLong(*request) bool        { return false }
 func (requestFormat) Class(*request) packed.Class { return packed.Waiting }
+func (requestFormat) IsSimple(*request) bool      { return true }
 func (requestFormat) ApplyMark(*request)          {}
 func (requestFormat) Outline(*request) any        { return nil }
 func (requestFormat) Payload(*request) []byte     { return nil }

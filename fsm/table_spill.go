@@ -24,6 +24,9 @@ type Spill struct {
 	Join func(sections []*io.SectionReader) io.ReaderAt
 	// Open returns the piece that Local.Name has named; nil: local snapshots cannot be read.
 	Open func(name []byte) (io.ReaderAt, error)
+	// Indexes has what Snapshot.WriteIndexes has written for the local snapshot that is read. It may be nil. An error of
+	// Restore can be due to it, so try again without.
+	Indexes io.Reader
 	// Beside calls other in another goroutine and own in this one, and returns or panics only when both have ended.
 	// nil: a local snapshot is read on one core.
 	Beside func(other, own func())

@@ -62,8 +62,13 @@ func (d *fakeDisk) spill(above int64) *Spill {
 // local returns a table's local snapshot.
 func (d *fakeDisk) local(t reporter, m *Machine) []byte {
 	t.Helper()
+	return d.localOf(t, m.Snapshot())
+}
+
+func (d *fakeDisk) localOf(t reporter, s *Snapshot) []byte {
+	t.Helper()
 	var b bytes.Buffer
-	n, err := m.Snapshot().WriteLocal(&b, Local{Turn: d.turn, Keep: d.keep, Name: func(piece io.ReaderAt) ([]byte, error) {
+	n, err := s.WriteLocal(&b, Local{Turn: d.turn, Keep: d.keep, Name: func(piece io.ReaderAt) ([]byte, error) {
 		return binary.BigEndian.AppendUint32(nil, uint32(piece.(countingReader).number)), nil
 	}})
 	if err != nil || n != int64(b.Len()) {
@@ -75,11 +80,17 @@ func (d *fakeDisk) local(t reporter, m *Machine) []byte {
 // restore returns the table that a table's local snapshot gives.
 func (d *fakeDisk) restore(t reporter, m *Machine, above int64) *Machine {
 	t.Helper()
-	local := d.local(t, m)
-	restored, err := d.spill(above).Restore(bytes.NewReader(local))
+	s := frozenWithIndexes(m)
+	local := d.localOf(t, s)
+	rebuilt, err := d.spill(above).Restore(bytes.NewReader(local))
 	if err != nil {
 		t.Fatalf("restore a local snapshot: %v", err)
 	}
+	restored, err := d.restoreCached(local, indexCacheOf(t, s), above)
+	if err != nil {
+		t.Fatalf("restore a local snapshot with its index cache: %v", err)
+	}
+	sameIndexes(t, rebuilt, restored)
 	var whole bytes.Buffer
 	if err := d.spill(above).Whole(bytes.NewReader(local), &whole); err != nil || !bytes.Equal(whole.Bytes(), snapshotBytes(t, m)) {
 		t.Fatalf("a local snapshot made whole has %d bytes, the table's other ones, %v", whole.Len(), err)

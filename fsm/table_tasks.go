@@ -22,6 +22,11 @@ func (taskFormat) Class(t *Task) packed.Class {
 	return packed.Waiting
 }
 
+// IsSimple reports whether a task can be only in the indexes that an index cache has.
+func (taskFormat) IsSimple(t *Task) bool {
+	return t.Extras.Plain() && t.ConcurrencyKey() == "" && t.Fence == 0 && t.State != Dead
+}
+
 func (taskFormat) Outline(t *Task) any {
 	if t.State != Scheduled || !t.Extras.Plain() || t.ConcurrencyKey() != "" || len(t.Payload) >= bytesPerTransition {
 		return nil

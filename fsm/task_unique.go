@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
-	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
 // Unique keys: at most one unfinished task has a given key. The index is a function of the tasks,
@@ -20,7 +19,7 @@ func heldUniqueKey(t *Task) string {
 
 // TaskOfUniqueKey returns the task that holds a unique key, 0 if the key is free.
 func (m *Machine) TaskOfUniqueKey(key string) uint64 {
-	for id := range m.uniqueKeys.holders.Find(index.HashOf(key)) {
+	for id := range m.uniqueKeys.holders.Find(m.uniqueKeys.holders.HashOf(key)) {
 		if t := m.head(id); t != nil && t.Extras.UniqueKey == key { // nil: its batch is being committed
 			return id
 		}

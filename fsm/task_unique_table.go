@@ -43,9 +43,9 @@ func (x *uniqueKeyTable) indexTask(old, t *Task) {
 	switch {
 	case was == is:
 	case is != "":
-		x.holders.Add(index.HashOf(is), t.ID)
+		x.holders.Add(x.holders.HashOf(is), t.ID)
 	default:
-		x.holders.Remove(index.HashOf(was), t.ID)
+		x.holders.Remove(x.holders.HashOf(was), t.ID)
 	}
 }
 

@@ -10,6 +10,8 @@ type bucketList struct {
 
 	// Where the last search of a change ended: the next one is mostly for the same bucket.
 	chunk, at int
+
+	shared bool // a frozen copy has the same chunks
 }
 
 // chunkBuckets is how many buckets a chunk has at most: 3 KiB.
@@ -17,8 +19,9 @@ const chunkBuckets = 128
 
 // bucketChunk is a part of a bucketList.
 type bucketChunk struct {
-	all   []idBucket
-	taken int // so many at the front are no longer in the list
+	all    []idBucket
+	taken  int32 // so many at the front are no longer in the list
+	shared bool  // a frozen copy has the same buckets
 }
 
 func (c *bucketChunk) buckets() []idBucket { return c.all[c.taken:] }
@@ -51,21 +54,23 @@ func (l *bucketList) find(b *idBucket) (chunk, at int) {
 	return chunk, at
 }
 
-// recent returns the bucket that was searched for last if it has the place of b, or nil.
-func (l *bucketList) recent(b *idBucket) *idBucket {
-	if l.chunk < len(l.chunks) {
-		if in := l.chunks[l.chunk].buckets(); l.at < len(in) && in[l.at].same(b) {
-			return &in[l.at]
-		}
+// isRecent reports whether the bucket that was searched for last has the place of b.
+func (l *bucketList) isRecent(b *idBucket) bool {
+	if l.chunk >= len(l.chunks) {
+		return false
 	}
-	return nil
+	in := l.chunks[l.chunk].buckets()
+	return l.at < len(in) && in[l.at].same(b)
 }
 
 // ensure returns the bucket that has the place of b, valid until the next change. If there was none,
 // it has no ids and must get some.
 func (l *bucketList) ensure(b *idBucket) *idBucket {
-	if there := l.recent(b); there != nil {
-		return there
+	if l.shared {
+		l.ownChunks()
+	}
+	if l.isRecent(b) {
+		return &l.writable(l.chunk).buckets()[l.at]
 	}
 	if l.empty() || l.last().before(b) {
 		c := l.tail()
@@ -74,7 +79,7 @@ func (l *bucketList) ensure(b *idBucket) *idBucket {
 	}
 	chunk, at := l.find(b)
 	l.chunk, l.at = chunk, at
-	c := &l.chunks[chunk]
+	c := l.writable(chunk)
 	if there := &c.buckets()[at]; there.same(b) {
 		return there
 	}
@@ -96,12 +101,12 @@ func (l *bucketList) tail() *bucketChunk {
 	case len(l.chunks[n-1].buckets()) == chunkBuckets:
 		l.chunks = append(l.chunks, bucketChunk{all: make([]idBucket, 0, chunkBuckets)})
 	}
-	return &l.chunks[len(l.chunks)-1]
+	return l.writable(len(l.chunks) - 1)
 }
 
 // insert inserts a bucket without ids that has the place of b.
 func (c *bucketChunk) insert(at int, b *idBucket) *idBucket {
-	if len(c.all) == cap(c.all) && c.taken > len(c.all)/4 {
+	if len(c.all) == cap(c.all) && int(c.taken) > len(c.all)/4 {
 		c.all, c.taken = c.all[:copy(c.all, c.buckets())], 0
 	}
 	c.all = append(c.all, idBucket{})
@@ -118,14 +123,17 @@ func (l *bucketList) remove(b *idBucket) bool {
 	if l == nil {
 		return false
 	}
-	if l.recent(b) == nil {
+	if !l.isRecent(b) {
 		if l.empty() || l.last().before(b) {
 			return false
 		}
 		l.chunk, l.at = l.find(b)
 	}
+	if l.shared {
+		l.ownChunks()
+	}
 	chunk, at := l.chunk, l.at
-	c := &l.chunks[chunk]
+	c := l.writable(chunk)
 	there := &c.buckets()[at]
 	if !there.same(b) || there.ids&b.ids == 0 {
 		return false
@@ -133,7 +141,7 @@ func (l *bucketList) remove(b *idBucket) bool {
 	if there.ids &^= b.ids; there.ids != 0 {
 		return true
 	}
-	c.all = slices.Delete(c.all, c.taken+at, c.taken+at+1)
+	c.all = slices.Delete(c.all, int(c.taken)+at, int(c.taken)+at+1)
 	switch left := len(c.buckets()); {
 	case left == 0:
 		l.drop(chunk)
@@ -145,9 +153,13 @@ func (l *bucketList) remove(b *idBucket) bool {
 
 // takeFirst removes the first bucket; there must be one.
 func (l *bucketList) takeFirst() idBucket {
+	if l.shared {
+		l.ownChunks()
+	}
 	c := &l.chunks[0]
 	b := c.all[c.taken]
-	if c.taken++; c.taken == len(c.all) {
+	c.taken++
+	if int(c.taken) == len(c.all) {
 		l.drop(0)
 	}
 	return b
@@ -157,7 +169,7 @@ func (l *bucketList) takeFirst() idBucket {
 func (l *bucketList) drop(chunk int) {
 	switch {
 	case len(l.chunks) == 1:
-		l.chunks[0] = bucketChunk{all: l.chunks[0].all[:0]}
+		l.chunks[0] = bucketChunk{all: l.chunks[0].all[:0], shared: l.chunks[0].shared}
 	case chunk == 0:
 		l.chunks[0] = bucketChunk{}
 		l.chunks = l.chunks[1:]

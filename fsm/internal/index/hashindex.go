@@ -1,9 +1,6 @@
 package index
 
-import (
-	"hash/maphash"
-	"iter"
-)
+import "iter"
 
 // Hashed finds ids by a key without storing the key: it takes about 11 bytes for each, and has no
 // pointers. It keeps 28 bits of the key's hash, so the caller has to compare the key of each id that it
@@ -12,6 +9,7 @@ type Hashed struct {
 	shards *[hashShards]hashShard // each grows by itself, so that no entry waits for all of them
 	last   uint64                 // the greatest id so far
 	n      int
+	seed   seed
 }
 
 // hashShard is a table with linear probing. A slot has bits of the hash above the low bits of an id,
@@ -28,15 +26,14 @@ const (
 	leastSlots = 8
 )
 
-// keySeed is random, like the seed of a Go map and for its reason: nobody can choose keys that collide.
-// No result depends on it.
-var keySeed = maphash.MakeSeed()
-
 // Hash is the hash of a key of a Hashed.
 type Hash uint64
 
-// HashOf hashes a key. The result differs between processes.
-func HashOf(key string) Hash { return Hash(maphash.String(keySeed, key)) }
+// HashOf hashes a key. The result is valid only for this index.
+func (x *Hashed) HashOf(key string) Hash { return Hash(hashOf(x.seed, key)) }
+
+// idOfSlot returns the id in a slot of an index whose greatest id is last.
+func idOfSlot(slot, last uint64) uint64 { return last - (last-slot)&slotIDMask }
 
 // slot returns the slot of an id with this hash.
 func (h Hash) slot(id uint64) uint64 {
@@ -119,7 +116,7 @@ func (x *Hashed) Find(h Hash) iter.Seq[uint64] {
 		}
 		s, want := &x.shards[h%hashShards], h.slot(0)
 		for i := s.home(want); s.slots[i] != 0; i = s.after(i) {
-			if slot := s.slots[i]; slot&^slotIDMask == want && !yield(x.last-(x.last-slot)&slotIDMask) {
+			if slot := s.slots[i]; slot&^slotIDMask == want && !yield(idOfSlot(slot, x.last)) {
 				return
 			}
 		}

@@ -30,12 +30,15 @@ func (s *IDSet) Append(base uint64, m *BlockMask) {
 	if n == 0 {
 		return
 	}
-	b := idBlock{base: base, n: n, bits: m}
+	b := idBlock{base: base, n: int32(n), bits: m}
 	if n <= listIDs/2 {
 		b.toList()
 	} else {
 		c := *m
 		b.bits = &c
+	}
+	if s.shared {
+		s.ownBlocks()
 	}
 	s.blocks = append(s.blocks, b)
 	s.n += n
@@ -45,11 +48,7 @@ func (s *IDSet) Append(base uint64, m *BlockMask) {
 func (s *IDSet) Clone() *IDSet {
 	out := &IDSet{n: s.n, blocks: make([]idBlock, len(s.blocks))}
 	for i, b := range s.blocks {
-		if b.bits != nil {
-			c := *b.bits
-			b.bits = &c
-		}
-		b.list = append([]uint16(nil), b.list...)
+		b.copyIDs()
 		out.blocks[i] = b
 	}
 	return out

@@ -11,25 +11,29 @@ import (
 type IDSet struct {
 	blocks []idBlock // by base, none empty but the last
 	n      int
-	at     int // index of the block changed last
+	at     int32 // index of the block changed last
+	shared bool  // a frozen copy has the same blocks
 }
 
 const (
 	BlockIDs  = 4096 // how many ids a block covers
 	BlockBits = 12   // the low bits of an id: its index in its block
 	listIDs   = 128
+
+	blockWords = BlockIDs / 64
 )
 
 // idBlock holds ids from base*BlockIDs on: in bits unless that is nil, else in list.
 type idBlock struct {
-	base uint64
-	n    int
-	list []uint16 // sorted; at most listIDs
-	bits *BlockMask
+	base   uint64
+	n      int32
+	shared bool     // a frozen copy has the same list or bits
+	list   []uint16 // sorted; at most listIDs
+	bits   *BlockMask
 }
 
 // BlockMask has a bit for each id of a block.
-type BlockMask [BlockIDs / 64]uint64
+type BlockMask [blockWords]uint64
 
 func (m *BlockMask) has(i uint16) bool { return m[i/64]&(1<<(i%64)) != 0 }
 
@@ -65,14 +69,14 @@ func (s *IDSet) find(base uint64) (int, bool) {
 
 // locate is find for changes, which often hit the same block several times in a row.
 func (s *IDSet) locate(base uint64) (int, bool) {
-	if s.at < len(s.blocks) && s.blocks[s.at].base == base {
-		return s.at, true
+	if int(s.at) < len(s.blocks) && s.blocks[s.at].base == base {
+		return int(s.at), true
 	}
 	if len(s.blocks) > 0 && s.blocks[0].base == base { // where the oldest go, while the newest come
 		return 0, true
 	}
 	i, ok := s.find(base)
-	s.at = i
+	s.at = int32(i)
 	return i, ok
 }
 
@@ -92,15 +96,18 @@ func (b *idBlock) has(i uint16) bool {
 
 // Add adds an id; it may be there already.
 func (s *IDSet) Add(id uint64) {
+	if s.shared {
+		s.ownBlocks()
+	}
 	base, in := id>>BlockBits, uint16(id%BlockIDs)
 	i, ok := s.locate(base)
 	if last := len(s.blocks) - 1; !ok && i > last && last >= 0 && s.blocks[last].n == 0 {
-		i, s.at = last, last
+		i, s.at = last, int32(last)
 		s.blocks[i].base = base
 	} else if !ok {
 		s.blocks = slices.Insert(s.blocks, i, idBlock{base: base})
 	}
-	b := &s.blocks[i]
+	b := s.writable(i)
 	if b.bits == nil {
 		at := len(b.list)
 		if at > 0 && b.list[at-1] >= in {
@@ -132,7 +139,10 @@ func (s *IDSet) Remove(id uint64) {
 	if !ok {
 		return
 	}
-	b, in := &s.blocks[i], uint16(id%BlockIDs)
+	if s.shared {
+		s.ownBlocks()
+	}
+	b, in := s.writable(i), uint16(id%BlockIDs)
 	if b.bits != nil {
 		if !b.bits.has(in) {
 			return
@@ -228,7 +238,7 @@ func (s *IDSet) Lowest() uint64 {
 // lenOfBlock returns how many ids a block has. Like a change, it must not run beside other calls.
 func (s *IDSet) lenOfBlock(base uint64) int {
 	if i, ok := s.locate(base); ok {
-		return s.blocks[i].n
+		return int(s.blocks[i].n)
 	}
 	return 0
 }

@@ -3,7 +3,6 @@ package index
 import (
 	"bytes"
 	"cmp"
-	"hash/maphash"
 	"slices"
 )
 
@@ -16,6 +15,7 @@ import (
 // The index keeps only 19 bits of a term's hash, but it knows which ids of a block have the same term. A search
 // reads the terms of one id of each such group, and is exact.
 type Terms struct {
+	seed   seed
 	ids    IDSet
 	blocks []termBlock // by base
 	open   openBlock
@@ -29,6 +29,7 @@ type termBlock struct {
 	base     uint64
 	postings []posting // by fingerprint; also of ids that were removed
 	ids      int       // how many ids they belong to
+	shared   bool      // a frozen copy has the same postings
 }
 
 // posting is, from its highest bit down, the fingerprint of a term, the bit sameTerm, and an id's index in its block.
@@ -42,7 +43,7 @@ const (
 func (p posting) in() uint16           { return uint16(p % BlockIDs) }
 func (p posting) fingerprint() posting { return p &^ (2*sameTerm - 1) }
 
-func fingerprintOf(term []byte) posting { return posting(maphash.Bytes(keySeed, term)).fingerprint() }
+func (s seed) fingerprintOf(term []byte) posting { return posting(hashOf(s, term)).fingerprint() }
 
 // Has reports whether an id has a term.
 func (x *Terms) Has(id uint64) bool { return x.ids.Has(id) }
@@ -56,7 +57,7 @@ func (x *Terms) find(base uint64) (int, bool) {
 
 // Add gives an id a term that it does not have. That is cheapest in the order of the ids.
 func (x *Terms) Add(id uint64, term []byte, of TermsOf) {
-	base, p := id>>BlockBits, fingerprintOf(term)|posting(id%BlockIDs)
+	base, p := id>>BlockBits, x.seed.fingerprintOf(term)|posting(id%BlockIDs)
 	if x.ids.Add(id); !x.open.is(base) {
 		if i, ok := x.find(base); ok {
 			b := &x.blocks[i]
@@ -66,6 +67,7 @@ func (x *Terms) Add(id uint64, term []byte, of TermsOf) {
 					at, p = to, p|sameTerm
 				}
 			})
+			b.ownPostings()
 			b.postings, b.ids = slices.Insert(b.postings, at, p), max(b.ids, x.ids.lenOfBlock(base))
 			return
 		}
@@ -98,7 +100,7 @@ func (x *Terms) Change(id uint64, before [][]byte, of TermsOf) {
 	for _, term := range slices.Concat(before, now) {
 		same := func(other []byte) bool { return bytes.Equal(other, term) }
 		if slices.ContainsFunc(before, same) != slices.ContainsFunc(now, same) {
-			changed[fingerprintOf(term)] = true
+			changed[x.seed.fingerprintOf(term)] = true
 		}
 	}
 	gone := func(p posting) bool { return p.in() == uint16(id%BlockIDs) && changed[p.fingerprint()] }
@@ -108,7 +110,7 @@ func (x *Terms) Change(id uint64, before [][]byte, of TermsOf) {
 		x.open.drop(gone)
 	}
 	for _, term := range now {
-		if changed[fingerprintOf(term)] {
+		if changed[x.seed.fingerprintOf(term)] {
 			x.Add(id, term, of)
 		}
 	}
@@ -126,6 +128,7 @@ func (x *Terms) compact(b *termBlock) {
 }
 
 func (b *termBlock) drop(gone func(posting) bool) {
+	b.ownPostings()
 	kept, begins := b.postings[:0], posting(0)
 	for _, p := range b.postings {
 		if begins |= ^p & sameTerm; !gone(p) {
@@ -142,7 +145,7 @@ func (x *Terms) seal() {
 	if n := x.ids.lenOfBlock(base); n > 0 && x.open.is(base) {
 		x.ids.Block(base, &live)
 		i, _ := x.find(base)
-		x.blocks = slices.Insert(x.blocks, i, termBlock{base, x.open.postings(&live), n})
+		x.blocks = slices.Insert(x.blocks, i, termBlock{base: base, postings: x.open.postings(&live), ids: n})
 	}
 	x.open.reset()
 }
@@ -166,12 +169,12 @@ func (b *termBlock) search(fingerprint posting) int {
 // match calls f with the ranges of postings whose ids have a term, unless they were removed. An id speaks for the
 // rest of its group only if no other term of that id has the same fingerprint.
 func (x *Terms) match(b *termBlock, term []byte, of TermsOf, f func(from, to int, group bool)) {
-	all, fingerprint := b.postings, fingerprintOf(term)
+	all, fingerprint := b.postings, x.seed.fingerprintOf(term)
 	for from := b.search(fingerprint); from < len(all) && all[from].fingerprint() == fingerprint; {
 		to, alike, has := from+1, 0, false
 		if id := b.base<<BlockBits | uint64(all[from].in()); x.ids.Has(id) {
 			for _, own := range of(id) {
-				if fingerprintOf(own) == fingerprint {
+				if x.seed.fingerprintOf(own) == fingerprint {
 					alike, has = alike+1, has || bytes.Equal(own, term)
 				}
 			}
@@ -188,7 +191,7 @@ func (x *Terms) match(b *termBlock, term []byte, of TermsOf, f func(from, to int
 
 // Bases returns the blocks from low to high in which an id may have a term, in order.
 func (x *Terms) Bases(term []byte, low, high uint64) (bases []uint64) {
-	fingerprint := fingerprintOf(term)
+	fingerprint := x.seed.fingerprintOf(term)
 	for i, _ := x.find(low); i < len(x.blocks) && x.blocks[i].base <= high; i++ {
 		b := &x.blocks[i]
 		if at := b.search(fingerprint); at < len(b.postings) && b.postings[at].fingerprint() == fingerprint {
@@ -214,7 +217,7 @@ func (x *Terms) Block(term []byte, base uint64, of TermsOf) (found BlockMask) {
 			}
 		})
 	} else if x.open.is(base) {
-		x.open.match(term, add)
+		x.open.match(term, x.seed.fingerprintOf(term), add)
 	}
 	return found
 }

@@ -44,8 +44,7 @@ func (o *openBlock) drop(gone func(posting) bool) {
 	}
 }
 
-func (o *openBlock) match(term []byte, f func(posting)) {
-	fingerprint := fingerprintOf(term)
+func (o *openBlock) match(term []byte, fingerprint posting, f func(posting)) {
 	for _, e := range o.entries {
 		if e.fingerprint() == fingerprint && bytes.Equal(o.term(e), term) {
 			f(e.posting)

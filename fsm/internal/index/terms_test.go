@@ -13,7 +13,7 @@ func colliding() [][]byte {
 	seen := map[posting][][]byte{}
 	for n := 0; ; n++ {
 		term := []byte(strconv.Itoa(n))
-		f := fingerprintOf(term)
+		f := seed{}.fingerprintOf(term)
 		if seen[f] = append(seen[f], term); len(seen[f]) == 3 {
 			return seen[f]
 		}

@@ -14,6 +14,8 @@ type Format[T any] interface {
 	ApplyMark(*T)
 	// Outline returns a comparable summary that many items share, or nil. See Store.Outline.
 	Outline(*T) any
+	// IsSimple selects the items that Store.SimpleItems yields. A mark must not change the result.
+	IsSimple(*T) bool
 
 	NewEncoder() Encoder[T]
 	NewDecoder() Decoder[T]

@@ -34,6 +34,7 @@ type Store[T any] interface {
 	// Snapshots: store.go and snapshot_write.go.
 	Copy() Store[T]
 	WriteLocal(local Local, sink SnapshotSink[T]) error
+	SimpleItems(yield func(id uint64, outline any) bool)
 
 	// Repair: repair.go.
 	ScanIntact(from uint64, f func(id uint64, item *T) bool)

@@ -6,8 +6,9 @@ package packed
 
 // The offset of a head is below BlockBytes, which leaves these bits of location.at free.
 const (
-	markBit     = 1 << 31              // the item is marked; local snapshots store this bit
-	outlineBits = markBit - BlockBytes // a number from packer.outlines, or 0; local snapshots do not store it
+	markBit     = 1 << 31                // the item is marked; local snapshots store this bit
+	simpleBit   = 1 << 30                // Format.IsSimple holds for the item; local snapshots do not store it
+	outlineBits = simpleBit - BlockBytes // a number from packer.outlines, or 0; local snapshots do not store it
 )
 
 // offset returns where the item's head starts in its block.
@@ -36,7 +37,7 @@ func (s *pagedStore[T]) Mark(id uint64) {
 	locations := &s.pageFor(id).locations
 	loc := &locations.items[locations.used.rank(uint8(id))]
 	s.packer.outlines.release(loc.outline())
-	loc.at = loc.offset() | markBit
+	loc.at = loc.at&^outlineBits | markBit
 }
 
 // outlineTable numbers the distinct outlines from 1, so that a location needs only a few bits for its outline.

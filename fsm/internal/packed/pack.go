@@ -206,7 +206,7 @@ func (s *pagedStore[T]) finishBlock() {
 	for _, it := range w.items {
 		p := s.pageFor(it.id)
 		item, _ := p.records.take(uint8(it.id))
-		s.addLocation(p, it.id, location{number, it.at}, item)
+		s.addLocation(p, it.id, location{number, it.at}, s.format.Outline(item), s.format.IsSimple(item))
 	}
 	w.reset()
 }
@@ -232,9 +232,12 @@ func (s *pagedStore[T]) addBlock(b *block) uint32 {
 }
 
 // addLocation records where an item is packed, with its outline, and counts it as live in its block.
-func (s *pagedStore[T]) addLocation(p *page[T], id uint64, at location, item *T) {
-	if o := s.format.Outline(item); o != nil {
-		at.at |= s.packer.outlines.acquire(o) * BlockBytes
+func (s *pagedStore[T]) addLocation(p *page[T], id uint64, at location, outline any, simple bool) {
+	if outline != nil {
+		at.at |= s.packer.outlines.acquire(outline) * BlockBytes
+	}
+	if simple {
+		at.at |= simpleBit
 	}
 	p.locations.set(uint8(id), at)
 	s.blocks[at.block].live++

@@ -64,6 +64,9 @@ type LoadOptions struct {
 	Beside func(other, own func())
 	// Prefetch starts to read the first bytes of an extent, and does not wait. It may be nil.
 	Prefetch func(extent io.ReaderAt, size int64)
+	// Cached reports whether the caller needs no visit of an item, and then returns its outline. Such an item must be
+	// simple, and is not read. Cached is called in the order of the IDs, maybe beside a visit. It may be nil.
+	Cached func(id uint64) (outline any, ok bool)
 }
 
 // Loader adds the packed items of a local snapshot to a store that has loaded their blocks.
@@ -82,14 +85,18 @@ type Loader[T any] struct {
 
 // loadedItem is an item that was read, and is not added yet.
 type loadedItem[T any] struct {
-	id   uint64
-	at   location
-	item *T
+	id      uint64
+	at      location
+	item    *T  // nil: it is cached
+	outline any // of a cached item
 }
 
 // NewLoader returns a Loader for a store.
 func NewLoader[T any](store Store[T], options LoadOptions) *Loader[T] {
 	s := store.(*pagedStore[T])
+	if options.Cached == nil {
+		options.Cached = func(uint64) (any, bool) { return nil, false }
+	}
 	return &Loader[T]{store: s, options: options, reader: s.newReader(), prefetched: make(map[*block]bool)}
 }
 
@@ -137,8 +144,12 @@ func (l *Loader[T]) readItems(out []loadedItem[T], firstBuffer, n int) []loadedI
 			l.readErr = base.ErrInconsistent
 			break
 		}
-		l.prefetch(blocks, int(number))
 		at := location{uint32(number), uint32(offset)}
+		if outline, ok := l.options.Cached(l.id); ok {
+			out = append(out, loadedItem[T]{id: l.id, at: at, outline: outline})
+			continue
+		}
+		l.prefetch(blocks, int(number))
 		l.reader.buffer = firstBuffer + len(out)
 		item, err := l.store.unpack(l.reader, l.id, at, Part(l.options.Stream))
 		if err != nil {
@@ -146,7 +157,7 @@ func (l *Loader[T]) readItems(out []loadedItem[T], firstBuffer, n int) []loadedI
 			break
 		}
 		bytes += l.store.format.MemorySize(item) - len(l.store.format.Payload(item))
-		out = append(out, loadedItem[T]{l.id, at, item})
+		out = append(out, loadedItem[T]{id: l.id, at: at, item: item})
 	}
 	return out
 }
@@ -158,8 +169,14 @@ func (l *Loader[T]) addItems(items []loadedItem[T], lastID *uint64, visit func(*
 		if it.id <= *lastID {
 			return base.ErrInconsistent
 		}
+		if it.item == nil {
+			s.addLocation(s.pageFor(it.id), it.id, it.at, it.outline, true)
+			s.count++
+			*lastID = it.id
+			continue
+		}
 		if !stream {
-			s.addLocation(s.pageFor(it.id), it.id, it.at, it.item)
+			s.addLocation(s.pageFor(it.id), it.id, it.at, s.format.Outline(it.item), s.format.IsSimple(it.item))
 			s.count++
 		}
 		if err := visit(it.item); err != nil {

@@ -74,7 +74,7 @@ func (s *pagedStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 		if item != nil {
 			return flush() && sink.Record(item)
 		}
-		for _, n := range [...]uint64{id - lastID, positions[at.block], uint64(at.at &^ outlineBits)} {
+		for _, n := range [...]uint64{id - lastID, positions[at.block], uint64(at.at &^ (simpleBit | outlineBits))} {
 			run = binary.AppendUvarint(run, n)
 		}
 		lastID = id
@@ -82,6 +82,22 @@ func (s *pagedStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 	})
 	flush()
 	return nil
+}
+
+// SimpleItems yields the packed items of a Copy for which Format.IsSimple holds, in the order of their IDs, with their
+// outlines. It reads none of them.
+func (s *pagedStore[T]) SimpleItems(yield func(id uint64, outline any) bool) {
+	for _, p := range s.pages {
+		for low, at := range p.locations.all {
+			var outline any
+			if n := at.outline(); n > 0 {
+				outline = s.frozenOutlines[n-1].value
+			}
+			if at.at&simpleBit != 0 && !yield(p.number<<idBits|uint64(low), outline) {
+				return
+			}
+		}
+	}
 }
 
 // Extents yields the extents of the blocks on disk, and of the copies that local snapshots have made of the other blocks.

@@ -75,4 +75,17 @@ func (s *sparseArray[T]) take(i uint8) (item T, ok bool) {
 	return item, true
 }
 
+// all yields the slots in use, in order.
+func (s *sparseArray[T]) all(yield func(i uint8, item T) bool) {
+	at := 0
+	for w, word := range s.used {
+		for ; word != 0; word &= word - 1 {
+			if !yield(uint8(64*w+bits.TrailingZeros64(word)), s.items[at]) {
+				return
+			}
+			at++
+		}
+	}
+}
+
 func (s *sparseArray[T]) clone() sparseArray[T] { return sparseArray[T]{s.used, slices.Clone(s.items)} }

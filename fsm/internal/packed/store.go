@@ -15,6 +15,8 @@ type pagedStore[T any] struct {
 	owner  *pageOwner
 	packer *packer // nil in a copy, which is only read
 
+	frozenOutlines []outlineEntry // of a copy
+
 	format       Format[T]
 	encoder      Encoder[T]     // nil in a copy
 	sharedReader *itemReader[T] // see SetExclusive
@@ -62,7 +64,10 @@ type location struct{ block, at uint32 }
 func (s *pagedStore[T]) Copy() Store[T] {
 	s.owner = new(pageOwner)
 	s.packer.origins = nil // so later blocks share only what the copy has, and a long attempt keeps no old file
-	return &pagedStore[T]{pages: slices.Clone(s.pages), blocks: slices.Clone(s.blocks), count: s.count, format: s.format}
+	return &pagedStore[T]{
+		pages: slices.Clone(s.pages), blocks: slices.Clone(s.blocks), count: s.count, format: s.format,
+		frozenOutlines: slices.Clone(s.packer.outlines.all),
+	}
 }
 
 // Len returns the number of items.

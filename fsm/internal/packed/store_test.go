@@ -38,6 +38,7 @@ func (noteFormat) IsLong(n *note) bool         { return n.long }
 func (noteFormat) Class(n *note) Class         { return n.class }
 func (noteFormat) Payload(n *note) []byte      { return n.body }
 func (noteFormat) ApplyMark(n *note)           { n.title = "marked" }
+func (noteFormat) IsSimple(*note) bool         { return true }
 func (noteFormat) Outline(*note) any           { return nil }
 func (f noteFormat) NewEncoder() Encoder[note] { return f }
 func (f noteFormat) NewDecoder() Decoder[note] { return f }

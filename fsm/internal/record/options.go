@@ -85,8 +85,8 @@ func OptionsFromProto(r *fsmpb.TaskRecord, queue string) Options {
 	}
 }
 
-// appendPacked appends the options in their form within a packed task, which uses protobuf's wire format.
-func (o *Options) appendPacked(b []byte) []byte {
+// AppendPacked appends the options in their form within a packed task, which uses protobuf's wire format.
+func (o *Options) AppendPacked(b []byte) []byte {
 	w := protofast.Writer{Buf: b}
 	w.Text(1, o.Queue)
 	w.Text(2, o.Kind)
@@ -106,8 +106,8 @@ func (o *Options) appendPacked(b []byte) []byte {
 	return w.Buf
 }
 
-// unpackOptions is the inverse of appendPacked. It returns nil if b is malformed.
-func unpackOptions(b []byte) *Options {
+// UnpackOptions is the inverse of AppendPacked. It returns nil if b is malformed.
+func UnpackOptions(b []byte) *Options {
 	o := new(Options)
 	f := protofast.Read(b)
 	for f.Next() {

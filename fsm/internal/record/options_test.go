@@ -20,7 +20,7 @@ func TestEveryOptionIsKept(t *testing.T) {
 		default:
 			v.Set(reflect.ValueOf(7).Convert(v.Type()))
 		}
-		if got := unpackOptions(o.appendPacked(nil)); got == nil || *got != o {
+		if got := UnpackOptions(o.AppendPacked(nil)); got == nil || *got != o {
 			t.Errorf("%s is lost when a task is packed", field.Name)
 		}
 		if o.HasSteps || o.HasBlobs { // they follow from the rest of the task

@@ -81,7 +81,7 @@ func (p *Packer) AppendHead(w *packed.HeadWriter, t *Task) {
 	}
 }
 
-// packedOptions is Options.appendPacked with a cache.
+// packedOptions is Options.AppendPacked with a cache.
 func (p *Packer) packedOptions(o *Options) []byte {
 	if o == p.last {
 		return p.bytes
@@ -92,7 +92,7 @@ func (p *Packer) packedOptions(o *Options) []byte {
 		if p.all == nil || len(p.all) >= maxCachedOptions {
 			p.all = make(map[*Options][]byte)
 		}
-		p.bytes = o.appendPacked(nil)
+		p.bytes = o.AppendPacked(nil)
 		p.all[o] = p.bytes
 	}
 	return p.bytes
@@ -195,14 +195,14 @@ func CloneBytes(b []byte) []byte {
 // maxCachedOptions is how many different options a Packer or an Unpacker caches.
 const maxCachedOptions = 1 << 12
 
-// optionsOf is unpackOptions with a cache.
+// optionsOf is UnpackOptions with a cache.
 func (u *Unpacker) optionsOf(b []byte) *Options {
 	if u.last != nil && bytes.Equal(b, u.lastBytes) {
 		return u.last
 	}
 	o := u.options[string(b)]
 	if o == nil {
-		o = unpackOptions(b)
+		o = UnpackOptions(b)
 		if u.last != nil { // most readers read one task
 			if u.options == nil || len(u.options) >= maxCachedOptions {
 				u.options = make(map[string]*Options)

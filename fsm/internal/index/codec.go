@@ -1,0 +1,187 @@
+package index
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io"
+	"iter"
+	"slices"
+)
+
+// The containers can be stored, so that a restart need not rebuild them. The stream is a sequence of frames: 4 bytes
+// of length, 4 bytes of CRC32C, and whole values. A Decoder uses no value before it has verified its frame.
+
+const (
+	frameBytes  = 64 << 10 // a frame ends with the value that reaches this size
+	frameHeader = 8
+	maxFrame    = 1 << 20 // no value is nearly as large
+)
+
+var (
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+	errDamaged = errors.New("wrong length or checksum")
+)
+
+// Encoder writes values to a stream. Its first error ends the writing, and Flush returns it.
+type Encoder struct {
+	w     io.Writer
+	frame []byte
+	err   error
+}
+
+// NewEncoder returns an Encoder that writes to w.
+func NewEncoder(w io.Writer) *Encoder {
+	return &Encoder{w: w, frame: make([]byte, frameHeader, 2*frameBytes)}
+}
+
+// Uvarint writes an unsigned number.
+func (e *Encoder) Uvarint(v uint64) { e.wrote(binary.AppendUvarint(e.frame, v)) }
+
+// Varint writes a signed number.
+func (e *Encoder) Varint(v int64) { e.wrote(binary.AppendVarint(e.frame, v)) }
+
+// Len writes the length of a list; see Decoder.Items.
+func (e *Encoder) Len(n int) { e.Uvarint(uint64(n)) }
+
+// Bool writes a boolean.
+func (e *Encoder) Bool(v bool) {
+	if v {
+		e.Uvarint(1)
+	} else {
+		e.Uvarint(0)
+	}
+}
+
+// Text writes a short string.
+func (e *Encoder) Text(s string) {
+	e.wrote(append(binary.AppendUvarint(e.frame, uint64(len(s))), s...))
+}
+
+func (e *Encoder) uint16(v uint16) { e.wrote(binary.LittleEndian.AppendUint16(e.frame, v)) }
+func (e *Encoder) uint32(v uint32) { e.wrote(binary.LittleEndian.AppendUint32(e.frame, v)) }
+func (e *Encoder) uint64(v uint64) { e.wrote(binary.LittleEndian.AppendUint64(e.frame, v)) }
+
+func (e *Encoder) wrote(frame []byte) {
+	e.frame = frame
+	if len(frame) >= frameBytes {
+		_ = e.Flush() // the last call returns the error again
+	}
+}
+
+// Flush writes the values that are buffered.
+func (e *Encoder) Flush() error {
+	if values := e.frame[frameHeader:]; len(values) > 0 && e.err == nil {
+		binary.LittleEndian.PutUint32(e.frame, uint32(len(values)))
+		binary.LittleEndian.PutUint32(e.frame[4:], crc32.Checksum(values, castagnoli))
+		_, e.err = e.w.Write(e.frame)
+	}
+	e.frame = e.frame[:frameHeader]
+	return e.err
+}
+
+// Decoder reads what an Encoder has written. After an error it returns zeros.
+type Decoder struct {
+	r     io.Reader
+	frame []byte
+	at    int // in frame
+	err   error
+}
+
+// NewDecoder returns a Decoder that reads from r.
+func NewDecoder(r io.Reader) *Decoder { return &Decoder{r: r} }
+
+// Err returns the first error.
+func (d *Decoder) Err() error { return d.err }
+
+// Uvarint reads an unsigned number.
+func (d *Decoder) Uvarint() uint64 {
+	v, n := binary.Uvarint(d.rest())
+	if n <= 0 {
+		d.fail(errDamaged)
+		return 0
+	}
+	d.at += n
+	return v
+}
+
+// Varint reads a signed number.
+func (d *Decoder) Varint() int64 {
+	v := d.Uvarint()
+	return int64(v>>1) ^ -int64(v&1)
+}
+
+// Bool reads a boolean.
+func (d *Decoder) Bool() bool { return d.Uvarint() != 0 }
+
+// Text reads a string.
+func (d *Decoder) Text() string {
+	n := d.Uvarint()
+	if n == 0 {
+		return ""
+	}
+	return string(d.take(int(min(n, maxFrame))))
+}
+
+// Items reads the length of a list, and yields once for each element, or until an error.
+func (d *Decoder) Items() iter.Seq[int] {
+	return func(yield func(int) bool) {
+		n := d.Uvarint()
+		for i := 0; uint64(i) < n && d.err == nil; i++ {
+			if !yield(i) {
+				return
+			}
+		}
+	}
+}
+
+func (d *Decoder) uint16() uint16 { return binary.LittleEndian.Uint16(d.take(2)) }
+func (d *Decoder) uint32() uint32 { return binary.LittleEndian.Uint32(d.take(4)) }
+func (d *Decoder) uint64() uint64 { return binary.LittleEndian.Uint64(d.take(8)) }
+
+func (d *Decoder) take(n int) []byte {
+	rest := d.rest()
+	if len(rest) < n {
+		d.fail(errDamaged)
+		return make([]byte, n)
+	}
+	d.at += n
+	return rest[:n]
+}
+
+// rest returns the unread part of the current frame, which is empty only after an error.
+func (d *Decoder) rest() []byte {
+	if d.at == len(d.frame) && d.err == nil {
+		if err := d.readFrame(); err != nil {
+			d.fail(err)
+		}
+	}
+	return d.frame[d.at:]
+}
+
+func (d *Decoder) readFrame() error {
+	var header [frameHeader]byte
+	if _, err := io.ReadFull(d.r, header[:]); err != nil {
+		return err
+	}
+	size := int(binary.LittleEndian.Uint32(header[:]))
+	if size == 0 || size > maxFrame {
+		return errDamaged
+	}
+	d.frame = slices.Grow(d.frame[:0], size)[:size]
+	d.at = 0
+	if _, err := io.ReadFull(d.r, d.frame); err != nil {
+		return err
+	}
+	if crc32.Checksum(d.frame, castagnoli) != binary.LittleEndian.Uint32(header[4:]) {
+		return errDamaged
+	}
+	return nil
+}
+
+func (d *Decoder) fail(err error) {
+	if d.err == nil {
+		d.err = err
+	}
+	d.at = len(d.frame)
+}

@@ -1,0 +1,96 @@
+package index
+
+import (
+	"math/bits"
+	"slices"
+)
+
+// Freeze returns a copy in constant time, which another goroutine may encode while s changes.
+func (s *IDSet) Freeze() IDSet {
+	s.shared = true
+	return *s
+}
+
+// writable returns the i-th block for a change. The set must own its list of blocks.
+func (s *IDSet) writable(i int) *idBlock {
+	b := &s.blocks[i]
+	if b.shared {
+		b.copyIDs()
+	}
+	return b
+}
+
+func (b *idBlock) copyIDs() {
+	if b.bits != nil {
+		b.bits = new(*b.bits)
+	}
+	b.list = slices.Clone(b.list)
+	b.shared = false
+}
+
+// ownBlocks copies the list of blocks after a Freeze. Each block's ids are copied when they change.
+func (s *IDSet) ownBlocks() {
+	s.blocks = slices.Clone(s.blocks)
+	for i := range s.blocks {
+		s.blocks[i].shared = true
+	}
+	s.shared = false
+}
+
+// Encode writes the set. If only is not nil, it leaves out the ids that are not in there.
+func (s *IDSet) Encode(e *Encoder, only *Marks) {
+	var mask BlockMask
+	for i := range s.blocks {
+		b := &s.blocks[i]
+		b.mask(&mask)
+		if only != nil {
+			for w, word := range only.block(b.base) {
+				mask[w] &= word
+			}
+		}
+		encodeBlock(e, b.base, &mask)
+	}
+	e.Len(0)
+}
+
+func encodeBlock(e *Encoder, base uint64, mask *BlockMask) {
+	n := 0
+	for _, word := range mask {
+		n += bits.OnesCount64(word)
+	}
+	if n == 0 {
+		return
+	}
+	e.Len(n)
+	e.Uvarint(base)
+	for w, word := range mask {
+		if n > listIDs {
+			e.uint64(word)
+			continue
+		}
+		for ; word != 0; word &= word - 1 {
+			e.uint16(uint16(64*w + bits.TrailingZeros64(word)))
+		}
+	}
+}
+
+// DecodeIDSet reads what Encode has written.
+func DecodeIDSet(d *Decoder) (s IDSet) {
+	for n := d.Uvarint(); n != 0; n = d.Uvarint() {
+		b := idBlock{base: d.Uvarint(), n: int32(n)}
+		if n > listIDs {
+			b.bits = new(BlockMask)
+			for w := range b.bits {
+				b.bits[w] = d.uint64()
+			}
+		} else {
+			b.list = make([]uint16, n)
+			for i := range b.list {
+				b.list[i] = d.uint16()
+			}
+		}
+		s.blocks = append(s.blocks, b)
+		s.n += int(n)
+	}
+	return s
+}

@@ -1,0 +1,45 @@
+package index
+
+// Marks is a set of dense ids that are added in any order. It takes a bitmap for each block of ids, so IDSet is better
+// for a set that lasts. The zero value is ready for use.
+type Marks struct {
+	blocks map[uint64]*BlockMask
+
+	recentBase uint64
+	recent     *BlockMask // nil: there is none
+}
+
+var noMarks BlockMask
+
+// block returns the bitmap of a block, which is noMarks if it has no ids.
+func (m *Marks) block(base uint64) *BlockMask {
+	if m.recent == nil || m.recentBase != base {
+		found := m.blocks[base]
+		if found == nil {
+			return &noMarks
+		}
+		m.recent, m.recentBase = found, base
+	}
+	return m.recent
+}
+
+// Add adds an id.
+func (m *Marks) Add(id uint64) { m.addWord(id/64, 1<<(id%64)) }
+
+// Has reports whether the set contains an id.
+func (m *Marks) Has(id uint64) bool { return m.word(id/64)&(1<<(id%64)) != 0 }
+
+// word returns the bitmap of the ids from 64*n on.
+func (m *Marks) word(n uint64) uint64 { return m.block(n / blockWords)[n%blockWords] }
+
+func (m *Marks) addWord(n, ids uint64) {
+	b := m.block(n / blockWords)
+	if b == &noMarks {
+		if m.blocks == nil {
+			m.blocks = make(map[uint64]*BlockMask)
+		}
+		b = new(BlockMask)
+		m.blocks[n/blockWords] = b
+	}
+	b[n%blockWords] |= ids
+}

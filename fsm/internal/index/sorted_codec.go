@@ -1,0 +1,84 @@
+package index
+
+import (
+	"math"
+	"math/bits"
+	"slices"
+)
+
+// Freeze returns a copy in constant time, which another goroutine may encode while s changes.
+func (s *Sorted) Freeze() Sorted {
+	frozen := Sorted{lowest: s.lowest, n: s.n}
+	if !s.rest.empty() {
+		s.rest.shared = true
+		frozen.rest = &bucketList{chunks: s.rest.chunks}
+	}
+	return frozen
+}
+
+// ownChunks copies the list of chunks after a Freeze. Each chunk's buckets are copied when they change.
+func (l *bucketList) ownChunks() {
+	l.chunks = slices.Clone(l.chunks)
+	for i := range l.chunks {
+		l.chunks[i].shared = true
+	}
+	l.shared = false
+}
+
+// writable returns the i-th chunk for a change. The list must own its chunks.
+func (l *bucketList) writable(i int) *bucketChunk {
+	c := &l.chunks[i]
+	if c.shared {
+		*c = bucketChunk{all: slices.Clone(c.buckets())}
+	}
+	return c
+}
+
+// Encode writes the list. If only is not nil, it leaves out the tasks that are not in there, and adds the others to written.
+func (s *Sorted) Encode(e *Encoder, only, written *Marks) {
+	var last idBucket
+	encode := func(b *idBucket) bool {
+		ids := b.ids
+		if only != nil {
+			word, shift := b.base*bucketIDs/64, b.base*bucketIDs%64
+			ids &= uint32(only.word(word) >> shift)
+			written.addWord(word, uint64(ids)<<shift)
+		}
+		if ids != 0 {
+			first := bits.TrailingZeros32(ids)
+			e.Uvarint(uint64(ids>>first)<<5 | uint64(first)) // short for a single task
+			e.Varint(int64(b.priority))
+			e.Varint(b.at - last.at)
+			e.Varint(int64(b.base - last.base))
+			last = *b
+		}
+		return true
+	}
+	if s.n > 0 {
+		encode(&s.lowest)
+		s.rest.ascend(&idBucket{priority: math.MaxInt32, at: math.MinInt64}, encode)
+	}
+	e.Uvarint(0)
+}
+
+// DecodeSorted reads what Encode has written.
+func DecodeSorted(d *Decoder) (s Sorted) {
+	var b idBucket
+	for ids := d.Uvarint(); ids != 0; ids = d.Uvarint() {
+		b.ids = uint32(ids>>5) << (ids % 32)
+		b.priority = int32(d.Varint())
+		b.at += d.Varint()
+		b.base += uint64(d.Varint())
+		if s.n == 0 {
+			s.lowest = b
+		} else {
+			if s.rest == nil {
+				s.rest = new(bucketList)
+			}
+			c := s.rest.tail()
+			c.all = append(c.all, b)
+		}
+		s.n += bits.OnesCount32(b.ids)
+	}
+	return s
+}

@@ -1,0 +1,61 @@
+package index
+
+import "slices"
+
+// Freeze returns a copy, which another goroutine may encode while x changes. It shares the postings of all blocks but
+// the open one.
+func (x *Terms) Freeze() Terms {
+	for i := range x.blocks {
+		x.blocks[i].shared = true
+	}
+	open := openBlock{base: x.open.base, entries: slices.Clone(x.open.entries), text: slices.Clone(x.open.text)}
+	return Terms{seed: x.seed, ids: x.ids.Freeze(), blocks: slices.Clone(x.blocks), open: open}
+}
+
+// ownPostings prepares a change of the postings.
+func (b *termBlock) ownPostings() {
+	if b.shared {
+		b.postings = slices.Clone(b.postings)
+		b.shared = false
+	}
+}
+
+// Encode writes the index.
+func (x *Terms) Encode(e *Encoder) {
+	x.seed.encode(e)
+	x.ids.Encode(e, nil)
+	e.Len(len(x.blocks))
+	for _, b := range x.blocks {
+		e.Uvarint(b.base)
+		e.Len(b.ids)
+		e.Len(len(b.postings))
+		for _, p := range b.postings {
+			e.uint32(uint32(p))
+		}
+	}
+	e.Uvarint(x.open.base)
+	e.Len(len(x.open.entries))
+	for _, entry := range x.open.entries {
+		e.uint32(uint32(entry.posting))
+		e.Text(string(x.open.term(entry)))
+	}
+}
+
+// DecodeTerms reads what Encode has written.
+func DecodeTerms(d *Decoder) (x Terms) {
+	x.seed = decodeSeed(d)
+	x.ids = DecodeIDSet(d)
+	for range d.Items() {
+		b := termBlock{base: d.Uvarint(), ids: int(d.Uvarint())}
+		b.postings = make([]posting, d.Uvarint())
+		for i := range b.postings {
+			b.postings[i] = posting(d.uint32())
+		}
+		x.blocks = append(x.blocks, b)
+	}
+	x.open.base = d.Uvarint()
+	for range d.Items() {
+		x.open.add(posting(d.uint32()), []byte(d.Text()))
+	}
+	return x
+}

@@ -1,0 +1,66 @@
+package search
+
+import "github.com/taskraft/taskraft/fsm/internal/index"
+
+// Freeze returns a copy, which another goroutine may encode while x changes. It lacks the awaited steps.
+func (x *Index) Freeze() *Index {
+	frozen := &Index{kinds: x.kinds.freeze(), workers: x.workers.freeze(), labels: x.labels.Freeze()}
+	for state := range x.states {
+		frozen.states[state] = x.states[state].Freeze()
+	}
+	return frozen
+}
+
+// Encode writes what Freeze has copied.
+func (x *Index) Encode(e *index.Encoder) {
+	for state := range x.states {
+		x.states[state].Encode(e, nil)
+	}
+	x.kinds.encode(e)
+	x.workers.encode(e)
+	x.labels.Encode(e)
+}
+
+// Decode reads what Encode has written.
+func Decode(d *index.Decoder) Index {
+	x := NewIndex()
+	for state := range x.states {
+		x.states[state] = index.DecodeIDSet(d)
+	}
+	x.kinds.decode(d)
+	x.workers.decode(d)
+	x.labels = index.DecodeTerms(d)
+	return x
+}
+
+// ReplaceWith takes over everything that Decode has read, and keeps the awaited steps.
+func (x *Index) ReplaceWith(decoded *Index) {
+	waits := x.waits
+	*x = *decoded
+	x.waits = waits
+}
+
+func (s *idSets) freeze() idSets {
+	frozen := newIDSets()
+	for key, set := range s.all { // order-free: the keys differ
+		if set.Len() > 0 {
+			frozen.all[key] = new(set.Freeze())
+		}
+	}
+	return frozen
+}
+
+func (s *idSets) encode(e *index.Encoder) {
+	e.Len(len(s.all))
+	for key, set := range s.all { // order-free: they are read into a map
+		e.Text(key)
+		set.Encode(e, nil)
+	}
+}
+
+func (s *idSets) decode(d *index.Decoder) {
+	for range d.Items() {
+		key := d.Text()
+		s.all[key] = new(index.DecodeIDSet(d))
+	}
+}

@@ -1,0 +1,180 @@
+package fsm
+
+import (
+	"io"
+
+	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/search"
+)
+
+// A local snapshot can have a cache of the indexes beside it, so that a restart need not read the packed items. The cache
+// stands for the request ids, and for the simple tasks (see taskFormat.IsSimple) in these lists:
+//
+//   - the ready tasks without a concurrency key, of queues whose keys do not take turns
+//   - the due times of Scheduled tasks
+//   - the ordinary records of finished tasks
+//
+// The loader reads and indexes every other item as usual, and adds it to the cached lists. The search index
+// and the counters are stored for all tasks, and replace what the loader has built.
+//
+// The cache is no stored format: any version may reject it. Change indexCacheVersion with its layout, with that of a
+// container, or with the meaning of an index that it has.
+const indexCacheVersion = "taskraft indexes 1"
+
+// itemsPerQueue is how many items a table needs for each queue before a cache is worth it. Freezing the indexes
+// takes time for each queue, with the write lock held.
+const itemsPerQueue = 100
+
+// frozenIndexes are the indexes of a table at the time of a snapshot.
+type frozenIndexes struct {
+	search *search.Index
+	due    index.Sorted
+	queues []frozenQueue
+	groups []frozenGroup
+
+	requestsByID *index.Hashed // the table's own, which keeps changing
+}
+
+// frozenQueue is the part of frozenIndexes for one queue.
+type frozenQueue struct {
+	name   string
+	totals queueIndexTotals
+	ids    index.IDSet
+	kept   index.Sorted
+	ready  []frozenClass
+}
+
+// queueIndexTotals are the counters of a queue to which simple tasks add.
+type queueIndexTotals struct {
+	counts    [Cancelled + 1]int64
+	liveBytes int64
+	keptCount int64
+	keptSize  keptSize
+}
+
+type frozenClass struct {
+	class Class
+	tasks index.Sorted
+}
+
+type frozenGroup struct {
+	queue string
+	count int
+	free  index.IDSet
+}
+
+// SnapshotWithIndexes is Snapshot, and also freezes the indexes if that is worth it. See Snapshot.HasIndexes.
+func (m *Machine) SnapshotWithIndexes() *Snapshot {
+	s := m.Snapshot()
+	if m.tasks.Len()+m.requests.Len() >= itemsPerQueue*m.queues.Len() {
+		s.indexes = m.freezeIndexes()
+	}
+	return s
+}
+
+func (m *Machine) freezeIndexes() *frozenIndexes {
+	x := &frozenIndexes{search: m.searchIndex.Freeze(), due: m.due.Freeze(), requestsByID: &m.requests.byID}
+	for _, q := range m.queueStates { // order-free: each is read into its own queue
+		x.queues = append(x.queues, q.freezeIndexes())
+	}
+	for queue, g := range m.requests.groups { // order-free: they are read into a map
+		x.groups = append(x.groups, frozenGroup{queue, g.count, g.free.Freeze()})
+	}
+	return x
+}
+
+func (q *queueState) freezeIndexes() frozenQueue {
+	kept := &q.kept[ordinaryRecord]
+	frozen := frozenQueue{
+		name:   q.rec.name,
+		totals: queueIndexTotals{q.counts, q.liveBytes, kept.count, kept.size},
+		ids:    q.ids.Freeze(),
+		kept:   kept.order.Freeze(),
+	}
+	for class, c := range q.unrestricted.byClass { // order-free: they are read into a map
+		if !class.child {
+			frozen.ready = append(frozen.ready, frozenClass{class.Class, c.shared.plain.Freeze()})
+		}
+	}
+	return frozen
+}
+
+// HasIndexes reports whether WriteIndexes can be called.
+func (s *Snapshot) HasIndexes() bool { return s.indexes != nil }
+
+// WriteIndexes writes the cache for the local snapshot of s, which Spill.Indexes reads. view must call its argument with
+// the table's read lock held. It is called many times, each time briefly.
+func (s *Snapshot) WriteIndexes(w io.Writer, view func(read func())) error {
+	e := index.NewEncoder(w)
+	e.Text(indexCacheVersion)
+	e.Uvarint(s.meta.Index)
+	e.Uvarint(s.meta.HashChain)
+	s.writeRequestIndexes(e, view)
+	s.writeTaskIndexes(e)
+	return e.Flush()
+}
+
+func (s *Snapshot) writeRequestIndexes(e *index.Encoder, view func(read func())) {
+	var packed index.Marks // the loader gives the other requests new numbers
+	for number := range s.requests.SimpleItems {
+		packed.Add(number)
+	}
+	s.indexes.requestsByID.Encode(e, &packed, view)
+	e.Len(len(s.indexes.groups))
+	for _, g := range s.indexes.groups {
+		e.Text(g.queue)
+		e.Len(g.count)
+		g.free.Encode(e, &packed)
+	}
+}
+
+func (s *Snapshot) writeTaskIndexes(e *index.Encoder) {
+	x := s.indexes
+	var simple, listed index.Marks
+	for id := range s.tasks.SimpleItems {
+		simple.Add(id)
+	}
+	x.search.Encode(e)
+	x.due.Encode(e, nil, nil)
+	e.Len(len(x.queues))
+	for i := range x.queues {
+		x.queues[i].encode(e, &simple, &listed)
+	}
+	for id := range x.search.InState(Scheduled).From(0) {
+		listed.Add(id)
+	}
+	runs := cachedRunWriter{e: e, numbers: map[any]int{nil: 0}}
+	for id, outline := range s.tasks.SimpleItems {
+		if listed.Has(id) {
+			runs.add(id, outline)
+		}
+	}
+	runs.end()
+}
+
+// encode writes the lists with their simple tasks only, and adds those to listed.
+func (q *frozenQueue) encode(e *index.Encoder, simple, listed *index.Marks) {
+	e.Text(q.name)
+	for _, n := range q.totals.fields() {
+		e.Varint(*n)
+	}
+	q.ids.Encode(e, nil)
+	q.kept.Encode(e, simple, listed)
+	e.Len(len(q.ready))
+	for _, c := range q.ready {
+		e.Text(c.class.Kind)
+		e.Text(c.class.Program)
+		e.Bool(c.class.Steps)
+		e.Bool(c.class.Blobs)
+		c.tasks.Encode(e, simple, listed)
+	}
+}
+
+// fields returns the totals in the order in which they are stored.
+func (t *queueIndexTotals) fields() []*int64 {
+	fields := []*int64{&t.liveBytes, &t.keptCount, &t.keptSize.records, &t.keptSize.blobs}
+	for state := range t.counts {
+		fields = append(fields, &t.counts[state])
+	}
+	return fields
+}

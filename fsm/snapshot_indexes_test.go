@@ -1,0 +1,137 @@
+package fsm
+
+import (
+	"bytes"
+	"strconv"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// frozenWithIndexes is SnapshotWithIndexes for a table of any size.
+func frozenWithIndexes(m *Machine) *Snapshot {
+	s := m.Snapshot()
+	s.indexes = m.freezeIndexes()
+	return s
+}
+
+func indexCacheOf(t reporter, s *Snapshot) []byte {
+	t.Helper()
+	var cache bytes.Buffer
+	if err := s.WriteIndexes(&cache, func(read func()) { read() }); err != nil {
+		t.Fatalf("write the index cache: %v", err)
+	}
+	return cache.Bytes()
+}
+
+func (d *fakeDisk) restoreCached(local, cache []byte, above int64) (*Machine, error) {
+	spill := d.spill(above)
+	spill.Indexes = bytes.NewReader(cache)
+	return spill.Restore(bytes.NewReader(local))
+}
+
+func sameIndexes(t reporter, rebuilt, cached *Machine) {
+	t.Helper()
+	if diff := diffIndexes(indexesOf(rebuilt), indexesOf(cached)); diff != "" || rebuilt.Hash() != cached.Hash() {
+		t.Fatalf("the index cache gives another table (-rebuilt +cached):\n%s", diff)
+	}
+}
+
+// busyTable has packed tasks that wait, are delayed and have finished, in several queues, and a few with a key.
+func busyTable(t *testing.T, disk *fakeDisk) *table {
+	w := newTable(t)
+	w.do(finalizeCmd(Level))
+	w.m.Spill(disk.spill(0))
+	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "q0"}, {Queue: "q1"}}}))
+	for _, shape := range []string{"keyed", "delayed", "ordinary", "keyed"} {
+		submitAndWork(w, shape)
+	}
+	w.do(submitCmd(&fsmpb.TaskSpec{Queue: "q0", ConcurrencyKey: "k", Labels: []*fsmpb.Label{{Key: "tenant", Value: "1"}}}))
+	packAll(w.m)
+	return w
+}
+
+func submitAndWork(w *table, shape string) {
+	specs := shapedSpecs(shape, int(w.m.lastTask), 900)
+	for i, s := range specs {
+		s.Queue = "q" + strconv.Itoa(i%3)
+	}
+	w.now += Second
+	w.do(submitCmd(specs...))
+	var done []*fsmpb.Completion
+	for _, t := range w.do(assignCmd(1, 300)).Tasks {
+		done = append(done, &fsmpb.Completion{Task: t.ID, Fence: t.Fence, Digest: 1})
+	}
+	w.do(completeCmd("w", done...))
+}
+
+func TestRestartWithAnIndexCacheReadsFewTasks(t *testing.T) {
+	disk := new(fakeDisk)
+	w := busyTable(t, disk)
+	s := w.m.SnapshotWithIndexes()
+	local, cache := disk.localOf(t, s), indexCacheOf(t, s)
+	disk.calls = 0
+	m, err := disk.restoreCached(local, cache, 0)
+	if err != nil || disk.calls > 6 { // the task with a key, and the first request id to expire in each queue
+		t.Fatalf("%d reads, %v", disk.calls, err)
+	}
+	sameIndexes(t, w.m, m)
+	for id := range m.searchIndex.InState(Scheduled).From(0) {
+		if outline, _ := m.tasks.Outline(id); outline == nil || *outline.(*Options) != *w.task(id).Options {
+			t.Fatalf("delayed task %d has the outline %v", id, outline)
+		}
+	}
+}
+
+func TestIndexCacheIsWrittenWhileTheTableChanges(t *testing.T) {
+	disk := new(fakeDisk)
+	w := busyTable(t, disk)
+	submitAndWork(w, "keyed") // these stay records
+	s := w.m.SnapshotWithIndexes()
+	want := restored(t, snapshotBytes(t, w.m))
+	var cache bytes.Buffer
+	views := 0
+	err := s.WriteIndexes(&cache, func(read func()) {
+		views++
+		if views == 100 {
+			submitAndWork(w, "keyed")
+			w.now += 2 * KeepRequestID
+			w.do(tickCmd())
+		}
+		read()
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := disk.restoreCached(disk.localOf(t, s), cache.Bytes(), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sameIndexes(t, want, m)
+	for task := range want.TasksBefore(0) {
+		if got := m.TaskOfRequest(task.RequestID); task.RequestID != "" && got != task.ID {
+			t.Fatalf("the request id of task %d stands for task %d", task.ID, got)
+		}
+	}
+	check(t, m)
+}
+
+func TestDamagedOrForeignIndexCacheIsRejected(t *testing.T) {
+	disk := new(fakeDisk)
+	w := busyTable(t, disk)
+	older := indexCacheOf(t, w.m.SnapshotWithIndexes())
+	w.do(tickCmd())
+	s := w.m.SnapshotWithIndexes()
+	local, cache := disk.localOf(t, s), indexCacheOf(t, s)
+	bad := [][]byte{nil, older, cache[:len(cache)-1]}
+	for at := 0; at < len(cache); at += 1 + at/2 {
+		flipped := bytes.Clone(cache)
+		flipped[len(cache)-1-at] ^= 4
+		bad = append(bad, cache[:at], flipped)
+	}
+	for i, cache := range bad {
+		if _, err := disk.restoreCached(local, cache, 0); err == nil {
+			t.Errorf("cache %d, of %d bytes, is accepted", i, len(cache))
+		}
+	}
+}

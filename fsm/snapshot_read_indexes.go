@@ -1,0 +1,126 @@
+package fsm
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/internal/search"
+)
+
+// cachedIndexes is what a loader keeps of an index cache while it loads the items. See snapshot_indexes.go.
+type cachedIndexes struct {
+	tasks    *cachedRunReader
+	requests index.Marks // their numbers
+
+	// These replace the table's own at the end. Until then, rules that search must find only tasks that are loaded.
+	search      search.Index
+	queues      []cachedQueue
+	groupCounts map[string]int
+}
+
+// cachedQueue is that part for one queue.
+type cachedQueue struct {
+	queue  *queueState
+	totals queueIndexTotals
+	ids    index.IDSet
+}
+
+var errForeignCache = errors.New("it belongs to another snapshot or version")
+
+// loadIndexes reads the index cache up to its list of tasks. The queues are loaded, and no item is.
+func (l *loader) loadIndexes() error {
+	m := l.m
+	d := index.NewDecoder(l.spill.Indexes)
+	if d.Text() != indexCacheVersion || d.Uvarint() != m.index || d.Uvarint() != uint64(m.chain) {
+		return cacheError(cmp.Or(d.Err(), errForeignCache))
+	}
+	cache := &cachedIndexes{groupCounts: map[string]int{}}
+	m.requests.byID = index.DecodeHashed(d, &cache.requests)
+	for range d.Items() {
+		queue := d.Text()
+		cache.groupCounts[queue] = int(d.Uvarint())
+		m.requests.groups[queue] = &requestGroup{free: index.DecodeIDSet(d)}
+	}
+	cache.search = search.Decode(d)
+	m.due.Sorted = index.DecodeSorted(d)
+	for range d.Items() {
+		q := m.queueStates[d.Text()]
+		if q == nil {
+			return cacheError(cmp.Or(d.Err(), errForeignCache))
+		}
+		cache.queues = append(cache.queues, q.loadIndexes(d))
+	}
+	cache.tasks = newCachedRunReader(d)
+	l.cache = cache
+	return cacheError(d.Err())
+}
+
+func cacheError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("read the index cache: %w", err)
+}
+
+// loadIndexes reads what frozenQueue.encode has written after the name.
+func (q *queueState) loadIndexes(d *index.Decoder) cachedQueue {
+	cached := cachedQueue{queue: q}
+	for _, n := range cached.totals.fields() {
+		*n = d.Varint()
+	}
+	cached.ids = index.DecodeIDSet(d)
+	q.kept[ordinaryRecord].order = index.DecodeSorted(d)
+	for range d.Items() {
+		class := Class{Kind: d.Text(), Program: d.Text(), Steps: d.Bool(), Blobs: d.Bool()}
+		if tasks := index.DecodeSorted(d); tasks.Len() > 0 {
+			q.addReadyList(class, tasks)
+		}
+	}
+	return cached
+}
+
+// addReadyList is addReady for all tasks of a class that has none yet.
+func (q *queueState) addReadyList(class Class, tasks index.Sorted) {
+	p := &q.unrestricted
+	list := &p.of(readyClass{Class: class}).shared
+	list.plain = tasks
+	if list.merged != nil {
+		list.merge(list.merged)
+	}
+	p.countTask(tasks.Len())
+	q.count(p, list, tasks.Len())
+}
+
+// finishIndexes replaces the sets and counters that lack the cached items, once all others are indexed.
+func (l *loader) finishIndexes() error {
+	m, cache := l.m, l.cache
+	tasks, requests := int64(0), 0
+	m.retention.counts[ordinaryRecord] = 0
+	m.searchIndex.ReplaceWith(&cache.search)
+	for _, cached := range cache.queues {
+		q, totals := cached.queue, cached.totals
+		q.ids = cached.ids
+		q.counts = totals.counts
+		q.liveBytes = totals.liveBytes
+		q.kept[ordinaryRecord].count = totals.keptCount
+		q.kept[ordinaryRecord].size = totals.keptSize
+		m.retention.counts[ordinaryRecord] += totals.keptCount
+		for _, n := range totals.counts {
+			tasks += n
+		}
+	}
+	for queue, g := range m.requests.groups { // order-free: each changes only itself and a sum
+		g.count = cache.groupCounts[queue]
+		requests += g.count
+		m.requests.findFirstFree(queue, g)
+		m.requests.setWindow(queue, m.requestWindow(queue))
+	}
+	tasksMatch := cache.tasks.left == 0 && tasks == int64(m.tasks.Len())
+	requestsMatch := requests == m.requests.Len() && requests == m.requests.byID.Len()
+	if !tasksMatch || !requestsMatch {
+		return cacheError(cmp.Or(cache.tasks.d.Err(), errForeignCache))
+	}
+	return cacheError(cache.tasks.d.Err())
+}
