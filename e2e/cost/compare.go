@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-
-	"github.com/taskraft/taskraft/lab/shape"
 )
 
 // failingRatio is the lowest ratio of a current count to the release's that fails.
@@ -13,26 +11,26 @@ const failingRatio = 1.05
 
 // result has the counts per task of both binaries.
 type result struct {
-	shape             shape.Shape
+	scenario          string
 	released, current counts
 }
 
 // compare prints the results, and returns an error for each count that has grown too much or is missing.
 func compare(w io.Writer, results []result) error {
 	var errs []error
-	fmt.Fprintf(w, "%-26s %11s %11s %7s\n", "per task, on three masters", "release", "current", "ratio")
+	fmt.Fprintf(w, "%-28s %11s %11s %7s\n", "per task, on three masters", "release", "current", "ratio")
 	for _, r := range results {
-		for _, name := range []string{allocations, bytesAllocated, bytesWritten, instructions} {
-			title, was, is := string(r.shape)+": "+name, r.released[name], r.current[name]
+		for _, name := range []string{allocations, bytesAllocated, bytesWritten, instructions, cpuTime} {
+			title, was, is := r.scenario+": "+name, r.released[name], r.current[name]
 			if was <= 0 || is <= 0 {
-				fmt.Fprintf(w, "%-26s %11s\n", title, "not counted")
-				if name != instructions {
+				fmt.Fprintf(w, "%-28s %11s\n", title, "not counted")
+				if name != instructions && name != cpuTime {
 					errs = append(errs, fmt.Errorf("%s: not counted", title))
 				}
 				continue
 			}
-			fmt.Fprintf(w, "%-26s %11.2f %11.2f %7.3f\n", title, was, is, is/was)
-			if is/was >= failingRatio {
+			fmt.Fprintf(w, "%-28s %11.2f %11.2f %7.3f\n", title, was, is, is/was)
+			if is/was >= failingRatio && name != cpuTime { // it varies with the machine's load
 				errs = append(errs, fmt.Errorf("%s: %.1f %% more than the release", title, 100*(is/was-1)))
 			}
 		}

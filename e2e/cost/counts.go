@@ -17,7 +17,10 @@ const (
 	bytesAllocated = "bytes allocated"
 	bytesWritten   = "bytes written"
 	instructions   = "instructions"
+	cpuTime        = "CPU microseconds"
 	archived       = "archived tasks"
+	snapshots      = "snapshots"
+	collections    = "garbage collections"
 )
 
 // counts are sums over the masters.
@@ -30,6 +33,9 @@ var sources = map[string]string{
 	"go_memstats_alloc_bytes_total": bytesAllocated,
 	"wchar":                         bytesWritten,
 	"taskraft_archive_tasks":        archived,
+	"taskraft_snapshots_total":      snapshots,
+	"go_gc_duration_seconds_count":  collections,
+	"process_cpu_seconds_total":     cpuTime,
 }
 
 // readCounts returns the counts since the masters started, once each master has applied the leader's log.
@@ -59,6 +65,7 @@ func readCounts(ctx context.Context, c *localcluster.Cluster) (counts, error) {
 			sums[name] += value
 		}
 	}
+	sums[cpuTime] *= 1e6
 	return sums, nil
 }
 

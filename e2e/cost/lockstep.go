@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,7 +17,6 @@ import (
 )
 
 const (
-	queue        = "cost"
 	stepTasks    = 500
 	payloadBytes = 256
 	// settleTime is the pause before a run's last step. It exceeds finishedGrace in fsm, so that step packs
@@ -30,16 +30,24 @@ type lockstep struct {
 	client    *client.Client
 	stream    taskraftv1.WorkerService_WorkClient
 	shape     shape.Shape
+	queues    int
 	submitted uint64
 }
+
+// queueOf returns the queue of the i-th task of a step.
+func (l *lockstep) queueOf(i int) string { return "cost-" + strconv.Itoa(i%l.queues) }
 
 // attach opens the worker's stream, which closes with ctx.
 func (l *lockstep) attach(ctx context.Context, leader *grpc.ClientConn) (err error) {
 	if l.stream, err = taskraftv1.NewWorkerServiceClient(leader).Work(ctx); err != nil {
 		return err
 	}
+	var queues []*taskraftv1.QueueWeight
+	for i := range l.queues {
+		queues = append(queues, &taskraftv1.QueueWeight{Queue: l.queueOf(i)})
+	}
 	return l.stream.Send(&taskraftv1.WorkerMessage{Attach: &taskraftv1.Attach{
-		WorkerId: "w", BootId: "1", Slots: stepTasks, Queues: []*taskraftv1.QueueWeight{{Queue: queue}},
+		WorkerId: "w", BootId: "1", Slots: stepTasks, Queues: queues,
 		Ttl: durationpb.New(trialTimeout), // it sends no heartbeats
 	}})
 }
@@ -58,7 +66,7 @@ func (l *lockstep) run(ctx context.Context, count, rest int) error {
 		began := time.Now()
 		for i := range tasks {
 			l.submitted++
-			tasks[i].Queue, tasks[i].Payload = queue, make([]byte, payloadBytes)
+			tasks[i].Queue, tasks[i].Payload = l.queueOf(i), make([]byte, payloadBytes)
 			rand.Read(tasks[i].Payload) // so that bytes written depend little on compression
 			l.shape.Apply(&tasks[i], l.submitted)
 		}

@@ -9,8 +9,6 @@ import (
 	"os/signal"
 	"sync"
 	"syscall"
-
-	"github.com/taskraft/taskraft/lab/shape"
 )
 
 func main() {
@@ -30,7 +28,7 @@ func run(released, current string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var results []result
-	for _, s := range []shape.Shape{shape.Bare, shape.Ordinary} {
+	for _, s := range scenarios {
 		// Side by side, both see the same load on the machine, and their timers fire equally often.
 		var got [2]counts
 		var errs [2]error
@@ -38,7 +36,7 @@ func run(released, current string) error {
 		for i, binary := range []string{released, current} {
 			trials.Go(func() {
 				if got[i], errs[i] = trial(ctx, binary, s); errs[i] != nil {
-					errs[i] = fmt.Errorf("run %s tasks on %s: %w", s, binary, errs[i])
+					errs[i] = fmt.Errorf("run %s tasks on %s: %w", s.name, binary, errs[i])
 				}
 			})
 		}
@@ -46,7 +44,7 @@ func run(released, current string) error {
 		if err := errors.Join(errs[:]...); err != nil {
 			return err
 		}
-		results = append(results, result{s, got[0], got[1]})
+		results = append(results, result{s.name, got[0], got[1]})
 	}
 	return compare(os.Stdout, results)
 }

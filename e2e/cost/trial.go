@@ -12,19 +12,12 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/lab/localcluster"
-	"github.com/taskraft/taskraft/lab/shape"
 )
 
-const (
-	warmupTasks  = 110_000 // a queue retains 100,000 finished tasks
-	countedTasks = 50_000
-	trialTimeout = 5 * time.Minute
-	// countedRest lets the archive compress every block, for which it has a twentieth of the elapsed time.
-	countedRest = 3
-)
+const trialTimeout = 10 * time.Minute
 
 // trial returns the counts per task of three new masters.
-func trial(ctx context.Context, binary string, s shape.Shape) (_ counts, err error) {
+func trial(ctx context.Context, binary string, s scenario) (_ counts, err error) {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
 	dir, _, err := localcluster.Scratch(".data/cost")
@@ -33,13 +26,13 @@ func trial(ctx context.Context, binary string, s shape.Shape) (_ counts, err err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	// Heartbeats and scrubbing cost by the second, not by the task.
-	c, err := localcluster.NewCluster(binary, dir, 3, "--raft-timing", "wan", "--scrub-rate", "0B")
+	flags := append([]string{"--raft-timing", "wan", "--scrub-rate", "0B"}, s.flags...)
+	c, err := localcluster.NewCluster(binary, dir, 3, flags...)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	// A collection empties pools, and idle threads spin, both at times that do not repeat.
-	c.Env = []string{"GOGC=off", "GOMEMLIMIT=off", "GOMAXPROCS=1"}
+	c.Env = s.env
 	if err := c.Start(); err != nil {
 		return nil, err
 	}
@@ -47,11 +40,14 @@ func trial(ctx context.Context, binary string, s shape.Shape) (_ counts, err err
 	if err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, c.Logs())
 	}
-	load := &lockstep{shape: s}
+	load := &lockstep{shape: s.shape, queues: s.queues}
 	if load.client, err = client.New(client.Config{Masters: []string{leader.GRPC}}); err != nil {
 		return nil, err
 	}
 	defer load.client.Close()
+	if _, err := load.client.SetRetention(ctx, s.retain); err != nil {
+		return nil, err
+	}
 	conn, err := grpc.NewClient(leader.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return nil, err
@@ -60,13 +56,13 @@ func trial(ctx context.Context, binary string, s shape.Shape) (_ counts, err err
 	if err := load.attach(ctx, conn); err != nil {
 		return nil, err
 	}
-	if err := load.run(ctx, warmupTasks, 0); err != nil {
+	if err := load.run(ctx, s.warmupTasks, 0); err != nil {
 		return nil, err
 	}
-	return countPerTask(ctx, c, load)
+	return countPerTask(ctx, c, load, s)
 }
 
-func countPerTask(ctx context.Context, c *localcluster.Cluster, load *lockstep) (counts, error) {
+func countPerTask(ctx context.Context, c *localcluster.Cluster, load *lockstep, s scenario) (counts, error) {
 	before, err := readCounts(ctx, c)
 	if err != nil {
 		return nil, err
@@ -79,7 +75,7 @@ func countPerTask(ctx context.Context, c *localcluster.Cluster, load *lockstep) 
 		pids = append(pids, m.Process().PID())
 	}
 	stop := countInstructions(pids)
-	err = load.run(ctx, countedTasks, countedRest)
+	err = load.run(ctx, s.countedTasks, s.rest)
 	executed, uncounted := stop()
 	if err != nil {
 		return nil, err
@@ -94,7 +90,12 @@ func countPerTask(ctx context.Context, c *localcluster.Cluster, load *lockstep) 
 		fmt.Fprintln(os.Stderr, "cost: instructions are not counted:", uncounted)
 	}
 	for name := range after {
-		after[name] = (after[name] - before[name]) / countedTasks
+		after[name] = (after[name] - before[name]) / float64(s.countedTasks)
+	}
+	for _, name := range s.mustSee {
+		if after[name] <= 0 {
+			return nil, fmt.Errorf("the run has no %s, so their cost would be missed", name)
+		}
 	}
 	return after, nil
 }
