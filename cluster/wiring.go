@@ -58,7 +58,7 @@ func (n *Node) wirePressure() {
 func (n *Node) wireApplier() {
 	newSpill := n.newSpills()
 	n.table.Update(func(m *fsm.Machine) { m.Spill(newSpill()) })
-	n.local = &snapshots.LocalWriter{Store: n.newSpillStore(), Least: cmp.Or(n.cfg.hooks.localBytes, snapshots.MinLocalBytes), Log: n.log}
+	n.local = &snapshots.LocalWriter{Store: n.newSpillStore(), Least: cmp.Or(n.cfg.hooks.localBytes, snapshots.MinLocalBytes), Log: n.log, LowDisk: n.disk.Low}
 	n.applier = apply.New(n.ctx, apply.Config{
 		Name: n.cfg.Name, Log: n.log, Table: n.table, Tokens: n.tokens, Spill: newSpill, Spills: n.spills, Local: n.local,
 		Applied: n.engine.Applied, Renewed: n.tableReplaced, News: n.peersChanged, Locked: n.lock.Applied, Fatal: n.fail,

@@ -122,6 +122,7 @@ func (s *Server) stop() error {
 	if s.cfg.Stopping != nil {
 		s.cfg.Stopping()
 	}
+	s.node.PrepareStop()
 	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.HandOver)
 	defer cancel()
 	err := s.node.Stop(ctx)

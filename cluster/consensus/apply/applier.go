@@ -329,6 +329,7 @@ func (a *Applier) Snapshot() (raft.FSMSnapshot, error) {
 	}
 	a.Local.SealIfDue(a.Spills)
 	var frozen *fsm.Snapshot
-	a.Table.Update(func(m *fsm.Machine) { frozen = m.Snapshot() })
-	return snapshots.Table{Frozen: frozen, Ring: a.events.ring, Archive: a.archive, Local: a.Local, Fatal: a.Fatal}, nil
+	a.Table.Update(func(m *fsm.Machine) { frozen = m.SnapshotWithIndexes() })
+	view := func(read func()) { a.Table.View(func(*fsm.Machine) { read() }) }
+	return snapshots.Table{Frozen: frozen, Ring: a.events.ring, Archive: a.archive, Local: a.Local, Fatal: a.Fatal, View: view}, nil
 }

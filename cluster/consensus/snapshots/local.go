@@ -41,17 +41,18 @@ func isLocal(r *bufio.Reader) bool {
 
 // LocalWriter writes local snapshots, one at a time.
 type LocalWriter struct {
-	Store *spill.Store // for blocks that are in memory
-	Least int64
-	Log   *slog.Logger
+	Store   *spill.Store // for blocks that are in memory
+	Least   int64
+	Log     *slog.Logger
+	LowDisk func() bool
 
 	sealing  atomic.Bool                // the next snapshot ends the files that are being filled, so that they can go
 	checkAll atomic.Bool                // all such blocks are read back, not a share
+	noLinks  atomic.Bool                // the file system has no hard links
 	wrote    atomic.Bool                // the last snapshot was local
 	order    atomic.Pointer[SweepOrder] // for the next snapshot
 
 	turn    uint32 // counts the snapshots
-	noLinks bool   // the file system has no hard links
 	unnamed bool   // a piece could not be moved out of a file without a name: the next snapshot is whole
 }
 
@@ -66,7 +67,12 @@ func (l *LocalWriter) SealIfDue(spills *spill.Store) {
 
 // Suits reports whether the snapshot is to be local.
 func (l *LocalWriter) Suits(s *fsm.Snapshot) bool {
-	return l != nil && !l.noLinks && !l.unnamed && s.Level() >= feature.PackedStorage && s.LocalBytes() >= l.Least
+	return l.possible(s.Level()) && !l.unnamed && s.LocalBytes() >= l.Least
+}
+
+// possible reports whether snapshots at a feature level can be local. Any goroutine may call it.
+func (l *LocalWriter) possible(level uint32) bool {
+	return l != nil && !l.noLinks.Load() && level >= feature.PackedStorage
 }
 
 // skip is called for a snapshot that is whole. Like a local one, it sees to it that a few blocks do not
@@ -98,7 +104,7 @@ func (l *LocalWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 	if damaged != nil {
 		l.Log.Warn("tasks were damaged on disk and are written anew", slog.Any("err", damaged))
 	}
-	sink.size += links.Size()
+	sink.linked = links.Size()
 	if err == nil {
 		err = c.Flush()
 	}
@@ -111,7 +117,7 @@ func (l *LocalWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 	case errors.Is(err, os.ErrNotExist):
 		l.unnamed = true
 	default:
-		l.noLinks = true
+		l.noLinks.Store(true)
 		l.Log.Warn("snapshots are written whole: this file system has no hard links", slog.Any("err", err))
 	}
 	return err
@@ -175,11 +181,16 @@ func ReadTable(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 	defer files.Close()
 	s.Open, s.Beside, s.Prefetch = files.Open, beside, spill.Prefetch
 	defer func() { s.Open = nil }()
-	m, err := ReadSnapshot(r, s)
-	if err == nil {
-		l.store.newest.Store(l.meta.Size + files.Size())
+	m := l.readWithIndexCache(s)
+	if m == nil {
+		var err error
+		if m, err = ReadSnapshot(r, s); err != nil {
+			return nil, err
+		}
 	}
-	return m, err
+	l.store.newest.Store(l.meta.Size + files.Size())
+	l.store.newestOwn.Store(l.meta.Size + indexCacheBytes(l.Folder()))
+	return m, nil
 }
 
 // beside implements fsm.Spill.Beside.

@@ -37,6 +37,7 @@ type Store struct {
 	own  localFiles
 
 	newest      atomic.Int64           // bytes of the newest snapshot and of what it names, 0 if there is none
+	newestOwn   atomic.Int64           // of those bytes, the ones that it does not share with other snapshots, and its index cache
 	newestIndex atomic.Uint64          // of its last entry
 	lastWritten atomic.Pointer[string] // its id; nil: this process has written none
 
@@ -76,6 +77,7 @@ func Open(parent string, kept func(index uint64) error, log hclog.Logger) (*Stor
 	}
 	if len(list) > 0 {
 		s.newest.Store(list[0].Size)
+		s.newestOwn.Store(list[0].Size)
 		s.newestIndex.Store(list[0].Index)
 	}
 	return s, nil
@@ -168,9 +170,10 @@ func (s *Store) sweep() {
 // snapshotSink is one snapshot that is being written.
 type snapshotSink struct {
 	raft.SnapshotSink
-	store *Store
-	index uint64
-	size  int64
+	store  *Store
+	index  uint64
+	size   int64 // written
+	linked int64 // the size of the files that a local snapshot names
 
 	replacesAll bool // also newer snapshots, which are damaged
 }
@@ -197,7 +200,8 @@ func (s *snapshotSink) Close() error {
 		err = datadir.SyncDir(filepath.Join(s.store.path, s.ID()))
 	}
 	if err == nil {
-		s.store.newest.Store(s.size)
+		s.store.newest.Store(s.size + s.linked)
+		s.store.newestOwn.Store(s.size + indexCacheBytes(filepath.Join(s.store.path, s.ID())))
 		s.store.newestIndex.Store(s.index)
 		s.store.lastWritten.Store(new(s.ID()))
 		err = s.store.kept(s.index)

@@ -22,6 +22,7 @@ type Table struct {
 	Archive *archive.Archive // the same
 	Local   *LocalWriter     // nil: it is to be whole
 	Fatal   func(*fault.Error)
+	View    func(read func()) // calls read with the table's read lock held; needed if Frozen has indexes
 }
 
 // Persist implements raft.FSMSnapshot.
@@ -60,6 +61,9 @@ func (f Table) persist(sink raft.SnapshotSink, local bool) error {
 			f.Fatal(&fault.Error{Kind: fault.Disk, Err: fmt.Errorf("write snapshot: %w", err)})
 		}
 		return errors.Join(fmt.Errorf("write snapshot: %w", err), sink.Cancel())
+	}
+	if local {
+		f.writeIndexCache(sink.(*snapshotSink))
 	}
 	if f.Ring != nil {
 		f.Ring.Flush()

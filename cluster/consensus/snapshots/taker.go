@@ -91,7 +91,7 @@ func (s *Taker) full(behind, grown int64) bool {
 	members := s.Raft.GetConfiguration().Configuration().Servers
 	bytes := s.Bytes
 	if s.putsOff(grown) {
-		bytes = dueBytes(bytes, s.Kept.NewestBytes())
+		bytes = dueBytes(bytes, s.Kept.newestOwn.Load())
 	}
 	return behind >= turnBytes(bytes, members, s.Self)
 }
@@ -103,11 +103,10 @@ func (s *Taker) putsOff(grown int64) bool {
 	return !cheap && !s.Low()
 }
 
-// dueBytes is how much log makes the next snapshot after one of size bytes, those in files
-// that it only names among them: three times that, so that writing a large table again and
-// again does not cost more than the work on it, and so that a master that is sent the table
-// finds the entries behind it still in the log. It is never less than bytes, and at most four times that: all of it is read
-// when the master starts again.
+// dueBytes is how much log makes the next snapshot after one that has written size bytes: three times that, so that
+// writing a large table again and again does not cost more than the work on it. The files that a local snapshot names
+// do not count, because each is written once. It is never less than bytes, and at most four times that: all of it is
+// replayed when the master starts again.
 func dueBytes(bytes, size int64) int64 { return max(bytes, min(3*size, 4*bytes)) }
 
 // turnBytes is how much log makes this member's next snapshot: an eighth less than for
@@ -117,6 +116,19 @@ func dueBytes(bytes, size int64) int64 { return max(bytes, min(3*size, 4*bytes))
 func turnBytes(bytes int64, members []raft.Server, self raft.ServerID) int64 {
 	place := slices.IndexFunc(members, func(s raft.Server) bool { return s.ID == self })
 	return bytes - int64(min(max(place, 0), 4))*(bytes/8)
+}
+
+// stopBytes is how much log makes a snapshot worth it when the master stops. Less is replayed in a moment.
+const stopBytes = 8 << 20
+
+// TakeBeforeStop takes a snapshot, so that the next start has little log to replay. It takes none if that would be a
+// whole snapshot of a large table, which outlasts a supervisor's patience.
+func (s *Taker) TakeBeforeStop(ctx context.Context, level uint32) error {
+	behind := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
+	if behind < stopBytes || s.Held() || s.Low() || !s.Local.possible(level) {
+		return nil
+	}
+	return s.Take(ctx)
 }
 
 // Take makes one snapshot; Raft then compacts the log down to the tail.

@@ -108,7 +108,7 @@ func (m *Master) wire() {
 	spills := &spill.Store{Spool: m.Dir.Spool, Space: m.Disk.Now, Log: m.Log}
 	m.Applier = apply.New(m.ctx, apply.Config{
 		Name: m.Peers.Name, Log: m.Log, Table: m.Table, GetLog: m.Store.GetLog, Tokens: notify.NewValue(machine.Tokens()),
-		Spill: func() *fsm.Spill { return nil }, Spills: spills, Local: &snapshots.LocalWriter{Store: spills, Least: snapshots.MinLocalBytes, Log: m.Log},
+		Spill: func() *fsm.Spill { return nil }, Spills: spills, Local: &snapshots.LocalWriter{Store: spills, Least: snapshots.MinLocalBytes, Log: m.Log, LowDisk: func() bool { return false }},
 		Applied: m.Engine.Applied, Renewed: m.tableReplaced, News: func() {}, Locked: func(fsm.Lock) {}, Fatal: m.fail,
 	})
 	m.History = history.New(history.Config{

@@ -1,0 +1,67 @@
+package snapshots
+
+import (
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/taskraft/taskraft/cluster/store/datadir"
+	"github.com/taskraft/taskraft/fsm"
+)
+
+// IndexCacheName is the file in the folder of a local snapshot that spares a restart from reading every task. A
+// snapshot is complete without it. So it is not synced, and any fault of it only costs time.
+const IndexCacheName = "indexes.bin"
+
+// writeIndexCache adds the index cache to a local snapshot that is otherwise written.
+func (f Table) writeIndexCache(sink *snapshotSink) {
+	if !f.Frozen.HasIndexes() || f.Local.LowDisk() {
+		return
+	}
+	path := filepath.Join(sink.folder(), IndexCacheName)
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err == nil {
+		err = f.Frozen.WriteIndexes(file, f.View)
+		err = errors.Join(err, datadir.Trickle(file), file.Close())
+	}
+	if err != nil {
+		f.Local.Log.Warn("index cache not written, so the next restart takes longer", slog.Any("err", errors.Join(err, os.Remove(path))))
+	}
+}
+
+// indexCacheBytes returns the size of a snapshot's index cache, or 0.
+func indexCacheBytes(folder string) int64 {
+	info, err := os.Stat(filepath.Join(folder, IndexCacheName))
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
+// readWithIndexCache builds the table of a local snapshot with its index cache, or returns nil. It opens the snapshot
+// again, so that the caller can still read its own from the start.
+func (l *LocalSnapshot) readWithIndexCache(s *fsm.Spill) *fsm.Machine {
+	m, err := l.tryIndexCache(s)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		l.store.own.log.Warn("index cache not used, so all tasks are read", slog.Any("err", err))
+	}
+	return m
+}
+
+func (l *LocalSnapshot) tryIndexCache(s *fsm.Spill) (*fsm.Machine, error) {
+	cache, err := os.Open(filepath.Join(l.Folder(), IndexCacheName))
+	if err != nil {
+		return nil, err
+	}
+	defer cache.Close()
+	state, err := os.Open(filepath.Join(l.Folder(), "state.bin"))
+	if err != nil {
+		return nil, err
+	}
+	defer state.Close()
+	s.Indexes = cache
+	defer func() { s.Indexes = nil }()
+	return ReadSnapshot(state, s)
+}
