@@ -216,7 +216,7 @@ func indexesOf(m *Machine) indexes {
 		Pairs: map[uint64][]string{}, Weighted: map[uint64]bool{},
 		Abilities: map[uint64]string{},
 		Held:      map[string][][2]uint64{}, Lost: map[string][][2]uint64{}, Alone: map[uint64]int{},
-		Due: sortKeys(&m.due), Timeouts: sortKeys(&m.timeouts), Names: slices.Concat(dueNamesOf(m), m.retention.dueQueues[ordinaryRecord].Items(), m.retention.dueQueues[deadLetter].Items(), m.retention.dueQueues[deadDependent].Items(), m.retention.dueQueues[retryInput].Items(), m.retention.dueQueues[neededRecord].Items()), Large: m.retention.largeQueues.Items(), Fires: m.schedules.byPlanTime.Items(), Fired: map[string][]uint64{}, Clearing: m.sessions.clearing.Keys(), MakeRoom: m.sessions.makingRoom.Keys(), Taken: map[uint64][]uint64{}, Ends: m.sessions.ending.Keys(), NextDue: m.NextDue(),
+		Due: sortKeys(&m.due), Timeouts: sortKeys(&m.timeouts), Names: slices.Concat(dueNamesOf(m), dueQueuesOf(m)), Large: m.retention.largeQueues.Items(), Fires: m.schedules.byPlanTime.Items(), Fired: map[string][]uint64{}, Clearing: m.sessions.clearing.Keys(), MakeRoom: m.sessions.makingRoom.Keys(), Taken: map[uint64][]uint64{}, Ends: m.sessions.ending.Keys(), NextDue: m.NextDue(),
 		Batches: map[uint64][Cancelled + 1]int64{}, BatchIDs: m.batches.byRequest, Tokens: tokenIndexesOf(m), BatchDue: sortKeys(&m.batches.due), ResultsDue: sortKeys(&m.batches.resultsDue), Busy: m.batches.active.Keys(), Staged: m.batches.staged,
 		Kids: map[uint64][]uint64{}, Notifying: map[uint64][]uint64{}, Waits: m.dependencies.pendingParents, Packed: map[string]int64{}, Dead: map[uint64][]index.Key{}, DeadIDs: m.dead.groupOfTask.Keys(),
 		Unique: uniqueKeysOf(m), Named: maps.Clone(m.dependencies.stagedRefs), Search: searchSets(m), Sweeping: slices.Clone(m.sweeps.active),
@@ -261,8 +261,12 @@ func indexesOf(m *Machine) indexes {
 			at := name + "/" + labels
 			x.Eligible[at], x.Eligible[at+"/beside"] = p.tasks, p.eligible
 			x.Ready[at+"/beside"], x.Ready[at+"/alone"] = ids(&p.shared), ids(&p.exclusive)
-			for class, c := range p.byClass {
-				if c.tasks == 0 && len(p.byClass) > 1 {
+			for _, c := range p.inUse {
+				class := c.class
+				if p.find(class) != c {
+					panic("a class is not found")
+				}
+				if c.tasks == 0 && len(p.inUse) > 1 {
 					panic("an empty class beside others")
 				}
 				if c.tasks == 0 {
@@ -333,6 +337,21 @@ func indexesOf(m *Machine) indexes {
 		x.Fired[name] = slices.Collect(ids.From(0))
 	}
 	return x
+}
+
+// dueQueuesOf returns the queues that retention waits for, by class and in order.
+func dueQueuesOf(m *Machine) (all []dueName) {
+	for _, queues := range m.retention.dueQueues {
+		sorted := newDueNames()
+		for _, e := range queues {
+			sorted.Set(e.dueName())
+		}
+		if first, ok := sorted.Min(); ok && first != queues[0].dueName() {
+			panic("another queue is due first")
+		}
+		all = append(all, sorted.Items()...)
+	}
+	return all
 }
 
 // uniqueKeysOf returns the holders of the unique keys that tasks have, and under "" how many the index has.

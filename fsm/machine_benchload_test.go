@@ -97,8 +97,8 @@ func (l *load) apply(tb testing.TB, entry []byte) *Applied {
 }
 
 // BenchmarkLoad is a lifecycle under load while retention removes as many records as are added:
-// with an empty queue, with a million queued tasks, and with tasks spread over many queues or
-// concurrency keys. The CPU time includes garbage collection and the encoding of the entries.
+// with an empty queue, with a million queued tasks, and with ordinary tasks spread over many queues, or
+// with many concurrency keys. The CPU time includes garbage collection and the encoding of the entries.
 func BenchmarkLoad(b *testing.B) {
 	for _, c := range []struct {
 		name                  string
@@ -120,6 +120,10 @@ func benchmarkLoad(b *testing.B, backlog, queues, keys int) {
 	spill.Above = 32 << 20
 	w.m.Spill(spill)
 	l := newLoad(w, queues, keys)
+	if queues > 1 {
+		l.submit.GetSubmit().Tasks = shapedSpecs("ordinary", 0, benchBatch)
+		l.spread(queues, keys)
+	}
 	queued := encoded(b, epochStart, submitCmd(l.submit.GetSubmit().Tasks...))
 	for range backlog / benchBatch {
 		l.apply(b, queued)

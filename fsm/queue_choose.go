@@ -124,11 +124,11 @@ func (m *Machine) firstFor(s *sessionState, q *queueState, p *pool) (beside, alo
 	held := m.admission.starts.holdsNew(q) != NotHeld
 	switch c := p.recent; {
 	case p.tasks == 0:
-	case held, len(p.byClass) > 1 && s.ability != nil && s.ability.fewerThan(&p.classes):
+	case held, len(p.inUse) > 1 && s.ability != nil && s.ability.fewerThan(&p.classes):
 		for c := range p.runnable(s.ability, held) {
 			beside, alone = q.earlier(q.first(&c.shared), beside), q.earlier(q.first(&c.exclusive), alone)
 		}
-	case len(p.byClass) == 1:
+	case len(p.inUse) == 1:
 		if s.ability.Runs(c.class.Class) {
 			return q.first(&c.shared), q.first(&c.exclusive)
 		}

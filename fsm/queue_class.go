@@ -3,6 +3,7 @@ package fsm
 import (
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
@@ -14,12 +15,17 @@ func changesClass(old, t *Task) bool { return old.HasSteps != t.HasSteps || old.
 // task of each priority of each class is also in a merged list, so that a session that runs
 // everything finds its next task in O(log n), however many classes there are.
 type classes struct {
-	byClass           map[readyClass]*classPool
-	recent            *classPool // the one that was used last; the only one if there is one
-	emptied           *classPool // the last one that was dropped, to be used again
+	inUse             []*classPool              // in no particular order
+	byClass           map[readyClass]*classPool // the same; nil while there are few
+	recent            *classPool                // the one that was used last; the only one if there is one
+	emptied           []*classPool              // some that were dropped, to be used again
 	shared, exclusive index.Sorted
 	eligible          int // shared tasks that may start by the limits per key
 }
+
+// fewClasses is how many classes are searched without a map. In a short queue with several kinds, classes come and go
+// with nearly every task.
+const fewClasses = 8
 
 // readyClass separates the ready tasks that not every session can run, or that a held queue starts while others wait.
 type readyClass struct {
@@ -39,6 +45,7 @@ func (c readyClass) continuesWork() bool { return c.Steps || c.child }
 // classPool holds the ready tasks of one class. It is empty only while it is the only one.
 type classPool struct {
 	class             readyClass
+	place             int // in classes.inUse
 	tasks             int
 	shared, exclusive readyList
 }
@@ -48,7 +55,7 @@ func (s *classes) of(class readyClass) *classPool {
 	if c := s.recent; c != nil && c.class == class {
 		return c
 	}
-	c := s.byClass[class]
+	c := s.find(class)
 	if c == nil {
 		c = s.addClass(class)
 	}
@@ -56,28 +63,50 @@ func (s *classes) of(class readyClass) *classPool {
 	return c
 }
 
+// find returns the tasks of a class, or nil.
+func (s *classes) find(class readyClass) *classPool {
+	if s.byClass != nil {
+		return s.byClass[class]
+	}
+	for _, c := range s.inUse {
+		if c.class.Kind == class.Kind && c.class == class {
+			return c
+		}
+	}
+	return nil
+}
+
 // addClass adds a class, in place of the only one if that is empty.
 func (s *classes) addClass(class readyClass) *classPool {
-	c := s.emptied
-	switch {
-	case s.byClass == nil:
-		s.byClass = make(map[readyClass]*classPool)
-	case len(s.byClass) == 1 && s.recent.tasks == 0:
-		c = s.recent
-		delete(s.byClass, c.class)
-	case len(s.byClass) == 1:
-		s.recent.merge(s)
+	if len(s.inUse) == 1 {
+		only := s.inUse[0]
+		if only.tasks == 0 {
+			only.class = class
+			return only
+		}
+		only.merge(s)
 	}
-	if c == nil {
+	var c *classPool
+	if last := len(s.emptied) - 1; last >= 0 {
+		c = s.emptied[last]
+		s.emptied = s.emptied[:last]
+	} else {
 		c = &classPool{exclusive: readyList{alone: true}}
 	}
-	if c == s.emptied {
-		s.emptied = nil
-	}
 	c.class = class
-	s.byClass[class] = c
-	if len(s.byClass) > 1 {
+	c.place = len(s.inUse)
+	s.inUse = append(s.inUse, c)
+	if len(s.inUse) > 1 {
 		c.merge(s)
+	}
+	switch {
+	case s.byClass != nil:
+		s.byClass[class] = c
+	case len(s.inUse) > fewClasses:
+		s.byClass = make(map[readyClass]*classPool)
+		for _, c := range s.inUse {
+			s.byClass[c.class] = c
+		}
 	}
 	return c
 }
@@ -97,17 +126,21 @@ func (c *classPool) merge(s *classes) {
 // dropEmptyClass drops the class that was used last if it is empty, unless it is the only one.
 func (s *classes) dropEmptyClass() {
 	c := s.recent
-	if c == nil || c.tasks > 0 || len(s.byClass) == 1 {
+	if c == nil || c.tasks > 0 || len(s.inUse) == 1 {
 		return
 	}
+	last := s.inUse[len(s.inUse)-1]
+	last.place = c.place
+	s.inUse[c.place] = last
+	s.inUse = slices.Delete(s.inUse, len(s.inUse)-1, len(s.inUse))
 	delete(s.byClass, c.class)
 	c.shared.merged, c.exclusive.merged = nil, nil
-	s.emptied = c
-	for _, other := range s.byClass { // order-free: any of them, or the only one
-		s.recent = other
-		break
+	if len(s.emptied) < fewClasses/2 {
+		s.emptied = append(s.emptied, c)
 	}
-	if len(s.byClass) == 1 {
+	s.recent = s.inUse[0]
+	if len(s.inUse) == 1 {
+		s.byClass = nil
 		s.recent.shared.unmerge()
 		s.recent.exclusive.unmerge()
 	}
@@ -115,8 +148,8 @@ func (s *classes) dropEmptyClass() {
 
 // mergeAll makes the first tasks of all classes part of the merged lists, if there are several.
 func (s *classes) mergeAll() {
-	if len(s.byClass) > 1 {
-		for _, c := range s.byClass { // order-free: the lists are sorted
+	if len(s.inUse) > 1 {
+		for _, c := range s.inUse { // order-free: the lists are sorted
 			c.merge(s)
 		}
 	}
@@ -124,8 +157,8 @@ func (s *classes) mergeAll() {
 
 // unmergeAll is the inverse of mergeAll.
 func (s *classes) unmergeAll() {
-	if len(s.byClass) > 1 {
-		for _, c := range s.byClass { // order-free: the lists are sorted
+	if len(s.inUse) > 1 {
+		for _, c := range s.inUse { // order-free: the lists are sorted
 			c.shared.unmerge()
 			c.exclusive.unmerge()
 		}
@@ -149,6 +182,9 @@ func (f *readyList) unmerge() {
 
 // firsts yields the first task of each priority.
 func (f *readyList) firsts(yield func(index.Key) bool) {
+	if f.plain.Len()+f.firstPerLane.Len() == 0 {
+		return
+	}
 	next := index.Key{Priority: math.MaxInt32, At: math.MinInt64}
 	for {
 		a, some := f.plain.Next(next)
@@ -209,7 +245,7 @@ func (f *readyList) remove(from *index.Sorted, it index.Key) {
 
 // firstOfAll returns the first shared and the first exclusive task of the pool.
 func (p *pool) firstOfAll(q *queueState) [2]index.Key {
-	switch len(p.byClass) {
+	switch len(p.inUse) {
 	case 0:
 		return [2]index.Key{}
 	case 1:
@@ -227,13 +263,13 @@ func (s *classes) runnable(a *Ability, held bool) iter.Seq[*classPool] {
 		}
 		if a != nil && a.fewerThan(s) {
 			for _, class := range a.classes {
-				if !visit(s.byClass[readyClass{class, false}]) || !visit(s.byClass[readyClass{class, true}]) {
+				if !visit(s.find(readyClass{class, false})) || !visit(s.find(readyClass{class, true})) {
 					return
 				}
 			}
 			return
 		}
-		for _, c := range s.byClass { // order-free: callers take a sum or a minimum
+		for _, c := range s.inUse { // order-free: callers take a sum or a minimum
 			if !visit(c) {
 				return
 			}
@@ -266,8 +302,8 @@ func (m *Machine) heldTasks(q *queueState) int {
 
 // newTasks returns how many eligible tasks do not continue a workflow.
 func (s *classes) newTasks() (n int) {
-	for class, c := range s.byClass { // order-free: the sum
-		if !class.continuesWork() {
+	for _, c := range s.inUse {
+		if !c.class.continuesWork() {
 			n += c.shared.n + c.exclusive.n
 		}
 	}
@@ -276,8 +312,8 @@ func (s *classes) newTasks() (n int) {
 
 // notRunnable returns how many ready tasks are of classes that a does not run.
 func (s *classes) notRunnable(a *Ability) (n int) {
-	for class, c := range s.byClass { // order-free: the sum
-		if !a.Runs(class.Class) {
+	for _, c := range s.inUse {
+		if !a.Runs(c.class.Class) {
 			n += c.tasks
 		}
 	}
@@ -286,5 +322,5 @@ func (s *classes) notRunnable(a *Ability) (n int) {
 
 // fewerThan reports whether it is quicker to look up the classes of a than to look at all of s.
 func (a *Ability) fewerThan(s *classes) bool {
-	return len(a.classes) > 0 && len(a.classes) < len(s.byClass)
+	return len(a.classes) > 0 && len(a.classes) < len(s.inUse)
 }

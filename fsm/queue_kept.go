@@ -29,10 +29,11 @@ const (
 
 // keptRecords are a queue's records of one class.
 type keptRecords struct {
-	order index.Sorted // those that retention may remove, in the order in which it does
-	count int64
-	size  keptSize
-	dueAt int64 // the queue's time in retentionState.dueQueues; 0: not there
+	order    index.Sorted // those that retention may remove, in the order in which it does
+	count    int64
+	size     keptSize
+	dueAt    int64 // the queue's time in retentionState.dueQueues; 0: not there
+	duePlace int   // its index there
 }
 
 // classOf returns the class of a task's record. Targets are removed with their broadcast, so they

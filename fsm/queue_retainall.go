@@ -50,8 +50,7 @@ func (m *Machine) keepsTooMany(class recordClass) bool {
 func (m *Machine) trimAll(n int) (removed int) {
 	for class := range recordClasses {
 		for ; removed < n && m.keepsTooMany(class); removed++ {
-			it, _ := m.retention.dueQueues[class].Min()
-			q := m.queueNamed(it.name)
+			q := m.retention.dueQueues[class][0].queue
 			if q.kept[class].order.Len() == 0 { // a tick is to delete the queue
 				break
 			}

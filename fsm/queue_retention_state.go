@@ -15,17 +15,16 @@ type retentionState struct {
 	relistings ordered.Map[string, *fsmpb.Relisting] // changes of a pin or a setting that ticks are still applying; see queue_relist.go
 
 	// Indexes.
-	counts        [recordClasses]int64                // finished tasks over all queues
-	dueQueues     [recordClasses]ordered.Set[dueName] // the queues, by when their next finished task expires
-	largeQueues   ordered.Set[dueName]                // the queues that may keep more than DefaultRetainAll, by that number
-	pinnedTasks   map[uint64]pins                     // reference counts of the tasks whose records others need; see task_inputs.go
-	pinnedBatches map[uint64]pins                     // pins on all tasks of a batch
+	counts        [recordClasses]int64 // finished tasks over all queues
+	dueQueues     [recordClasses]dueQueueHeap
+	largeQueues   ordered.Set[dueName] // the queues that may keep more than DefaultRetainAll, by that number
+	pinnedTasks   map[uint64]pins      // reference counts of the tasks whose records others need; see task_inputs.go
+	pinnedBatches map[uint64]pins      // pins on all tasks of a batch
 }
 
 func newRetentionState() retentionState {
 	return retentionState{
 		relistings:    ordered.NewMap[string, *fsmpb.Relisting](),
-		dueQueues:     [recordClasses]ordered.Set[dueName]{newDueNames(), newDueNames(), newDueNames(), newDueNames(), newDueNames()},
 		largeQueues:   newDueNames(),
 		pinnedTasks:   make(map[uint64]pins),
 		pinnedBatches: make(map[uint64]pins),
@@ -63,8 +62,8 @@ func (x *retentionState) hasWork() bool { return x.relistings.Len() > 0 }
 // nextDue returns the queue whose next finished task expires first, if there is one.
 func (x *retentionState) nextDue() (next dueName, ok bool) {
 	for _, queues := range x.dueQueues {
-		if q, some := queues.Min(); some && (!ok || q.before(next)) {
-			next = q
+		if len(queues) > 0 && (!ok || queues[0].dueName().before(next)) {
+			next = queues[0].dueName()
 			ok = true
 		}
 	}
@@ -145,14 +144,7 @@ func (x *retentionState) indexQueueLimit(q *queueState) {
 func (x *retentionState) indexQueue(q *queueState) {
 	for class := range recordClasses {
 		if k := &q.kept[class]; class == ordinaryRecord || k.dueAt != 0 || k.order.Len() > 0 {
-			x.setClassDue(q, class, q.trimAt(class))
+			x.dueQueues[class].set(q, k, q.trimAt(class))
 		}
 	}
-}
-
-// setClassDue sets when the next finished task of one class expires in a queue. 0 means never.
-func (x *retentionState) setClassDue(q *queueState, class recordClass, at int64) {
-	k := &q.kept[class]
-	setDue(x.dueQueues[class], dueQueue, q.rec.name, k.dueAt, at)
-	k.dueAt = at
 }

@@ -215,7 +215,7 @@ func (q *queueState) eachFirst(change func(*readyList, *index.Sorted, index.Key)
 
 // movePlainToLanes makes lanes of the tasks without a concurrency key.
 func (q *queueState) movePlainToLanes(p *pool) {
-	for _, c := range p.byClass { // order-free: each has lanes of its own
+	for _, c := range p.inUse { // order-free: each has lanes of its own
 		for _, f := range []*readyList{&c.shared, &c.exclusive} {
 			if f.plain.Len() > 0 {
 				ln := q.keyOf("").laneOf(p, f)

@@ -70,8 +70,9 @@ func (p Presence) Unserved(queue string) []Unserved {
 }
 
 func (p Presence) unservedIn(out []Unserved, queue string, of *pool) []Unserved {
-	for class, c := range of.byClass { // order-free: the caller sorts
-		other := of.byClass[readyClass{class.Class, !class.child}]
+	for _, c := range of.inUse { // order-free: the caller sorts
+		class := c.class
+		other := of.find(readyClass{class.Class, !class.child})
 		if other != nil && class.child { // it is counted with the other
 			continue
 		}

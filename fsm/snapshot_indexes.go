@@ -91,9 +91,9 @@ func (q *queueState) freezeIndexes() frozenQueue {
 		ids:    q.ids.Freeze(),
 		kept:   kept.order.Freeze(),
 	}
-	for class, c := range q.unrestricted.byClass { // order-free: they are read into a map
-		if !class.child {
-			frozen.ready = append(frozen.ready, frozenClass{class.Class, c.shared.plain.Freeze()})
+	for _, c := range q.unrestricted.inUse {
+		if !c.class.child {
+			frozen.ready = append(frozen.ready, frozenClass{c.class.Class, c.shared.plain.Freeze()})
 		}
 	}
 	return frozen

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
@@ -11,15 +13,16 @@ const maxInterned = 256
 // interned makes equal options of a queue's tasks share one copy in memory: a backlog usually has
 // few different ones. It is no part of the table: dropping it changes nothing but memory use.
 type interned struct {
-	last *Options
-	all  map[Options]*Options // only used from the second one on
+	byKind []*Options // the latest of a few kinds, which are found without hashing
+	all    map[Options]*Options
 }
 
 // internOptions returns the shared copy of o.
 func (q *queueState) internOptions(o Options) *Options {
 	s := &q.interned
-	if s.last != nil && *s.last == o {
-		return s.last
+	i := slices.IndexFunc(s.byKind, func(latest *Options) bool { return latest.Kind == o.Kind })
+	if i >= 0 && *s.byKind[i] == o {
+		return s.byKind[i]
 	}
 	known := s.all[o]
 	if known == nil {
@@ -30,7 +33,14 @@ func (q *queueState) internOptions(o Options) *Options {
 		known = &c
 		s.all[o] = known
 	}
-	s.last = known
+	switch {
+	case i >= 0:
+		s.byKind[i] = known
+	case len(s.byKind) < fewClasses:
+		s.byKind = append(s.byKind, known)
+	default:
+		s.byKind[0] = known
+	}
 	return known
 }
 

@@ -73,8 +73,7 @@ type endings struct {
 	list []Endings
 	at   map[pair]int // in list
 
-	last   *fsm.Options // of the event before: tasks that were submitted together share them
-	lastAt int
+	byOptions map[*fsm.Options]int // in list; tasks of one queue and kind mostly share their options
 }
 
 // entry counts the events of an applied entry.
@@ -123,8 +122,8 @@ func (e *endings) ran(ev *fsm.Event) {
 }
 
 func (e *endings) of(o *fsm.Options) *Endings {
-	if o == e.last {
-		return &e.list[e.lastAt]
+	if i, ok := e.byOptions[o]; ok {
+		return &e.list[i]
 	}
 	p := pair{o.Queue, o.Kind}
 	i, ok := e.at[p]
@@ -140,7 +139,10 @@ func (e *endings) of(o *fsm.Options) *Endings {
 		e.at[p] = i
 		e.list = append(e.list, Endings{Queue: p.queue, Kind: p.kind})
 	}
-	e.last, e.lastAt = o, i
+	if e.byOptions == nil || len(e.byOptions) >= maxEndings {
+		e.byOptions = make(map[*fsm.Options]int)
+	}
+	e.byOptions[o] = i
 	return &e.list[i]
 }
 
@@ -148,7 +150,8 @@ func (e *endings) take() []Endings {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	list := e.list
-	e.list, e.last = make([]Endings, 0, len(list)), nil
+	e.list = make([]Endings, 0, len(list))
+	clear(e.byOptions)
 	clear(e.at)
 	return list
 }

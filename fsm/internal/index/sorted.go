@@ -153,6 +153,12 @@ func (s *Sorted) From(p Key) iter.Seq[Key] {
 
 // Next returns the first key from p on.
 func (s *Sorted) Next(p Key) (found Key, ok bool) {
+	if first, some := s.First(); !some || !first.Before(p) {
+		return first, some
+	}
+	if s.n == 1 {
+		return Key{}, false
+	}
 	for found = range s.From(p) {
 		return found, true
 	}
