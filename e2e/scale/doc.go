@@ -21,6 +21,7 @@
 //	trial.go    the steps below measure each task shape, arrival pattern and binary in turn
 //	trialoptions.go  the flags that select them
 //	throughput.go  lifecycles per second, against bare tasks
+//	sustained.go  lifecycles per second after a long warm-up, and restarts of all masters
 //	waiting.go  a backlog without workers: memory, restart, kill -9
 //	search.go   lists by label in that backlog
 //	due.go      many delayed tasks that are due in the same second

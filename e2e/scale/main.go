@@ -37,6 +37,7 @@ var steps = []struct {
 	{"scrub", (*bench).scrub},
 	{"steps", (*bench).steps},
 	{"throughput", (*bench).throughput},
+	{"sustained", (*bench).sustained},
 	{"memory", (*bench).waiting},
 	{"search", (*bench).waiting},
 	{"restart", (*bench).waiting},

@@ -23,8 +23,9 @@ var (
 	singleArrival  = arrival{"single", loadgen.Config{Producers: 128, Clients: 128, Batch: 1, Queues: 100, Workers: 4, Slots: 256}}
 	// mixedArrival interleaves the queues as singleArrival does, and fills a large backlog much sooner.
 	mixedArrival = arrival{"mixed", loadgen.Config{Producers: 8, Batch: 500, Queues: 100, Workers: 4, Slots: 2000}}
+	smallArrival = arrival{"small", loadgen.Config{Producers: 16, Batch: 50, Queues: 100, Workers: 4, Slots: 2000}}
 
-	arrivals = []arrival{batchedArrival, singleArrival, mixedArrival}
+	arrivals = []arrival{batchedArrival, singleArrival, mixedArrival, smallArrival}
 )
 
 // largestPayload keeps 500 tasks of any shape within the size limit of one call.
@@ -44,7 +45,7 @@ type trialOptions struct {
 
 func (o *trialOptions) declare(flags *flag.FlagSet) {
 	flags.StringVar(&o.shapeNames, "shapes", "", "task shapes in the steps from throughput on, by comma: "+strings.Join(shape.Names(), ",")+" (default all; with -short bare,ordinary)")
-	flags.StringVar(&o.arrivalNames, "arrivals", "", "arrival patterns in those steps, by comma: batched (500 per call, 1 queue), single (1 per call, 128 clients, 100 queues), mixed (500 per call, 100 queues) (default batched,single; with -short batched)")
+	flags.StringVar(&o.arrivalNames, "arrivals", "", "arrival patterns in those steps, by comma: batched (500 per call, 1 queue), single (1 per call, 128 clients, 100 queues), mixed (500 per call, 100 queues), small (50 per call, 100 queues) (default batched,single; with -short batched)")
 	flags.IntVar(&o.turns, "turns", 1, "how often those steps repeat all their trials; figures are medians")
 	flags.IntVar(&o.waitingPayload, "payload", 1024, "bytes of each waiting task in the steps memory, search, restart and due")
 	flags.IntVar(&o.value, "value", 4<<20, "bytes of each large payload in the step values")
@@ -77,7 +78,7 @@ func (o *trialOptions) resolve(short bool) error {
 	for name := range strings.SplitSeq(cmp.Or(o.arrivalNames, defaultArrivals), ",") {
 		i := slices.IndexFunc(arrivals, func(a arrival) bool { return a.name == name })
 		if i < 0 {
-			return fmt.Errorf("there is no arrival pattern %q: want batched,single,mixed", name)
+			return fmt.Errorf("there is no arrival pattern %q: want batched,single,mixed,small", name)
 		}
 		o.arrivals = append(o.arrivals, arrivals[i])
 	}

@@ -35,6 +35,7 @@ type benchFlags struct {
 	raftTiming       string
 	logStore         string
 	archive          string
+	keyWindow        time.Duration
 }
 
 func (f *benchFlags) rows() settings.Table {
@@ -50,6 +51,7 @@ func (f *benchFlags) rows() settings.Table {
 		{Flag: "payload", Arg: "SIZE", Default: "256", Value: settings.Size(&f.payload, 8, 1<<20), Doc: "payload size of each task", Example: "256"},
 		{Flag: "shape", Arg: "SHAPE", Default: string(shape.Bare), Value: settings.Text(&f.shape, settings.OneOf(shape.Names()...)), Doc: "fields of each task: bare, kinds, ordinary, keyed or delayed"},
 		{Flag: "archive", Arg: "WHICH", Among: app.ArchiveChoices, Value: settings.Text(&f.archive, settings.OneOf(app.ArchiveChoices...)), Doc: "which of the tasks are archived: all, failed or none (default: as in any new queue)"},
+		{Flag: "idempotency-window", Arg: "DURATION", Value: settings.Duration(&f.keyWindow, time.Second, 24*time.Hour), Doc: "how long the keys of --shape keyed are kept (default: as in any new queue)", Example: "30m"},
 		{Flag: "backlog", Arg: "N", Default: "0", Value: settings.Int(&f.backlog, 0, 100_000_000, nil), Doc: "maximum number of unfinished tasks; 0 for enough to keep all slots busy"},
 		{Flag: "duration", Arg: "DURATION", Default: "10s", Value: settings.Duration(&f.duration, 100*time.Millisecond, 24*time.Hour), Doc: "how long to measure"},
 		{Flag: "warmup", Arg: "DURATION", Default: "2s", Value: settings.Duration(&f.warmup, time.Millisecond, time.Hour), Doc: "how long to run before measuring"},
@@ -138,9 +140,10 @@ func runBench(ctx context.Context, a *app.App, f *benchFlags) error {
 		Progress: b.progress, Logger: slog.New(slog.DiscardHandler),
 		During: func(ctx context.Context, gaps *loadgen.Gaps) error { return b.during(ctx, gaps) },
 	}
-	if which := client.Archiving(slices.Index(app.ArchiveChoices, f.archive) + 1); which != 0 {
+	if f.archive != "" || f.keyWindow != 0 {
+		which := client.Archiving(slices.Index(app.ArchiveChoices, f.archive) + 1)
 		cfg.Prepare = func(ctx context.Context, c *client.Client, queue string) error {
-			_, err := c.UpdateQueue(ctx, queue, client.QueueSettings{Archive: which})
+			_, err := c.UpdateQueue(ctx, queue, client.QueueSettings{Archive: which, IdempotencyWindow: f.keyWindow})
 			return err
 		}
 	}
