@@ -5,7 +5,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/taskraft/taskraft/cluster/store/erasure"
 	"github.com/taskraft/taskraft/cluster/store/segment"
 	"github.com/taskraft/taskraft/fsm"
 )
@@ -99,7 +98,7 @@ func (a *Archive) Import(_ context.Context, stream string, span Span, read func(
 }
 
 // Purge returns what Export returned, without the records that deleted reports.
-func (a *Archive) Purge(_ context.Context, stream string, read func() ([]byte, error), deleted func(erasure.Item) bool) (purged []byte, _ error) {
+func (a *Archive) Purge(_ context.Context, stream string, read func() ([]byte, error), deleted func(segment.Item) bool) (purged []byte, _ error) {
 	if !slices.Contains(seriesNames[:], stream) {
 		return nil, nil
 	}
@@ -116,7 +115,7 @@ func (a *Archive) Purge(_ context.Context, stream string, read func() ([]byte, e
 		kept := newBatch(Span{From: k.From, To: k.To})
 		changed := false
 		err = eachRecord(&x.tasks, raw, k.From, 0, math.MaxUint64, func(r Record) {
-			if deleted(erasure.Item{Task: r.ID, Queue: r.Queue, Series: seriesOf(r.Task), Number: r.Number}) {
+			if deleted(segment.Item{Task: r.ID, Queue: r.Queue, Series: int(seriesOf(r.Task)), Number: r.Number}) {
 				changed = true
 			} else {
 				kept.add(&x.packer, r)

@@ -1,3 +1,3 @@
 // Package erasure tells which tasks were deleted, for the places outside the state machine that keep text from
-// them: the event log, the dashboard's history of errors, and the backup store.
+// them: the event log and the dashboard's history of errors.
 package erasure

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/taskraft/taskraft/cluster/store/erasure"
 	format "github.com/taskraft/taskraft/cluster/store/segment"
 )
 
@@ -76,7 +75,7 @@ func (r *Ring) Import(ctx context.Context, name string, span format.Span, read f
 }
 
 // Purge returns what Export returned, without the texts of the tasks that deleted reports.
-func (r *Ring) Purge(_ context.Context, name string, read func() ([]byte, error), deleted func(erasure.Item) bool) (purged []byte, _ error) {
+func (r *Ring) Purge(_ context.Context, name string, read func() ([]byte, error), deleted func(format.Item) bool) (purged []byte, _ error) {
 	if name != stream {
 		return nil, nil
 	}
@@ -85,7 +84,7 @@ func (r *Ring) Purge(_ context.Context, name string, read func() ([]byte, error)
 		return nil, err
 	}
 	redact := func(e *Event) *Event {
-		if e.Task != 0 && deleted(erasure.Item{Task: e.Task, Queue: e.Queue}) && e.hasTaskTexts() {
+		if e.Task != 0 && deleted(format.Item{Task: e.Task, Queue: e.Queue}) && e.hasTaskTexts() {
 			return e.withoutTexts()
 		}
 		return e

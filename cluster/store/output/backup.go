@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/taskraft/taskraft/cluster/store/erasure"
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
@@ -75,7 +74,7 @@ func (s *Store) Import(_ context.Context, stream string, span segment.Span, read
 }
 
 // Purge returns what Export returned, without the output of the tasks that deleted reports and that are gone.
-func (s *Store) Purge(ctx context.Context, stream string, read func() ([]byte, error), deleted func(erasure.Item) bool) (purged []byte, _ error) {
+func (s *Store) Purge(ctx context.Context, stream string, read func() ([]byte, error), deleted func(segment.Item) bool) (purged []byte, _ error) {
 	if _, ok := fileOf(stream); !ok {
 		return nil, nil
 	}
@@ -87,7 +86,7 @@ func (s *Store) Purge(ctx context.Context, stream string, read func() ([]byte, e
 	err = segment.Each(blocks, func(k *segment.Block) error {
 		extents, _, err := extentsOf(k)
 		for _, e := range extents {
-			if deleted(erasure.Item{Task: e.task}) {
+			if deleted(segment.Item{Task: e.task}) {
 				reported[e.task] = true
 			}
 		}

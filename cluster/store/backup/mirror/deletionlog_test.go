@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
-	"github.com/taskraft/taskraft/cluster/store/erasure"
 	"github.com/taskraft/taskraft/cluster/store/segment"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -143,16 +142,16 @@ func TestDeletionsMatchOnlyTheRecordsOfTheirTime(t *testing.T) {
 	d.add(&fsmpb.Erasure{Queue: fsm.EveryQueue, Counts: []uint64{2, 2}})
 	d.add(&fsmpb.Erasure{Task: 7, Counts: []uint64{5, 5}})
 	d.add(&fsmpb.Erasure{Queue: "q", LastTask: 20, Counts: []uint64{8, 9}})
-	for item, want := range map[erasure.Item]bool{
-		{Task: 1, Queue: "other", Number: 2}:                           true,
-		{Task: 2, Queue: "other", Number: 3}:                           false,
-		{Task: 7, Queue: "other", Series: fsm.SeriesFailed, Number: 5}: true,
-		{Task: 7, Queue: "other", Series: fsm.SeriesFailed, Number: 6}: false, // archived again after its retry
-		{Task: 7, Queue: "other"}:                                      false, // an event
-		{Task: 10, Queue: "q", Number: 8}:                              true,
-		{Task: 11, Queue: "q", Number: 9}:                              false, // moved there later
-		{Task: 12, Queue: "q"}:                                         true,
-		{Task: 21, Queue: "q"}:                                         false,
+	for item, want := range map[segment.Item]bool{
+		{Task: 1, Queue: "other", Number: 2}:                                true,
+		{Task: 2, Queue: "other", Number: 3}:                                false,
+		{Task: 7, Queue: "other", Series: int(fsm.SeriesFailed), Number: 5}: true,
+		{Task: 7, Queue: "other", Series: int(fsm.SeriesFailed), Number: 6}: false, // archived again after its retry
+		{Task: 7, Queue: "other"}:                                           false, // an event
+		{Task: 10, Queue: "q", Number: 8}:                                   true,
+		{Task: 11, Queue: "q", Number: 9}:                                   false, // moved there later
+		{Task: 12, Queue: "q"}:                                              true,
+		{Task: 21, Queue: "q"}:                                              false,
 	} {
 		if got := d.match(item); got != want {
 			t.Errorf("%+v: got %v, want %v", item, got, want)

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/taskraft/taskraft/cluster/store/erasure"
 	"github.com/taskraft/taskraft/cluster/store/segment"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -55,7 +54,7 @@ func (d *deletions) add(e *fsmpb.Erasure) {
 }
 
 // match reports whether an item was erased. For an item without a queue, it relies on earlier calls that have named the queue.
-func (d *deletions) match(item erasure.Item) bool {
+func (d *deletions) match(item segment.Item) bool {
 	switch {
 	case d.tasks.has(item.Task), erasesRecord(d.reloads[item.Task], item), erasesRecord(d.queues[fsm.EveryQueue], item):
 		return true
@@ -74,9 +73,9 @@ func (d *deletions) match(item erasure.Item) bool {
 }
 
 // erasesRecord reports whether an item is a record that the archive had at the time of an erasure, which may be nil.
-func erasesRecord(e *fsmpb.Erasure, item erasure.Item) bool {
+func erasesRecord(e *fsmpb.Erasure, item segment.Item) bool {
 	counts := e.GetCounts()
-	return item.Number != 0 && int(item.Series) < len(counts) && item.Number <= counts[item.Series]
+	return item.Number != 0 && item.Series < len(counts) && item.Number <= counts[item.Series]
 }
 
 // touches reports whether an erasure from a time on can affect a task in a range.

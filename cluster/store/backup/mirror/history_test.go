@@ -15,7 +15,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
 	"github.com/taskraft/taskraft/cluster/store/backup/keyring"
-	"github.com/taskraft/taskraft/cluster/store/erasure"
 	"github.com/taskraft/taskraft/cluster/store/segment"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -48,11 +47,11 @@ func (p *tape) Import(_ context.Context, stream string, span segment.Span, read 
 }
 
 // Purge takes each byte for the id of a task of the queue "q".
-func (p *tape) Purge(_ context.Context, _ string, read func() ([]byte, error), deleted func(erasure.Item) bool) ([]byte, error) {
+func (p *tape) Purge(_ context.Context, _ string, read func() ([]byte, error), deleted func(segment.Item) bool) ([]byte, error) {
 	b, err := read()
 	b = bytes.Clone(b)
 	for i, task := range b {
-		if task != 0 && deleted(erasure.Item{Task: uint64(task), Queue: "q"}) {
+		if task != 0 && deleted(segment.Item{Task: uint64(task), Queue: "q"}) {
 			b[i] = 0
 		}
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/taskraft/taskraft/cluster/store/backup"
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
-	"github.com/taskraft/taskraft/cluster/store/erasure"
 	"github.com/taskraft/taskraft/cluster/store/segment"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
@@ -142,7 +141,7 @@ func (u *Uploader) purgeFile(ctx context.Context, source Source, f chain.File, s
 		return before.Bytes(), err
 	}
 	found := checkedFile{tasks: segment.Span{From: math.MaxUint64}, until: p.dueUntil}
-	deleted := func(item erasure.Item) bool {
+	deleted := func(item segment.Item) bool {
 		found.tasks.From = min(found.tasks.From, item.Task)
 		found.tasks.To = max(found.tasks.To, item.Task)
 		return p.due.match(item)

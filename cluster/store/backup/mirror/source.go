@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/taskraft/taskraft/cluster/store/backup/chain"
-	"github.com/taskraft/taskraft/cluster/store/erasure"
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
@@ -18,7 +17,7 @@ type Source interface {
 	Import(ctx context.Context, stream string, span segment.Span, read func() ([]byte, error)) error
 	// Purge returns what was exported, without the items that deleted reports. It asks about every item. It calls read
 	// only if the stream is its own.
-	Purge(ctx context.Context, stream string, read func() ([]byte, error), deleted func(erasure.Item) bool) ([]byte, error)
+	Purge(ctx context.Context, stream string, read func() ([]byte, error), deleted func(segment.Item) bool) ([]byte, error)
 }
 
 // Dir returns the directory of the store that has a cluster's history.
