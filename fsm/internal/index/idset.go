@@ -161,6 +161,9 @@ func (s *IDSet) Remove(id uint64) {
 	s.n--
 	switch {
 	case b.n == 0 && i == len(s.blocks)-1: // the next block reuses its memory
+	case b.n == 0 && i == 0: // the oldest go first, and moving thousands of blocks each time would add up
+		s.blocks[0] = idBlock{}
+		s.blocks = s.blocks[1:]
 	case b.n == 0:
 		s.blocks = slices.Delete(s.blocks, i, i+1)
 	case b.bits != nil && b.n <= listIDs/2 && i > 0: // the first one is about to go, or to fill again
