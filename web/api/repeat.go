@@ -14,7 +14,7 @@ import (
 
 // A change of leader should not fail a request. The master that a client has called therefore repeats
 // the request at the next leader, if that is safe. It makes it safe by numbering the calls of clients
-// that send neither a number nor an Idempotency-Key.
+// that send no number. Below level 6 an Idempotency-Key is enough. From then on, a key can expire during a failover.
 
 // repeatWithin is far less than the hour for which the cluster remembers a call. Only a master that
 // was suspended has a request for so long.
@@ -27,7 +27,8 @@ func (h *Handler) protect(req *request, m any) {
 	case *taskraftv1.SubmitBatchRequest:
 		req.deduplicated = req.headers.key != "" || m.GetBatch().GetRequestId() != ""
 	case interface{ GetCall() *taskraftv1.Call }:
-		bare := req.headers.key == "" && req.headers.call == nil && m.GetCall() == nil
+		keyLasts := req.headers.key != "" && h.cfg.Level() < feature.KeyWindows
+		bare := !keyLasts && req.headers.call == nil && m.GetCall() == nil
 		if bare && !req.forwarded && !req.sent && h.cfg.Level() >= feature.CallHeader {
 			req.headers.call, req.numberedAt = h.numbers.Take(), time.Now()
 			req.headers.call.Nonce = rand.Uint64()
