@@ -24,7 +24,7 @@ func TestLowMemoryRefusesSubmitsOnly(t *testing.T) {
 	n := c.nodes[c.leader()]
 	id := c.submit("before")
 	live.Store(600)
-	eventually(t, "the warning is on", func() bool { return slices.Contains(n.Status().Alarms, AlarmMemoryFilling) })
+	eventually(t, "the warning is on", func() bool { return slices.Contains(n.Status().Warnings, WarningMemoryFilling) })
 	c.submit("warned")
 	live.Store(900)
 	eventually(t, "the alarm is on", func() bool { return slices.Contains(n.Status().Alarms, AlarmMemoryLow) })

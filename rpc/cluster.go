@@ -27,7 +27,7 @@ func (s *Server) GetStatus(context.Context, *taskraftv1.GetStatusRequest) (*task
 		CommitIndex: st.Commit, AppliedIndex: st.Applied, LastIndex: st.Last, SnapshotIndex: st.Snap, Serving: st.Serving,
 		FsyncP50: durationpb.New(st.FsyncP50), FsyncP99: durationpb.New(st.FsyncP99),
 		Tasks: uint64(st.Tasks), Sessions: uint64(st.Sessions), Queues: uint64(st.Queues),
-		StartTime: timestamppb.New(st.Started), Version: st.Version, Alarms: st.Alarms, Counters: st.Counters,
+		StartTime: timestamppb.New(st.Started), Version: st.Version, Alarms: st.Alarms, Warnings: st.Warnings, Counters: st.Counters,
 		Position: s.position(s.node.Position()), FeatureLevel: st.Level, NewestFeatureLevel: fsm.Level,
 		DiskFree: st.DiskFree, DiskTotal: st.DiskTotal, EndedTasks: uint64(st.EndedTasks), RetainCount: st.RetainCount, Blobs: s.blobStatus(st.Blobs),
 		Archive: archiveStatus(&st.Archive), HistoryCopy: historyCopy(st.HistoryCopy), DifferingSettings: st.DifferingSettings,

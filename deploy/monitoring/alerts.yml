@@ -56,18 +56,18 @@ groups:
           summary: "Taskraft masters cannot reach {{ $labels.member }}"
           description: "{{ $value }} of the masters cannot reach its Raft address. If it is running, check the firewall and the network before you stop another master."
       - alert: TaskraftAlarm
-        expr: taskraft_alarm{alarm!~"history_copying|settings_differ|disk_filling|memory_filling"} == 1
+        expr: taskraft_alarm{alarm!~"history_copying|settings_differ"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Taskraft raised the alarm {{ $labels.alarm }}"
           description: "{{ $labels.instance }} needs attention. Run taskraft cluster health for the cause and the fix. With disk_low or memory_low, submits are rejected."
       - alert: TaskraftFilling
-        expr: taskraft_alarm{alarm=~"disk_filling|memory_filling"} == 1
+        expr: taskraft_warning == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Taskraft raised the alarm {{ $labels.alarm }}"
+          summary: "Taskraft warns of {{ $labels.warning }}"
           description: "{{ $labels.instance }} will reject submits if this continues. Look for growth in taskraft_queue_tasks and taskraft_queue_request_ids."
       - alert: TaskraftMaintenanceUnfinished
         expr: taskraft_alarm{alarm=~"history_copying|settings_differ"} == 1

@@ -233,6 +233,7 @@ type GetStatusResponse struct {
 	DifferingSettings []string       `protobuf:"bytes,152,rep,name=differing_settings,json=differingSettings,proto3" json:"differing_settings,omitempty"`   // Flags that must be equal on all masters, and differ on another one.
 	UnknownKeyIssuers []string       `protobuf:"bytes,153,rep,name=unknown_key_issuers,json=unknownKeyIssuers,proto3" json:"unknown_key_issuers,omitempty"` // The issuers for which it raises ISSUER_KEY_UNKNOWN.
 	Blobs             *BlobStatus    `protobuf:"bytes,160,opt,name=blobs,proto3" json:"blobs,omitempty"`                                                    // Unset below feature level 5.
+	Warnings          []string       `protobuf:"bytes,161,rep,name=warnings,proto3" json:"warnings,omitempty"`                                              // DISK_FILLING and MEMORY_FILLING: submits are still accepted.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -508,6 +509,13 @@ func (x *GetStatusResponse) GetUnknownKeyIssuers() []string {
 func (x *GetStatusResponse) GetBlobs() *BlobStatus {
 	if x != nil {
 		return x.Blobs
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -2291,7 +2299,7 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationR\vclockOffset\x12\x18\n" +
 	"\aversion\x18\v \x01(\tR\aversion\x12#\n" +
 	"\rfeature_level\x18\f \x01(\rR\ffeatureLevel\"\x12\n" +
-	"\x10GetStatusRequest\"\xcc\v\n" +
+	"\x10GetStatusRequest\"\xe9\v\n" +
 	"\x11GetStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -2334,7 +2342,8 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\fhistory_copy\x18\x97\x01 \x01(\v2\x18.taskraft.v1.HistoryCopyR\vhistoryCopy\x12.\n" +
 	"\x12differing_settings\x18\x98\x01 \x03(\tR\x11differingSettings\x12/\n" +
 	"\x13unknown_key_issuers\x18\x99\x01 \x03(\tR\x11unknownKeyIssuers\x12.\n" +
-	"\x05blobs\x18\xa0\x01 \x01(\v2\x17.taskraft.v1.BlobStatusR\x05blobs\x1a;\n" +
+	"\x05blobs\x18\xa0\x01 \x01(\v2\x17.taskraft.v1.BlobStatusR\x05blobs\x12\x1b\n" +
+	"\bwarnings\x18\xa1\x01 \x03(\tR\bwarnings\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xb5\x01\n" +

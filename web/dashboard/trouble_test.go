@@ -21,6 +21,7 @@ func everyTrouble() []findings.Finding {
 	}
 	a, b, c := status("a"), status("b"), status("c")
 	a.Alarms, b.Role, b.ClusterId, c.Role = append(cluster.AllAlarms(), "ON_FIRE"), "isolated", "other", "joining"
+	a.Warnings = cluster.AllWarnings()
 	a.Archive = &taskraftv1.ArchiveStatus{TasksRemovedUntil: timestamppb.Now()}
 	a.Blobs = &taskraftv1.BlobStatus{Waiting: 1}
 	masters := []findings.Master{{Name: "a", Status: a}, {Name: "b", Status: b, Lag: 5000}, {Name: "c", Status: c, Stalled: true, Sees: []*taskraftv1.Member{{Name: "b"}}}, {Name: "d", Address: "d:1", Error: "no answer"}}

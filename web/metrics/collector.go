@@ -118,6 +118,9 @@ func (c *collector) raft(s sink, st *cluster.Status) {
 	for _, a := range cluster.AllAlarms() {
 		s.gauge("alarm", "1 while the alarm is active (node).", truth(slices.Contains(st.Alarms, a)), "alarm", strings.ToLower(a))
 	}
+	for _, w := range cluster.AllWarnings() {
+		s.gauge("warning", "1 while the disk or the memory is filling, and submits are still accepted (node).", truth(slices.Contains(st.Warnings, w)), "warning", strings.ToLower(w))
+	}
 	s.gauge("disk_free_bytes", "Free space on the data directory's file system (node).", float64(st.DiskFree))
 	s.gauge("feature_level", "The cluster's feature level, which taskraft cluster finalize raises (node).", float64(st.Level))
 	for name, n := range st.Counters {

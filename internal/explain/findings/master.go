@@ -44,7 +44,7 @@ func (l *List) master(m *Master) {
 	if n := s.GetBlobs().GetHeldQueues(); n > 0 && s.GetRole() == "leader" {
 		l.Add(Note, "blobs", who, "see taskraft cluster retention; raise --blob-bytes, or delete dead letters", "starts new tasks one at a time in %s, for lack of room for large values", plural(int(n), "queue"))
 	}
-	for _, alarm := range s.GetAlarms() {
+	for _, alarm := range slices.Concat(s.GetAlarms(), s.GetWarnings()) {
 		l.alarm(m, alarm)
 	}
 }

@@ -935,6 +935,8 @@ class MasterStatus(Record):
     """The issuers for which it raises ISSUER_KEY_UNKNOWN."""
     blobs: Field[BlobStatus | None] = optional(BlobStatus)
     """Unset below feature level 5."""
+    warnings: Field[list[str]] = repeated(str)
+    """DISK_FILLING and MEMORY_FILLING: submits are still accepted."""
 
 
 class Member(Record):

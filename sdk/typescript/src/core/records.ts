@@ -980,6 +980,8 @@ export interface StatusRecord {
   unknownKeyIssuers: Array<string>;
   /** Unset below feature level 5. */
   blobs: BlobStatusRecord | undefined;
+  /** DISK_FILLING and MEMORY_FILLING: submits are still accepted. */
+  warnings: Array<string>;
 }
 
 /** LeaderInfo is the leader's name and addresses. */
@@ -1531,6 +1533,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     differing_settings: "string[]",
     unknown_key_issuers: "string[]",
     blobs: "BlobStatus?",
+    warnings: "string[]",
   },
   LeaderInfo: {
     name: "string",
