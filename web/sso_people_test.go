@@ -30,6 +30,7 @@ func TestSignInThroughFailover(t *testing.T) {
 		t.Errorf("another team's queue is shown: %s", page)
 	}
 	c.expect(200, "paused")(b.send("/ui/do", url.Values{"verb": {"queue.pause"}, "target": {"mail"}, "back": {"/ui/queues"}}))
+	c.settle()
 	c.expect(200, "client:ada@example.com/", "ada@example.com signed in with groups=mail")(200, c.admin("GET", "/v1/events", ""))
 	c.expect(200, `subject=u1 claims="[groups=mail]" by="token ada@example.com"`)(200, b.at.audit.String())
 	c.expect(200, "groups=mail", "Last sign-in")(c.ask(c.root, b.at, "", "GET", "/ui/tokens/ada@example.com", ""))
