@@ -23,7 +23,8 @@ type options struct {
 	cells                  []cells.Cell
 	sdks                   []sdk.Comparison // measured instead of systems and cells
 	data, out, taskraft    string
-	flags                  string // those that define what is measured
+	flags                  string   // those that define what is measured
+	ways                   []string // nil: all
 	shape                  shape.Shape
 	mainWays, tls          bool
 }
@@ -31,7 +32,7 @@ type options struct {
 // parse reads the flags.
 func parse(args []string) (options, error) {
 	var o options
-	var systems, names, sdks, shapeName string
+	var systems, names, sdks, shapeName, ways string
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.IntVar(&o.rounds, "rounds", 3, "how often everything is measured")
 	flags.DurationVar(&o.measure, "measure", 10*time.Second, "how long a run is measured")
@@ -42,6 +43,7 @@ func parse(args []string) (options, error) {
 	flags.IntVar(&o.kills, "kills", 3, "kills of the leader in a run of the cell kill")
 	flags.IntVar(&o.backlog, "backlog", 1_000_000, "queued tasks in the cell backlog")
 	flags.BoolVar(&o.mainWays, "main-ways", false, "use each system only in its first way")
+	flags.StringVar(&ways, "ways", "", "use the systems only in these ways, as the table names them, by semicolon (default all)")
 	flags.BoolVar(&o.tls, "tls", false, "give Taskraft a cluster key, so that it speaks TLS; the others speak plain text")
 	flags.StringVar(&shapeName, "shape", string(shape.Bare), "the tasks' fields, which NATS carries as headers: bare, kinds, ordinary or keyed; only Taskraft and NATS run the last three")
 	flags.StringVar(&o.data, "data", ".data/bench-peers", "directory for the systems' data, on a disk")
@@ -54,6 +56,9 @@ func parse(args []string) (options, error) {
 		if err := o.forSDKs(flags, sdks); err != nil {
 			return o, err
 		}
+	}
+	if ways != "" {
+		o.ways = strings.Split(ways, ";")
 	}
 	o.flags = measure.Flags(flags)
 	if flags.NArg() > 0 {
@@ -97,7 +102,7 @@ func systemsFor(s shape.Shape, list string) ([]peer.Spec, error) {
 func (o *options) forSDKs(flags *flag.FlagSet, list string) (err error) {
 	given := make(map[string]bool)
 	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
-	for _, name := range []string{"systems", "cells", "kills", "backlog", "main-ways", "tls", "shape"} {
+	for _, name := range []string{"systems", "cells", "kills", "backlog", "main-ways", "ways", "tls", "shape"} {
 		if given[name] {
 			return fmt.Errorf("-%s cannot be combined with -sdk", name)
 		}

@@ -77,7 +77,7 @@ func measureAll(ctx context.Context, o options, dir string) []cells.Result {
 					ways = ways[:1]
 				}
 				for _, way := range ways {
-					if ctx.Err() != nil || missing[s.Name] {
+					if ctx.Err() != nil || missing[s.Name] || (o.ways != nil && !slices.Contains(o.ways, way)) {
 						continue
 					}
 					r := plan.Run(ctx, c, s, way)
