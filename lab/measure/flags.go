@@ -3,6 +3,7 @@ package measure
 import (
 	"flag"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -15,7 +16,11 @@ func Flags(all *flag.FlagSet) string {
 	var set []string
 	all.Visit(func(f *flag.Flag) {
 		if !slices.Contains(places, f.Name) {
-			set = append(set, "-"+f.Name+"="+f.Value.String())
+			value := f.Value.String()
+			if strings.ContainsAny(value, " ;") {
+				value = strconv.Quote(value)
+			}
+			set = append(set, "-"+f.Name+"="+value)
 		}
 	})
 	return strings.Join(set, " ")
