@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"strconv"
+	"sync"
 	"testing"
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -114,6 +115,40 @@ func TestIndexCacheIsWrittenWhileTheTableChanges(t *testing.T) {
 		}
 	}
 	check(t, m)
+}
+
+// testIndexesAreFrozen is a part of TestSnapshotIsFrozen, which runs with the race detector.
+func testIndexesAreFrozen(t *testing.T) {
+	disk := new(fakeDisk)
+	w := busyTable(t, disk)
+	s := w.m.SnapshotWithIndexes()
+	local := disk.localOf(t, s)
+	var table sync.Mutex
+	var cache bytes.Buffer
+	written := make(chan error)
+	go func() {
+		written <- s.WriteIndexes(&cache, func(read func()) {
+			table.Lock()
+			defer table.Unlock()
+			read()
+		})
+	}()
+	table.Lock()
+	submitAndWork(w, "keyed")
+	table.Unlock()
+	submitAndWork(w, "ordinary") // without request ids, so the lock is not needed
+	if err := <-written; err != nil {
+		t.Fatal(err)
+	}
+	rebuilt, err := disk.spill(0).Restore(bytes.NewReader(local))
+	if err != nil {
+		t.Fatal(err)
+	}
+	cached, err := disk.restoreCached(local, cache.Bytes(), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sameIndexes(t, rebuilt, cached)
 }
 
 func TestDamagedOrForeignIndexCacheIsRejected(t *testing.T) {

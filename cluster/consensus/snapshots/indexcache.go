@@ -43,6 +43,9 @@ func indexCacheBytes(folder string) int64 {
 // readWithIndexCache builds the table of a local snapshot with its index cache, or returns nil. It opens the snapshot
 // again, so that the caller can still read its own from the start.
 func (l *LocalSnapshot) readWithIndexCache(s *fsm.Spill) *fsm.Machine {
+	if l.store.own.dir == nil { // a recovery has no second try, so it checks every head while it can still choose an older snapshot
+		return nil
+	}
 	m, err := l.tryIndexCache(s)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		l.store.own.log.Warn("index cache not used, so all tasks are read", slog.Any("err", err))

@@ -64,6 +64,19 @@ func TestFrozenCopiesOutliveChanges(t *testing.T) {
 	}
 }
 
+func TestRemovedTermsAreNotStored(t *testing.T) {
+	var x Terms
+	x.Add(1, []byte("kept"), nil)
+	x.Add(2, []byte("secret"), nil)
+	x.Remove(2)
+	var b bytes.Buffer
+	e := NewEncoder(&b)
+	x.Encode(e)
+	if err := e.Flush(); err != nil || bytes.Contains(b.Bytes(), []byte("secret")) || !bytes.Contains(b.Bytes(), []byte("kept")) {
+		t.Errorf("stored %q, %v", b.Bytes(), err)
+	}
+}
+
 func TestStoredHashesSurviveTheirProcess(t *testing.T) {
 	x := Hashed{seed: seed{1, 2}}
 	var only, decoded Marks

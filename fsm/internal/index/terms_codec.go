@@ -34,8 +34,12 @@ func (x *Terms) Encode(e *Encoder) {
 		}
 	}
 	e.Uvarint(x.open.base)
-	e.Len(len(x.open.entries))
-	for _, entry := range x.open.entries {
+	// The terms of removed ids must not reach the disk, because a deletion promises to erase them.
+	live := slices.DeleteFunc(slices.Clone(x.open.entries), func(entry termEntry) bool {
+		return !x.ids.Has(x.open.base<<BlockBits | uint64(entry.in()))
+	})
+	e.Len(len(live))
+	for _, entry := range live {
 		e.uint32(uint32(entry.posting))
 		e.Text(string(x.open.term(entry)))
 	}
