@@ -2,6 +2,7 @@ package web_test
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -35,4 +36,19 @@ func TestNumberedCalls(t *testing.T) {
 		masters[0].refused(masters[0].call("POST", "/tasks", `{"cmd": "echo 1"}`, "Taskraft-Call", bad), 400, "MALFORMED_REQUEST", "32 hexadecimal digits")
 	}
 	masters[0].refused(masters[0].call("POST", "/tasks", `{"cmd": "echo 1"}`, "Taskraft-Call", client+" 6 6", "Idempotency-Key", "a"), 400, "MALFORMED_REQUEST", "send only one")
+}
+
+// A follower numbers the requests that it forwards, also those that have a key.
+func TestIdempotencyKeyByWayOfAnyMaster(t *testing.T) {
+	masters := startMasters(t, 3)
+	for i, first := range masters {
+		key := "key-" + strconv.Itoa(i)
+		id := first.want(201, "POST", "/v1/tasks", `{"cmd": "echo 1"}`, "Idempotency-Key", key).text("id")
+		for _, m := range masters {
+			if again := m.want(200, "POST", "/tasks", `{"cmd": "echo 1"}`, "Idempotency-Key", key).text("id"); again != id {
+				t.Errorf("%s made tasks %s and %s", key, id, again)
+			}
+			m.refused(m.call("POST", "/v1/tasks", `{"cmd": "echo 2"}`, "Idempotency-Key", key), 422, "REQUEST_ID_CONFLICT", id)
+		}
+	}
 }

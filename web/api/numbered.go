@@ -57,7 +57,7 @@ func (req *request) readCall() *problem.Problem {
 		return refusal(http.StatusBadRequest, reason.MalformedRequest,
 			callHeader+": want 32 hexadecimal digits that the client has drawn, the number of the call, and the lowest number that has no answer yet")
 	}
-	if req.headers.key != "" {
+	if req.headers.key != "" && !req.forwarded { // a master adds its own number to a key
 		return refusal(http.StatusBadRequest, reason.MalformedRequest, "Idempotency-Key and "+callHeader+" have the same purpose: send only one")
 	}
 	if nonce := req.Header.Get(nonceHeader); nonce != "" {
