@@ -29,8 +29,8 @@ const (
 	// recentIntervals is for how many log intervals every master keeps its log, so that it can continue
 	// the chain if it becomes the leader.
 	recentIntervals = 3
-	// saveDeletionsEvery is far less than bulk deletions need to fill the state's memory of them.
-	saveDeletionsEvery = 100 * time.Millisecond
+	// noteDeletionsEvery is far less than bulk deletions need to fill the state's memory of them.
+	noteDeletionsEvery = 100 * time.Millisecond
 	// backupAlarmAfter is the age of the newest restorable state that raises cluster.AlarmBackupStale.
 	backupAlarmAfter = 15 * time.Minute
 	// shipperEndsWithin bounds the wait for a shipper, which can hang in a network file system.
@@ -138,6 +138,7 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 	if s.Backups.History {
 		uploader = mirror.NewUploader(s.Backups, s.Dir.Identity().ClusterID, &s.counters, s.Log, s.History.Sources()...)
 		wg.Go(func() { s.keepUploading(term, uploader) })
+		wg.Go(func() { s.keepNotingDeletions(term, uploader) })
 		wg.Go(func() { s.keepSavingDeletions(term, uploader) })
 	}
 	s.shipper.Store(shipper)
@@ -180,14 +181,18 @@ func (s *Service) keepUploading(ctx context.Context, u *mirror.Uploader) {
 	}
 }
 
-// keepSavingDeletions keeps up with bulk deletions, also during a long upload. A failure is left to keepUploading, which
-// tries the same and reports it.
+// keepNotingDeletions keeps up with bulk deletions, whatever the store does.
+func (s *Service) keepNotingDeletions(ctx context.Context, u *mirror.Uploader) {
+	for await.Pause(ctx, noteDeletionsEvery) {
+		state := s.Table.Archive()
+		u.NoteDeletions(mirror.State{Erased: state.Erased, Erasures: state.Erasures})
+	}
+}
+
+// keepSavingDeletions uploads them, also during a long pass.
 func (s *Service) keepSavingDeletions(ctx context.Context, u *mirror.Uploader) {
-	for pause := saveDeletionsEvery; await.Pause(ctx, pause); {
-		pause = saveDeletionsEvery
-		if u.SaveDeletions(ctx, s.historyState()) != nil {
-			pause = time.Second
-		}
+	for await.Pause(ctx, time.Second) {
+		_ = u.SaveDeletions(ctx, s.historyState()) // the next pass tries the same, and reports a failure
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/protobuf/encoding/protodelim"
 
@@ -24,6 +25,8 @@ const (
 	deletionStream = "deletions"
 	// saveDeletions is how many erasures make a file. The state remembers the rest long enough.
 	saveDeletions = fsm.KeepErasures / 8
+	// maxUnsaved is how many erasures wait in memory while the store is slow or down. They take about 100 MiB.
+	maxUnsaved = 1 << 20
 )
 
 // deletionLog is an Uploader's list of the files of deletionStream.
@@ -31,18 +34,48 @@ type deletionLog struct {
 	mu     sync.Mutex // held during a call to the store, so that a listing misses no upload
 	listed bool
 	files  []chain.File // in ascending order
+
+	lastSaved atomic.Uint64
+	recentMu  sync.Mutex
+	recent    State // the erasures that the state remembers, and the earlier ones that are not saved yet
 }
 
 // firstRemembered returns the number of the oldest erasure that a state has.
 func (s State) firstRemembered() uint64 { return s.Erased + 1 - uint64(len(s.Erasures)) }
 
-// SaveDeletions uploads the erasures that the state would soon forget. A pass can take hours, so call it often, and
+// NoteDeletions keeps the erasures of a state until they are saved. It never waits for the store. Call it often enough
+// to see every erasure.
+func (u *Uploader) NoteDeletions(s State) { u.deletions.note(s) }
+
+// note returns s with all erasures that are in memory.
+func (l *deletionLog) note(s State) State {
+	l.recentMu.Lock()
+	defer l.recentMu.Unlock()
+	recent := &l.recent
+	forgetsUnsaved := l.lastSaved.Load()+1 < s.firstRemembered()
+	continues := s.firstRemembered() <= recent.Erased+1
+	switch {
+	case s.Erased < recent.Erased:
+	case forgetsUnsaved && continues && len(recent.Erasures) < maxUnsaved:
+		recent.Erasures = append(recent.Erasures, s.Erasures[recent.Erased+1-s.firstRemembered():]...)
+		recent.Erased = s.Erased
+	default:
+		recent.Erasures = slices.Clip(s.Erasures) // the state appends to the same array
+		recent.Erased = s.Erased
+	}
+	s.Erased, s.Erasures = recent.Erased, recent.Erasures
+	return s
+}
+
+// SaveDeletions uploads the erasures that the state has forgotten, or soon will. A pass can take hours, so call it
 // beside Pass.
 func (u *Uploader) SaveDeletions(ctx context.Context, s State) error {
 	l := &u.deletions
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	first := max(u.savedDeletions().Last()+1, s.firstRemembered())
+	l.lastSaved.Store(u.savedDeletions().Last())
+	s = l.note(s)
+	first := max(l.lastSaved.Load()+1, s.firstRemembered())
 	if !l.listed || first+saveDeletions > s.Erased+1 {
 		return nil
 	}
@@ -57,6 +90,7 @@ func (u *Uploader) SaveDeletions(ctx context.Context, s State) error {
 		return err
 	}
 	l.files = append(l.files, f)
+	l.lastSaved.Store(f.Last)
 	u.counters.Bytes.Add(uint64(f.Size))
 	return nil
 }

@@ -82,6 +82,29 @@ func TestEveryRestorePointHasItsTasksAfterManyDeletions(t *testing.T) {
 	})
 }
 
+func TestDeletionsDuringAnOutageAreSavedAfterIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := tapeOfTasks(t, "abcd")
+		points := map[string]fsm.Archive{}
+		for i, left := range []string{"-bcd", "--cd", "---d"} {
+			b.deleteTask("abc"[i])
+			for range 3 {
+				b.eraseOthers(fsm.KeepErasures / 2)
+				b.uploader.NoteDeletions(State{Erased: b.erased, Erasures: b.erasures})
+			}
+			points[left] = b.restorePoint()
+		}
+		b.passAfter(time.Second)
+		for want, state := range points {
+			b.wantRestored(state, want, nil)
+		}
+		b.passAfter(time.Second)
+		if n := len(b.uploader.deletions.recent.Erasures); n != fsm.KeepErasures {
+			t.Errorf("%d erasures stay in memory", n)
+		}
+	})
+}
+
 func TestForgottenDeletionsArePurgedAndThenDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := tapeOfTasks(t, "abcd")

@@ -33,7 +33,8 @@ type State struct {
 	Erasures []*fsmpb.Erasure // see fsm.Archive
 }
 
-// Uploader backs up the history during one term of a leader. Only Age and SaveDeletions are safe for concurrent use.
+// Uploader backs up the history during one term of a leader. Only Age, NoteDeletions and
+// SaveDeletions are safe for concurrent use.
 type Uploader struct {
 	cfg       chain.Config
 	cluster   string
