@@ -68,6 +68,10 @@ func TestRestartWithAndWithoutTheIndexCache(t *testing.T) {
 		}
 		wantPayloadOf(t, c.nodes[0], tasks)
 	}
+	c.nodes[0].PrepareStop()
+	if caches, _ := filepath.Glob(filepath.Join(filepath.Dir(path), "..", "*", snapshots.IndexCacheName)); len(caches) != 1 {
+		t.Errorf("after a graceful stop there are the caches %v, want a new one", caches)
+	}
 }
 
 func TestStopTakesASnapshotOnlyAfterMuchLog(t *testing.T) {

@@ -182,6 +182,7 @@ func ReadTable(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 	s.Open, s.Beside, s.Prefetch = files.Open, beside, spill.Prefetch
 	defer func() { s.Open = nil }()
 	m := l.readWithIndexCache(s)
+	l.store.uncached.Store(m == nil)
 	if m == nil {
 		var err error
 		if m, err = ReadSnapshot(r, s); err != nil {

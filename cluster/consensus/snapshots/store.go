@@ -38,6 +38,7 @@ type Store struct {
 
 	newest      atomic.Int64           // bytes of the newest snapshot and of what it names, 0 if there is none
 	newestOwn   atomic.Int64           // of those bytes, the ones that it does not share with other snapshots, and its index cache
+	uncached    atomic.Bool            // this master has started from the newest snapshot, which is local and has no usable index cache
 	newestIndex atomic.Uint64          // of its last entry
 	lastWritten atomic.Pointer[string] // its id; nil: this process has written none
 
@@ -202,6 +203,7 @@ func (s *snapshotSink) Close() error {
 	if err == nil {
 		s.store.newest.Store(s.size + s.linked)
 		s.store.newestOwn.Store(s.size + indexCacheBytes(filepath.Join(s.store.path, s.ID())))
+		s.store.uncached.Store(false)
 		s.store.newestIndex.Store(s.index)
 		s.store.lastWritten.Store(new(s.ID()))
 		err = s.store.kept(s.index)

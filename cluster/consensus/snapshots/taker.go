@@ -121,11 +121,12 @@ func turnBytes(bytes int64, members []raft.Server, self raft.ServerID) int64 {
 // stopBytes is how much log makes a snapshot worth it when the master stops. Less is replayed in a moment.
 const stopBytes = 8 << 20
 
-// TakeBeforeStop takes a snapshot, so that the next start has little log to replay. It takes none if that would be a
-// whole snapshot of a large table, which outlasts a supervisor's patience.
+// TakeBeforeStop takes a snapshot, so that the next start has an index cache and little log to replay. It takes none if that
+// would be a whole snapshot of a large table, which outlasts a supervisor's patience.
 func (s *Taker) TakeBeforeStop(ctx context.Context, level uint32) error {
 	behind := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
-	if behind < stopBytes || s.Held() || s.Low() || !s.Local.possible(level) {
+	helps := behind >= stopBytes || (behind > 0 && s.Kept.uncached.Load())
+	if !helps || s.Held() || s.Low() || !s.Local.possible(level) {
 		return nil
 	}
 	return s.Take(ctx)
