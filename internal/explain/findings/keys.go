@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// manyKeys is how many idempotency keys of a queue are worth naming: they take 20 MB of memory, and 80 MB of disk.
-const manyKeys = 1_000_000
+// manyKeys is how many idempotency keys of a queue are worth naming: they take at least 2 MB of memory, and 8 MB of disk.
+const manyKeys = 100_000
 
 // lacksRoom reports whether a master has been found short of memory or disk space.
 func (l *List) lacksRoom() bool {

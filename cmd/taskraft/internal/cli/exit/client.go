@@ -83,7 +83,7 @@ var ReasonExits = map[string]struct {
 	reason.OutcomeUnknown:    {Deadline, "taskraft task list\ncheck whether the call took effect"},
 	reason.Overloaded:        {Error, "retry in a moment"},
 	reason.DiskLow:           {Error, "taskraft cluster status\nfree disk space on the masters"},
-	reason.MemoryLow:         {Error, "taskraft queue list\npurge tasks that you do not need, or give the masters more memory"},
+	reason.MemoryLow:         {Error, "taskraft queue list\npurge tasks that you do not need, shorten an --idempotency-window, or give the masters more memory"},
 	reason.BlobsFull:         {Error, "taskraft cluster retention\ntaskraft task list --state DEAD,CANCELLED"},
 	reason.NoBlob:            {Conflict, "run the command again, with the payload itself instead of payload_blob"},
 	reason.BlobGone:          {NotFound, "to keep large values longer, archive the queue with its payloads, and give the archive room: see taskraft archive status"},
