@@ -118,7 +118,7 @@ func TestIndexCacheIsWrittenWhileTheTableChanges(t *testing.T) {
 }
 
 // testIndexesAreFrozen is a part of TestSnapshotIsFrozen, which runs with the race detector.
-func testIndexesAreFrozen(t *testing.T) {
+func testIndexesAreFrozen(t *testing.T, start func(func())) {
 	disk := new(fakeDisk)
 	w := busyTable(t, disk)
 	s := w.m.SnapshotWithIndexes()
@@ -126,13 +126,13 @@ func testIndexesAreFrozen(t *testing.T) {
 	var table sync.Mutex
 	var cache bytes.Buffer
 	written := make(chan error)
-	go func() {
+	start(func() {
 		written <- s.WriteIndexes(&cache, func(read func()) {
 			table.Lock()
 			defer table.Unlock()
 			read()
 		})
-	}()
+	})
 	table.Lock()
 	submitAndWork(w, "keyed")
 	table.Unlock()

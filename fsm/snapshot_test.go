@@ -144,7 +144,7 @@ func TestSnapshotGolden(t *testing.T) {
 
 // TestSnapshotIsFrozen writes a snapshot while later entries apply; run it with -race.
 func TestSnapshotIsFrozen(t *testing.T) {
-	t.Run("indexes", testIndexesAreFrozen)
+	t.Run("indexes", func(t *testing.T) { testIndexesAreFrozen(t, func(f func()) { go f() }) })
 	w := fullTable(t)
 	for i := range 20 {
 		w.do(openCmd(&fsmpb.OpenSession{Worker: "w6", Boot: "a"}))
