@@ -74,6 +74,7 @@ func cutLeaderWithClients(ctx context.Context, h *hand, f *checker.Fault) (strin
 		return "", err
 	}
 	began := time.Now()
+	f.CutOff = sideWorkers
 	if err := part(h.stage.net, []string{m.Name, side}, append(h.others(m), here)); err != nil {
 		return "", err
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -161,9 +162,12 @@ func (s *stage) start(ctx context.Context) error {
 	return nil
 }
 
+// sideWorkers are the workers that are cut off together with a master.
+var sideWorkers = []string{"w3", "w4"}
+
 func (s *stage) worker(id string) (*localcluster.Worker, error) {
 	party := here
-	if id == "w3" || id == "w4" {
+	if slices.Contains(sideWorkers, id) {
 		party = side
 	}
 	return s.cluster.WorkerIn(s.net.Home(party), id, s.cluster.Addrs(), "--queue", queue, "--slots", "3")

@@ -277,6 +277,33 @@ func TestExpiryAfterItsTime(t *testing.T) {
 	}
 }
 
+// TestExpiryAfterAPartition: the TTL of a worker that is frozen while it is cut off counts from the partition.
+func TestExpiryAfterAPartition(t *testing.T) {
+	second := int64(time.Second)
+	for name, c := range map[string]struct {
+		worker     string
+		start, end int64
+		findings   int
+	}{
+		"cut off, then frozen":    {"w1", 110, 116, 0},
+		"healed, but not back":    {"w1", 108, 113, 0},
+		"healed long before":      {"w1", 101, 104, 1},
+		"cut off for too short":   {"w1", 113, 116, 1},
+		"another one was cut off": {"w2", 110, 116, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := recorded(t)
+			expire(h, 114, 100, 120)
+			h.Faults = append(h.Faults, Fault{
+				Kind: "cut", Target: "n1", CutOff: []string{c.worker}, Start: c.start * second, End: c.end * second, Effect: "deposed",
+			})
+			if r := Check(h, nil); len(r.Findings) != c.findings {
+				t.Errorf("found %v, want %d findings", r.Findings, c.findings)
+			}
+		})
+	}
+}
+
 // TestTaskGivenBackAfterAnElection: a worker whose session has expired may get its tasks back from a new leader at once.
 func TestTaskGivenBackAfterAnElection(t *testing.T) {
 	second := int64(time.Second)

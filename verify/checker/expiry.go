@@ -12,6 +12,8 @@ const (
 	heartbeat = sessionTTL / 4
 	// settled is what measuring costs: masters apply an entry one after the other.
 	settled = 200 * time.Millisecond
+	// reconnect is how long a worker may take to find the leader after a partition has healed.
+	reconnect = sessionTTL / 2
 )
 
 // checkExpiries looks at when, by the clock on the wall, sessions expired (S7): never
@@ -87,7 +89,7 @@ func silence(faults []Fault, worker string, opened, when int64) (silent time.Dur
 		if f.Target != worker || f.Start > when {
 			continue
 		}
-		since := time.Duration(when - f.Start)
+		since := time.Duration(when - silentFrom(faults, worker, f.Start))
 		if f.Start > opened && slices.Contains(ends, f.Kind) {
 			return since, true
 		}
@@ -96,4 +98,15 @@ func silence(faults []Fault, worker string, opened, when int64) (silent time.Dur
 		}
 	}
 	return silent, hit
+}
+
+// silentFrom returns when a worker that a fault hit at start was last able to send a heartbeat:
+// at start, or at the beginning of a partition from which it had not yet returned.
+func silentFrom(faults []Fault, worker string, start int64) int64 {
+	for _, f := range faults {
+		if slices.Contains(f.CutOff, worker) && f.Start < start && start <= f.End+int64(reconnect) {
+			return silentFrom(faults, worker, f.Start)
+		}
+	}
+	return start
 }

@@ -83,6 +83,8 @@ type Fault struct {
 	End     int64  `json:"end"`
 	Effect  string `json:"effect,omitempty"` // how it was seen to work; "": it was not
 	Skipped string `json:"skipped,omitempty"`
+	// CutOff lists the workers that could not reach a majority of the masters meanwhile.
+	CutOff []string `json:"cut_off,omitempty"`
 	// Unwritable says that a disk was full or failing, so that masters may have dropped output.
 	Unwritable bool `json:"unwritable,omitempty"`
 }
