@@ -62,6 +62,12 @@ func startPush(t *testing.T, cfg Config) (*run, *leader) {
 	t.Cleanup(func() { conn.Close() })
 	ld := &leader{TaskExecutorClient: taskraftv1.NewTaskExecutorClient(conn), t: t, from: &taskraftv1.Caller{ClusterId: "c1", Term: 5}}
 	ld.masters, ld.registered = ms, registered
+	// A check fails if the worker has read the answer to its registration since it described itself.
+	for deadline := time.Now().Add(testTimeout); !ld.describe().GetBlobs(); {
+		if time.Now().After(deadline) {
+			t.Fatal("the worker has not learned its cluster")
+		}
+	}
 	ld.boot = ld.describe().GetBootId()
 	return r, ld
 }
