@@ -321,11 +321,26 @@ func (s *Server) decide(ctx context.Context, cmd *fsmpb.Command, id uint64) (fsm
 		}
 		return 0, nil, nil, s.explainForgotten(ctx, id, refusal(o, meta))
 	}
-	var t *fsm.Task
-	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { t, _ = m.Task(id) }); err != nil {
-		return 0, nil, nil, s.statusOf(err)
+	if cmd.GetDelete() != nil {
+		return o, nil, s.position(pos), nil
 	}
-	return o, task(t, true), s.position(pos), nil
+	return o, s.changedTask(ctx, id), s.position(pos), nil
+}
+
+// changedTask returns the record of a task that a command has just changed. Retention may have removed it since.
+// The command has taken effect, so without a record the answer has only the id, and is no error.
+func (s *Server) changedTask(ctx context.Context, id uint64) *taskraftv1.Task {
+	r, archived, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, id)
+	switch {
+	case archived:
+		return archivedTask(r, true)
+	case err == nil:
+		return task(r.Task, true)
+	}
+	if t := s.node.Trimmed(id); t != nil {
+		return task(t, true)
+	}
+	return &taskraftv1.Task{Id: id}
 }
 
 // keyTaken rejects the retry of a task whose unique key another task holds. That task is read after the

@@ -325,3 +325,13 @@ func TestTextSpansTheArgumentsOfACommand(t *testing.T) {
 		t.Errorf("got %v, want 3 and 1", got)
 	}
 }
+
+func TestAChangeReturnsItsTaskAfterRetentionHasRemovedIt(t *testing.T) {
+	m := startMaster(t)
+	archiveDead(t, m, "q", true)
+	id := submit(t, m, &v1.TaskSpec{Queue: "q"})
+	killed, err := m.KillTask(t.Context(), &v1.KillTaskRequest{Id: id})
+	if got := killed.GetTask(); err != nil || got.GetId() != id || got.GetState() != v1.TaskState_DEAD || !got.GetArchived() {
+		t.Errorf("got %v, %v, want the archived dead letter %d", got, err, id)
+	}
+}
