@@ -32,8 +32,10 @@ type ValuePart struct {
 // Read returns the part's bytes, which it may have to read from disk.
 func (p *ValuePart) Read() ([]byte, error) {
 	data := make([]byte, 0, p.Size)
-	for _, read := range p.chunks {
-		chunk, err := read()
+	var reader packed.HeldReader[blobChunk]
+	decoder := chunkFormat{}.NewDecoder()
+	for _, held := range p.chunks {
+		chunk, _, err := reader.Read(held, decoder)
 		if err != nil {
 			return nil, err
 		}

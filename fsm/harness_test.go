@@ -611,11 +611,6 @@ func checkHeldCall(tb reporter, m *Machine, t *Task) {
 // sameApplied compares what two machines answered to one entry (C4).
 func sameApplied(tb reporter, want, got *Applied) {
 	tb.Helper()
-	for _, e := range slices.Concat(want.Events, got.Events) {
-		if head := e.Head(); head != nil && !bytes.Equal(head, new(Packer).AppendHead(nil, e.Task)) {
-			tb.Fatalf("task %d has another head than its event", e.ID)
-		}
-	}
 	whole := gocmp.Transformer("extra", func(x *TaskExtras) TaskExtras { // empty extras are equal to none
 		if x == nil {
 			return TaskExtras{RareExtras: &record.NoRareExtras}
@@ -623,6 +618,9 @@ func sameApplied(tb reporter, want, got *Applied) {
 		return *x
 	})
 	due := cmpopts.AcyclicTransformer("due", func(e Event) Event {
+		if e.Kind == TaskTrimmed {
+			e.Task = removedTask(tb, &e)
+		}
 		if e.Due {
 			e.Task = new(*e.Task)
 			x := e.Task.EditExtras()

@@ -80,8 +80,9 @@ type Machine struct {
 	caller       *Token  // its caller's; nil: he has none
 	events       []Event // the next entry reuses the memory
 	entryBuffers entryBuffers
-	queueHeads   queueHeads // memory for startTasks
-	spareKeys    spareKeys  // memory for keyOf
+	summarizer   record.Summarizer // of tasks
+	queueHeads   queueHeads        // memory for startTasks
+	spareKeys    spareKeys         // memory for keyOf
 	keyExtras    record.SharedExtras
 	recentKeys   []*concurrencyKey // see keyOfTask
 	recentQueue  *queueState       // see queueNamed
@@ -89,7 +90,7 @@ type Machine struct {
 
 // New returns an empty table.
 func New() *Machine {
-	return &Machine{
+	m := &Machine{
 		level:       1,
 		epoch:       1,
 		allTokens:   new(Tokens),
@@ -120,6 +121,8 @@ func New() *Machine {
 		sweeps:       newSweepTable(),
 		uniqueKeys:   newUniqueKeyTable(),
 	}
+	m.tasks.SetSummarizer(&m.summarizer)
+	return m
 }
 
 // Apply applies one entry at its Raft index and term. It panics only on a programmer's error: an
@@ -168,6 +171,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	}
 	clear(m.events[len(m.events):max(len(m.events), stale)]) // they would keep old records
 	a.Events = m.events
+	m.entryBuffers.held = nil // only the events keep removed tasks
 	m.touched = m.tasks.Accesses() - accesses
 	m.extendChain(a)
 	m.tidyStores()

@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/taskraft/taskraft/fsm/internal/packed"
+
 // Applied is what one entry did.
 type Applied struct {
 	Index, Term uint64
@@ -8,6 +10,16 @@ type Applied struct {
 	Results     []Result
 	Events      []Event     // valid until the next entry is applied
 	Values      []ValuePart // the next records of SeriesValues in the archive
+}
+
+// Release drops the events and values. They keep files open that the table no longer needs, and the table uses the memory
+// of the events again.
+func (a *Applied) Release() {
+	for i := range a.Events {
+		a.Events[i].held = nil
+	}
+	a.Events = nil
+	a.Values = nil
 }
 
 // Result answers one command.
@@ -64,9 +76,11 @@ const (
 	ArchivedDeleted // ID: an archived task that was deleted; Name: its queue
 )
 
-// Event is a change that an entry caused, as data. Task is frozen, but that of TaskTrimmed is valid
-// only until the next entry is applied: see Task.Detach. In TaskReady, TaskScheduled and TaskFinished, Fence and Session
-// name the attempt that ended by it, if any.
+// Event is a change that an entry caused, as data. Task is frozen. In TaskReady, TaskScheduled and TaskFinished, Fence
+// and Session name the attempt that ended by it, if any.
+//
+// The Task of TaskTrimmed is valid only until the next entry is applied. It may have only the id, options, state,
+// generation, attempts, end time, size and rare extras of the record: Event.Removed has all of it.
 type Event struct {
 	Kind    EventKind
 	Cause   Cause
@@ -88,23 +102,14 @@ type Event struct {
 	Ordinary bool
 
 	Changed Changed // TaskUpdated
-	// Due is set in TaskReady if its start time has come. Task is then valid as for TaskTrimmed, and may lack its payload,
-	// request id, time of submission, labels and trace.
+	// Due is set in TaskReady if its start time has come. Task is then valid only until the next entry, and may lack its
+	// payload, request id, time of submission, labels and trace.
 	Due bool
 
 	Archived       bool // TaskTrimmed: it is the next record of its series in the archive
 	WithoutPayload bool // there; see Task.WithoutPayload
 
-	head *[]byte
-}
-
-// Head returns what Packer.AppendHead would write for the task of a TaskTrimmed event, if this master's table had
-// packed it, and otherwise nil. It is valid as long as the task.
-func (e *Event) Head() []byte {
-	if e.head == nil {
-		return nil
-	}
-	return *e.head
+	held *packed.Held[Task] // TaskTrimmed: see Removed
 }
 
 // describe fills in what the event says of its task.

@@ -131,8 +131,8 @@ func TestFinishedMemory(t *testing.T) {
 		most   float64
 		why    string
 	}{
-		{1, 460, "256 payload, 160 in its head, 10 for where that is, 10 in the indexes"},
-		{100, 500, "40 more in the index of its queue, where no other task has its time"},
+		{1, 476, "256 payload, 160 in its head, 16 in its summary, 10 for where that is, 10 in the indexes"},
+		{100, 516, "40 more in the index of its queue, where no other task has its time"},
 	} {
 		s := newSpread(t, tt.queues, 0)
 		s.step = Second

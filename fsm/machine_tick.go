@@ -5,7 +5,6 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
-	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
 // tick does all that is due, and what becomes due by that: the end of a task may end the tasks
@@ -132,7 +131,7 @@ func (m *Machine) packedToStart(it index.Key) *Task {
 	case outline != nil:
 		return new(delayedTask(it.ID, it.At, outline.(*Options)))
 	}
-	if t := m.entryBuffers.read(m.tasks, it.ID, packed.WithoutPayload); !t.HasExpired(m.now) && !t.Steps().Parked {
+	if t := m.entryBuffers.read(m.tasks, it.ID); !t.HasExpired(m.now) && !t.Steps().Parked {
 		return t
 	}
 	return nil

@@ -2,7 +2,7 @@ package fsm
 
 import (
 	"github.com/taskraft/taskraft/fsm/feature"
-	"github.com/taskraft/taskraft/fsm/internal/packed"
+	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
 // trimsPerFinish is how many old records the end of a task may remove in the same entry; ticks
@@ -73,7 +73,7 @@ func (m *Machine) trim(q *queueState, class recordClass) {
 	if why == TrimBytes && m.lastNeverFits(q, class) {
 		it = q.kept[class].order.Last()
 	}
-	t := m.entryBuffers.read(m.tasks, it.ID, packed.WithPayload)
+	t := m.taskToTrim(class, it)
 	if last := m.lastTarget(t); last != nil {
 		t = last
 	}
@@ -86,6 +86,14 @@ func (m *Machine) trim(q *queueState, class recordClass) {
 		rec.deadEvictedAt = m.now
 	}
 	m.discard(q, t, why)
+}
+
+// taskToTrim returns what removal needs of the task at a place in a list. Most tasks have a summary, and are not read.
+func (m *Machine) taskToTrim(class recordClass, it index.Key) *Task {
+	if summary, ok := m.tasks.Summary(it.ID); ok && class == ordinaryRecord {
+		return m.summarizer.StandIn(it.ID, summary, it.At, m.entryBuffers.next())
+	}
+	return m.entryBuffers.read(m.tasks, it.ID)
 }
 
 // lastNeverFits reports whether the last record of a list, which is usually the newest, exceeds a limit in bytes by itself.
@@ -146,6 +154,7 @@ func (m *Machine) discard(q *queueState, t *Task, why TrimReason) {
 	if why != TrimAge && m.atLevel(feature.ClusterRetention) {
 		rec.trimmedBy[why]++
 	}
+	held := m.entryBuffers.hold(m.tasks, t.ID)
 	m.drop(q, t)
 	if !t.Extras.Plain() {
 		m.blobs.taskRemoved(t, why)
@@ -153,7 +162,7 @@ func (m *Machine) discard(q *queueState, t *Task, why TrimReason) {
 	if why == TrimDeleted {
 		m.recordDeleted(t)
 	}
-	e := Event{Kind: TaskTrimmed, Task: t, Trim: why, head: m.entryBuffers.headOf(t)}
+	e := Event{Kind: TaskTrimmed, Task: t, Trim: why, held: held}
 	m.archiveTrimmed(q, &e)
 	m.emit(e)
 	if q.records() == 0 {

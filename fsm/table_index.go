@@ -38,6 +38,9 @@ func (m *Machine) changed(q *queueState, old, t *Task) {
 // bytesPerTransition makes the budget of an entry worth 16 MiB of payloads and results.
 const bytesPerTransition = 4 << 10
 
+// A task with a summary must cost the same budget as its stand-in.
+const _ = uint(bytesPerTransition - record.SummarizedBytes)
+
 // spendOnSize charges for a task that may have been read from disk, and stays in memory until the entry is applied.
 func (m *Machine) spendOnSize(t *Task) {
 	if n := (len(t.Payload) + len(t.Result)) / bytesPerTransition; n > 0 && t.Target() == nil { // targets share a payload
@@ -97,7 +100,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 		q.unindexReady(t)
 	}
 	m.searchIndex.Remove(&q.ids, t)
-	m.searchIndex.RemoveLabels(t)
+	m.searchIndex.RemoveLabels(t.ID)
 	if !t.Extras.Plain() {
 		m.trimmedFromBatch(t)
 		m.indexPins(t, &record.Absent)

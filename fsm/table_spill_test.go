@@ -400,7 +400,7 @@ func TestDetachedTasksStay(t *testing.T) {
 		w.now += DefaultRetain
 		for _, e := range w.apply(tickCmd()).Events {
 			if e.Kind == TaskTrimmed {
-				kept = append(kept, e.Task.Detach())
+				kept = append(kept, removedTask(t, &e))
 			}
 		}
 	}

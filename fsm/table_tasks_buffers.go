@@ -5,58 +5,56 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// entryBuffers is the memory into which packed tasks are read only to be removed, or to become ready. Under load
+// entryBuffers is the memory of packed tasks that are needed only to be removed, or to become ready. Under load
 // that happens to every task, and nothing keeps them but the events of that entry.
 type entryBuffers struct {
-	all      []*entryBuffer
+	all      []*record.Buffer
 	used     int
 	unpacker record.Unpacker
-}
 
-// entryBuffer holds a task, and its packed head for the archive.
-type entryBuffer struct {
-	record.Buffer
-	head []byte
+	held []packed.Held[Task] // for the events of removed tasks
 }
 
 const (
 	maxEntryBuffers = MaxTransitions
-	maxReusedHead   = 640 // bytes
+	heldAtOnce      = 32
 )
 
-// read returns a task that is valid until the next entry is applied.
-func (b *entryBuffers) read(tasks taskTable, id uint64, part packed.Part) *Task {
-	return tasks.ReadWith(b, id, part)
+// read returns a task without its payload, which is valid until the next entry is applied.
+func (b *entryBuffers) read(tasks taskTable, id uint64) *Task {
+	return tasks.ReadWith(b, id, packed.WithoutPayload)
 }
 
 // Decode implements packed.Decoder with the next free buffer.
 func (b *entryBuffers) Decode(id uint64, head, payload []byte, _ int) *Task {
+	return b.unpacker.Unpack(id, head, payload, b.next())
+}
+
+// next returns a free buffer.
+func (b *entryBuffers) next() *record.Buffer {
 	if b.used == maxEntryBuffers {
-		return b.unpacker.Unpack(id, head, payload, nil)
+		return new(record.Buffer)
 	}
 	if b.used == len(b.all) {
-		b.all = append(b.all, new(entryBuffer))
+		b.all = append(b.all, new(record.Buffer))
 	}
-	buffer := b.all[b.used]
 	b.used++
-	buffer.head = append(buffer.head[:0], head...)
-	return b.unpacker.Unpack(id, head, payload, &buffer.Buffer)
+	return b.all[b.used-1]
 }
 
-// headOf returns the packed head of t, if t was read last.
-func (b *entryBuffers) headOf(t *Task) *[]byte {
-	if b.used == 0 || t != &b.all[b.used-1].Task {
-		return nil
+// hold keeps the record of a task that is about to be removed.
+func (b *entryBuffers) hold(tasks taskTable, id uint64) *packed.Held[Task] {
+	if len(b.held) == cap(b.held) {
+		b.held = make([]packed.Held[Task], 0, heldAtOnce)
 	}
-	return &b.all[b.used-1].head
+	b.held = append(b.held, tasks.Hold(id))
+	return &b.held[len(b.held)-1]
 }
 
-// reset takes the buffers back. Their payloads would keep blocks in memory.
+// reset takes the buffers back.
 func (b *entryBuffers) reset() {
 	for _, buffer := range b.all[:b.used] {
-		if buffer.Task = (Task{}); cap(buffer.head) > maxReusedHead {
-			buffer.head = nil
-		}
+		buffer.Task = Task{}
 	}
 	b.used = 0
 }

@@ -19,6 +19,7 @@ type trimmed struct {
 	hand  int // the next slot to clear when the records take too much memory
 
 	erased uint64 // the erasures that it has followed
+	reader fsm.RemovedReader
 
 	count int                     // records that were trimmed
 	marks [trimmedMarks + 1]int64 // when, at equal steps of that count; the first is trimmedSlots records ago or more
@@ -33,6 +34,7 @@ type trimmedSlot struct {
 // applied takes in what an entry has trimmed, except what somebody has deleted, and what ended before as many
 // others were trimmed as there are slots: the table has kept that longer than they would have.
 func (x *trimmed) applied(a *fsm.Applied) {
+	unreleased := false
 	for i := range a.Events {
 		ev := &a.Events[i]
 		if ev.Kind != fsm.TaskTrimmed || ev.Trim == fsm.TrimDeleted {
@@ -43,10 +45,21 @@ func (x *trimmed) applied(a *fsm.Applied) {
 			x.marks[trimmedMarks] = a.Stamp
 		}
 		if ev.Task.FinishedAt >= x.marks[0] {
-			x.add(ev.Task.Detach())
+			x.read(ev.Removed())
+			unreleased = true
 		} else if x.bytes > 0 {
 			x.set(int(ev.ID%trimmedSlots), nil)
 		}
+	}
+	if unreleased {
+		x.reader.Release()
+	}
+}
+
+// read adds a removed task. One that cannot be read is left out, as if it had been trimmed longer ago.
+func (x *trimmed) read(removed fsm.Removed) {
+	if t, _, err := x.reader.Read(removed); err == nil {
+		x.add(t.Detach())
 	}
 }
 

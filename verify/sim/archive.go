@@ -12,6 +12,7 @@ import (
 
 // archive keeps what a table has archived with its payload. It erases nothing, like a master that lags far behind.
 type archive struct {
+	reader fsm.RemovedReader
 	failed []archivedTask // all generations, oldest first
 	latest map[uint64]archivedTask
 	values map[ownedValue][]byte
@@ -42,7 +43,11 @@ func (a *archive) record(done *fsm.Applied) {
 		if e.WithoutPayload {
 			continue
 		}
-		r := archivedTask{e.Task.Detach(), a.counts[fsm.SeriesOf(e.Task)]}
+		whole, _, err := a.reader.Read(e.Removed())
+		if err != nil {
+			failf("read an archived task: %v", err)
+		}
+		r := archivedTask{whole.Detach(), a.counts[fsm.SeriesOf(e.Task)]}
 		a.latest[r.ID] = r
 		if r.State != fsm.Succeeded {
 			a.failed = append(a.failed, r)

@@ -235,8 +235,7 @@ func (a *Applier) commitLocked(m *fsm.Machine, logs []*raft.Log, entries []*fsm.
 		a.endings.entry(done.Events)
 		a.recorder.entry(l, done)
 		a.callApplyHook(m, l, done)
-		done.Events = nil // the table uses them again
-		done.Values = nil // they keep files open
+		done.Release()
 		out[i] = done
 	}
 	a.Locked(m.Lock())

@@ -125,6 +125,9 @@ func eventOf(e fsm.Event) recordedEvent {
 	out := recordedEvent{Kind: e.Kind.String(), Cause: e.Cause.String(), Fence: e.Fence, Session: e.Session}
 	if t := e.Task; t != nil {
 		out.Task, out.State, out.Generation = t.ID, t.State.String(), t.Generation
+		if e.Kind == fsm.TaskTrimmed { // it has the rest only on some masters
+			return out
+		}
 		out.Failures, out.Crashes, out.RequestID = t.Failures, t.Crashes, t.RequestID
 		if t.Extras != nil {
 			out.Schedule = t.Extras.Schedule

@@ -91,10 +91,8 @@ type Archive struct {
 	nowAt    time.Time // when it was that
 	series   [fsm.SeriesCount]series
 	erased   erased
-	packer   packer
-	spare    []*batch // written, for their memory
-	backlog  int      // bytes in batches
-	bytes    int64    // in files
+	backlog  int   // bytes in batches
+	bytes    int64 // in files
 	limit    int64
 	squeezed bool // the limit comes from a lack of free space
 	dropped  uint64
@@ -104,7 +102,8 @@ type Archive struct {
 	busyAt   time.Time // since when the writer has been in its present step; zero: it is idle
 	rawAt    time.Time // when the writer last had no time to compress
 
-	valueBacklog int64 // bytes of the values in batches, which are in the table's files
+	valueBacklog int64        // bytes of the values in batches, which are in the table's files
+	spareUnread  []unreadTask // empty, for its memory
 }
 
 // series is the state of one fsm.Series.
@@ -200,7 +199,7 @@ func (a *Archive) Record(done *fsm.Applied, state fsm.Archive, now int64) {
 		if e := &done.Events[i]; e.Archived {
 			series := fsm.SeriesOf(e.Task)
 			numbers[series]++
-			a.add(series, Record{e.Task, e.WithoutPayload, numbers[series], e.Head()})
+			a.addTask(series, e, numbers[series])
 		}
 	}
 	a.moveTo(state, now)
@@ -224,25 +223,6 @@ func (a *Archive) moveTo(state fsm.Archive, now int64) {
 	}
 }
 
-func (a *Archive) add(which fsm.Series, r Record) {
-	s, number := &a.series[which], r.Number
-	switch {
-	case s.found.Has(number):
-		return
-	case !a.loaded, !a.hasRoom(which):
-		a.dropped++
-		return
-	case r.WithoutPayload:
-		r.Task, r.head = r.Task.WithoutPayload(), nil
-	}
-	b := a.batchFor(s, number)
-	before := len(b.raw)
-	b.add(&a.packer, r)
-	if a.backlog += len(b.raw) - before; len(b.raw) >= batchBytes {
-		a.closeBatch(b)
-	}
-}
-
 func (a *Archive) batchFor(s *series, number uint64) *batch {
 	if n := len(s.batches); n > 0 && !s.batches[n-1].closed {
 		if s.batches[n-1].To+1 == number {
@@ -252,9 +232,6 @@ func (a *Archive) batchFor(s *series, number uint64) *batch {
 	}
 	b := newBatch(Span{From: number, To: number})
 	b.began, b.erased = time.Now(), a.erased.total
-	if n := len(a.spare); n > 0 {
-		b.raw, b.keys.keys, a.spare = a.spare[n-1].raw[:0], a.spare[n-1].keys.keys[:0], a.spare[:n-1]
-	}
 	s.batches = append(s.batches, b)
 	return b
 }

@@ -39,7 +39,10 @@ type batch struct {
 	began  time.Time
 	erased uint64 // the number of erasures when it began
 	closed bool   // it does not grow any more
-	shared bool   // a search may be reading raw
+	shared bool   // a search may be reading raw or unread
+
+	backlog int          // what it counts in Archive.backlog
+	unread  []unreadTask // instead of raw and keys; see writer.readTasks
 
 	values     []fsm.ValuePart // instead of raw and keys; see readValues
 	valueBytes int64

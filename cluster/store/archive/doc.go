@@ -18,6 +18,7 @@
 //
 //	archive.go  the state, and what the node calls
 //	batch.go    the records of one block
+//	unread.go   tasks that the writer has yet to read
 //	value.go    large values as records
 //	index.go    what is known about a block without reading it
 //	bloom.go    its Bloom filter

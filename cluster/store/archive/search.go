@@ -106,7 +106,8 @@ type part struct {
 	top uint64 // none of its matches has a greater id
 
 	raw    []byte          // of a batch
-	values []fsm.ValuePart // instead of raw, until readBatch
+	unread []unreadTask    // instead of raw, until readBatch
+	values []fsm.ValuePart // the same
 	covers Span
 
 	file     *file
@@ -118,12 +119,23 @@ type part struct {
 	block  *entry
 }
 
-// readBatch fills in the records of a batch of values.
-func (p *part) readBatch() error {
-	if len(p.values) == 0 {
+// partOf returns a batch as a part. With mu held.
+func partOf(b *batch, top uint64) part {
+	b.shared = true
+	return part{top: top, raw: b.raw, unread: b.unread, values: b.values, covers: b.Span}
+}
+
+// readBatch fills in the records of a batch that only refers to them, at least those with ids from low to high.
+func (p *part) readBatch(low, high uint64) (err error) {
+	b := newBatch(p.covers)
+	switch {
+	case len(p.values) > 0:
+		b, err = readValues(p.values)
+	case len(p.unread) > 0:
+		_, err = new(taskReader).read(b, p.unread, low, high)
+	default:
 		return nil
 	}
-	b, err := readValues(p.values)
 	if err == nil {
 		p.raw = b.raw
 	}
@@ -181,7 +193,7 @@ func (a *Archive) newSearch(q Query) *search {
 		}
 		for _, b := range series.batches {
 			if top := b.top(s.High); top >= s.low && s.overlaps(&b.bounds) && len(s.concerning(which, spans{b.Span})) > 0 {
-				s.todo, b.shared = append(s.todo, part{top: top, raw: b.raw, values: b.values, covers: b.Span}), true
+				s.todo = append(s.todo, partOf(b, top))
 			}
 		}
 	}
@@ -251,7 +263,7 @@ func (s *search) timeIsUp(began time.Time, top uint64) bool {
 func (s *search) read(p *part) error {
 	switch {
 	case p.file == nil:
-		if err := p.readBatch(); err != nil {
+		if err := p.readBatch(s.low, s.High); err != nil {
 			return err
 		}
 		return s.collect(p.raw, p.covers.From)

@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
@@ -51,7 +52,7 @@ func (a *Archive) batchWith(x *reader, which fsm.Series, number uint64, within S
 	if p == nil {
 		return nil, errNotHere
 	}
-	if err := p.readBatch(); err != nil {
+	if err := p.readBatch(0, math.MaxUint64); err != nil {
 		return nil, err
 	}
 	if p.file != nil {
@@ -77,8 +78,7 @@ func (a *Archive) locate(which fsm.Series, number uint64) *part {
 	}
 	for _, b := range a.series[which].batches {
 		if b.From <= number && number <= b.To {
-			b.shared = true
-			return &part{raw: b.raw, values: b.values, covers: b.Span}
+			return new(partOf(b, 0))
 		}
 	}
 	return nil

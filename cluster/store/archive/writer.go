@@ -18,7 +18,6 @@ const (
 	// blocks as they are, and they are compressed when the load has passed.
 	compressShare = 20
 	compressBurst = 100 * time.Millisecond
-	maxSpare      = 4
 )
 
 // writer is the goroutine that turns batches into files, and keeps the files within their limits.
@@ -26,6 +25,8 @@ type writer struct {
 	*Archive
 	open        [fsm.SeriesCount]*growing
 	codec       segment.Codec
+	tasks       taskReader
+	spare       *batch    // written, for its memory
 	compressAt  time.Time // from when the writer is within its share again
 	measuredAt  time.Time
 	retryAt     time.Time
@@ -97,11 +98,15 @@ func (w *writer) reportDropped() {
 	}
 }
 
+func (w *writer) setBusy(since time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.busyAt = since
+}
+
 // step uses the disk, and reports whether that succeeded. The outcome is the archive's Err.
 func (w *writer) step(do func() error) bool {
-	w.mu.Lock()
-	w.busyAt = time.Now()
-	w.mu.Unlock()
+	w.setBusy(time.Now())
 	err := do()
 	w.mu.Lock()
 	was := w.err
@@ -129,20 +134,30 @@ func (w *writer) closeBatches(age time.Duration) {
 	}
 }
 
-// writeBatches writes the batches that are closed now, failures first. After an error they stay, for another try.
+// writeBatches writes the batches that are closed now, failures first. After an error they stay, for another try. Their
+// tasks are read even then, or they would keep the table's files on a disk that may be full.
 func (w *writer) writeBatches(ctx context.Context) {
+	mayWrite := true
 	for _, which := range byWorth {
-		w.mu.Lock()
-		due := slices.DeleteFunc(slices.Clone(w.series[which].batches), func(b *batch) bool { return !b.closed })
-		w.mu.Unlock()
-		for _, b := range due {
-			if ctx.Err() != nil || time.Now().Before(w.retryAt) {
+		for _, closed := range w.closedBatches(which) {
+			if ctx.Err() != nil {
 				return
 			}
-			w.shrink()
-			w.step(func() error { return w.write(which, b) })
+			for _, b := range w.readTasks(which, closed) {
+				mayWrite = mayWrite && !time.Now().Before(w.retryAt)
+				if mayWrite {
+					w.shrink()
+					mayWrite = w.step(func() error { return w.write(which, b) })
+				}
+			}
 		}
 	}
+}
+
+func (w *writer) closedBatches(which fsm.Series) []*batch {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(w.series[which].batches), func(b *batch) bool { return !b.closed })
 }
 
 func (w *writer) write(which fsm.Series, b *batch) (err error) {
@@ -202,10 +217,10 @@ func (w *writer) publish(g *growing, b *batch, raw bool) (full bool) {
 // removeFirst takes b, the first batch of a series, out of the backlog. With mu held.
 func (w *writer) removeFirst(s *series, b *batch) {
 	s.batches = slices.Delete(s.batches, 0, 1)
-	w.backlog -= len(b.raw)
+	w.backlog -= b.backlog
 	w.valueBacklog -= b.valueBytes
-	if !b.shared && b.values == nil && len(w.spare) < maxSpare && cap(b.raw) <= 2*batchBytes {
-		w.spare = append(w.spare, b)
+	if !b.shared && b.values == nil && cap(b.raw) <= 2*batchBytes {
+		w.spare = b
 	}
 }
 

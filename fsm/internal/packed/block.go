@@ -25,6 +25,7 @@ type block struct {
 	headBytes, size uint32
 	items           uint16
 	class           Class
+	summaries       []summaryRow // by place
 
 	live     uint16    // how many locations point into it; copies of the store must not read this
 	diskCopy *diskCopy // only Store.WriteLocal, Extents and ForgetDiskCopies use it, one at a time
@@ -50,6 +51,7 @@ type blockItem struct {
 type blockWriter struct {
 	HeadWriter   // the heads
 	items        []blockItem
+	summaries    []summaryRow
 	payloads     [][]byte
 	payloadBytes int
 	class        Class
@@ -120,6 +122,7 @@ func (w *blockWriter) reset() {
 		w.Buf = nil
 	}
 	w.items = w.items[:0]
+	w.summaries = w.summaries[:0]
 	w.payloads = w.payloads[:0]
 	w.payloadBytes = 0
 }

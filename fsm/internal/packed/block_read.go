@@ -32,6 +32,7 @@ var zeros [base.MaxPayload]byte
 // blockReader reads packed items, for one goroutine. The zero value is ready for use.
 type blockReader struct {
 	heads, payloads readCache // separate, because a head is still in use while its payload is read
+	lends           bool      // a payload, too, is valid only until the next call
 }
 
 // readCache holds the bytes that were last read from each of a few blocks on disk.
@@ -77,7 +78,7 @@ func (r *blockReader) item(b *block, id uint64, at int, part Part) (head, payloa
 		payload = zeros[:size]
 	case b.extent != nil:
 		payload, err = r.payload(b, int(b.headBytes)+int(from), int(size), sum)
-	case len(b.payloads) <= maxUncopiedPayloads || b.items == 1:
+	case r.lends || len(b.payloads) <= maxUncopiedPayloads || b.items == 1:
 		payload = b.payloads[from : from+size : from+size]
 	default:
 		payload = bytes.Clone(b.payloads[from : from+size])
@@ -118,7 +119,7 @@ func (r *blockReader) headBytes(b *block, at, size int) ([]byte, error) {
 	return r.heads.read(b, at, size, 0, int(b.headBytes))
 }
 
-// payload reads a payload from disk into memory of its own.
+// payload reads a payload from disk.
 func (r *blockReader) payload(b *block, at, size int, sum uint32) ([]byte, error) {
 	if size >= readGap {
 		own := make([]byte, size)
@@ -128,7 +129,10 @@ func (r *blockReader) payload(b *block, at, size int, sum uint32) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
-	return bytes.Clone(payload), VerifyChecksum(payload, sum)
+	if !r.lends {
+		payload = bytes.Clone(payload)
+	}
+	return payload, VerifyChecksum(payload, sum)
 }
 
 // items lists all items that a block was written with, including those that have since left it.

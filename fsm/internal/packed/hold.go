@@ -1,15 +1,50 @@
 package packed
 
 // Held is an item that stays readable after it has left its store. It keeps its block, and so that block's file.
-type Held[T any] func() (*T, error)
+type Held[T any] struct {
+	record *T // nil: the item is packed
+	block  *block
+	id     uint64
+	at     uint32
+}
 
-// Hold returns an item, which must exist, without reading it. Any goroutine may call the result.
+// HoldRecord returns an item that is in no store as a Held.
+func HoldRecord[T any](item *T) Held[T] { return Held[T]{record: item} }
+
+// Hold returns an item, which must exist, without reading it. It must not be marked.
 func (s *pagedStore[T]) Hold(id uint64) Held[T] {
 	i, _ := s.findPage(id >> idBits)
 	if item, ok := s.pages[i].records.get(uint8(id)); ok {
-		return func() (*T, error) { return item, nil }
+		return HoldRecord(item)
 	}
 	at, _ := s.pages[i].locations.get(uint8(id))
-	own := &pagedStore[T]{blocks: []*block{s.blocks[at.block]}, format: s.format}
-	return func() (*T, error) { return own.unpack(own.newReader(), id, location{at: at.at}, WithPayload) }
+	return Held[T]{block: s.blocks[at.block], id: id, at: at.offset()}
+}
+
+// HeldReader reads held items, for any one goroutine. The zero value is ready for use.
+type HeldReader[T any] struct{ blocks blockReader }
+
+// Read returns an item, and its head if it is packed. Both are valid until the next call.
+func (r *HeldReader[T]) Read(h Held[T], decoder Decoder[T]) (item *T, head []byte, err error) {
+	if h.record != nil {
+		return h.record, nil, nil
+	}
+	r.blocks.lends = true
+	head, payload, err := r.blocks.item(h.block, h.id, int(h.at), WithPayload)
+	if err != nil {
+		return nil, nil, err
+	}
+	item = decoder.Decode(h.id, head, payload, 0)
+	if item == nil {
+		return nil, nil, errMalformed
+	}
+	return item, head, nil
+}
+
+// Release lets go of the blocks that were read, and keeps the buffers.
+func (r *HeldReader[T]) Release() {
+	for i := range r.blocks.heads.all {
+		r.blocks.heads.all[i].block = nil
+		r.blocks.payloads.all[i].block = nil
+	}
 }

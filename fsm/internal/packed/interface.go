@@ -15,12 +15,13 @@ import (
 type Store[T any] interface {
 	Blocks
 
-	// Writing: store.go and mark.go.
+	// Writing: store.go, mark.go and summary.go.
 	Set(id uint64, item *T)
 	Delete(id uint64)
 	Mark(id uint64)
+	SetSummarizer(summarizer Summarizer[T])
 
-	// Reading: store_read.go, hold.go and mark.go.
+	// Reading: store_read.go, hold.go, mark.go and summary.go.
 	Len() int
 	Get(id uint64) (item *T, ok bool)
 	Head(id uint64) *T
@@ -30,6 +31,7 @@ type Store[T any] interface {
 	Scan(f func(id uint64, item *T) bool)
 	Descend(from uint64, f func(id uint64, item *T) bool)
 	Outline(id uint64) (o any, packed bool)
+	Summary(id uint64) (summary Summary, ok bool)
 
 	// Snapshots: store.go and snapshot_write.go.
 	Copy() Store[T]

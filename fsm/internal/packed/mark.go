@@ -11,6 +11,8 @@ const (
 	outlineBits = simpleBit - BlockBytes // a number from packer.outlines, or 0; local snapshots do not store it
 )
 
+const maxOutlines = outlineBits / BlockBytes
+
 // offset returns where the item's head starts in its block.
 func (loc location) offset() uint32 { return loc.at % BlockBytes }
 
@@ -26,7 +28,7 @@ func (s *pagedStore[T]) Outline(id uint64) (o any, packed bool) {
 	i, _ := s.findPage(id >> idBits)
 	at, packed := s.pages[i].locations.get(uint8(id))
 	if n := at.outline(); n > 0 {
-		o = s.packer.outlines.all[n-1].value
+		o = s.packer.outlines.Value(n)
 	}
 	return o, packed
 }
@@ -36,56 +38,6 @@ func (s *pagedStore[T]) Mark(id uint64) {
 	s.cache.forget(id)
 	locations := &s.pageFor(id).locations
 	loc := &locations.items[locations.used.rank(uint8(id))]
-	s.packer.outlines.release(loc.outline())
+	s.packer.outlines.Release(loc.outline())
 	loc.at = loc.at&^outlineBits | markBit
-}
-
-// outlineTable numbers the distinct outlines from 1, so that a location needs only a few bits for its outline.
-type outlineTable struct {
-	all     []outlineEntry
-	numbers map[any]uint32
-	unused  []uint32
-}
-
-type outlineEntry struct {
-	value    any
-	refCount int
-}
-
-// acquire adds a reference to an outline, and returns its number, or 0 if the table is full.
-func (t *outlineTable) acquire(o any) uint32 {
-	n := t.numbers[o]
-	if n == 0 {
-		switch last := len(t.unused) - 1; {
-		case last >= 0:
-			n = t.unused[last]
-			t.unused = t.unused[:last]
-		case len(t.all) == outlineBits/BlockBytes:
-			return 0
-		default:
-			t.all = append(t.all, outlineEntry{})
-			n = uint32(len(t.all))
-		}
-		if t.numbers == nil {
-			t.numbers = make(map[any]uint32)
-		}
-		t.numbers[o] = n
-		t.all[n-1].value = o
-	}
-	t.all[n-1].refCount++
-	return n
-}
-
-// release undoes acquire. It ignores the number 0.
-func (t *outlineTable) release(n uint32) {
-	if n == 0 {
-		return
-	}
-	o := &t.all[n-1]
-	o.refCount--
-	if o.refCount == 0 {
-		delete(t.numbers, o.value)
-		o.value = nil
-		t.unused = append(t.unused, n)
-	}
 }

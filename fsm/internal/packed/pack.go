@@ -53,7 +53,9 @@ type packer struct {
 	unused   []uint32              // block numbers that can be reused
 	sparse   []uint32              // blocks that have become half empty, oldest first
 
-	outlines outlineTable // the distinct Format.Outline values of packed items
+	summaryBytes int64 // of all blocks
+
+	outlines Numbering[any] // the distinct Format.Outline values of packed items
 
 	shares  bool                   // new blocks may refer to payloads that are already on disk
 	origins map[uint64]extentRange // by id: where the payloads of records were on disk
@@ -179,6 +181,7 @@ func (s *pagedStore[T]) packOldest(kind queueKind) {
 	w.begin(id, payload)
 	s.encoder.AppendHead(&w.HeadWriter, item)
 	w.end()
+	s.summarize(item)
 	if kind == longQueue {
 		s.finishBlock()
 	}
@@ -195,13 +198,14 @@ func (s *pagedStore[T]) finishBlock() {
 	}
 	class := w.class
 	b := packer.toDiskSharing()
-	if b == nil && packer.spills(class, packer.inMemory[class]) {
+	if b == nil && packer.spills(class, packer.memoryOf(class)) {
 		b = w.toDisk(packer.config.Keep)
 	}
 	if b == nil {
 		b = w.toMemory()
 	}
 	b.class = class
+	s.keepSummaries(b)
 	number := s.addBlock(b)
 	for _, it := range w.items {
 		p := s.pageFor(it.id)
@@ -209,6 +213,14 @@ func (s *pagedStore[T]) finishBlock() {
 		s.addLocation(p, it.id, location{number, it.at}, s.format.Outline(item), s.format.IsSimple(item))
 	}
 	w.reset()
+}
+
+// memoryOf returns how much memory the blocks of a class take.
+func (p *packer) memoryOf(class Class) int64 {
+	if class == Finished {
+		return p.inMemory[class] + p.summaryBytes
+	}
+	return p.inMemory[class]
 }
 
 // spills reports whether blocks of a class go to disk once they take so many bytes in memory.
@@ -234,7 +246,7 @@ func (s *pagedStore[T]) addBlock(b *block) uint32 {
 // addLocation records where an item is packed, with its outline, and counts it as live in its block.
 func (s *pagedStore[T]) addLocation(p *page[T], id uint64, at location, outline any, simple bool) {
 	if outline != nil {
-		at.at |= s.packer.outlines.acquire(outline) * BlockBytes
+		at.at |= s.packer.outlines.Acquire(outline, maxOutlines) * BlockBytes
 	}
 	if simple {
 		at.at |= simpleBit
@@ -253,7 +265,7 @@ func (s *pagedStore[T]) dropLocation(p *page[T], id uint64) bool {
 	s.cache.forget(id)
 	packer := s.packer
 	b := s.blocks[at.block]
-	packer.outlines.release(at.outline())
+	packer.outlines.Release(at.outline())
 	b.live--
 	switch b.live {
 	case 0:
@@ -261,6 +273,7 @@ func (s *pagedStore[T]) dropLocation(p *page[T], id uint64) bool {
 		packer.unused = append(packer.unused, at.block)
 		s.blocks[at.block] = nil
 		s.sharedReader.forget(b)
+		s.releaseSummaries(b)
 	case b.items / 2:
 		packer.sparse = append(packer.sparse, at.block)
 	}

@@ -15,10 +15,11 @@ type pagedStore[T any] struct {
 	owner  *pageOwner
 	packer *packer // nil in a copy, which is only read
 
-	frozenOutlines []outlineEntry // of a copy
+	frozenOutlines []numberedValue[any] // of a copy
 
 	format       Format[T]
 	encoder      Encoder[T]     // nil in a copy
+	summarizer   Summarizer[T]  // may be nil
 	sharedReader *itemReader[T] // see SetExclusive
 	cache        itemCache[T]
 }
@@ -146,6 +147,7 @@ type Stats struct {
 	Blocks         int
 	Bytes          int64 // of all blocks
 	MemoryBytes    int64 // of the blocks in memory
+	SummaryBytes   int64 // of the summaries of all blocks
 	Outlines       int   // distinct outlines; 0 for a Copy
 	SharedPayloads int   // records whose payloads are known to be on disk already; 0 for a Copy
 }
@@ -160,10 +162,11 @@ func (s *pagedStore[T]) Stats() (stats Stats) {
 			stats.Blocks++
 			stats.Bytes += int64(b.size)
 			stats.MemoryBytes += b.memory()
+			stats.SummaryBytes += b.summaryBytes()
 		}
 	}
 	if s.packer != nil {
-		stats.Outlines = len(s.packer.outlines.numbers)
+		stats.Outlines = s.packer.outlines.Len()
 		stats.SharedPayloads = len(s.packer.origins)
 	}
 	return stats

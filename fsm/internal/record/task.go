@@ -104,7 +104,7 @@ func (t *Task) HasStarted() bool {
 }
 
 // Detach returns a copy of t that shares no reusable memory with it. Use it to keep a task that was decoded into a
-// Buffer, such as the task of a TaskTrimmed event.
+// Buffer.
 func (t *Task) Detach() *Task {
 	c := *t
 	c.Ended = slices.Clone(t.Ended)

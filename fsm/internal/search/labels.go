@@ -35,9 +35,9 @@ func (x *Index) ChangeLabels(old, t *record.Task, termsOf index.TermsOf) {
 	}
 }
 
-// RemoveLabels removes the labels of a task from the index.
-func (x *Index) RemoveLabels(t *record.Task) {
-	if len(t.Labels()) > 0 {
-		x.labels.Remove(t.ID)
+// RemoveLabels removes the labels of a task, if it has any, from the index.
+func (x *Index) RemoveLabels(id uint64) {
+	if x.labels.Has(id) {
+		x.labels.Remove(id)
 	}
 }

@@ -152,6 +152,9 @@ func eventOf(v *fsm.Event) checker.Event {
 	out := checker.Event{Kind: v.Kind.String(), Cause: v.Cause.String(), Fence: v.Fence, Session: v.Session}
 	if t := v.Task; t != nil {
 		out.Task, out.State, out.Generation = t.ID, t.State.String(), t.Generation
+		if v.Kind == fsm.TaskTrimmed { // it has the rest only on some masters
+			return out
+		}
 		out.Failures, out.Crashes, out.RequestID = t.Failures, t.Crashes, t.RequestID
 		if meant, ok := bytes.CutPrefix(t.Payload, []byte(intent)); ok {
 			out.Intent = string(meant)

@@ -1,0 +1,110 @@
+package archive
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"runtime"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+	"weak"
+
+	"github.com/taskraft/taskraft/fsm"
+)
+
+// tableDisk is where a table keeps all its finished tasks.
+type tableDisk struct {
+	pieces []weak.Pointer[tablePiece]
+}
+
+type tablePiece struct{ data []byte }
+
+func (p *tablePiece) ReadAt(b []byte, at int64) (int, error) {
+	return bytes.NewReader(p.data).ReadAt(b, at)
+}
+
+func (w *world) spill() *tableDisk {
+	d := new(tableDisk)
+	w.m.Spill(&fsm.Spill{Eager: true, Keep: func(b []byte) io.ReaderAt {
+		p := &tablePiece{bytes.Clone(b)}
+		d.pieces = append(d.pieces, weak.Make(p))
+		return p
+	}})
+	return d
+}
+
+// damage changes the payloads that have this text.
+func (d *tableDisk) damage(text string) {
+	for _, p := range d.pieces {
+		if p := p.Value(); p != nil {
+			p.data = bytes.ReplaceAll(p.data, []byte(text), bytes.ToUpper([]byte(text)))
+		}
+	}
+}
+
+func (d *tableDisk) piecesInUse() (n int) {
+	runtime.GC()
+	for _, p := range d.pieces {
+		if p.Value() != nil {
+			n++
+		}
+	}
+	return n
+}
+
+func TestUnreadTasksAreFoundWhole(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.spill()
+		a := w.open(w.config(t.TempDir()))
+		ids := w.run("mail", 20, 50)
+		w.keep("mail", 0)
+		found, err := a.Search(t.Context(), Query{Low: ids[6], High: ids[6], Limit: 1})
+		if err != nil || len(found.Records) != 1 || !bytes.HasPrefix(found.Records[0].Payload, []byte("<mail-6>")) {
+			t.Errorf("found %+v, %v", found, err)
+		}
+		wantAll(t, a, 20)
+	})
+}
+
+func TestUnreadableTaskCostsNoOther(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		disk := w.spill()
+		a := w.open(w.config(t.TempDir()))
+		w.run("mail", 20, 50)
+		disk.damage("<mail-6>")
+		w.keep("mail", 0)
+		a.Flush()
+		if ids, incomplete := find(t, a, Query{Limit: 100}); len(ids) != 19 || !incomplete || a.Stats().Missing != 1 {
+			t.Errorf("%d tasks, incomplete: %v; %+v", len(ids), incomplete, a.Stats())
+		}
+	})
+}
+
+func TestFullDiskGetsTheTablesFilesBack(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		disk := w.spill()
+		var full atomic.Bool
+		cfg := w.config(t.TempDir())
+		cfg.BeforeWrite = func() error {
+			if full.Load() {
+				return errors.New("no space left")
+			}
+			return nil
+		}
+		a := w.open(cfg)
+		w.run("mail", 2000, 500)
+		full.Store(true)
+		w.keep("mail", 0)
+		w.log = nil
+		a.Flush()
+		if n := disk.piecesInUse(); n > 0 {
+			t.Errorf("%d pieces of the table are still in use", n)
+		}
+		full.Store(false)
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		wantOnDisk(t, cfg.Dir, 2000)
+	})
+}

@@ -1,0 +1,90 @@
+package record
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/taskraft/taskraft/fsm/internal/base"
+	"github.com/taskraft/taskraft/fsm/internal/packed"
+)
+
+// The summary of a finished task lets retention remove it without reading it. It has the task's hash in 8 bytes, and then
+// 2 bytes each for its RecordBytes, the number of its options, and the number of its ending.
+
+const (
+	// SummarizedBytes is the RecordBytes from which a task has no summary. Its head is read, which costs little beside
+	// its payload.
+	SummarizedBytes = 4 << 10
+	// maxShared bounds the memory of the options, and of the endings, that only summaries refer to.
+	maxShared = 1 << 14
+)
+
+// filler stands for the data of a summarized task. It is never written.
+var filler [SummarizedBytes]byte
+
+// ending is how a task has finished, as far as indexes and events need it.
+type ending struct {
+	worker               string
+	state                State
+	generation, attempts uint32
+}
+
+// Summarizer implements packed.Summarizer for tasks. The zero value is ready for use.
+type Summarizer struct {
+	options packed.Numbering[*Options]
+	endings packed.Numbering[ending]
+}
+
+// Summarize implements packed.Summarizer. Dead letters and tasks with rare extras are in further indexes, so they have no
+// summary.
+func (x *Summarizer) Summarize(t *Task) (s packed.Summary, ok bool) {
+	if t.State == Dead || !t.Extras.Plain() || t.Retain > math.MaxInt64-t.FinishedAt {
+		return s, false
+	}
+	size := t.RecordBytes()
+	if size >= SummarizedBytes {
+		return s, false
+	}
+	options := x.options.Acquire(t.Options, maxShared)
+	end := x.endings.Acquire(ending{t.LastWorker(), t.State, t.Generation, t.Attempts}, maxShared)
+	binary.LittleEndian.PutUint64(s[:], uint64(t.Hash()))
+	binary.LittleEndian.PutUint16(s[8:], uint16(size))
+	binary.LittleEndian.PutUint16(s[10:], uint16(options))
+	binary.LittleEndian.PutUint16(s[12:], uint16(end))
+	if options == 0 || end == 0 {
+		x.Release(s)
+		return s, false
+	}
+	return s, true
+}
+
+func sharedNumbers(s *packed.Summary) (options, end uint32) {
+	return uint32(binary.LittleEndian.Uint16(s[10:])), uint32(binary.LittleEndian.Uint16(s[12:]))
+}
+
+// Release implements packed.Summarizer.
+func (x *Summarizer) Release(s packed.Summary) {
+	options, end := sharedNumbers(&s)
+	x.options.Release(options)
+	x.endings.Release(end)
+}
+
+// Shared returns how many options and endings the summaries refer to.
+func (x *Summarizer) Shared() int { return x.options.Len() + x.endings.Len() }
+
+// StandIn builds a task in a buffer that has the ID, options, state, generation, attempts, last worker, end time, hash and
+// RecordBytes of a summarized one, and nothing else. keptUntil is the end time plus Options.Retain.
+func (x *Summarizer) StandIn(id uint64, s packed.Summary, keptUntil int64, into *Buffer) *Task {
+	optionsNumber, endNumber := sharedNumbers(&s)
+	options := x.options.Value(optionsNumber)
+	end := x.endings.Value(endNumber)
+	size := int(binary.LittleEndian.Uint16(s[8:]))
+	into.ended[0] = EndedAttempt{Worker: end.worker}
+	t := &into.Task
+	*t = Task{
+		ID: id, Generation: end.generation, State: end.state, Options: options, Attempt: &NoAttempt, ResultFields: &NoResultFields,
+		Payload: filler[:size-len(options.Kind)], FinishedAt: keptUntil - options.Retain, Attempts: end.attempts, Ended: into.ended[:],
+	}
+	t.submittedHash = base.Hash(binary.LittleEndian.Uint64(s[:])) - t.HashChanging()
+	return t
+}
