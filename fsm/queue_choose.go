@@ -124,26 +124,41 @@ func (m *Machine) firstFor(s *sessionState, q *queueState, p *pool) (beside, alo
 	held := m.admission.starts.holdsNew(q) != NotHeld
 	switch c := p.recent; {
 	case p.tasks == 0:
-	case held, len(p.inUse) > 1 && s.ability != nil && s.ability.fewerThan(&p.classes):
-		for c := range p.runnable(s.ability, held) {
-			beside, alone = q.earlier(q.first(&c.shared), beside), q.earlier(q.first(&c.exclusive), alone)
-		}
+		return beside, alone
+	case held:
 	case len(p.inUse) == 1:
 		if s.ability.Runs(c.class.Class) {
 			return q.first(&c.shared), q.first(&c.exclusive)
 		}
+		return beside, alone
 	case s.ability == nil:
 		return q.firstIn(&p.shared), q.firstIn(&p.exclusive)
-	default:
-		return m.firstRunnable(s, q, &p.shared), m.firstRunnable(s, q, &p.exclusive)
+	case !s.ability.fewerThan(&p.classes):
+		reads := len(p.inUse) / classesPerRead
+		shared, foundShared := m.firstRunnable(s, q, &p.shared, reads)
+		exclusive, foundExclusive := m.firstRunnable(s, q, &p.exclusive, reads)
+		if foundShared && foundExclusive {
+			return shared, exclusive
+		}
+	}
+	for c := range p.runnable(s.ability, held) {
+		beside = q.earlier(q.first(&c.shared), beside)
+		alone = q.earlier(q.first(&c.exclusive), alone)
 	}
 	return beside, alone
 }
 
-// firstRunnable is queueState.firstIn for a merged list and a session that does not run everything.
-func (m *Machine) firstRunnable(s *sessionState, q *queueState, merged *index.Sorted) (best index.Key) {
+// classesPerRead is how many classes can be looked at in the time that reading a task takes.
+const classesPerRead = 16
+
+// firstRunnable is queueState.firstIn for a merged list and a session that does not run everything. It has to read
+// tasks for their classes, and gives up if it would need more than so many reads (S36).
+func (m *Machine) firstRunnable(s *sessionState, q *queueState, merged *index.Sorted, reads int) (best index.Key, found bool) {
 	it, ok := merged.First()
-	for ok {
+	for ; ok; reads-- {
+		if reads == 0 {
+			return best, false
+		}
 		if !s.ability.Runs(m.tasks.Head(it.ID).Class()) {
 			it, ok = merged.Next(index.Key{Priority: it.Priority, At: it.At, ID: it.ID + 1})
 			continue
@@ -154,7 +169,7 @@ func (m *Machine) firstRunnable(s *sessionState, q *queueState, merged *index.So
 		}
 		it, ok = merged.NextPriority(it)
 	}
-	return best
+	return best, true
 }
 
 // startsBefore reports whether a comes before b. With equal weights, queues are served as one: by

@@ -2,9 +2,11 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"math/big"
 	"slices"
+	"testing"
 
 	"google.golang.org/protobuf/proto"
 
@@ -381,5 +383,36 @@ func checkLength(tb reporter, m *Machine, c *fsmpb.Command, events []Event) {
 		if set.MaxTasks != nil && tasks > *set.MaxTasks || set.MaxBytes != nil && bytes > *set.MaxBytes {
 			tb.Fatalf("queue %s holds %d tasks of %d bytes, may hold %v", e.Task.Queue, tasks, bytes, set)
 		}
+	}
+}
+
+// TestChoiceAmongManyKinds: the order is the same whether the merged list has a runnable task near its front or not.
+func TestChoiceAmongManyKinds(t *testing.T) {
+	const kinds = 100
+	w := newTable(t)
+	var specs []*fsmpb.TaskSpec
+	var runs []string
+	for i := range 3 * kinds {
+		specs = append(specs, &fsmpb.TaskSpec{Queue: DefaultQueue, Kind: fmt.Sprint("kind", i%kinds), Priority: new(int32(i % 2))})
+		if i < kinds && i%40 != 0 && (i < 50 || i > 80) {
+			runs = append(runs, specs[i].Kind)
+		}
+	}
+	ids := w.do(submitCmd(specs...)).IDs
+	var want []uint64
+	for _, priority := range []int32{1, 0} {
+		for i, spec := range specs {
+			if spec.GetPriority() == priority && slices.Contains(runs, spec.Kind) {
+				want = append(want, ids[i])
+			}
+		}
+	}
+	session := w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "b", Slots: 1000, Kinds: runs, Steps: true})).Session.ID
+	var got []uint64
+	for _, started := range w.do(assignCmd(session, 1000)).Tasks {
+		got = append(got, started.ID)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("started %v, want %v", got, want)
 	}
 }

@@ -55,6 +55,7 @@ func TestSeedsThatDisagreedAtLevel6(t *testing.T) {
 		"a large task in a queue that lacks room":     3226029482,
 		"a restart whose payload gets a content type": 3226029902,
 		"the same in a task that is retried":          3226030026,
+		"a poll that cancels tasks of many pools":     3226030550,
 	} {
 		if r := runUpTo(6, seed, nil); r.Err != nil {
 			t.Errorf("%s: after %d entries: %v", what, r.Entries, r.Err)
