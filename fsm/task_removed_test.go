@@ -92,3 +92,19 @@ func TestSummariesStayWithinTheMemoryLimit(t *testing.T) {
 		t.Errorf("%d tasks are left", left)
 	}
 }
+
+func TestFinishedTasksLeaveMemoryOnceTheyDoNotAllFit(t *testing.T) {
+	w, _ := finishOnDisk(t, 100, 32<<10, new(int))
+	if stats := w.m.tasks.Stats(); stats.MemoryBytes != stats.Bytes {
+		t.Errorf("tasks that fit are on disk: %+v", stats)
+	}
+	w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "bench", Settings: &fsmpb.QueueSettings{RetainCount: new(uint64(500))}}}})
+	for n := 100; n < 1500; n += 100 {
+		w.apply(submitCmd(shapedSpecs("ordinary", n, 100)...))
+		w.drain("bench")
+		packAll(w.m)
+	}
+	if stats := w.m.tasks.Stats(); stats.Items != 500 || stats.MemoryBytes != 0 {
+		t.Errorf("want 500 tasks, all on disk: %+v", stats)
+	}
+}

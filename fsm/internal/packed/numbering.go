@@ -6,6 +6,7 @@ type Numbering[V comparable] struct {
 	all     []numberedValue[V]
 	numbers map[V]uint32
 	unused  []uint32
+	last    uint32 // the number that was acquired last, or 0
 }
 
 type numberedValue[V comparable] struct {
@@ -15,7 +16,10 @@ type numberedValue[V comparable] struct {
 
 // Acquire adds a reference to a value, and returns its number, or 0 if that would be above limit.
 func (t *Numbering[V]) Acquire(value V, limit int) uint32 {
-	n := t.numbers[value]
+	n := t.last
+	if n == 0 || t.Value(n) != value {
+		n = t.numbers[value]
+	}
 	if n == 0 {
 		switch last := len(t.unused) - 1; {
 		case last >= 0:
@@ -34,6 +38,7 @@ func (t *Numbering[V]) Acquire(value V, limit int) uint32 {
 		t.all[n-1].value = value
 	}
 	t.all[n-1].refCount++
+	t.last = n
 	return n
 }
 
@@ -48,6 +53,7 @@ func (t *Numbering[V]) Release(n uint32) {
 		delete(t.numbers, entry.value)
 		*entry = numberedValue[V]{}
 		t.unused = append(t.unused, n)
+		t.last = 0
 	}
 }
 

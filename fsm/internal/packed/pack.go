@@ -48,10 +48,11 @@ type packer struct {
 
 	packsLong bool // see Store.PackLong
 
-	queues   [queueKinds]packQueue // the records that wait to be packed
-	inMemory [Classes]int64        // bytes of blocks
-	unused   []uint32              // block numbers that can be reused
-	sparse   []uint32              // blocks that have become half empty, oldest first
+	queues     [queueKinds]packQueue // the records that wait to be packed
+	inMemory   [Classes]int64        // bytes of blocks
+	blockBytes [Classes]int64        // the same with those on disk
+	unused     []uint32              // block numbers that can be reused
+	sparse     []uint32              // blocks that have become half empty, oldest first
 
 	summaryBytes int64 // of all blocks
 
@@ -198,7 +199,7 @@ func (s *pagedStore[T]) finishBlock() {
 	}
 	class := w.class
 	b := packer.toDiskSharing()
-	if b == nil && packer.spills(class, packer.memoryOf(class)) {
+	if b == nil && packer.spills(class, packer.usage(class)) {
 		b = w.toDisk(packer.config.Keep)
 	}
 	if b == nil {
@@ -215,10 +216,11 @@ func (s *pagedStore[T]) finishBlock() {
 	w.reset()
 }
 
-// memoryOf returns how much memory the blocks of a class take.
-func (p *packer) memoryOf(class Class) int64 {
+// usage returns the bytes that decide whether the next block of a class goes to disk. For finished tasks, those on disk count
+// too. Once they do not all fit, the few in memory would save little, because local snapshots write them anyway.
+func (p *packer) usage(class Class) int64 {
 	if class == Finished {
-		return p.inMemory[class] + p.summaryBytes
+		return p.blockBytes[class] + p.summaryBytes
 	}
 	return p.inMemory[class]
 }
@@ -232,6 +234,7 @@ func (p *packer) spills(class Class, bytes int64) bool {
 func (s *pagedStore[T]) addBlock(b *block) uint32 {
 	packer := s.packer
 	packer.inMemory[b.class] += b.memory()
+	packer.blockBytes[b.class] += int64(b.size)
 	last := len(packer.unused) - 1
 	if last < 0 {
 		s.blocks = append(s.blocks, b)
@@ -270,6 +273,7 @@ func (s *pagedStore[T]) dropLocation(p *page[T], id uint64) bool {
 	switch b.live {
 	case 0:
 		packer.inMemory[b.class] -= b.memory()
+		packer.blockBytes[b.class] -= int64(b.size)
 		packer.unused = append(packer.unused, at.block)
 		s.blocks[at.block] = nil
 		s.sharedReader.forget(b)
