@@ -19,7 +19,7 @@ import (
 //
 // The cache is no stored format: any version may reject it. Change indexCacheVersion with its layout, with that of a
 // container, or with the meaning of an index that it has.
-const indexCacheVersion = "taskraft indexes 1"
+const indexCacheVersion = "taskraft indexes 2"
 
 // itemsPerQueue is how many items a table needs for each queue before a cache is worth it. Freezing the indexes
 // takes time for each queue, with the write lock held.

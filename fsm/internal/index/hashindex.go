@@ -3,7 +3,7 @@ package index
 import "iter"
 
 // Hashed finds ids by a key without storing the key: it takes about 11 bytes for each, and has no
-// pointers. It keeps 28 bits of the key's hash, so the caller has to compare the key of each id that it
+// pointers. It keeps 31 bits of the key's hash, so the caller has to compare the key of each id that it
 // gets. One key may have a few ids. The zero value is ready for use.
 type Hashed struct {
 	shards *[hashShards]hashShard // each grows by itself, so that no entry waits for all of them
@@ -20,8 +20,8 @@ type hashShard struct {
 }
 
 const (
-	hashShards = 256
-	slotIDBits = 44 // the ids in one index differ by less
+	hashShards = 2048 // each doubling halves the ids that Find yields in vain, and so reads from disk
+	slotIDBits = 44   // the ids in one index differ by less
 	slotIDMask = 1<<slotIDBits - 1
 	leastSlots = 8
 )
