@@ -14,6 +14,8 @@ load "${batches[@]}"
 load "${batches[@]}" --shape ordinary
 load "${batches[@]}" --shape keyed --queues 100
 load "${batches[@]}" --keys 10000
+# The steady state: finished tasks are on disk, and each new one sends an old one to the archive.
+PROFILE_AFTER=70s load --shape ordinary --queues 100 --producers 16 --batch 50 --slots 2000 --warmup 65s
 # With a binary that is named so, the profile has no path of this machine.
 (cd "$scratch" && go tool pprof -proto -output all taskraft ./*.pprof)
 cp "$scratch/all" cmd/taskraft/cpu.pgo

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"log"
 	"os"
@@ -12,9 +13,13 @@ import (
 )
 
 // A build with this tag is for scripts/profile.sh: each of its processes leaves a CPU profile of some
-// seconds under load beside the binary.
+// seconds under load beside the binary. PROFILE_AFTER says when that begins.
 func init() {
-	const warmup, lasts = 8 * time.Second, 15 * time.Second
+	const lasts = 15 * time.Second
+	warmup, err := time.ParseDuration(cmp.Or(os.Getenv("PROFILE_AFTER"), "8s"))
+	if err != nil {
+		log.Fatalf("PROFILE_AFTER: %v", err)
+	}
 	time.AfterFunc(warmup, func() {
 		if err := profile(lasts); err != nil {
 			log.Fatalf("profile: %v", err)
