@@ -40,6 +40,7 @@ func (n *Node) wireUpkeep() {
 		ArchiveBytes: c.ArchiveBytes, OutputBytes: c.OutputBytes, EventBytes: c.EventBytes, Backups: c.Backups, Log: n.log,
 		Dir: n.dir, Disk: n.disk, Peers: n.peers, Applier: n.applier, Table: n.table, Leader: n.leader,
 		CatchUp: n.CatchUp, CaughtUp: n.CaughtUp, WallClock: c.wallClock,
+		FoundDamage: func(what string, err error) { n.healer.ReportDamage(what, err) },
 		TuneArchive: c.hooks.archive, TuneOutput: c.hooks.output, TuneEvents: c.hooks.events,
 	})
 	n.handover = handover.New(handover.Config{

@@ -50,7 +50,9 @@ type Config struct {
 	// Restoring reports whether Import may yet bring records to a restored cluster. Until then none is given up for lost.
 	Restoring func() bool
 	Peers     func() []Peer // the other masters
-	Logger    *slog.Logger
+	// FoundDamage is told of records that the disk did not return intact, with the kind of their file.
+	FoundDamage func(what string, err error)
+	Logger      *slog.Logger
 
 	Every        time.Duration // how often the background work is looked at
 	BatchAge     time.Duration // a batch is written after this time, even if it is not full
@@ -66,7 +68,7 @@ func DefaultConfig() Config {
 	return Config{
 		Bytes: DefaultBytes, Logger: slog.Default(), Peers: func() []Peer { return nil }, Restoring: func() bool { return false },
 		Every: 5 * time.Second, BatchAge: time.Minute, FileAge: time.Hour, RewriteEvery: 10 * time.Minute, VerifyEvery: 24 * time.Hour,
-		StallsAfter: 2 * time.Second,
+		StallsAfter: 2 * time.Second, FoundDamage: func(string, error) {},
 	}
 }
 

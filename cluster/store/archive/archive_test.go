@@ -162,6 +162,8 @@ func TestDamageIsFoundAndRepaired(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
 				good, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
 				cfg.Peers, cfg.VerifyEvery = peers(good), 2*time.Hour
+				var reported atomic.Bool
+				cfg.FoundDamage = func(string, error) { reported.Store(true) }
 				a := w.open(cfg)
 				w.keep("q", 0)
 				w.run("q", 3000, 300)
@@ -169,6 +171,9 @@ func TestDamageIsFoundAndRepaired(t *testing.T) {
 				change(t, files(t, cfg.Dir)[1], func(b []byte) []byte { b[at(len(b))] ^= 4; return b })
 				time.Sleep(2 * time.Hour)
 				wantAll(t, a, 3000)
+				if name == "records" && !reported.Load() {
+					t.Error("the damage was not reported")
+				}
 			})
 		})
 	}

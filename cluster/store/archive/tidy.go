@@ -275,6 +275,7 @@ func (k *keeper) copyKept(ctx context.Context, f *file, out *output) error {
 				b, err = k.sift(&k.reader, raw, e.Span, within)
 			}
 			if isDamage(err) {
+				k.cfg.FoundDamage("archive", err)
 				k.cfg.Logger.Warn("damaged block of the archive dropped", slog.String("file", f.path), slog.Uint64("tasks", e.count))
 				break
 			} else if err == nil {

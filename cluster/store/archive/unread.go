@@ -104,8 +104,9 @@ func (w *writer) readTasks(which fsm.Series, b *batch) (read []*batch) {
 		tasks = rest
 	}
 	if unreadable > 0 {
-		w.cfg.Logger.Warn("tasks not archived: they cannot be read back, and are lost unless another master has them",
-			slog.Int("count", unreadable), slog.Any("err", lastErr))
+		w.cfg.FoundDamage("tasks", lastErr)
+		w.cfg.Logger.Warn("tasks not archived: archive status counts them as missing until another master has supplied them",
+			slog.Int("count", unreadable))
 	}
 	w.replace(&w.series[which], b, read)
 	return read

@@ -71,11 +71,17 @@ func TestUnreadTasksAreFoundWhole(t *testing.T) {
 func TestUnreadableTaskCostsNoOther(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		disk := w.spill()
-		a := w.open(w.config(t.TempDir()))
+		var reports atomic.Int32
+		cfg := w.config(t.TempDir())
+		cfg.FoundDamage = func(string, error) { reports.Add(1) }
+		a := w.open(cfg)
 		w.run("mail", 20, 50)
 		disk.damage("<mail-6>")
 		w.keep("mail", 0)
 		a.Flush()
+		if n := reports.Load(); n != 1 {
+			t.Errorf("the damage was reported %d times", n)
+		}
 		if ids, incomplete := find(t, a, Query{Limit: 100}); len(ids) != 19 || !incomplete || a.Stats().Missing != 1 {
 			t.Errorf("%d tasks, incomplete: %v; %+v", len(ids), incomplete, a.Stats())
 		}

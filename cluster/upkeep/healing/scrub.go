@@ -73,6 +73,12 @@ func (h *Healer) NoteDamage(err error) {
 	}
 }
 
+// ReportDamage counts damage that its finder deals with. It begins a scrub, because the disk may have more.
+func (h *Healer) ReportDamage(what string, err error) {
+	h.foundDamage(what, err)
+	h.scrub.due.Notify()
+}
+
 // foundDamage logs and counts damage.
 func (h *Healer) foundDamage(what string, err error) {
 	h.scrub.found.Add(1)

@@ -101,6 +101,15 @@ func TestFailedRepairKeepsTheAlarmAndIsRetried(t *testing.T) {
 	})
 }
 
+func TestReportedDamageIsCountedAndBeginsAScrub(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := startHealers(t, 1)[0]
+		f.ReportDamage("archive", io.ErrUnexpectedEOF)
+		time.Sleep(time.Second)
+		f.wantStats(t, Stats{Scrubs: 1, Found: 1})
+	})
+}
+
 func TestOnlyUnreadableTasksCauseChecks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startHealers(t, 1)[0]

@@ -23,6 +23,7 @@ func (h *Stores) openArchive(clusterID string) {
 		return int64(s.Total), h.quota.Limit(quota.Archive, used, s), nil
 	}
 	cfg.Peers = h.ArchivePeers
+	cfg.FoundDamage = h.FoundDamage
 	if h.TuneArchive != nil {
 		h.TuneArchive(&cfg)
 	}

@@ -38,6 +38,8 @@ type Config struct {
 	CaughtUp  func() bool
 	WallClock func() time.Time
 
+	FoundDamage func(what string, err error) // logs and counts it
+
 	// For tests and simulators; nil changes nothing.
 	TuneArchive func(*archive.Config)
 	TuneOutput  func(*output.Config)

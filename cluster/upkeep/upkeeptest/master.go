@@ -115,6 +115,7 @@ func (m *Master) wire() {
 		ArchiveBytes: 1 << 30, OutputBytes: 1 << 30, EventBytes: 1 << 30, Log: m.Log,
 		Dir: m.Dir, Disk: m.Disk, Peers: m.Peers.Roster, Applier: m.Applier, Table: m.Table, Leader: m.Leader,
 		CatchUp: m.catchUp, CaughtUp: m.CaughtUp, WallClock: time.Now,
+		FoundDamage: func(string, error) {},
 	})
 	m.History.Register(m.Peers.Port)
 }
