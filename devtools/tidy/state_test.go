@@ -14,6 +14,7 @@ import (
 var noTransition = map[string]string{
 	"fsm/internal/record/snapshot.go FromProto": "decodes a task from a snapshot",
 	"fsm/internal/record/packing.go Unpack":     "unpacks a task",
+	"fsm/internal/record/summary.go StandIn":    "rebuilds a finished task from its summary",
 	"fsm/snapshot_local_v2.go spilled":          "decodes a ready task from a snapshot",
 	"fsm/snapshot_local_v2.go task":             "decodes a succeeded task from a snapshot",
 	"fsm/queue_pool.go unindexReady":            "removes a temporary copy from the ready index",
