@@ -30,6 +30,17 @@ type archivedTask struct {
 	deleted bool // under journal.mu
 }
 
+// recordArchived keeps the whole record of a removed task. The event itself may have only a summary.
+func (j *journal) recordArchived(v *fsm.Event) {
+	var reader fsm.RemovedReader
+	whole, _, err := reader.Read(v.Removed())
+	if err != nil {
+		j.env.failf("read task %d, which retention has removed: %v", v.ID, err)
+		return
+	}
+	j.archived = append(j.archived, &archivedTask{Task: whole.Detach()})
+}
+
 func (j *journal) archivedTask(id uint64) *fsm.Task {
 	if i := slices.IndexFunc(j.archived, func(t *archivedTask) bool { return t.ID == id }); i >= 0 {
 		return j.archived[i].Task

@@ -140,7 +140,7 @@ func (j *journal) event(e cluster.AppliedEntry, v *fsm.Event) {
 		j.expired = append(j.expired, expiry{v.Session, e.Term, time.Now()})
 		j.env.reached("session expired")
 	case v.Archived:
-		j.archived = append(j.archived, &archivedTask{Task: v.Task.Detach()})
+		j.recordArchived(v)
 	case v.Kind == fsm.ReportRefused:
 		j.env.reached("report answered " + v.Outcome.String())
 	case v.Kind == fsm.TaskAssigned && v.Cause != fsm.CauseNone:
