@@ -372,7 +372,7 @@ func dueNamesOf(m *Machine) []dueName {
 		all.Set(name)
 	}
 	for _, g := range m.requests.groups {
-		for number := range g.free.From(0) {
+		for number := range g.free.All {
 			r := m.requests.Head(number)
 			if _, twice := all.Set(dueName{r.expiry(g.window), dueRequest, r.id}); twice {
 				panic("a request id is due twice")

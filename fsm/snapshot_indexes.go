@@ -19,7 +19,7 @@ import (
 //
 // The cache is no stored format: any version may reject it. Change indexCacheVersion with its layout, with that of a
 // container, or with the meaning of an index that it has.
-const indexCacheVersion = "taskraft indexes 2"
+const indexCacheVersion = "taskraft indexes 3"
 
 // itemsPerQueue is how many items a table needs for each queue before a cache is worth it. Freezing the indexes
 // takes time for each queue, with the write lock held.
@@ -60,7 +60,7 @@ type frozenClass struct {
 type frozenGroup struct {
 	queue string
 	count int
-	free  index.IDSet
+	free  index.IDList
 }
 
 // SnapshotWithIndexes is Snapshot, and also freezes the indexes if that is worth it. See Snapshot.HasIndexes.
@@ -158,7 +158,7 @@ func (q *frozenQueue) encode(e *index.Encoder, simple, listed *index.Marks) {
 	for _, n := range q.totals.fields() {
 		e.Varint(*n)
 	}
-	q.ids.Encode(e, nil)
+	q.ids.Encode(e)
 	q.kept.Encode(e, simple, listed)
 	e.Len(len(q.ready))
 	for _, c := range q.ready {

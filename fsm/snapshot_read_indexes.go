@@ -41,7 +41,7 @@ func (l *loader) loadIndexes() error {
 	for range d.Items() {
 		queue := d.Text()
 		cache.groupCounts[queue] = int(d.Uvarint())
-		m.requests.groups[queue] = &requestGroup{free: index.DecodeIDSet(d)}
+		m.requests.groups[queue] = &requestGroup{free: index.DecodeIDList(d)}
 	}
 	cache.search = search.Decode(d)
 	m.due.Sorted = index.DecodeSorted(d)

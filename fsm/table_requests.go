@@ -23,7 +23,7 @@ type requestGroup struct {
 	count int
 
 	// free has those that may be dropped when they expire, unless Machine.dueNames has them already.
-	free      index.IDSet
+	free      index.IDList
 	firstFree *request // nil: there is none
 	window    int64    // valid while there is one
 	due       int64    // when firstFree expires; 0: never

@@ -46,7 +46,7 @@ func TestFrozenCopiesOutliveChanges(t *testing.T) {
 				}
 			}
 			d := encoded(t, func(e *Encoder) {
-				frozenSet.Encode(e, nil)
+				frozenSet.Encode(e)
 				frozenList.Encode(e, nil, nil)
 				frozenTerms.Encode(e)
 			})

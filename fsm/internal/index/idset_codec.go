@@ -37,17 +37,12 @@ func (s *IDSet) ownBlocks() {
 	s.shared = false
 }
 
-// Encode writes the set. If only is not nil, it leaves out the ids that are not in there.
-func (s *IDSet) Encode(e *Encoder, only *Marks) {
+// Encode writes the set.
+func (s *IDSet) Encode(e *Encoder) {
 	var mask BlockMask
 	for i := range s.blocks {
 		b := &s.blocks[i]
 		b.mask(&mask)
-		if only != nil {
-			for w, word := range only.block(b.base) {
-				mask[w] &= word
-			}
-		}
 		encodeBlock(e, b.base, &mask)
 	}
 	e.Len(0)

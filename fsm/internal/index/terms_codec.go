@@ -23,7 +23,7 @@ func (b *termBlock) ownPostings() {
 // Encode writes the index.
 func (x *Terms) Encode(e *Encoder) {
 	x.seed.encode(e)
-	x.ids.Encode(e, nil)
+	x.ids.Encode(e)
 	e.Len(len(x.blocks))
 	for _, b := range x.blocks {
 		e.Uvarint(b.base)

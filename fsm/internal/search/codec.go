@@ -14,7 +14,7 @@ func (x *Index) Freeze() *Index {
 // Encode writes what Freeze has copied.
 func (x *Index) Encode(e *index.Encoder) {
 	for state := range x.states {
-		x.states[state].Encode(e, nil)
+		x.states[state].Encode(e)
 	}
 	x.kinds.encode(e)
 	x.workers.encode(e)
@@ -54,7 +54,7 @@ func (s *idSets) encode(e *index.Encoder) {
 	e.Len(len(s.all))
 	for key, set := range s.all { // order-free: they are read into a map
 		e.Text(key)
-		set.Encode(e, nil)
+		set.Encode(e)
 	}
 }
 

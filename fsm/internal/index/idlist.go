@@ -1,0 +1,104 @@
+package index
+
+import (
+	"cmp"
+	"slices"
+)
+
+// IDList is a sorted list of ids that mostly join at its end and leave at its start. It takes 2 bytes for each id, and
+// one allocation for each range of 65,536. An IDSet takes less if the ids are dense. But when many sets divide millions of
+// ids among them, their short lists keep the garbage collector busy. The zero value is ready for use.
+type IDList struct {
+	ranges []idRange // by base; none is empty
+	shared bool      // a frozen copy has the same ranges
+}
+
+// idRange holds the ids that differ only in their low rangeBits.
+type idRange struct {
+	base   uint64   // the other bits
+	low    []uint16 // sorted
+	shared bool     // a frozen copy has the same low bits
+}
+
+const rangeBits = 16
+
+func (r *idRange) id(low uint16) uint64 { return r.base<<rangeBits | uint64(low) }
+
+// find returns the index of a value in r.low, or where to insert it.
+func (r *idRange) find(low uint16) (at int, ok bool) {
+	switch n := len(r.low); {
+	case n == 0 || r.low[n-1] < low:
+		return n, false
+	case r.low[0] == low:
+		return 0, true
+	}
+	return slices.BinarySearch(r.low, low)
+}
+
+// find returns the index of the range of an id, or where to insert it.
+func (l *IDList) find(id uint64) (i int, ok bool) {
+	base := id >> rangeBits
+	switch n := len(l.ranges); {
+	case n == 0 || l.ranges[0].base == base:
+		return 0, n > 0
+	case l.ranges[n-1].base == base:
+		return n - 1, true
+	}
+	return slices.BinarySearchFunc(l.ranges, base, func(r idRange, base uint64) int { return cmp.Compare(r.base, base) })
+}
+
+// Add adds an id; it may be there already.
+func (l *IDList) Add(id uint64) {
+	l.ownRanges()
+	i, ok := l.find(id)
+	if !ok {
+		l.ranges = slices.Insert(l.ranges, i, idRange{base: id >> rangeBits})
+	}
+	r := &l.ranges[i]
+	if at, ok := r.find(uint16(id)); !ok {
+		r.ownIDs()
+		r.low = slices.Insert(r.low, at, uint16(id))
+	}
+}
+
+// Remove removes an id; it may be missing.
+func (l *IDList) Remove(id uint64) {
+	i, ok := l.find(id)
+	if !ok {
+		return
+	}
+	at, ok := l.ranges[i].find(uint16(id))
+	if !ok {
+		return
+	}
+	l.ownRanges()
+	switch r := &l.ranges[i]; {
+	case len(r.low) == 1:
+		l.ranges = slices.Delete(l.ranges, i, i+1)
+	case at == 0:
+		r.low = r.low[1:]
+	default:
+		r.ownIDs()
+		r.low = slices.Delete(r.low, at, at+1)
+	}
+}
+
+// First returns the least id.
+func (l *IDList) First() (id uint64, ok bool) {
+	if len(l.ranges) == 0 {
+		return 0, false
+	}
+	r := &l.ranges[0]
+	return r.id(r.low[0]), true
+}
+
+// All yields the ids in order. The list must not change meanwhile.
+func (l *IDList) All(yield func(id uint64) bool) {
+	for _, r := range l.ranges {
+		for _, low := range r.low {
+			if !yield(r.id(low)) {
+				return
+			}
+		}
+	}
+}
