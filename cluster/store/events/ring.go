@@ -27,6 +27,8 @@ type Config struct {
 	// DiskBytes bounds all segments together, SegmentBytes each.
 	DiskBytes, SegmentBytes int64
 	Logger                  *slog.Logger
+	// FoundDamage is told of a segment that the disk did not return intact, with the kind of its file.
+	FoundDamage func(what string, err error)
 	// Erased has the tasks whose errors and other texts are to be removed; nil: none.
 	Erased *erasure.Set
 	// Peers returns the other masters, or why nothing can be fetched now; nil: there are none.
@@ -41,7 +43,7 @@ type Config struct {
 func DefaultConfig() Config {
 	return Config{
 		MemoryEvents: 64 << 10, MemoryBytes: 32 << 20, DiskBytes: 256 << 20, SegmentBytes: 16 << 20,
-		Logger: slog.Default(),
+		Logger: slog.Default(), FoundDamage: func(string, error) {},
 	}
 }
 

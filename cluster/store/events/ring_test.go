@@ -308,10 +308,15 @@ func TestDamage(t *testing.T) {
 	if err := os.WriteFile(path, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
+	reports := 0
+	cfg.FoundDamage = func(string, error) { reports++ }
 	r = open(t, cfg)
 	fill(r, 4001, 4100)
 	if _, err := follow(t, r, Cursor{}, 4100); !errors.As(err, new(*CompactedError)) {
 		t.Fatalf("through the damage: %v", err)
+	}
+	if reports != 1 {
+		t.Errorf("the damage was reported %d times, want once", reports)
 	}
 	oldest, _ := r.Range()
 	mustFollow(t, r, Cursor{Index: oldest}, 4100)

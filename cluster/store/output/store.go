@@ -52,6 +52,8 @@ type Config struct {
 	// Now returns the clock by which attempts start, in Unix nanoseconds.
 	Now    func() int64
 	Logger *slog.Logger
+	// FoundDamage is told of blocks that the disk did not return intact, with the kind of their file.
+	FoundDamage func(what string, err error)
 
 	Every       time.Duration // how often the background work is looked at
 	BatchAge    time.Duration // how long output that nobody waits for stays in memory
@@ -63,7 +65,7 @@ type Config struct {
 // DefaultConfig returns the settings of a store that has no peers, and whose tasks stay.
 func DefaultConfig() Config {
 	return Config{
-		Bytes: DefaultBytes, Logger: slog.Default(),
+		Bytes: DefaultBytes, Logger: slog.Default(), FoundDamage: func(string, error) {},
 		Limit:   func(int64) (int64, error) { return 1 << 60, nil },
 		Current: func() bool { return true },
 		Peers:   func() []Peer { return nil },

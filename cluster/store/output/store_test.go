@@ -238,7 +238,11 @@ func TestDamageIsRepaired(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				g, data := newGroup(t, 2, nil), noise(1, blockBytes+100_000)
+				var reports [2]atomic.Int64
+				g := newGroup(t, 2, func(i int, cfg *Config) {
+					cfg.FoundDamage = func(string, error) { reports[i].Add(1) }
+				})
+				data := noise(1, blockBytes+100_000)
 				must(t, g.write(0, durable, 1, 0, data, true))
 				g.stop(0)
 				for path, b := range dataFiles(t, g.cfgs[0].Dir) {
@@ -251,6 +255,10 @@ func TestDamageIsRepaired(t *testing.T) {
 				settle()
 				g.stop(1)
 				g.wantWhole(g.store(0).NewReader(), 1, data)
+				want := map[string]int64{"a flipped bit": 1}[name] // a file of another size counts as left by a crash
+				if own, peer := reports[0].Load(), reports[1].Load(); own != want || peer != 0 {
+					t.Errorf("%d reports of damage, and %d at the peer; want %d and 0", own, peer, want)
+				}
 			})
 		})
 	}

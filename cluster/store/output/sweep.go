@@ -95,6 +95,7 @@ func (s *Store) rewrite(f *file, gone map[uint64]bool) error {
 		return err
 	}
 	if damaged {
+		s.cfg.FoundDamage("output", segment.ErrDamaged)
 		s.cfg.Logger.Warn("output file is damaged, fetching its blocks again", slog.String("file", f.path+dataSuffix))
 		s.LostBefore(f.newest)
 	}

@@ -15,6 +15,7 @@ func (h *Stores) ringConfig(owner string, inherited bool) events.Config {
 	cfg := events.DefaultConfig()
 	cfg.Dir, cfg.Owner, cfg.Logger = h.Dir.EventsPath(), owner, h.Log
 	cfg.DiskBytes, cfg.Erased = h.EventBytes, h.Applier.Erased()
+	cfg.FoundDamage = h.FoundDamage
 	cfg.SegmentBytes = max(min(cfg.SegmentBytes, cfg.DiskBytes/4), 1)
 	cfg.Peers = func() (peers []events.Peer, _ error) {
 		switch {

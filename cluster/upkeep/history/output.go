@@ -31,6 +31,7 @@ func (h *Stores) openOutput(clusterID string) {
 	cfg := output.DefaultConfig()
 	cfg.Dir, cfg.Owner, cfg.Bytes, cfg.Logger = filepath.Join(h.Dir.OutputPath(), clusterID), clusterID, h.OutputBytes, h.Log
 	cfg.Peers, cfg.Gone, cfg.Current = h.outputPeers, h.goneTasks, h.CaughtUp
+	cfg.FoundDamage = h.FoundDamage
 	cfg.Limit = func(used int64) (int64, error) {
 		s, err := h.Disk.Measure()
 		if err != nil {
