@@ -35,6 +35,8 @@ type benchFlags struct {
 	raftTiming       string
 	logStore         string
 	archive          string
+	retainCount      int
+	retainCountGiven bool
 	keyWindow        time.Duration
 }
 
@@ -51,6 +53,7 @@ func (f *benchFlags) rows() settings.Table {
 		{Flag: "payload", Arg: "SIZE", Default: "256", Value: settings.Size(&f.payload, 8, 1<<20), Doc: "payload size of each task", Example: "256"},
 		{Flag: "shape", Arg: "SHAPE", Default: string(shape.Bare), Value: settings.Text(&f.shape, settings.OneOf(shape.Names()...)), Doc: "fields of each task: bare, kinds, ordinary, keyed or delayed"},
 		{Flag: "archive", Arg: "WHICH", Among: app.ArchiveChoices, Value: settings.Text(&f.archive, settings.OneOf(app.ArchiveChoices...)), Doc: "which of the tasks are archived: all, failed or none (default: as in any new queue)"},
+		{Flag: "retain-count", Arg: "N", Value: settings.Int(&f.retainCount, 0, 1_000_000_000, &f.retainCountGiven), Doc: "how many finished tasks each queue retains (default: as in any new queue)"},
 		{Flag: "idempotency-window", Arg: "DURATION", Value: settings.Duration(&f.keyWindow, time.Second, 24*time.Hour), Doc: "how long the keys of --shape keyed are kept (default: as in any new queue)", Example: "30m"},
 		{Flag: "backlog", Arg: "N", Default: "0", Value: settings.Int(&f.backlog, 0, 100_000_000, nil), Doc: "maximum number of unfinished tasks; 0 for enough to keep all slots busy"},
 		{Flag: "duration", Arg: "DURATION", Default: "10s", Value: settings.Duration(&f.duration, 100*time.Millisecond, 24*time.Hour), Doc: "how long to measure"},
@@ -118,6 +121,16 @@ func (f *benchFlags) shapeProblems() []settings.Problem {
 	return []settings.Problem{problem}
 }
 
+// queueSettings returns the settings for the benchmark's queues, and whether any flag has given one.
+func (f *benchFlags) queueSettings() (set client.QueueSettings, given bool) {
+	set.Archive = client.Archiving(slices.Index(app.ArchiveChoices, f.archive) + 1)
+	set.IdempotencyWindow = f.keyWindow
+	if f.retainCountGiven {
+		set.RetainCount = new(uint64(f.retainCount))
+	}
+	return set, f.archive != "" || f.keyWindow != 0 || f.retainCountGiven
+}
+
 func runBench(ctx context.Context, a *app.App, f *benchFlags) error {
 	ctx, stop := app.Interruptible(ctx)
 	defer stop()
@@ -140,10 +153,9 @@ func runBench(ctx context.Context, a *app.App, f *benchFlags) error {
 		Progress: b.progress, Logger: slog.New(slog.DiscardHandler),
 		During: func(ctx context.Context, gaps *loadgen.Gaps) error { return b.during(ctx, gaps) },
 	}
-	if f.archive != "" || f.keyWindow != 0 {
-		which := client.Archiving(slices.Index(app.ArchiveChoices, f.archive) + 1)
+	if set, given := f.queueSettings(); given {
 		cfg.Prepare = func(ctx context.Context, c *client.Client, queue string) error {
-			_, err := c.UpdateQueue(ctx, queue, client.QueueSettings{Archive: which, IdempotencyWindow: f.keyWindow})
+			_, err := c.UpdateQueue(ctx, queue, set)
 			return err
 		}
 	}

@@ -1,0 +1,35 @@
+package benchcmd
+
+import (
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+)
+
+func TestOnlyGivenFlagsChangeTheQueues(t *testing.T) {
+	for _, c := range []struct {
+		flag, value string
+		want        client.QueueSettings
+	}{
+		{"retain-count", "0", client.QueueSettings{RetainCount: new(uint64(0))}},
+		{"archive", "none", client.QueueSettings{Archive: client.ArchiveNone}},
+		{"idempotency-window", "30m", client.QueueSettings{IdempotencyWindow: 30 * time.Minute}},
+		{"batch", "50", client.QueueSettings{}},
+	} {
+		f := new(benchFlags)
+		for _, row := range f.rows() {
+			if row.Flag != c.flag {
+				continue
+			}
+			if err := row.Value.Set([]string{c.value}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		got, given := f.queueSettings()
+		if !reflect.DeepEqual(got, c.want) || given != (c.flag != "batch") {
+			t.Errorf("--%s %s: %+v, given: %t", c.flag, c.value, got, given)
+		}
+	}
+}
