@@ -20,6 +20,10 @@ import (
 // queuesPerWorker is how many queues a worker can serve.
 const queuesPerWorker = 64
 
+// maxRetainCount is what a cluster retains by default. A queue that may keep more raises that limit, and the benchmark's
+// queues stay behind in a running cluster.
+const maxRetainCount = 1_000_000
+
 // benchFlags are the flags of `taskraft bench`.
 type benchFlags struct {
 	start, dataDir   string
@@ -53,7 +57,7 @@ func (f *benchFlags) rows() settings.Table {
 		{Flag: "payload", Arg: "SIZE", Default: "256", Value: settings.Size(&f.payload, 8, 1<<20), Doc: "payload size of each task", Example: "256"},
 		{Flag: "shape", Arg: "SHAPE", Default: string(shape.Bare), Value: settings.Text(&f.shape, settings.OneOf(shape.Names()...)), Doc: "fields of each task: bare, kinds, ordinary, keyed or delayed"},
 		{Flag: "archive", Arg: "WHICH", Among: app.ArchiveChoices, Value: settings.Text(&f.archive, settings.OneOf(app.ArchiveChoices...)), Doc: "which of the tasks are archived: all, failed or none (default: as in any new queue)"},
-		{Flag: "retain-count", Arg: "N", Value: settings.Int(&f.retainCount, 0, 1_000_000_000, &f.retainCountGiven), Doc: "how many finished tasks each queue retains (default: as in any new queue)"},
+		{Flag: "retain-count", Arg: "N", Value: settings.Int(&f.retainCount, 0, maxRetainCount, &f.retainCountGiven), Doc: "how many finished tasks each queue retains (default: as in any new queue)"},
 		{Flag: "idempotency-window", Arg: "DURATION", Value: settings.Duration(&f.keyWindow, time.Second, 24*time.Hour), Doc: "how long the keys of --shape keyed are kept (default: as in any new queue)", Example: "30m"},
 		{Flag: "backlog", Arg: "N", Default: "0", Value: settings.Int(&f.backlog, 0, 100_000_000, nil), Doc: "maximum number of unfinished tasks; 0 for enough to keep all slots busy"},
 		{Flag: "duration", Arg: "DURATION", Default: "10s", Value: settings.Duration(&f.duration, 100*time.Millisecond, 24*time.Hour), Doc: "how long to measure"},
