@@ -41,6 +41,8 @@ var needs = map[string]need{
 	"/taskraft.v1.TaskService/ReadOutput":   {role: rights.Read, in: ofTaskOrMaker},
 	"/taskraft.v1.TaskService/SearchOutput": {role: rights.Read, in: searchedOutput},
 	"/taskraft.v1.TaskService/SignalTask":   {role: rights.Operate, in: signalled},
+	"/taskraft.v1.TaskService/AskTask":      {role: rights.Operate, in: signalled}, // the table also checks the role read
+	"/taskraft.v1.TaskService/GetValue":     {role: rights.Read, in: ofTaskOrKey},
 	"/taskraft.v1.TaskService/ListInputs":   {role: rights.Read, in: ofTaskOrWorker},
 	"/taskraft.v1.TaskService/GetBroadcast": {role: rights.Watch, in: ofTaskOrMaker},
 

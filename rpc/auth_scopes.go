@@ -95,7 +95,7 @@ func ofTaskOrKey(a *asking) error {
 // signalled lets in who may signal a task by default. The table decides for a unique key, and for a
 // queue that requires the role.
 func signalled(a *asking) error {
-	m := a.message.(*taskraftv1.SignalTaskRequest)
+	m := a.message.(signalRequest)
 	if m.GetStart() != nil {
 		return a.maySubmit(m.GetStart())
 	}

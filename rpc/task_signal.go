@@ -19,6 +19,18 @@ import (
 // maxSignalNames is how many signals, early and awaited, a history can have.
 const maxSignalNames = 2 * fsm.MaxSteps
 
+// signalRequest is what SignalTaskRequest and AskTaskRequest have in common.
+type signalRequest interface {
+	GetId() uint64
+	GetUniqueKey() string
+	GetName() string
+	GetPayload() []byte
+	GetContentType() string
+	GetRequestId() string
+	GetStart() *taskraftv1.TaskSpec
+	GetCall() *taskraftv1.Call
+}
+
 // SignalTask gives a task what it waits for, or will wait for.
 func (s *Server) SignalTask(ctx context.Context, req *taskraftv1.SignalTaskRequest) (_ *taskraftv1.SignalTaskResponse, err error) {
 	var v violations

@@ -77,6 +77,16 @@ http:
       additional_bindings:
         - post: /v1/tasks:signal
           body: "*"
+    - selector: taskraft.v1.TaskService.AskTask
+      post: /v1/tasks/{id}:ask
+      body: "*"
+      additional_bindings:
+        - post: /v1/tasks:ask
+          body: "*"
+    - selector: taskraft.v1.TaskService.GetValue
+      get: /v1/tasks/{id}:value
+      additional_bindings:
+        - get: /v1/tasks:value
     - selector: taskraft.v1.TaskService.ListInputs
       get: /v1/tasks/{id}/inputs
 

@@ -96,4 +96,5 @@ const (
 	Addresses      = 6 // a person's token records their addresses, and an issuer can allow unverified ones in rules
 	KeyWindows     = 6 // each queue has its own window for idempotency keys, and their number has no fixed limit
 	FairLimits     = 6 // no queue or token can use up the room for batches, staged data, schedules or small bulk cancellations
+	Values         = 6 // a workflow publishes values and answers requests
 )

@@ -3078,6 +3078,9 @@ type StepDone struct {
 	Resume             bool           `protobuf:"varint,11,opt,name=resume,proto3" json:"resume,omitempty"`                                                  // feature.KeptHandlers: instead of all that, the handler that the attempt keeps alive can continue
 	ResultBlob         string         `protobuf:"bytes,12,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"`                         // feature.Blobs
 	Handler            *HandlerReport `protobuf:"bytes,13,opt,name=handler,proto3" json:"handler,omitempty"`                                                 // feature.HandlerReports: instead of a step; with or without resume
+	Publish            uint32         `protobuf:"varint,14,opt,name=publish,proto3" json:"publish,omitempty"`                                                // feature.Values: the result is a value, which the handler publishes under name for this time, from 1
+	Answers            string         `protobuf:"bytes,15,opt,name=answers,proto3" json:"answers,omitempty"`                                                 // feature.Values: the result or the error answers the signal with name and this request id
+	Nested             bool           `protobuf:"varint,16,opt,name=nested,proto3" json:"nested,omitempty"`                                                  // feature.Values: with publish, a replay does not make this call
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -3203,6 +3206,27 @@ func (x *StepDone) GetHandler() *HandlerReport {
 	return nil
 }
 
+func (x *StepDone) GetPublish() uint32 {
+	if x != nil {
+		return x.Publish
+	}
+	return 0
+}
+
+func (x *StepDone) GetAnswers() string {
+	if x != nil {
+		return x.Answers
+	}
+	return ""
+}
+
+func (x *StepDone) GetNested() bool {
+	if x != nil {
+		return x.Nested
+	}
+	return false
+}
+
 // Signal gives a task something that it waits for, or will wait for.
 type Signal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3212,6 +3236,7 @@ type Signal struct {
 	ContentType   string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	UniqueKey     string                 `protobuf:"bytes,5,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"` // feature.Workflows: instead of task
 	RequestId     string                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // feature.Workflows: a task takes one signal of a name with it
+	Ask           bool                   `protobuf:"varint,7,opt,name=ask,proto3" json:"ask,omitempty"`                             // feature.Values: the sender waits for an answer
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3286,6 +3311,13 @@ func (x *Signal) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *Signal) GetAsk() bool {
+	if x != nil {
+		return x.Ask
+	}
+	return false
 }
 
 // Release hands attempts back unfinished; nothing is burnt.
@@ -7352,7 +7384,7 @@ const file_log_proto_rawDesc = "" +
 	"Checkpoint\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12,\n" +
-	"\x05items\x18\x03 \x03(\v2\x16.taskraft.fsm.StepDoneR\x05items\"\xae\x03\n" +
+	"\x05items\x18\x03 \x03(\v2\x16.taskraft.fsm.StepDoneR\x05items\"\xfa\x03\n" +
 	"\bStepDone\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x12\n" +
@@ -7368,7 +7400,10 @@ const file_log_proto_rawDesc = "" +
 	"\x06resume\x18\v \x01(\bR\x06resume\x12\x1f\n" +
 	"\vresult_blob\x18\f \x01(\tR\n" +
 	"resultBlob\x125\n" +
-	"\ahandler\x18\r \x01(\v2\x1b.taskraft.fsm.HandlerReportR\ahandler\"\xab\x01\n" +
+	"\ahandler\x18\r \x01(\v2\x1b.taskraft.fsm.HandlerReportR\ahandler\x12\x18\n" +
+	"\apublish\x18\x0e \x01(\rR\apublish\x12\x18\n" +
+	"\aanswers\x18\x0f \x01(\tR\aanswers\x12\x16\n" +
+	"\x06nested\x18\x10 \x01(\bR\x06nested\"\xbd\x01\n" +
 	"\x06Signal\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -7377,7 +7412,8 @@ const file_log_proto_rawDesc = "" +
 	"\n" +
 	"unique_key\x18\x05 \x01(\tR\tuniqueKey\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x06 \x01(\tR\trequestId\"c\n" +
+	"request_id\x18\x06 \x01(\tR\trequestId\x12\x10\n" +
+	"\x03ask\x18\a \x01(\bR\x03ask\"c\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12,\n" +

@@ -2546,6 +2546,8 @@ type StepRecord struct {
 	// Level 6: the blob that has the bytes of the result, and where they begin. blob is then only their reference.
 	Bundle        string `protobuf:"bytes,220,opt,name=bundle,proto3" json:"bundle,omitempty"`
 	BundleOffset  uint32 `protobuf:"varint,221,opt,name=bundle_offset,json=bundleOffset,proto3" json:"bundle_offset,omitempty"`
+	Ordinal       uint32 `protobuf:"varint,222,opt,name=ordinal,proto3" json:"ordinal,omitempty"`   // level 6
+	Answered      bool   `protobuf:"varint,223,opt,name=answered,proto3" json:"answered,omitempty"` // level 6
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2704,6 +2706,20 @@ func (x *StepRecord) GetBundleOffset() uint32 {
 		return x.BundleOffset
 	}
 	return 0
+}
+
+func (x *StepRecord) GetOrdinal() uint32 {
+	if x != nil {
+		return x.Ordinal
+	}
+	return 0
+}
+
+func (x *StepRecord) GetAnswered() bool {
+	if x != nil {
+		return x.Answered
+	}
+	return false
 }
 
 // KeptRecord is fsm.keptHandler.
@@ -6489,7 +6505,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\rcancel_signal\x180 \x01(\tR\fcancelSignal\x12\x16\n" +
 	"\x06avoids\x181 \x03(\x04R\x06avoids\x12/\n" +
 	"\x05blobs\x18f \x01(\v2\x19.taskraft.fsm.BlobsRecordR\x05blobs\x12\x12\n" +
-	"\x04next\x18o \x01(\bR\x04next\"\xe6\x03\n" +
+	"\x04next\x18o \x01(\bR\x04next\"\x9e\x04\n" +
 	"\n" +
 	"StepRecord\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
@@ -6514,7 +6530,9 @@ const file_snapshot_proto_rawDesc = "" +
 	"unreceived\x12\x12\n" +
 	"\x04blob\x18\x10 \x01(\tR\x04blob\x12\x17\n" +
 	"\x06bundle\x18\xdc\x01 \x01(\tR\x06bundle\x12$\n" +
-	"\rbundle_offset\x18\xdd\x01 \x01(\rR\fbundleOffset\"\xef\x02\n" +
+	"\rbundle_offset\x18\xdd\x01 \x01(\rR\fbundleOffset\x12\x19\n" +
+	"\aordinal\x18\xde\x01 \x01(\rR\aordinal\x12\x1b\n" +
+	"\banswered\x18\xdf\x01 \x01(\bR\banswered\"\xef\x02\n" +
 	"\n" +
 	"KeptRecord\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x18\n" +

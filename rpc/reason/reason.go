@@ -219,6 +219,12 @@ const (
 	// SignalTaken: ALREADY_EXISTS. Below feature level 4, a task accepts one signal per name. It has
 	// already received a different one, or has stopped waiting for it.
 	SignalTaken = "SIGNAL_TAKEN"
+	// RequestRejected: FAILED_PRECONDITION. The task's handler has rejected the request. The metadata `error` has
+	// its explanation.
+	RequestRejected = "REQUEST_REJECTED"
+	// NoAnswer: FAILED_PRECONDITION. The task has finished or restarted without answering the request, or no longer
+	// has the answer. The metadata `state` is the task's state.
+	NoAnswer = "NO_ANSWER"
 	// SignalDenied: PERMISSION_DENIED. The token may not signal the task. It needs the role `signal` in
 	// the task's queue.
 	SignalDenied = "SIGNAL_DENIED"

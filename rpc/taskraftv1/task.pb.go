@@ -258,20 +258,25 @@ const (
 	// signal per name ignore it.
 	StepKind_STEP_REPEATED_SIGNAL StepKind = 7
 	StepKind_STEP_RESTART         StepKind = 8 // The first step after a Restart. Its result is the handler's input from then on.
+	StepKind_STEP_VALUE           StepKind = 9 // A value that the handler has published. Its index is its version, counted from 1.
+	// The handler's answer to the signal with the same name and request_id. With an error, it has rejected that request.
+	StepKind_STEP_ANSWER StepKind = 10
 )
 
 // Enum value maps for StepKind.
 var (
 	StepKind_name = map[int32]string{
-		0: "STEP_KIND_UNSPECIFIED",
-		1: "STEP_RUN",
-		2: "STEP_SLEEP",
-		3: "STEP_SIGNAL",
-		4: "STEP_CALL",
-		5: "STEP_FAILURE",
-		6: "STEP_BACKOFF",
-		7: "STEP_REPEATED_SIGNAL",
-		8: "STEP_RESTART",
+		0:  "STEP_KIND_UNSPECIFIED",
+		1:  "STEP_RUN",
+		2:  "STEP_SLEEP",
+		3:  "STEP_SIGNAL",
+		4:  "STEP_CALL",
+		5:  "STEP_FAILURE",
+		6:  "STEP_BACKOFF",
+		7:  "STEP_REPEATED_SIGNAL",
+		8:  "STEP_RESTART",
+		9:  "STEP_VALUE",
+		10: "STEP_ANSWER",
 	}
 	StepKind_value = map[string]int32{
 		"STEP_KIND_UNSPECIFIED": 0,
@@ -283,6 +288,8 @@ var (
 		"STEP_BACKOFF":          6,
 		"STEP_REPEATED_SIGNAL":  7,
 		"STEP_RESTART":          8,
+		"STEP_VALUE":            9,
+		"STEP_ANSWER":           10,
 	}
 )
 
@@ -1568,7 +1575,7 @@ type Task struct {
 	TargetOf  *TargetOf              `protobuf:"bytes,51,opt,name=target_of,json=targetOf,proto3" json:"target_of,omitempty"` // Set if the task is one target of a broadcast.
 	Progress  *Progress              `protobuf:"bytes,60,opt,name=progress,proto3" json:"progress,omitempty"`                 // The current attempt's progress, if it reported any. Only the leader has it.
 	// The steps that the task has recorded, in order. Lists omit their results. So does a task that has
-	// succeeded, except for unreceived signals, and unless its queue has keep_steps.
+	// succeeded, except for published values, answers and unreceived signals, and unless its queue has keep_steps.
 	Steps     []*Step   `protobuf:"bytes,65,rep,name=steps,proto3" json:"steps,omitempty"`
 	ParkedFor *StepWait `protobuf:"bytes,66,opt,name=parked_for,json=parkedFor,proto3" json:"parked_for,omitempty"` // For a suspended (SCHEDULED) task: the first of its waits.
 	// The sleeps, signals and child tasks that the handler has begun to wait for, and that have not
@@ -1604,8 +1611,10 @@ type Task struct {
 	// Why the current attempt cannot upload a large value yet: DISK_LOW, or below feature level 6 BLOBS_FULL. Only the leader has it.
 	UploadHeldBy     string `protobuf:"bytes,171,opt,name=upload_held_by,json=uploadHeldBy,proto3" json:"upload_held_by,omitempty"`
 	ResultRestricted bool   `protobuf:"varint,172,opt,name=result_restricted,json=resultRestricted,proto3" json:"result_restricted,omitempty"` // The task has a result, which the caller may not read.
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The steps that the current attempt was running at its worker's last heartbeat, oldest first. Only the leader has them.
+	RunningSteps  []*RunningStep `protobuf:"bytes,173,rep,name=running_steps,json=runningSteps,proto3" json:"running_steps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Task) Reset() {
@@ -1953,6 +1962,13 @@ func (x *Task) GetResultRestricted() bool {
 	return false
 }
 
+func (x *Task) GetRunningSteps() []*RunningStep {
+	if x != nil {
+		return x.RunningSteps
+	}
+	return nil
+}
+
 // Step is a completed workflow step. Later attempts reuse its result instead of repeating it.
 type Step struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1976,6 +1992,8 @@ type Step struct {
 	// once is faster than downloading each result_blob.
 	Bundle        string `protobuf:"bytes,16,opt,name=bundle,proto3" json:"bundle,omitempty"`
 	BundleOffset  uint32 `protobuf:"varint,17,opt,name=bundle_offset,json=bundleOffset,proto3" json:"bundle_offset,omitempty"`
+	RequestId     string `protobuf:"bytes,18,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // Of a signal or an answer.
+	Answered      bool   `protobuf:"varint,19,opt,name=answered,proto3" json:"answered,omitempty"`                   // The handler has answered or rejected this signal.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2129,6 +2147,73 @@ func (x *Step) GetBundleOffset() uint32 {
 	return 0
 }
 
+func (x *Step) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *Step) GetAnswered() bool {
+	if x != nil {
+		return x.Answered
+	}
+	return false
+}
+
+// RunningStep is a step whose function has been called and has not returned.
+type RunningStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	StartTime     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunningStep) Reset() {
+	*x = RunningStep{}
+	mi := &file_taskraft_v1_task_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunningStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunningStep) ProtoMessage() {}
+
+func (x *RunningStep) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_task_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunningStep.ProtoReflect.Descriptor instead.
+func (*RunningStep) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RunningStep) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RunningStep) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
 // StepWait is a step that a task is waiting for.
 type StepWait struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2145,7 +2230,7 @@ type StepWait struct {
 
 func (x *StepWait) Reset() {
 	*x = StepWait{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[10]
+	mi := &file_taskraft_v1_task_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2242,7 @@ func (x *StepWait) String() string {
 func (*StepWait) ProtoMessage() {}
 
 func (x *StepWait) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[10]
+	mi := &file_taskraft_v1_task_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2255,7 @@ func (x *StepWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepWait.ProtoReflect.Descriptor instead.
 func (*StepWait) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{10}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StepWait) GetKind() StepKind {
@@ -2238,7 +2323,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[11]
+	mi := &file_taskraft_v1_task_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2335,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[11]
+	mi := &file_taskraft_v1_task_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2348,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{11}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Progress) GetTask() uint64 {
@@ -2332,7 +2417,7 @@ type OutputChunk struct {
 
 func (x *OutputChunk) Reset() {
 	*x = OutputChunk{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[12]
+	mi := &file_taskraft_v1_task_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2344,7 +2429,7 @@ func (x *OutputChunk) String() string {
 func (*OutputChunk) ProtoMessage() {}
 
 func (x *OutputChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[12]
+	mi := &file_taskraft_v1_task_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2357,7 +2442,7 @@ func (x *OutputChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputChunk.ProtoReflect.Descriptor instead.
 func (*OutputChunk) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{12}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *OutputChunk) GetTask() uint64 {
@@ -2423,7 +2508,7 @@ type BroadcastState struct {
 
 func (x *BroadcastState) Reset() {
 	*x = BroadcastState{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[13]
+	mi := &file_taskraft_v1_task_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2435,7 +2520,7 @@ func (x *BroadcastState) String() string {
 func (*BroadcastState) ProtoMessage() {}
 
 func (x *BroadcastState) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[13]
+	mi := &file_taskraft_v1_task_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2448,7 +2533,7 @@ func (x *BroadcastState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastState.ProtoReflect.Descriptor instead.
 func (*BroadcastState) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{13}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BroadcastState) GetTargets() uint32 {
@@ -2498,7 +2583,7 @@ type TargetOf struct {
 
 func (x *TargetOf) Reset() {
 	*x = TargetOf{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[14]
+	mi := &file_taskraft_v1_task_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2595,7 @@ func (x *TargetOf) String() string {
 func (*TargetOf) ProtoMessage() {}
 
 func (x *TargetOf) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[14]
+	mi := &file_taskraft_v1_task_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2608,7 @@ func (x *TargetOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetOf.ProtoReflect.Descriptor instead.
 func (*TargetOf) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{14}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TargetOf) GetBroadcast() uint64 {
@@ -2569,7 +2654,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[15]
+	mi := &file_taskraft_v1_task_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2581,7 +2666,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[15]
+	mi := &file_taskraft_v1_task_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2594,7 +2679,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{15}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Target) GetWorkerId() string {
@@ -2701,7 +2786,7 @@ type GetBroadcastRequest struct {
 
 func (x *GetBroadcastRequest) Reset() {
 	*x = GetBroadcastRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[16]
+	mi := &file_taskraft_v1_task_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2713,7 +2798,7 @@ func (x *GetBroadcastRequest) String() string {
 func (*GetBroadcastRequest) ProtoMessage() {}
 
 func (x *GetBroadcastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[16]
+	mi := &file_taskraft_v1_task_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2726,7 +2811,7 @@ func (x *GetBroadcastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBroadcastRequest.ProtoReflect.Descriptor instead.
 func (*GetBroadcastRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{16}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetBroadcastRequest) GetId() uint64 {
@@ -2776,7 +2861,7 @@ type GetBroadcastResponse struct {
 
 func (x *GetBroadcastResponse) Reset() {
 	*x = GetBroadcastResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[17]
+	mi := &file_taskraft_v1_task_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2788,7 +2873,7 @@ func (x *GetBroadcastResponse) String() string {
 func (*GetBroadcastResponse) ProtoMessage() {}
 
 func (x *GetBroadcastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[17]
+	mi := &file_taskraft_v1_task_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2801,7 +2886,7 @@ func (x *GetBroadcastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBroadcastResponse.ProtoReflect.Descriptor instead.
 func (*GetBroadcastResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{17}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetBroadcastResponse) GetTask() *Task {
@@ -2842,7 +2927,7 @@ type SubmitTaskRequest struct {
 
 func (x *SubmitTaskRequest) Reset() {
 	*x = SubmitTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[18]
+	mi := &file_taskraft_v1_task_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +2939,7 @@ func (x *SubmitTaskRequest) String() string {
 func (*SubmitTaskRequest) ProtoMessage() {}
 
 func (x *SubmitTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[18]
+	mi := &file_taskraft_v1_task_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +2952,7 @@ func (x *SubmitTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitTaskRequest.ProtoReflect.Descriptor instead.
 func (*SubmitTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{18}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SubmitTaskRequest) GetTask() *TaskSpec {
@@ -2896,7 +2981,7 @@ type SubmitTaskResponse struct {
 
 func (x *SubmitTaskResponse) Reset() {
 	*x = SubmitTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[19]
+	mi := &file_taskraft_v1_task_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2908,7 +2993,7 @@ func (x *SubmitTaskResponse) String() string {
 func (*SubmitTaskResponse) ProtoMessage() {}
 
 func (x *SubmitTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[19]
+	mi := &file_taskraft_v1_task_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2921,7 +3006,7 @@ func (x *SubmitTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitTaskResponse.ProtoReflect.Descriptor instead.
 func (*SubmitTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{19}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SubmitTaskResponse) GetId() uint64 {
@@ -2966,7 +3051,7 @@ type SubmitTasksRequest struct {
 
 func (x *SubmitTasksRequest) Reset() {
 	*x = SubmitTasksRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[20]
+	mi := &file_taskraft_v1_task_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2978,7 +3063,7 @@ func (x *SubmitTasksRequest) String() string {
 func (*SubmitTasksRequest) ProtoMessage() {}
 
 func (x *SubmitTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[20]
+	mi := &file_taskraft_v1_task_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2991,7 +3076,7 @@ func (x *SubmitTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitTasksRequest.ProtoReflect.Descriptor instead.
 func (*SubmitTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{20}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SubmitTasksRequest) GetTasks() []*TaskSpec {
@@ -3027,7 +3112,7 @@ type SubmitTasksResponse struct {
 
 func (x *SubmitTasksResponse) Reset() {
 	*x = SubmitTasksResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[21]
+	mi := &file_taskraft_v1_task_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3039,7 +3124,7 @@ func (x *SubmitTasksResponse) String() string {
 func (*SubmitTasksResponse) ProtoMessage() {}
 
 func (x *SubmitTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[21]
+	mi := &file_taskraft_v1_task_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3052,7 +3137,7 @@ func (x *SubmitTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitTasksResponse.ProtoReflect.Descriptor instead.
 func (*SubmitTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{21}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SubmitTasksResponse) GetIds() []uint64 {
@@ -3095,7 +3180,7 @@ type GetTaskRequest struct {
 
 func (x *GetTaskRequest) Reset() {
 	*x = GetTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[22]
+	mi := &file_taskraft_v1_task_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3107,7 +3192,7 @@ func (x *GetTaskRequest) String() string {
 func (*GetTaskRequest) ProtoMessage() {}
 
 func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[22]
+	mi := &file_taskraft_v1_task_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3120,7 +3205,7 @@ func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskRequest.ProtoReflect.Descriptor instead.
 func (*GetTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{22}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetTaskRequest) GetId() uint64 {
@@ -3161,7 +3246,7 @@ type GetTaskResponse struct {
 
 func (x *GetTaskResponse) Reset() {
 	*x = GetTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[23]
+	mi := &file_taskraft_v1_task_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3173,7 +3258,7 @@ func (x *GetTaskResponse) String() string {
 func (*GetTaskResponse) ProtoMessage() {}
 
 func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[23]
+	mi := &file_taskraft_v1_task_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3186,7 +3271,7 @@ func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskResponse.ProtoReflect.Descriptor instead.
 func (*GetTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{23}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetTaskResponse) GetTask() *Task {
@@ -3219,7 +3304,7 @@ type ListTasksRequest struct {
 
 func (x *ListTasksRequest) Reset() {
 	*x = ListTasksRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[24]
+	mi := &file_taskraft_v1_task_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3231,7 +3316,7 @@ func (x *ListTasksRequest) String() string {
 func (*ListTasksRequest) ProtoMessage() {}
 
 func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[24]
+	mi := &file_taskraft_v1_task_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3244,7 +3329,7 @@ func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksRequest.ProtoReflect.Descriptor instead.
 func (*ListTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{24}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListTasksRequest) GetPageSize() int32 {
@@ -3306,7 +3391,7 @@ type ListTasksResponse struct {
 
 func (x *ListTasksResponse) Reset() {
 	*x = ListTasksResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[25]
+	mi := &file_taskraft_v1_task_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3318,7 +3403,7 @@ func (x *ListTasksResponse) String() string {
 func (*ListTasksResponse) ProtoMessage() {}
 
 func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[25]
+	mi := &file_taskraft_v1_task_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3331,7 +3416,7 @@ func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksResponse.ProtoReflect.Descriptor instead.
 func (*ListTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{25}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListTasksResponse) GetTasks() []*Task {
@@ -3388,7 +3473,7 @@ type SignalTaskRequest struct {
 
 func (x *SignalTaskRequest) Reset() {
 	*x = SignalTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[26]
+	mi := &file_taskraft_v1_task_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3400,7 +3485,7 @@ func (x *SignalTaskRequest) String() string {
 func (*SignalTaskRequest) ProtoMessage() {}
 
 func (x *SignalTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[26]
+	mi := &file_taskraft_v1_task_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3413,7 +3498,7 @@ func (x *SignalTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignalTaskRequest.ProtoReflect.Descriptor instead.
 func (*SignalTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{26}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SignalTaskRequest) GetId() uint64 {
@@ -3484,7 +3569,7 @@ type SignalTaskResponse struct {
 
 func (x *SignalTaskResponse) Reset() {
 	*x = SignalTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[27]
+	mi := &file_taskraft_v1_task_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3496,7 +3581,7 @@ func (x *SignalTaskResponse) String() string {
 func (*SignalTaskResponse) ProtoMessage() {}
 
 func (x *SignalTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[27]
+	mi := &file_taskraft_v1_task_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3509,7 +3594,7 @@ func (x *SignalTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignalTaskResponse.ProtoReflect.Descriptor instead.
 func (*SignalTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{27}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SignalTaskResponse) GetOutcome() Outcome {
@@ -3540,6 +3625,380 @@ func (x *SignalTaskResponse) GetStarted() bool {
 	return false
 }
 
+type AskTaskRequest struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`       // The name of the signal: 1 to 128 bytes.
+	Payload     []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"` // As in SignalTaskRequest.
+	ContentType string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	Call        *Call                  `protobuf:"bytes,5,opt,name=call,proto3" json:"call,omitempty"`
+	UniqueKey   string                 `protobuf:"bytes,6,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"` // Instead of id: the unfinished task that holds this unique key.
+	// An idempotency key of at most 128 bytes, which is generated if it is empty. A repeated request also finds its answer
+	// in the last 8 finished tasks of the unique key, while retention keeps them.
+	RequestId     string               `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Start         *TaskSpec            `protobuf:"bytes,8,opt,name=start,proto3" json:"start,omitempty"`     // As in SignalTaskRequest.
+	Timeout       *durationpb.Duration `protobuf:"bytes,9,opt,name=timeout,proto3" json:"timeout,omitempty"` // How long to wait for the answer. Default 30 s, at most 60 s.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AskTaskRequest) Reset() {
+	*x = AskTaskRequest{}
+	mi := &file_taskraft_v1_task_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AskTaskRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AskTaskRequest) ProtoMessage() {}
+
+func (x *AskTaskRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_task_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AskTaskRequest.ProtoReflect.Descriptor instead.
+func (*AskTaskRequest) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *AskTaskRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *AskTaskRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AskTaskRequest) GetPayload() []byte {
+	if x != nil {
+		return x.Payload
+	}
+	return nil
+}
+
+func (x *AskTaskRequest) GetContentType() string {
+	if x != nil {
+		return x.ContentType
+	}
+	return ""
+}
+
+func (x *AskTaskRequest) GetCall() *Call {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+func (x *AskTaskRequest) GetUniqueKey() string {
+	if x != nil {
+		return x.UniqueKey
+	}
+	return ""
+}
+
+func (x *AskTaskRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *AskTaskRequest) GetStart() *TaskSpec {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *AskTaskRequest) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
+type AskTaskResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // The task.
+	// Unset if the timeout has passed. The request stays with the task: wait longer with GetValue and request_id.
+	Answer        *Step     `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
+	RequestId     string    `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Started       bool      `protobuf:"varint,4,opt,name=started,proto3" json:"started,omitempty"` // This call has submitted the task.
+	Queue         string    `protobuf:"bytes,5,opt,name=queue,proto3" json:"queue,omitempty"`      // The task's queue and kind, which an encrypted answer is bound to.
+	Kind          string    `protobuf:"bytes,6,opt,name=kind,proto3" json:"kind,omitempty"`
+	Position      *Position `protobuf:"bytes,7,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AskTaskResponse) Reset() {
+	*x = AskTaskResponse{}
+	mi := &file_taskraft_v1_task_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AskTaskResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AskTaskResponse) ProtoMessage() {}
+
+func (x *AskTaskResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_task_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AskTaskResponse.ProtoReflect.Descriptor instead.
+func (*AskTaskResponse) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *AskTaskResponse) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *AskTaskResponse) GetAnswer() *Step {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
+func (x *AskTaskResponse) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *AskTaskResponse) GetStarted() bool {
+	if x != nil {
+		return x.Started
+	}
+	return false
+}
+
+func (x *AskTaskResponse) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *AskTaskResponse) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *AskTaskResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+type GetValueRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Instead of id: the task that holds this unique key, or else the newest one that has finished with it.
+	UniqueKey string `protobuf:"bytes,2,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"`
+	Name      string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	After     uint32 `protobuf:"varint,4,opt,name=after,proto3" json:"after,omitempty"` // Return only a version above this one. See STEP_VALUE.
+	// How long to wait for such a value, unless the task finishes. By default the call does not wait. At most 60 s.
+	Timeout *durationpb.Duration `protobuf:"bytes,5,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// Return the answer to the signal with this name and request id instead, with the errors of AskTask.
+	RequestId     string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetValueRequest) Reset() {
+	*x = GetValueRequest{}
+	mi := &file_taskraft_v1_task_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetValueRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetValueRequest) ProtoMessage() {}
+
+func (x *GetValueRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_task_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetValueRequest.ProtoReflect.Descriptor instead.
+func (*GetValueRequest) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *GetValueRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *GetValueRequest) GetUniqueKey() string {
+	if x != nil {
+		return x.UniqueKey
+	}
+	return ""
+}
+
+func (x *GetValueRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GetValueRequest) GetAfter() uint32 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *GetValueRequest) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
+func (x *GetValueRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+type GetValueResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                  // The task.
+	Value         *Step                  `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`                             // Unset if there is none.
+	State         TaskState              `protobuf:"varint,3,opt,name=state,proto3,enum=taskraft.v1.TaskState" json:"state,omitempty"` // A finished task publishes nothing more, unless it is retried.
+	Queue         string                 `protobuf:"bytes,4,opt,name=queue,proto3" json:"queue,omitempty"`                             // As in AskTaskResponse.
+	Kind          string                 `protobuf:"bytes,5,opt,name=kind,proto3" json:"kind,omitempty"`
+	Position      *Position              `protobuf:"bytes,6,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetValueResponse) Reset() {
+	*x = GetValueResponse{}
+	mi := &file_taskraft_v1_task_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetValueResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetValueResponse) ProtoMessage() {}
+
+func (x *GetValueResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_task_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetValueResponse.ProtoReflect.Descriptor instead.
+func (*GetValueResponse) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *GetValueResponse) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *GetValueResponse) GetValue() *Step {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *GetValueResponse) GetState() TaskState {
+	if x != nil {
+		return x.State
+	}
+	return TaskState_TASK_STATE_UNSPECIFIED
+}
+
+func (x *GetValueResponse) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *GetValueResponse) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *GetValueResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
 type ListInputsRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Id        uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3553,7 +4012,7 @@ type ListInputsRequest struct {
 
 func (x *ListInputsRequest) Reset() {
 	*x = ListInputsRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[28]
+	mi := &file_taskraft_v1_task_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3565,7 +4024,7 @@ func (x *ListInputsRequest) String() string {
 func (*ListInputsRequest) ProtoMessage() {}
 
 func (x *ListInputsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[28]
+	mi := &file_taskraft_v1_task_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3578,7 +4037,7 @@ func (x *ListInputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInputsRequest.ProtoReflect.Descriptor instead.
 func (*ListInputsRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{28}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListInputsRequest) GetId() uint64 {
@@ -3620,7 +4079,7 @@ type ListInputsResponse struct {
 
 func (x *ListInputsResponse) Reset() {
 	*x = ListInputsResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[29]
+	mi := &file_taskraft_v1_task_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3632,7 +4091,7 @@ func (x *ListInputsResponse) String() string {
 func (*ListInputsResponse) ProtoMessage() {}
 
 func (x *ListInputsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[29]
+	mi := &file_taskraft_v1_task_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3645,7 +4104,7 @@ func (x *ListInputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInputsResponse.ProtoReflect.Descriptor instead.
 func (*ListInputsResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{29}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListInputsResponse) GetInputs() []*Input {
@@ -3694,7 +4153,7 @@ type Input struct {
 
 func (x *Input) Reset() {
 	*x = Input{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[30]
+	mi := &file_taskraft_v1_task_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3706,7 +4165,7 @@ func (x *Input) String() string {
 func (*Input) ProtoMessage() {}
 
 func (x *Input) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[30]
+	mi := &file_taskraft_v1_task_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3719,7 +4178,7 @@ func (x *Input) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Input.ProtoReflect.Descriptor instead.
 func (*Input) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{30}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Input) GetId() uint64 {
@@ -3824,7 +4283,7 @@ type CancelTaskRequest struct {
 
 func (x *CancelTaskRequest) Reset() {
 	*x = CancelTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[31]
+	mi := &file_taskraft_v1_task_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3836,7 +4295,7 @@ func (x *CancelTaskRequest) String() string {
 func (*CancelTaskRequest) ProtoMessage() {}
 
 func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[31]
+	mi := &file_taskraft_v1_task_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3849,7 +4308,7 @@ func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTaskRequest.ProtoReflect.Descriptor instead.
 func (*CancelTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{31}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CancelTaskRequest) GetId() uint64 {
@@ -3884,7 +4343,7 @@ type CancelTaskResponse struct {
 
 func (x *CancelTaskResponse) Reset() {
 	*x = CancelTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[32]
+	mi := &file_taskraft_v1_task_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3896,7 +4355,7 @@ func (x *CancelTaskResponse) String() string {
 func (*CancelTaskResponse) ProtoMessage() {}
 
 func (x *CancelTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[32]
+	mi := &file_taskraft_v1_task_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3909,7 +4368,7 @@ func (x *CancelTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTaskResponse.ProtoReflect.Descriptor instead.
 func (*CancelTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{32}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CancelTaskResponse) GetOutcome() Outcome {
@@ -3945,7 +4404,7 @@ type CancelTasksRequest struct {
 
 func (x *CancelTasksRequest) Reset() {
 	*x = CancelTasksRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[33]
+	mi := &file_taskraft_v1_task_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3957,7 +4416,7 @@ func (x *CancelTasksRequest) String() string {
 func (*CancelTasksRequest) ProtoMessage() {}
 
 func (x *CancelTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[33]
+	mi := &file_taskraft_v1_task_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3970,7 +4429,7 @@ func (x *CancelTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksRequest.ProtoReflect.Descriptor instead.
 func (*CancelTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{33}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CancelTasksRequest) GetFilter() string {
@@ -4012,7 +4471,7 @@ type CancelTasksResponse struct {
 
 func (x *CancelTasksResponse) Reset() {
 	*x = CancelTasksResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[34]
+	mi := &file_taskraft_v1_task_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4024,7 +4483,7 @@ func (x *CancelTasksResponse) String() string {
 func (*CancelTasksResponse) ProtoMessage() {}
 
 func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[34]
+	mi := &file_taskraft_v1_task_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4037,7 +4496,7 @@ func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksResponse.ProtoReflect.Descriptor instead.
 func (*CancelTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{34}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CancelTasksResponse) GetSweep() uint64 {
@@ -4083,7 +4542,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[35]
+	mi := &file_taskraft_v1_task_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4095,7 +4554,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[35]
+	mi := &file_taskraft_v1_task_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4108,7 +4567,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{35}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Sweep) GetId() uint64 {
@@ -4192,7 +4651,7 @@ type GetSweepRequest struct {
 
 func (x *GetSweepRequest) Reset() {
 	*x = GetSweepRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[36]
+	mi := &file_taskraft_v1_task_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4204,7 +4663,7 @@ func (x *GetSweepRequest) String() string {
 func (*GetSweepRequest) ProtoMessage() {}
 
 func (x *GetSweepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[36]
+	mi := &file_taskraft_v1_task_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4217,7 +4676,7 @@ func (x *GetSweepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSweepRequest.ProtoReflect.Descriptor instead.
 func (*GetSweepRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{36}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *GetSweepRequest) GetId() uint64 {
@@ -4251,7 +4710,7 @@ type GetSweepResponse struct {
 
 func (x *GetSweepResponse) Reset() {
 	*x = GetSweepResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[37]
+	mi := &file_taskraft_v1_task_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4263,7 +4722,7 @@ func (x *GetSweepResponse) String() string {
 func (*GetSweepResponse) ProtoMessage() {}
 
 func (x *GetSweepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[37]
+	mi := &file_taskraft_v1_task_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4276,7 +4735,7 @@ func (x *GetSweepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSweepResponse.ProtoReflect.Descriptor instead.
 func (*GetSweepResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{37}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GetSweepResponse) GetSweep() *Sweep {
@@ -4304,7 +4763,7 @@ type KillTaskRequest struct {
 
 func (x *KillTaskRequest) Reset() {
 	*x = KillTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[38]
+	mi := &file_taskraft_v1_task_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4316,7 +4775,7 @@ func (x *KillTaskRequest) String() string {
 func (*KillTaskRequest) ProtoMessage() {}
 
 func (x *KillTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[38]
+	mi := &file_taskraft_v1_task_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4329,7 +4788,7 @@ func (x *KillTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KillTaskRequest.ProtoReflect.Descriptor instead.
 func (*KillTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{38}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *KillTaskRequest) GetId() uint64 {
@@ -4364,7 +4823,7 @@ type KillTaskResponse struct {
 
 func (x *KillTaskResponse) Reset() {
 	*x = KillTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[39]
+	mi := &file_taskraft_v1_task_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4376,7 +4835,7 @@ func (x *KillTaskResponse) String() string {
 func (*KillTaskResponse) ProtoMessage() {}
 
 func (x *KillTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[39]
+	mi := &file_taskraft_v1_task_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4389,7 +4848,7 @@ func (x *KillTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KillTaskResponse.ProtoReflect.Descriptor instead.
 func (*KillTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{39}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *KillTaskResponse) GetOutcome() Outcome {
@@ -4436,7 +4895,7 @@ type RetryTaskRequest struct {
 
 func (x *RetryTaskRequest) Reset() {
 	*x = RetryTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[40]
+	mi := &file_taskraft_v1_task_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4448,7 +4907,7 @@ func (x *RetryTaskRequest) String() string {
 func (*RetryTaskRequest) ProtoMessage() {}
 
 func (x *RetryTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[40]
+	mi := &file_taskraft_v1_task_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4461,7 +4920,7 @@ func (x *RetryTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTaskRequest.ProtoReflect.Descriptor instead.
 func (*RetryTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{40}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RetryTaskRequest) GetId() uint64 {
@@ -4537,7 +4996,7 @@ type RetryTaskResponse struct {
 
 func (x *RetryTaskResponse) Reset() {
 	*x = RetryTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[41]
+	mi := &file_taskraft_v1_task_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4549,7 +5008,7 @@ func (x *RetryTaskResponse) String() string {
 func (*RetryTaskResponse) ProtoMessage() {}
 
 func (x *RetryTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[41]
+	mi := &file_taskraft_v1_task_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4562,7 +5021,7 @@ func (x *RetryTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTaskResponse.ProtoReflect.Descriptor instead.
 func (*RetryTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{41}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RetryTaskResponse) GetTask() *Task {
@@ -4593,7 +5052,7 @@ type RetryTasksRequest struct {
 
 func (x *RetryTasksRequest) Reset() {
 	*x = RetryTasksRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[42]
+	mi := &file_taskraft_v1_task_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4605,7 +5064,7 @@ func (x *RetryTasksRequest) String() string {
 func (*RetryTasksRequest) ProtoMessage() {}
 
 func (x *RetryTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[42]
+	mi := &file_taskraft_v1_task_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4618,7 +5077,7 @@ func (x *RetryTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTasksRequest.ProtoReflect.Descriptor instead.
 func (*RetryTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{42}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RetryTasksRequest) GetFilter() string {
@@ -4667,7 +5126,7 @@ type RetryTasksResponse struct {
 
 func (x *RetryTasksResponse) Reset() {
 	*x = RetryTasksResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[43]
+	mi := &file_taskraft_v1_task_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4679,7 +5138,7 @@ func (x *RetryTasksResponse) String() string {
 func (*RetryTasksResponse) ProtoMessage() {}
 
 func (x *RetryTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[43]
+	mi := &file_taskraft_v1_task_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4692,7 +5151,7 @@ func (x *RetryTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTasksResponse.ProtoReflect.Descriptor instead.
 func (*RetryTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{43}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RetryTasksResponse) GetSweep() uint64 {
@@ -4736,7 +5195,7 @@ type TaskChanges struct {
 
 func (x *TaskChanges) Reset() {
 	*x = TaskChanges{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[44]
+	mi := &file_taskraft_v1_task_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4748,7 +5207,7 @@ func (x *TaskChanges) String() string {
 func (*TaskChanges) ProtoMessage() {}
 
 func (x *TaskChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[44]
+	mi := &file_taskraft_v1_task_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4761,7 +5220,7 @@ func (x *TaskChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskChanges.ProtoReflect.Descriptor instead.
 func (*TaskChanges) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{44}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TaskChanges) GetQueue() string {
@@ -4844,7 +5303,7 @@ type UpdateTaskRequest struct {
 
 func (x *UpdateTaskRequest) Reset() {
 	*x = UpdateTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[45]
+	mi := &file_taskraft_v1_task_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4856,7 +5315,7 @@ func (x *UpdateTaskRequest) String() string {
 func (*UpdateTaskRequest) ProtoMessage() {}
 
 func (x *UpdateTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[45]
+	mi := &file_taskraft_v1_task_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4869,7 +5328,7 @@ func (x *UpdateTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTaskRequest.ProtoReflect.Descriptor instead.
 func (*UpdateTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{45}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UpdateTaskRequest) GetId() uint64 {
@@ -4903,7 +5362,7 @@ type UpdateTaskResponse struct {
 
 func (x *UpdateTaskResponse) Reset() {
 	*x = UpdateTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[46]
+	mi := &file_taskraft_v1_task_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4915,7 +5374,7 @@ func (x *UpdateTaskResponse) String() string {
 func (*UpdateTaskResponse) ProtoMessage() {}
 
 func (x *UpdateTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[46]
+	mi := &file_taskraft_v1_task_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4928,7 +5387,7 @@ func (x *UpdateTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTaskResponse.ProtoReflect.Descriptor instead.
 func (*UpdateTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{46}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *UpdateTaskResponse) GetTask() *Task {
@@ -4957,7 +5416,7 @@ type UpdateTasksRequest struct {
 
 func (x *UpdateTasksRequest) Reset() {
 	*x = UpdateTasksRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[47]
+	mi := &file_taskraft_v1_task_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4969,7 +5428,7 @@ func (x *UpdateTasksRequest) String() string {
 func (*UpdateTasksRequest) ProtoMessage() {}
 
 func (x *UpdateTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[47]
+	mi := &file_taskraft_v1_task_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4982,7 +5441,7 @@ func (x *UpdateTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTasksRequest.ProtoReflect.Descriptor instead.
 func (*UpdateTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{47}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UpdateTasksRequest) GetFilter() string {
@@ -5024,7 +5483,7 @@ type UpdateTasksResponse struct {
 
 func (x *UpdateTasksResponse) Reset() {
 	*x = UpdateTasksResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[48]
+	mi := &file_taskraft_v1_task_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5036,7 +5495,7 @@ func (x *UpdateTasksResponse) String() string {
 func (*UpdateTasksResponse) ProtoMessage() {}
 
 func (x *UpdateTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[48]
+	mi := &file_taskraft_v1_task_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5049,7 +5508,7 @@ func (x *UpdateTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTasksResponse.ProtoReflect.Descriptor instead.
 func (*UpdateTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{48}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UpdateTasksResponse) GetSweep() uint64 {
@@ -5083,7 +5542,7 @@ type DeleteTaskRequest struct {
 
 func (x *DeleteTaskRequest) Reset() {
 	*x = DeleteTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[49]
+	mi := &file_taskraft_v1_task_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5095,7 +5554,7 @@ func (x *DeleteTaskRequest) String() string {
 func (*DeleteTaskRequest) ProtoMessage() {}
 
 func (x *DeleteTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[49]
+	mi := &file_taskraft_v1_task_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5108,7 +5567,7 @@ func (x *DeleteTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTaskRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{49}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DeleteTaskRequest) GetId() uint64 {
@@ -5134,7 +5593,7 @@ type DeleteTaskResponse struct {
 
 func (x *DeleteTaskResponse) Reset() {
 	*x = DeleteTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[50]
+	mi := &file_taskraft_v1_task_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5146,7 +5605,7 @@ func (x *DeleteTaskResponse) String() string {
 func (*DeleteTaskResponse) ProtoMessage() {}
 
 func (x *DeleteTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[50]
+	mi := &file_taskraft_v1_task_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5159,7 +5618,7 @@ func (x *DeleteTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTaskResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{50}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DeleteTaskResponse) GetPosition() *Position {
@@ -5184,7 +5643,7 @@ type ForgetRequestsRequest struct {
 
 func (x *ForgetRequestsRequest) Reset() {
 	*x = ForgetRequestsRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[51]
+	mi := &file_taskraft_v1_task_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5196,7 +5655,7 @@ func (x *ForgetRequestsRequest) String() string {
 func (*ForgetRequestsRequest) ProtoMessage() {}
 
 func (x *ForgetRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[51]
+	mi := &file_taskraft_v1_task_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5209,7 +5668,7 @@ func (x *ForgetRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{51}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ForgetRequestsRequest) GetRequestIds() []string {
@@ -5253,7 +5712,7 @@ type ForgetRequestsResponse struct {
 
 func (x *ForgetRequestsResponse) Reset() {
 	*x = ForgetRequestsResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[52]
+	mi := &file_taskraft_v1_task_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5724,7 @@ func (x *ForgetRequestsResponse) String() string {
 func (*ForgetRequestsResponse) ProtoMessage() {}
 
 func (x *ForgetRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[52]
+	mi := &file_taskraft_v1_task_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5737,7 @@ func (x *ForgetRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequestsResponse.ProtoReflect.Descriptor instead.
 func (*ForgetRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{52}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ForgetRequestsResponse) GetForgotten() uint64 {
@@ -5312,7 +5771,7 @@ type WaitTaskRequest struct {
 
 func (x *WaitTaskRequest) Reset() {
 	*x = WaitTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[53]
+	mi := &file_taskraft_v1_task_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5324,7 +5783,7 @@ func (x *WaitTaskRequest) String() string {
 func (*WaitTaskRequest) ProtoMessage() {}
 
 func (x *WaitTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[53]
+	mi := &file_taskraft_v1_task_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5337,7 +5796,7 @@ func (x *WaitTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitTaskRequest.ProtoReflect.Descriptor instead.
 func (*WaitTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{53}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *WaitTaskRequest) GetId() uint64 {
@@ -5365,7 +5824,7 @@ type WaitTaskResponse struct {
 
 func (x *WaitTaskResponse) Reset() {
 	*x = WaitTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[54]
+	mi := &file_taskraft_v1_task_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5377,7 +5836,7 @@ func (x *WaitTaskResponse) String() string {
 func (*WaitTaskResponse) ProtoMessage() {}
 
 func (x *WaitTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[54]
+	mi := &file_taskraft_v1_task_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5390,7 +5849,7 @@ func (x *WaitTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitTaskResponse.ProtoReflect.Descriptor instead.
 func (*WaitTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{54}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *WaitTaskResponse) GetTask() *Task {
@@ -5424,7 +5883,7 @@ type WatchTasksRequest struct {
 
 func (x *WatchTasksRequest) Reset() {
 	*x = WatchTasksRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[55]
+	mi := &file_taskraft_v1_task_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5436,7 +5895,7 @@ func (x *WatchTasksRequest) String() string {
 func (*WatchTasksRequest) ProtoMessage() {}
 
 func (x *WatchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[55]
+	mi := &file_taskraft_v1_task_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5449,7 +5908,7 @@ func (x *WatchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTasksRequest.ProtoReflect.Descriptor instead.
 func (*WatchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{55}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WatchTasksRequest) GetIds() []uint64 {
@@ -5479,7 +5938,7 @@ type WatchTasksResponse struct {
 
 func (x *WatchTasksResponse) Reset() {
 	*x = WatchTasksResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[56]
+	mi := &file_taskraft_v1_task_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5491,7 +5950,7 @@ func (x *WatchTasksResponse) String() string {
 func (*WatchTasksResponse) ProtoMessage() {}
 
 func (x *WatchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[56]
+	mi := &file_taskraft_v1_task_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5504,7 +5963,7 @@ func (x *WatchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTasksResponse.ProtoReflect.Descriptor instead.
 func (*WatchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{56}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WatchTasksResponse) GetEnded() []*Task {
@@ -5549,7 +6008,7 @@ type FollowTaskRequest struct {
 
 func (x *FollowTaskRequest) Reset() {
 	*x = FollowTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[57]
+	mi := &file_taskraft_v1_task_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5561,7 +6020,7 @@ func (x *FollowTaskRequest) String() string {
 func (*FollowTaskRequest) ProtoMessage() {}
 
 func (x *FollowTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[57]
+	mi := &file_taskraft_v1_task_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5574,7 +6033,7 @@ func (x *FollowTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowTaskRequest.ProtoReflect.Descriptor instead.
 func (*FollowTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{57}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *FollowTaskRequest) GetId() uint64 {
@@ -5632,7 +6091,7 @@ type FollowTaskResponse struct {
 
 func (x *FollowTaskResponse) Reset() {
 	*x = FollowTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[58]
+	mi := &file_taskraft_v1_task_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5644,7 +6103,7 @@ func (x *FollowTaskResponse) String() string {
 func (*FollowTaskResponse) ProtoMessage() {}
 
 func (x *FollowTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[58]
+	mi := &file_taskraft_v1_task_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5657,7 +6116,7 @@ func (x *FollowTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowTaskResponse.ProtoReflect.Descriptor instead.
 func (*FollowTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{58}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *FollowTaskResponse) GetTask() *Task {
@@ -5712,7 +6171,7 @@ type ReadOutputRequest struct {
 
 func (x *ReadOutputRequest) Reset() {
 	*x = ReadOutputRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[59]
+	mi := &file_taskraft_v1_task_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5724,7 +6183,7 @@ func (x *ReadOutputRequest) String() string {
 func (*ReadOutputRequest) ProtoMessage() {}
 
 func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[59]
+	mi := &file_taskraft_v1_task_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5737,7 +6196,7 @@ func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputRequest.ProtoReflect.Descriptor instead.
 func (*ReadOutputRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{59}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ReadOutputRequest) GetId() uint64 {
@@ -5810,7 +6269,7 @@ type ReadOutputResponse struct {
 
 func (x *ReadOutputResponse) Reset() {
 	*x = ReadOutputResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[60]
+	mi := &file_taskraft_v1_task_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5822,7 +6281,7 @@ func (x *ReadOutputResponse) String() string {
 func (*ReadOutputResponse) ProtoMessage() {}
 
 func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[60]
+	mi := &file_taskraft_v1_task_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5835,7 +6294,7 @@ func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputResponse.ProtoReflect.Descriptor instead.
 func (*ReadOutputResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{60}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ReadOutputResponse) GetOutput() []*OutputChunk {
@@ -5882,7 +6341,7 @@ type AttemptOutput struct {
 
 func (x *AttemptOutput) Reset() {
 	*x = AttemptOutput{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[61]
+	mi := &file_taskraft_v1_task_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5894,7 +6353,7 @@ func (x *AttemptOutput) String() string {
 func (*AttemptOutput) ProtoMessage() {}
 
 func (x *AttemptOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[61]
+	mi := &file_taskraft_v1_task_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5907,7 +6366,7 @@ func (x *AttemptOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptOutput.ProtoReflect.Descriptor instead.
 func (*AttemptOutput) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{61}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *AttemptOutput) GetFence() uint64 {
@@ -5960,7 +6419,7 @@ type SearchOutputRequest struct {
 
 func (x *SearchOutputRequest) Reset() {
 	*x = SearchOutputRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[62]
+	mi := &file_taskraft_v1_task_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5972,7 +6431,7 @@ func (x *SearchOutputRequest) String() string {
 func (*SearchOutputRequest) ProtoMessage() {}
 
 func (x *SearchOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[62]
+	mi := &file_taskraft_v1_task_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5985,7 +6444,7 @@ func (x *SearchOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchOutputRequest.ProtoReflect.Descriptor instead.
 func (*SearchOutputRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{62}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SearchOutputRequest) GetText() string {
@@ -6052,7 +6511,7 @@ type SearchOutputResponse struct {
 
 func (x *SearchOutputResponse) Reset() {
 	*x = SearchOutputResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[63]
+	mi := &file_taskraft_v1_task_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6064,7 +6523,7 @@ func (x *SearchOutputResponse) String() string {
 func (*SearchOutputResponse) ProtoMessage() {}
 
 func (x *SearchOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[63]
+	mi := &file_taskraft_v1_task_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6077,7 +6536,7 @@ func (x *SearchOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchOutputResponse.ProtoReflect.Descriptor instead.
 func (*SearchOutputResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{63}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SearchOutputResponse) GetLines() []*OutputLine {
@@ -6131,7 +6590,7 @@ type OutputLine struct {
 
 func (x *OutputLine) Reset() {
 	*x = OutputLine{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[64]
+	mi := &file_taskraft_v1_task_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6143,7 +6602,7 @@ func (x *OutputLine) String() string {
 func (*OutputLine) ProtoMessage() {}
 
 func (x *OutputLine) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[64]
+	mi := &file_taskraft_v1_task_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6156,7 +6615,7 @@ func (x *OutputLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputLine.ProtoReflect.Descriptor instead.
 func (*OutputLine) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{64}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *OutputLine) GetTask() uint64 {
@@ -6303,7 +6762,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\tR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12.\n" +
-	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x87\x0e\n" +
+	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xc7\x0e\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
@@ -6362,7 +6821,8 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\vresult_blob\x18\xaa\x01 \x01(\tR\n" +
 	"resultBlob\x12%\n" +
 	"\x0eupload_held_by\x18\xab\x01 \x01(\tR\fuploadHeldBy\x12,\n" +
-	"\x11result_restricted\x18\xac\x01 \x01(\bR\x10resultRestricted\"\x8b\x04\n" +
+	"\x11result_restricted\x18\xac\x01 \x01(\bR\x10resultRestricted\x12>\n" +
+	"\rrunning_steps\x18\xad\x01 \x03(\v2\x18.taskraft.v1.RunningStepR\frunningSteps\"\xc6\x04\n" +
 	"\x04Step\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -6384,7 +6844,14 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"resultBlob\x12!\n" +
 	"\finput_digest\x18\x0f \x01(\x06R\vinputDigest\x12\x16\n" +
 	"\x06bundle\x18\x10 \x01(\tR\x06bundle\x12#\n" +
-	"\rbundle_offset\x18\x11 \x01(\rR\fbundleOffset\"\xfa\x01\n" +
+	"\rbundle_offset\x18\x11 \x01(\rR\fbundleOffset\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x12 \x01(\tR\trequestId\x12\x1a\n" +
+	"\banswered\x18\x13 \x01(\bR\banswered\"\\\n" +
+	"\vRunningStep\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x129\n" +
+	"\n" +
+	"start_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\"\xfa\x01\n" +
 	"\bStepWait\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +
@@ -6505,7 +6972,44 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x14.taskraft.v1.OutcomeR\aoutcome\x121\n" +
 	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\x04R\x02id\x12\x18\n" +
-	"\astarted\x18\x04 \x01(\bR\astarted\"{\n" +
+	"\astarted\x18\x04 \x01(\bR\astarted\"\xb8\x02\n" +
+	"\x0eAskTaskRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\apayload\x18\x03 \x01(\fR\apayload\x12!\n" +
+	"\fcontent_type\x18\x04 \x01(\tR\vcontentType\x12%\n" +
+	"\x04call\x18\x05 \x01(\v2\x11.taskraft.v1.CallR\x04call\x12\x1d\n" +
+	"\n" +
+	"unique_key\x18\x06 \x01(\tR\tuniqueKey\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\a \x01(\tR\trequestId\x12+\n" +
+	"\x05start\x18\b \x01(\v2\x15.taskraft.v1.TaskSpecR\x05start\x123\n" +
+	"\atimeout\x18\t \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\xe2\x01\n" +
+	"\x0fAskTaskResponse\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
+	"\x06answer\x18\x02 \x01(\v2\x11.taskraft.v1.StepR\x06answer\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\x12\x18\n" +
+	"\astarted\x18\x04 \x01(\bR\astarted\x12\x14\n" +
+	"\x05queue\x18\x05 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04kind\x18\x06 \x01(\tR\x04kind\x121\n" +
+	"\bposition\x18\a \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xbe\x01\n" +
+	"\x0fGetValueRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
+	"\n" +
+	"unique_key\x18\x02 \x01(\tR\tuniqueKey\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x14\n" +
+	"\x05after\x18\x04 \x01(\rR\x05after\x123\n" +
+	"\atimeout\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x06 \x01(\tR\trequestId\"\xd6\x01\n" +
+	"\x10GetValueResponse\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12'\n" +
+	"\x05value\x18\x02 \x01(\v2\x11.taskraft.v1.StepR\x05value\x12,\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\x12\x14\n" +
+	"\x05queue\x18\x04 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04kind\x18\x05 \x01(\tR\x04kind\x121\n" +
+	"\bposition\x18\x06 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"{\n" +
 	"\x11ListInputsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -6743,7 +7247,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\vUniqueUntil\x12\x1c\n" +
 	"\x18UNIQUE_UNTIL_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15UNIQUE_UNTIL_TERMINAL\x10\x01\x12\x16\n" +
-	"\x12UNIQUE_UNTIL_START\x10\x02*\xb3\x01\n" +
+	"\x12UNIQUE_UNTIL_START\x10\x02*\xd4\x01\n" +
 	"\bStepKind\x12\x19\n" +
 	"\x15STEP_KIND_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bSTEP_RUN\x10\x01\x12\x0e\n" +
@@ -6754,7 +7258,11 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\fSTEP_FAILURE\x10\x05\x12\x10\n" +
 	"\fSTEP_BACKOFF\x10\x06\x12\x18\n" +
 	"\x14STEP_REPEATED_SIGNAL\x10\a\x12\x10\n" +
-	"\fSTEP_RESTART\x10\b*E\n" +
+	"\fSTEP_RESTART\x10\b\x12\x0e\n" +
+	"\n" +
+	"STEP_VALUE\x10\t\x12\x0f\n" +
+	"\vSTEP_ANSWER\x10\n" +
+	"*E\n" +
 	"\fOutputStream\x12\x1d\n" +
 	"\x19OUTPUT_STREAM_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -6784,7 +7292,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\tFORGOTTEN\x10\b\x12\x10\n" +
 	"\fUNKNOWN_TASK\x10\t\x12\x12\n" +
 	"\x0eSIGNAL_PENDING\x10\n" +
-	"2\xdd\r\n" +
+	"2\xec\x0e\n" +
 	"\vTaskService\x12M\n" +
 	"\n" +
 	"SubmitTask\x12\x1e.taskraft.v1.SubmitTaskRequest\x1a\x1f.taskraft.v1.SubmitTaskResponse\x12P\n" +
@@ -6814,7 +7322,9 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"ReadOutput\x12\x1e.taskraft.v1.ReadOutputRequest\x1a\x1f.taskraft.v1.ReadOutputResponse\x12S\n" +
 	"\fSearchOutput\x12 .taskraft.v1.SearchOutputRequest\x1a!.taskraft.v1.SearchOutputResponse\x12M\n" +
 	"\n" +
-	"SignalTask\x12\x1e.taskraft.v1.SignalTaskRequest\x1a\x1f.taskraft.v1.SignalTaskResponse\x12M\n" +
+	"SignalTask\x12\x1e.taskraft.v1.SignalTaskRequest\x1a\x1f.taskraft.v1.SignalTaskResponse\x12D\n" +
+	"\aAskTask\x12\x1b.taskraft.v1.AskTaskRequest\x1a\x1c.taskraft.v1.AskTaskResponse\x12G\n" +
+	"\bGetValue\x12\x1c.taskraft.v1.GetValueRequest\x1a\x1d.taskraft.v1.GetValueResponse\x12M\n" +
 	"\n" +
 	"ListInputs\x12\x1e.taskraft.v1.ListInputsRequest\x1a\x1f.taskraft.v1.ListInputsResponse\x12S\n" +
 	"\fGetBroadcast\x12 .taskraft.v1.GetBroadcastRequest\x1a!.taskraft.v1.GetBroadcastResponseBj\n" +
@@ -6833,7 +7343,7 @@ func file_taskraft_v1_task_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_taskraft_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_taskraft_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_taskraft_v1_task_proto_goTypes = []any{
 	(TaskState)(0),                 // 0: taskraft.v1.TaskState
 	(AfterPolicy)(0),               // 1: taskraft.v1.AfterPolicy
@@ -6854,254 +7364,274 @@ var file_taskraft_v1_task_proto_goTypes = []any{
 	(*Superseded)(nil),             // 16: taskraft.v1.Superseded
 	(*Task)(nil),                   // 17: taskraft.v1.Task
 	(*Step)(nil),                   // 18: taskraft.v1.Step
-	(*StepWait)(nil),               // 19: taskraft.v1.StepWait
-	(*Progress)(nil),               // 20: taskraft.v1.Progress
-	(*OutputChunk)(nil),            // 21: taskraft.v1.OutputChunk
-	(*BroadcastState)(nil),         // 22: taskraft.v1.BroadcastState
-	(*TargetOf)(nil),               // 23: taskraft.v1.TargetOf
-	(*Target)(nil),                 // 24: taskraft.v1.Target
-	(*GetBroadcastRequest)(nil),    // 25: taskraft.v1.GetBroadcastRequest
-	(*GetBroadcastResponse)(nil),   // 26: taskraft.v1.GetBroadcastResponse
-	(*SubmitTaskRequest)(nil),      // 27: taskraft.v1.SubmitTaskRequest
-	(*SubmitTaskResponse)(nil),     // 28: taskraft.v1.SubmitTaskResponse
-	(*SubmitTasksRequest)(nil),     // 29: taskraft.v1.SubmitTasksRequest
-	(*SubmitTasksResponse)(nil),    // 30: taskraft.v1.SubmitTasksResponse
-	(*GetTaskRequest)(nil),         // 31: taskraft.v1.GetTaskRequest
-	(*GetTaskResponse)(nil),        // 32: taskraft.v1.GetTaskResponse
-	(*ListTasksRequest)(nil),       // 33: taskraft.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),      // 34: taskraft.v1.ListTasksResponse
-	(*SignalTaskRequest)(nil),      // 35: taskraft.v1.SignalTaskRequest
-	(*SignalTaskResponse)(nil),     // 36: taskraft.v1.SignalTaskResponse
-	(*ListInputsRequest)(nil),      // 37: taskraft.v1.ListInputsRequest
-	(*ListInputsResponse)(nil),     // 38: taskraft.v1.ListInputsResponse
-	(*Input)(nil),                  // 39: taskraft.v1.Input
-	(*CancelTaskRequest)(nil),      // 40: taskraft.v1.CancelTaskRequest
-	(*CancelTaskResponse)(nil),     // 41: taskraft.v1.CancelTaskResponse
-	(*CancelTasksRequest)(nil),     // 42: taskraft.v1.CancelTasksRequest
-	(*CancelTasksResponse)(nil),    // 43: taskraft.v1.CancelTasksResponse
-	(*Sweep)(nil),                  // 44: taskraft.v1.Sweep
-	(*GetSweepRequest)(nil),        // 45: taskraft.v1.GetSweepRequest
-	(*GetSweepResponse)(nil),       // 46: taskraft.v1.GetSweepResponse
-	(*KillTaskRequest)(nil),        // 47: taskraft.v1.KillTaskRequest
-	(*KillTaskResponse)(nil),       // 48: taskraft.v1.KillTaskResponse
-	(*RetryTaskRequest)(nil),       // 49: taskraft.v1.RetryTaskRequest
-	(*RetryTaskResponse)(nil),      // 50: taskraft.v1.RetryTaskResponse
-	(*RetryTasksRequest)(nil),      // 51: taskraft.v1.RetryTasksRequest
-	(*RetryTasksResponse)(nil),     // 52: taskraft.v1.RetryTasksResponse
-	(*TaskChanges)(nil),            // 53: taskraft.v1.TaskChanges
-	(*UpdateTaskRequest)(nil),      // 54: taskraft.v1.UpdateTaskRequest
-	(*UpdateTaskResponse)(nil),     // 55: taskraft.v1.UpdateTaskResponse
-	(*UpdateTasksRequest)(nil),     // 56: taskraft.v1.UpdateTasksRequest
-	(*UpdateTasksResponse)(nil),    // 57: taskraft.v1.UpdateTasksResponse
-	(*DeleteTaskRequest)(nil),      // 58: taskraft.v1.DeleteTaskRequest
-	(*DeleteTaskResponse)(nil),     // 59: taskraft.v1.DeleteTaskResponse
-	(*ForgetRequestsRequest)(nil),  // 60: taskraft.v1.ForgetRequestsRequest
-	(*ForgetRequestsResponse)(nil), // 61: taskraft.v1.ForgetRequestsResponse
-	(*WaitTaskRequest)(nil),        // 62: taskraft.v1.WaitTaskRequest
-	(*WaitTaskResponse)(nil),       // 63: taskraft.v1.WaitTaskResponse
-	(*WatchTasksRequest)(nil),      // 64: taskraft.v1.WatchTasksRequest
-	(*WatchTasksResponse)(nil),     // 65: taskraft.v1.WatchTasksResponse
-	(*FollowTaskRequest)(nil),      // 66: taskraft.v1.FollowTaskRequest
-	(*FollowTaskResponse)(nil),     // 67: taskraft.v1.FollowTaskResponse
-	(*ReadOutputRequest)(nil),      // 68: taskraft.v1.ReadOutputRequest
-	(*ReadOutputResponse)(nil),     // 69: taskraft.v1.ReadOutputResponse
-	(*AttemptOutput)(nil),          // 70: taskraft.v1.AttemptOutput
-	(*SearchOutputRequest)(nil),    // 71: taskraft.v1.SearchOutputRequest
-	(*SearchOutputResponse)(nil),   // 72: taskraft.v1.SearchOutputResponse
-	(*OutputLine)(nil),             // 73: taskraft.v1.OutputLine
-	nil,                            // 74: taskraft.v1.TaskSpec.RequireEntry
-	nil,                            // 75: taskraft.v1.TaskSpec.LabelsEntry
-	nil,                            // 76: taskraft.v1.TaskSpec.NeedsEntry
-	nil,                            // 77: taskraft.v1.BroadcastSpec.SelectorEntry
-	(*durationpb.Duration)(nil),    // 78: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),  // 79: google.protobuf.Timestamp
+	(*RunningStep)(nil),            // 19: taskraft.v1.RunningStep
+	(*StepWait)(nil),               // 20: taskraft.v1.StepWait
+	(*Progress)(nil),               // 21: taskraft.v1.Progress
+	(*OutputChunk)(nil),            // 22: taskraft.v1.OutputChunk
+	(*BroadcastState)(nil),         // 23: taskraft.v1.BroadcastState
+	(*TargetOf)(nil),               // 24: taskraft.v1.TargetOf
+	(*Target)(nil),                 // 25: taskraft.v1.Target
+	(*GetBroadcastRequest)(nil),    // 26: taskraft.v1.GetBroadcastRequest
+	(*GetBroadcastResponse)(nil),   // 27: taskraft.v1.GetBroadcastResponse
+	(*SubmitTaskRequest)(nil),      // 28: taskraft.v1.SubmitTaskRequest
+	(*SubmitTaskResponse)(nil),     // 29: taskraft.v1.SubmitTaskResponse
+	(*SubmitTasksRequest)(nil),     // 30: taskraft.v1.SubmitTasksRequest
+	(*SubmitTasksResponse)(nil),    // 31: taskraft.v1.SubmitTasksResponse
+	(*GetTaskRequest)(nil),         // 32: taskraft.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),        // 33: taskraft.v1.GetTaskResponse
+	(*ListTasksRequest)(nil),       // 34: taskraft.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),      // 35: taskraft.v1.ListTasksResponse
+	(*SignalTaskRequest)(nil),      // 36: taskraft.v1.SignalTaskRequest
+	(*SignalTaskResponse)(nil),     // 37: taskraft.v1.SignalTaskResponse
+	(*AskTaskRequest)(nil),         // 38: taskraft.v1.AskTaskRequest
+	(*AskTaskResponse)(nil),        // 39: taskraft.v1.AskTaskResponse
+	(*GetValueRequest)(nil),        // 40: taskraft.v1.GetValueRequest
+	(*GetValueResponse)(nil),       // 41: taskraft.v1.GetValueResponse
+	(*ListInputsRequest)(nil),      // 42: taskraft.v1.ListInputsRequest
+	(*ListInputsResponse)(nil),     // 43: taskraft.v1.ListInputsResponse
+	(*Input)(nil),                  // 44: taskraft.v1.Input
+	(*CancelTaskRequest)(nil),      // 45: taskraft.v1.CancelTaskRequest
+	(*CancelTaskResponse)(nil),     // 46: taskraft.v1.CancelTaskResponse
+	(*CancelTasksRequest)(nil),     // 47: taskraft.v1.CancelTasksRequest
+	(*CancelTasksResponse)(nil),    // 48: taskraft.v1.CancelTasksResponse
+	(*Sweep)(nil),                  // 49: taskraft.v1.Sweep
+	(*GetSweepRequest)(nil),        // 50: taskraft.v1.GetSweepRequest
+	(*GetSweepResponse)(nil),       // 51: taskraft.v1.GetSweepResponse
+	(*KillTaskRequest)(nil),        // 52: taskraft.v1.KillTaskRequest
+	(*KillTaskResponse)(nil),       // 53: taskraft.v1.KillTaskResponse
+	(*RetryTaskRequest)(nil),       // 54: taskraft.v1.RetryTaskRequest
+	(*RetryTaskResponse)(nil),      // 55: taskraft.v1.RetryTaskResponse
+	(*RetryTasksRequest)(nil),      // 56: taskraft.v1.RetryTasksRequest
+	(*RetryTasksResponse)(nil),     // 57: taskraft.v1.RetryTasksResponse
+	(*TaskChanges)(nil),            // 58: taskraft.v1.TaskChanges
+	(*UpdateTaskRequest)(nil),      // 59: taskraft.v1.UpdateTaskRequest
+	(*UpdateTaskResponse)(nil),     // 60: taskraft.v1.UpdateTaskResponse
+	(*UpdateTasksRequest)(nil),     // 61: taskraft.v1.UpdateTasksRequest
+	(*UpdateTasksResponse)(nil),    // 62: taskraft.v1.UpdateTasksResponse
+	(*DeleteTaskRequest)(nil),      // 63: taskraft.v1.DeleteTaskRequest
+	(*DeleteTaskResponse)(nil),     // 64: taskraft.v1.DeleteTaskResponse
+	(*ForgetRequestsRequest)(nil),  // 65: taskraft.v1.ForgetRequestsRequest
+	(*ForgetRequestsResponse)(nil), // 66: taskraft.v1.ForgetRequestsResponse
+	(*WaitTaskRequest)(nil),        // 67: taskraft.v1.WaitTaskRequest
+	(*WaitTaskResponse)(nil),       // 68: taskraft.v1.WaitTaskResponse
+	(*WatchTasksRequest)(nil),      // 69: taskraft.v1.WatchTasksRequest
+	(*WatchTasksResponse)(nil),     // 70: taskraft.v1.WatchTasksResponse
+	(*FollowTaskRequest)(nil),      // 71: taskraft.v1.FollowTaskRequest
+	(*FollowTaskResponse)(nil),     // 72: taskraft.v1.FollowTaskResponse
+	(*ReadOutputRequest)(nil),      // 73: taskraft.v1.ReadOutputRequest
+	(*ReadOutputResponse)(nil),     // 74: taskraft.v1.ReadOutputResponse
+	(*AttemptOutput)(nil),          // 75: taskraft.v1.AttemptOutput
+	(*SearchOutputRequest)(nil),    // 76: taskraft.v1.SearchOutputRequest
+	(*SearchOutputResponse)(nil),   // 77: taskraft.v1.SearchOutputResponse
+	(*OutputLine)(nil),             // 78: taskraft.v1.OutputLine
+	nil,                            // 79: taskraft.v1.TaskSpec.RequireEntry
+	nil,                            // 80: taskraft.v1.TaskSpec.LabelsEntry
+	nil,                            // 81: taskraft.v1.TaskSpec.NeedsEntry
+	nil,                            // 82: taskraft.v1.BroadcastSpec.SelectorEntry
+	(*durationpb.Duration)(nil),    // 83: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),  // 84: google.protobuf.Timestamp
 }
 var file_taskraft_v1_task_proto_depIdxs = []int32{
-	78,  // 0: taskraft.v1.Position.age:type_name -> google.protobuf.Duration
-	78,  // 1: taskraft.v1.Backoff.base:type_name -> google.protobuf.Duration
-	78,  // 2: taskraft.v1.Backoff.max:type_name -> google.protobuf.Duration
-	78,  // 3: taskraft.v1.TaskSpec.delay:type_name -> google.protobuf.Duration
-	79,  // 4: taskraft.v1.TaskSpec.run_at:type_name -> google.protobuf.Timestamp
-	78,  // 5: taskraft.v1.TaskSpec.timeout:type_name -> google.protobuf.Duration
+	83,  // 0: taskraft.v1.Position.age:type_name -> google.protobuf.Duration
+	83,  // 1: taskraft.v1.Backoff.base:type_name -> google.protobuf.Duration
+	83,  // 2: taskraft.v1.Backoff.max:type_name -> google.protobuf.Duration
+	83,  // 3: taskraft.v1.TaskSpec.delay:type_name -> google.protobuf.Duration
+	84,  // 4: taskraft.v1.TaskSpec.run_at:type_name -> google.protobuf.Timestamp
+	83,  // 5: taskraft.v1.TaskSpec.timeout:type_name -> google.protobuf.Duration
 	11,  // 6: taskraft.v1.TaskSpec.backoff:type_name -> taskraft.v1.Backoff
-	78,  // 7: taskraft.v1.TaskSpec.expires_in:type_name -> google.protobuf.Duration
-	78,  // 8: taskraft.v1.TaskSpec.retain:type_name -> google.protobuf.Duration
-	74,  // 9: taskraft.v1.TaskSpec.require:type_name -> taskraft.v1.TaskSpec.RequireEntry
+	83,  // 7: taskraft.v1.TaskSpec.expires_in:type_name -> google.protobuf.Duration
+	83,  // 8: taskraft.v1.TaskSpec.retain:type_name -> google.protobuf.Duration
+	79,  // 9: taskraft.v1.TaskSpec.require:type_name -> taskraft.v1.TaskSpec.RequireEntry
 	3,   // 10: taskraft.v1.TaskSpec.unique_until:type_name -> taskraft.v1.UniqueUntil
-	75,  // 11: taskraft.v1.TaskSpec.labels:type_name -> taskraft.v1.TaskSpec.LabelsEntry
+	80,  // 11: taskraft.v1.TaskSpec.labels:type_name -> taskraft.v1.TaskSpec.LabelsEntry
 	1,   // 12: taskraft.v1.TaskSpec.after_policy:type_name -> taskraft.v1.AfterPolicy
 	12,  // 13: taskraft.v1.TaskSpec.on_success:type_name -> taskraft.v1.TaskSpec
 	12,  // 14: taskraft.v1.TaskSpec.on_dead:type_name -> taskraft.v1.TaskSpec
 	13,  // 15: taskraft.v1.TaskSpec.broadcast:type_name -> taskraft.v1.BroadcastSpec
 	2,   // 16: taskraft.v1.TaskSpec.on_existing:type_name -> taskraft.v1.OnExisting
-	78,  // 17: taskraft.v1.TaskSpec.at_latest:type_name -> google.protobuf.Duration
-	76,  // 18: taskraft.v1.TaskSpec.needs:type_name -> taskraft.v1.TaskSpec.NeedsEntry
-	78,  // 19: taskraft.v1.TaskSpec.deadline:type_name -> google.protobuf.Duration
-	77,  // 20: taskraft.v1.BroadcastSpec.selector:type_name -> taskraft.v1.BroadcastSpec.SelectorEntry
-	78,  // 21: taskraft.v1.BroadcastSpec.deadline:type_name -> google.protobuf.Duration
-	79,  // 22: taskraft.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	79,  // 23: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
-	79,  // 24: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
-	79,  // 25: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
-	79,  // 26: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
+	83,  // 17: taskraft.v1.TaskSpec.at_latest:type_name -> google.protobuf.Duration
+	81,  // 18: taskraft.v1.TaskSpec.needs:type_name -> taskraft.v1.TaskSpec.NeedsEntry
+	83,  // 19: taskraft.v1.TaskSpec.deadline:type_name -> google.protobuf.Duration
+	82,  // 20: taskraft.v1.BroadcastSpec.selector:type_name -> taskraft.v1.BroadcastSpec.SelectorEntry
+	83,  // 21: taskraft.v1.BroadcastSpec.deadline:type_name -> google.protobuf.Duration
+	84,  // 22: taskraft.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	84,  // 23: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
+	84,  // 24: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
+	84,  // 25: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
+	84,  // 26: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
 	0,   // 27: taskraft.v1.Task.state:type_name -> taskraft.v1.TaskState
 	12,  // 28: taskraft.v1.Task.spec:type_name -> taskraft.v1.TaskSpec
-	79,  // 29: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
-	79,  // 30: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
-	79,  // 31: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
-	79,  // 32: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
+	84,  // 29: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
+	84,  // 30: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
+	84,  // 31: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
+	84,  // 32: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
 	14,  // 33: taskraft.v1.Task.attempt:type_name -> taskraft.v1.Attempt
 	15,  // 34: taskraft.v1.Task.ended:type_name -> taskraft.v1.EndedAttempt
 	16,  // 35: taskraft.v1.Task.superseded:type_name -> taskraft.v1.Superseded
-	79,  // 36: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
-	22,  // 37: taskraft.v1.Task.broadcast:type_name -> taskraft.v1.BroadcastState
-	23,  // 38: taskraft.v1.Task.target_of:type_name -> taskraft.v1.TargetOf
-	20,  // 39: taskraft.v1.Task.progress:type_name -> taskraft.v1.Progress
+	84,  // 36: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
+	23,  // 37: taskraft.v1.Task.broadcast:type_name -> taskraft.v1.BroadcastState
+	24,  // 38: taskraft.v1.Task.target_of:type_name -> taskraft.v1.TargetOf
+	21,  // 39: taskraft.v1.Task.progress:type_name -> taskraft.v1.Progress
 	18,  // 40: taskraft.v1.Task.steps:type_name -> taskraft.v1.Step
-	19,  // 41: taskraft.v1.Task.parked_for:type_name -> taskraft.v1.StepWait
-	19,  // 42: taskraft.v1.Task.waits:type_name -> taskraft.v1.StepWait
-	79,  // 43: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
-	79,  // 44: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
-	4,   // 45: taskraft.v1.Step.kind:type_name -> taskraft.v1.StepKind
-	79,  // 46: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
-	79,  // 47: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
-	4,   // 48: taskraft.v1.StepWait.kind:type_name -> taskraft.v1.StepKind
-	79,  // 49: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
-	79,  // 50: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
-	79,  // 51: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
-	5,   // 52: taskraft.v1.OutputChunk.stream:type_name -> taskraft.v1.OutputStream
-	79,  // 53: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
-	79,  // 54: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
-	6,   // 55: taskraft.v1.Target.state:type_name -> taskraft.v1.TargetState
-	79,  // 56: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
-	79,  // 57: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
-	7,   // 58: taskraft.v1.GetBroadcastRequest.consistency:type_name -> taskraft.v1.Consistency
-	17,  // 59: taskraft.v1.GetBroadcastResponse.task:type_name -> taskraft.v1.Task
-	24,  // 60: taskraft.v1.GetBroadcastResponse.targets:type_name -> taskraft.v1.Target
-	9,   // 61: taskraft.v1.GetBroadcastResponse.position:type_name -> taskraft.v1.Position
-	12,  // 62: taskraft.v1.SubmitTaskRequest.task:type_name -> taskraft.v1.TaskSpec
-	10,  // 63: taskraft.v1.SubmitTaskRequest.call:type_name -> taskraft.v1.Call
-	9,   // 64: taskraft.v1.SubmitTaskResponse.position:type_name -> taskraft.v1.Position
-	12,  // 65: taskraft.v1.SubmitTasksRequest.tasks:type_name -> taskraft.v1.TaskSpec
-	10,  // 66: taskraft.v1.SubmitTasksRequest.call:type_name -> taskraft.v1.Call
-	79,  // 67: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
-	9,   // 68: taskraft.v1.SubmitTasksResponse.position:type_name -> taskraft.v1.Position
-	7,   // 69: taskraft.v1.GetTaskRequest.consistency:type_name -> taskraft.v1.Consistency
-	17,  // 70: taskraft.v1.GetTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 71: taskraft.v1.GetTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 72: taskraft.v1.ListTasksRequest.consistency:type_name -> taskraft.v1.Consistency
-	17,  // 73: taskraft.v1.ListTasksResponse.tasks:type_name -> taskraft.v1.Task
-	9,   // 74: taskraft.v1.ListTasksResponse.position:type_name -> taskraft.v1.Position
-	10,  // 75: taskraft.v1.SignalTaskRequest.call:type_name -> taskraft.v1.Call
-	12,  // 76: taskraft.v1.SignalTaskRequest.start:type_name -> taskraft.v1.TaskSpec
-	8,   // 77: taskraft.v1.SignalTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	9,   // 78: taskraft.v1.SignalTaskResponse.position:type_name -> taskraft.v1.Position
-	39,  // 79: taskraft.v1.ListInputsResponse.inputs:type_name -> taskraft.v1.Input
-	9,   // 80: taskraft.v1.ListInputsResponse.position:type_name -> taskraft.v1.Position
-	0,   // 81: taskraft.v1.Input.state:type_name -> taskraft.v1.TaskState
-	10,  // 82: taskraft.v1.CancelTaskRequest.call:type_name -> taskraft.v1.Call
-	8,   // 83: taskraft.v1.CancelTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	17,  // 84: taskraft.v1.CancelTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 85: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 86: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 87: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
-	79,  // 88: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
-	79,  // 89: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
-	7,   // 90: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
-	44,  // 91: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
-	9,   // 92: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
-	10,  // 93: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
-	8,   // 94: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	17,  // 95: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 96: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 97: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
-	53,  // 98: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	17,  // 99: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 100: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
-	53,  // 101: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 102: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 103: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
-	78,  // 104: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
-	79,  // 105: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
-	78,  // 106: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
-	53,  // 107: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 108: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
-	17,  // 109: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 110: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
-	53,  // 111: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 112: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 113: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
-	10,  // 114: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
-	9,   // 115: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 116: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
-	9,   // 117: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
-	79,  // 118: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
-	78,  // 119: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
-	17,  // 120: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 121: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
-	17,  // 122: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
-	9,   // 123: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
-	17,  // 124: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
-	21,  // 125: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
-	20,  // 126: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
-	9,   // 127: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 128: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	21,  // 129: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
-	70,  // 130: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
-	9,   // 131: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
-	7,   // 132: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	73,  // 133: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
-	9,   // 134: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
-	5,   // 135: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
-	27,  // 136: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
-	29,  // 137: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
-	31,  // 138: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
-	33,  // 139: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
-	40,  // 140: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
-	42,  // 141: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
-	45,  // 142: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
-	47,  // 143: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
-	49,  // 144: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
-	51,  // 145: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
-	54,  // 146: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
-	56,  // 147: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
-	58,  // 148: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
-	60,  // 149: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
-	62,  // 150: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
-	64,  // 151: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
-	66,  // 152: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
-	68,  // 153: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
-	71,  // 154: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
-	35,  // 155: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
-	37,  // 156: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
-	25,  // 157: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
-	28,  // 158: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
-	30,  // 159: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
-	32,  // 160: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
-	34,  // 161: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
-	41,  // 162: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
-	43,  // 163: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
-	46,  // 164: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
-	48,  // 165: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
-	50,  // 166: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
-	52,  // 167: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
-	55,  // 168: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
-	57,  // 169: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
-	59,  // 170: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
-	61,  // 171: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
-	63,  // 172: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
-	65,  // 173: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
-	67,  // 174: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
-	69,  // 175: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
-	72,  // 176: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
-	36,  // 177: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
-	38,  // 178: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
-	26,  // 179: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
-	158, // [158:180] is the sub-list for method output_type
-	136, // [136:158] is the sub-list for method input_type
-	136, // [136:136] is the sub-list for extension type_name
-	136, // [136:136] is the sub-list for extension extendee
-	0,   // [0:136] is the sub-list for field type_name
+	20,  // 41: taskraft.v1.Task.parked_for:type_name -> taskraft.v1.StepWait
+	20,  // 42: taskraft.v1.Task.waits:type_name -> taskraft.v1.StepWait
+	84,  // 43: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
+	84,  // 44: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
+	19,  // 45: taskraft.v1.Task.running_steps:type_name -> taskraft.v1.RunningStep
+	4,   // 46: taskraft.v1.Step.kind:type_name -> taskraft.v1.StepKind
+	84,  // 47: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
+	84,  // 48: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
+	84,  // 49: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
+	4,   // 50: taskraft.v1.StepWait.kind:type_name -> taskraft.v1.StepKind
+	84,  // 51: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
+	84,  // 52: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
+	84,  // 53: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
+	5,   // 54: taskraft.v1.OutputChunk.stream:type_name -> taskraft.v1.OutputStream
+	84,  // 55: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
+	84,  // 56: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
+	6,   // 57: taskraft.v1.Target.state:type_name -> taskraft.v1.TargetState
+	84,  // 58: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
+	84,  // 59: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
+	7,   // 60: taskraft.v1.GetBroadcastRequest.consistency:type_name -> taskraft.v1.Consistency
+	17,  // 61: taskraft.v1.GetBroadcastResponse.task:type_name -> taskraft.v1.Task
+	25,  // 62: taskraft.v1.GetBroadcastResponse.targets:type_name -> taskraft.v1.Target
+	9,   // 63: taskraft.v1.GetBroadcastResponse.position:type_name -> taskraft.v1.Position
+	12,  // 64: taskraft.v1.SubmitTaskRequest.task:type_name -> taskraft.v1.TaskSpec
+	10,  // 65: taskraft.v1.SubmitTaskRequest.call:type_name -> taskraft.v1.Call
+	9,   // 66: taskraft.v1.SubmitTaskResponse.position:type_name -> taskraft.v1.Position
+	12,  // 67: taskraft.v1.SubmitTasksRequest.tasks:type_name -> taskraft.v1.TaskSpec
+	10,  // 68: taskraft.v1.SubmitTasksRequest.call:type_name -> taskraft.v1.Call
+	84,  // 69: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
+	9,   // 70: taskraft.v1.SubmitTasksResponse.position:type_name -> taskraft.v1.Position
+	7,   // 71: taskraft.v1.GetTaskRequest.consistency:type_name -> taskraft.v1.Consistency
+	17,  // 72: taskraft.v1.GetTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 73: taskraft.v1.GetTaskResponse.position:type_name -> taskraft.v1.Position
+	7,   // 74: taskraft.v1.ListTasksRequest.consistency:type_name -> taskraft.v1.Consistency
+	17,  // 75: taskraft.v1.ListTasksResponse.tasks:type_name -> taskraft.v1.Task
+	9,   // 76: taskraft.v1.ListTasksResponse.position:type_name -> taskraft.v1.Position
+	10,  // 77: taskraft.v1.SignalTaskRequest.call:type_name -> taskraft.v1.Call
+	12,  // 78: taskraft.v1.SignalTaskRequest.start:type_name -> taskraft.v1.TaskSpec
+	8,   // 79: taskraft.v1.SignalTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	9,   // 80: taskraft.v1.SignalTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 81: taskraft.v1.AskTaskRequest.call:type_name -> taskraft.v1.Call
+	12,  // 82: taskraft.v1.AskTaskRequest.start:type_name -> taskraft.v1.TaskSpec
+	83,  // 83: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
+	18,  // 84: taskraft.v1.AskTaskResponse.answer:type_name -> taskraft.v1.Step
+	9,   // 85: taskraft.v1.AskTaskResponse.position:type_name -> taskraft.v1.Position
+	83,  // 86: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
+	18,  // 87: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
+	0,   // 88: taskraft.v1.GetValueResponse.state:type_name -> taskraft.v1.TaskState
+	9,   // 89: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
+	44,  // 90: taskraft.v1.ListInputsResponse.inputs:type_name -> taskraft.v1.Input
+	9,   // 91: taskraft.v1.ListInputsResponse.position:type_name -> taskraft.v1.Position
+	0,   // 92: taskraft.v1.Input.state:type_name -> taskraft.v1.TaskState
+	10,  // 93: taskraft.v1.CancelTaskRequest.call:type_name -> taskraft.v1.Call
+	8,   // 94: taskraft.v1.CancelTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	17,  // 95: taskraft.v1.CancelTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 96: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 97: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
+	9,   // 98: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
+	84,  // 99: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
+	84,  // 100: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
+	7,   // 101: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
+	49,  // 102: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
+	9,   // 103: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
+	10,  // 104: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
+	8,   // 105: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	17,  // 106: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 107: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 108: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
+	58,  // 109: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	17,  // 110: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 111: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
+	58,  // 112: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	10,  // 113: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
+	9,   // 114: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
+	83,  // 115: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
+	84,  // 116: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
+	83,  // 117: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
+	58,  // 118: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	10,  // 119: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
+	17,  // 120: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 121: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
+	58,  // 122: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	10,  // 123: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
+	9,   // 124: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
+	10,  // 125: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
+	9,   // 126: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 127: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
+	9,   // 128: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
+	84,  // 129: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
+	83,  // 130: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
+	17,  // 131: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 132: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
+	17,  // 133: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
+	9,   // 134: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
+	17,  // 135: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
+	22,  // 136: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
+	21,  // 137: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
+	9,   // 138: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
+	7,   // 139: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	22,  // 140: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
+	75,  // 141: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
+	9,   // 142: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
+	7,   // 143: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	78,  // 144: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
+	9,   // 145: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
+	5,   // 146: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
+	28,  // 147: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
+	30,  // 148: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
+	32,  // 149: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
+	34,  // 150: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
+	45,  // 151: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
+	47,  // 152: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
+	50,  // 153: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
+	52,  // 154: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
+	54,  // 155: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
+	56,  // 156: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
+	59,  // 157: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
+	61,  // 158: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
+	63,  // 159: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
+	65,  // 160: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
+	67,  // 161: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
+	69,  // 162: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
+	71,  // 163: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
+	73,  // 164: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
+	76,  // 165: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
+	36,  // 166: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
+	38,  // 167: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
+	40,  // 168: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
+	42,  // 169: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
+	26,  // 170: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
+	29,  // 171: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
+	31,  // 172: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
+	33,  // 173: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
+	35,  // 174: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
+	46,  // 175: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
+	48,  // 176: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
+	51,  // 177: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
+	53,  // 178: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
+	55,  // 179: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
+	57,  // 180: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
+	60,  // 181: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
+	62,  // 182: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
+	64,  // 183: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
+	66,  // 184: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
+	68,  // 185: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
+	70,  // 186: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
+	72,  // 187: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
+	74,  // 188: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
+	77,  // 189: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
+	37,  // 190: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
+	39,  // 191: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
+	41,  // 192: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
+	43,  // 193: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
+	27,  // 194: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
+	171, // [171:195] is the sub-list for method output_type
+	147, // [147:171] is the sub-list for method input_type
+	147, // [147:147] is the sub-list for extension type_name
+	147, // [147:147] is the sub-list for extension extendee
+	0,   // [0:147] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_task_proto_init() }
@@ -7113,8 +7643,8 @@ func file_taskraft_v1_task_proto_init() {
 		(*TaskSpec_Delay)(nil),
 		(*TaskSpec_RunAt)(nil),
 	}
-	file_taskraft_v1_task_proto_msgTypes[40].OneofWrappers = []any{}
-	file_taskraft_v1_task_proto_msgTypes[44].OneofWrappers = []any{
+	file_taskraft_v1_task_proto_msgTypes[45].OneofWrappers = []any{}
+	file_taskraft_v1_task_proto_msgTypes[49].OneofWrappers = []any{
 		(*TaskChanges_Delay)(nil),
 		(*TaskChanges_RunAt)(nil),
 	}
@@ -7124,7 +7654,7 @@ func file_taskraft_v1_task_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_task_proto_rawDesc), len(file_taskraft_v1_task_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   69,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -41,6 +41,8 @@ const (
 	TaskService_ReadOutput_FullMethodName     = "/taskraft.v1.TaskService/ReadOutput"
 	TaskService_SearchOutput_FullMethodName   = "/taskraft.v1.TaskService/SearchOutput"
 	TaskService_SignalTask_FullMethodName     = "/taskraft.v1.TaskService/SignalTask"
+	TaskService_AskTask_FullMethodName        = "/taskraft.v1.TaskService/AskTask"
+	TaskService_GetValue_FullMethodName       = "/taskraft.v1.TaskService/GetValue"
 	TaskService_ListInputs_FullMethodName     = "/taskraft.v1.TaskService/ListInputs"
 	TaskService_GetBroadcast_FullMethodName   = "/taskraft.v1.TaskService/GetBroadcast"
 )
@@ -111,6 +113,12 @@ type TaskServiceClient interface {
 	// SignalTask sends a signal that a task's handler is waiting for, or will wait for later. The
 	// handler receives the signals of one name in the order in which they were sent.
 	SignalTask(ctx context.Context, in *SignalTaskRequest, opts ...grpc.CallOption) (*SignalTaskResponse, error)
+	// AskTask sends a signal as a request, and waits until the task's handler answers it. A repeated
+	// request id gets the same answer. Errors: REQUEST_REJECTED and NO_ANSWER. Needs feature level 6.
+	AskTask(ctx context.Context, in *AskTaskRequest, opts ...grpc.CallOption) (*AskTaskResponse, error)
+	// GetValue returns the latest value that a task has published under a name, or its answer to a request.
+	// It can wait for one, needs no worker, and also works after the task has finished.
+	GetValue(ctx context.Context, in *GetValueRequest, opts ...grpc.CallOption) (*GetValueResponse, error)
 	// ListInputs returns the tasks that came before a task, with their results and errors: its
 	// dependencies, the task that it follows, or the tasks of the batch that it follows.
 	ListInputs(ctx context.Context, in *ListInputsRequest, opts ...grpc.CallOption) (*ListInputsResponse, error)
@@ -338,6 +346,26 @@ func (c *taskServiceClient) SignalTask(ctx context.Context, in *SignalTaskReques
 	return out, nil
 }
 
+func (c *taskServiceClient) AskTask(ctx context.Context, in *AskTaskRequest, opts ...grpc.CallOption) (*AskTaskResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AskTaskResponse)
+	err := c.cc.Invoke(ctx, TaskService_AskTask_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *taskServiceClient) GetValue(ctx context.Context, in *GetValueRequest, opts ...grpc.CallOption) (*GetValueResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetValueResponse)
+	err := c.cc.Invoke(ctx, TaskService_GetValue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *taskServiceClient) ListInputs(ctx context.Context, in *ListInputsRequest, opts ...grpc.CallOption) (*ListInputsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListInputsResponse)
@@ -424,6 +452,12 @@ type TaskServiceServer interface {
 	// SignalTask sends a signal that a task's handler is waiting for, or will wait for later. The
 	// handler receives the signals of one name in the order in which they were sent.
 	SignalTask(context.Context, *SignalTaskRequest) (*SignalTaskResponse, error)
+	// AskTask sends a signal as a request, and waits until the task's handler answers it. A repeated
+	// request id gets the same answer. Errors: REQUEST_REJECTED and NO_ANSWER. Needs feature level 6.
+	AskTask(context.Context, *AskTaskRequest) (*AskTaskResponse, error)
+	// GetValue returns the latest value that a task has published under a name, or its answer to a request.
+	// It can wait for one, needs no worker, and also works after the task has finished.
+	GetValue(context.Context, *GetValueRequest) (*GetValueResponse, error)
 	// ListInputs returns the tasks that came before a task, with their results and errors: its
 	// dependencies, the task that it follows, or the tasks of the batch that it follows.
 	ListInputs(context.Context, *ListInputsRequest) (*ListInputsResponse, error)
@@ -498,6 +532,12 @@ func (UnimplementedTaskServiceServer) SearchOutput(context.Context, *SearchOutpu
 }
 func (UnimplementedTaskServiceServer) SignalTask(context.Context, *SignalTaskRequest) (*SignalTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignalTask not implemented")
+}
+func (UnimplementedTaskServiceServer) AskTask(context.Context, *AskTaskRequest) (*AskTaskResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AskTask not implemented")
+}
+func (UnimplementedTaskServiceServer) GetValue(context.Context, *GetValueRequest) (*GetValueResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetValue not implemented")
 }
 func (UnimplementedTaskServiceServer) ListInputs(context.Context, *ListInputsRequest) (*ListInputsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListInputs not implemented")
@@ -868,6 +908,42 @@ func _TaskService_SignalTask_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TaskService_AskTask_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AskTaskRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TaskServiceServer).AskTask(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TaskService_AskTask_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TaskServiceServer).AskTask(ctx, req.(*AskTaskRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TaskService_GetValue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetValueRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TaskServiceServer).GetValue(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TaskService_GetValue_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TaskServiceServer).GetValue(ctx, req.(*GetValueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _TaskService_ListInputs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListInputsRequest)
 	if err := dec(in); err != nil {
@@ -982,6 +1058,14 @@ var TaskService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SignalTask",
 			Handler:    _TaskService_SignalTask_Handler,
+		},
+		{
+			MethodName: "AskTask",
+			Handler:    _TaskService_AskTask_Handler,
+		},
+		{
+			MethodName: "GetValue",
+			Handler:    _TaskService_GetValue_Handler,
 		},
 		{
 			MethodName: "ListInputs",

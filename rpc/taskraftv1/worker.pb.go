@@ -1445,8 +1445,16 @@ type StepDone struct {
 	// reaction to those, so a manual retry can still repeat them.
 	ConcurrentFailures uint32 `protobuf:"varint,8,opt,name=concurrent_failures,json=concurrentFailures,proto3" json:"concurrent_failures,omitempty"`
 	ResultBlob         string `protobuf:"bytes,9,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Publishes the result under this name instead. It counts how often this run of the handler has published the name,
+	// from 1, with the calls that a replay has skipped. See Published. Needs feature level 6.
+	Publish uint32 `protobuf:"varint,10,opt,name=publish,proto3" json:"publish,omitempty"`
+	// Instead of a step, the answer to the signal with this name and request id: the result, or a rejection with
+	// error. Only the first answer counts. Needs feature level 6.
+	Answers string `protobuf:"bytes,11,opt,name=answers,proto3" json:"answers,omitempty"`
+	// With publish: the call is inside a step's function. A replay does not reach it, so it does not count.
+	Nested        bool `protobuf:"varint,12,opt,name=nested,proto3" json:"nested,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StepDone) Reset() {
@@ -1542,6 +1550,203 @@ func (x *StepDone) GetResultBlob() string {
 	return ""
 }
 
+func (x *StepDone) GetPublish() uint32 {
+	if x != nil {
+		return x.Publish
+	}
+	return 0
+}
+
+func (x *StepDone) GetAnswers() string {
+	if x != nil {
+		return x.Answers
+	}
+	return ""
+}
+
+func (x *StepDone) GetNested() bool {
+	if x != nil {
+		return x.Nested
+	}
+	return false
+}
+
+// Published says which calls to publish a value a replay must skip, so that readers never see an older value again.
+// Skip the n-th call for this name if n is at most count, unless the handler has got a step from position on.
+type Published struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	Position      uint32                 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"` // Counted from 0 in Assignment.steps, which the attempt's own steps continue.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Published) Reset() {
+	*x = Published{}
+	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Published) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Published) ProtoMessage() {}
+
+func (x *Published) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Published.ProtoReflect.Descriptor instead.
+func (*Published) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Published) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Published) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Published) GetPosition() uint32 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+// RunningSteps lists all steps that a worker is running, and replaces its earlier lists.
+type RunningSteps struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Steps         []*StepInProgress      `protobuf:"bytes,1,rep,name=steps,proto3" json:"steps,omitempty"` // Oldest first. The leader keeps the first 16 of each attempt.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunningSteps) Reset() {
+	*x = RunningSteps{}
+	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunningSteps) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunningSteps) ProtoMessage() {}
+
+func (x *RunningSteps) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunningSteps.ProtoReflect.Descriptor instead.
+func (*RunningSteps) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *RunningSteps) GetSteps() []*StepInProgress {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+// StepInProgress is a step whose function has been called and has not returned.
+type StepInProgress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Task          uint64                 `protobuf:"varint,1,opt,name=task,proto3" json:"task,omitempty"`
+	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"`
+	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Elapsed       *durationpb.Duration   `protobuf:"bytes,4,opt,name=elapsed,proto3" json:"elapsed,omitempty"` // Since the function was called.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepInProgress) Reset() {
+	*x = StepInProgress{}
+	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepInProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepInProgress) ProtoMessage() {}
+
+func (x *StepInProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepInProgress.ProtoReflect.Descriptor instead.
+func (*StepInProgress) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *StepInProgress) GetTask() uint64 {
+	if x != nil {
+		return x.Task
+	}
+	return 0
+}
+
+func (x *StepInProgress) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *StepInProgress) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StepInProgress) GetElapsed() *durationpb.Duration {
+	if x != nil {
+		return x.Elapsed
+	}
+	return nil
+}
+
 type RecordStepsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	WorkerId      string                 `protobuf:"bytes,1,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
@@ -1553,7 +1758,7 @@ type RecordStepsRequest struct {
 
 func (x *RecordStepsRequest) Reset() {
 	*x = RecordStepsRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1565,7 +1770,7 @@ func (x *RecordStepsRequest) String() string {
 func (*RecordStepsRequest) ProtoMessage() {}
 
 func (x *RecordStepsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[15]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1578,7 +1783,7 @@ func (x *RecordStepsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordStepsRequest.ProtoReflect.Descriptor instead.
 func (*RecordStepsRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{15}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RecordStepsRequest) GetWorkerId() string {
@@ -1612,7 +1817,7 @@ type RecordStepsResponse struct {
 
 func (x *RecordStepsResponse) Reset() {
 	*x = RecordStepsResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1829,7 @@ func (x *RecordStepsResponse) String() string {
 func (*RecordStepsResponse) ProtoMessage() {}
 
 func (x *RecordStepsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[16]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1842,7 @@ func (x *RecordStepsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordStepsResponse.ProtoReflect.Descriptor instead.
 func (*RecordStepsResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{16}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RecordStepsResponse) GetOutcomes() []StepOutcome {
@@ -1665,7 +1870,7 @@ type WriteOutputRequest struct {
 
 func (x *WriteOutputRequest) Reset() {
 	*x = WriteOutputRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +1882,7 @@ func (x *WriteOutputRequest) String() string {
 func (*WriteOutputRequest) ProtoMessage() {}
 
 func (x *WriteOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[17]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +1895,7 @@ func (x *WriteOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOutputRequest.ProtoReflect.Descriptor instead.
 func (*WriteOutputRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{17}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *WriteOutputRequest) GetWorkerId() string {
@@ -1725,7 +1930,7 @@ type WriteOutputResponse struct {
 
 func (x *WriteOutputResponse) Reset() {
 	*x = WriteOutputResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1942,7 @@ func (x *WriteOutputResponse) String() string {
 func (*WriteOutputResponse) ProtoMessage() {}
 
 func (x *WriteOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[18]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1955,7 @@ func (x *WriteOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOutputResponse.ProtoReflect.Descriptor instead.
 func (*WriteOutputResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{18}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WriteOutputResponse) GetLimits() []*OutputLimit {
@@ -1780,7 +1985,7 @@ type OutputLimit struct {
 
 func (x *OutputLimit) Reset() {
 	*x = OutputLimit{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1997,7 @@ func (x *OutputLimit) String() string {
 func (*OutputLimit) ProtoMessage() {}
 
 func (x *OutputLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[19]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +2010,7 @@ func (x *OutputLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputLimit.ProtoReflect.Descriptor instead.
 func (*OutputLimit) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{19}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OutputLimit) GetFence() uint64 {
@@ -1835,7 +2040,7 @@ type Handback struct {
 
 func (x *Handback) Reset() {
 	*x = Handback{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +2052,7 @@ func (x *Handback) String() string {
 func (*Handback) ProtoMessage() {}
 
 func (x *Handback) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[20]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +2065,7 @@ func (x *Handback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handback.ProtoReflect.Descriptor instead.
 func (*Handback) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{20}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Handback) GetTask() uint64 {
@@ -1902,7 +2107,7 @@ type StreamHeartbeat struct {
 
 func (x *StreamHeartbeat) Reset() {
 	*x = StreamHeartbeat{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1914,7 +2119,7 @@ func (x *StreamHeartbeat) String() string {
 func (*StreamHeartbeat) ProtoMessage() {}
 
 func (x *StreamHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[21]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1927,7 +2132,7 @@ func (x *StreamHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamHeartbeat.ProtoReflect.Descriptor instead.
 func (*StreamHeartbeat) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{21}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StreamHeartbeat) GetSeq() uint64 {
@@ -1969,14 +2174,15 @@ type WorkerMessage struct {
 	Stuck *StuckSlots `protobuf:"bytes,60,opt,name=stuck,proto3" json:"stuck,omitempty"`
 	// Number of slots currently reserved for other clusters. The worker gets no tasks for them until
 	// a later message updates the number.
-	Withheld      *uint32 `protobuf:"varint,61,opt,name=withheld,proto3,oneof" json:"withheld,omitempty"`
+	Withheld      *uint32       `protobuf:"varint,61,opt,name=withheld,proto3,oneof" json:"withheld,omitempty"`
+	Running       *RunningSteps `protobuf:"bytes,62,opt,name=running,proto3" json:"running,omitempty"` // Sent with each heartbeat while a step is running, and once afterwards.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkerMessage) Reset() {
 	*x = WorkerMessage{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2194,7 @@ func (x *WorkerMessage) String() string {
 func (*WorkerMessage) ProtoMessage() {}
 
 func (x *WorkerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[22]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2207,7 @@ func (x *WorkerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerMessage.ProtoReflect.Descriptor instead.
 func (*WorkerMessage) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{22}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WorkerMessage) GetAttach() *Attach {
@@ -2081,6 +2287,13 @@ func (x *WorkerMessage) GetWithheld() uint32 {
 	return 0
 }
 
+func (x *WorkerMessage) GetRunning() *RunningSteps {
+	if x != nil {
+		return x.Running
+	}
+	return nil
+}
+
 type StuckSlots struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Fences        []uint64               `protobuf:"varint,1,rep,packed,name=fences,proto3" json:"fences,omitempty"`
@@ -2090,7 +2303,7 @@ type StuckSlots struct {
 
 func (x *StuckSlots) Reset() {
 	*x = StuckSlots{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2102,7 +2315,7 @@ func (x *StuckSlots) String() string {
 func (*StuckSlots) ProtoMessage() {}
 
 func (x *StuckSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[23]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2115,7 +2328,7 @@ func (x *StuckSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckSlots.ProtoReflect.Descriptor instead.
 func (*StuckSlots) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{23}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StuckSlots) GetFences() []uint64 {
@@ -2172,14 +2385,15 @@ type Assignment struct {
 	NoKeep      bool                 `protobuf:"varint,73,opt,name=no_keep,json=noKeep,proto3" json:"no_keep,omitempty"`               // This attempt must not keep its handler.
 	PayloadBlob string               `protobuf:"bytes,74,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"` // Instead of payload: the reference of a blob.
 	// The task is replayed because its last handler was cut off. Let this handler finish its work outside steps.
-	SecondRun     bool `protobuf:"varint,75,opt,name=second_run,json=secondRun,proto3" json:"second_run,omitempty"`
+	SecondRun     bool         `protobuf:"varint,75,opt,name=second_run,json=secondRun,proto3" json:"second_run,omitempty"`
+	Published     []*Published `protobuf:"bytes,76,rep,name=published,proto3" json:"published,omitempty"` // Unless resumes is set. Published values and answers are not among steps.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2191,7 +2405,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[24]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2204,7 +2418,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{24}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Assignment) GetTask() uint64 {
@@ -2410,6 +2624,13 @@ func (x *Assignment) GetSecondRun() bool {
 	return false
 }
 
+func (x *Assignment) GetPublished() []*Published {
+	if x != nil {
+		return x.Published
+	}
+	return nil
+}
+
 type OutcomeReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Task          uint64                 `protobuf:"varint,1,opt,name=task,proto3" json:"task,omitempty"`
@@ -2421,7 +2642,7 @@ type OutcomeReply struct {
 
 func (x *OutcomeReply) Reset() {
 	*x = OutcomeReply{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2433,7 +2654,7 @@ func (x *OutcomeReply) String() string {
 func (*OutcomeReply) ProtoMessage() {}
 
 func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[25]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2446,7 +2667,7 @@ func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeReply.ProtoReflect.Descriptor instead.
 func (*OutcomeReply) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{25}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *OutcomeReply) GetTask() uint64 {
@@ -2482,7 +2703,7 @@ type Abort struct {
 
 func (x *Abort) Reset() {
 	*x = Abort{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2715,7 @@ func (x *Abort) String() string {
 func (*Abort) ProtoMessage() {}
 
 func (x *Abort) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[26]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2728,7 @@ func (x *Abort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Abort.ProtoReflect.Descriptor instead.
 func (*Abort) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{26}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Abort) GetTask() uint64 {
@@ -2543,7 +2764,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2555,7 +2776,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[27]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2568,7 +2789,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{27}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Attached) GetSession() uint64 {
@@ -2610,7 +2831,7 @@ type HeartbeatAck struct {
 
 func (x *HeartbeatAck) Reset() {
 	*x = HeartbeatAck{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2622,7 +2843,7 @@ func (x *HeartbeatAck) String() string {
 func (*HeartbeatAck) ProtoMessage() {}
 
 func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[28]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2635,7 +2856,7 @@ func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAck.ProtoReflect.Descriptor instead.
 func (*HeartbeatAck) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{28}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HeartbeatAck) GetSeq() uint64 {
@@ -2674,7 +2895,7 @@ type LeaderInfo struct {
 
 func (x *LeaderInfo) Reset() {
 	*x = LeaderInfo{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2686,7 +2907,7 @@ func (x *LeaderInfo) String() string {
 func (*LeaderInfo) ProtoMessage() {}
 
 func (x *LeaderInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[29]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2699,7 +2920,7 @@ func (x *LeaderInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderInfo.ProtoReflect.Descriptor instead.
 func (*LeaderInfo) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{29}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LeaderInfo) GetName() string {
@@ -2759,7 +2980,7 @@ type MasterMessage struct {
 
 func (x *MasterMessage) Reset() {
 	*x = MasterMessage{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2771,7 +2992,7 @@ func (x *MasterMessage) String() string {
 func (*MasterMessage) ProtoMessage() {}
 
 func (x *MasterMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[30]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2784,7 +3005,7 @@ func (x *MasterMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MasterMessage.ProtoReflect.Descriptor instead.
 func (*MasterMessage) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{30}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *MasterMessage) GetAttached() *Attached {
@@ -2865,7 +3086,7 @@ type RequestTaskRequest struct {
 
 func (x *RequestTaskRequest) Reset() {
 	*x = RequestTaskRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2877,7 +3098,7 @@ func (x *RequestTaskRequest) String() string {
 func (*RequestTaskRequest) ProtoMessage() {}
 
 func (x *RequestTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[31]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2890,7 +3111,7 @@ func (x *RequestTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestTaskRequest.ProtoReflect.Descriptor instead.
 func (*RequestTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{31}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RequestTaskRequest) GetWorkerId() string {
@@ -3012,7 +3233,7 @@ type RequestTaskResponse struct {
 
 func (x *RequestTaskResponse) Reset() {
 	*x = RequestTaskResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3024,7 +3245,7 @@ func (x *RequestTaskResponse) String() string {
 func (*RequestTaskResponse) ProtoMessage() {}
 
 func (x *RequestTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[32]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3037,7 +3258,7 @@ func (x *RequestTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestTaskResponse.ProtoReflect.Descriptor instead.
 func (*RequestTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{32}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RequestTaskResponse) GetAssignments() []*Assignment {
@@ -3079,7 +3300,7 @@ type CompleteTaskRequest struct {
 
 func (x *CompleteTaskRequest) Reset() {
 	*x = CompleteTaskRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3091,7 +3312,7 @@ func (x *CompleteTaskRequest) String() string {
 func (*CompleteTaskRequest) ProtoMessage() {}
 
 func (x *CompleteTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[33]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3104,7 +3325,7 @@ func (x *CompleteTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteTaskRequest.ProtoReflect.Descriptor instead.
 func (*CompleteTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{33}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CompleteTaskRequest) GetWorkerId() string {
@@ -3138,7 +3359,7 @@ type CompleteTaskResponse struct {
 
 func (x *CompleteTaskResponse) Reset() {
 	*x = CompleteTaskResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3150,7 +3371,7 @@ func (x *CompleteTaskResponse) String() string {
 func (*CompleteTaskResponse) ProtoMessage() {}
 
 func (x *CompleteTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[34]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3163,7 +3384,7 @@ func (x *CompleteTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteTaskResponse.ProtoReflect.Descriptor instead.
 func (*CompleteTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{34}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CompleteTaskResponse) GetOutcome() Outcome {
@@ -3191,7 +3412,7 @@ type FailTaskRequest struct {
 
 func (x *FailTaskRequest) Reset() {
 	*x = FailTaskRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3203,7 +3424,7 @@ func (x *FailTaskRequest) String() string {
 func (*FailTaskRequest) ProtoMessage() {}
 
 func (x *FailTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[35]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3216,7 +3437,7 @@ func (x *FailTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailTaskRequest.ProtoReflect.Descriptor instead.
 func (*FailTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{35}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FailTaskRequest) GetWorkerId() string {
@@ -3250,7 +3471,7 @@ type FailTaskResponse struct {
 
 func (x *FailTaskResponse) Reset() {
 	*x = FailTaskResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3262,7 +3483,7 @@ func (x *FailTaskResponse) String() string {
 func (*FailTaskResponse) ProtoMessage() {}
 
 func (x *FailTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[36]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3275,7 +3496,7 @@ func (x *FailTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailTaskResponse.ProtoReflect.Descriptor instead.
 func (*FailTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{36}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FailTaskResponse) GetOutcome() Outcome {
@@ -3306,7 +3527,7 @@ type ReportTasksRequest struct {
 
 func (x *ReportTasksRequest) Reset() {
 	*x = ReportTasksRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3318,7 +3539,7 @@ func (x *ReportTasksRequest) String() string {
 func (*ReportTasksRequest) ProtoMessage() {}
 
 func (x *ReportTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[37]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3331,7 +3552,7 @@ func (x *ReportTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasksRequest.ProtoReflect.Descriptor instead.
 func (*ReportTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{37}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReportTasksRequest) GetWorkerId() string {
@@ -3386,7 +3607,7 @@ type ReportTasksResponse struct {
 
 func (x *ReportTasksResponse) Reset() {
 	*x = ReportTasksResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3398,7 +3619,7 @@ func (x *ReportTasksResponse) String() string {
 func (*ReportTasksResponse) ProtoMessage() {}
 
 func (x *ReportTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[38]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3411,7 +3632,7 @@ func (x *ReportTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasksResponse.ProtoReflect.Descriptor instead.
 func (*ReportTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{38}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReportTasksResponse) GetOutcomes() []*OutcomeReply {
@@ -3435,13 +3656,14 @@ type HeartbeatRequest struct {
 	Held          []uint64               `protobuf:"varint,3,rep,packed,name=held,proto3" json:"held,omitempty"`
 	Progress      []*Progress            `protobuf:"bytes,45,rep,name=progress,proto3" json:"progress,omitempty"` // As in WorkerMessage.
 	Output        []*OutputChunk         `protobuf:"bytes,46,rep,name=output,proto3" json:"output,omitempty"`     // As in WorkerMessage.
+	Running       *RunningSteps          `protobuf:"bytes,62,opt,name=running,proto3" json:"running,omitempty"`   // As in WorkerMessage.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3453,7 +3675,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[39]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3466,7 +3688,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{39}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HeartbeatRequest) GetWorkerId() string {
@@ -3504,6 +3726,13 @@ func (x *HeartbeatRequest) GetOutput() []*OutputChunk {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetRunning() *RunningSteps {
+	if x != nil {
+		return x.Running
+	}
+	return nil
+}
+
 type HeartbeatResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Aborts        []*Abort               `protobuf:"bytes,1,rep,name=aborts,proto3" json:"aborts,omitempty"` // Attempts in held whose fencing tokens are no longer valid.
@@ -3515,7 +3744,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3527,7 +3756,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[40]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3540,7 +3769,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{40}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *HeartbeatResponse) GetAborts() []*Abort {
@@ -3602,7 +3831,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3614,7 +3843,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[41]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3627,7 +3856,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{41}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Worker) GetWorkerId() string {
@@ -3849,7 +4078,7 @@ type HeldTask struct {
 
 func (x *HeldTask) Reset() {
 	*x = HeldTask{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3861,7 +4090,7 @@ func (x *HeldTask) String() string {
 func (*HeldTask) ProtoMessage() {}
 
 func (x *HeldTask) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[42]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3874,7 +4103,7 @@ func (x *HeldTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldTask.ProtoReflect.Descriptor instead.
 func (*HeldTask) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{42}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *HeldTask) GetTask() uint64 {
@@ -3939,7 +4168,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3951,7 +4180,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[43]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3964,7 +4193,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{43}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListWorkersRequest) GetPageSize() int32 {
@@ -4013,7 +4242,7 @@ type ListWorkersResponse struct {
 
 func (x *ListWorkersResponse) Reset() {
 	*x = ListWorkersResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4025,7 +4254,7 @@ func (x *ListWorkersResponse) String() string {
 func (*ListWorkersResponse) ProtoMessage() {}
 
 func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[44]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4038,7 +4267,7 @@ func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{44}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListWorkersResponse) GetWorkers() []*Worker {
@@ -4073,7 +4302,7 @@ type GetWorkerRequest struct {
 
 func (x *GetWorkerRequest) Reset() {
 	*x = GetWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4085,7 +4314,7 @@ func (x *GetWorkerRequest) String() string {
 func (*GetWorkerRequest) ProtoMessage() {}
 
 func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4098,7 +4327,7 @@ func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{45}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GetWorkerRequest) GetWorkerId() string {
@@ -4132,7 +4361,7 @@ type GetWorkerResponse struct {
 
 func (x *GetWorkerResponse) Reset() {
 	*x = GetWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4144,7 +4373,7 @@ func (x *GetWorkerResponse) String() string {
 func (*GetWorkerResponse) ProtoMessage() {}
 
 func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4157,7 +4386,7 @@ func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerResponse.ProtoReflect.Descriptor instead.
 func (*GetWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{46}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GetWorkerResponse) GetWorker() *Worker {
@@ -4185,7 +4414,7 @@ type DrainWorkerRequest struct {
 
 func (x *DrainWorkerRequest) Reset() {
 	*x = DrainWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4197,7 +4426,7 @@ func (x *DrainWorkerRequest) String() string {
 func (*DrainWorkerRequest) ProtoMessage() {}
 
 func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4210,7 +4439,7 @@ func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerRequest.ProtoReflect.Descriptor instead.
 func (*DrainWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{47}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DrainWorkerRequest) GetWorkerId() string {
@@ -4245,7 +4474,7 @@ type DrainWorkerResponse struct {
 
 func (x *DrainWorkerResponse) Reset() {
 	*x = DrainWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4257,7 +4486,7 @@ func (x *DrainWorkerResponse) String() string {
 func (*DrainWorkerResponse) ProtoMessage() {}
 
 func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4270,7 +4499,7 @@ func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerResponse.ProtoReflect.Descriptor instead.
 func (*DrainWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{48}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DrainWorkerResponse) GetOutcome() Outcome {
@@ -4305,7 +4534,7 @@ type AddWorkerRequest struct {
 
 func (x *AddWorkerRequest) Reset() {
 	*x = AddWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4317,7 +4546,7 @@ func (x *AddWorkerRequest) String() string {
 func (*AddWorkerRequest) ProtoMessage() {}
 
 func (x *AddWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4330,7 +4559,7 @@ func (x *AddWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddWorkerRequest.ProtoReflect.Descriptor instead.
 func (*AddWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{49}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AddWorkerRequest) GetPush() string {
@@ -4364,7 +4593,7 @@ type AddWorkerResponse struct {
 
 func (x *AddWorkerResponse) Reset() {
 	*x = AddWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4376,7 +4605,7 @@ func (x *AddWorkerResponse) String() string {
 func (*AddWorkerResponse) ProtoMessage() {}
 
 func (x *AddWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4389,7 +4618,7 @@ func (x *AddWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddWorkerResponse.ProtoReflect.Descriptor instead.
 func (*AddWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{50}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AddWorkerResponse) GetOutcome() Outcome {
@@ -4417,7 +4646,7 @@ type RemoveWorkerRequest struct {
 
 func (x *RemoveWorkerRequest) Reset() {
 	*x = RemoveWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4429,7 +4658,7 @@ func (x *RemoveWorkerRequest) String() string {
 func (*RemoveWorkerRequest) ProtoMessage() {}
 
 func (x *RemoveWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4442,7 +4671,7 @@ func (x *RemoveWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorkerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{51}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RemoveWorkerRequest) GetWorkerId() string {
@@ -4475,7 +4704,7 @@ type RemoveWorkerResponse struct {
 
 func (x *RemoveWorkerResponse) Reset() {
 	*x = RemoveWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4487,7 +4716,7 @@ func (x *RemoveWorkerResponse) String() string {
 func (*RemoveWorkerResponse) ProtoMessage() {}
 
 func (x *RemoveWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4500,7 +4729,7 @@ func (x *RemoveWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorkerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{52}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RemoveWorkerResponse) GetPosition() *Position {
@@ -4631,7 +4860,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x12StartWaitsResponse\x122\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x18.taskraft.v1.StepOutcomeR\aoutcome\x121\n" +
 	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
-	"\bdeferred\x18\x03 \x01(\bR\bdeferred\"\x81\x02\n" +
+	"\bdeferred\x18\x03 \x01(\bR\bdeferred\"\xcd\x02\n" +
 	"\bStepDone\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x12\n" +
@@ -4642,7 +4871,22 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x05index\x18\a \x01(\rR\x05index\x12/\n" +
 	"\x13concurrent_failures\x18\b \x01(\rR\x12concurrentFailures\x12\x1f\n" +
 	"\vresult_blob\x18\t \x01(\tR\n" +
-	"resultBlob\"w\n" +
+	"resultBlob\x12\x18\n" +
+	"\apublish\x18\n" +
+	" \x01(\rR\apublish\x12\x18\n" +
+	"\aanswers\x18\v \x01(\tR\aanswers\x12\x16\n" +
+	"\x06nested\x18\f \x01(\bR\x06nested\"Q\n" +
+	"\tPublished\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\x12\x1a\n" +
+	"\bposition\x18\x03 \x01(\rR\bposition\"A\n" +
+	"\fRunningSteps\x121\n" +
+	"\x05steps\x18\x01 \x03(\v2\x1b.taskraft.v1.StepInProgressR\x05steps\"\x83\x01\n" +
+	"\x0eStepInProgress\x12\x12\n" +
+	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
+	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x123\n" +
+	"\aelapsed\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\aelapsed\"w\n" +
 	"\x12RecordStepsRequest\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12+\n" +
@@ -4669,7 +4913,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x1d\n" +
 	"\n" +
 	"held_count\x18\x02 \x01(\rR\theldCount\x12\x1b\n" +
-	"\theld_hash\x18\x03 \x01(\x04R\bheldHash\"\x90\x04\n" +
+	"\theld_hash\x18\x03 \x01(\x04R\bheldHash\"\xc5\x04\n" +
 	"\rWorkerMessage\x12+\n" +
 	"\x06attach\x18\x01 \x01(\v2\x13.taskraft.v1.AttachR\x06attach\x129\n" +
 	"\vcompletions\x18\x02 \x03(\v2\x17.taskraft.v1.CompletionR\vcompletions\x120\n" +
@@ -4681,11 +4925,12 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\bprogress\x18- \x03(\v2\x15.taskraft.v1.ProgressR\bprogress\x120\n" +
 	"\x06output\x18. \x03(\v2\x18.taskraft.v1.OutputChunkR\x06output\x12-\n" +
 	"\x05stuck\x18< \x01(\v2\x17.taskraft.v1.StuckSlotsR\x05stuck\x12\x1f\n" +
-	"\bwithheld\x18= \x01(\rH\x00R\bwithheld\x88\x01\x01B\v\n" +
+	"\bwithheld\x18= \x01(\rH\x00R\bwithheld\x88\x01\x01\x123\n" +
+	"\arunning\x18> \x01(\v2\x19.taskraft.v1.RunningStepsR\arunningB\v\n" +
 	"\t_withheld\"$\n" +
 	"\n" +
 	"StuckSlots\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\x9d\b\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xd3\b\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -4722,7 +4967,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\ano_keep\x18I \x01(\bR\x06noKeep\x12!\n" +
 	"\fpayload_blob\x18J \x01(\tR\vpayloadBlob\x12\x1d\n" +
 	"\n" +
-	"second_run\x18K \x01(\bR\tsecondRun\x1a9\n" +
+	"second_run\x18K \x01(\bR\tsecondRun\x124\n" +
+	"\tpublished\x18L \x03(\v2\x16.taskraft.v1.PublishedR\tpublished\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
@@ -4812,13 +5058,14 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\agoodbye\x18\x06 \x01(\bR\agoodbye\"\x7f\n" +
 	"\x13ReportTasksResponse\x125\n" +
 	"\boutcomes\x18\x01 \x03(\v2\x19.taskraft.v1.OutcomeReplyR\boutcomes\x121\n" +
-	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xc1\x01\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xf6\x01\n" +
 	"\x10HeartbeatRequest\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x12\n" +
 	"\x04held\x18\x03 \x03(\x04R\x04held\x121\n" +
 	"\bprogress\x18- \x03(\v2\x15.taskraft.v1.ProgressR\bprogress\x120\n" +
-	"\x06output\x18. \x03(\v2\x18.taskraft.v1.OutputChunkR\x06output\"\x9f\x01\n" +
+	"\x06output\x18. \x03(\v2\x18.taskraft.v1.OutputChunkR\x06output\x123\n" +
+	"\arunning\x18> \x01(\v2\x19.taskraft.v1.RunningStepsR\arunning\"\x9f\x01\n" +
 	"\x11HeartbeatResponse\x12*\n" +
 	"\x06aborts\x18\x01 \x03(\v2\x12.taskraft.v1.AbortR\x06aborts\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x121\n" +
@@ -4965,7 +5212,7 @@ func file_taskraft_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
 var file_taskraft_v1_worker_proto_goTypes = []any{
 	(StepOutcome)(0),               // 0: taskraft.v1.StepOutcome
 	(HandbackReason)(0),            // 1: taskraft.v1.HandbackReason
@@ -4985,212 +5232,220 @@ var file_taskraft_v1_worker_proto_goTypes = []any{
 	(*StartWaitsRequest)(nil),      // 15: taskraft.v1.StartWaitsRequest
 	(*StartWaitsResponse)(nil),     // 16: taskraft.v1.StartWaitsResponse
 	(*StepDone)(nil),               // 17: taskraft.v1.StepDone
-	(*RecordStepsRequest)(nil),     // 18: taskraft.v1.RecordStepsRequest
-	(*RecordStepsResponse)(nil),    // 19: taskraft.v1.RecordStepsResponse
-	(*WriteOutputRequest)(nil),     // 20: taskraft.v1.WriteOutputRequest
-	(*WriteOutputResponse)(nil),    // 21: taskraft.v1.WriteOutputResponse
-	(*OutputLimit)(nil),            // 22: taskraft.v1.OutputLimit
-	(*Handback)(nil),               // 23: taskraft.v1.Handback
-	(*StreamHeartbeat)(nil),        // 24: taskraft.v1.StreamHeartbeat
-	(*WorkerMessage)(nil),          // 25: taskraft.v1.WorkerMessage
-	(*StuckSlots)(nil),             // 26: taskraft.v1.StuckSlots
-	(*Assignment)(nil),             // 27: taskraft.v1.Assignment
-	(*OutcomeReply)(nil),           // 28: taskraft.v1.OutcomeReply
-	(*Abort)(nil),                  // 29: taskraft.v1.Abort
-	(*Attached)(nil),               // 30: taskraft.v1.Attached
-	(*HeartbeatAck)(nil),           // 31: taskraft.v1.HeartbeatAck
-	(*LeaderInfo)(nil),             // 32: taskraft.v1.LeaderInfo
-	(*MasterMessage)(nil),          // 33: taskraft.v1.MasterMessage
-	(*RequestTaskRequest)(nil),     // 34: taskraft.v1.RequestTaskRequest
-	(*RequestTaskResponse)(nil),    // 35: taskraft.v1.RequestTaskResponse
-	(*CompleteTaskRequest)(nil),    // 36: taskraft.v1.CompleteTaskRequest
-	(*CompleteTaskResponse)(nil),   // 37: taskraft.v1.CompleteTaskResponse
-	(*FailTaskRequest)(nil),        // 38: taskraft.v1.FailTaskRequest
-	(*FailTaskResponse)(nil),       // 39: taskraft.v1.FailTaskResponse
-	(*ReportTasksRequest)(nil),     // 40: taskraft.v1.ReportTasksRequest
-	(*ReportTasksResponse)(nil),    // 41: taskraft.v1.ReportTasksResponse
-	(*HeartbeatRequest)(nil),       // 42: taskraft.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 43: taskraft.v1.HeartbeatResponse
-	(*Worker)(nil),                 // 44: taskraft.v1.Worker
-	(*HeldTask)(nil),               // 45: taskraft.v1.HeldTask
-	(*ListWorkersRequest)(nil),     // 46: taskraft.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),    // 47: taskraft.v1.ListWorkersResponse
-	(*GetWorkerRequest)(nil),       // 48: taskraft.v1.GetWorkerRequest
-	(*GetWorkerResponse)(nil),      // 49: taskraft.v1.GetWorkerResponse
-	(*DrainWorkerRequest)(nil),     // 50: taskraft.v1.DrainWorkerRequest
-	(*DrainWorkerResponse)(nil),    // 51: taskraft.v1.DrainWorkerResponse
-	(*AddWorkerRequest)(nil),       // 52: taskraft.v1.AddWorkerRequest
-	(*AddWorkerResponse)(nil),      // 53: taskraft.v1.AddWorkerResponse
-	(*RemoveWorkerRequest)(nil),    // 54: taskraft.v1.RemoveWorkerRequest
-	(*RemoveWorkerResponse)(nil),   // 55: taskraft.v1.RemoveWorkerResponse
-	nil,                            // 56: taskraft.v1.Attach.LabelsEntry
-	nil,                            // 57: taskraft.v1.Attach.HasEntry
-	nil,                            // 58: taskraft.v1.Restart.ReceivedEntry
-	nil,                            // 59: taskraft.v1.Assignment.LabelsEntry
-	nil,                            // 60: taskraft.v1.RequestTaskRequest.LabelsEntry
-	nil,                            // 61: taskraft.v1.RequestTaskRequest.HasEntry
-	nil,                            // 62: taskraft.v1.Worker.LabelsEntry
-	nil,                            // 63: taskraft.v1.Worker.HasEntry
-	nil,                            // 64: taskraft.v1.Worker.TakenEntry
-	(*durationpb.Duration)(nil),    // 65: google.protobuf.Duration
-	(*TaskSpec)(nil),               // 66: taskraft.v1.TaskSpec
-	(*Position)(nil),               // 67: taskraft.v1.Position
-	(StepKind)(0),                  // 68: taskraft.v1.StepKind
-	(*OutputChunk)(nil),            // 69: taskraft.v1.OutputChunk
-	(*Progress)(nil),               // 70: taskraft.v1.Progress
-	(*timestamppb.Timestamp)(nil),  // 71: google.protobuf.Timestamp
-	(*Step)(nil),                   // 72: taskraft.v1.Step
-	(*StepWait)(nil),               // 73: taskraft.v1.StepWait
-	(Outcome)(0),                   // 74: taskraft.v1.Outcome
-	(TaskState)(0),                 // 75: taskraft.v1.TaskState
-	(Consistency)(0),               // 76: taskraft.v1.Consistency
-	(*Call)(nil),                   // 77: taskraft.v1.Call
+	(*Published)(nil),              // 18: taskraft.v1.Published
+	(*RunningSteps)(nil),           // 19: taskraft.v1.RunningSteps
+	(*StepInProgress)(nil),         // 20: taskraft.v1.StepInProgress
+	(*RecordStepsRequest)(nil),     // 21: taskraft.v1.RecordStepsRequest
+	(*RecordStepsResponse)(nil),    // 22: taskraft.v1.RecordStepsResponse
+	(*WriteOutputRequest)(nil),     // 23: taskraft.v1.WriteOutputRequest
+	(*WriteOutputResponse)(nil),    // 24: taskraft.v1.WriteOutputResponse
+	(*OutputLimit)(nil),            // 25: taskraft.v1.OutputLimit
+	(*Handback)(nil),               // 26: taskraft.v1.Handback
+	(*StreamHeartbeat)(nil),        // 27: taskraft.v1.StreamHeartbeat
+	(*WorkerMessage)(nil),          // 28: taskraft.v1.WorkerMessage
+	(*StuckSlots)(nil),             // 29: taskraft.v1.StuckSlots
+	(*Assignment)(nil),             // 30: taskraft.v1.Assignment
+	(*OutcomeReply)(nil),           // 31: taskraft.v1.OutcomeReply
+	(*Abort)(nil),                  // 32: taskraft.v1.Abort
+	(*Attached)(nil),               // 33: taskraft.v1.Attached
+	(*HeartbeatAck)(nil),           // 34: taskraft.v1.HeartbeatAck
+	(*LeaderInfo)(nil),             // 35: taskraft.v1.LeaderInfo
+	(*MasterMessage)(nil),          // 36: taskraft.v1.MasterMessage
+	(*RequestTaskRequest)(nil),     // 37: taskraft.v1.RequestTaskRequest
+	(*RequestTaskResponse)(nil),    // 38: taskraft.v1.RequestTaskResponse
+	(*CompleteTaskRequest)(nil),    // 39: taskraft.v1.CompleteTaskRequest
+	(*CompleteTaskResponse)(nil),   // 40: taskraft.v1.CompleteTaskResponse
+	(*FailTaskRequest)(nil),        // 41: taskraft.v1.FailTaskRequest
+	(*FailTaskResponse)(nil),       // 42: taskraft.v1.FailTaskResponse
+	(*ReportTasksRequest)(nil),     // 43: taskraft.v1.ReportTasksRequest
+	(*ReportTasksResponse)(nil),    // 44: taskraft.v1.ReportTasksResponse
+	(*HeartbeatRequest)(nil),       // 45: taskraft.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 46: taskraft.v1.HeartbeatResponse
+	(*Worker)(nil),                 // 47: taskraft.v1.Worker
+	(*HeldTask)(nil),               // 48: taskraft.v1.HeldTask
+	(*ListWorkersRequest)(nil),     // 49: taskraft.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),    // 50: taskraft.v1.ListWorkersResponse
+	(*GetWorkerRequest)(nil),       // 51: taskraft.v1.GetWorkerRequest
+	(*GetWorkerResponse)(nil),      // 52: taskraft.v1.GetWorkerResponse
+	(*DrainWorkerRequest)(nil),     // 53: taskraft.v1.DrainWorkerRequest
+	(*DrainWorkerResponse)(nil),    // 54: taskraft.v1.DrainWorkerResponse
+	(*AddWorkerRequest)(nil),       // 55: taskraft.v1.AddWorkerRequest
+	(*AddWorkerResponse)(nil),      // 56: taskraft.v1.AddWorkerResponse
+	(*RemoveWorkerRequest)(nil),    // 57: taskraft.v1.RemoveWorkerRequest
+	(*RemoveWorkerResponse)(nil),   // 58: taskraft.v1.RemoveWorkerResponse
+	nil,                            // 59: taskraft.v1.Attach.LabelsEntry
+	nil,                            // 60: taskraft.v1.Attach.HasEntry
+	nil,                            // 61: taskraft.v1.Restart.ReceivedEntry
+	nil,                            // 62: taskraft.v1.Assignment.LabelsEntry
+	nil,                            // 63: taskraft.v1.RequestTaskRequest.LabelsEntry
+	nil,                            // 64: taskraft.v1.RequestTaskRequest.HasEntry
+	nil,                            // 65: taskraft.v1.Worker.LabelsEntry
+	nil,                            // 66: taskraft.v1.Worker.HasEntry
+	nil,                            // 67: taskraft.v1.Worker.TakenEntry
+	(*durationpb.Duration)(nil),    // 68: google.protobuf.Duration
+	(*TaskSpec)(nil),               // 69: taskraft.v1.TaskSpec
+	(*Position)(nil),               // 70: taskraft.v1.Position
+	(StepKind)(0),                  // 71: taskraft.v1.StepKind
+	(*OutputChunk)(nil),            // 72: taskraft.v1.OutputChunk
+	(*Progress)(nil),               // 73: taskraft.v1.Progress
+	(*timestamppb.Timestamp)(nil),  // 74: google.protobuf.Timestamp
+	(*Step)(nil),                   // 75: taskraft.v1.Step
+	(*StepWait)(nil),               // 76: taskraft.v1.StepWait
+	(Outcome)(0),                   // 77: taskraft.v1.Outcome
+	(TaskState)(0),                 // 78: taskraft.v1.TaskState
+	(Consistency)(0),               // 79: taskraft.v1.Consistency
+	(*Call)(nil),                   // 80: taskraft.v1.Call
 }
 var file_taskraft_v1_worker_proto_depIdxs = []int32{
 	3,   // 0: taskraft.v1.Attach.queues:type_name -> taskraft.v1.QueueWeight
-	56,  // 1: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry
-	65,  // 2: taskraft.v1.Attach.ttl:type_name -> google.protobuf.Duration
-	57,  // 3: taskraft.v1.Attach.has:type_name -> taskraft.v1.Attach.HasEntry
-	66,  // 4: taskraft.v1.Completion.follow_up:type_name -> taskraft.v1.TaskSpec
+	59,  // 1: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry
+	68,  // 2: taskraft.v1.Attach.ttl:type_name -> google.protobuf.Duration
+	60,  // 3: taskraft.v1.Attach.has:type_name -> taskraft.v1.Attach.HasEntry
+	69,  // 4: taskraft.v1.Completion.follow_up:type_name -> taskraft.v1.TaskSpec
 	6,   // 5: taskraft.v1.Completion.signals:type_name -> taskraft.v1.ReceivedSignals
-	65,  // 6: taskraft.v1.Failure.retry_after:type_name -> google.protobuf.Duration
+	68,  // 6: taskraft.v1.Failure.retry_after:type_name -> google.protobuf.Duration
 	14,  // 7: taskraft.v1.Failure.park:type_name -> taskraft.v1.Park
 	8,   // 8: taskraft.v1.Failure.suspend:type_name -> taskraft.v1.Suspend
 	13,  // 9: taskraft.v1.Failure.restart:type_name -> taskraft.v1.Restart
 	14,  // 10: taskraft.v1.Suspend.start:type_name -> taskraft.v1.Park
 	14,  // 11: taskraft.v1.Suspend.cancel:type_name -> taskraft.v1.Park
-	65,  // 12: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
+	68,  // 12: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
 	9,   // 13: taskraft.v1.Suspend.handler:type_name -> taskraft.v1.SuspendedHandler
-	65,  // 14: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
+	68,  // 14: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
 	10,  // 15: taskraft.v1.ReportHandlersRequest.reports:type_name -> taskraft.v1.HandlerReport
-	67,  // 16: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
-	58,  // 17: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
-	68,  // 18: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
-	65,  // 19: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
-	66,  // 20: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
+	70,  // 16: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
+	61,  // 17: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
+	71,  // 18: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
+	68,  // 19: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
+	69,  // 20: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
 	14,  // 21: taskraft.v1.StartWaitsRequest.start:type_name -> taskraft.v1.Park
 	0,   // 22: taskraft.v1.StartWaitsResponse.outcome:type_name -> taskraft.v1.StepOutcome
-	67,  // 23: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
-	17,  // 24: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
-	0,   // 25: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
-	67,  // 26: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
-	69,  // 27: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
-	22,  // 28: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
-	67,  // 29: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
-	1,   // 30: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
-	4,   // 31: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
-	5,   // 32: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
-	7,   // 33: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
-	23,  // 34: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
-	24,  // 35: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
-	70,  // 36: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
-	69,  // 37: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
-	26,  // 38: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
-	65,  // 39: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
-	71,  // 40: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
-	71,  // 41: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
-	72,  // 42: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
-	73,  // 43: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
-	59,  // 44: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
-	65,  // 45: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
-	74,  // 46: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
-	65,  // 47: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
-	65,  // 48: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
-	67,  // 49: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
-	67,  // 50: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
-	30,  // 51: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
-	27,  // 52: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
-	28,  // 53: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
-	29,  // 54: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
-	31,  // 55: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
-	32,  // 56: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
-	3,   // 57: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
-	60,  // 58: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
-	65,  // 59: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
-	65,  // 60: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
-	61,  // 61: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
-	27,  // 62: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
-	65,  // 63: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
-	67,  // 64: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
-	5,   // 65: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
-	74,  // 66: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	67,  // 67: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 68: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
-	74,  // 69: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	67,  // 70: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
-	5,   // 71: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
-	7,   // 72: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
-	23,  // 73: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
-	28,  // 74: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
-	67,  // 75: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
-	70,  // 76: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
-	69,  // 77: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
-	29,  // 78: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
-	65,  // 79: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
-	67,  // 80: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
-	2,   // 81: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
-	71,  // 82: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
-	3,   // 83: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
-	62,  // 84: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
-	65,  // 85: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
-	65,  // 86: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
-	71,  // 87: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
-	45,  // 88: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
-	63,  // 89: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
-	64,  // 90: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
-	75,  // 91: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
-	71,  // 92: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
-	71,  // 93: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
-	76,  // 94: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
-	44,  // 95: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
-	67,  // 96: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
-	76,  // 97: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
-	44,  // 98: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	67,  // 99: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
-	77,  // 100: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
-	74,  // 101: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	44,  // 102: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	67,  // 103: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
-	77,  // 104: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
-	74,  // 105: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	67,  // 106: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
-	77,  // 107: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
-	67,  // 108: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
-	25,  // 109: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
-	34,  // 110: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
-	36,  // 111: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
-	38,  // 112: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
-	42,  // 113: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
-	18,  // 114: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
-	20,  // 115: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
-	15,  // 116: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
-	11,  // 117: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
-	40,  // 118: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
-	46,  // 119: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
-	48,  // 120: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
-	50,  // 121: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
-	52,  // 122: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
-	54,  // 123: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
-	33,  // 124: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
-	35,  // 125: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
-	37,  // 126: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
-	39,  // 127: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
-	43,  // 128: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
-	19,  // 129: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
-	21,  // 130: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
-	16,  // 131: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
-	12,  // 132: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
-	41,  // 133: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
-	47,  // 134: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
-	49,  // 135: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
-	51,  // 136: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
-	53,  // 137: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
-	55,  // 138: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
-	124, // [124:139] is the sub-list for method output_type
-	109, // [109:124] is the sub-list for method input_type
-	109, // [109:109] is the sub-list for extension type_name
-	109, // [109:109] is the sub-list for extension extendee
-	0,   // [0:109] is the sub-list for field type_name
+	70,  // 23: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
+	20,  // 24: taskraft.v1.RunningSteps.steps:type_name -> taskraft.v1.StepInProgress
+	68,  // 25: taskraft.v1.StepInProgress.elapsed:type_name -> google.protobuf.Duration
+	17,  // 26: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
+	0,   // 27: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
+	70,  // 28: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
+	72,  // 29: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
+	25,  // 30: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
+	70,  // 31: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
+	1,   // 32: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
+	4,   // 33: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
+	5,   // 34: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
+	7,   // 35: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
+	26,  // 36: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
+	27,  // 37: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
+	73,  // 38: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
+	72,  // 39: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
+	29,  // 40: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
+	19,  // 41: taskraft.v1.WorkerMessage.running:type_name -> taskraft.v1.RunningSteps
+	68,  // 42: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
+	74,  // 43: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
+	74,  // 44: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
+	75,  // 45: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
+	76,  // 46: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
+	62,  // 47: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
+	68,  // 48: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
+	18,  // 49: taskraft.v1.Assignment.published:type_name -> taskraft.v1.Published
+	77,  // 50: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
+	68,  // 51: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
+	68,  // 52: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
+	70,  // 53: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
+	70,  // 54: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
+	33,  // 55: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
+	30,  // 56: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
+	31,  // 57: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
+	32,  // 58: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
+	34,  // 59: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
+	35,  // 60: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
+	3,   // 61: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
+	63,  // 62: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
+	68,  // 63: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
+	68,  // 64: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
+	64,  // 65: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
+	30,  // 66: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
+	68,  // 67: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
+	70,  // 68: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
+	5,   // 69: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
+	77,  // 70: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	70,  // 71: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
+	7,   // 72: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
+	77,  // 73: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	70,  // 74: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
+	5,   // 75: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
+	7,   // 76: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
+	26,  // 77: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
+	31,  // 78: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
+	70,  // 79: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
+	73,  // 80: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
+	72,  // 81: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
+	19,  // 82: taskraft.v1.HeartbeatRequest.running:type_name -> taskraft.v1.RunningSteps
+	32,  // 83: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
+	68,  // 84: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
+	70,  // 85: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
+	2,   // 86: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
+	74,  // 87: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
+	3,   // 88: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
+	65,  // 89: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
+	68,  // 90: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
+	68,  // 91: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
+	74,  // 92: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
+	48,  // 93: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
+	66,  // 94: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
+	67,  // 95: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
+	78,  // 96: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
+	74,  // 97: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
+	74,  // 98: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
+	79,  // 99: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
+	47,  // 100: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
+	70,  // 101: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
+	79,  // 102: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
+	47,  // 103: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	70,  // 104: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
+	80,  // 105: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
+	77,  // 106: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	47,  // 107: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	70,  // 108: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
+	80,  // 109: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
+	77,  // 110: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	70,  // 111: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
+	80,  // 112: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
+	70,  // 113: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
+	28,  // 114: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
+	37,  // 115: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
+	39,  // 116: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
+	41,  // 117: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
+	45,  // 118: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
+	21,  // 119: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
+	23,  // 120: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
+	15,  // 121: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
+	11,  // 122: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
+	43,  // 123: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
+	49,  // 124: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
+	51,  // 125: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
+	53,  // 126: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
+	55,  // 127: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
+	57,  // 128: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
+	36,  // 129: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
+	38,  // 130: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
+	40,  // 131: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
+	42,  // 132: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
+	46,  // 133: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
+	22,  // 134: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
+	24,  // 135: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
+	16,  // 136: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
+	12,  // 137: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
+	44,  // 138: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
+	50,  // 139: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
+	52,  // 140: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
+	54,  // 141: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
+	56,  // 142: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
+	58,  // 143: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
+	129, // [129:144] is the sub-list for method output_type
+	114, // [114:129] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_worker_proto_init() }
@@ -5199,14 +5454,14 @@ func file_taskraft_v1_worker_proto_init() {
 		return
 	}
 	file_taskraft_v1_task_proto_init()
-	file_taskraft_v1_worker_proto_msgTypes[22].OneofWrappers = []any{}
+	file_taskraft_v1_worker_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_worker_proto_rawDesc), len(file_taskraft_v1_worker_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   62,
+			NumMessages:   65,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -187,7 +187,8 @@ func (w *writer) writeAssignment(m *taskraftv1.Assignment) bool {
 		protofast.HasUnknown(m) ||
 		len(m.Steps) > 0 ||
 		len(m.Waits) > 0 ||
-		len(m.Gpus) > 0 {
+		len(m.Gpus) > 0 ||
+		len(m.Published) > 0 {
 		return false
 	}
 	w.Number(1, m.Task)
@@ -225,7 +226,8 @@ func isFastAssignment(m *taskraftv1.Assignment) bool {
 		protofast.HasUnknown(m) ||
 		len(m.Steps) > 0 ||
 		len(m.Waits) > 0 ||
-		len(m.Gpus) > 0 {
+		len(m.Gpus) > 0 ||
+		len(m.Published) > 0 {
 		return false
 	}
 	return true
@@ -334,7 +336,8 @@ func (w *writer) writeWorkerMessage(m *taskraftv1.WorkerMessage) bool {
 		m.Heartbeat != nil ||
 		len(m.Progress) > 0 ||
 		len(m.Output) > 0 ||
-		m.Stuck != nil {
+		m.Stuck != nil ||
+		m.Running != nil {
 		return false
 	}
 	for _, item := range m.Completions {
@@ -362,7 +365,8 @@ func isFastWorkerMessage(m *taskraftv1.WorkerMessage) bool {
 		m.Heartbeat != nil ||
 		len(m.Progress) > 0 ||
 		len(m.Output) > 0 ||
-		m.Stuck != nil {
+		m.Stuck != nil ||
+		m.Running != nil {
 		return false
 	}
 	for _, item := range m.Completions {

@@ -230,6 +230,10 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"second_run":`)
 		w.flag(m.SecondRun)
 	}
+	if len(m.Published) > 0 {
+		w.key(`"published":`)
+		writeList(w, m.Published, w.messagePublished)
+	}
 	w.close('}')
 }
 
@@ -305,6 +309,14 @@ func (w *writer) messageStep(m *taskraftv1.Step) {
 		w.key(`"bundle_offset":`)
 		w.uint32(m.BundleOffset)
 	}
+	if m.RequestId != "" {
+		w.key(`"request_id":`)
+		w.text(m.RequestId)
+	}
+	if m.Answered {
+		w.key(`"answered":`)
+		w.flag(m.Answered)
+	}
 	w.close('}')
 }
 
@@ -339,6 +351,25 @@ func (w *writer) messageStepWait(m *taskraftv1.StepWait) {
 	if m.InputDigest != 0 {
 		w.key(`"input_digest":`)
 		w.failed = true
+	}
+	w.close('}')
+}
+
+func (w *writer) messagePublished(m *taskraftv1.Published) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Name != "" {
+		w.key(`"name":`)
+		w.text(m.Name)
+	}
+	if m.Count != 0 {
+		w.key(`"count":`)
+		w.uint32(m.Count)
+	}
+	if m.Position != 0 {
+		w.key(`"position":`)
+		w.uint32(m.Position)
 	}
 	w.close('}')
 }
@@ -699,6 +730,10 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 		w.key(`"result_restricted":`)
 		w.flag(m.ResultRestricted)
 	}
+	if len(m.RunningSteps) > 0 {
+		w.key(`"running_steps":`)
+		writeList(w, m.RunningSteps, w.messageRunningStep)
+	}
 	w.close('}')
 }
 
@@ -1053,6 +1088,21 @@ func (w *writer) messageProgress(m *taskraftv1.Progress) {
 	if m.Time != nil {
 		w.key(`"time":`)
 		w.timestamp(m.Time)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageRunningStep(m *taskraftv1.RunningStep) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Name != "" {
+		w.key(`"name":`)
+		w.text(m.Name)
+	}
+	if m.StartTime != nil {
+		w.key(`"start_time":`)
+		w.timestamp(m.StartTime)
 	}
 	w.close('}')
 }
@@ -1679,6 +1729,9 @@ func (r *reader) messageWorkerMessage(m *taskraftv1.WorkerMessage) *taskraftv1.W
 		case "withheld":
 			r.once(&seen, 10)
 			m.Withheld = new(r.uint32())
+		case "running":
+			r.once(&seen, 11)
+			m.Running = r.messageRunningSteps(new(taskraftv1.RunningSteps))
 		default:
 			r.fail()
 		}
@@ -1836,6 +1889,43 @@ func (r *reader) messageStuckSlots(m *taskraftv1.StuckSlots) *taskraftv1.StuckSl
 		case "fences":
 			r.once(&seen, 0)
 			m.Fences = readList(r, r.uint64)
+		default:
+			r.fail()
+		}
+	}
+	return m
+}
+
+func (r *reader) messageRunningSteps(m *taskraftv1.RunningSteps) *taskraftv1.RunningSteps {
+	var seen uint64
+	for more := r.open('{', '}'); more; more = r.next('}') {
+		switch string(r.key()) {
+		case "steps":
+			r.once(&seen, 0)
+			m.Steps = readMessages(r, r.messageStepInProgress)
+		default:
+			r.fail()
+		}
+	}
+	return m
+}
+
+func (r *reader) messageStepInProgress(m *taskraftv1.StepInProgress) *taskraftv1.StepInProgress {
+	var seen uint64
+	for more := r.open('{', '}'); more; more = r.next('}') {
+		switch string(r.key()) {
+		case "task":
+			r.once(&seen, 0)
+			m.Task = r.uint64()
+		case "fence":
+			r.once(&seen, 1)
+			m.Fence = r.uint64()
+		case "name":
+			r.once(&seen, 2)
+			m.Name = r.text()
+		case "elapsed":
+			r.once(&seen, 3)
+			m.Elapsed = r.duration()
 		default:
 			r.fail()
 		}

@@ -24,7 +24,7 @@ OnExisting = Literal[
 ]
 StepKind = Literal[
     "STEP_KIND_UNSPECIFIED", "STEP_RUN", "STEP_SLEEP", "STEP_SIGNAL", "STEP_CALL", "STEP_FAILURE",
-    "STEP_BACKOFF", "STEP_REPEATED_SIGNAL", "STEP_RESTART",
+    "STEP_BACKOFF", "STEP_REPEATED_SIGNAL", "STEP_RESTART", "STEP_VALUE", "STEP_ANSWER",
 ]
 BatchState = Literal[
     "BATCH_STATE_UNSPECIFIED", "BATCH_STAGING", "BATCH_RUNNING", "BATCH_FINISHED",
@@ -216,6 +216,10 @@ class StepRecord(Record):
     """In a long history, the reference of a blob that has this result among others, from
     bundle_offset on. Downloading it once is faster than downloading each result_blob."""
     bundle_offset: Field[int] = Field(int, 0)
+    request_id: Field[str] = Field(str, "")
+    """Of a signal or an answer."""
+    answered: Field[bool] = Field(bool, False)
+    """The handler has answered or rejected this signal."""
 
 
 class StepWait(Record):
@@ -231,6 +235,13 @@ class StepWait(Record):
     index: Field[int] = Field(int, 0)
     input_digest: Field[int] = Field(int, 0)
     """As in Step."""
+
+
+class RunningStep(Record):
+    """The API's message RunningStep."""
+
+    name: Field[str] = Field(str, "")
+    start_time: Field[datetime | None] = optional(read_time)
 
 
 class TaskRecord(Record):
@@ -280,7 +291,8 @@ class TaskRecord(Record):
     """The current attempt's progress, if it reported any. Only the leader has it."""
     steps: Field[list[StepRecord]] = repeated(StepRecord)
     """The steps that the task has recorded, in order. Lists omit their results. So does a task
-    that has succeeded, except for unreceived signals, and unless its queue has keep_steps."""
+    that has succeeded, except for published values, answers and unreceived signals, and
+    unless its queue has keep_steps."""
     parked_for: Field[StepWait | None] = optional(StepWait)
     """For a suspended (SCHEDULED) task: the first of its waits."""
     waits: Field[list[StepWait]] = repeated(StepWait)
@@ -325,6 +337,9 @@ class TaskRecord(Record):
     6 BLOBS_FULL. Only the leader has it."""
     result_restricted: Field[bool] = Field(bool, False)
     """The task has a result, which the caller may not read."""
+    running_steps: Field[list[RunningStep]] = repeated(RunningStep)
+    """The steps that the current attempt was running at its worker's last heartbeat, oldest
+    first. Only the leader has them."""
 
 
 class SweepRecord(Record):

@@ -48,7 +48,7 @@ export interface TaskRecord {
   progress: ProgressRecord | undefined;
   /**
    * The steps that the task has recorded, in order. Lists omit their results. So does a task that has succeeded,
-   * except for unreceived signals, and unless its queue has keep_steps.
+   * except for published values, answers and unreceived signals, and unless its queue has keep_steps.
    */
   steps: Array<StepRecord>;
   /** For a suspended (SCHEDULED) task: the first of its waits. */
@@ -111,6 +111,11 @@ export interface TaskRecord {
   uploadHeldBy: string;
   /** The task has a result, which the caller may not read. */
   resultRestricted: boolean;
+  /**
+   * The steps that the current attempt was running at its worker's last heartbeat, oldest first. Only the leader
+   * has them.
+   */
+  runningSteps: Array<RunningStepRecord>;
 }
 
 /** TaskSpec is a task with its options, as a producer submits it. */
@@ -378,7 +383,7 @@ export interface ProgressRecord {
 
 /** Step is a completed workflow step. Later attempts reuse its result instead of repeating it. */
 export interface StepRecord {
-  kind: "STEP_RUN" | "STEP_SLEEP" | "STEP_SIGNAL" | "STEP_CALL" | "STEP_FAILURE" | "STEP_BACKOFF" | "STEP_REPEATED_SIGNAL" | "STEP_RESTART" | undefined;
+  kind: "STEP_RUN" | "STEP_SLEEP" | "STEP_SIGNAL" | "STEP_CALL" | "STEP_FAILURE" | "STEP_BACKOFF" | "STEP_REPEATED_SIGNAL" | "STEP_RESTART" | "STEP_VALUE" | "STEP_ANSWER" | undefined;
   /** Kind, name and index identify the step. */
   name: string;
   result: Uint8Array;
@@ -410,11 +415,15 @@ export interface StepRecord {
    */
   bundle: string;
   bundleOffset: number;
+  /** Of a signal or an answer. */
+  requestId: string;
+  /** The handler has answered or rejected this signal. */
+  answered: boolean;
 }
 
 /** StepWait is a step that a task is waiting for. */
 export interface StepWaitRecord {
-  kind: "STEP_RUN" | "STEP_SLEEP" | "STEP_SIGNAL" | "STEP_CALL" | "STEP_FAILURE" | "STEP_BACKOFF" | "STEP_REPEATED_SIGNAL" | "STEP_RESTART" | undefined;
+  kind: "STEP_RUN" | "STEP_SLEEP" | "STEP_SIGNAL" | "STEP_CALL" | "STEP_FAILURE" | "STEP_BACKOFF" | "STEP_REPEATED_SIGNAL" | "STEP_RESTART" | "STEP_VALUE" | "STEP_ANSWER" | undefined;
   name: string;
   since: Date | undefined;
   /** Unset if there is no timeout. */
@@ -424,6 +433,12 @@ export interface StepWaitRecord {
   index: number;
   /** As in Step. */
   inputDigest: number;
+}
+
+/** RunningStep is a step whose function has been called and has not returned. */
+export interface RunningStepRecord {
+  name: string;
+  startTime: Date | undefined;
 }
 
 /**
@@ -1122,6 +1137,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     result_blob: "string",
     upload_held_by: "string",
     result_restricted: "boolean",
+    running_steps: "RunningStep[]",
   },
   TaskSpec: {
     queue: "string",
@@ -1232,6 +1248,8 @@ export const FIELDS: Record<string, Record<string, string>> = {
     input_digest: "number",
     bundle: "string",
     bundle_offset: "number",
+    request_id: "string",
+    answered: "boolean",
   },
   StepWait: {
     kind: "string?",
@@ -1241,6 +1259,10 @@ export const FIELDS: Record<string, Record<string, string>> = {
     task: "number",
     index: "number",
     input_digest: "number",
+  },
+  RunningStep: {
+    name: "string",
+    start_time: "timestamp?",
   },
   Batch: {
     id: "number",
