@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import io
 import os
 import sys
@@ -10,6 +11,7 @@ import threading
 from collections.abc import Sequence
 
 from . import frameworks
+from .durations import parse
 from .errors import TaskraftError
 from .worker import Worker, logs
 
@@ -171,12 +173,12 @@ def _amounts(text: str) -> list[tuple[str, str]]:
 
 
 def _seconds(text: str) -> float:
-    try:
-        seconds = float(text.removesuffix("s"))
-    except ValueError:
-        seconds = -1
-    if not 0 <= seconds < threading.TIMEOUT_MAX:
-        raise argparse.ArgumentTypeError(f"got {text!r}, want seconds, such as 30")
+    seconds = parse(text)
+    if seconds is None:
+        with contextlib.suppress(ValueError):
+            seconds = float(text.removesuffix("s"))  # such as 1e3
+    if seconds is None or not 0 <= seconds < threading.TIMEOUT_MAX:
+        raise argparse.ArgumentTypeError(f"got {text!r}, want seconds or a duration, such as 30 or 5m")
     return seconds
 
 

@@ -68,7 +68,7 @@ def to_spec(
     """Returns the part of a task that makes it a broadcast."""
     spec: dict[str, Any] = {"selector": dict(workers or {}), "require": acks}
     if deadline is not None:
-        spec["deadline"] = duration(deadline)
+        spec["deadline"] = duration(deadline, "deadline")
     if late_joiners:
         spec["late_joiners"] = True
     return spec

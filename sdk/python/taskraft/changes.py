@@ -34,7 +34,7 @@ def to_changes(given: Mapping[str, Any]) -> dict[str, Any]:
         if value is None:
             continue
         if name in ("delay", "task_timeout"):
-            value = duration(value)
+            value = duration(value, name)
         elif name == "run_at":
             value = rfc3339(value)
         changes[name.removeprefix("task_").removeprefix("to_")] = value

@@ -15,7 +15,7 @@ from .broadcast import to_spec as broadcast_spec
 from .call import Call
 from .chain import around_submit, layers
 from .clusters import Clusters
-from .durations import Duration, Time, duration
+from .durations import Duration, Time, duration, to_seconds
 from .errors import Refused, TaskraftError
 from .feature import KEPT_HANDLERS, lacks
 from .limits import DEFAULT_SIZE, check_inline
@@ -40,7 +40,7 @@ class Client(Management):
     """A program's way to the masters. It may be used from many threads and event loops.
 
     Methods are for event loops; those that end in _sync need none, and block. patience is how
-    many seconds a call looks for a master before it raises NoMaster. A call that exceeds its
+    long a call looks for a master before it raises NoMaster. A call that exceeds its
     timeout raises CallTimeout.
 
     With several clusters a task goes to that of its queue, and what follows from it to the same.
@@ -50,12 +50,12 @@ class Client(Management):
     local = False  # true in a test mode, which has no masters
     stand_in: StandIn | None = None  # set by the test modes and fixtures
 
-    def __init__(self, settings: Settings | None = None, patience: float = 60.0) -> None:
+    def __init__(self, settings: Settings | None = None, patience: Duration = 60.0) -> None:
         if settings and not isinstance(settings, Settings):
             example = 'Client(Settings(masters=["10.0.0.1:7402"]))'
             raise TypeError(f"settings: got {type(settings).__name__}, want Settings, as in {example}")
         self.settings = settings or Settings.from_environment()
-        self._patience = patience
+        self._patience = to_seconds(patience, "patience")
         self._opened: dict[str, Masters] = {}
         self._clusters: Clusters | None = None
         if self.settings.clusters:
@@ -215,7 +215,7 @@ class Client(Management):
             "follow_up": [check_inline(c.spec(), "a callback") for c in follow_up],
         }
         if keep_results is not None:
-            head["keep_results"] = duration(keep_results)
+            head["keep_results"] = duration(keep_results, "keep_results")
 
         async def send(calls: Sequence[Call[R]]) -> list[Submitted[R]]:
             nonlocal batch
@@ -285,7 +285,7 @@ class Client(Management):
             "overlap": f"OVERLAP_{overlap.upper()}",
         }
         if jitter:
-            rule["jitter"] = duration(jitter)
+            rule["jitter"] = duration(jitter, "jitter")
         body = {"name": name, "spec": rule, "replace": replace, "paused": paused}
         answer = await self._of(call).write("POST", "/v1/schedules", body, timeout=timeout)
         return ScheduleRecord(answer["schedule"])

@@ -3,21 +3,74 @@
 from __future__ import annotations
 
 import datetime
+import re
 
-Duration = float | datetime.timedelta  # a number is seconds
+Duration = float | datetime.timedelta | str  # a number is seconds, and text is such as "90s" or "1h 30m"
 Time = datetime.datetime
 
+# The spellings that masters accept, in lower case, and their seconds.
+_UNITS = {
+    name: length
+    for names, length in (
+        ("ns", 1e-9),
+        ("us µs μs", 1e-6),
+        ("ms msec msecs millisecond milliseconds", 1e-3),
+        ("s sec secs second seconds", 1.0),
+        ("m min mins minute minutes", 60.0),
+        ("h hr hrs hour hours", 3600.0),
+        ("d day days", 86400.0),
+        ("w week weeks", 604800.0),
+    )
+    for name in names.split()
+}
+_NUMBER = re.compile(r"[0-9]+(?:\.[0-9]+)?|\.[0-9]+")
+_TERM = re.compile(rf"({_NUMBER.pattern})\s*([A-Za-zµμ]+)\s*")
+_WANTED = 'seconds or a timedelta, or text such as "90s" and "1h30m"'
 
-def duration(value: Duration) -> str:
-    """Writes seconds, or a timedelta, as the API's JSON has it."""
-    return f"{to_seconds(value):.9f}".rstrip("0").rstrip(".") + "s"
+
+def duration(value: Duration, option: str = "duration") -> str:
+    """Writes a duration as the API's JSON has it."""
+    return f"{to_seconds(value, option):.9f}".rstrip("0").rstrip(".") + "s"
 
 
-def to_seconds(value: Duration) -> float:
-    """Returns a duration in seconds."""
-    if isinstance(value, (datetime.date, datetime.time)):
-        raise TypeError(f"got the {type(value).__name__} {value} as a duration, want seconds or a timedelta")
-    return value.total_seconds() if isinstance(value, datetime.timedelta) else value
+def to_seconds(value: Duration, option: str = "duration") -> float:
+    """Returns a duration in seconds. The error for anything else begins with option."""
+    if isinstance(value, datetime.timedelta):
+        return value.total_seconds()
+    if isinstance(value, str):
+        parsed = parse(value)
+        if parsed is None:
+            raise ValueError(f"{option}: got {value!r}, want {_WANTED}")
+        return parsed
+    if not hasattr(value, "__float__"):
+        raise TypeError(f"{option}: got the {type(value).__name__} {value} as a duration, want {_WANTED}")
+    return value
+
+
+def parse(text: str) -> float | None:
+    """Returns the seconds in a text such as "1h30m", or None if it is not a duration."""
+    text = text.strip()
+    if _NUMBER.fullmatch(text):
+        return float(text)
+    terms = _TERM.findall(text)
+    if not terms or _TERM.sub("", text):
+        return None
+    if any(unit == "M" or unit.lower() not in _UNITS for _, unit in terms):  # M may mean a month
+        return None
+    return sum(float(count) * _UNITS[unit.lower()] for count, unit in terms)
+
+
+def backoff_seconds(value: tuple[Duration, Duration]) -> tuple[float, float]:
+    """Returns the first and the longest delay of a backoff."""
+    if isinstance(value, str) or not hasattr(value, "__getitem__"):  # the characters of "10s" would pass for delays
+        raise TypeError(f'backoff: got {value!r}, want a first and a longest delay, such as ("1s", "10m")')
+    return to_seconds(value[0], "backoff"), to_seconds(value[1], "backoff")
+
+
+def backoff(value: tuple[Duration, Duration]) -> dict[str, str]:
+    """Writes a backoff as the API's JSON has it."""
+    base, most = backoff_seconds(value)
+    return {"base": duration(base), "max": duration(most)}
 
 
 def seconds(text: str) -> float:

@@ -8,6 +8,7 @@ import math
 from collections.abc import Sequence
 from typing import Any
 
+from .durations import parse
 from .records import TaskRecord
 
 
@@ -126,7 +127,7 @@ class WaitTimeout(TimeoutError):
 class RetryAfter(Exception):
     """Raise it in a handler, and the task has failed, and runs again after so many seconds.
 
-    The delay may also be a timedelta, or the value of an HTTP Retry-After header.
+    The delay may also be a timedelta, text such as "5m", or the value of an HTTP Retry-After header.
     """
 
     def __init__(self, seconds: float | datetime.timedelta | str, why: str = "") -> None:
@@ -150,6 +151,8 @@ def _delay(given: float | datetime.timedelta | str) -> float:
     """Returns a delay in seconds. A Retry-After header has a number or a date."""
     if isinstance(given, datetime.timedelta):
         return given.total_seconds()
+    if isinstance(given, str) and (parsed := parse(given)) is not None:
+        return parsed
     try:
         if not math.isnan(seconds := float(given)):
             return seconds
@@ -157,7 +160,7 @@ def _delay(given: float | datetime.timedelta | str) -> float:
         if isinstance(given, str) and (date := email.utils.parsedate_tz(given)):
             now = datetime.datetime.now(datetime.timezone.utc)
             return max(email.utils.mktime_tz(date) - now.timestamp(), 0.0)
-    raise ValueError(f"delay: got {given!r}, want seconds, a timedelta or a Retry-After header")
+    raise ValueError(f'delay: got {given!r}, want seconds, a timedelta, text such as "5m" or a Retry-After header')
 
 
 class CannotRun(Exception):

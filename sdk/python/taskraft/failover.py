@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import math
 import random
 import ssl
@@ -14,7 +15,11 @@ from .settings import Address
 from .waiting import pause
 from .wire import Answer, BadAnswer, Connection, Interrupt
 
+log = logging.getLogger("taskraft")
+
 MAX_PAUSE = 1.0  # between two rounds of all masters
+WARN_AFTER = 3.0  # seconds without a master; an election takes less
+_PATIENT = 10.0  # seconds. A call with less patience soon raises NoMaster, which a worker logs.
 
 _NOT_CARRIED_OUT = {"NO_LEADER", "STOPPING", "OVERLOADED", "NOT_LEADER", "TOKEN_EXPIRED"}
 _PROXY_BUSY = {408, 429}
@@ -41,6 +46,7 @@ class Search:
         self.expired: Refused | None = None  # the last answer, if that was TOKEN_EXPIRED
         self._patience = patience
         self._end = math.inf  # patience counts from the first failure: a master may let us wait
+        self._first_failure = math.inf
         self._why: dict[int, Exception] = {}  # by the place of the address
         self._round: set[int] = set()  # the masters that were tried since the last pause
         self._pause = 0.05
@@ -94,6 +100,7 @@ class Search:
         """Turns to the next master, after a pause if all were tried."""
         now = time.monotonic()
         self._end = min(self._end, now + self._patience)
+        self._first_failure = min(self._first_failure, now)
         liveness, failed = self.pool.liveness, self.at
         self._round.add(failed)
         liveness.explore()
@@ -106,11 +113,18 @@ class Search:
             self._pause = min(2 * self._pause, MAX_PAUSE)
         if now + after >= self._end and self._end < self.deadline:
             raise self._rejection() or NoMaster(f"no master has answered in time ({self._whys()})", self.maybe)
+        if all_tried and now - self._first_failure >= WARN_AFTER and self._patience >= _PATIENT:
+            self._warn()
         if (seconds := min(after, self.deadline - now)) > 0:
             await pause(seconds, self.interrupt.event if self.interrupt else None)
             self._turn_from(failed)  # a learned member may have answered its probe meanwhile
         if now + after >= self.deadline:
             raise self.timed_out()
+
+    def _warn(self) -> None:
+        """Says why calls hang, once for each outage."""
+        if self.pool.begin_outage():
+            log.warning("no master answers (%s); trying again", self._whys())
 
     def _turn_from(self, failed: int) -> None:
         liveness = self.pool.liveness

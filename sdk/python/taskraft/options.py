@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict, Union
 
+from .durations import backoff
+
 # Released programs may import these names from here.
 from .durations import Duration as Duration, Time as Time, duration as duration, rfc3339 as rfc3339
 from .durations import seconds as seconds, to_seconds as to_seconds
@@ -168,11 +170,11 @@ def to_spec(options: Options) -> dict[str, Any]:
 
 def _write(name: str, value: Any) -> Any:
     if name in _DURATIONS:
-        return duration(value)
+        return duration(value, name)
     if name == "run_at":
         return rfc3339(value)
     if name == "backoff":
-        return {"base": duration(value[0]), "max": duration(value[1])}
+        return backoff(value)
     if name in ("on_success", "on_dead"):
         return [check_inline(call.spec(), "a callback") for call in value]
     if name == "after":

@@ -40,13 +40,22 @@ class Pool:
         self._lock = threading.Lock()
         self._idle: list[Connection] = []
         self._numbers = Numbers()
+        self._in_outage = False
         self._places = {str(address): i for i, address in enumerate(addresses)}
         self.streams: dict[str, tuple[int, Connection]] = {}  # idle WebSockets by their paths
         self.no_stream_until: dict[str, float] = {}  # by the paths that a master has not upgraded
 
     def answered(self, at: int, answer: Answer) -> None:
         """Sends later calls to the leader that an answer names, or else to its master."""
+        self._in_outage = False
         self.liveness.prefer(at, self._places.get(answer.headers.get("Taskraft-Leader", ""), at))
+
+    def begin_outage(self) -> bool:
+        """Notes that no master answers. False: that is known since the last answer."""
+        with self._lock:
+            known = self._in_outage
+            self._in_outage = True
+        return not known
 
     def heard(self, at: int, answer: Answer) -> None:
         """Learns the members from any response to a call, and keeps them up to date from then on."""

@@ -43,9 +43,9 @@ def deadline(seconds: Duration | None = None) -> float:
     """Returns the monotonic time by which a call with this timeout must finish here."""
     end = math.inf
     if seconds is not None:
-        if not isinstance(seconds, (int, float, datetime.timedelta)) or seconds != seconds:
+        if not isinstance(seconds, (int, float, datetime.timedelta, str)) or seconds != seconds:
             raise ValueError(f"timeout: got {seconds!r}, want seconds or a timedelta")
-        end = time.monotonic() + to_seconds(seconds)
+        end = time.monotonic() + to_seconds(seconds, "timeout")
     for limit in _limits.get():
         end = min(end, limit[0])
     return end

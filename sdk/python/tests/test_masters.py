@@ -9,6 +9,7 @@ from mocks import Mock
 from places import NOBODY as NOBODY_PORT
 
 import taskraft
+from taskraft import failover
 from taskraft.masters import Interrupted, Masters
 from taskraft.wire import Interrupt
 
@@ -181,3 +182,15 @@ def test_events_stop_at_another_cluster() -> None:
         assert next(events).cursor == "5.1"
         with pytest.raises(taskraft.Refused, match="COMPACTED"):
             next(events)
+
+
+def test_an_outage_is_logged_once(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
+    monkeypatch.setattr(failover, "WARN_AFTER", 0.0)
+    no_leader = (503, {"reason": "NO_LEADER", "detail": "no leader"})
+    with Mock(lambda m: no_leader if len(m.requests) % 3 else DONE) as mock:
+        call = masters(NOBODY, mock.address)
+        for outages in (1, 2):
+            assert call.get("/v1/tasks/7") == DONE[1]
+            assert len(caplog.messages) == outages
+        assert f"{NOBODY}: Connection refused" in caplog.messages[0]
+        assert f"{mock.address}: no leader" in caplog.messages[0]

@@ -122,3 +122,13 @@ test("a program may start thousands of calls", async (t) => {
   await Promise.all(Array.from({ length: 2000 }, () => call.get("/")));
   assert.ok(most <= 64 && most > 1, `${most} at once`);
 });
+
+test("an outage is logged once", async (t) => {
+  const logged = t.mock.method(console, "error", () => undefined);
+  let more = 1; // failures after the warning
+  const mock = await Mock.open(() => (logged.mock.callCount() > 0 && more-- === 0 ? DONE : NO_LEADER));
+  t.after(() => mock.close());
+  await masters(nobody, mock.address).get("/v1/tasks/7", { timeout: 60 });
+  assert.equal(logged.mock.callCount(), 1);
+  assert.match(logged.mock.calls[0]!.arguments[0], new RegExp(`no master answers .*${nobody}: .*ECONNREFUSED.*${mock.address}: no leader`));
+});

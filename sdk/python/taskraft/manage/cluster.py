@@ -115,7 +115,7 @@ class ClusterCalls(Calls):
 
     async def set_archive(self, retain: Duration, *, timeout: Duration | None = None) -> None:
         """Sets how long the archive keeps finished tasks. 0 turns it off, and deletes it."""
-        await self._change("POST", "/v1/cluster:archive", {"retain": duration(retain)}, timeout)
+        await self._change("POST", "/v1/cluster:archive", {"retain": duration(retain, "retain")}, timeout)
 
     async def _change(
         self, method: str, path: str, body: Any, timeout: Duration | None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict
 
-from ..durations import Duration, duration
+from ..durations import Duration, backoff, duration
 from ..pages import listed, query, segment
 from ..records import QueueRecord, SweepRecord
 from ..twins import blocking, blocking_iterator
@@ -59,14 +59,14 @@ class QueueOptions(TypedDict, total=False):
 
 def _setting(name: str, value: Any) -> Any:
     if name in ("timeout", "retain", "retain_dead", "idempotency_window", "ageing"):
-        return duration(value)
+        return duration(value, name)
     if name == "backoff":
-        return {"base": duration(value[0]), "max": duration(value[1])}
+        return backoff(value)
     if name in ("rate", "rate_per_key"):
         if not isinstance(value, tuple):
             raise TypeError(f"{name}: got {value!r}, want a Rate, such as Rate(100, period=60)")
         rate = Rate(*value)
-        return {"tokens": rate.tokens, "period": duration(rate.period), "burst": rate.burst}
+        return {"tokens": rate.tokens, "period": duration(rate.period, f"the period of {name}"), "burst": rate.burst}
     if name == "ordered" and isinstance(value, bool):
         return "on" if value else "off"
     return dict(value) if name in ("weights", "key_limits") else value

@@ -13,7 +13,7 @@ from ..batch import Batch
 from ..broadcast import Broadcast
 from ..call import Call
 from ..changes import Changes, to_changes
-from ..durations import Duration, rfc3339
+from ..durations import Duration, rfc3339, to_seconds
 from ..fields import read_time
 from ..output import OutputLine, read_line
 from ..pages import listed, query
@@ -42,8 +42,8 @@ class TaskFilter(TypedDict, total=False):
     worker: str
     waits_for: str
     error: str  # the id of a DeadGroup
-    since: datetime.datetime | datetime.timedelta  # a timedelta is that long ago
-    until: datetime.datetime | datetime.timedelta
+    since: datetime.datetime | datetime.timedelta | str  # a duration, such as "2h", is that long ago
+    until: datetime.datetime | datetime.timedelta | str
     text: str  # in the payload, the result, an error or a key
     unique: str  # the unique key, also of finished tasks
     archived: bool  # True: only archived tasks; False: none of them
@@ -104,6 +104,8 @@ def _terms(filter: str, fields: TaskFilter) -> str:
 
 
 def _time(name: str, value: object) -> str:
+    if isinstance(value, str) and not value.strip().isdigit():  # digits may be meant as a year or a Unix time
+        value = datetime.timedelta(seconds=to_seconds(value, f"filter {name}"))
     if isinstance(value, datetime.timedelta):
         value = datetime.datetime.now(datetime.timezone.utc) - value
     if not isinstance(value, datetime.datetime):

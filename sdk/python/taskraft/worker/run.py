@@ -17,6 +17,7 @@ from typing import Any
 from .. import frameworks, hooks
 from ..background import Threads, in_background, serve_handlers
 from ..client import Client, client
+from ..durations import Duration, to_seconds
 from ..process import this_process
 from ..task import Task, registry
 from . import logs
@@ -51,7 +52,7 @@ class Worker:
 
     The other options are for handlers with process=True. A pool process imports setup_modules
     first, and is replaced after max_tasks_per_process tasks or when it holds more than
-    max_memory_per_process, such as "512MiB". kill_grace is how many seconds a handler that has to
+    max_memory_per_process, such as "512MiB". kill_grace is how long a handler that has to
     stop, and the programs that it has started, get before they are killed.
     """
 
@@ -62,14 +63,14 @@ class Worker:
         queues: Mapping[str, int] | None = None,
         id: str = "",
         labels: Mapping[str, str] | None = None,
-        drain_timeout: float = 30.0,
+        drain_timeout: Duration = 30.0,
         exit_when_done: bool = False,
         client: Client | None = None,
         has: Mapping[str, int | str] | None = None,
         setup_modules: Sequence[str] = (),
         max_tasks_per_process: int = 0,
         max_memory_per_process: int | str = 0,
-        kill_grace: float = 5.0,
+        kill_grace: Duration = 5.0,
         max_kept: int = 1000,
         max_kept_bytes: int | str = "64MiB",
     ) -> None:
@@ -85,7 +86,7 @@ class Worker:
         if queues and not isinstance(queues, Mapping) and any(isinstance(q, str) for q in queues):
             raise TypeError(f'queues: got {queues!r}, want names with weights, such as {{"mail": 1}}')
         self._modules = tuple(setup_modules)
-        self._limits = Limits.of(max_tasks_per_process, max_memory_per_process, kill_grace)
+        self._limits = Limits.of(max_tasks_per_process, max_memory_per_process, to_seconds(kill_grace, "kill_grace"))
         self._tasks = {t.kind: t for t in tasks} or dict(registry)
         if not self._tasks:
             raise ValueError("there is no task to handle: import the module that has them")
@@ -98,7 +99,7 @@ class Worker:
         self._process = this_process()  # in which it was started
         self._has, self._max_kept = has, max_kept
         self._exit_when_done = exit_when_done
-        self._drain_timeout = drain_timeout
+        self._drain_timeout = to_seconds(drain_timeout, "drain_timeout")
         self._runs = False
         self._asked = threading.Event()  # to stop, or there is nothing more to do
         self._error: Exception | None = None
@@ -193,9 +194,9 @@ class Worker:
             where = f" in cluster {link.me.cluster}" if link.me.cluster else ""
             log.info("worker %s takes tasks of %s%s", self.id, ", ".join(link.me.queues), where)
 
-    def wait_known(self, timeout: float = 30.0) -> bool:
+    def wait_known(self, timeout: Duration = 30.0) -> bool:
         """Waits until the masters know the worker, and broadcasts reach it."""
-        end = time.monotonic() + timeout
+        end = time.monotonic() + to_seconds(timeout, "timeout")
         return all(link.heart.known.wait(end - time.monotonic()) for link in self._links)
 
     def stop(self) -> None:

@@ -19,7 +19,7 @@ from typing import Any, NoReturn, ParamSpec, TypeVar, overload
 
 from .. import values
 from ..background import Threads, in_background, may_block
-from ..durations import Duration, duration, to_seconds
+from ..durations import Duration, backoff_seconds, duration, to_seconds
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, TaskraftError, Unwell
 from ..feature import WORKFLOWS
 from ..limits import largest
@@ -70,10 +70,10 @@ class StepPolicy:
     def __post_init__(self) -> None:
         if self.max_attempts < 1:
             raise ValueError(f"max_attempts: got {self.max_attempts}, want at least 1")
-        base, most = map(to_seconds, self.backoff)
+        base, most = backoff_seconds(self.backoff)
         if not 0 <= base <= most <= 80 * YEAR:
             raise ValueError(f"backoff: got {self.backoff}, want a first and a longest delay")
-        if self.timeout is not None and not to_seconds(self.timeout) > 0:
+        if self.timeout is not None and not to_seconds(self.timeout, "timeout") > 0:
             raise ValueError(f"timeout: got {self.timeout}, want more than 0")
 
     @overload
@@ -97,7 +97,7 @@ class StepPolicy:
 
 async def patience(steps: Steps, name: str, wanted: Duration, blocking: bool) -> float:
     """Returns the seconds of a wait, or rejects a duration that the masters would reject."""
-    seconds = to_seconds(wanted)
+    seconds = to_seconds(wanted, f"wait {name!r}")
     if not seconds <= 100 * YEAR:
         raise Permanent(f"wait {name!r} lasts {seconds / 86400:.0f} days, want at most 100 years")
     if seconds > YEAR:
@@ -461,7 +461,7 @@ def _returned_by(do: Callable[..., Any]) -> Any:
 
 
 def _delay(policy: StepPolicy, earlier: int) -> float:
-    base, most = map(to_seconds, policy.backoff)
+    base, most = backoff_seconds(policy.backoff)
     return min(base * 2.0 ** min(earlier, 64), most) * random.uniform(0.8, 1.2)
 
 

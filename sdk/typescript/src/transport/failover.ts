@@ -40,6 +40,8 @@ export class Search {
     public end: number,
     /** Gets `maybe` after each failure. */
     readonly outcome: { maybe: boolean },
+    /** Whether it logs an outage. */
+    readonly warns: boolean,
   ) {
     this.at = masters.liveness.preferred;
   }
@@ -81,12 +83,12 @@ export class Search {
     const { masters } = this;
     this.end = Math.min(this.end, now() + this.patience);
     const trouble = [...this.#why].map(([i, e]) => `${masters.wires[i]!.address.text}: ${e.message}`).join("; ");
-    masters.trouble = trouble;
     this.outcome.maybe = this.maybe;
     const failed = this.at;
     this.#round.add(failed);
     masters.liveness.explore();
     const allTried = masters.liveness.after(failed).every((i) => this.#round.has(i));
+    masters.failed(trouble, this.warns && allTried);
     if (allTried) {
       this.#round.clear();
     }

@@ -24,6 +24,8 @@ export interface CallOptions extends RequestOptions {
   limit?: Limit;
   /** @internal Kept up to date: whether a master may have carried the call out. */
   outcome?: { maybe: boolean };
+  /** @internal Whether to log that no master answers. Default: if the call is patient. */
+  warns?: boolean;
   /** @internal */
   headers?: Record<string, string>;
   /** @internal As in Exchange. */

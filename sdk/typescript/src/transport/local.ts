@@ -1,6 +1,8 @@
 /** A client's connections, its client id and its view of the masters. */
 
 import { NoMaster, type Refused } from "../core/errors.js";
+import { log } from "../core/log.js";
+import { now } from "../core/pause.js";
 import { type Health, Liveness } from "./liveness.js";
 import { Numbers } from "./numbers.js";
 import type { Proof } from "./proof.js";
@@ -10,6 +12,7 @@ import type { Address } from "./settings.js";
 import { type Answer, Lost, Wire } from "./wire.js";
 
 export const AGAIN = new Set([502, 503, 504]); // another master, or the same one a little later, may do better
+const WARN_AFTER = 3; // seconds without a master; an election takes less
 
 /** What a client has in one process: a copy of the process must share no connection and no client id. */
 export class Local {
@@ -25,6 +28,8 @@ export class Local {
   trouble = "";
   /** The last answer, if that was TOKEN_EXPIRED and the token file may get a new JWT. */
   expired: Refused | undefined;
+  #firstFailure = Infinity; // since the last answer
+  #outageLogged = false;
 
   constructor(
     addresses: Address[],
@@ -38,9 +43,21 @@ export class Local {
   /** Notes a successful answer. The next call goes to the leader that it names, or else to the same master. */
   answered({ at, headers }: Answer): void {
     this.trouble = "";
+    this.#firstFailure = Infinity;
+    this.#outageLogged = false;
     this.expired = undefined;
     const leader = String(headers["taskraft-leader"] ?? "").replace(/^\w+:\/\//, "");
     this.liveness.prefer(at, this.wires.findIndex((wire) => wire.authority === leader));
+  }
+
+  /** Notes why a call has failed so far. With `warn` it logs that, once for each outage. */
+  failed(trouble: string, warn: boolean): void {
+    this.trouble = trouble;
+    this.#firstFailure = Math.min(this.#firstFailure, now());
+    if (warn && !this.#outageLogged && now() - this.#firstFailure >= WARN_AFTER) {
+      this.#outageLogged = true;
+      log(`no master answers (${trouble}); trying again`);
+    }
   }
 
   /** Learns the members from any response to a call, and keeps them up to date from then on. */

@@ -23,6 +23,7 @@ const ANSWER_TIME = 10; // seconds for an answer, besides what the call itself w
 const MOST_CALLS = 64; // at once; and as many that wait for the end of something
 const MOST_TRANSFERS = 8; // of blobs at once
 const TRANSFER_TIME = 60; // seconds, in which the buffers on the way drain and a majority stores a blob
+const PATIENT = 10; // seconds. A call with less patience soon throws NoMaster, which a worker logs.
 const MAX_RENEWALS = 3; // of the client id, for one call
 
 // Seconds that a master waits before it says that nothing has changed.
@@ -261,7 +262,7 @@ export class Masters {
     const here = this.#here;
     // A stated timeout takes the place of the client's patience.
     const patience = options.patience ?? (limit.seconds < Infinity ? Infinity : this.patience);
-    const search = new Search(here, patience, signal, limit.end, outcome);
+    const search = new Search(here, patience, signal, limit.end, outcome, options.warns ?? patience >= PATIENT);
     for (;;) {
       signal?.throwIfAborted();
       if (now() >= limit.end) {

@@ -188,7 +188,7 @@ export class Watcher {
       try {
         const { patience } = this.masters;
         const timeout = Math.max(heard + patience - now(), Math.min(patience || CONNECT_TIME, CONNECT_TIME));
-        const stream = await this.masters.socket("/v1/tasks:watch", { patience: 0.5, timeout, signal });
+        const stream = await this.masters.socket("/v1/tasks:watch", { patience: 0.5, timeout, signal, warns: true });
         if (!stream) {
           this.#pollAll();
           break;
