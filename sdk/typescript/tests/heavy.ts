@@ -1,7 +1,7 @@
 /** Handlers that compute, and a worker for them. It is also bundled, so it has no top-level await. */
 
 import { execSync, spawn } from "node:child_process";
-import { appendFileSync } from "node:fs";
+import { appendFileSync, existsSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
 import { isMainThread } from "node:worker_threads";
 
@@ -44,6 +44,13 @@ async function handle({ act, file = "" }: { act: string; file?: string }, attemp
       await attempt.sleep("nap", 0.01);
       return [first, attempt.number, await attempt.waitSignal("go")];
     }
+    case "hanging step":
+      await attempt.step("validate", () => 1);
+      return attempt.step("book", () => {
+        while (!existsSync(file)) {
+          block(0.01);
+        }
+      });
     case "permanent":
       throw new Permanent("no", { cause: new RangeError("too far") });
     case "later":

@@ -99,6 +99,7 @@ class Attempt:
         timeout = assignment.get("timeout")
         self.deadline = time.monotonic() + seconds(timeout) if timeout else float("inf")
         self._end: Callable[[], None] | None = None
+        self._running_steps: dict[str, float] = {}  # since when, the oldest first
 
     @contextlib.contextmanager
     def _timer_paused(self) -> Iterator[None]:
@@ -110,6 +111,13 @@ class Attempt:
         finally:
             with self._pausing:
                 self._pauses -= 1
+
+    def _note_step(self, name: str, running: bool) -> None:
+        """Notes that the function of a step is called, or has ended."""
+        if running:
+            self._running_steps[name] = time.monotonic()
+        else:
+            self._running_steps.pop(name, None)
 
     def _has_level(self, level: int) -> bool | None:
         """Reports whether the cluster has a feature level. None: it has to be asked."""

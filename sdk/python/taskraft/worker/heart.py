@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import logging
 import random
 import threading
@@ -13,6 +14,7 @@ from ..masters import Interrupted
 from ..wire import Interrupt
 from .attempt import Attempt
 from .identity import Identity
+from .running import RunningSteps
 from .standby import Standby
 from .table import MAX_BYTES, Table
 
@@ -38,6 +40,7 @@ class Heart(threading.Thread):
         self._interrupt = Interrupt()
         self._wake = threading.Event()
         self._lock = threading.Lock()  # one heartbeat at a time
+        self._running_steps = RunningSteps()
         self._term = ""
         self._sessionless = 0.0  # since when it has attempts but no session
         self._refusal = ""  # that was logged
@@ -102,12 +105,9 @@ class Heart(threading.Thread):
         body: dict[str, Any] = {"held": self._table.held()}
         if told:
             body["progress"] = [new for _, new in told]
-        third = self._me.ttl / 3
         sent = time.monotonic()
         self.standby.rest(self._table.running)
-        answer = self._me.ask(
-            "heartbeat", body, patience=third, answer_time=third, interrupt=self._interrupt
-        )
+        answer = self._send(body)
         self.contact, self._refusal, self._sessionless = sent, "", 0.0
         self._me.ttl = self._me.ttl_of(answer)
         for live, new in told:
@@ -121,3 +121,19 @@ class Heart(threading.Thread):
                 if attempt.output is not None:
                     attempt.output.leader_is(int(term or 0))
         self._table.abort(answer.get("aborts", []))
+
+    def _send(self, body: dict[str, Any]) -> dict[str, Any]:
+        """Sends a heartbeat with the running steps, or without them if the masters reject those."""
+        third = self._me.ttl / 3
+        ask = functools.partial(self._me.ask, "heartbeat", patience=third, answer_time=third, interrupt=self._interrupt)
+        running = self._running_steps.report(self._table.running())
+        if running is None:
+            return ask(body)
+        try:
+            answer = ask({**body, "running": running})
+        except Refused as e:
+            if not self._running_steps.rejected(e):
+                raise
+            return ask(body)
+        self._running_steps.accepted(running)
+        return answer

@@ -137,6 +137,7 @@ class _Step:
     """One call of a step."""
 
     details: Callable[[], str] | None = None
+    _running = False  # its function
 
     def __init__(
         self, steps: Steps, name: str, do: functools.partial[Any], policy: StepPolicy | None, blocking: bool, discard: bool
@@ -270,12 +271,14 @@ class _Step:
         self._warn_of_unrecorded()
         before = inside.set(self._name)
         try:
+            self._note_running(True)
             with resources.around_step(steps, self._name):
                 return await (self._call_here() if self._blocking else self._call()), None
         except asyncio.CancelledError:
             self._warn_of_timeout()
             raise
         except Exception as e:
+            self._note_running(False)
             last = policy is None or is_permanent(e) or earlier + 1 >= policy.max_attempts
             failure = {"name": self._name, "index": index, "error": _text(e), "result": FINAL * last}
             if self._nested:
@@ -293,6 +296,12 @@ class _Step:
             return await record(steps, failure | {"error": self._traced(e)}, self._blocking), e
         finally:
             inside.reset(before)
+            self._note_running(False)
+
+    def _note_running(self, running: bool) -> None:
+        if running != self._running:
+            self._running = running
+            self._steps.attempt._note_step(self._name, running)
 
     def _log_failure(self, error: Exception, number: int) -> None:
         """Logs a failed try as the worker logs a failed attempt, so error trackers report it."""
@@ -371,6 +380,7 @@ class _Step:
 
     def _encode(self, value: Any) -> Json:
         self._returned = True
+        self._note_running(False)
         if self._discard:
             value = None
         name, attempt, keys = self._name, self._steps.attempt, self._steps.keys

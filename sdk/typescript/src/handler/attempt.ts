@@ -45,6 +45,8 @@ export interface Host {
   watchKind?(kind: string, replays: boolean): void;
   log(text: string): void;
   stepFailed(attempt: Attempt, step: string, error: unknown): void;
+  /** Takes the place of Attempt.runningSteps. */
+  noteStep?(name: string, running: boolean): void;
   /** Default: the attempt keeps progress and output until they are sent. */
   readonly teller?: Teller;
   /** Returns a buffer that is sent to the masters. Without this and a teller, output is dropped. */
@@ -83,6 +85,8 @@ export class Attempt {
   live: Live | undefined;
   /** @internal Set when the handler first writes. */
   output: OutputBuffer | undefined;
+  /** @internal The steps whose functions run, and since when. The oldest is first. */
+  runningSteps: Map<string, number> | undefined;
   /** @internal Set if the payload was encrypted. */
   sealer: Sealer | undefined;
   /** @internal The fields of the report that suspends or restarts the task, once the attempt has ended for that. */
@@ -378,6 +382,18 @@ export class Attempt {
       await this.kept?.wake();
     }
     return "{}";
+  }
+
+  /** @internal Notes that the function of a step is called, or has ended. */
+  noteStep(name: string, running: boolean): void {
+    if (this.host.noteStep) {
+      this.host.noteStep(name, running);
+    } else if (running) {
+      this.runningSteps ??= new Map();
+      this.runningSteps.set(name, now());
+    } else {
+      this.runningSteps?.delete(name);
+    }
   }
 
   /** @internal Reports a failed try of a step to the worker. */

@@ -8,6 +8,7 @@ import type { Live } from "../handler/live.js";
 import { Bell } from "./bell.js";
 import type { Identity } from "./identity.js";
 import { Keeper } from "./keeper.js";
+import { RunningSteps } from "./running.js";
 import { MAX_BYTES, type Table } from "./table.js";
 
 const FIRST = 0.02; // seconds until the first one, by when a poll has told the masters of the worker
@@ -26,6 +27,7 @@ export class Heart {
   readonly #keeper: Keeper;
   readonly #closed = new AbortController();
   readonly #wake = new Bell();
+  readonly #runningSteps = new RunningSteps();
   #last: Promise<unknown> = Promise.resolve(); // one heartbeat at a time
   #term = "";
   #sessionless = 0; // since when it has attempts but no session
@@ -124,10 +126,8 @@ export class Heart {
     if (told.length > 0) {
       body.progress = told.map(([, progress]) => progress);
     }
-    const third = this.me.ttl / 3;
     const sent = now();
-    const signal = this.#closed.signal;
-    const answer = await this.me.ask("heartbeat", body, { patience: third, answerTime: third, signal });
+    const answer = await this.#send(body);
     this.#keeper.vitals.contact = sent;
     this.#keeper.update(); // the response may have named new members
     this.#refusal = "";
@@ -141,6 +141,25 @@ export class Heart {
       running.forEach((attempt) => attempt.output?.leaderIs(Number(term)));
     }
     this.table.abort(answer.aborts);
+  }
+
+  /** Sends a heartbeat with the running steps, or without them if the masters reject those. */
+  async #send(body: Json): Promise<Json> {
+    const third = this.me.ttl / 3;
+    const options = { patience: third, answerTime: third, signal: this.#closed.signal };
+    const running = this.#runningSteps.report(this.table.running());
+    if (running) {
+      try {
+        const answer = await this.me.ask("heartbeat", { ...body, running }, options);
+        this.#runningSteps.accepted(running);
+        return answer;
+      } catch (e) {
+        if (!this.#runningSteps.rejected(e)) {
+          throw e;
+        }
+      }
+    }
+    return this.me.ask("heartbeat", body, options);
   }
 }
 

@@ -185,6 +185,8 @@ export class Isolate {
       attempt.host.log(message.log);
     } else if ("step" in message) {
       attempt.host.stepFailed(attempt, message.step, revive(message.error));
+    } else if ("running" in message) {
+      attempt.noteStep(message.name, message.running);
     } else if ("progress" in message) {
       attempt.teller.progress(message.progress, message.message);
     }

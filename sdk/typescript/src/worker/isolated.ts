@@ -28,6 +28,7 @@ export type FromIsolate = { fence: string } & (
   | { late: LateRequest; cluster: string }
   | { log: string }
   | { step: string; error: FlatError }
+  | { running: boolean; name: string }
   | { stray: string }
   | Finished
 );
@@ -71,6 +72,7 @@ export function serve(port: Port, module: string, load: (url: string) => Promise
     late: (late) => port.send({ fence, late, cluster }),
     log: (log) => port.send({ fence, log }),
     stepFailed: (_, step, error) => port.send({ fence, step, error: flatten(error) }),
+    noteStep: (name, running) => port.send({ fence, running, name }),
     record: (record) =>
       new Promise((resolve) => {
         recording.set(++lastNumber, resolve);

@@ -70,6 +70,7 @@ export interface Owner {
   readonly host: { late(request: LateRequest): void; log(text: string): void };
   signals: Json[] | undefined;
   request(request: Json): Promise<string>;
+  noteStep(name: string, running: boolean): void;
   stepFailed(step: string, error: unknown): void;
   write(text: string): void;
   writeError(text: string): void;

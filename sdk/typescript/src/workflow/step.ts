@@ -185,6 +185,7 @@ export class Step {
     let returned = false; // then the step has had its effect, and must not look like a failed try
     let step: Json;
     let error: unknown;
+    flow.attempt.noteStep(name, true);
     try {
       const value = await (policy ? this.#within(policy.timeout) : insideStep(name, this.act as () => unknown));
       returned = true;
@@ -205,6 +206,8 @@ export class Step {
         throw e;
       }
       flow.attempt.stepFailed(name, e);
+    } finally {
+      flow.attempt.noteStep(name, false);
     }
     step.concurrent_failures = flow.failed - failed || undefined;
     return { step, error, ...(await record(flow, step)) };

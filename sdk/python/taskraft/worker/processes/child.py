@@ -181,6 +181,9 @@ class _Far(Attempt):
     def _progress(self, state: dict[str, Any], message: str) -> None:
         self._child.tell("progress", self.fence, state, message)
 
+    def _note_step(self, name: str, running: bool) -> None:
+        self._child.tell("step", self.fence, name, running)  # now, because the function may hold the GIL
+
     def _write(self, data: bytes, stderr: bool) -> None:
         for at in range(0, len(data), WINDOW):  # the pipe blocks while the worker has no room
             self._child.tell("write", self.fence, data[at : at + WINDOW], stderr)

@@ -255,6 +255,8 @@ class _Process:
             attempt.record(data[1]).add_done_callback(functools.partial(self._answer, attempt, data[0]))
         elif verb == "size":
             self._outbox.put(("answer", data[0], attempt.result_problem(data[1])))
+        elif verb == "step":
+            attempt._note_step(*data)
         elif verb == "progress":
             attempt._progress(*data)
         else:
