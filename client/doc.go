@@ -52,6 +52,8 @@
 //	runall.go         many tasks, one iteration over their results
 //	watch.go          one stream for the ends of many tasks
 //	follow.go         one task's states, progress and output
+//	value.go          values that workflows publish
+//	ask.go            requests that they answer
 //	blob_upload.go    large payloads
 //	blob_download.go  large values of records
 //	blob_room.go      the cluster's room for them

@@ -53,12 +53,16 @@ type Field struct{ Name, Description string }
 func (e *Error) Error() string { return e.Op + ": " + e.Message }
 
 // Is supports errors.Is. It matches [ErrUncertain] if the call may have taken effect,
-// [ErrNotTrusted] and [ErrNotAllowed] for authentication and permission errors, and the context
-// errors after a timeout.
+// [ErrNotTrusted] and [ErrNotAllowed] for authentication and permission errors, [ErrRejected] and [ErrNoAnswer]
+// for requests, and the context errors after a timeout.
 func (e *Error) Is(target error) bool {
 	switch target {
 	case ErrUncertain:
 		return e.uncertain
+	case ErrRejected:
+		return e.Reason == reason.RequestRejected
+	case ErrNoAnswer:
+		return e.Reason == reason.NoAnswer
 	case context.DeadlineExceeded:
 		return e.Code == codes.DeadlineExceeded
 	case context.Canceled:

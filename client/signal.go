@@ -25,7 +25,7 @@ type Signal struct {
 	Task      uint64
 	UniqueKey string // instead of Task: the unfinished task that holds this key
 	Name      string
-	Value     any // encoded as JSON
+	Value     any // encoded as JSON, unless it is an [Encoded]
 	// RequestID is an idempotency key, such as the id of a webhook's event: a task takes one signal
 	// with this name and key.
 	RequestID string
@@ -34,9 +34,33 @@ type Signal struct {
 	Start *Task
 }
 
+// Encoded is the value of a signal as bytes.
+type Encoded struct {
+	Data        []byte
+	ContentType string
+}
+
+// Encode returns the signal's value as it is sent.
+func (s Signal) Encode() (Encoded, error) {
+	if encoded, ok := s.Value.(Encoded); ok {
+		return encoded, nil
+	}
+	data, err := json.Marshal(s.Value)
+	return Encoded{Data: data, ContentType: "application/json"}, err
+}
+
 // SendSignal is like [Client.Signal], with options. It returns the id of the task.
 func (c *Client) SendSignal(ctx context.Context, s Signal) (uint64, error) {
-	const op = "signal task"
+	resp, err := sendSignal(ctx, c, "signal task", s, func(ctx context.Context, conn grpc.ClientConnInterface, req *taskraftv1.SignalTaskRequest) (*taskraftv1.SignalTaskResponse, error) {
+		return taskraftv1.NewTaskServiceClient(conn).SignalTask(ctx, req)
+	})
+	return max(resp.GetId(), s.Task), err
+}
+
+// sendSignal checks and encodes a signal, and makes a numbered call with it.
+func sendSignal[Resp positioned](
+	ctx context.Context, c *Client, op string, s Signal, send func(context.Context, grpc.ClientConnInterface, *taskraftv1.SignalTaskRequest) (Resp, error),
+) (resp Resp, err error) {
 	bad := checkText(checkText(checkText(nil, "name", s.Name), "unique_key", s.UniqueKey), "request_id", s.RequestID)
 	if s.Name == "" {
 		bad = append(bad, field("name", "missing"))
@@ -45,14 +69,14 @@ func (c *Client) SendSignal(ctx context.Context, s Signal) (uint64, error) {
 		bad = append(bad, c.check(s.Start, "start.")...)
 	}
 	if bad != nil {
-		return 0, invalid(op, bad...)
+		return resp, invalid(op, bad...)
 	}
-	data, err := json.Marshal(s.Value)
+	value, err := s.Encode()
 	if err != nil {
-		return 0, fmt.Errorf("%s: %w", op, err)
+		return resp, fmt.Errorf("%s: %w", op, err)
 	}
-	if bad := checkInline(nil, "payload", "signal", data); bad != nil {
-		return 0, invalid(op, bad...)
+	if bad := checkInline(nil, "payload", "signal", value.Data); bad != nil {
+		return resp, invalid(op, bad...)
 	}
 	if s.UniqueKey+s.RequestID != "" {
 		ctx = needing(ctx, feature.Workflows)
@@ -68,13 +92,12 @@ func (c *Client) SendSignal(ctx context.Context, s Signal) (uint64, error) {
 		}
 		ctx, start = needing(ctx, feature.PendingSignals), t.Spec()
 		if large, err = c.extractLarge(ctx, op, "start.payload", start); err != nil {
-			return 0, err
+			return resp, err
 		}
 	}
-	resp, err := changeWith(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SignalTaskResponse, error) {
-		return taskraftv1.NewTaskServiceClient(conn).SignalTask(ctx, &taskraftv1.SignalTaskRequest{
-			Id: s.Task, UniqueKey: s.UniqueKey, Name: s.Name, Payload: data, ContentType: "application/json", RequestId: s.RequestID, Start: start, Call: call,
+	return changeWith(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (Resp, error) {
+		return send(ctx, conn, &taskraftv1.SignalTaskRequest{
+			Id: s.Task, UniqueKey: s.UniqueKey, Name: s.Name, Payload: value.Data, ContentType: value.ContentType, RequestId: s.RequestID, Start: start, Call: call,
 		})
 	})
-	return max(resp.GetId(), s.Task), err
 }

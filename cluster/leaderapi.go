@@ -125,5 +125,13 @@ func (n *Node) TableTime(at int64) int64 { return n.engine.TableTime(at) }
 // ConvertStarts is TableTime for tasks.
 func (n *Node) ConvertStarts(specs []*fsmpb.TaskSpec) { n.engine.ConvertStarts(specs) }
 
+// WaitValue is like WaitTask, but also returns as soon as the result of a query is final.
+func (n *Node) WaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wait time.Duration) (t *fsm.Task, known bool, p leader.Position, err error) {
+	return n.engine.WaitValue(ctx, id, q, wait)
+}
+
+// TrimmedWithKey is like Trimmed, for the newest such task with a unique key.
+func (n *Node) TrimmedWithKey(key string) *fsm.Task { return n.engine.TrimmedWithKey(key) }
+
 // Trimmed returns a record that only waits can still get: see leader.Engine.Trimmed.
 func (n *Node) Trimmed(id uint64) *fsm.Task { return n.engine.Trimmed(id) }

@@ -182,6 +182,10 @@ const (
 	StepFailure = record.StepFailure
 	StepBackoff = record.StepBackoff
 	StepRestart = record.StepRestart
+	// StepValue is a value that the handler has published.
+	StepValue = record.StepValue
+	// StepAnswer is the handler's answer to a signal.
+	StepAnswer = record.StepAnswer
 )
 
 // GroupID returns the ID of the group of dead letters with this queue, kind and error title.

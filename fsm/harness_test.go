@@ -293,6 +293,7 @@ func indexesOf(m *Machine) indexes {
 	for queue, g := range m.requests.groups {
 		x.Packed[queue+" request ids"] = int64(g.count)
 	}
+	x.Children["finished keys"] = fmt.Sprint(slices.Collect(m.uniqueKeys.finished.From(index.Key{})))
 	for key, ids := range m.uniqueKeys.olderVersions {
 		x.Fired["versions of "+key] = slices.Collect(ids.From(0))
 	}

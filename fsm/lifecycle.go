@@ -490,6 +490,7 @@ func (m *Machine) lose(q *queueState, old *Task, cause Cause) {
 		t.EndAttempt(e)
 		m.requeue(q, old, &t, cause)
 	default:
+		t.RepublishLastValues()
 		t.DescribeAttempt(&e)
 		t.AddEnded(e)
 		a := t.EditAttempt()

@@ -91,7 +91,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 	q.counts[t.State]--
 	if !t.Extras.Plain() {
 		m.broadcasts.removeTask(t)
-		m.uniqueKeys.indexVersion(t, &record.Absent)
+		m.uniqueKeys.removeTask(t)
 		m.dependencies.indexCancelled(cancelledWithParent(t), false, t)
 	}
 	m.indexKept(q, t, &record.Absent)

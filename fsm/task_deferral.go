@@ -134,5 +134,5 @@ func (m *Machine) withoutRoom(caller *Task, fresh []*fsmpb.Park, shortage HoldRe
 // later calls were not even checked. Either records a step, so this does not repeat forever.
 func asksAgain(old *Task, s *Steps) bool {
 	return len(s.Calls) < len(old.Steps().Calls) ||
-		deferredNow(old) != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence })
+		deferredNow(old) != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence && d.Kind != StepValue })
 }

@@ -45,7 +45,7 @@ func (m *Machine) makeRoomByBundling(t *Task) bool {
 	if len(bundle) == 0 {
 		return true
 	}
-	t.ReplaceSteps(done, slices.Collect(before.Open())).Handler = before.Handler
+	t.RewriteSteps(done)
 	m.storeBundle(t.Queue, bundle)
 	return true
 }

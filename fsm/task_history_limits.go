@@ -5,10 +5,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From level 6 on, a history has three budgets, so that none of its parts can crowd out another:
+// From level 6 on, a history has four budgets, so that none of its parts can crowd out another:
 //
 //	early signals      MaxSteps and MaxStepBytes. The sender is rejected
 //	results of steps   MaxStepBlobs, whether they are small or large (task_history_bundle.go)
+//	values, answers    see task_values.go
 //	everything else    MaxSteps and MaxStepBytes
 //
 // Workers keep to the last budget, and the table leaves slack beyond it for a saga's compensations. No worker can refuse a
@@ -30,8 +31,9 @@ func (m *Machine) historyUse(s *Steps) historyUse {
 	}
 	// A restart makes all unreceived signals early, so there can be more than their budget holds.
 	signals, signalBytes := s.EarlySignals()
-	inline := s.Size() - min(signalBytes, MaxStepBytes)
-	return historyUse{steps: s.Len() - min(signals, MaxSteps), bytes: inline - s.RunBytes(), inline: inline}
+	published := s.Published()
+	inline := s.Size() - min(signalBytes, MaxStepBytes) - published.Inline
+	return historyUse{steps: s.Len() - min(signals, MaxSteps) - published.Steps, bytes: inline - s.RunBytes(), inline: inline}
 }
 
 // hasRoomForWaits reports whether a task may start these waits. There is always room for their steps.

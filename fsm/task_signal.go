@@ -18,7 +18,7 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	if !m.atLevel(feature.Workflows) {
 		return m.signalLevel3(c)
 	}
-	return m.signalTask(m.signalled(c, m.callerSignals), c)
+	return m.signalTask(m.signalled(c, m.maySend(c)), c)
 }
 
 func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
@@ -26,7 +26,7 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 	switch {
 	case t == nil:
 		return Result{Outcome: o}
-	case !m.callerSignals(t):
+	case !m.maySend(c)(t):
 		return Result{Outcome: NotPermitted}
 	case hasSignal(t.Steps(), c.GetName(), c.GetRequestId()):
 		o = Duplicate
@@ -83,6 +83,8 @@ func (m *Machine) signalled(c *fsmpb.Signal, permitted func(*Task) bool) uint64 
 		return c.GetTask()
 	case !m.atLevel(feature.VersionSignals) || base.Mutated("W7"):
 		return m.TaskOfUniqueKey(c.GetUniqueKey())
+	case c.GetAsk():
+		return m.askedBefore(c, m.recipientOf(c, permitted), permitted)
 	}
 	return m.recipientOf(c, permitted)
 }

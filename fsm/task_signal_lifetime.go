@@ -18,7 +18,7 @@ import (
 func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result {
 	specs := []*fsmpb.TaskSpec{spec}
 	m.cancelSwept(specs)
-	if m.signalled(c, m.callerSignals) != 0 {
+	if m.signalled(c, m.maySend(c)) != 0 {
 		return m.signal(c)
 	}
 	queue, step := queueName(spec.GetQueue()), signalStep(c, m.caller)

@@ -43,12 +43,9 @@ func (m *Machine) endSteps(q *queueState, t *Task) {
 	m.abandon(s.Calls)
 	switch {
 	case t.State == Succeeded && s.Len() > 0:
-		done := slices.Clone(s.Done)
-		for i := range done {
-			if !done[i].Unreceived && !q.rec.settings.GetKeepSteps() {
-				done[i].Result, done[i].Blob, done[i].ContentType = nil, "", ""
-				done[i].Bundle, done[i].BundleOffset = "", 0
-			}
+		done := s.Done
+		if !q.rec.settings.GetKeepSteps() {
+			done = withoutResults(s)
 		}
 		t.ReplaceSteps(done, nil)
 		if t.HasBlobs {
@@ -60,6 +57,18 @@ func (m *Machine) endSteps(q *queueState, t *Task) {
 	default:
 		t.ReplaceSteps(s.Done, nil)
 	}
+}
+
+// withoutResults returns the history of a task that has succeeded, with only the results that callers may still want.
+func withoutResults(s *Steps) []Step {
+	done := prunedForReaders(s)
+	for i := range done {
+		if d := &done[i]; !d.Unreceived && !d.IsPublished() {
+			d.Result, d.Blob, d.ContentType = nil, "", ""
+			d.Bundle, d.BundleOffset = "", 0
+		}
+	}
+	return done
 }
 
 // checkpoint records the steps that attempts have done, and starts their waits. Their fences are
@@ -94,6 +103,12 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 
 // recordStep records a step of a task's present attempt.
 func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
+	switch {
+	case c.GetAnswers() != "":
+		return m.answerRequest(old, c)
+	case c.GetPublish() > 0:
+		return m.publishValue(old, c)
+	}
 	s := Step{StepKey: StepKey{Kind: StepRun, Name: c.GetName()}, Result: c.GetResult(), Blob: c.GetResultBlob(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence()}
 	if c.GetError() != "" {
 		s.Kind, s.Index, s.Error = StepFailure, c.GetIndex(), Clip(c.GetError(), MaxError)
@@ -109,7 +124,7 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 	switch {
 	case !m.blobs.attemptOwns(old, s.Blob):
 		return NoBlob
-	case steps.BlobBytes() > MaxStepBlobs+stepBlobSlack:
+	case steps.BlobBytes()-steps.Published().Large > MaxStepBlobs+stepBlobSlack:
 		return StepsFull
 	}
 	s.Ends = beganBefore(steps, &s, c.GetConcurrentFailures())

@@ -33,6 +33,7 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 	if s = t.ReplaceSteps(m.withoutFailures(t.Steps())); len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
 		m.childTasks.work = append(m.childTasks.work, callWork{resumeCalls, t.ID})
 	}
+	t.RepublishAfter(func(d *Step) bool { return d.Fence != 0 || d.Ends != nil }) // the handler may not have seen the others
 	q.classSteps(t)
 }
 
@@ -139,7 +140,7 @@ func beganBefore(s *Steps, step *Step, n uint32) (began *Wait) {
 	return began
 }
 
-// effects are the latest of what a handler began that acts on the world: steps and calls.
+// effects are the latest of what a handler began that acts on the world: steps, calls and answers.
 type effects struct {
 	byFence, byTime, byPosition record.Beginning
 }
@@ -161,7 +162,7 @@ func effectsOf(s *Steps) effects {
 	tried := make(map[string]bool) // a step began with its first try
 	for i := range s.Done {
 		switch d := &s.Done[i]; {
-		case d.Kind == StepCall:
+		case d.Kind == StepCall, d.Kind == StepAnswer:
 			note(s.BeginningOf(i))
 		case (d.Kind == StepRun || d.Kind == StepFailure) && !tried[d.Name]:
 			tried[d.Name] = true
@@ -180,7 +181,7 @@ func (e *effects) follow(s *Steps, i int) bool {
 }
 
 // restart ends an attempt whose handler begins anew with another input, and without its steps. The
-// signals that it has not received stay, and the receipts of the others.
+// signals that it has not received stay, and the receipts of the others. So do its latest values and answers.
 func (m *Machine) restart(q *queueState, old *Task, digest uint64, c *fsmpb.Restart) {
 	received := make(map[string]uint64, len(c.GetReceived()))
 	for _, r := range c.GetReceived() {
@@ -188,8 +189,10 @@ func (m *Machine) restart(q *queueState, old *Task, digest uint64, c *fsmpb.Rest
 	}
 	done := []Step{{StepKey: StepKey{Kind: StepRestart}, Result: c.GetPayload(), Blob: c.GetPayloadBlob(), ContentType: c.GetContentType(), At: m.now, Fence: old.Fence}}
 	var receipts []byte
-	for _, d := range old.Steps().Done {
+	for _, d := range prunedForReaders(old.Steps()) {
 		switch {
+		case d.IsPublished():
+			done = append(done, d)
 		case d.Kind == StepRestart:
 			receipts = append(receipts, d.RequestID...)
 		case !d.IsSignal():

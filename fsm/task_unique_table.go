@@ -1,9 +1,13 @@
 package fsm
 
 import (
+	"math"
+
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
+	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
 // uniqueKeyTable finds tasks by their unique keys.
@@ -13,6 +17,7 @@ type uniqueKeyTable struct {
 	// Indexes.
 	holders       index.Hashed            // the hash of a key → the task that holds it
 	olderVersions map[string]*index.IDSet // key → the tasks that have released it and could run again
+	finished      index.Sorted            // the finished tasks that have a key; see finishedKey
 }
 
 func newUniqueKeyTable() uniqueKeyTable {
@@ -39,6 +44,7 @@ func (x *uniqueKeyTable) loadMeta(meta *fsmpb.Meta) { loadPairs(x.lastDeleted, m
 // indexTask updates the indexes for the change of a task from old, which may be absent, to t.
 func (x *uniqueKeyTable) indexTask(old, t *Task) {
 	x.indexVersion(old, t)
+	x.indexFinished(old, t)
 	was, is := heldUniqueKey(old), heldUniqueKey(t)
 	switch {
 	case was == is:
@@ -47,6 +53,32 @@ func (x *uniqueKeyTable) indexTask(old, t *Task) {
 	default:
 		x.holders.Remove(x.holders.HashOf(was), t.ID)
 	}
+}
+
+// removeTask updates the indexes for the removal of a finished task.
+func (x *uniqueKeyTable) removeTask(t *Task) {
+	x.indexVersion(t, &record.Absent)
+	x.indexFinished(t, &record.Absent)
+}
+
+// indexFinished updates finished for the change of a task from old to t. Either may be absent.
+func (x *uniqueKeyTable) indexFinished(old, t *Task) {
+	switch was, is := hasFinishedWithKey(old), hasFinishedWithKey(t); {
+	case was == is:
+	case is:
+		x.finished.Add(finishedKey(t.Extras.UniqueKey, t.ID))
+	default:
+		x.finished.Remove(finishedKey(old.Extras.UniqueKey, old.ID))
+	}
+}
+
+func hasFinishedWithKey(t *Task) bool {
+	return t.State.Terminal() && t.Extras != nil && t.Extras.UniqueKey != ""
+}
+
+// finishedKey sorts tasks by the hash of their unique key, and the newest first.
+func finishedKey(uniqueKey string, id uint64) index.Key {
+	return index.Key{At: int64(base.Hash(0).Text(uniqueKey) >> 1), ID: math.MaxInt64 - id}
 }
 
 // indexVersion updates olderVersions for the change of a task from old to t. Either may be absent.

@@ -112,11 +112,17 @@ func (s *Server) removedTask(ctx context.Context, id uint64, known bool) (t *fsm
 // mayDownload checks the caller's role. The workers of a task's queue may read what they need to run it.
 func (s *Server) mayDownload(ctx context.Context, t *fsm.Task, neededToRun bool) error {
 	call := callOf(ctx)
-	switch {
-	case call == nil || call.Caller().Made(t.Maker):
-		return nil
-	case neededToRun && call.Caller().May(rights.Work, t.Queue):
+	if neededToRun && call != nil && call.Caller().May(rights.Work, t.Queue) {
 		return call.Want(rights.Work, t.Queue)
+	}
+	return s.mayRead(ctx, t)
+}
+
+// mayRead checks that the caller may read a task's result, and notes the read.
+func (s *Server) mayRead(ctx context.Context, t *fsm.Task) error {
+	call := callOf(ctx)
+	if call == nil || call.Caller().Made(t.Maker) {
+		return nil
 	}
 	err := call.WantFound(rights.Read, t.Queue)
 	if err == nil {

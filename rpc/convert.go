@@ -85,7 +85,7 @@ func task(t *fsm.Task, whole bool) *taskraftv1.Task {
 	}
 	if t.Extras != nil {
 		setExtra(out, t.Extras)
-		out.Steps, out.Waits, out.ParkedFor = steps(t, 0, whole), openWaits(t, whole), stepWait(t.Steps().ParkedFor())
+		out.Steps, out.Waits, out.ParkedFor = steps(t, whole), openWaits(t, whole), stepWait(t.Steps().ParkedFor())
 		out.DeadlineTime, out.ReplacedBy = timestamp(t.Extras.TimeLimitAt), t.Extras.ReplacedBy
 		if t.Extras.Called {
 			out.Caller = t.Extras.Follows
@@ -215,10 +215,10 @@ func (s *Server) assignments(all []taskraftv1.Assignment, tasks []*fsm.Task, now
 			a.PayloadBlob = t.InputBlob()
 			if x.Steps != nil {
 				a.Resumes = t.Resumes()
-				a.Steps, a.Waits, a.Round = steps(t, a.Resumes, true), openWaits(t, true), x.Steps.Round
+				a.Round = x.Steps.Round
 				a.Payload, a.ContentType = t.Input()
 				a.SecondRun = t.IsSecondRun()
-				addInputDigests(a, x.Steps)
+				addHistory(a, t)
 			}
 			keep, allowed := t.KeepAdvice()
 			if a.NoKeep = !allowed; keep > 0 {

@@ -204,14 +204,11 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 func (s *Server) WaitTask(ctx context.Context, req *taskraftv1.WaitTaskRequest) (*taskraftv1.WaitTaskResponse, error) {
 	var v violations
 	v.id(req.GetId())
-	wait := time.Duration(v.duration("timeout", req.GetTimeout(), 0, 100*year))
+	wait := v.waitTime(req.GetTimeout(), defaultWait)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if req.GetTimeout() == nil {
-		wait = defaultWait
-	}
-	t, known, pos, err := s.node.WaitTask(ctx, req.GetId(), min(wait, maxWait))
+	t, known, pos, err := s.node.WaitTask(ctx, req.GetId(), wait)
 	if err != nil {
 		return nil, s.statusOf(err)
 	}

@@ -32,7 +32,12 @@ type signalRequest interface {
 }
 
 // SignalTask gives a task what it waits for, or will wait for.
-func (s *Server) SignalTask(ctx context.Context, req *taskraftv1.SignalTaskRequest) (_ *taskraftv1.SignalTaskResponse, err error) {
+func (s *Server) SignalTask(ctx context.Context, req *taskraftv1.SignalTaskRequest) (*taskraftv1.SignalTaskResponse, error) {
+	return s.sendSignal(ctx, req, false)
+}
+
+// sendSignal proposes a signal. ask says that its sender waits for an answer.
+func (s *Server) sendSignal(ctx context.Context, req signalRequest, ask bool) (_ *taskraftv1.SignalTaskResponse, err error) {
 	var v violations
 	v.idOrKey(req.GetId(), req.GetUniqueKey())
 	v.stepName("name", req.GetName())
@@ -57,7 +62,7 @@ func (s *Server) SignalTask(ctx context.Context, req *taskraftv1.SignalTaskReque
 	}
 	signal := &fsmpb.Signal{
 		Task: req.GetId(), Name: req.GetName(), Payload: req.GetPayload(), ContentType: req.GetContentType(),
-		UniqueKey: req.GetUniqueKey(), RequestId: req.GetRequestId(),
+		UniqueKey: req.GetUniqueKey(), RequestId: req.GetRequestId(), Ask: ask,
 	}
 	cmd.Kind = &fsmpb.Command_Signal{Signal: signal}
 	var res fsm.Result
@@ -88,7 +93,7 @@ func (s *Server) SignalTask(ctx context.Context, req *taskraftv1.SignalTaskReque
 }
 
 // startSpec checks the task of a signal-with-start; nil: there is none.
-func (s *Server) startSpec(v *violations, req *taskraftv1.SignalTaskRequest) *fsmpb.TaskSpec {
+func (s *Server) startSpec(v *violations, req signalRequest) *fsmpb.TaskSpec {
 	if req.GetStart() == nil {
 		return nil
 	}
@@ -118,7 +123,7 @@ func (v *violations) receivedSignals(in []*taskraftv1.ReceivedSignals) (out []*f
 }
 
 // signalRefusal says why a task does not take a signal.
-func signalRefusal(o fsm.Outcome, task uint64, req *taskraftv1.SignalTaskRequest) error {
+func signalRefusal(o fsm.Outcome, task uint64, req signalRequest) error {
 	id := strconv.FormatUint(task, 10)
 	meta := map[string]string{"id": id, "signal": req.GetName()}
 	switch {

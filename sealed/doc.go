@@ -31,8 +31,8 @@
 //	length of the content type (1 byte), content type, payload
 //
 // The associated data is "payload", the queue and the kind, separated by zero bytes. A result uses
-// "result" instead of "payload". A ciphertext therefore cannot be passed off as belonging to
-// another queue or kind, nor a payload as a result.
+// "result" instead of "payload", and so do steps, published values and answers. A signal uses "signal", "default" and
+// its name. A ciphertext therefore cannot be passed off as belonging to another queue or kind, nor a payload as a result.
 //
 // # Source files
 //
@@ -41,4 +41,5 @@
 //	task.go     the submitter's side
 //	handler.go  the worker's side
 //	steps.go    steps of its handlers
+//	values.go   published values, requests and answers
 package sealed

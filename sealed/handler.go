@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// Handler is a worker.Middleware that decrypts the payload for next, and encrypts its result, steps
-// and callbacks. Errors and signals are not encrypted.
+// Handler is a worker.Middleware that decrypts the payload for next, and encrypts its result, steps,
+// published values, answers and callbacks. Errors are not encrypted, and signals only by [Keys.SealSignal].
 //
 // A task whose payload is unencrypted or damaged fails permanently. A task that was encrypted with
 // an unknown key fails and is retried after its backoff, by which time a worker may have the key.

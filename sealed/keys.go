@@ -27,12 +27,13 @@ const (
 	prefixSize     = 5   // of what Tink seals: a 1 and the key's id
 )
 
-// role tells payloads from results, which must not pass for each other.
+// role tells payloads, results and signals apart, which must not pass for each other.
 type role string
 
 const (
 	payload role = "payload"
 	result  role = "result"
+	signal  role = "signal"
 )
 
 // Keys encrypts and decrypts payloads and results. It is safe for concurrent use.

@@ -20,4 +20,5 @@
 //	submit.go   the submitter's side
 //	many.go     the same for many tasks at a time
 //	handle.go   the worker's side
+//	value.go    published values and requests
 package task

@@ -83,6 +83,17 @@ func callTasks(m *master) {
 	if got := m.want(200, "POST", "/v1/tasks:signal", `{"unique_key": "order-17", "name": "approve", "payload": {"by": "bob"}}`); got.text("id") != later {
 		m.t.Errorf("signal by a unique key: %s, want task %s", got.raw, later)
 	}
+	if got := m.want(200, "POST", "/v1/tasks/"+later+":ask", `{"name": "total", "payload": {"of": "tea"}, "timeout": "1ms"}`); got.text("request_id") == "" {
+		m.t.Errorf("ask: %s, want a generated request id", got.raw)
+	}
+	if got := m.want(200, "POST", "/v1/tasks:ask", `{"unique_key": "order-17", "name": "total", "timeout": "0s"}`); got.text("id") != later {
+		m.t.Errorf("ask by a unique key: %s, want task %s", got.raw, later)
+	}
+	for _, path := range []string{"/v1/tasks/" + later + ":value?name=status", "/v1/tasks:value?unique_key=order-17&name=status&timeout=1ms"} {
+		if got := m.want(200, "GET", path, ""); got.text("id") != later || got.text("state") != "SCHEDULED" {
+			m.t.Errorf("%s: %s, want task %s without a value", path, got.raw, later)
+		}
+	}
 	if got := m.want(200, "GET", "/v1/tasks:find?unique_key=order-17", ""); got.text("id") != later {
 		m.t.Errorf("find by a unique key: %s, want task %s", got.raw, later)
 	}

@@ -80,6 +80,9 @@
 //	order.go          the order in which goroutines get results
 //	sleep.go          timers
 //	signal.go         signals
+//	request.go        signals that the handler answers
+//	publish.go        values that it publishes
+//	runningsteps.go   the steps that heartbeats report
 //	call.go           child tasks
 //	callcheck.go      mixed-up and forgotten child tasks
 //	idle.go           when a handler only waits

@@ -78,6 +78,7 @@ type history struct {
 	unwinding
 	deliveries
 	callChecks
+	publishing
 }
 
 // historyOf returns the history of the attempt whose handler has this context.

@@ -50,6 +50,7 @@ func (h *history) freshMarker(kind taskraftv1.StepKind, name, note string) stepI
 // seeFailure notes that the handler gets the recorded failure at a position. Called with mu held.
 func (h *history) seeFailure(position int) {
 	h.sawFailure = true
+	h.reached = max(h.reached, position+1)
 	if h.dropped && !h.allowAll && h.branches[currentGoroutine()] == branchUnknown { // an errgroup would lose it
 		h.lateFailure = true
 		h.noteLate()

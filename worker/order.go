@@ -101,6 +101,7 @@ func (h *history) pause(d time.Duration) {
 
 // noteDelivered is called with mu held.
 func (h *history) noteDelivered(position int) {
+	h.reached = max(h.reached, position+1)
 	if position == h.cursor {
 		h.cursor++
 	} else if position > h.cursor {

@@ -119,6 +119,10 @@ func (r *recorder) call(batch []*recording) {
 			one.done <- fmt.Errorf("record step %q: %w", one.step.GetName(), leaderconn.Refused(err))
 			continue
 		}
+		if one.step.GetPublish() > 0 && resp.GetOutcomes()[i] == taskraftv1.StepOutcome_STEP_FULL {
+			one.done <- Permanent(fmt.Errorf("publish %q: a task can have 1,000 values with 32 MiB in total", one.step.GetName()))
+			continue
+		}
 		one.done <- stepError(one.step.GetName(), resp.GetOutcomes()[i])
 	}
 }

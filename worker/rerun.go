@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -135,6 +136,7 @@ func (h *history) forRerun(ctx context.Context, plan runPlan) *history {
 	next.indexed.Do(next.index)
 	next.deferred = h.deferred
 	next.failed = h.failed
+	next.published = maps.Clone(h.published)
 	for id, w := range h.open {
 		if w == nil { // this attempt has started it
 			put(&next.open, id, nil)

@@ -46,6 +46,7 @@ type worker struct {
 	kept     keptSet
 	reruns   postponedReruns
 	handlers handlerReporter
+	running  runningSteps
 
 	leave    chan struct{} // closed: send the goodbye
 	done     chan struct{} // closed: there are no more tasks

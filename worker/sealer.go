@@ -23,10 +23,16 @@ type InputOpener interface {
 	OpenInput(Input) (Input, error)
 }
 
+// SignalOpener is a Sealer that also decrypts signals, and returns those that are not encrypted as they are. After a
+// [Permanent] error the signal is skipped. Any other error fails the wait, because a replay may be able to read the signal.
+type SignalOpener interface {
+	OpenSignal(name string, payload Result) (Result, error)
+}
+
 type sealerKey struct{}
 
 // WithSealer returns a context in which a handler's steps are encrypted. It is meant for
-// [Middleware]. Signals are not encrypted, because their senders may have no key.
+// [Middleware].
 func WithSealer(ctx context.Context, s Sealer) context.Context {
 	return context.WithValue(ctx, sealerKey{}, s)
 }

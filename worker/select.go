@@ -40,9 +40,6 @@ func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Co
 	op := h.beginOperation(ctx)
 	defer op.end()
 	winner, err := h.awaitChoice(ctx, op, choices)
-	for _, c := range choices {
-		h.logSkipped(ctx, c.skipped)
-	}
 	if err != nil {
 		return -1, err
 	}
@@ -55,9 +52,9 @@ func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Co
 func (h *history) awaitChoice(ctx context.Context, op *operation, choices []choice) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	winner := h.choose(choices)
-	if winner >= 0 {
-		return winner, nil
+	winner, err := h.chooseAndReport(op.enter(ctx), choices)
+	if winner >= 0 || err != nil {
+		return winner, err
 	}
 	caller, name, saga := currentGoroutine(), choices[0].parts[0].park.GetName(), sagaOf(ctx)
 	if h.hasNewSignalWait(choices) && !saga.closed() {
@@ -67,7 +64,7 @@ func (h *history) awaitChoice(ctx context.Context, op *operation, choices []choi
 	}
 	markAwaited(choices, true)
 	defer markAwaited(choices, false)
-	for ; winner < 0; winner = h.choose(choices) {
+	for ; winner < 0 && err == nil; winner, err = h.chooseAndReport(op.enter(ctx), choices) {
 		h.awaitSignals(choices, saga)
 		if lifeOf(ctx).Err() != nil {
 			h.drop()
@@ -84,7 +81,25 @@ func (h *history) awaitChoice(ctx context.Context, op *operation, choices []choi
 			h.kept.awaitAttempt()
 		}
 	}
-	return winner, nil
+	return winner, err
+}
+
+// chooseAndReport is choose, and deals with the signals that it skips before the task is suspended. Called with mu held,
+// which it may release meanwhile.
+func (h *history) chooseAndReport(ctx context.Context, choices []choice) (int, error) {
+	for {
+		winner := h.choose(choices)
+		skipped := h.takeSkipped(choices)
+		if len(skipped) == 0 {
+			return winner, nil
+		}
+		h.mu.Unlock()
+		err := reportSkipped(ctx, skipped)
+		h.mu.Lock()
+		if winner >= 0 || err != nil {
+			return winner, err
+		}
+	}
 }
 
 func markAwaited(choices []choice, awaited bool) {

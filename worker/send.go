@@ -38,6 +38,7 @@ func (s *stream) send(ctx context.Context) {
 			count, hash := w.table.summary()
 			w.table.lease.heartbeat()
 			last.Heartbeat = &taskraftv1.StreamHeartbeat{Seq: seq, HeldCount: uint32(count), HeldHash: hash}
+			last.Running = w.running.report()
 		case <-w.leave:
 			last.Goodbye = true
 		}
@@ -109,6 +110,7 @@ func (s *stream) sendReports(batch []*attempt, last *taskraftv1.WorkerMessage) e
 		}
 	}
 	m.Heartbeat, m.Stuck, m.Goodbye = last.GetHeartbeat(), last.GetStuck(), last.GetGoodbye()
+	m.Running = last.GetRunning()
 	if count == 0 && m.Heartbeat == nil && m.Stuck == nil && m.Withheld == nil && !m.Goodbye && len(m.Progress)+len(m.Output) == 0 {
 		return nil
 	}

@@ -38,33 +38,66 @@ func WaitSignal[T any](ctx context.Context, name string, patience time.Duration)
 // NextSignal is [WaitSignal] as a Future, whose result also names the sender. The timeout runs while
 // the task is suspended for this Future.
 func NextSignal[T any](ctx context.Context, name string, timeout time.Duration) *Future[Signal[T]] {
+	return Then(nextSignalStep[T](ctx, name, timeout, false), readSignal[T])
+}
+
+// nextSignalStep returns the Future of the next signal that can be decoded as T, decrypted. With rejects, the
+// senders of the others get an error.
+func nextSignalStep[T any](ctx context.Context, name string, timeout time.Duration, rejects bool) *Future[*taskraftv1.Step] {
 	h, err := historyOf(ctx)
 	if err == nil {
 		err = errors.Join(checkStepName(name), checkWait(ctx, name, timeout))
 	}
 	if err != nil {
-		return FailedFuture[Signal[T]](err)
+		return FailedFuture[*taskraftv1.Step](err)
 	}
-	decode := func(data []byte) (value T, err error) {
-		if len(data) > 0 {
-			err = json.Unmarshal(data, &value)
+	sealer := sealerOf(ctx)
+	check := func(s *taskraftv1.Step) error {
+		data, err := openSignal(sealer, s)
+		switch {
+		case IsPermanent(err):
+			return err
+		case err != nil: // the Future returns it
+			return nil
 		}
-		return value, err
+		_, err = decodeSignal[T](data)
+		return err
 	}
 	f := h.future(&taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SIGNAL, Name: name})
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	f.parts[0].signal = &signalWait{timeout: timeout, made: h.seen, after: h.lastRun, check: func(data []byte) error {
-		_, err := decode(data)
-		return err
-	}}
-	return Then(f, func(_ context.Context, done *taskraftv1.Step) (Signal[T], error) {
+	f.parts[0].signal = &signalWait{timeout: timeout, made: h.seen, after: h.lastRun, check: check, rejects: rejects}
+	return Then(f, func(_ context.Context, done *taskraftv1.Step) (*taskraftv1.Step, error) {
 		if done.GetError() != "" {
-			return Signal[T]{}, ErrNotInTime
+			return nil, ErrNotInTime
 		}
-		value, err := decode(done.GetResult())
-		return Signal[T]{Value: value, Sender: done.GetSender(), Time: done.GetTime().AsTime()}, err
+		data, err := openSignal(sealer, done)
+		return &taskraftv1.Step{
+			Name: name, Result: data, Sender: done.GetSender(), Time: done.GetTime(), RequestId: done.GetRequestId(), Answered: done.GetAnswered(),
+		}, err
 	})
+}
+
+func openSignal(sealer Sealer, s *taskraftv1.Step) ([]byte, error) {
+	opener, ok := sealer.(SignalOpener)
+	if !ok {
+		return s.GetResult(), nil
+	}
+	open, err := opener.OpenSignal(s.GetName(), Result{Data: s.GetResult(), ContentType: s.GetContentType()})
+	return open.Data, err
+}
+
+func decodeSignal[T any](data []byte) (value T, err error) {
+	if len(data) > 0 {
+		err = json.Unmarshal(data, &value)
+	}
+	return value, err
+}
+
+// readSignal converts a result of nextSignalStep.
+func readSignal[T any](_ context.Context, s *taskraftv1.Step) (Signal[T], error) {
+	value, err := decodeSignal[T](s.GetResult())
+	return Signal[T]{Value: value, Sender: s.GetSender(), Time: s.GetTime().AsTime()}, err
 }
 
 // signalWait is a wait for a signal. It gets its index only when it is selected, so a wait that
@@ -73,7 +106,8 @@ type signalWait struct {
 	timeout time.Duration
 	made    time.Time // history.seen when the handler made it
 	after   string    // history.lastRun then
-	check   func([]byte) error
+	check   func(*taskraftv1.Step) error
+	rejects bool // it answers the signals that it skips
 }
 
 // awaitedSignal is a signal wait for which the task is suspended.
@@ -93,8 +127,9 @@ func (s awaitedSignal) replaces(w *taskraftv1.StepWait) bool {
 }
 
 type skippedSignal struct {
-	step *taskraftv1.Step
-	why  error
+	step    *taskraftv1.Step
+	why     error
+	rejects bool // as in signalWait
 }
 
 // inherited reports whether a timer that began at since belongs to an earlier wait for the same
@@ -128,26 +163,40 @@ func (h *history) nextSignal(c *choice, p *part) (*taskraftv1.Step, int) {
 			}
 			return s, at
 		}
-		err := p.signal.check(s.GetResult())
+		err := p.signal.check(s)
 		if err == nil {
 			return s, at
 		}
-		c.skipped = append(c.skipped, skippedSignal{s, err})
+		c.skipped = append(c.skipped, skippedSignal{s, err, p.signal.rejects})
 		if timed && !inherited {
 			left -= s.GetTime().AsTime().Sub(s.GetSince().AsTime())
 		}
 	}
 }
 
-// logSkipped writes a line for each signal that could not be decoded, once in an attempt.
-func (h *history) logSkipped(ctx context.Context, skipped []skippedSignal) {
-	for _, s := range skipped {
-		h.mu.Lock()
-		logged := h.logged[s.step]
-		put(&h.logged, s.step, true)
-		h.mu.Unlock()
-		if !logged {
-			fmt.Fprintf(Output(ctx, Stderr), "skipped signal %q number %d, which cannot be decoded: %v\n", s.step.GetName(), s.step.GetIndex()+1, s.why)
+// takeSkipped returns the signals that the choices have skipped, each once in an attempt. Called with mu held.
+func (h *history) takeSkipped(choices []choice) (fresh []skippedSignal) {
+	for _, c := range choices {
+		for _, s := range c.skipped {
+			if !h.logged[s.step] {
+				put(&h.logged, s.step, true)
+				fresh = append(fresh, s)
+			}
 		}
 	}
+	return fresh
+}
+
+// reportSkipped writes a line for each signal that could not be decoded, and rejects it if it is a request.
+func reportSkipped(ctx context.Context, skipped []skippedSignal) error {
+	for _, s := range skipped {
+		fmt.Fprintf(Output(ctx, Stderr), "skipped signal %q number %d, which cannot be decoded: %v\n", s.step.GetName(), s.step.GetIndex()+1, s.why)
+		if !s.rejects {
+			continue
+		}
+		if err := reject(ctx, s.step, "it cannot be decoded: "+s.why.Error()); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -152,6 +152,8 @@ func (h *history) run(ctx context.Context, name string, timeout time.Duration, d
 		return err
 	}
 	defer func() { h.end(name, err) }()
+	running := &recorderOf(ctx).w.running
+	defer running.remove(running.add(TaskOf(ctx), name))
 	if timeout == 0 {
 		return do(context.WithValue(ctx, stepKey{}, name))
 	}

@@ -147,10 +147,10 @@ func (t *table) assign(in []*taskraftv1.Assignment) {
 		for _, n := range as.GetGpus() {
 			a.task.GPUs = append(a.task.GPUs, int(n))
 		}
-		if len(as.GetSteps())+len(as.GetWaits()) > 0 || as.GetRound() > 0 || as.GetResumes() != 0 {
+		if len(as.GetSteps())+len(as.GetWaits())+len(as.GetPublished()) > 0 || as.GetRound() > 0 || as.GetResumes() != 0 {
 			a.steps.Store(&history{
 				steps: as.GetSteps(), waits: as.GetWaits(), round: as.GetRound(), resumes: as.GetResumes(),
-				advice: as.GetKeep().AsDuration(), secondRun: as.GetSecondRun(),
+				advice: as.GetKeep().AsDuration(), secondRun: as.GetSecondRun(), publishing: newPublishing(as.GetPublished()),
 			})
 			as.Steps, as.Waits = nil, nil
 		}

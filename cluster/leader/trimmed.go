@@ -14,7 +14,8 @@ const (
 // another master takes over. Every master keeps them, guarded by Table.mu. A record has the slot
 // of its id, and ids are dense, so the slots hold the newest tasks.
 type trimmed struct {
-	slots []trimmedSlot // nil until the first record is trimmed
+	slots []trimmedSlot     // nil until the first record is trimmed
+	byKey map[string]uint64 // the newest task of each unique key
 	bytes int
 	hand  int // the next slot to clear when the records take too much memory
 
@@ -27,8 +28,9 @@ type trimmed struct {
 
 // trimmedSlot has a record with its size: when it goes, it has long left the processor's caches.
 type trimmedSlot struct {
-	task *fsm.Task
-	size int
+	task  *fsm.Task
+	size  int
+	keyed bool // it has a unique key
 }
 
 // applied takes in what an entry has trimmed, except what somebody has deleted, and what ended before as many
@@ -68,6 +70,7 @@ func (x *trimmed) erase(archive fsm.Archive) {
 	list, all := archive.ErasuresSince(x.erased)
 	if !all {
 		list, x.slots, x.bytes = nil, nil, 0
+		x.byKey = nil
 	}
 	x.erased = archive.Erased
 	for _, e := range list {
@@ -85,6 +88,7 @@ func (x *trimmed) erase(archive fsm.Archive) {
 func (x *trimmed) add(t *fsm.Task) {
 	if x.slots == nil {
 		x.slots = make([]trimmedSlot, trimmedSlots)
+		x.byKey = make(map[string]uint64)
 	}
 	x.set(int(t.ID%trimmedSlots), t)
 	for x.bytes > maxTrimmedBytes {
@@ -95,9 +99,17 @@ func (x *trimmed) add(t *fsm.Task) {
 
 // set replaces the record in a slot.
 func (x *trimmed) set(slot int, t *fsm.Task) {
+	old := x.slots[slot]
+	if old.keyed && x.byKey[old.task.Extras.UniqueKey] == old.task.ID {
+		delete(x.byKey, old.task.Extras.UniqueKey)
+	}
+	keyed := t != nil && t.Extras != nil && t.Extras.UniqueKey != ""
+	if keyed {
+		x.byKey[t.Extras.UniqueKey] = max(x.byKey[t.Extras.UniqueKey], t.ID)
+	}
 	size := trimmedSize(t)
-	x.bytes += size - x.slots[slot].size
-	x.slots[slot] = trimmedSlot{t, size}
+	x.bytes += size - old.size
+	x.slots[slot] = trimmedSlot{t, size, keyed}
 }
 
 func trimmedSize(t *fsm.Task) int {
@@ -132,4 +144,11 @@ func (e *Engine) Trimmed(id uint64) *fsm.Task {
 	e.table.mu.RLock()
 	defer e.table.mu.RUnlock()
 	return e.trimmed.get(id)
+}
+
+// TrimmedWithKey is like Trimmed, for the newest such task with a unique key.
+func (e *Engine) TrimmedWithKey(key string) *fsm.Task {
+	e.table.mu.RLock()
+	defer e.table.mu.RUnlock()
+	return e.trimmed.get(e.trimmed.byKey[key])
 }

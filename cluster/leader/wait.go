@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// waiters are calls that wait for the table to reach an index, or for a task or batch to
-// end. They are served by Applied, on every master.
+// waiters are calls that wait for the table to reach an index, for a task or batch to end, or for a task's
+// value. They are served by Applied, on every master.
 type waiters struct {
 	n atomic.Int64 // their number; with none, applied has nothing to do
 
@@ -19,6 +19,7 @@ type waiters struct {
 	indexes []*indexWaiter
 	tasks   map[uint64][]*taskWaiter
 	batches map[uint64][]*batchWaiter
+	queries int // how many of tasks have a query
 }
 
 type indexWaiter struct {
@@ -31,6 +32,7 @@ type taskWaiter struct {
 	id    uint64
 	done  chan *fsm.Task // buffered: 1; nil: of a watch
 	watch *Watch
+	query *fsm.ValueQuery // if set, its result also ends the wait
 }
 
 // end reports that the task has ended; nil: its record has been deleted.
@@ -62,14 +64,51 @@ func (w *waiters) applied(a *fsm.Applied) {
 		if ev.Kind == fsm.BatchFinished {
 			w.endBatch(ev.Batch)
 		}
-		if ev.Kind != fsm.TaskFinished || ev.Task == nil {
-			continue
+		switch {
+		case ev.Task == nil:
+		case ev.Kind == fsm.TaskFinished:
+			w.endTask(ev.Task.ID, ev.Task)
+		case w.queries > 0 && (ev.Kind == fsm.StepRecorded || ev.Cause == fsm.CauseParked):
+			w.endQueries(ev)
 		}
-		for _, t := range w.tasks[ev.Task.ID] {
-			t.end(ev.Task)
-			w.n.Add(-1)
+	}
+}
+
+// endTask ends all waits for a task.
+func (w *waiters) endTask(id uint64, t *fsm.Task) {
+	for _, x := range w.tasks[id] {
+		x.end(t)
+		w.count(x, -1)
+	}
+	delete(w.tasks, id)
+}
+
+// endQueries ends the waits for the values that an event has decided.
+func (w *waiters) endQueries(ev *fsm.Event) {
+	list := w.tasks[ev.Task.ID]
+	if len(list) == 0 {
+		return
+	}
+	left := slices.DeleteFunc(list, func(x *taskWaiter) bool {
+		if x.query == nil || !x.query.IsEndedBy(ev) {
+			return false
 		}
+		x.end(ev.Task)
+		w.count(x, -1)
+		return true
+	})
+	if len(left) == 0 {
 		delete(w.tasks, ev.Task.ID)
+		return
+	}
+	w.tasks[ev.Task.ID] = left
+}
+
+// count notes that a task's waiter comes (1) or goes (-1).
+func (w *waiters) count(x *taskWaiter, change int) {
+	w.n.Add(int64(change))
+	if x.query != nil {
+		w.queries += change
 	}
 }
 
@@ -91,7 +130,7 @@ func (w *waiters) restored(m *fsm.Machine) {
 	defer w.mu.Unlock()
 	index, _, _ := m.Position()
 	w.reached(index)
-	for id, list := range w.tasks {
+	for id := range w.tasks {
 		if m.Ready(id) {
 			continue
 		}
@@ -99,11 +138,7 @@ func (w *waiters) restored(m *fsm.Machine) {
 		if (t != nil && !t.State.Terminal()) || (t == nil && !known) {
 			continue
 		}
-		for _, x := range list {
-			x.end(t)
-			w.n.Add(-1)
-		}
-		delete(w.tasks, id)
+		w.endTask(id, t)
 	}
 	for id := range w.batches { // the calls check their batches themselves
 		w.endBatch(id)
@@ -128,8 +163,8 @@ func (w *waiters) dropIndex(x *indexWaiter) {
 	}
 }
 
-func (w *waiters) addTask(id uint64) *taskWaiter {
-	x := &taskWaiter{id: id, done: make(chan *fsm.Task, 1)}
+func (w *waiters) addTask(id uint64, query *fsm.ValueQuery) *taskWaiter {
+	x := &taskWaiter{id: id, done: make(chan *fsm.Task, 1), query: query}
 	w.addTasks(x)
 	return x
 }
@@ -139,8 +174,8 @@ func (w *waiters) addTasks(all ...*taskWaiter) {
 	defer w.mu.Unlock()
 	for _, x := range all {
 		w.tasks[x.id] = append(w.tasks[x.id], x)
+		w.count(x, 1)
 	}
-	w.n.Add(int64(len(all)))
 }
 
 func (w *waiters) dropTask(x *taskWaiter) { w.dropTasks(x) }
@@ -159,7 +194,7 @@ func (w *waiters) drop(x *taskWaiter) {
 	if i < 0 {
 		return
 	}
-	w.n.Add(-1)
+	w.count(x, -1)
 	if len(list) == 1 {
 		delete(w.tasks, x.id)
 		return
@@ -189,15 +224,29 @@ func (e *Engine) waitIndex(ctx context.Context, index uint64) error {
 
 // WaitTask returns the task once it is terminal, or as it is after wait.
 func (e *Engine) WaitTask(ctx context.Context, id uint64, wait time.Duration) (*fsm.Task, bool, Position, error) {
+	return e.waitTask(ctx, id, nil, wait)
+}
+
+// WaitValue is like WaitTask, but also returns as soon as the result of a query is final.
+func (e *Engine) WaitValue(ctx context.Context, id uint64, query fsm.ValueQuery, wait time.Duration) (*fsm.Task, bool, Position, error) {
+	return e.waitTask(ctx, id, &query, wait)
+}
+
+func (e *Engine) waitTask(ctx context.Context, id uint64, query *fsm.ValueQuery, wait time.Duration) (*fsm.Task, bool, Position, error) {
 	l, err := e.confirm(ctx)
 	if err != nil {
 		return nil, false, Position{}, err
 	}
-	x := e.waiters.addTask(id)
+	x := e.waiters.addTask(id, query)
 	defer e.waiters.dropTask(x)
 	t, known, pos := e.lookUp(id)
 	if t == nil || t.State.Terminal() {
 		return t, known, pos, nil
+	}
+	if query != nil {
+		if _, final := query.Find(t); final {
+			return t, known, pos, nil
+		}
 	}
 	enough := time.NewTimer(wait)
 	defer enough.Stop()

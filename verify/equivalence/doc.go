@@ -1,7 +1,7 @@
 // Package equivalence tests that a program behaves the same under different conditions. Invariants cannot show that: a
 // state machine can be consistent with itself, and still refund an order only if an invoice is large.
 //
-// A seed draws a scenario: workflows with steps, child tasks, sleeps and signals, batches whose callbacks read their results,
+// A seed draws a scenario: workflows with steps, child tasks, sleeps, signals, values and answers, batches whose callbacks read their results,
 // and an operator who deletes children and retries dead tasks. Its outcome does not depend on the order in which tasks run.
 // The tests play it twice on a real state machine, and compare the effects of its handlers and the answers that its clients
 // get. scripts/mutants.sh shows that each comparison can fail.

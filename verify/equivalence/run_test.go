@@ -153,7 +153,7 @@ func (r *run) signal(p *program, name string) bool {
 	if t, _ := r.table.Task(r.ids[p]); t == nil || t.State == fsm.Dead {
 		return false
 	}
-	res := r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: &fsmpb.Signal{Task: r.ids[p], Name: name}}})
+	res := r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: &fsmpb.Signal{Task: r.ids[p], Name: name, RequestId: requestID}}})
 	r.saw(p.name+" signalled "+name, res.Outcome.String())
 	return true
 }

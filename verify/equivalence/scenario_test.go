@@ -25,6 +25,8 @@ const (
 	fail                // ends the attempt, once
 	die                 // makes the task DEAD until the operator retries it, once
 	collect             // reads the results of the batch whose callback this is
+	publish             // publishes a value
+	answer              // is an approve whose signal the handler answers
 )
 
 // program is a task with its handler. Its name is its kind.
@@ -100,12 +102,12 @@ func (s *scenario) drawBatch(rng *rand.Rand, queue string) submission {
 func (s *scenario) drawWorkflow(rng *rand.Rand, queue string, depth int) *program {
 	p := s.add(queue)
 	p.hasPayload = rng.IntN(2) == 0
-	verbs := []verb{step, step, step, sleep, fail}
+	verbs := []verb{step, step, step, sleep, fail, publish}
 	if depth < 2 {
 		verbs = append(verbs, call, call)
 	}
 	if depth == 0 {
-		verbs = append(verbs, approve, approve, die)
+		verbs = append(verbs, approve, approve, answer, die)
 	}
 	for i := range rng.IntN(8 >> depth) {
 		a := action{verb: verbs[rng.IntN(len(verbs))], name: fmt.Sprint("s", i)}

@@ -62,6 +62,9 @@ func (a *attempt) replay(act action) bool {
 		return a.recorded(fsm.StepSleep, act.name) != nil
 	case approve, listen:
 		return a.recorded(fsm.StepSignal, act.name) != nil
+	case publish, answer:
+		found, _ := queryOf(act).Find(a.task)
+		return found != nil
 	case collect:
 		for id := range a.task.Inputs(0) {
 			a.saw(label, a.resultOf(id))
@@ -87,6 +90,8 @@ func (a *attempt) do(act action) bool {
 		return false
 	case call:
 		return a.callChildren(act)
+	case publish, answer:
+		return a.publish(act, label)
 	case sleep:
 		a.suspend(&fsmpb.Park{Kind: uint32(fsm.StepSleep), Name: act.name, Patience: 3 * fsm.Second})
 	case approve, listen:
@@ -148,6 +153,7 @@ func (a *attempt) complete() bool {
 	done := &fsmpb.Completion{Task: a.task.ID, Fence: a.task.Fence, Result: v.inline, ResultBlob: v.blob}
 	r := a.apply(&fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Worker: "w", Boot: "b", Items: []*fsmpb.Completion{done}}}})
 	a.saw(a.program.name+" completed", fmt.Sprint(r.Outcomes[0], " ", a.resultOf(a.task.ID)))
+	a.readValues()
 	return true
 }
 

@@ -44,11 +44,11 @@ func (t *Task) knew(d deed, i int) bool {
 	return d.position > i
 }
 
-// handled reports whether the handler has begun a step or a call in the knowledge of a failure.
+// handled reports whether the handler has begun a step or a call, or has answered, in the knowledge of a failure.
 func (t *Task) handled(failure int) bool {
 	for i, s := range t.steps {
 		first := !slices.ContainsFunc(t.steps[:i], func(o step) bool { return o.name == s.name && (o.kind == aStep || o.kind == aFailure) })
-		if (s.kind == aCall || (s.kind == aStep || s.kind == aFailure) && first) && t.knew(t.deedAt(i), failure) {
+		if (s.kind == aCall || s.kind == anAnswer || (s.kind == aStep || s.kind == aFailure) && first) && t.knew(t.deedAt(i), failure) {
 			return true
 		}
 	}
@@ -85,18 +85,21 @@ func (t *Task) stuckAt(name string) bool {
 }
 
 func (t *Task) hasStep(name string) bool {
-	return slices.ContainsFunc(t.steps, func(s step) bool { return s.name == name }) ||
+	return slices.ContainsFunc(t.steps, func(s step) bool { return s.name == name && !s.isPublished() }) ||
 		slices.ContainsFunc(t.waits, func(w *wait) bool { return w.name == name })
 }
 
 // goBack drops the steps of a name, and what the handler did in the knowledge of the first. What others
 // have sent stays, unless it has that name. No retry goes back beyond a restart.
 func (t *Task) goBack(name string) {
-	first := slices.IndexFunc(t.steps, func(s step) bool { return s.name == name })
+	first := slices.IndexFunc(t.steps, func(s step) bool { return s.name == name && !s.isPublished() })
 	var kept []step
 	for i, s := range t.steps {
 		later := first >= 0 && s.kind != aRestart && t.knew(t.deedAt(t.beginning(i)), first)
-		if s.name != name && (!later || s.kind == aSignal && s.error == "") {
+		if later {
+			s.skips = 0
+		}
+		if s.isPublished() || s.name != name && (!later || s.kind == aSignal && s.error == "") {
 			kept = append(kept, s)
 		}
 	}
@@ -130,6 +133,7 @@ func (m *Table) retrySteps(t *Task) {
 	if t.steps, t.waits = numbered(kept), waits; len(waits) > 0 && m.level < 5 {
 		m.later = append(m.later, chore{"resume", t.ID})
 	}
+	t.publishAgain(func(s step) bool { return s.fence != 0 || s.wait != nil })
 	for _, w := range waits {
 		t.adoptLimit(w)
 	}
@@ -182,11 +186,11 @@ func (m *Table) resumeCalled(caller *Task) {
 func (m *Table) restart(t *Task, i *fsmpb.Failure) {
 	c := i.GetRestart()
 	steps := []step{{label: label{kind: aRestart}, result: string(c.GetPayload()), blob: c.GetPayloadBlob(), fence: t.Fence, at: m.now}}
-	for _, s := range t.steps {
+	for _, s := range withoutReplaced(t.steps) {
 		received := slices.ContainsFunc(c.GetReceived(), func(r *fsmpb.Amount) bool { return r.GetName() == s.name && uint64(s.index) < r.GetAmount() })
-		if s.wait = nil; s.kind == aSignal && s.error == "" && !received {
+		if s.wait = nil; s.isPublished() || s.kind == aSignal && s.error == "" && !received {
 			steps = append(steps, s)
-		} else if s.request != "" {
+		} else if s.request != "" && s.kind == aSignal {
 			t.received = append(slices.Clip(t.received), [2]string{s.name, s.request})
 		}
 	}

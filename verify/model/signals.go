@@ -21,7 +21,7 @@ func (m *Table) signal(c *fsmpb.Signal) Result {
 	var r Result
 	s := step{label: label{kind: aSignal, name: c.GetName()}, result: string(c.GetPayload()), request: c.GetRequestId()}
 	if m.level >= 4 {
-		if !m.maySignal(t) {
+		if !m.maySend(t, c) {
 			return Result{Outcome: "NOT_PERMITTED"}
 		}
 		if r.IDs = []uint64{id}; m.caller != nil {
@@ -50,7 +50,11 @@ func (m *Table) signal(c *fsmpb.Signal) Result {
 	return r
 }
 
-func (m *Table) maySignal(t *Task) bool {
+// maySend reports whether the caller may signal a task, and read it if it asks.
+func (m *Table) maySend(t *Task, c *fsmpb.Signal) bool {
+	if c.GetAsk() && m.caller.number() != t.Maker && !m.caller.may("read", t.Queue) {
+		return false
+	}
 	byDefault := m.caller.number() == t.Maker || m.caller.may("operate", t.Queue)
 	return m.caller.may("signal", t.Queue) || byDefault && !m.queues[t.Queue].set.GetRequireSignalRole()
 }
@@ -71,16 +75,24 @@ func (m *Table) endsWait(t *Task, name string) bool {
 	}
 }
 
-// addressee returns the task for a signal by unique key. From level 5 on that is the version that has it already,
-// else the oldest one that waits for it, else the newest.
+// addressee returns the task for a signal by unique key.
 func (m *Table) addressee(c *fsmpb.Signal) *Task {
+	if c.GetAsk() && c.GetUniqueKey() != "" {
+		return m.askedBefore(c, m.signalledVersion(c))
+	}
+	return m.signalledVersion(c)
+}
+
+// signalledVersion returns a task of a signal's unique key. From level 5 on that is the version that has it already,
+// else the oldest one that waits for it, else the newest.
+func (m *Table) signalledVersion(c *fsmpb.Signal) *Task {
 	holder := m.holder(c.GetUniqueKey())
 	if m.level < 5 || c.GetUniqueKey() == "" {
 		return holder
 	}
 	versions := m.all.sorted(func(t *Task) bool {
 		started := t != holder && !t.Terminal() && t.broadcast == nil && t.Batch == 0
-		return t.Unique == c.GetUniqueKey() && (t.ReplacedBy != 0 || started) && m.maySignal(t) && (!t.Terminal() || holder != nil && slices.Contains(holder.parents, t.ID))
+		return t.Unique == c.GetUniqueKey() && (t.ReplacedBy != 0 || started) && m.maySend(t, c) && (!t.Terminal() || holder != nil && slices.Contains(holder.parents, t.ID))
 	}, byID)
 	for _, t := range append(versions, holder) {
 		if t != nil && t.hasReceived(c) {

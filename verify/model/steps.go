@@ -19,6 +19,8 @@ const (
 	aFailure = 5
 	aBackoff = 6
 	aRestart = 8
+	aValue   = 9
+	anAnswer = 10
 )
 
 // label tells a step from the others of its task.
@@ -44,6 +46,7 @@ type step struct {
 	blob   string // level 5: instead of the result
 	lent   bool   // the blob belongs to the child task, as below level 6
 	unread bool   // level 5: a signal that was left when its task succeeded
+	skips  uint32 // level 6: the calls that publish a value, and that a replay skips
 }
 
 // describeSteps describes what a task has recorded, in the order in which its handler saw it, and what it
@@ -58,7 +61,7 @@ func (t *Task) describeSteps() (text string) {
 		seen = slices.Insert(seen, at, s)
 	}
 	for _, s := range seen {
-		text += DescribeStep(s.kind, s.index, s.name, s.result+s.blob, s.error, s.sender, s.fence, s.task)
+		text += DescribeStep(s.kind, s.index, s.name, s.result+s.blob, s.error, s.sender, s.fence, s.task) + DescribeReplay(s.skips)
 		if s.unread {
 			text += Unreceived
 		}
@@ -148,7 +151,7 @@ func (m *Table) checkpoint(c *fsmpb.Checkpoint) Result {
 				outcome = "DEFERRED"
 			}
 		case current:
-			if outcome = m.record(t, i); outcome == "ACCEPTED" {
+			if outcome = m.record(t, i); outcome == "ACCEPTED" && i.GetPublish() == 0 && i.GetAnswers() == "" {
 				m.progress(t)
 			}
 		case outcome == "CONFLICT": // it has reported its end
@@ -169,6 +172,12 @@ func (m *Table) progress(t *Task) {
 
 // record adds a step of an attempt, once.
 func (m *Table) record(t *Task, i *fsmpb.StepDone) string {
+	if i.GetAnswers() != "" {
+		return m.answerRequest(t, i)
+	}
+	if i.GetPublish() > 0 {
+		return m.publish(t, i)
+	}
 	s := step{label: label{kind: aStep, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
 	if i.GetError() != "" {
 		s.kind, s.index, s.error = aFailure, i.GetIndex(), i.GetError()
@@ -211,9 +220,9 @@ func (m *Table) endSteps(t *Task) {
 		t.waits = nil
 	}
 	if t.State == Succeeded && !m.queues[t.Queue].set.GetKeepSteps() { // nobody needs the results
-		t.steps = slices.Clone(t.steps)
+		t.steps = withoutReplaced(t.steps)
 		for i := range t.steps {
-			if !t.steps[i].unread {
+			if !t.steps[i].unread && !t.steps[i].isPublished() {
 				t.steps[i].result, t.steps[i].blob, t.steps[i].contentType = "", "", ""
 			}
 		}

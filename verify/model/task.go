@@ -164,6 +164,9 @@ func byID(a, b *Task) int    { return cmp.Compare(a.ID, b.ID) }
 // endAttempt notes how the present attempt ended. One that ended before, by the loss of
 // its session, and is now redeemed has one note.
 func (t *Task) endAttempt(now int64, cause, verb string, digest uint64) {
+	if cause != "parked" && cause != "completed" {
+		t.publishAgain(func(s step) bool { return s.fence == t.Fence })
+	}
 	t.ended = slices.DeleteFunc(t.ended, func(e ended) bool { return e.fence == t.Fence })
 	t.ended = append(t.ended, ended{t.Fence, t.Worker, t.Boot, cause, verb, digest, now})
 	if len(t.ended) > keepEnded {

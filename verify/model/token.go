@@ -36,6 +36,7 @@ type Token struct {
 // roles lists what includes a role.
 var roles = map[string][]string{
 	"watch": {"watch", "read", "operate", "admin"}, "operate": {"operate", "admin"}, "submit": {"submit", "command", "admin"}, "work": {"work", "admin"},
+	"read":    {"read", "operate", "admin"},
 	"command": {"command", "admin"},
 	"signal":  {"signal", "admin"},
 	"backup":  {"backup", "admin"},

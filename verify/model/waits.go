@@ -292,7 +292,7 @@ func (m *Table) park(t *Task, digest uint64, c *fsmpb.Suspend) {
 		}
 	}
 	gaveUp := len(t.calls()) < calls
-	wentOn := t.defersUnder(fence) && slices.ContainsFunc(t.steps, func(s step) bool { return s.fence == fence })
+	wentOn := t.defersUnder(fence) && slices.ContainsFunc(t.steps, func(s step) bool { return s.fence == fence && s.kind != aValue })
 	all, there := m.beginWaits(t, fence, c.GetStart(), c.GetDeferral())
 	if !t.defersUnder(fence) {
 		t.deferral = nil

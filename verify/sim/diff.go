@@ -33,7 +33,7 @@ func taskOf(t *fsm.Task) model.Task {
 		PayloadBlob: t.Blobs().GetPayload(), ResultBlob: t.Blobs().GetResult(), Attachments: t.Blobs().GetAttachments(),
 	}
 	for s := range t.Steps().AsSeen(0) {
-		out.Steps += model.DescribeStep(uint32(s.Kind), s.Index, s.Name, string(s.Result)+s.Blob, s.Error, s.Sender, s.Fence, s.Task)
+		out.Steps += model.DescribeStep(uint32(s.Kind), s.Index, s.Name, string(s.Result)+s.Blob, s.Error, s.Sender, s.Fence, s.Task) + model.DescribeReplay(s.Ordinal)
 		if s.Unreceived {
 			out.Steps += model.Unreceived
 		}

@@ -27,6 +27,7 @@ type simEnv struct {
 
 	recorded  map[uint64][]recorded // by task
 	effects   map[string]uint64     // recorded effects of workflows → the fence
+	answers   map[uint64][]fsm.Step // by task
 	readers   map[uint64][]uint64   // task → those that it is an input of
 	workflows []uint64              // tasks that were parked, the latest last
 

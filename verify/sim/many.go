@@ -193,7 +193,7 @@ var mustReach = []string{
 	"parked", "parked for what was there", "woken by a sleep", "woken by a signal", "woken by a signal that failed",
 	"woken by a call", "woken by a call that failed", "cancelled with its caller",
 	"several waits at once", "called task held", "calls deferred for room", "retried child held", "older version signalled",
-	"kept handler resumed", "success waits for a signal", "cancel signal sent",
+	"kept handler resumed", "success waits for a signal", "cancel signal sent", "request answered", "value kept by a restart",
 	"queue held for its follow-ups", "left to ticks: a cascade",
 	"large workflow resumed", "checkpoint DEFERRED", "submit CALLBACK_QUEUE_FULL", "update UNTRUSTED_STEPS",
 	"called task resumed", "signal repeated", "step failed", "step recorded while stopping",

@@ -37,6 +37,9 @@ func (o *worker) runWorkflow(j *job, t *fsm.Task) {
 	if env.chance(0.6) {
 		o.doEffect(j, t)
 	}
+	if env.has(feature.Values) && env.chance(0.4) {
+		o.publish(j, t)
+	}
 	if env.chance(0.15) {
 		o.checkpoint(j, &fsmpb.StepDone{Start: o.waits(t), Deferral: env.rateLimited()}, func() {})
 	}
@@ -190,6 +193,9 @@ func (c *client) steerWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 	if env.chance(0.3) {
 		s.RequestId = "once"
 	}
+	if env.has(feature.Values) && env.chance(0.4) {
+		s.RequestId, s.Ask = fmt.Sprint("q", env.rng.IntN(2)), true
+	}
 	if s.UniqueKey != "" && env.has(feature.PendingSignals) && env.chance(0.5) {
 		start := &fsmpb.TaskSpec{Queue: c.queue(), Kind: "k", UniqueKey: s.UniqueKey}
 		return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{start}, Signal: s}}}
@@ -259,6 +265,7 @@ func (env *simEnv) checkInputs(e fsm.Event) {
 // countWorkflow notes the tasks that have steps or inputs, and counts what happens to them.
 func (env *simEnv) countWorkflow(e fsm.Event) {
 	env.checkInputs(e)
+	env.checkAnswers(e)
 	t, s := e.Task, e.Task.Steps()
 	if t.Extras == nil {
 		return
@@ -283,6 +290,7 @@ func (env *simEnv) countWorkflow(e fsm.Event) {
 		"kept handler resumed":          e.Kind == fsm.TaskAssigned && t.Resumes() != 0,
 		"success waits for a signal":    e.Cause == fsm.CauseParked && t.Ended[len(t.Ended)-1].Verb == fsm.VerbComplete,
 		"cancel signal sent":            e.Kind == fsm.StepRecorded && strings.HasPrefix(s.Done[len(s.Done)-1].RequestID, "cancellation"),
+		"value kept by a restart":       e.Cause == fsm.CauseParked && t.HasRestarted() && s.Done[0].Fence == e.Fence && s.Published().Names > 0,
 		"signal repeated":               e.Kind == fsm.StepRecorded && e.Fence == 0 && s.Done[len(s.Done)-1].Index > 0,
 		"step recorded while stopping":  e.Kind == fsm.StepRecorded && e.Fence != 0 && t.State == fsm.Stopping,
 		"workflow restarted":            e.Cause == fsm.CauseParked && s.Round > 0 && t.Generation == 1,

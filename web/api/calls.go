@@ -97,8 +97,10 @@ func complete(ctx context.Context, m any) error {
 			m.Batch = &taskraftv1.BatchSpec{}
 		}
 		id = &m.Batch.RequestId
+	case *taskraftv1.AskTaskRequest:
+		id = &m.RequestId
 	case interface{ GetCall() *taskraftv1.Call }:
-		return malformed("Idempotency-Key: supported only when submitting one task or a batch")
+		return malformed("Idempotency-Key: supported only when submitting one task or a batch, or asking a task")
 	default: // reads, and what is safe to repeat anyway
 		return nil
 	}

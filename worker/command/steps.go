@@ -19,8 +19,9 @@ type stepPort struct {
 	socket net.Listener
 	wg     sync.WaitGroup
 
-	mu   sync.Mutex // guards the rest
-	open map[net.Conn]struct{}
+	mu      sync.Mutex // guards the rest
+	open    map[net.Conn]struct{}
+	running map[string]context.Context // of the steps, by their keys
 }
 
 // maxSocketPath is the longest path of a Unix socket on all systems. A long TMPDIR exceeds it.
@@ -43,7 +44,7 @@ func (r *runner) openSteps(ctx context.Context, mark string) *stepPort {
 		r.log.Debug("programs cannot record steps", "err", err)
 		return nil
 	}
-	p := &stepPort{ctx: ctx, socket: socket, open: make(map[net.Conn]struct{})}
+	p := &stepPort{ctx: ctx, socket: socket, open: make(map[net.Conn]struct{}), running: make(map[string]context.Context)}
 	p.wg.Go(p.accept)
 	return p
 }
@@ -85,9 +86,14 @@ func (p *stepPort) serve(conn net.Conn) {
 		sendInputs(p.ctx, out)
 		return
 	}
+	if ask.Publish != nil {
+		_ = out.Encode(p.publish(ask.Publish)) // a program that has gone needs no answer
+		return
+	}
 	did := false
 	left, err := worker.Step(p.ctx, ask.Step, func(ctx context.Context) (left stepport.Left, err error) {
 		did = true
+		defer p.enter(ctx)()
 		if err = out.Encode(stepport.Answer{Do: true, Key: worker.StepKey(ctx), Large: worker.HasLargeValues(ctx)}); err == nil {
 			err = in.Decode(&left)
 		}
@@ -101,6 +107,33 @@ func (p *stepPort) serve(conn net.Conn) {
 		answer.Left = &left
 	}
 	_ = out.Encode(answer) // a program that has gone needs none
+}
+
+// enter lists a running step until the returned function is called.
+func (p *stepPort) enter(step context.Context) (leave func()) {
+	key := worker.StepKey(step)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.running[key] = step
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.running, key)
+	}
+}
+
+// publish publishes a value, inside the step that the program is a part of.
+func (p *stepPort) publish(v *stepport.Value) stepport.Answer {
+	p.mu.Lock()
+	ctx, inStep := p.running[v.StepKey]
+	p.mu.Unlock()
+	if !inStep {
+		ctx = p.ctx
+	}
+	if err := worker.Publish(ctx, v.Name, v.JSON); err != nil {
+		return stepport.Answer{Error: err.Error()}
+	}
+	return stepport.Answer{Done: true}
 }
 
 // close hangs up on all that still ask: the program has ended.

@@ -171,7 +171,7 @@ func unknownInIssuer(i *fsmpb.Issuer) bool {
 func unknownInChange(c *fsmpb.Change) bool { return c != nil && HasUnknownFields(c) }
 
 func unknownInPark(p *fsmpb.Park) bool {
-	return HasUnknownFields(p) || p.Kind > uint32(record.LastStepKind) ||
+	return HasUnknownFields(p) || p.Kind > uint32(record.LastWaitKind) ||
 		(p.Call != nil && UnknownInSpecs([]*fsmpb.TaskSpec{p.Call}))
 }
 

@@ -90,7 +90,7 @@ func UnknownInExtras(r *fsmpb.TaskRecord) bool {
 // unknownInSteps reports whether the steps or waits of a task's record are of a newer version.
 func unknownInSteps(r *fsmpb.TaskRecord) bool {
 	unknown := func(w *fsmpb.WaitRecord) bool {
-		return w != nil && (HasUnknownFields(w) || w.Kind > uint32(record.LastStepKind))
+		return w != nil && (HasUnknownFields(w) || w.Kind > uint32(record.LastWaitKind))
 	}
 	for _, s := range r.Steps {
 		if HasUnknownFields(s) || s.Kind > uint32(record.LastStepKind) || unknown(s.Ends) {

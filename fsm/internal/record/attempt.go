@@ -68,6 +68,9 @@ func (t *Task) EndAttempt(e EndedAttempt) {
 	if t.Redeemable {
 		t.DropLastEnded()
 	}
+	if e.Cause != CauseParked && e.Cause != CauseCompleted {
+		t.RepublishLastValues()
+	}
 	t.DescribeAttempt(&e)
 	t.AddEnded(e)
 	t.ClearAttempt()

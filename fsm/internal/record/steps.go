@@ -21,10 +21,15 @@ const (
 	StepBackoff                     // level 4: the time that has passed after that try
 	_                               // the API's number for repeated signals
 	StepRestart                     // level 4: the input with which the workflow has restarted
+	StepValue                       // level 6: a published value; Index is its version
+	StepAnswer                      // level 6: the answer to the signal with the same name and request id
 )
 
-// LastStepKind is the highest StepKind that this version knows.
-const LastStepKind = StepRestart
+// The highest StepKind that this version knows in a step, and in a wait.
+const (
+	LastStepKind = StepAnswer
+	LastWaitKind = StepRestart
+)
 
 // StepKey identifies a step of a task, and the wait for it.
 type StepKey struct {
@@ -33,8 +38,13 @@ type StepKey struct {
 	Name  string
 }
 
-// hashByte returns one byte of the key's hash.
-func (k StepKey) hashByte() byte { return byte(base.Hash(k.Kind).Word(uint64(k.Index)).Text(k.Name)) }
+// hashByte returns one byte of the key's hash, which is the same for all versions of a value.
+func (k StepKey) hashByte() byte {
+	if k.Kind == StepValue {
+		k.Index = 0
+	}
+	return byte(base.Hash(k.Kind).Word(uint64(k.Index)).Text(k.Name))
+}
 
 // Step is an entry in a workflow's history. A replay gets its result instead of repeating it.
 type Step struct {
@@ -50,8 +60,8 @@ type Step struct {
 	LastFence uint64 // the newest fence when it arrived; only attempts with a greater fence have seen it
 	Ends      *Wait  // the wait that it has ended, or nil; for a step that ran beside a failure, when it began
 	Sender    string // of a signal: the name of the token
-	RequestID string // of a signal; of a restart: the receipts of the signals that earlier rounds received
-	Omitted   bool   // the call's result or error is in the child task's record only
+	RequestID string // of a signal or its answer; of a restart: the receipts of the signals that earlier rounds received
+	Omitted   bool   // the call's result or error is in the child task's record only, or the value has been replaced
 
 	Unreceived bool   // level 5: the task has succeeded without this signal
 	Blob       string // level 5: instead of Result. If the step is Omitted, as below level 6, the child task owns it
@@ -59,6 +69,9 @@ type Step struct {
 	// From level 6 on, a blob can have the results of many steps. Blob then names a range of it, and no blob of its own.
 	Bundle       string
 	BundleOffset uint32
+
+	Ordinal  uint32 // level 6, of a value: a replay skips this many calls that publish the name; 0: none
+	Answered bool   // level 6, of a signal: it has had an answer, which is no longer kept
 }
 
 // IsSignal reports whether a step is a signal, and not the timeout of a wait for one.
@@ -85,6 +98,7 @@ type Steps struct {
 	earlySignals, earlyBytes int       // see EarlySignals
 	hash                     base.Hash // of Done, so that a change of the task need not hash all steps again
 	openHash                 base.Hash // of Waits and Calls
+	published                PublishedUse
 
 	blobs          []string // see OwnedBlobs
 	lastBundle     string   // the steps of one bundle follow each other
@@ -116,9 +130,9 @@ func (t *Task) IsWorkflow() bool { return t.HasSteps || len(t.Steps().Waits)+len
 // Len returns the number of steps and open waits.
 func (s *Steps) Len() int { return len(s.Done) + len(s.Waits) + len(s.Calls) }
 
-// Has reports whether a step or an open call has this name.
+// Has reports whether a step or an open call has this name. Published values and answers do not count.
 func (s *Steps) Has(name string) bool {
-	return slices.ContainsFunc(s.Done, func(d Step) bool { return d.Name == name }) ||
+	return slices.ContainsFunc(s.Done, func(d Step) bool { return d.Name == name && !d.IsPublished() }) ||
 		slices.ContainsFunc(s.Calls, func(w *Wait) bool { return w.Name == name })
 }
 
@@ -150,6 +164,9 @@ func (s *Steps) Find(key StepKey) *Step {
 // Add appends a step to the history. It may share the array of earlier copies of s, which is safe because only the
 // newest version of a task is ever changed.
 func (s *Steps) Add(step Step) {
+	if step.IsPublished() {
+		s.countPublished(&step)
+	}
 	s.Done = append(s.Done, step)
 	s.hashBytes = append(s.hashBytes, step.hashByte())
 	s.addSize(&step)
@@ -170,6 +187,9 @@ func (s *Steps) Add(step Step) {
 	s.addBlob(&step)
 	if step.Unreceived {
 		s.hash = s.hash.Word(1)
+	}
+	if step.Ordinal != 0 || step.Answered {
+		s.hash = s.hash.Word(uint64(step.Ordinal)<<2 | base.Bit(step.Answered)<<1)
 	}
 	if step.Ends != nil {
 		s.hash = s.hash.Word(uint64(step.Ends.hash()))

@@ -36,9 +36,9 @@ func (b Beginning) Follows(s *Steps, i int) bool {
 
 // Before returns the steps and open calls that remain after a retry from the named step. That drops the steps with this
 // name, and everything that the handler began after seeing the first of them. Other signals remain, because the handler
-// did not cause them. So does a restart, which holds the handler's input.
+// did not cause them. So does a restart, which holds the handler's input. Values and answers remain for their readers.
 func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
-	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name })
+	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name && !d.IsPublished() })
 	dropped := func(n string, start Beginning) bool { return n == name || (first >= 0 && start.Follows(s, first)) }
 	began := make(map[string]Beginning) // the tries of a step stay or go together
 	for i, d := range s.Done {
@@ -49,7 +49,10 @@ func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 			}
 			start = began[d.Name]
 		}
-		if (d.IsSignal() && d.Name != name) || d.Kind == StepRestart || !dropped(d.Name, start) {
+		if d.Kind == StepValue && dropped("", start) {
+			d.Ordinal = 0
+		}
+		if (d.IsSignal() && d.Name != name) || d.Kind == StepRestart || d.IsPublished() || !dropped(d.Name, start) {
 			done = append(done, d)
 		}
 	}

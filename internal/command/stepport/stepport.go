@@ -18,8 +18,9 @@ const maxOutput, maxLargeOutput = 45 << 10, 12_000_000
 
 // Ask names a step.
 type Ask struct {
-	Step   string `json:"step"`
-	Inputs bool   `json:"inputs,omitempty"` // instead of a step
+	Step    string `json:"step"`
+	Inputs  bool   `json:"inputs,omitempty"`  // instead of a step
+	Publish *Value `json:"publish,omitempty"` // instead of a step
 }
 
 // Left is what a step has written to its standard output. Of more than Call.MaxOutput bytes only their

@@ -50,7 +50,7 @@ func ExitCode(err error) int { return exit.Classify(err).Code }
 func rootCommand(a *app.App) *cobra.Command {
 	var showVersion, asJSON bool
 	root := a.Group("taskraft", "A highly available task queue: server, workers and CLI in one binary",
-		mastercmd.Command(a), workercmd.Command(a), submitcmd.Command(a), runcmd.Command(a), taskcmd.Command(a), workercmd.StepCommand(a), workercmd.InputsCommand(a), batchcmd.Command(a), submitcmd.BroadcastCommand(a), taskcmd.DeadCommand(a), taskcmd.ArchiveCommand(a), queuecmd.Command(a), schedulecmd.Command(a), schedulecmd.ImportCommand(a), clustercmd.Command(a), snapshotcmd.Command(a), taskcmd.EventsCommand(a),
+		mastercmd.Command(a), workercmd.Command(a), submitcmd.Command(a), runcmd.Command(a), taskcmd.Command(a), workercmd.StepCommand(a), workercmd.PublishCommand(a), workercmd.InputsCommand(a), batchcmd.Command(a), submitcmd.BroadcastCommand(a), taskcmd.DeadCommand(a), taskcmd.ArchiveCommand(a), queuecmd.Command(a), schedulecmd.Command(a), schedulecmd.ImportCommand(a), clustercmd.Command(a), snapshotcmd.Command(a), taskcmd.EventsCommand(a),
 		queuecmd.TopCommand(a), mastercmd.DevCommand(a), benchcmd.Command(a), benchcmd.DrillCommand(a), mastercmd.DoctorCommand(a), clustercmd.DebugCommand(a), accesscmd.KeyCommand(a), accesscmd.TokenCommand(a), accesscmd.IssuerCommand(a), accesscmd.WhoamiCommand(a), accesscmd.UICommand(a), accesscmd.LoginCommand(a), accesscmd.LogoutCommand(a), accesscmd.ContextCommand(a), accesscmd.APICommand(a), configCommand(a), versionCommand(a))
 	root.Long = `Taskraft is a highly available task queue. Three or five masters (server nodes) replicate
 every task with Raft and assign tasks to workers. If a master, a worker or a disk fails, no

@@ -110,6 +110,8 @@ var ReasonExits = map[string]struct {
 	reason.Compensated:       {Conflict, "taskraft task get {arg}\nthat command lists the steps"},
 	reason.Outdated:          {Conflict, "taskraft task get {arg}\nthat command names the newer task"},
 	reason.NotChangeable:     {Conflict, "taskraft task get {arg}"},
+	reason.RequestRejected:   {Conflict, ""},
+	reason.NoAnswer:          {Conflict, "taskraft task get {arg}"},
 	reason.StepNotFound:      {NotFound, "taskraft task get {arg}"},
 	reason.NotBroadcast:      {Conflict, "taskraft task get {arg}"},
 	reason.QueueNotFound:     {NotFound, "taskraft queue list"},

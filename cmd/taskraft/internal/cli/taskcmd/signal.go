@@ -2,7 +2,6 @@ package taskcmd
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,17 +16,7 @@ import (
 
 func taskSignalCommand(a *app.App) *cobra.Command {
 	var signal client.Signal
-	var payload, start string
-	rows := settings.Table{
-		{Flag: "payload", Arg: "JSON|TEXT", Whole: true, Value: settings.Text(&payload, nil), Doc: "data to pass to the handler; text that is not JSON is sent as a JSON string", Example: `{"by": "ada"}`},
-		uniqueKeyRow(&signal.UniqueKey),
-		{Flag: "request-id", Arg: "KEY", Value: settings.Text(&signal.RequestID, nil), Doc: "idempotency key: the task takes one signal with this name and key", Example: "evt-81"},
-		{Flag: "start", Arg: "JSON", Whole: true, Value: settings.Text(&start, func(text string) error {
-			t, _, err := taskjson.Decode([]byte(text), client.Task{})
-			signal.Start = &t
-			return err
-		}), Doc: "signal-with-start: if no unfinished task has the key of --unique, submit this task and signal it", Example: `{"queue": "chat", "kind": "conversation"}`},
-	}
+	var payload string
 	const example = "taskraft task signal 1042 approve"
 	return a.Command(app.Spec{
 		Use: "signal ID NAME [flags]", Short: "Send a signal to a workflow task",
@@ -35,28 +24,11 @@ func taskSignalCommand(a *app.App) *cobra.Command {
 receives the signals of one name in the order in which they were sent. To make sending safe
 to repeat, use --request-id.`,
 		Example: "  " + example + " --payload '{\"by\": \"ada\"}'\n  taskraft task signal --unique order-17 approve\n  taskraft task list --waits-for approve",
-		Rows:    slices.Concat(rows, a.DataRows()),
-		Args: func(cmd *cobra.Command, args []string) []settings.Problem {
-			want := []string{"ID", "NAME"}
-			if cmd.Flags().Changed("unique") {
-				want = want[1:]
-			}
-			switch {
-			case len(args) < len(want):
-				return app.Missing(strings.Join(want, " and "), example)
-			case len(args) > len(want):
-				return []settings.Problem{{Where: "arguments", Problem: "too many", Got: fmt.Sprintf("%q", args), Want: strings.Join(want, " "), Do: "use --payload to pass data to the handler"}}
-			}
-			signal.Name = args[len(args)-1]
-			ids, bad := app.ParseIDs(args[:len(args)-1])
-			if len(ids) == 1 {
-				signal.Task = ids[0]
-			}
-			return bad
-		},
+		Rows:    slices.Concat(signalRows(&signal, &payload), a.DataRows()),
+		Args:    taskAndName(&signal.Task, &signal.Name, example),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithCall(ctx, func(ctx context.Context, c *client.Client) error {
-				signal.Value = signalValue(payload)
+				signal.Value = app.JSONOrText(payload)
 				id, err := c.SendSignal(ctx, signal)
 				if err != nil {
 					return err
@@ -68,13 +40,41 @@ to repeat, use --request-id.`,
 	})
 }
 
-// signalValue is what was typed as JSON: as it is if it is that, else as a text.
-func signalValue(text string) any {
-	switch {
-	case text == "":
-		return nil
-	case json.Valid([]byte(text)):
-		return json.RawMessage(text)
+// signalRows returns the flags of a signal.
+func signalRows(signal *client.Signal, payload *string) settings.Table {
+	var start string
+	return settings.Table{
+		{Flag: "payload", Arg: "JSON|TEXT", Whole: true, Value: settings.Text(payload, nil), Doc: "data to pass to the handler; text that is not JSON is sent as a JSON string", Example: `{"by": "ada"}`},
+		uniqueKeyRow(&signal.UniqueKey),
+		{Flag: "request-id", Arg: "KEY", Value: settings.Text(&signal.RequestID, nil), Doc: "idempotency key: the task takes one signal with this name and key", Example: "evt-81"},
+		{Flag: "start", Arg: "JSON", Whole: true, Value: settings.Text(&start, func(text string) error {
+			t, _, err := taskjson.Decode([]byte(text), client.Task{})
+			signal.Start = &t
+			return err
+		}), Doc: "signal-with-start: if no unfinished task has the key of --unique, submit this task and signal it", Example: `{"queue": "chat", "kind": "conversation"}`},
 	}
-	return text
+}
+
+// taskAndName parses the arguments ID and NAME, or with --unique only NAME.
+func taskAndName(id *uint64, name *string, example string) func(*cobra.Command, []string) []settings.Problem {
+	return func(cmd *cobra.Command, args []string) []settings.Problem {
+		want := []string{"ID", "NAME"}
+		if cmd.Flags().Changed("unique") {
+			want = want[1:]
+		}
+		switch {
+		case len(args) < len(want):
+			return app.Missing(strings.Join(want, " and "), example)
+		case len(args) > len(want) && cmd.Flags().Lookup("payload") == nil:
+			return []settings.Problem{{Where: "arguments", Problem: "too many", Got: fmt.Sprintf("%q", args), Want: strings.Join(want, " "), Do: "for example " + example}}
+		case len(args) > len(want):
+			return []settings.Problem{{Where: "arguments", Problem: "too many", Got: fmt.Sprintf("%q", args), Want: strings.Join(want, " "), Do: "use --payload to pass data to the handler"}}
+		}
+		*name = args[len(args)-1]
+		ids, bad := app.ParseIDs(args[:len(args)-1])
+		if len(ids) == 1 {
+			*id = ids[0]
+		}
+		return bad
+	}
 }

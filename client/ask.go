@@ -1,0 +1,49 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+var (
+	// ErrRejected reports that a handler has rejected a request. The [Error] has its reason in Metadata["error"].
+	ErrRejected = errors.New("the request was rejected")
+	// ErrNoAnswer reports that a task has finished or restarted without answering a request, or no longer has the answer.
+	ErrNoAnswer = errors.New("the request has no answer")
+)
+
+// firstWait is how long the call that sends a request also waits for the answer. It is short because a numbered call
+// that is under way holds back later ones.
+const firstWait = 50 * time.Millisecond
+
+// Ask sends a signal, and waits until the task's handler answers it (see worker.NextRequest). It fails with [ErrRejected] if
+// the handler rejects the request, and with [ErrNoAnswer] if the task finishes first.
+//
+// The request is delivered once, also through a failover. If ctx ends, the request stays with the task: set s.RequestID
+// to be able to ask again for the same answer. It needs feature level 6, and the permission to read the task's result.
+func (c *Client) Ask(ctx context.Context, s Signal) (Value, error) {
+	const op = "ask task"
+	if s.RequestID == "" {
+		s.RequestID = rand.Text()
+	}
+	resp, err := sendSignal(ctx, c, op, s, func(ctx context.Context, conn grpc.ClientConnInterface, req *taskraftv1.SignalTaskRequest) (*taskraftv1.AskTaskResponse, error) {
+		return taskraftv1.NewTaskServiceClient(conn).AskTask(ctx, &taskraftv1.AskTaskRequest{
+			Id: req.Id, UniqueKey: req.UniqueKey, Name: req.Name, Payload: req.Payload, ContentType: req.ContentType,
+			RequestId: req.RequestId, Start: req.Start, Call: req.Call, Timeout: durationpb.New(firstWait),
+		})
+	})
+	switch {
+	case err != nil:
+		return Value{}, err
+	case resp.GetAnswer() != nil:
+		return c.valueOf(ctx, resp, resp.GetAnswer())
+	}
+	return c.readValue(ctx, op, &taskraftv1.GetValueRequest{Id: resp.GetId(), Name: s.Name, RequestId: s.RequestID}, true)
+}

@@ -1,0 +1,59 @@
+package taskcmd
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+func taskAskCommand(a *app.App) *cobra.Command {
+	var signal client.Signal
+	var payload string
+	var most time.Duration
+	const example = "taskraft task ask 1042 total"
+	return a.Command(app.Spec{
+		Use: "ask ID NAME [flags]", Short: "Send a request to a workflow, and print its answer",
+		Long: `Send a signal to a task, wait until its handler answers, and print the answer. A repeated
+--request-id gets the same answer. The exit code is 6 if the handler rejects the request, or if
+the task finishes without answering it.`,
+		Example: "  " + example + "\n  taskraft task ask --unique cart-ada add --payload tea --start '{\"queue\": \"shop\", \"kind\": \"cart\"}'",
+		Rows:    slices.Concat(signalRows(&signal, &payload), settings.Table{app.WaitRow(&most), a.RawRow()}, a.DataRows()),
+		Args:    taskAndName(&signal.Task, &signal.Name, example),
+		Run: func(ctx context.Context, _ []string) error {
+			ctx, cancel := app.ForAtMost(ctx, most)
+			defer cancel()
+			signal.Value = app.JSONOrText(payload)
+			signal.RequestID = cmp.Or(signal.RequestID, rand.Text())
+			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+				answer, err := c.Ask(ctx, signal)
+				if err != nil {
+					return askFailure(ctx, err, signal.RequestID)
+				}
+				return printValue(a, taskraftv1.StepKind_STEP_ANSWER, signal.Name, answer)
+			})
+		},
+	})
+}
+
+// askFailure tells how to get the answer to a request that may still be with its task.
+func askFailure(ctx context.Context, err error, requestID string) error {
+	const try = "repeat the command with that --request-id to get the answer"
+	switch {
+	case ctx.Err() == nil || (errors.Is(err, client.ErrNoLeader) && !errors.Is(err, client.ErrUncertain)):
+		return err
+	case errors.Is(context.Cause(ctx), app.ErrInterrupted):
+		return exit.With(exit.Interrupted, try, "stopped waiting for the answer to the request %q", requestID)
+	}
+	return exit.With(exit.Deadline, try, "timed out waiting for the answer to the request %q", requestID)
+}

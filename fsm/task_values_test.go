@@ -1,0 +1,131 @@
+package fsm
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// sendSteps sends steps of a running task, and returns the outcome of the last one.
+func (w flows) sendSteps(id uint64, steps ...*fsmpb.StepDone) Outcome {
+	for _, s := range steps {
+		s.Task, s.Fence = id, w.task(id).Fence
+	}
+	return w.do(stepCmd("w01", steps...)).Outcomes[len(steps)-1]
+}
+
+func (w flows) ask(key, requestID string) Result {
+	signal := &fsmpb.Signal{UniqueKey: key, Name: "add", RequestId: requestID, Ask: true}
+	return w.do(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{UniqueKey: key}}, Signal: signal}}})
+}
+
+func (w flows) resultOf(step *Step) []byte {
+	if step.Blob != "" {
+		return w.m.ReadBlob(step.Blob, 0)
+	}
+	return step.Result
+}
+
+func TestValuesNeverFillAHistory(t *testing.T) {
+	w := newFlows(t)
+	id := w.submit(&fsmpb.TaskSpec{MaxAttempts: new(uint32(5))})
+	w.attempt(id)
+	w.sendSteps(id, &fsmpb.StepDone{Name: "status", Publish: 1}, &fsmpb.StepDone{Name: "charge"})
+	var batch []*fsmpb.StepDone
+	for n := uint32(2); n <= 2*MaxSteps; n++ {
+		batch = append(batch, &fsmpb.StepDone{Name: "status", Publish: n, Result: fmt.Append(nil, n)})
+		if n%4000 == 0 {
+			if o := w.sendSteps(id, batch...); o != Accepted {
+				t.Fatalf("value %d: %v", n, o)
+			}
+			batch = nil
+		}
+	}
+	s := w.task(id).Steps()
+	if got := s.Value("status"); s.Len() > 1000 || got.Index != 2*MaxSteps {
+		t.Errorf("%d steps, and the version %d", s.Len(), got.Index)
+	}
+	if o := w.sendSteps(id, &fsmpb.StepDone{Name: "status", Publish: 7}); o != Duplicate {
+		t.Errorf("a delayed value: %v", o)
+	}
+
+	// After a failure, the replay skips only what came before the last step, however much was pruned since.
+	w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: w.task(id).Fence, Error: "no"}))
+	s = w.task(id).Steps()
+	if got := s.ReplayedValue("status"); got == nil || got.Ordinal != 1 || string(s.Value("status").Result) != "40000" {
+		t.Errorf("a replay skips %+v, and readers get %s", got, s.Value("status").Result)
+	}
+}
+
+func TestLimitOfValueNames(t *testing.T) {
+	w := newFlows(t)
+	id := w.submit(&fsmpb.TaskSpec{})
+	w.attempt(id)
+	var all []*fsmpb.StepDone
+	for n := range MaxValueNames {
+		all = append(all, &fsmpb.StepDone{Name: fmt.Sprint(n), Publish: 1})
+	}
+	got := []Outcome{
+		w.sendSteps(id, all...), w.sendSteps(id, &fsmpb.StepDone{Name: "another", Publish: 1}),
+		w.sendSteps(id, &fsmpb.StepDone{Name: "0", Publish: 2}), w.sendSteps(id, &fsmpb.StepDone{Name: "a step"}),
+	}
+	if want := []Outcome{Accepted, StepsFull, Accepted, Accepted}; fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestOldAnswersDoNotPileUp(t *testing.T) {
+	const requests = KeptAnswers + spareAnswers + 10
+	answerTo := func(n int) []byte { return append(bytes.Repeat([]byte("x"), 2000), fmt.Sprint(n)...) }
+	w := newFlows(t)
+	id := w.ask("cart", "0").IDs[0]
+	w.attempt(id)
+	for n := range requests {
+		w.ask("cart", fmt.Sprint(n))
+		w.sendSteps(id, &fsmpb.StepDone{Name: "add", Answers: fmt.Sprint(n), Result: answerTo(n)})
+	}
+	check := func(when string) {
+		t.Helper()
+		task := w.task(id)
+		if use := task.Steps().Published(); use.Answers > KeptAnswers+spareAnswers || use.Inline > 2*maxInlinePublished {
+			t.Errorf("%s: %+v", when, use)
+		}
+		for n := requests - KeptAnswers; n < requests; n++ {
+			if got, _ := (ValueQuery{Name: "add", RequestID: fmt.Sprint(n)}).Find(task); got == nil || !bytes.Equal(w.resultOf(got), answerTo(n)) {
+				t.Fatalf("%s: request %d has the answer %+v (S55)", when, n, got)
+			}
+		}
+	}
+	check("before the restart")
+	if got, final := (ValueQuery{Name: "add", RequestID: "0"}).Find(w.task(id)); got != nil || !final {
+		t.Errorf("the oldest request has the answer %+v, final: %t", got, final)
+	}
+	if o := w.sendSteps(id, &fsmpb.StepDone{Name: "add", Answers: "0"}); o != Duplicate {
+		t.Errorf("a second answer to the oldest request: %v (S55)", o)
+	}
+	restart := &fsmpb.Restart{Received: []*fsmpb.Amount{{Name: "add", Amount: requests}}}
+	w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: w.task(id).Fence, Restart: restart}))
+	check("after the restart")
+	w.succeed(id, "")
+	check("after the success")
+}
+
+func TestRepeatedRequestFindsAFinishedTask(t *testing.T) {
+	w := newFlows(t)
+	var ids []uint64
+	for n := range AskedTasks + 1 {
+		ids = append(ids, w.ask("cart", fmt.Sprint(n)).IDs[0])
+		w.succeed(ids[n], "")
+	}
+	if got := w.m.LatestOfUniqueKey("cart"); got != ids[AskedTasks] {
+		t.Errorf("the latest task of the key is %d, want %d", got, ids[AskedTasks])
+	}
+	if r := w.ask("cart", "1"); r.Outcome != Duplicate || r.IDs[0] != ids[1] {
+		t.Errorf("a repeated request: %v of task %v, want task %d (S55)", r.Outcome, r.IDs, ids[1])
+	}
+	if r := w.ask("cart", "0"); r.Outcome != Accepted || r.IDs[0] <= ids[AskedTasks] {
+		t.Errorf("a request of a task beyond the limit: %v of task %v, want a new task", r.Outcome, r.IDs)
+	}
+}

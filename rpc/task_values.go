@@ -1,0 +1,225 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/cluster/store/archive"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/internal/input/tasklimit"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// GetValue returns a published value or an answer, and may wait for it.
+func (s *Server) GetValue(ctx context.Context, req *taskraftv1.GetValueRequest) (*taskraftv1.GetValueResponse, error) {
+	var v violations
+	v.idOrKey(req.GetId(), req.GetUniqueKey())
+	v.stepName("name", req.GetName())
+	v.text("request_id", req.GetRequestId(), tasklimit.MaxRequestID)
+	if req.GetRequestId() != "" && req.GetAfter() != 0 {
+		v.add("after", "cannot be combined with request_id")
+	}
+	wait := v.waitTime(req.GetTimeout(), 0)
+	if err := v.err(); err != nil {
+		return nil, err
+	}
+	if !s.atLevel(ctx, feature.Values) {
+		return nil, tooEarly(feature.Values, "a published value")
+	}
+	id := req.GetId()
+	if id == 0 {
+		var err error
+		if id, err = s.latestOfKey(ctx, req.GetUniqueKey()); err != nil {
+			return nil, err
+		}
+	}
+	return s.awaitValue(ctx, id, fsm.ValueQuery{Name: req.GetName(), After: req.GetAfter(), RequestID: req.GetRequestId()}, wait)
+}
+
+// AskTask sends a signal and waits for its answer.
+func (s *Server) AskTask(ctx context.Context, req *taskraftv1.AskTaskRequest) (*taskraftv1.AskTaskResponse, error) {
+	var v violations
+	wait := v.waitTime(req.GetTimeout(), defaultWait)
+	if err := v.err(); err != nil {
+		return nil, err
+	}
+	if !s.atLevel(ctx, feature.Values) {
+		return nil, tooEarly(feature.Values, "asking a task")
+	}
+	req.RequestId = cmp.Or(req.GetRequestId(), newRequestID(req.GetCall()))
+	query := fsm.ValueQuery{Name: req.GetName(), RequestID: req.GetRequestId()}
+	sent, err := s.sendSignal(ctx, req, true)
+	id := sent.GetId()
+	if isAbsent(err) {
+		id, err = s.removedRecipient(ctx, req, err)
+	}
+	if err != nil {
+		return nil, askRefusal(err)
+	}
+	got, err := s.awaitValue(ctx, id, query, wait)
+	if err != nil {
+		return nil, afterAsking(err)
+	}
+	return &taskraftv1.AskTaskResponse{
+		Id: id, Answer: got.GetValue(), RequestId: query.RequestID, Started: sent.GetStarted(),
+		Queue: got.GetQueue(), Kind: got.GetKind(), Position: got.GetPosition(),
+	}, nil
+}
+
+// newRequestID returns a request id that is the same in every try of a numbered call.
+func newRequestID(call *taskraftv1.Call) string {
+	if call == nil {
+		return rand.Text()
+	}
+	return fmt.Sprintf("%x-%d-%x", call.GetClientId(), call.GetSeq(), call.GetNonce())
+}
+
+// askRefusal says why a request was not delivered.
+func askRefusal(err error) error {
+	if reasonOf(err) == reason.SignalDenied {
+		const text = "the token may not ask this task: it needs the roles signal and read in the task's queue"
+		return statusError(codes.PermissionDenied, reason.SignalDenied, text, nil)
+	}
+	return err
+}
+
+// afterAsking returns the error of a wait that follows a delivered request. NOT_LEADER would promise that the call had
+// no effect.
+func afterAsking(err error) error {
+	if r := reasonOf(err); r == reason.NotLeader || r == reason.NoLeader {
+		return statusError(codes.Unavailable, reason.OutcomeUnknown, "leadership was lost before the task answered: repeat the request", nil)
+	}
+	return err
+}
+
+// removedRecipient returns the task that got a request before retention removed it. If there is none, it returns absent.
+func (s *Server) removedRecipient(ctx context.Context, req *taskraftv1.AskTaskRequest, absent error) (uint64, error) {
+	id := req.GetId()
+	if id == 0 {
+		var err error
+		if id, err = s.latestOfKey(ctx, req.GetUniqueKey()); err != nil {
+			return 0, absent
+		}
+	}
+	t := s.node.Trimmed(id)
+	if t == nil {
+		r, _, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, id)
+		if err != nil {
+			return 0, absent
+		}
+		t = r.Task
+	}
+	if !fsm.HasReceived(t, req.GetName(), req.GetRequestId()) {
+		return 0, absent
+	}
+	return id, nil
+}
+
+// latestOfKey returns the task that holds a unique key, or else the newest one that had it, wherever its record is.
+func (s *Server) latestOfKey(ctx context.Context, key string) (uint64, error) {
+	var latest *fsm.Task
+	look := func(m *fsm.Machine) { latest, _ = m.Task(m.LatestOfUniqueKey(key)) }
+	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, look); err != nil {
+		return 0, s.statusOf(err)
+	}
+	if latest == nil || latest.State.Terminal() { // retention may have removed a newer one, such as a success after a dead letter
+		var err error
+		if latest, err = s.newestRemoved(ctx, key, latest); err != nil {
+			return 0, err
+		}
+	}
+	if latest == nil || !sees(ctx, latest) {
+		return 0, statusError(codes.NotFound, reason.TaskNotFound, "no task has the unique key "+quoted(key), map[string]string{"unique_key": fsm.Clip(key, maxID)})
+	}
+	return latest.ID, nil
+}
+
+// newestRemoved returns the newest task with a unique key that retention has removed, if that is newer than known, which
+// may be nil. Otherwise it returns known.
+func (s *Server) newestRemoved(ctx context.Context, key string, known *fsm.Task) (*fsm.Task, error) {
+	q := archive.Query{High: math.MaxUint64, UniqueKey: key, Limit: 1}
+	if t := s.node.TrimmedWithKey(key); t != nil && (known == nil || t.ID > known.ID) {
+		known = t
+	}
+	if known != nil {
+		q.Low = known.ID + 1
+	}
+	found, err := s.node.SearchArchive(ctx, q)
+	if err != nil {
+		return nil, s.statusOf(err)
+	}
+	if len(found.Records) > 0 {
+		return found.Records[0].Task, nil
+	}
+	return known, nil
+}
+
+// awaitValue waits until a query's result is final, or for wait.
+func (s *Server) awaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wait time.Duration) (*taskraftv1.GetValueResponse, error) {
+	t, known, pos, err := s.node.WaitValue(ctx, id, q, wait)
+	if err != nil {
+		return nil, s.statusOf(err)
+	}
+	r := archive.Record{Task: t}
+	if t == nil {
+		if r, err = s.fromArchive(ctx, id, known); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.mayRead(ctx, r.Task); err != nil { // the task may have moved meanwhile
+		return nil, err
+	}
+	if r.WithoutPayload {
+		return nil, forgotten(id, reason.RecordArchived, "task %d has finished, and its queue archives no values", id)
+	}
+	found, final := q.Find(r.Task)
+	switch {
+	case found != nil && found.Error != "":
+		meta := map[string]string{"id": strconv.FormatUint(id, 10), "error": found.Error}
+		return nil, statusError(codes.FailedPrecondition, reason.RequestRejected, fmt.Sprintf("task %d rejected the request: %s", id, found.Error), meta)
+	case found == nil && final && q.RequestID != "":
+		return nil, noAnswer(r.Task, q)
+	}
+	out := &taskraftv1.GetValueResponse{Id: id, State: taskraftv1.TaskState(r.State), Queue: r.Queue, Kind: r.Kind, Position: s.position(pos)}
+	if found != nil {
+		out.Value = step(found, true)
+	}
+	return out, nil
+}
+
+// noAnswer says why a request will get no answer.
+func noAnswer(t *fsm.Task, q fsm.ValueQuery) error {
+	state := strings.ToUpper(t.State.String())
+	request := t.Steps().Request(q.Name, q.RequestID)
+	var why string
+	switch {
+	case request != nil && request.Answered:
+		why = fmt.Sprintf("no longer has its answer to the request: it keeps the newest %d, up to %d MiB", fsm.KeptAnswers, fsm.KeptAnswerBytes>>20)
+	case request == nil && fsm.HasReceived(t, q.Name, q.RequestID):
+		why = "has restarted without answering the request, or no longer has the answer"
+	default:
+		why = "is " + state + ", and has not answered the request"
+	}
+	meta := map[string]string{"id": strconv.FormatUint(t.ID, 10), "state": state}
+	return statusError(codes.FailedPrecondition, reason.NoAnswer, fmt.Sprintf("task %d %s", t.ID, why), meta)
+}
+
+// waitTime checks the timeout of a long poll, and limits it.
+func (v *violations) waitTime(timeout *durationpb.Duration, unset time.Duration) time.Duration {
+	if timeout == nil {
+		return unset
+	}
+	return min(time.Duration(v.duration("timeout", timeout, 0, 100*year)), maxWait)
+}

@@ -1,0 +1,57 @@
+package equivalence
+
+import (
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// requestID is that of every request of the operator.
+const requestID = "r"
+
+// queryOf returns the query for what a publish or an answer leaves.
+func queryOf(act action) fsm.ValueQuery {
+	if act.verb == answer {
+		return fsm.ValueQuery{Name: act.name, RequestID: requestID}
+	}
+	return fsm.ValueQuery{Name: act.name}
+}
+
+// publish publishes a value or answers a request. It reports whether the attempt has ended.
+func (a *attempt) publish(act action, label string) bool {
+	done := &fsmpb.StepDone{Task: a.task.ID, Fence: a.task.Fence, Name: act.name, Publish: 1}
+	switch {
+	case a.table.FeatureLevel() < feature.Values:
+		a.report(&fsmpb.Failure{Snooze: true, RetryAfter: fsm.Second})
+		return true
+	case act.verb == answer && a.recorded(fsm.StepSignal, act.name) == nil:
+		a.suspend(&fsmpb.Park{Kind: uint32(fsm.StepSignal), Name: act.name})
+		return true
+	case act.verb == answer:
+		done.Publish, done.Answers = 0, requestID
+	}
+	v, stored := a.upload(label)
+	if !stored {
+		return false
+	}
+	done.Result, done.ResultBlob = v.inline, v.blob
+	r := a.apply(&fsmpb.Command{Kind: &fsmpb.Command_Checkpoint{Checkpoint: &fsmpb.Checkpoint{Worker: "w", Boot: "b", Items: []*fsmpb.StepDone{done}}}})
+	a.saw(label+" published", r.Outcomes[0].String())
+	a.next++
+	return false
+}
+
+// readValues notes the values and answers of a task that has just succeeded.
+func (a *attempt) readValues() {
+	t, _ := a.table.Task(a.task.ID)
+	for _, act := range a.program.actions {
+		if act.verb != publish && act.verb != answer {
+			continue
+		}
+		got := "nothing"
+		if found, _ := queryOf(act).Find(t); found != nil {
+			got = a.load(value{found.Result, found.Blob})
+		}
+		a.saw(a.program.name+"/"+act.name+" read", got)
+	}
+}

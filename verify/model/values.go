@@ -1,0 +1,113 @@
+package model
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// From level 6 on, a handler publishes values and answers requests (S55). The simulated histories are too short for
+// anything to be pruned before a restart or a success.
+
+func (s step) isPublished() bool { return s.kind == aValue || s.kind == anAnswer }
+
+// DescribeReplay follows a value in Task.Steps, if a replay skips that many calls which publish it.
+func DescribeReplay(calls uint32) string {
+	if calls == 0 {
+		return ""
+	}
+	return fmt.Sprintf("skips %d; ", calls)
+}
+
+// publish adds a value, unless its attempt has published it before, or a later one.
+func (m *Table) publish(t *Task, i *fsmpb.StepDone) string {
+	s := step{label: label{kind: aValue, index: 1, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
+	if !i.GetNested() {
+		s.skips = i.GetPublish()
+	}
+	repeated := false
+	for _, earlier := range t.steps {
+		if earlier.kind != aValue || earlier.name != s.name {
+			continue
+		}
+		s.index = earlier.index + 1
+		switch {
+		case i.GetNested():
+			repeated = earlier.fence == s.fence && earlier.result == s.result && earlier.blob == s.blob
+		case earlier.skips > 0:
+			repeated = earlier.fence == s.fence && earlier.skips >= s.skips
+		}
+	}
+	if repeated {
+		return "DUPLICATE"
+	}
+	return m.addPublished(t, s)
+}
+
+// answerRequest adds the first answer to a signal of the history.
+func (m *Table) answerRequest(t *Task, i *fsmpb.StepDone) string {
+	has := func(kind uint32) bool {
+		return slices.ContainsFunc(t.steps, func(s step) bool { return s.kind == kind && s.name == i.GetName() && s.request == i.GetAnswers() })
+	}
+	if has(anAnswer) || !has(aSignal) {
+		return "DUPLICATE"
+	}
+	return m.addPublished(t, step{
+		label: label{kind: anAnswer, name: i.GetName()}, request: i.GetAnswers(),
+		result: string(i.GetResult()), blob: i.GetResultBlob(), error: i.GetError(), fence: i.GetFence(), at: m.now,
+	})
+}
+
+func (m *Table) addPublished(t *Task, s step) string {
+	m.hasStepRoom(t, s.size())
+	if !m.attemptHas(t, refs(nil, s.blob)) {
+		return "NO_BLOB"
+	}
+	m.touch(t)
+	t.steps = append(slices.Clip(t.steps), s)
+	return "ACCEPTED"
+}
+
+// publishAgain has a replay repeat the values that come after the last other step among some.
+func (t *Task) publishAgain(among func(step) bool) {
+	from := 0
+	for i, s := range t.steps {
+		if s.kind != aValue && among(s) {
+			from = i
+		}
+	}
+	t.steps = slices.Clone(t.steps)
+	for i := from; i < len(t.steps); i++ {
+		if among(t.steps[i]) {
+			t.steps[i].skips = 0
+		}
+	}
+}
+
+// withoutReplaced returns the steps with only the latest value of each name, for a history that is not replayed again.
+func withoutReplaced(steps []step) (kept []step) {
+	for i, s := range steps {
+		s.skips = 0
+		if s.kind != aValue || !slices.ContainsFunc(steps[i+1:], func(o step) bool { return o.kind == aValue && o.name == s.name }) {
+			kept = append(kept, s)
+		}
+	}
+	return kept
+}
+
+// askedBefore returns the task that has a request by unique key: its addressee, or one of the key's last 8 finished tasks.
+// If none has, it returns the addressee.
+func (m *Table) askedBefore(c *fsmpb.Signal, addressee *Task) *Task {
+	finished := m.all.sorted(func(t *Task) bool { return t.Terminal() && t.Unique == c.GetUniqueKey() }, byID)
+	finished = finished[max(len(finished)-8, 0):]
+	if addressee != nil && addressee.hasReceived(c) {
+		return addressee
+	}
+	for _, t := range slices.Backward(finished) {
+		if m.maySend(t, c) && t.hasReceived(c) {
+			return t
+		}
+	}
+	return addressee
+}

@@ -1,0 +1,52 @@
+package sim
+
+import (
+	"fmt"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// Handlers that publish values and answer requests, and the callers that ask them.
+
+// publish lets an attempt publish values and answer requests, in any order and also twice.
+func (o *worker) publish(j *job, t *fsm.Task) {
+	env := o.env
+	for range env.rng.IntN(3) {
+		value := &fsmpb.StepDone{Name: fmt.Sprint("s", env.rng.IntN(2)), Result: fmt.Append(nil, env.rng.IntN(3)), Publish: 1 + env.rng.Uint32N(3), Nested: env.chance(0.2)}
+		o.checkpoint(j, value, func() {})
+	}
+	for _, d := range t.Steps().Done {
+		if !d.IsSignal() || d.RequestID == "" || env.chance(0.3) {
+			continue
+		}
+		answer := &fsmpb.StepDone{Name: d.Name, Answers: d.RequestID, Result: fmt.Append(nil, j.fence)}
+		if env.chance(0.2) {
+			answer.Result, answer.Error = nil, "no"
+		}
+		o.checkpoint(j, answer, func() {})
+	}
+}
+
+// checkAnswers checks that a request keeps its first answer, whatever happens to its task (S55).
+func (env *simEnv) checkAnswers(e fsm.Event) {
+	t := e.Task
+	if e.Kind == fsm.TaskTrimmed {
+		return
+	}
+	if e.Kind == fsm.StepRecorded {
+		if d := t.Steps().Done[len(t.Steps().Done)-1]; d.Kind == fsm.StepAnswer {
+			if env.answers == nil {
+				env.answers = make(map[uint64][]fsm.Step)
+			}
+			env.answers[t.ID] = append(env.answers[t.ID], d)
+			env.cover["request answered"]++
+		}
+	}
+	for _, want := range env.answers[t.ID] {
+		got, _ := fsm.ValueQuery{Name: want.Name, RequestID: want.RequestID}.Find(t)
+		if got == nil || string(got.Result) != string(want.Result) || got.Error != want.Error {
+			failf("task %d has lost or changed its answer to the request %s of the signal %s (S55)", t.ID, want.RequestID, want.Name)
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package worker
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// Publish makes value, as JSON, the task's latest value of this name, such as the status of an order. It returns when the
+// value is durable. Callers read or await it with client.Client.Value and AwaitValue, without a worker, and also after
+// the task has restarted or finished.
+//
+// A replay skips the calls that earlier attempts have made, so readers do not see an older value again. A task can publish
+// any number of times, under up to 1,000 names whose latest values have 32 MiB. The handler must return any error, including
+// [ErrParked]. It needs feature level 6.
+func Publish(ctx context.Context, name string, value any) error {
+	h, err := historyOf(ctx)
+	if err != nil {
+		return err
+	}
+	if err := checkStepName(name); err != nil {
+		return err
+	}
+	step := &taskraftv1.StepDone{Name: name, Nested: ctx.Value(stepKey{}) != nil}
+	if replayed := h.countPublish(step); replayed {
+		return nil
+	}
+	if err := setResult(ctx, step, value); err != nil {
+		return Permanent(fmt.Errorf("publish %q: %w", name, err))
+	}
+	return h.recordPublished(ctx, step)
+}
+
+// publishing is the part of a history that concerns published values. It is guarded by history.mu.
+type publishing struct {
+	published map[string]*taskraftv1.Published // by name: the calls that a replay skips
+	publishes map[string]uint32                // by name: how often this run has called Publish outside steps
+	reached   int                              // the position after the latest step that the handler has got
+}
+
+func newPublishing(earlier []*taskraftv1.Published) (p publishing) {
+	for _, one := range earlier {
+		put(&p.published, one.GetName(), one)
+	}
+	return p
+}
+
+// countPublish numbers a call of Publish, and reports whether an earlier run has made it. A handler that has got a later
+// step than the recorded value has taken another way, for example after a retry or a change of its code.
+func (h *history) countPublish(step *taskraftv1.StepDone) (replayed bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	name := step.GetName()
+	step.Publish = h.publishes[name] + 1
+	if step.GetNested() {
+		return false
+	}
+	put(&h.publishes, name, step.GetPublish())
+	earlier := h.published[name]
+	return step.GetPublish() <= earlier.GetCount() && h.reached <= int(earlier.GetPosition())
+}
+
+// setResult encodes and seals the result of a value or an answer.
+func setResult(ctx context.Context, step *taskraftv1.StepDone, value any) error {
+	data, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	sealed, err := sealerOf(ctx).SealStep(Result{Data: data, ContentType: "application/json"})
+	step.Result, step.ContentType = sealed.Data, sealed.ContentType
+	return err
+}
+
+// recordPublished has the masters record a value or an answer. It takes no position in the history.
+func (h *history) recordPublished(ctx context.Context, step *taskraftv1.StepDone) error {
+	defer h.beginOperation(ctx).end()
+	h.mu.Lock()
+	err := h.admit(ctx, step.GetName())
+	h.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	if err := needLevel(ctx, feature.Values, "a published value or an answer"); err != nil {
+		return err
+	}
+	if err := h.storeStep(ctx, step); err != nil {
+		return err
+	}
+	t := TaskOf(ctx)
+	step.Task, step.Fence = t.ID, t.Fence
+	if err := recorderOf(ctx).enqueue(step).wait(ctx); err != nil {
+		return err
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if step.GetPublish() > 0 && !step.GetNested() { // for a rerun
+		position := uint32(len(h.steps) + len(h.recorded))
+		put(&h.published, step.GetName(), &taskraftv1.Published{Count: step.GetPublish(), Position: position})
+	}
+	return nil
+}

@@ -1,0 +1,61 @@
+package worker
+
+import (
+	"container/list"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// reportedSteps is how many running steps of one attempt the leader keeps.
+const reportedSteps = 16
+
+// runningSteps lists the steps whose functions a worker is running, so that operators can see where a handler hangs.
+type runningSteps struct {
+	mu       sync.Mutex
+	steps    list.List // of runningStep, oldest first
+	reported bool      // the last report had a step
+}
+
+type runningStep struct {
+	task  *Task
+	name  string
+	began time.Time
+}
+
+// add notes that a step's function is called. The caller must pass the result to remove.
+func (r *runningSteps) add(t *Task, name string) *list.Element {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.steps.PushBack(runningStep{task: t, name: name, began: time.Now()})
+}
+
+func (r *runningSteps) remove(step *list.Element) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.steps.Remove(step)
+}
+
+// report returns the list for a heartbeat, or nil if it is empty and was so before.
+func (r *runningSteps) report() *taskraftv1.RunningSteps {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.steps.Len() == 0 && !r.reported {
+		return nil
+	}
+	r.reported = r.steps.Len() > 0
+	out := new(taskraftv1.RunningSteps)
+	perAttempt := make(map[uint64]int)
+	for e := r.steps.Front(); e != nil; e = e.Next() {
+		s := e.Value.(runningStep)
+		perAttempt[s.task.Fence]++
+		if perAttempt[s.task.Fence] <= reportedSteps {
+			elapsed := durationpb.New(time.Since(s.began))
+			out.Steps = append(out.Steps, &taskraftv1.StepInProgress{Task: s.task.ID, Fence: s.task.Fence, Name: s.name, Elapsed: elapsed})
+		}
+	}
+	return out
+}
