@@ -77,7 +77,7 @@ func (t *Task) blobs() []string {
 
 // needsBlobs reports whether the worker of a task has to download something.
 func (t *Task) needsBlobs() bool {
-	return t.PayloadBlob != "" || len(t.Attachments) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.blob != "" })
+	return t.PayloadBlob != "" || len(t.Attachments) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.blob != "" && !s.isPublished() })
 }
 
 // sizeOf adds up the sizes in references.

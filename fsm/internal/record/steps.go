@@ -104,7 +104,7 @@ type Steps struct {
 	lastBundle     string   // the steps of one bundle follow each other
 	blobBytes      int64    // see BlobBytes
 	childBlobBytes int64    // of the large results of child tasks that the steps own
-	refersToBlobs  bool     // a step refers to a blob, which a child task may own
+	refersToBlobs  bool     // a step that the handler gets refers to a blob, which a child task may own
 }
 
 var noSteps Steps
@@ -179,7 +179,7 @@ func (s *Steps) Add(step Step) {
 	}
 	if step.Blob != "" {
 		s.hash = s.hash.Text(step.Blob)
-		s.refersToBlobs = true
+		s.refersToBlobs = s.refersToBlobs || !step.IsPublished()
 	}
 	if step.Bundle != "" || step.BundleOffset != 0 {
 		s.hash = s.hash.Text(step.Bundle).Word(uint64(step.BundleOffset))
