@@ -130,6 +130,11 @@ func (n *Node) WaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wait 
 	return n.engine.WaitValue(ctx, id, q, wait)
 }
 
+// SkipTime moves the clock of a cluster of one master forward: see leader.Engine.SkipTime.
+func (n *Node) SkipTime(ctx context.Context, by time.Duration) (ahead time.Duration, err error) {
+	return n.engine.SkipTime(ctx, by)
+}
+
 // TrimmedWithKey is like Trimmed, for the newest such task with a unique key.
 func (n *Node) TrimmedWithKey(key string) *fsm.Task { return n.engine.TrimmedWithKey(key) }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -43,6 +44,12 @@ type Master struct {
 	grpc      string // address
 	ports     []*testport.Port
 
+	life     context.Context // ends with Close
+	end      context.CancelFunc
+	skipping sync.WaitGroup // see SkipWaits
+	skipMu   sync.Mutex     // held while the clock is moved
+	skipped  atomic.Int64   // nanoseconds by which the master's clock is ahead
+
 	mu      sync.Mutex
 	run     *server.Server // nil while it is down
 	client  *client.Client
@@ -71,6 +78,7 @@ func Open(cfg Config) (*Master, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	m := &Master{cfg: cfg, temporary: cfg.Dir == ""}
+	m.life, m.end = context.WithCancel(context.Background())
 	if m.temporary {
 		dir, err := os.MkdirTemp("", "tasktest-")
 		if err != nil {
@@ -128,6 +136,11 @@ func (m *Master) start() (*server.Server, error) {
 	}
 	if err := awaitLeadership(ctx, s.Node()); err != nil {
 		return nil, errors.Join(err, s.Stop())
+	}
+	if m.skipped.Load() > 0 { // the new node knows only the time of its last entry
+		if err := m.skipTo(ctx, s.Node(), m.Now().UnixNano()); err != nil {
+			return nil, errors.Join(err, s.Stop())
+		}
 	}
 	return s, nil
 }
@@ -193,6 +206,8 @@ func (m *Master) Restart() error {
 
 // Close drains the workers, closes the client and shuts down the master.
 func (m *Master) Close() error {
+	m.end()
+	m.skipping.Wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {

@@ -11,6 +11,8 @@ import (
 // Worker is a worker that runs in this process.
 type Worker struct {
 	stop func() error
+	life context.Context // ends when it stops
+	id   string
 }
 
 // Work starts a worker that runs until [Worker.Stop] or [Master.Close]. Unset fields of cfg get
@@ -36,8 +38,11 @@ func (m *Master) Work(cfg worker.Config) *Worker {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	go func() { ended <- worker.Run(ctx, cfg) }()
-	w := &Worker{stop: sync.OnceValue(func() error {
+	go func() {
+		defer cancel()
+		ended <- worker.Run(ctx, cfg)
+	}()
+	w := &Worker{life: ctx, id: cfg.ID, stop: sync.OnceValue(func() error {
 		cancel()
 		if err := <-ended; err != nil {
 			return fmt.Errorf("run worker %s: %w", cfg.ID, err)
@@ -46,6 +51,16 @@ func (m *Master) Work(cfg worker.Config) *Worker {
 	})}
 	m.workers = append(m.workers, w)
 	return w
+}
+
+// runningWorkers returns the ids of the workers that have not stopped. Called with mu held.
+func (m *Master) runningWorkers() (ids []string) {
+	for _, w := range m.workers {
+		if w.life.Err() == nil {
+			ids = append(ids, w.id)
+		}
+	}
+	return ids
 }
 
 // Stop shuts the worker down gracefully, and returns the error that stopped it, if any.

@@ -17,6 +17,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
+// blobStore is the cluster's room for large values.
+type blobStore interface {
+	Limits(context.Context) (*taskraftv1.BlobStatus, error)
+	Status(context.Context) (*taskraftv1.BlobStatus, error)
+	Upload(ctx context.Context, owner blobcall.Owner, ref string, data []byte) error
+	Download(ctx context.Context, task, input uint64, ref string) ([]byte, error)
+}
+
 var errNoRoom = errors.New("the cluster has no room for a large value")
 
 // HasLargeValues reports whether the handler of ctx can return results and step results of up to 16 MiB. That needs

@@ -93,6 +93,8 @@
 //	keptset.go        all of them
 //	keptreports.go    what the masters learn of them
 //	restart.go        continuing with an empty history
+//	replay.go         testing a handler against an exported history
+//	rehearsal.go      what then stands in for the masters
 //	inputs.go         the tasks that came before
 //	blob_values.go    which results and payloads become blobs
 //	blob_upload.go    their uploads, which wait for room

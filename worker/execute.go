@@ -85,6 +85,9 @@ func (w *worker) reportReturn(ctx context.Context, res Result, err error) report
 		return w.reportResult(ctx, res, err)
 	}
 	h.indexed.Do(h.index)
+	if rehearsal := recorderOf(ctx).rehearsal; rehearsal != nil {
+		rehearsal.noteUnused(h)
+	}
 	verdict := h.verdict()
 	if verdict != nil && (IsPermanent(err) || !errors.Is(err, verdict)) {
 		res, err = Result{}, verdict

@@ -15,7 +15,7 @@ import (
 // ask makes a call for a handler, and retries it until the leader answers or the attempt ends.
 func (r *recorder) ask(ctx context.Context, call leaderconn.Call) error {
 	attempt := lifeOf(ctx)
-	err := r.w.follow.Do(attempt, call)
+	err := r.masters.Do(attempt, call)
 	if err != nil && attempt.Err() != nil {
 		return context.Cause(attempt)
 	}
@@ -52,7 +52,7 @@ func (r *recorder) recentLevel() uint32 {
 	if at := r.levelAsked.Load(); r.level.Load() < feature.HandlerReports && (at == nil || time.Since(*at) > maxAge) {
 		ctx, cancel := context.WithTimeout(r.life, timeout)
 		defer cancel()
-		_ = r.w.follow.Do(ctx, r.readLevel) // a suspension must not wait for the masters
+		_ = r.masters.Do(ctx, r.readLevel) // a suspension must not wait for the masters
 		r.levelAsked.Store(new(time.Now()))
 	}
 	return r.level.Load()

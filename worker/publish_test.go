@@ -200,7 +200,9 @@ func TestPublishInReplays(t *testing.T) {
 			return errors.Join(nap(ctx, "1"), stage.Publish(ctx, "done"))
 		}, "a b done SUCCEEDED"},
 		"inside a step": {func(ctx context.Context, _ int) error {
-			err := step(ctx, "x", func(ctx context.Context) error { return errors.Join(stage.Publish(ctx, "1%"), stage.Publish(ctx, "99%")) })
+			err := step(ctx, "x", func(ctx context.Context) error {
+				return errors.Join(stage.Publish(ctx, "1%"), stage.Publish(ctx, "99%"))
+			})
 			return errors.Join(err, stage.Publish(ctx, "a"), nap(ctx, "1"), stage.Publish(ctx, "b"))
 		}, "1% 99% a b SUCCEEDED"},
 		"publishing is no progress": {func(ctx context.Context, _ int) error {

@@ -24,8 +24,10 @@ const (
 // recorder records the steps of all handlers, one call at a time: those that come meanwhile share the
 // next one.
 type recorder struct {
-	w    *worker
-	life context.Context // ends with the worker
+	w         *worker
+	life      context.Context // ends with the worker
+	masters   masterCaller
+	rehearsal *rehearsal // nil except in a Replay
 
 	level      atomic.Uint32             // the highest feature level that the cluster is known to have
 	levelAsked atomic.Pointer[time.Time] // by recentLevel
@@ -34,6 +36,11 @@ type recorder struct {
 	waiting []*recording
 	sending sync.WaitGroup
 	busy    bool
+}
+
+// masterCaller makes a call, and retries it until the leader answers.
+type masterCaller interface {
+	Do(context.Context, leaderconn.Call) error
 }
 
 // recording is a step whose handler waits until it is recorded.
@@ -101,7 +108,7 @@ func (r *recorder) call(batch []*recording) {
 		req.Steps = append(req.Steps, one.step)
 	}
 	var resp *taskraftv1.RecordStepsResponse
-	err := r.w.follow.Do(r.life, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+	err := r.masters.Do(r.life, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		resp, err = taskraftv1.NewWorkerServiceClient(conn).RecordSteps(ctx, req)
 		return err
 	})

@@ -36,7 +36,7 @@ type worker struct {
 	boot   string
 	host   string
 	follow *leaderconn.Follower
-	blobs  *blobcall.Caller
+	blobs  blobStore
 	party  *trust.Party // nil: plain text
 	table  *table
 	tracer trace.Tracer // nil: no spans
@@ -111,7 +111,7 @@ func (w *worker) run(ctx context.Context) error {
 		w.tracer = p.Tracer(tracing.Scope)
 	}
 	life, stop := context.WithCancel(context.WithoutCancel(ctx))
-	steps := &recorder{w: w, life: life}
+	steps := &recorder{w: w, life: life, masters: f}
 	w.table = newTable(context.WithValue(life, recorderKey{}, steps), cfg.ID, cfg.Slots, w.execute)
 	awaitUploads := w.table.output.startUploads(life, w.writeOutput)
 	w.kept.maxCount, w.kept.maxBytes = max(cfg.MaxKept, 0), max(cfg.MaxKeptBytes, 0)

@@ -146,6 +146,9 @@ func (h *history) describe(err error) string {
 
 // run calls a step's function once.
 func (h *history) run(ctx context.Context, name string, timeout time.Duration, do func(context.Context) error) (err error) {
+	if recorderOf(ctx).rehearsal != nil {
+		return h.rehearseStep(ctx, name)
+	}
 	ctx, release := despiteSuspension(ctx)
 	defer release()
 	if err := h.begin(ctx, name); err != nil {

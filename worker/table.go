@@ -130,39 +130,7 @@ func (t *table) assign(in []*taskraftv1.Assignment) {
 		if t.held[as.GetFence()] != nil {
 			continue
 		}
-		a := &attempt{buffer: t.output, selfFence: as.GetSelfFence(), completeOutput: as.GetCompleteOutput(), revision: as.GetRevision(), task: Task{
-			ID: as.GetTask(), Fence: as.GetFence(), Attempt: int(as.GetAttempt()), Worker: t.worker,
-			Queue: as.GetQueue(), Kind: as.GetKind(), Payload: as.GetPayload(), ContentType: as.GetContentType(),
-			SubmitTime: as.GetSubmitTime().AsTime(), Broadcast: as.GetBroadcast(), Cluster: t.cluster,
-			Labels: as.GetLabels(), Failures: int(as.GetFailures()), MaxAttempts: int(as.GetMaxAttempts()),
-		}}
-		a.payloadBlob = as.GetPayloadBlob()
-		a.noKeep = as.GetNoKeep()
-		if as.GetSchedule() != "" {
-			a.task.Schedule = as.GetSchedule()
-			if at := as.GetFireTime(); at != nil {
-				a.task.FireTime = at.AsTime()
-			}
-		}
-		for _, n := range as.GetGpus() {
-			a.task.GPUs = append(a.task.GPUs, int(n))
-		}
-		if len(as.GetSteps())+len(as.GetWaits())+len(as.GetPublished()) > 0 || as.GetRound() > 0 || as.GetResumes() != 0 {
-			a.steps.Store(&history{
-				steps: as.GetSteps(), waits: as.GetWaits(), round: as.GetRound(), resumes: as.GetResumes(),
-				advice: as.GetKeep().AsDuration(), secondRun: as.GetSecondRun(), publishing: newPublishing(as.GetPublished()),
-			})
-			as.Steps, as.Waits = nil, nil
-		}
-		if as.GetTimeout() != nil {
-			a.timeout = as.GetTimeout().AsDuration()
-			a.task.Deadline = now.Add(a.timeout)
-		}
-		a.ctx.base, a.ctx.of, a.ctx.timeout.deadline = t.base, a, a.task.Deadline
-		if as.GetTraceparent() != "" {
-			a.ctx.base, a.trace = withTrace(t.base, as)
-		}
-		as.Payload = nil // only the attempt holds on to it
+		a := t.newAttempt(as, now)
 		t.held[a.task.Fence] = a
 		t.hash ^= splitmix64(a.task.Fence)
 		t.active++
@@ -181,6 +149,44 @@ func (t *table) assign(in []*taskraftv1.Assignment) {
 		t.enqueue(&t.pool, a, now)
 	}
 	t.wakeOne(&t.pool)
+}
+
+// newAttempt returns the attempt of an assignment, whose payload and steps it takes over.
+func (t *table) newAttempt(as *taskraftv1.Assignment, now time.Time) *attempt {
+	a := &attempt{buffer: t.output, selfFence: as.GetSelfFence(), completeOutput: as.GetCompleteOutput(), revision: as.GetRevision(), task: Task{
+		ID: as.GetTask(), Fence: as.GetFence(), Attempt: int(as.GetAttempt()), Worker: t.worker,
+		Queue: as.GetQueue(), Kind: as.GetKind(), Payload: as.GetPayload(), ContentType: as.GetContentType(),
+		SubmitTime: as.GetSubmitTime().AsTime(), Broadcast: as.GetBroadcast(), Cluster: t.cluster,
+		Labels: as.GetLabels(), Failures: int(as.GetFailures()), MaxAttempts: int(as.GetMaxAttempts()),
+	}}
+	a.payloadBlob = as.GetPayloadBlob()
+	a.noKeep = as.GetNoKeep()
+	if as.GetSchedule() != "" {
+		a.task.Schedule = as.GetSchedule()
+		if at := as.GetFireTime(); at != nil {
+			a.task.FireTime = at.AsTime()
+		}
+	}
+	for _, n := range as.GetGpus() {
+		a.task.GPUs = append(a.task.GPUs, int(n))
+	}
+	if len(as.GetSteps())+len(as.GetWaits())+len(as.GetPublished()) > 0 || as.GetRound() > 0 || as.GetResumes() != 0 {
+		a.steps.Store(&history{
+			steps: as.GetSteps(), waits: as.GetWaits(), round: as.GetRound(), resumes: as.GetResumes(),
+			advice: as.GetKeep().AsDuration(), secondRun: as.GetSecondRun(), publishing: newPublishing(as.GetPublished()),
+		})
+		as.Steps, as.Waits = nil, nil
+	}
+	if as.GetTimeout() != nil {
+		a.timeout = as.GetTimeout().AsDuration()
+		a.task.Deadline = now.Add(a.timeout)
+	}
+	a.ctx.base, a.ctx.of, a.ctx.timeout.deadline = t.base, a, a.task.Deadline
+	if as.GetTraceparent() != "" {
+		a.ctx.base, a.trace = withTrace(t.base, as)
+	}
+	as.Payload = nil // only the attempt holds on to it
+	return a
 }
 
 // finish notes the report of an attempt and puts it up for sending. Called with

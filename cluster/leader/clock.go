@@ -54,6 +54,7 @@ func (s source) origin() int64 { return s.wall() - int64(s.mono()) }
 // corrected towards the wall clocks of a majority. It never goes back, so no single clock may move it forward.
 type clock struct {
 	src           source
+	skipped       atomic.Int64 // what SkipTime has added to src.wall
 	checkedOrigin atomic.Int64 // src.origin() when the clock was last compared with the majority's
 
 	mu    sync.Mutex
@@ -71,7 +72,11 @@ type clock struct {
 	sleptBefore time.Duration // src.slept() at that time
 }
 
-func newClock(src source) *clock { return &clock{src: src, share: slewShare} }
+func newClock(src source) *clock {
+	c := &clock{src: src, share: slewShare}
+	c.src.wall = func() int64 { return src.wall() + c.skipped.Load() }
+	return c
+}
 
 // beginTerm sets the base at the start of a term: a time that a majority of the clocks has reached, but
 // never one before the table's now. If too few clocks are known, the table's time continues.

@@ -41,6 +41,8 @@ func (l *leadership) watchClock() {
 		case <-adjust.C:
 			adjust.Reset(aligned.Next(adjustEvery))
 		case <-l.clockWanted:
+		case skip := <-l.timeSkips:
+			spare.Reset(l.skipTime(skip))
 		case <-spare.C:
 			l.endSparing()
 		case <-l.closed:

@@ -32,6 +32,7 @@ type leadership struct {
 	nextDueChanged notify.Wakeup // nextDue has changed
 	pushesChanged  notify.Wakeup // the list of push workers changed
 	clockWanted    chan struct{} // unbuffered; see awaitClock
+	timeSkips      chan timeSkip // unbuffered
 
 	mu sync.Mutex // locked after Table.mu
 	dispatch
@@ -55,6 +56,7 @@ func newLeadership(e *Engine, term uint64) *leadership {
 		closed: make(chan struct{}), streamsEnded: make(chan struct{}),
 		inbox: newInbox(e.cfg.QueueDepth), rounds: newRounds(), live: newLive(), startedAt: e.mono(),
 		work: notify.NewWakeup(), nextDueChanged: notify.NewWakeup(), pushesChanged: notify.NewWakeup(), clockWanted: make(chan struct{}),
+		timeSkips: make(chan timeSkip),
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.dispatch.init()

@@ -118,8 +118,9 @@ var layers = []layer{
 		why: grpcOnly,
 	},
 	{
-		dir: "tasktest", mine: []string{"client", "cluster", "server", "internal/testing/testport", "rpc", "worker"}, foreign: []string{},
-		why: "the test kit runs a real master in its user's tests, so it alone among the libraries links one",
+		dir: "tasktest", foreign: []string{"google.golang.org/protobuf"},
+		mine: []string{"client", "cluster", "fsm", "server", "internal/clock/sleep", "internal/input/textfile", "internal/testing/testport", "rpc", "worker"},
+		why:  "the test kit runs a real master in its user's tests, so it alone among the libraries links one",
 	},
 	{
 		dir: "server", mine: []string{"client", "cluster", "fsm", "rpc", "rpc/reason", "rpc/taskraftv1"}, foreign: []string{},

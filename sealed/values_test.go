@@ -1,0 +1,63 @@
+package sealed_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/tasktest"
+	"github.com/taskraft/taskraft/worker"
+)
+
+func TestValuesAndRequestsAreSealed(t *testing.T) {
+	_, keys := newKeys(t)
+	m, ctx := tasktest.Start(t), t.Context()
+	c := m.Client()
+	m.Work(worker.Config{Middleware: []worker.Middleware{keys.Handler}, Default: func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+		for {
+			request, err := worker.NextRequest[string, string](ctx, "echo", 0).Get(ctx)
+			if err == nil {
+				err = errors.Join(worker.Publish(ctx, "last", request.Value), request.Answer(ctx, request.Value+"!"))
+			}
+			if err != nil {
+				return worker.Result{}, err
+			}
+		}
+	}})
+	open := func(v client.Value, err error) (text string) {
+		t.Helper()
+		if err == nil {
+			v, err = keys.OpenValue(v)
+		}
+		if err := errors.Join(err, v.Decode(&text)); err != nil {
+			t.Fatal(err)
+		}
+		return text
+	}
+	request, err := keys.SealSignal(client.Signal{UniqueKey: "k", Name: "echo", Value: "secret", Start: &client.Task{Kind: "echo"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	answer := open(c.Ask(ctx, request))
+	last := open(c.Value(ctx, client.ValueQuery{UniqueKey: "k", Name: "last"}))
+	plain := open(c.Ask(ctx, client.Signal{UniqueKey: "k", Name: "echo", Value: "plain"}))
+	if answer != "secret!" || last != "secret" || plain != "plain!" {
+		t.Errorf("the answers are %q and %q, and the value is %q", answer, plain, last)
+	}
+
+	misdirected, err := keys.SealSignal(client.Signal{UniqueKey: "k", Name: "other", Value: "secret"})
+	misdirected.Name = "echo"
+	if _, rejected := c.Ask(ctx, misdirected); err != nil || !errors.Is(rejected, client.ErrRejected) {
+		t.Errorf("a request that was sealed for another name: %v, %v", err, rejected)
+	}
+
+	record, err := c.Find(ctx, "k")
+	stored, _ := proto.Marshal(record)
+	if err != nil || bytes.Contains(stored, []byte("secret")) {
+		t.Errorf("the master can read the task: %v, %v", record, err)
+	}
+}

@@ -1,0 +1,135 @@
+package tasktest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/clock/sleep"
+)
+
+// lookEvery is how often the master's state is read while time is skipped.
+const lookEvery = time.Millisecond
+
+var errDown = errors.New("the master is not running")
+
+// Now returns the time of the master, which is ahead of the real time by all that was skipped.
+func (m *Master) Now() time.Time {
+	return time.Now().Add(time.Duration(m.skipped.Load()))
+}
+
+// Advance lets d pass for the master, in next to no real time. Delays, backoffs, sleeps, timeouts of signals, deadlines,
+// schedules and retention all fall due in their order. Whenever a worker can run a task, the clock
+// waits until it has finished or is suspended. So does Advance before it returns.
+//
+// Only the master's clock moves. In a handler, time.Now and the timeout of an attempt keep to the real time.
+func (m *Master) Advance(ctx context.Context, d time.Duration) error {
+	end := m.Now().Add(d).UnixNano()
+	for {
+		o, err := m.observe(ctx)
+		switch {
+		case err != nil:
+		case o.busy:
+			err = sleep.For(ctx, lookEvery)
+		case o.now >= end:
+			return nil
+		default:
+			err = m.skipTo(ctx, o.node, earliest(o.nextDue, end))
+		}
+		if err != nil {
+			return fmt.Errorf("advance the test master's clock: %w", err)
+		}
+	}
+}
+
+// SkipWaits makes the master skip delays, backoffs and sleeps from now on, whenever no task can run. It skips nothing while a
+// task waits for a signal, so that your test can send one. To let such a wait time out, call [Master.Advance].
+func (m *Master) SkipWaits() {
+	m.skipping.Go(func() {
+		for sleep.For(m.life, lookEvery) == nil {
+			if o, err := m.observe(m.life); err == nil && !o.busy && o.sleeping && !o.listening {
+				_ = m.skipTo(m.life, o.node, o.nextDue) // a master that is down is asked again
+			}
+		}
+	})
+}
+
+// observation is what decides whether time can be skipped.
+type observation struct {
+	node         *cluster.Node
+	now, nextDue int64 // Unix nanoseconds; nextDue is 0 if nothing will be due
+	busy         bool  // something runs or is due
+	sleeping     bool  // a task waits for a time
+	listening    bool  // a task waits for a signal
+}
+
+func (m *Master) observe(ctx context.Context) (o observation, err error) {
+	m.mu.Lock()
+	run, workers := m.run, m.runningWorkers()
+	m.mu.Unlock()
+	if run == nil {
+		return o, errDown
+	}
+	o.node = run.Node()
+	o.now = o.node.Now()
+	_, err = o.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(state *fsm.Machine) {
+		o.nextDue = state.NextDue()
+		for at := range state.SchedulesByTime() {
+			o.nextDue = earliest(o.nextDue, max(at, 1))
+			break
+		}
+		o.busy = o.nextDue != 0 && o.nextDue <= o.now
+		for _, id := range workers {
+			connecting := state.SessionOf(id) == nil
+			o.busy = o.busy || connecting
+		}
+		for t := range state.TasksBefore(0) {
+			o.note(state, t)
+		}
+	})
+	return o, err
+}
+
+// note adds a task to an observation.
+func (o *observation) note(state *fsm.Machine, t *fsm.Task) {
+	switch t.State {
+	case fsm.Running, fsm.Stopping:
+		o.busy = true
+	case fsm.Ready:
+		o.busy = o.busy || canStart(state, t)
+	case fsm.Scheduled:
+		o.sleeping = o.sleeping || t.EligibleAt > o.now
+		for _, w := range t.Steps().Waits {
+			o.listening = o.listening || w.Kind == fsm.StepSignal
+			o.sleeping = o.sleeping || w.Kind != fsm.StepSignal
+		}
+	}
+}
+
+func canStart(state *fsm.Machine, t *fsm.Task) bool {
+	_, lacksWorker := state.WaitsForWorker(t)
+	return !lacksWorker && state.HeldBy(t) == 0 && state.WaitsBehind(t) == 0
+}
+
+// skipTo moves a node's clock forward to a time, unless it has passed that.
+func (m *Master) skipTo(ctx context.Context, node *cluster.Node, at int64) error {
+	m.skipMu.Lock()
+	defer m.skipMu.Unlock()
+	ahead, err := node.SkipTime(ctx, time.Duration(max(at-node.Now(), 0)))
+	if err == nil {
+		m.skipped.Store(int64(ahead))
+	}
+	return err
+}
+
+// earliest returns the earlier of two times, of which 0 is none.
+func earliest(a, b int64) int64 {
+	if a == 0 || (b != 0 && b < a) {
+		return b
+	}
+	return a
+}

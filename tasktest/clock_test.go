@@ -1,0 +1,103 @@
+package tasktest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/task"
+	"github.com/taskraft/taskraft/tasktest"
+	"github.com/taskraft/taskraft/worker"
+)
+
+const day = 24 * time.Hour
+
+var (
+	trial     = task.Define[int, string]("trial")
+	reminders = task.Value[int]("reminders")
+)
+
+// runTrial sends a reminder every ten days, and then waits a week for a payment.
+func runTrial(ctx context.Context, n int) (string, error) {
+	for i := range n {
+		if err := errors.Join(worker.Sleep(ctx, fmt.Sprint("pause ", i), 10*day), reminders.Publish(ctx, i+1)); err != nil {
+			return "", err
+		}
+	}
+	_, err := worker.WaitSignal[any](ctx, "pay", 7*day)
+	if errors.Is(err, worker.ErrNotInTime) {
+		return "expired", nil
+	}
+	return "paid", err
+}
+
+func TestAdvance(t *testing.T) {
+	m, ctx := tasktest.Start(t), t.Context()
+	c := m.Client()
+	var reports atomic.Int32
+	report := task.Define[any, any]("report")
+	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(trial, runTrial), task.Handle(report, func(context.Context, any) (any, error) {
+		reports.Add(1)
+		return nil, nil
+	}))})
+	receipt, err := trial.Submit(ctx, c, 3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Submit(ctx, client.Task{Queue: "unserved"}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.CreateSchedule(ctx, client.Schedule{Name: "daily", Cron: "@every 24h", Task: client.Task{Kind: "report"}}); err != nil {
+		t.Fatal(err)
+	}
+	advance := func(d time.Duration, want int) {
+		t.Helper()
+		if err := m.Advance(ctx, d); err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := reminders.Get(ctx, c, task.Target{ID: receipt.ID}); got != want {
+			t.Fatalf("%d reminders, want %d", got, want)
+		}
+	}
+	advance(9*day, 0)
+	advance(12*day+time.Hour, 2)
+	if got := reports.Load(); got != 21 && got != 22 { // 22 if the test begins just before a fire time
+		t.Errorf("%d daily reports in 21 days", got)
+	}
+	if err := m.Restart(); err != nil {
+		t.Fatal(err)
+	}
+	advance(16*day+time.Hour, 3)
+	if got, err := trial.Wait(ctx, c, receipt.ID); got != "expired" {
+		t.Errorf("got %q, %v", got, err)
+	}
+	if ahead := time.Until(m.Now()); ahead < 37*day || ahead > 38*day {
+		t.Errorf("the clock is %v ahead", ahead)
+	}
+}
+
+func TestSkipWaitsStopsForSignals(t *testing.T) {
+	m, ctx := tasktest.Start(t), t.Context()
+	c := m.Client()
+	m.SkipWaits()
+	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(trial, runTrial))})
+	receipt, err := trial.Submit(ctx, c, 3, func(t *client.Task) { t.Delay = 30 * day })
+	if err != nil {
+		t.Fatal(err)
+	}
+	for n, err := range reminders.Watch(ctx, c, task.Target{ID: receipt.ID}) {
+		if err != nil || n == 3 {
+			break
+		}
+	}
+	if err := errors.Join(m.Advance(ctx, day), c.Signal(ctx, receipt.ID, "pay", nil)); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := trial.Wait(ctx, c, receipt.ID); got != "paid" {
+		t.Errorf("got %q, %v", got, err)
+	}
+}

@@ -1,0 +1,82 @@
+package tasktest
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/input/textfile"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/worker"
+)
+
+// ReadHistory reads a file that `taskraft task get ID --json` or GET /v1/tasks/ID has written, for worker.Replay.
+func ReadHistory(path string) (worker.History, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return worker.History{}, fmt.Errorf("read history: %w", err)
+	}
+	data = textfile.Decode(data)
+	var response struct{ Task json.RawMessage }
+	if err := json.Unmarshal(data, &response); err != nil {
+		return worker.History{}, fmt.Errorf("read history %s: want the JSON of one task: %w", path, err)
+	}
+	if response.Task != nil {
+		data = response.Task
+	}
+	record := new(taskraftv1.Task)
+	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, record); err != nil {
+		return worker.History{}, fmt.Errorf("read history %s: %w", path, err)
+	}
+	return worker.History{Task: record}, nil
+}
+
+// LoadHistory reads a task's history from a cluster, for worker.Replay. Unlike a file, it has the task's inputs and the
+// large results of its children. It changes nothing, and needs the role read.
+func LoadHistory(ctx context.Context, c *client.Client, id uint64) (worker.History, error) {
+	record, err := c.Get(ctx, id)
+	if err != nil {
+		return worker.History{}, err
+	}
+	h := worker.History{Task: record}
+	for _, s := range record.GetSteps() {
+		if s.GetKind() != taskraftv1.StepKind_STEP_CALL || !s.GetOmitted() {
+			continue
+		}
+		child, err := childOf(ctx, c, id, s)
+		if err != nil {
+			return worker.History{}, fmt.Errorf("load the result of call %q: %w", s.GetName(), err)
+		}
+		h.Inputs = append(h.Inputs, child)
+	}
+	if record.GetArchived() { // it has no inputs any more
+		return h, nil
+	}
+	for in, err := range c.Inputs(ctx, id) {
+		if err != nil {
+			return worker.History{}, err
+		}
+		h.Inputs = append(h.Inputs, in)
+	}
+	return h, nil
+}
+
+// childOf returns the outcome of a call that its caller's record omits. The caller may own a result whose task is gone.
+func childOf(ctx context.Context, c *client.Client, caller uint64, call *taskraftv1.Step) (*taskraftv1.Input, error) {
+	child, err := c.Get(ctx, call.GetTask())
+	if err == nil {
+		return &taskraftv1.Input{
+			Id: child.GetId(), State: child.GetState(), Result: child.GetResult(), ResultContentType: child.GetResultContentType(),
+			Error: child.GetError(), Reason: child.GetReason(),
+		}, nil
+	}
+	if call.GetResultBlob() == "" {
+		return nil, err
+	}
+	data, err := c.Download(ctx, caller, call.GetResultBlob())
+	return &taskraftv1.Input{Id: call.GetTask(), State: taskraftv1.TaskState_SUCCEEDED, Result: data}, err
+}

@@ -1,0 +1,163 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// History is an exported workflow, for [Replay]. Package tasktest reads one from a file or from a cluster.
+type History struct {
+	Task *taskraftv1.Task // with its payload and the results of its steps
+	// Inputs has the task's inputs, if its handler reads them, and the child tasks whose results the record omits.
+	Inputs []*taskraftv1.Input
+}
+
+// ReplayReport says what a handler would do with a [History].
+type ReplayReport struct {
+	Outcome ReplayOutcome
+	Result  Result // if it has returned
+	Error   string // if it has failed
+
+	WouldRun     []string // the steps whose functions it would call
+	WouldWait    []string // the sleeps, signals and child tasks that it would begin to wait for
+	WouldPublish []string // the names of the values that it has published on the way
+	// Unused has the recorded steps and child tasks that it has not reached. A step inside a recorded step is never reached.
+	Unused []string
+}
+
+// ReplayOutcome is how a replay has ended.
+type ReplayOutcome string
+
+// The outcomes of a replay.
+const (
+	ReplayPending   ReplayOutcome = "pending" // it has reached a new step or an open wait
+	ReplayReturned  ReplayOutcome = "returned"
+	ReplayRestarted ReplayOutcome = "restarted"
+	ReplayFailed    ReplayOutcome = "failed"
+)
+
+// Replay tests new code against the history of a workflow, before it is deployed. It runs the handler as a worker would,
+// but needs no master, calls no step's function, submits no child task and publishes nothing. Code outside steps does run.
+// It returns an error if the history is incomplete, or if ctx ends.
+func Replay(ctx context.Context, handler Handler, history History) (ReplayReport, error) {
+	assignment, err := history.assignment()
+	if err != nil {
+		return ReplayReport{}, fmt.Errorf("replay task %d: %w", history.Task.GetId(), err)
+	}
+	masters := &rehearsal{history: history}
+	w := &worker{cfg: Config{ID: "replay", Default: handler, MaxResult: maxStepResult}, log: slog.New(slog.DiscardHandler), blobs: masters}
+	w.handlers = handlerReporter{w: w, news: make(chan struct{}, 1)}
+	life, stop := context.WithCancel(ctx)
+	defer stop()
+	steps := &recorder{w: w, life: life, masters: masters, rehearsal: masters}
+	steps.level.Store(feature.Values)
+	base := context.WithValue(life, recorderKey{}, steps)
+	w.table = newTable(base, w.cfg.ID, 1, w.execute)
+	a := w.table.newAttempt(assignment, time.Now())
+	defer a.ctx.end(nil)
+
+	ended := make(chan report, 1)
+	go func() {
+		r := report{fail: &taskraftv1.Failure{Error: "the handler has called runtime.Goexit"}}
+		defer func() { ended <- r }()
+		r = w.execute(a)
+	}()
+	select {
+	case r := <-ended:
+		return masters.report(r), nil
+	case <-ctx.Done():
+		return ReplayReport{}, fmt.Errorf("replay task %d: %w", history.Task.GetId(), context.Cause(ctx))
+	}
+}
+
+// assignment returns what a worker would get to continue the task.
+func (h History) assignment() (*taskraftv1.Assignment, error) {
+	t := proto.CloneOf(h.Task)
+	spec := t.GetSpec()
+	switch {
+	case spec == nil:
+		return nil, errors.New("the history is not the record of a task")
+	case t.GetPayloadRemoved():
+		return nil, errors.New("it was archived without its payload and steps")
+	case t.GetSummary() != "":
+		return nil, errors.New("this is a row of a list, without results: export the task with taskraft task get")
+	}
+	a := &taskraftv1.Assignment{
+		Task: t.GetId(), Fence: 1, Queue: spec.GetQueue(), Kind: spec.GetKind(), Payload: spec.GetPayload(), ContentType: spec.GetContentType(),
+		Attempt: t.GetAttempts() + 1, MaxAttempts: uint32(spec.GetMaxAttempts()), SubmitTime: t.GetSubmitTime(), Labels: spec.GetLabels(),
+		Schedule: t.GetSchedule(), FireTime: t.GetFireTime(), Waits: t.GetWaits(), PayloadBlob: spec.GetPayloadBlob(),
+	}
+	for _, s := range t.GetSteps() {
+		switch s.GetKind() {
+		case taskraftv1.StepKind_STEP_VALUE, taskraftv1.StepKind_STEP_ANSWER:
+			continue
+		case taskraftv1.StepKind_STEP_RESTART:
+			a.Payload, a.ContentType, a.PayloadBlob = s.GetResult(), s.GetContentType(), s.GetResultBlob()
+		}
+		a.Steps = append(a.Steps, s)
+	}
+	return a, h.checkComplete(a)
+}
+
+// checkComplete names what a record lacks, which a handler would take for an empty value.
+func (h History) checkComplete(a *taskraftv1.Assignment) error {
+	const load = "the export lacks a large value (%s): read the history with tasktest.LoadHistory"
+	if a.GetPayloadBlob() != "" && len(a.GetPayload()) == 0 {
+		return fmt.Errorf(load, "the payload")
+	}
+	withResults := false
+	for _, s := range a.GetSteps() {
+		hasChild := func(in *taskraftv1.Input) bool { return in.GetId() == s.GetTask() }
+		switch {
+		case s.GetOmitted() && slices.ContainsFunc(h.Inputs, hasChild):
+		case s.GetOmitted(), s.GetResultBlob() != "" && len(s.GetResult()) == 0:
+			return fmt.Errorf(load, fmt.Sprintf("the result of %q", s.GetName()))
+		case s.GetContentType() == "application/json" && len(s.GetResult()) == 0 && s.GetKind() == taskraftv1.StepKind_STEP_RUN:
+			return fmt.Errorf("the export lacks the result of step %q: use taskraft task get, with a token that has the role read", s.GetName())
+		}
+		withResults = withResults || (s.GetContentType() != "" && !s.GetUnreceived())
+	}
+	needsResults := slices.ContainsFunc(a.GetSteps(), func(s *taskraftv1.Step) bool { return s.GetKind() != taskraftv1.StepKind_STEP_SLEEP })
+	if h.Task.GetState() == taskraftv1.TaskState_SUCCEEDED && needsResults && !withResults {
+		return errors.New("its success has dropped the results of its steps: set --keep-steps on its queue, or export an unfinished task")
+	}
+	return nil
+}
+
+// rehearseStep stands in for a step's function in a [Replay]. Like a wait that does not end, it lets other branches continue.
+func (h *history) rehearseStep(ctx context.Context, name string) error {
+	id := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}
+	if err := h.checkType(ctx, id, 0); err != nil {
+		return err
+	}
+	return h.suspendFor(ctx, id.park())
+}
+
+// unusedSteps returns the names of the recorded steps and child tasks that the handler has not asked for.
+func (h *history) unusedSteps() (names []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, s := range h.steps {
+		isStep := s.GetKind() == taskraftv1.StepKind_STEP_RUN && s.GetContentType() != "" // else it is a marker
+		isMarker := strings.HasSuffix(s.GetName(), " (compensating)")
+		if (isStep || s.GetKind() == taskraftv1.StepKind_STEP_CALL) && !isMarker && !h.used[stepID{kind: s.GetKind(), name: s.GetName()}] {
+			names = append(names, s.GetName())
+		}
+	}
+	for _, w := range h.waits {
+		if w.GetKind() == taskraftv1.StepKind_STEP_CALL && !h.used[stepID{kind: w.GetKind(), name: w.GetName()}] {
+			names = append(names, w.GetName())
+		}
+	}
+	return names
+}
