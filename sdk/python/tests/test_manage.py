@@ -317,7 +317,7 @@ def test_filters_take_tasks_and_durations(taskraft_master):
     client, task = taskraft_master.client, day.using(delay=3600).submit_sync(1)
     assert [found.id for found in client.tasks_sync(kind=day, since=3600 * SECOND)] == [task.id]
     assert not list(client.tasks_sync(until=3600 * SECOND))
-    for wrong in ({"since": "1h"}, {"kind": day.function}, {"queue": ["a"]}):
+    for wrong in ({"since": "2030"}, {"kind": day.function}, {"queue": ["a"]}):
         with pytest.raises(TypeError, match="filter .*: got"):
             list(client.tasks_sync(**wrong))
 
