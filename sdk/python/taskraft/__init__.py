@@ -17,8 +17,9 @@ before it, even for annotations. tests/test_layers.py reads this table and check
                   results
     engine        workflow/
     tasks         call payloads options changes submitted output follow batch broadcast sealed
+                  recipient asking
     client        client task manage/ chain bulk runall clusters stand_in
-    workflows     steps workflow/combine workflow/inputs workflow/saga
+    workflows     steps publishing workflow/combine workflow/inputs workflow/saga
     worker        worker/ middleware hooks frameworks __main__
     testing       testing/
     integrations  django/ sqlalchemy pydantic_ai/ sentry otel periodic pytest_plugin
@@ -28,20 +29,25 @@ class of Client. frameworks loads the integrations as plugins, for the libraries
 """
 
 from . import records
+from .asking import KeyedTask
 from .batch import Batch, Ended
 from .broadcast import Broadcast, Target
 from .call import Call, call
 from .client import Client, client, connect, signal, signal_sync
 from .errors import (
+    AskTimeout,
     CallTimeout,
     CannotRun,
+    NoAnswer,
     NoMaster,
     NotTrusted,
+    NoValue,
     OutputIncomplete,
     Parked,
     Permanent,
     ProcessDied,
     Refused,
+    RequestRejected,
     RetryAfter,
     Snooze,
     StepFailed,
@@ -61,6 +67,7 @@ from .middleware import Middleware, add_middleware, remove_middleware
 from .options import Options
 from .output import Output, OutputLine
 from .periodic import apply_schedules_sync, periodic
+from .publishing import Request, next_request, next_request_sync, publish, publish_sync
 from .records import TaskRecord
 from .settings import Settings
 from .steps import (
@@ -100,6 +107,7 @@ from .workflow.inputs import Input, inputs, inputs_sync
 from .workflow.saga import Saga
 
 __all__ = [
+    "AskTimeout",
     "Attempt",
     "Batch",
     "Broadcast",
@@ -110,8 +118,11 @@ __all__ = [
     "EncodeError",
     "Ended",
     "Input",
+    "KeyedTask",
     "Middleware",
+    "NoAnswer",
     "NoMaster",
+    "NoValue",
     "NotTrusted",
     "Options",
     "Output",
@@ -123,6 +134,8 @@ __all__ = [
     "ProcessDied",
     "Rate",
     "Refused",
+    "Request",
+    "RequestRejected",
     "Retention",
     "RetryAfter",
     "Saga",
@@ -157,6 +170,8 @@ __all__ = [
     "inputs_sync",
     "may_finish",
     "may_finish_sync",
+    "next_request",
+    "next_request_sync",
     "next_signal",
     "next_signal_sync",
     "on_process_start",
@@ -164,6 +179,8 @@ __all__ = [
     "on_worker_stop",
     "records",
     "periodic",
+    "publish",
+    "publish_sync",
     "register_codec",
     "remove_hook",
     "remove_middleware",

@@ -5,10 +5,12 @@ from __future__ import annotations
 import copy
 import functools
 import threading
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
-from typing import Any, TypeVar
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from types import UnionType
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import batch_submit, bulk, payloads, submits, timeouts
+from .asking import PLAIN, KeyedTask, Question, V
 from .batch import Batch, Ended
 from .broadcast import Broadcast
 from .broadcast import to_spec as broadcast_spec
@@ -23,12 +25,17 @@ from .manage import Management
 from .masters import Masters, encode
 from .numbers import unique_hex
 from .process import PerProcess
+from .recipient import Recipient, keys_of
 from .records import ScheduleRecord
 from .runall import run_all
 from .settings import Settings
 from .stand_in import StandIn
 from .submitted import Submitted, signal_body
-from .twins import blocking, blocking_iterator
+from .twins import block, blocking, blocking_iterator
+from .workflow.needs import Sealing
+
+if TYPE_CHECKING:
+    from .task import Task
 
 R = TypeVar("R")
 
@@ -334,7 +341,91 @@ class Client(Management):
             if e.reason == "MALFORMED_REQUEST" and '"start"' in str(e):  # masters of earlier versions
                 raise TaskraftError(lacks("signal_with_start", KEPT_HANDLERS)) from e
             raise
-        return Submitted(masters, int(answer["id"]), call.read, existing=not answer.get("started"))
+        return self._started(call, answer)
+
+    def _recipient(self, keys: Sealing | None, id: int = 0, unique_key: str = "", start: Call[Any] | None = None) -> Recipient:
+        return Recipient(self.masters if start is None else self._of(start), keys, id, unique_key, start)
+
+    def _started(self, call: Call[R], response: dict[str, Any]) -> Submitted[R]:
+        return Submitted(self._of(call), int(response["id"]), call.read, existing=not response.get("started"))
+
+    def by_key(self, unique_key: str, of: Task[..., Any] | None = None) -> KeyedTask:
+        """Returns the task of a unique key, for value, watch_value and ask. It makes no request.
+
+        Each call finds the task that holds the key. A value and a repeated request also find one that has finished.
+        of is the task's decorated function, which has the keys of a sealed task.
+        """
+        if not unique_key:
+            raise ValueError(f"unique_key: got {unique_key!r}, want a key")
+        return KeyedTask(functools.partial(self._recipient, of.keys if of else None, unique_key=unique_key))
+
+    async def value(
+        self, task_id: int, name: str, want: type[V] | UnionType = PLAIN, *, timeout: Duration | None = None
+    ) -> V:
+        """Returns the latest value that a task has published: see Submitted.value."""
+        return await self.task(task_id).value(name, want, timeout=timeout)
+
+    def value_sync(
+        self, task_id: int, name: str, want: type[V] | UnionType = PLAIN, *, timeout: Duration | None = None
+    ) -> V:
+        """Returns the latest value that a task has published: see Submitted.value."""
+        return self.task(task_id).value_sync(name, want, timeout=timeout)
+
+    def watch_value(
+        self, task_id: int, name: str, want: type[V] | UnionType = PLAIN, *, timeout: Duration | None = None
+    ) -> AsyncIterator[V]:
+        """Yields the values that a task publishes: see Submitted.watch_value."""
+        return self.task(task_id).watch_value(name, want, timeout=timeout)
+
+    def watch_value_sync(
+        self, task_id: int, name: str, want: type[V] | UnionType = PLAIN, *, timeout: Duration | None = None
+    ) -> Iterator[V]:
+        """Yields the values that a task publishes: see Submitted.watch_value."""
+        return self.task(task_id).watch_value_sync(name, want, timeout=timeout)
+
+    async def ask(
+        self, task_id: int, name: str, value: Any = None, want: type[V] | UnionType = PLAIN, *,
+        request_id: str | None = None, timeout: Duration | None = None,
+    ) -> V:
+        """Sends a task a request, and returns its answer: see Submitted.ask."""
+        return await self.task(task_id).ask(name, value, want, request_id=request_id, timeout=timeout)
+
+    def ask_sync(
+        self, task_id: int, name: str, value: Any = None, want: type[V] | UnionType = PLAIN, *,
+        request_id: str | None = None, timeout: Duration | None = None,
+    ) -> V:
+        """Sends a task a request, and returns its answer: see Submitted.ask."""
+        return self.task(task_id).ask_sync(name, value, want, request_id=request_id, timeout=timeout)
+
+    async def ask_with_start(
+        self, call: Call[Any], name: str, value: Any = None, want: type[V] | UnionType = PLAIN, *,
+        request_id: str | None = None, timeout: Duration | None = None,
+    ) -> V:
+        """Asks the unfinished task that holds the call's unique_key, and submits the call first if there is none.
+
+        Both happen atomically. It returns the answer, as Submitted.ask does.
+        """
+        questions: list[Question] = []
+
+        async def send(calls: Sequence[Call[Any]]) -> list[Submitted[Any]]:
+            if not (unique_key := calls[0].options.get("unique_key")):
+                raise ValueError("ask_with_start: want a call with a unique_key")
+            recipient = self._recipient(keys_of(calls[0].read), unique_key=unique_key, start=calls[0])
+            questions.append(Question(recipient, name, value, request_id, timeout))
+            return [self._started(calls[0], await questions[-1].send())]
+
+        await around_submit((call,), send)
+        if not questions:
+            raise TaskraftError("ask_with_start: a middleware has skipped the submit, so there is no answer")
+        answer: V = await questions[-1].answer(want)
+        return answer
+
+    def ask_with_start_sync(
+        self, call: Call[Any], name: str, value: Any = None, want: type[V] | UnionType = PLAIN, *,
+        request_id: str | None = None, timeout: Duration | None = None,
+    ) -> V:
+        """Asks a task, and submits it first if necessary: see ask_with_start."""
+        return block(self.ask_with_start(call, name, value, want, request_id=request_id, timeout=timeout))
 
     submit_sync = blocking(submit)
     submit_many_sync = blocking(submit_many)

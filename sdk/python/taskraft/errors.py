@@ -51,6 +51,32 @@ class Refused(TaskraftError):
     __reduce__ = _reduce
 
 
+class RequestRejected(Refused):
+    """A task's handler has rejected a request. error is its reason, and id is the task's."""
+
+    def __init__(self, status: int, problem: dict[str, Any]) -> None:
+        super().__init__(status, problem)
+        self.id, self.error = int(self.metadata.get("id", 0)), self.metadata.get("error", "")
+
+
+class NoAnswer(Refused):
+    """A request will get no answer, as when its task has finished. id and state are the task's."""
+
+    def __init__(self, status: int, problem: dict[str, Any]) -> None:
+        super().__init__(status, problem)
+        self.id, self.state = int(self.metadata.get("id", 0)), self.metadata.get("state", "")
+
+
+class NoValue(TaskraftError, LookupError):
+    """A task has published no value under a name. id and state are the task's."""
+
+    def __init__(self, id: int, name: str, state: str) -> None:
+        self.id, self.name, self.state = id, name, state
+        super().__init__(f"task {id} is {state}, and has published no value {name!r}")
+
+    __reduce__ = _reduce
+
+
 class NoMaster(TaskraftError):
     """No master carried the call out in time. Its text has each address with the reason.
 
@@ -71,6 +97,20 @@ class CallTimeout(TaskraftError, TimeoutError):
     def __init__(self, text: str, maybe: bool = False) -> None:
         self.maybe = maybe
         super().__init__(text)
+
+
+class AskTimeout(CallTimeout):
+    """A request has got no answer in time, and stays with its task. Repeat it with request_id to wait longer.
+
+    id is the task's, or 0 if the request named a unique key and no master has responded.
+    """
+
+    def __init__(self, text: str, maybe: bool, id: int, request_id: str) -> None:
+        self.id, self.request_id = id, request_id
+        super().__init__(text, maybe)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (str(self), self.maybe, self.id, self.request_id)
 
 
 class NotTrusted(TaskraftError):

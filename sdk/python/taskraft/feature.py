@@ -7,6 +7,7 @@ KEPT_HANDLERS: Final = 5  # also pending signals, signal-with-start and cancel s
 BLOBS: Final = 5
 HANDLER_REPORTS: Final = 6  # also the input digests of calls
 LONG_HISTORIES: Final = 6  # masters bundle small results, and early signals have limits of their own
+VALUES: Final = 6  # published values, and answers to requests
 
 
 def lacks(feature: str, level: int) -> str:

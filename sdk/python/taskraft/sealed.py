@@ -99,10 +99,20 @@ class Keys:
         sealed = self._seal(name, "result", attempt.queue, attempt.kind, data, content_type)
         return sealed, CONTENT_TYPE
 
+    def seal_signal(self, name: str, data: bytes, content_type: str) -> tuple[bytes, str]:
+        """Seals the payload of a request. Its sender may not know the task's queue and kind, so it is bound to its name."""
+        return self._seal(self._primary, "signal", "", name, data, content_type), CONTENT_TYPE
+
+    def open_signal(self, name: str, data: bytes, content_type: str) -> tuple[bytes, str]:
+        """Opens the payload of a signal, if it is sealed."""
+        if content_type != CONTENT_TYPE:
+            return data, content_type
+        return self.open("signal", "", name, data, content_type)
+
     def open(
         self, role: str, queue: str, kind: str, data: bytes, content_type: str
     ) -> tuple[bytes, str]:
-        """Opens a "payload" or "result", and returns it with its content type."""
+        """Opens a "payload", "result" or "signal", and returns it with its content type."""
         if content_type != CONTENT_TYPE:
             if self._allow_plain:
                 return data, content_type
@@ -151,12 +161,12 @@ class _Result(Generic[R]):
     def __init__(
         self, keys: Keys, queue: str, kind: str, read: Callable[[Any], R] | None
     ) -> None:
-        self._keys, self._queue, self._kind, self._read = keys, queue, kind, read
+        self.keys, self._queue, self._kind, self._read = keys, queue, kind, read
 
     def decode(self, data: bytes, content_type: str) -> Any:
         """Returns what JSON has in a sealed result."""
         return values.decode(
-            *self._keys.open("result", self._queue, self._kind, data, content_type)
+            *self.keys.open("result", self._queue, self._kind, data, content_type)
         )
 
     def __call__(self, value: Any) -> R:

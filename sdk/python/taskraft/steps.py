@@ -6,6 +6,7 @@ returns its recorded result. A handler that has to wait is suspended, and frees 
 
 from __future__ import annotations
 
+import base64
 import datetime
 import functools
 from collections.abc import Callable, Coroutine
@@ -19,14 +20,13 @@ from .errors import Permanent, WaitTimeout
 from .feature import KEPT_HANDLERS, WORKFLOWS
 from .twins import finish
 from .workflow import execute, waits
-from .workflow.children import read_step
 from .workflow.context import inside
-from .workflow.history import SIGNAL, SLEEP, SignalWait, nanoseconds
-from .workflow.state import current
+from .workflow.history import SIGNAL, SLEEP, Json, SignalWait, nanoseconds
+from .workflow.state import Steps, current
 
 # Released programs may import these names from here.
 from .workflow.children import call_all as call_all, call_options as call_options, called as called
-from .workflow.children import call_step as call_step, call_step_sync as call_step_sync
+from .workflow.children import call_step as call_step, call_step_sync as call_step_sync, read_step as read_step
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -194,14 +194,36 @@ def next_signal_sync(name: str, want: Any = Any, /, *, timeout: Duration | None 
 
 async def _signal(name: str, want: Any, timeout: Duration | None, blocking: bool) -> Signal[Any]:
     steps = current()
+    done, decoded = await receive(steps, await signal_wait(steps, name, want, timeout, blocking), blocking)
+    return Signal(decoded[0], done.get("sender", ""), arrival_time(done))
+
+
+async def signal_wait(steps: Steps, name: str, want: Any, timeout: Duration | None, blocking: bool) -> SignalWait:
+    """Checks and describes a wait for a signal."""
     steps.check(SIGNAL, name)
     seconds = None if timeout is None else await execute.patience(steps, name, timeout, blocking)
-    wait = SignalWait(name, seconds, functools.partial(read_step, read=values.reader(want)))
+    return SignalWait(name, seconds, functools.partial(_read_signal, steps, values.reader(want)))
+
+
+async def receive(steps: Steps, wait: SignalWait, blocking: bool) -> tuple[Json, Any]:
+    """Returns the step of the next signal, and its entry in SignalWait.values. Raises WaitTimeout."""
     done = await waits.signal(steps, wait, blocking)
     if done.get("error"):
-        raise WaitTimeout(f"signal {name!r} did not come in time")
-    time = datetime.datetime.fromtimestamp(nanoseconds(done["time"]) / 1e9, datetime.timezone.utc)
-    return Signal(wait.values[done.get("index", 0)][0], done.get("sender", ""), time)
+        raise WaitTimeout(f"signal {wait.name!r} did not come in time")
+    return done, wait.values[done.get("index", 0)]
+
+
+def arrival_time(signal: Json) -> datetime.datetime:
+    """Returns when the cluster accepted a signal."""
+    return datetime.datetime.fromtimestamp(nanoseconds(signal["time"]) / 1e9, datetime.timezone.utc)
+
+
+def _read_signal(steps: Steps, read: values.Reader | None, signal: Json) -> Any:
+    data, content_type = base64.b64decode(signal.get("result", "")), signal.get("content_type", "")
+    if steps.keys is not None:
+        data, content_type = steps.keys.open_signal(signal["name"], data, content_type)
+    value = values.decode(data, content_type)
+    return value if read is None else read(value)
 
 
 async def may_finish(name: str, /) -> bool:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from . import blobs, payloads, results, timeouts, values
+from .asking import Askable
 from .background import may_block
 from .call import Call
 from .changes import Changes, to_changes, with_options_of
@@ -18,6 +19,7 @@ from .follow import Update, follow
 from .limits import SEALED, check_inline
 from .output import Output, read_output
 from .pages import listed
+from .recipient import Recipient, keys_of
 from .records import InputRecord, TaskRecord
 from .twins import blocking, blocking_iterator
 
@@ -40,7 +42,7 @@ class ParkedFor:
     task: int = 0  # that was called
 
 
-class Submitted(Generic[R]):
+class Submitted(Askable, Generic[R]):
     """A task that will not be lost, and its result once there is one.
 
     existing tells that it was there before, by its request_id or unique_key, and replaced that it is
@@ -68,6 +70,9 @@ class Submitted(Generic[R]):
     def cluster(self) -> str:
         """The name of its cluster, within which the id is unique; "" if there is one for all."""
         return self._masters.cluster
+
+    def _recipient(self) -> Recipient:
+        return Recipient(self._masters, keys_of(self._read), int(self.id))
 
     async def result(self, timeout: Duration | None = None) -> R:
         """Waits until the task has finished, and returns what its handler returned.

@@ -7,9 +7,11 @@ import functools
 import inspect
 import typing
 from collections.abc import Callable, Coroutine
+from types import UnionType
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overload
 
 from . import values
+from .asking import V
 from .call import Call
 from .client import client
 from .errors import RetryAfter
@@ -126,6 +128,14 @@ class Task(Generic[P, R]):
     def signal_with_start_sync(self, name: str, value: Any, /, *args: P.args, **kwargs: P.kwargs) -> Submitted[R]:
         """Signals the task that holds the unique_key, and submits it first if none does."""
         return client().signal_with_start_sync(self.call(*args, **kwargs), name, value)
+
+    async def ask_with_start(self, name: str, value: Any, want: type[V] | UnionType, /, *args: P.args, **kwargs: P.kwargs) -> V:
+        """Asks the task that holds the unique_key, and submits it first if none does: see Client.ask_with_start."""
+        return await client().ask_with_start(self.call(*args, **kwargs), name, value, want)
+
+    def ask_with_start_sync(self, name: str, value: Any, want: type[V] | UnionType, /, *args: P.args, **kwargs: P.kwargs) -> V:
+        """Asks the task that holds the unique_key, and submits it first if none does."""
+        return client().ask_with_start_sync(self.call(*args, **kwargs), name, value, want)
 
     async def step(self, name: str, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Runs the task as a step of the handler that calls, which needs no slot meanwhile.

@@ -65,18 +65,23 @@ def blocking_iterator(method: Callable[P, AsyncIterator[R]]) -> Callable[P, Iter
     name = method.__name__
 
     def twin(*args: P.args, **kwargs: P.kwargs) -> Iterator[R]:
-        items = getattr(args[0], name)(*args[1:], **kwargs)
-        try:
-            while True:
-                try:
-                    item = block(anext(items))
-                except StopAsyncIteration:
-                    return
-                yield item
-        finally:
-            block(items.aclose())
+        yield from iterate(getattr(args[0], name)(*args[1:], **kwargs))
 
     return _named_after(method, twin)
+
+
+def iterate(generator: AsyncIterator[R]) -> Iterator[R]:
+    """Runs an asynchronous generator of this package, without an event loop."""
+    items: Any = generator
+    try:
+        while True:
+            try:
+                item = block(anext(items))
+            except StopAsyncIteration:
+                return
+            yield item
+    finally:
+        block(items.aclose())
 
 
 def _named_after(function: Callable[..., Any], twin: Callable[P, R]) -> Callable[P, R]:

@@ -19,6 +19,8 @@ LAYERS = {"taskraft." + name.strip("/").replace("/", "."): i for i, row in enume
 BACKWARDS = {
     "options": ["call", "submitted"],  # the options on_success and after
     "manage.tasks": ["task"],  # Client.task takes a Task, which submits through a Client
+    "client": ["task"],  # and so does Client.by_key
+    "testing.recipient": ["testing.modes"],
     "testing.local": ["testing.modes"],  # a LocalTask has its LocalClient
     **{f"workflow.{part}": ["workflow.state"] for part in ("context", "replay", "resources", "suspension")},  # parts of Steps
 }

@@ -169,3 +169,33 @@ def test_files_that_are_refused(tmp_path: Path) -> None:
     file.chmod(0o644)
     with pytest.raises(ValueError, match="chmod 600"):
         taskraft.sealed.keys(str(file))
+
+
+@taskraft.task(queue="t", max_attempts=1, keys=keys, unique_key="safe")
+async def safe() -> None:
+    await taskraft.publish("content", await taskraft.step("fill", lambda: "gold"))
+    while True:
+        request = await taskraft.next_request("open", str)
+        await request.answer(request.value * 50_000)
+
+
+def test_values_requests_and_answers_are_sealed(taskraft_master: Master) -> None:
+    client = taskraft_master.client
+    assert safe.ask_with_start_sync("open", "pin", str) == "pin" * 50_000
+    task = client.task(client.find_sync("safe").id, safe)
+    assert task.value_sync("content") == client.by_key("safe", safe).value_sync("content") == "gold"
+    assert {step.content_type for step in task.record_sync().steps} == {CONTENT_TYPE}
+    with pytest.raises(ValueError, match="is encrypted"):
+        client.value_sync(task.id, "content")
+    for name, request_id in (("open", "fits"), ("other", "misplaced")):
+        sealed, _ = keys.seal_signal(name, b'""', "application/json")
+        body = {"name": "open", "payload": base64.b64encode(sealed).decode(), "content_type": CONTENT_TYPE, "request_id": request_id}
+        client.masters.change("POST", f"/v1/tasks/{task.id}:signal", body)
+    task.signal_sync("open", "", request_id="plain")
+    assert task.ask_sync("open", request_id="fits") == task.ask_sync("open", request_id="plain") == ""
+    with pytest.raises(taskraft.RequestRejected, match="the signal was changed"):
+        task.ask_sync("open", request_id="misplaced")
+    history = task.record_sync()
+    assert taskraft.testing.replay_sync(safe, history).unused == []
+    with pytest.raises(taskraft.testing.CannotReplay, match="is encrypted"):
+        taskraft.testing.replay_sync(taskraft.Task(safe.function, "safe", False, {}), history)

@@ -1,4 +1,4 @@
-/** For the tests of your program: a real master, and running tasks without one. */
+/** For the tests of your program: a real master, running tasks without one, and replaying their histories. */
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
@@ -15,6 +15,8 @@ import { reap } from "./testing/reaper.js";
 import type { Settings } from "./transport/settings.js";
 
 export { type Inline, inline, type InlineOptions } from "./testing/inline.js";
+export { CannotReplay } from "./core/errors.js";
+export { replay, type ReplayOptions, type ReplayReport } from "./testing/replay.js";
 
 const START_TIME = 30; // seconds for a master on a busy machine
 const PLATFORM = `taskraft-${process.platform}-${process.arch}`;

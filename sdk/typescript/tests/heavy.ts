@@ -51,6 +51,12 @@ async function handle({ act, file = "" }: { act: string; file?: string }, attemp
           block(0.01);
         }
       });
+    case "requests": {
+      await attempt.publish("status", "open");
+      const request = await attempt.nextRequest<number, number>("double");
+      await attempt.step("work", () => attempt.publish("progress", 50));
+      return request.answer(2 * request.value);
+    }
     case "permanent":
       throw new Permanent("no", { cause: new RangeError("too far") });
     case "later":

@@ -1,17 +1,23 @@
-"""Test your tasks: inline or recorded without a server, or against a real master."""
+"""Test your tasks: inline or recorded without a server, against a real master, or against an exported history."""
 
+from .exports import CannotReplay
 from .local import LocalTask
 from .master import START_TIME, Master, find_binary
 from .modes import LocalClient, inline, record
 from .ports import must_be_free
+from .replays import ReplayReport, replay, replay_sync
 
 __all__ = [
     "START_TIME",
+    "CannotReplay",
     "LocalClient",
     "LocalTask",
     "Master",
+    "ReplayReport",
     "find_binary",
     "inline",
     "must_be_free",
     "record",
+    "replay",
+    "replay_sync",
 ]

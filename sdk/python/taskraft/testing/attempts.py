@@ -40,6 +40,9 @@ class InlineAttempt(Attempt):
         if "ask" in step:
             self._history.change_waits(step.get("start", []), [])
             answer.set_result(json.dumps(_ANSWERS[step["ask"]]))
+        elif "publish" in step or "answers" in step:
+            self._history.publish(step)
+            answer.set_result("STEP_RECORDED")
         else:
             self._history.add({"kind": "STEP_FAILURE" if step.get("error") else "STEP_RUN", **step})
             answer.set_result("STEP_RECORDED")

@@ -9,7 +9,7 @@ from ..durations import seconds
 
 Json = dict[str, Any]
 
-SIGNAL, CALL = "STEP_SIGNAL", "STEP_CALL"
+SIGNAL, CALL, VALUE, ANSWER = "STEP_SIGNAL", "STEP_CALL", "STEP_VALUE", "STEP_ANSWER"
 
 
 def now() -> str:
@@ -18,7 +18,7 @@ def now() -> str:
 
 
 def _key(wait: Json) -> tuple[str, str, int]:
-    return wait["kind"], wait["name"], wait.get("index", 0)
+    return wait["kind"], wait.get("name", ""), wait.get("index", 0)
 
 
 class History:
@@ -30,13 +30,60 @@ class History:
         self.failures = 0  # of attempts, since the last step or new wait
         self._open: dict[tuple[str, str, int], Json] = {}
         self._clock = 0.0
+        self.values: dict[str, Json] = {}  # the latest of each name
+        self.answers: dict[tuple[str, str], Json] = {}  # by name and request id
+        self._published: dict[str, Json] = {}  # the API's Published, by name
+        self.unsettled: dict[str, Json] = {}  # the same since the last step. If the attempt fails, the next one publishes these again.
+
+    @classmethod
+    def of_export(cls, steps: list[Json], waits: list[Json]) -> History:
+        """Returns the history in a task's record."""
+        history = cls()
+        history._open = {_key(wait): wait for wait in waits}
+        for step in steps:
+            if step["kind"] == VALUE:  # a record lacks the number of the call, which is at most the version
+                history._published[step["name"]] = {"name": step["name"], "count": step["index"], "position": len(history.steps)}
+            elif step["kind"] != ANSWER:
+                history.steps.append(step)
+        return history
+
+    def export(self) -> Json:
+        """Returns the fields of a task's record that describe the workflow."""
+        steps = list(self.steps)
+        for value in sorted(self.values.values(), key=lambda value: -value["position"]):
+            steps.insert(value["position"], {field: value[field] for field in ("kind", "name", "index", "result", "content_type", "time")})
+        waits = [{field: wait[field] for field in ("kind", "name", "index", "since") if field in wait} for wait in self._open.values()]
+        return {"steps": [*steps, *self.answers.values()], "waits": waits}
 
     def assignment(self) -> Json:
         """Returns the fields of an assignment that describe the workflow."""
-        return {"steps": list(self.steps), "waits": list(self._open.values()), "round": self.round, "failures": self.failures}
+        self._settle()
+        known = {"steps": list(self.steps), "waits": list(self._open.values()), "published": list(self._published.values())}
+        return {**known, "round": self.round, "failures": self.failures}
+
+    def publish(self, done: Json) -> None:
+        """Records a value or an answer."""
+        name = done["name"]
+        step = {field: done[field] for field in ("name", "result", "content_type", "error") if field in done} | {"time": now()}
+        if request_id := done.get("answers"):
+            self._settle()
+            self.answers.setdefault((name, request_id), {**step, "kind": ANSWER, "request_id": request_id})
+            for signal in self.steps:
+                if (signal["name"], signal.get("request_id")) == (name, request_id):
+                    signal["answered"] = True
+            return
+        version = self.values.get(name, {}).get("index", 0) + 1
+        self.values[name] = {**step, "kind": VALUE, "index": version, "position": len(self.steps)}
+        if not done.get("nested"):
+            self.unsettled[name] = {"name": name, "count": done["publish"], "position": len(self.steps)}
+
+    def _settle(self) -> None:
+        self._published.update(self.unsettled)
+        self.unsettled.clear()
 
     def add(self, step: Json) -> None:
         """Records a step, which ends the wait with its key."""
+        self._settle()
         self._open.pop(_key(step), None)
         if step["kind"] != SIGNAL:
             self.failures = 0
@@ -81,9 +128,12 @@ class History:
         return True
 
     def restart(self, received: dict[str, int]) -> None:
-        """Forgets everything but the signals that the handler has not received."""
+        """Forgets everything but values, answers and the signals that the handler has not received."""
+        self._published, self.unsettled = {}, {}
+        for value in self.values.values():
+            value["position"] = 0
         signals = [step for step in self.steps if step["kind"] == SIGNAL]
         self.steps, self._open, self.round = [], {}, self.round + 1
         for step in signals:
             if step["index"] >= received.get(step["name"], 0):
-                self.signal(step["name"], {k: step[k] for k in ("result", "content_type")})
+                self.signal(step["name"], {k: step[k] for k in ("result", "content_type", "request_id") if k in step})

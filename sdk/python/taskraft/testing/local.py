@@ -11,6 +11,7 @@ from ..call import Call
 from ..durations import Duration
 from ..errors import TaskDead, TaskraftError
 from ..masters import Masters
+from ..recipient import Recipient, keys_of
 from ..records import TaskRecord
 from ..submitted import Submitted, signal_body
 from ..task import Task, registry
@@ -52,6 +53,9 @@ class LocalTask(Submitted[R]):
     @property
     def _masters(self) -> Masters:  # type: ignore[override]
         return self._client.masters  # raises
+
+    def _recipient(self) -> Recipient:
+        return self._client._recipient(keys_of(self._read), self.id)
 
     @property
     def cluster(self) -> str:
@@ -117,8 +121,10 @@ class LocalTask(Submitted[R]):
             self._history.restart(restart["received"])
             self._children, state = {}, "READY"
         elif report.to == "releases" or body.get("snooze"):
+            self._history.unsettled.clear()
             state = "SCHEDULED"
         else:
+            self._history.unsettled.clear()
             cause, self._history.failures = "failed", self._history.failures + 1
             left = self._history.failures < attempt.max_attempts
             state = "READY" if left and not body.get("permanent") else "DEAD"
@@ -179,7 +185,7 @@ class LocalTask(Submitted[R]):
     async def record(self, *, timeout: Duration | None = None) -> TaskRecord:
         """Returns the task's record, with the fields that a test mode knows."""
         attempts = len(self._record["ended"])
-        return TaskRecord({**self._record, "state": self.state, "attempts": attempts})
+        return TaskRecord({**self._record, **self._history.export(), "state": self.state, "attempts": attempts})
 
     async def _bare_record(self, timeout: Duration | None = None) -> TaskRecord:
         return await self.record()
@@ -210,7 +216,7 @@ class LocalTask(Submitted[R]):
         if key[1] and key in self._signal_keys:
             return False
         self._signal_keys.add(key)
-        self._history.signal(signal["name"], {"result": signal["payload"], "content_type": signal["content_type"]})
+        self._history.signal(key[0], {"result": signal["payload"], "content_type": signal["content_type"], "request_id": key[1]})
         return True
 
     run_sync = blocking(run)

@@ -16,12 +16,15 @@ from ..durations import Duration
 from ..errors import Refused, TaskraftError
 from ..limits import DEFAULT_SIZE
 from ..masters import Masters
+from ..recipient import Recipient
 from ..records import BatchRecord
 from ..submitted import Submitted
 from ..task import Task
 from ..twins import blocking
+from ..workflow.needs import Sealing
 from .checks import check_spec
 from .local import FINISHED, LocalTask
+from .recipient import LocalRecipient
 
 R = TypeVar("R")
 
@@ -128,6 +131,12 @@ class LocalClient(Client):
         task.existing = holder is not None
         task._receive(signal)
         return task
+
+    def _recipient(self, keys: Sealing | None, id: int = 0, unique_key: str = "", start: Call[Any] | None = None) -> Recipient:
+        return LocalRecipient(self, keys, id, unique_key, start)
+
+    def _started(self, call: Call[R], response: dict[str, Any]) -> Submitted[R]:
+        return self.task(response["id"])
 
     async def batch(
         self,

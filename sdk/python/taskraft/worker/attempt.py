@@ -119,6 +119,10 @@ class Attempt:
         else:
             self._running_steps.pop(name, None)
 
+    def _skips_step(self, name: str) -> bool:
+        """Is asked before a step's function is called. Only a replay test says yes."""
+        return False
+
     def _has_level(self, level: int) -> bool | None:
         """Reports whether the cluster has a feature level. None: it has to be asked."""
         return None if self.link is None else self.link.recorder.requests.has_level(level)

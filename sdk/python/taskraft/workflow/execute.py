@@ -171,12 +171,14 @@ class _Step:
         """Makes one try. Returns None if it has failed, and its backoff has ended within the attempt."""
         history, name, policy = self._steps.history, self._name, self._policy
         await self._await_start()
+        if self._steps.attempt._skips_step(name):  # a wait that never ends, so that other branches get as far as they can
+            await waits.wait(self._steps, name, [park_of((RUN, name, 0))], self._blocking)
         await self._steps.reserve(name, 1, self._blocking)
         with self._steps.doing(name):
             try:
                 await self._mark_start()
                 await self._steps.suspension.flush(self._blocking)
-                self._check_branch()
+                check_branch(self._steps, self._blocking)
             except BaseException:
                 history.count -= 1
                 raise
@@ -200,21 +202,9 @@ class _Step:
                 await steps.awake(blocking=False)
                 if history.steps or history.recorded or history.unrecorded:  # an error may be about to end the handler
                     await steps.replay().caught_up()
-            self._check_branch()
+            check_branch(self._steps, self._blocking)
             if not await waits.apply_cancels(steps, self._name, self._blocking) and not await self._check_waits():
                 return
-
-    def _check_branch(self) -> None:
-        """Ends a branch whose saga or handler has failed, or whose attempt is no longer valid."""
-        if inside.get():
-            return
-        stopping, cleans_up = self._steps.attempt.stopping, sys.exc_info()[1] is not None
-        if stopping and stopping != "draining" and not cleans_up:
-            raise Stopped(stopping) if self._blocking else asyncio.CancelledError
-        if (block := block_of.get()) is not None and block.closed:
-            raise Compensating
-        if not self._blocking and self._steps.replay().orphaned:
-            raise asyncio.CancelledError
 
     async def _check_waits(self) -> bool:
         """Lets a signal or a timer end a race between the steps of another branch. True: it has caught up."""
@@ -410,6 +400,19 @@ class _Step:
             raise unreadable(step, e) from None
 
 
+def check_branch(steps: Steps, blocking: bool) -> None:
+    """Ends a branch whose saga or handler has failed, or whose attempt is no longer valid."""
+    if inside.get():
+        return
+    stopping, cleans_up = steps.attempt.stopping, sys.exc_info()[1] is not None
+    if stopping and stopping != "draining" and not cleans_up:
+        raise Stopped(stopping) if blocking else asyncio.CancelledError
+    if (block := block_of.get()) is not None and block.closed:
+        raise Compensating
+    if not blocking and steps.replay().orphaned:
+        raise asyncio.CancelledError
+
+
 def open_result(steps: Steps, step: Json) -> tuple[bytes, str]:
     """Returns the decrypted result of a step, and its content type."""
     data, content_type = base64.b64decode(step.get("result", "")), step.get("content_type", "")
@@ -442,12 +445,16 @@ async def mark(steps: Steps, marker: Json, blocking: bool) -> None:
 
 
 async def _confirm(steps: Steps, name: str, answer: Future[str], blocking: bool) -> None:
+    steps.confirm(name, await outcome_of(steps, answer, blocking))
+
+
+async def outcome_of(steps: Steps, answer: Future[str], blocking: bool) -> str:
+    """Returns the masters' answer to a step. A cancelled handler waits for it too."""
     if blocking:
-        steps.confirm(name, steps.result(answer))
-        return
+        return steps.result(answer)
     ended = asyncio.wrap_future(answer)
     try:
-        steps.confirm(name, await asyncio.shield(ended))
+        return await asyncio.shield(ended)
     except asyncio.CancelledError:
         await asyncio.wait([ended])
         raise

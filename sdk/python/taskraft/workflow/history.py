@@ -7,6 +7,7 @@ blocks or locks: Steps does that.
 from __future__ import annotations
 
 import datetime
+import math
 import re
 import time
 import zlib
@@ -61,11 +62,16 @@ def moved(recorded: Key) -> Permanent:
     return Permanent(f'"{recorded[1]}" is recorded as {old}, but the handler now uses it for {new}: {advice}')
 
 
-def _is_replayed(step: Json) -> bool:
+def is_marker(name: str) -> bool:
+    """Reports whether the SDK has added the step with this name by itself."""
+    return bool(_MARKER.search(name))
+
+
+def is_replayed(step: Json) -> bool:
     """Reports whether every replay of the same code gets a step, if the first run did."""
     if step["kind"] in (BACKOFF, "STEP_RESTART") or (step["kind"] == FAILURE and not step.get("result")):
         return False
-    return not step.get("content_type", "").endswith(NESTED) and not _MARKER.search(step.get("name", ""))
+    return not step.get("content_type", "").endswith(NESTED) and not is_marker(step.get("name", ""))
 
 
 @dataclass(eq=False)
@@ -76,6 +82,7 @@ class SignalWait:
     timeout: float | None
     read: Callable[[Json], Any]  # raises ValueError
     made: Moment = ("", None)  # History.seen when the handler made it
+    takes_unreadable: bool = False  # it gets a signal that it cannot decode, instead of skipping it
     values: dict[int, Any] = field(default_factory=dict)  # by index: a value, or a ValueError
 
 
@@ -119,10 +126,13 @@ class History:
         self._signals: dict[str, int] = {}  # by name: the index of the last one that was sent, or -1
         self._sent: dict[Key, Json] = {}  # the waits that this attempt has tried to start
         self._cursor = 0  # no earlier step holds up the replay
+        self._given: float = -1  # the latest position that the handler has got
+        self._published = {one["name"]: one for one in assignment.get("published", ())}  # by earlier runs
+        self._publishes: Counter[str] = Counter()  # by name: this run's calls outside steps
         self._steps_size = HistorySize()
         self.fetched_size = 0  # bytes of the results of child tasks that were not in an assignment
         self.extend(assignment)
-        waits = (w for w in (*self.steps, *self.open.values()) if "since" in w and w["kind"] not in (RUN, FAILURE) and _is_replayed(w))
+        waits = (w for w in (*self.steps, *self.open.values()) if "since" in w and w["kind"] not in (RUN, FAILURE) and is_replayed(w))
         self._begun = sorted(((_sortable(w["since"]), key_of(w)) for w in waits), reverse=True)  # by earlier runs
         self.compensates = any(kind == RUN and " (compensating" in name for kind, name, _ in self.positions)  # a saga may have failed
 
@@ -179,7 +189,7 @@ class History:
         while self._cursor < min(position, len(self.steps)):
             step = self.steps[self._cursor]
             key = (RUN, step["name"], 0) if step["kind"] == FAILURE else key_of(step)
-            if key not in self.asked and key[0] != SIGNAL and _is_replayed(step):
+            if key not in self.asked and key[0] != SIGNAL and is_replayed(step):
                 return key
             self._cursor += 1
         return None
@@ -203,7 +213,7 @@ class History:
         twin = ({RUN: CALL, CALL: RUN}.get(key[0], ""), key[1], 0)
         if twin in self.asked or not self.has(twin):
             return None
-        return twin if _is_replayed(self.find(twin) or self.open[twin]) else None
+        return twin if is_replayed(self.find(twin) or self.open[twin]) else None
 
     def find(self, key: Key) -> Json | None:
         """Returns a step of an earlier attempt."""
@@ -213,14 +223,37 @@ class History:
     def see(self, step: Json) -> None:
         """Notes that the handler gets a step."""
         if "kind" not in step:  # this attempt has recorded it
+            self._given = math.inf
             own = {"kind": FAILURE if "error" in step else RUN, **step}
-            if _is_replayed(own):
+            if is_replayed(own):
                 self.seen = self.seen[0], key_of(own)
             return
-        if _is_replayed(step):
+        self._given = max(self._given, self.positions[key_of(step)])
+        if is_replayed(step):
             self.seen = max(self.seen[0], _sortable(step.get("time", ""))), self.seen[1]
         if step.get("error") and self.positions[key_of(step)] > self._acted:
             self.failures += 1
+
+    def count_publish(self, name: str, nested: bool) -> int:
+        """Returns the number of a call that publishes. One inside a step does not count, because a replay does not reach it."""
+        number = self._publishes[name] + 1
+        if not nested:
+            self._publishes[name] = number
+        return number
+
+    def has_published(self, name: str, number: int) -> bool:
+        """Reports whether an earlier run has made this call, or a later one."""
+        known = self._published.get(name, {})
+        return bool(number <= known.get("count", 0) and self._given < known.get("position", 0))
+
+    def unreached(self) -> list[str]:
+        """Returns the names of the steps, sleeps and calls of earlier runs that the handler has not asked for."""
+        names = []
+        for step in (*self.steps, *self.open.values()):
+            key = (RUN, step["name"], 0) if step["kind"] == FAILURE else key_of(step)
+            if key[0] != SIGNAL and key not in self.asked and is_replayed({**step, "kind": key[0]}):
+                names.append(key[1])
+        return list(dict.fromkeys(names))
 
     def _time_of(self, moment: Moment) -> str:
         known, key = moment
@@ -269,11 +302,17 @@ class History:
                 timeout = {} if left is None else {"patience": duration(max(left, 0.001))}
                 return Match(wait, indexes, None, park_of(key) | timeout)
             timed = "since" in step and not self._inherited(wait, step)
-            if (timed or "since" not in step) if step.get("error") else _readable(wait, step):
+            if (timed or "since" not in step) if step.get("error") else (_readable(wait, step) or wait.takes_unreadable):
                 return Match(wait, indexes, self.positions[key], {})
-            if timed and left is not None:
-                left -= (nanoseconds(step["time"]) - nanoseconds(step["since"])) / 1e9
+            if left is not None:
+                left -= self.time_waited(wait, step)
             index += 1
+
+    def time_waited(self, wait: SignalWait, signal: Json) -> float:
+        """Returns the seconds of a wait's timeout that had passed when a signal arrived."""
+        if "since" not in signal or self._inherited(wait, signal):
+            return 0.0
+        return (nanoseconds(signal["time"]) - nanoseconds(signal["since"])) / 1e9
 
     def _inherited(self, wait: SignalWait, timer: Json) -> bool:
         """Reports whether a timer belongs to an earlier wait for the signal, which was given up."""

@@ -259,16 +259,24 @@ class Steps:
 
     def check(self, kind: str, name: str) -> None:
         """Rejects a step or a wait that cannot be made here."""
-        size = len(name.encode())
-        if not 1 <= size <= MAX_NAME:
-            raise Permanent(f"a step's name has 1 to {MAX_NAME} bytes, got {size}")
-        if not name.isprintable() and any(c < " " or c == "\x7f" for c in name):
-            raise Permanent(f"a step's name has no control characters, got {name!r}")
+        self.check_name(name)
         if inside.get() and inside.get() in self.leaves:
             self.leaves[inside.get()] = False
             raise NotALeaf
         if kind != RUN and inside.get():
             raise Permanent(f"{name!r} waits inside of step {inside.get()!r}: wait between steps")
+        self.check_not_unwinding()
+
+    def check_name(self, name: str) -> None:
+        """Rejects a name that the masters would reject."""
+        size = len(name.encode())
+        if not 1 <= size <= MAX_NAME:
+            raise Permanent(f"a step's name has 1 to {MAX_NAME} bytes, got {size}")
+        if not name.isprintable() and any(c < " " or c == "\x7f" for c in name):
+            raise Permanent(f"a step's name has no control characters, got {name!r}")
+
+    def check_not_unwinding(self) -> None:
+        """Keeps a suspended or dropped handler from starting anything."""
         if self.history and self.park and (threading.get_ident() in self.suspension.unwinding or self.suspension.discarded):
             raise Parked(self.park)  # from a `finally`, or the handler has caught Parked
 
@@ -355,6 +363,11 @@ class Steps:
 
     def confirm(self, name: str, answer: str) -> None:
         """Raises what the masters' answer to a step means, unless it is recorded."""
+        self.check_recorded(name, answer)
+        self.attempt._advanced = True
+
+    def check_recorded(self, name: str, answer: str) -> None:
+        """Is confirm for something that is no progress of the task."""
         if answer == "STEP_VOID":
             self.attempt.stop("lost")
             raise Stopped(self.attempt.stopping)
@@ -366,7 +379,6 @@ class Steps:
             raise Permanent(f"step {name!r} was {answer}")
         if answer != "STEP_RECORDED":
             raise TaskraftError(f"step {name!r} is not recorded: {answer}")
-        self.attempt._advanced = True
 
     def result(self, answer: Future[str]) -> str:
         """Blocks for an answer of the masters."""
@@ -375,19 +387,25 @@ class Steps:
                 self.attempt.check()
         return answer.result()
 
+    @contextlib.contextmanager
+    def holding_results(self, holds: bool) -> Iterator[None]:
+        """Keeps the other branches on this event loop from getting results, if holds is true."""
+        if not holds:
+            yield
+            return
+        replay = self.replay()
+        replay.asking += 1
+        try:
+            yield
+        finally:
+            replay.asking -= 1
+            replay.poke()
+
     async def ask(self, request: Json, blocking: bool) -> Json:
         """Makes one of the requests in worker/requests.py. No result overtakes a branch that awaits the answer."""
         answer = self.attempt.record(request)
-        if blocking:
-            text = self.result(answer)
-        else:
-            replay = self.replay()
-            replay.asking += 1
-            try:
-                text = await asyncio.wrap_future(answer)
-            finally:
-                replay.asking -= 1
-                replay.poke()
+        with self.holding_results(not blocking):
+            text = self.result(answer) if blocking else await asyncio.wrap_future(answer)
         said: Json = json.loads(text)
         if "refused" in said:
             raise (Permanent if said["permanent"] else TaskraftError)(said["refused"])

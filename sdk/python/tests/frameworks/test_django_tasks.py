@@ -337,3 +337,13 @@ def test_worker_command_reloads(master, tmp_path):
         assert version() == 2
         worker.send_signal(signal.SIGTERM)
         assert worker.wait(60) == 0
+
+
+def test_values_requests_and_replay_tests(backend):
+    result = tasks.stocktaking.enqueue()
+    client = getattr(task_backends["default"], "client", None) or taskraft.client()
+    task = client.task(result.id)
+    rows = task.value_sync("rows", int, timeout=30)
+    assert task.ask_sync("order", 2, int, timeout=30) == rows + 2
+    report = taskraft.testing.replay_sync(tasks.stocktaking, task.record_sync())
+    assert (report.outcome, report.would_run, report.would_publish, report.unused) == ("pending", [], [], [])

@@ -21,6 +21,7 @@ import { Batch } from "../tasks/batch.js";
 import { BROADCAST, Broadcast, type BroadcastOptions, toBroadcast } from "../tasks/broadcast.js";
 import { type Call, checkInputs, type Definition } from "../tasks/call.js";
 import { type Duration, duration, OPTIONS } from "../tasks/options.js";
+import { ASK, type AskOptions, Recipient, type ValueOptions } from "../tasks/recipient.js";
 import { type SendSignalOptions, Submitted, toSignal } from "../tasks/submitted.js";
 import { checked, named, query, toId } from "../transport/api.js";
 import { sendBatch } from "../transport/batch-submit.js";
@@ -34,6 +35,11 @@ import { type ClustersFile, Places } from "./places.js";
 
 /** The result of a call. For calls of different tasks, it is a union. */
 type ResultOf<One> = One extends Call<infer Result> ? Result : never;
+
+/** Names the definition of an encrypted task, which has its keys. */
+export interface WithDefinition {
+  task?: Definition<unknown> | undefined;
+}
 
 /** What follows a batch. */
 export interface BatchOptions extends RequestOptions {
@@ -60,6 +66,7 @@ export interface ScheduleOptions extends RequestOptions {
 }
 
 const BATCH: is.Shape<BatchOptions> = { ...REQUEST, name: is.text, onSuccess: is.calls, followUp: is.calls, keepResults: is.strict(is.duration) };
+const DEFINITION = { task: is.rule("a task", (value) => typeof value?.kind === "string") };
 const TRIGGER = { ...REQUEST, fireTime: is.strict(is.date) };
 const SCHEDULE: is.Shape<ScheduleOptions> = {
   ...REQUEST,
@@ -295,12 +302,43 @@ export class Client {
     return new Submitted<Result>(masters, Number(id), !started).withKeys(call.keys);
   }
 
+  /** Returns the latest value that a task has published: see Submitted.value. A unique key also finds the newest finished task. */
+  async value<Value = unknown>(task: number | { uniqueKey: string }, name: string, options: ValueOptions & WithDefinition = {}): Promise<Value> {
+    checked("value()", options, DEFINITION);
+    return this.#recipient(task, options).value(name) as Promise<Value>;
+  }
+
+  /** Yields the values that a task publishes: see Submitted.watchValue. */
+  watchValue<Value = unknown>(task: number | { uniqueKey: string }, name: string, options: ValueOptions & WithDefinition = {}): AsyncGenerator<Value, void, void> {
+    checked("watchValue()", options, DEFINITION);
+    return this.#recipient(task, options).watch(name);
+  }
+
+  /** Sends a task a request, and returns its answer: see Submitted.ask. By a unique key, a repeated request also finds a finished task. */
+  async ask<Answer = unknown>(task: number | { uniqueKey: string }, name: string, value?: unknown, options: AskOptions & WithDefinition = {}): Promise<Answer> {
+    checked("ask()", options, { ...ASK, ...DEFINITION });
+    return this.#recipient(task, options).ask(name, value, options.requestId) as Promise<Answer>;
+  }
+
+  /** Asks the unfinished task that has the call's `uniqueKey`, and submits the call first if there is none. It does both or neither. */
+  async askWithStart<Answer = unknown>(call: Call<unknown>, name: string, value?: unknown, options: AskOptions = {}): Promise<Answer> {
+    checked("askWithStart()", options, ASK);
+    await checkInputs([call]);
+    const recipient = new Recipient(this.#of([call]), { uniqueKey: keyOf(call.options.uniqueKey) }, call.keys, options);
+    return traced([call], (trace) => recipient.ask(name, value, options.requestId, { ...trace, ...call.spec() }) as Promise<Answer>);
+  }
+
+  #recipient(task: number | { uniqueKey: string }, options: ValueOptions & WithDefinition): Recipient {
+    const which = typeof task === "object" ? { uniqueKey: keyOf(task?.uniqueKey) } : toId(task);
+    return new Recipient(this.masters, which, options.task?.handling.keys, options);
+  }
+
   /** Returns the unfinished task that has a unique key, if there is one. `task` is its definition, as for `task`. */
   async find<Result = unknown>(
     uniqueKey: string,
     options: RequestOptions & { task?: Definition<Result> } = {},
   ): Promise<Submitted<Sent<Result>> | undefined> {
-    const request = checked("find()", options, { task: is.rule("a task", (value) => typeof value?.kind === "string") });
+    const request = checked("find()", options, DEFINITION);
     try {
       const { id } = await this.masters.get(`/v1/tasks:find?${query({ unique_key: keyOf(uniqueKey) })}`, request);
       return this.task(id, options.task);

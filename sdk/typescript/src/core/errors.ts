@@ -46,6 +46,34 @@ export class Refused extends TaskraftError {
   }
 }
 
+/** A task's handler has rejected a request. */
+export class RequestRejected extends Refused {
+  /** The id of the task. */
+  readonly id = Number(this.metadata.id);
+  /** The handler's reason. */
+  readonly error = this.metadata.error ?? "";
+}
+
+/** A request will get no answer, as when its task has finished. `id` and `state` are the task's. */
+export class NoAnswer extends Refused {
+  readonly id = Number(this.metadata.id);
+  readonly state = this.metadata.state ?? "";
+}
+
+/** A task has published no value under a name. `id` and `state` are the task's. */
+export class NoValue extends TaskraftError {
+  constructor(
+    readonly id: number,
+    name: string,
+    readonly state: string,
+  ) {
+    super(`task ${id} is ${state}, and has published no value "${name}"`);
+  }
+}
+
+/** The history of a replay test is not a task's full record, or does not belong to the definition. */
+export class CannotReplay extends TaskraftError {}
+
 /**
  * No master carried the call out in time. The message has each address with the reason.
  *
@@ -111,6 +139,18 @@ export class TaskCancelled extends TaskFailed {}
 
 /** The task has not ended within the time that the caller gave. It goes on. */
 export class NotYet extends TaskraftError {}
+
+/** A request has got no answer in time, and stays with its task. Repeat it with `requestId` to wait longer. */
+export class AskTimeout extends NotYet {
+  constructor(
+    message: string,
+    /** The id of the task; 0 if the request named a unique key, and no master has responded. */
+    readonly id: number,
+    readonly requestId: string,
+  ) {
+    super(message);
+  }
+}
 
 /** Throw it in a handler, and the task is DEAD: to try again would not help. */
 export class Permanent extends TaskraftError {}
@@ -194,5 +234,6 @@ function brand(classes: Record<string, { prototype: object }>): void {
 }
 
 brand({ TaskraftError, Refused, NoMaster, NotTrusted, InvalidInput, CannotDecrypt, NotYet, OutputIncomplete });
+brand({ RequestRejected, NoAnswer, NoValue, AskTimeout, CannotReplay });
 brand({ TaskFailed, TaskDead, TaskCancelled });
 brand({ Permanent, StepFailed, RetryAfter, Snooze, CannotRun, Unwell, Parked, NotInTime, Stopped });

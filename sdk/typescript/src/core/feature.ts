@@ -10,3 +10,11 @@ export const HANDLER_REPORTS = 6;
 
 /** The feature level at which masters bundle small results, and early signals have limits of their own. */
 export const LONG_HISTORIES = 6;
+
+/** The feature level of published values, and of answers to requests. */
+export const VALUES = 6;
+
+/** Returns the message for a feature that a cluster does not have yet. */
+export function lacks(feature: string, level: number): string {
+  return `${feature} needs feature level ${level}: upgrade the masters and run taskraft cluster finalize`;
+}

@@ -11,7 +11,7 @@ import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/nee
 import { openStep, Sealer } from "../workflow/sealer.js";
 import type { Act, StepPolicy } from "../workflow/step.js";
 import type { Wait } from "../workflow/wait.js";
-import { type ChildOptions, type FanOutOptions, type OnFailure, type Signal, type SignalOptions, Workflow } from "../workflow/workflow.js";
+import { type ChildOptions, type FanOutOptions, type IncomingRequest, type OnFailure, type Signal, type SignalOptions, Workflow } from "../workflow/workflow.js";
 import type { OutputBuffer } from "./buffer.js";
 import type { Execution } from "./execute.js";
 import { Live } from "./live.js";
@@ -45,6 +45,8 @@ export interface Host {
   watchKind?(kind: string, replays: boolean): void;
   log(text: string): void;
   stepFailed(attempt: Attempt, step: string, error: unknown): void;
+  /** Set in a replay test, which is told of each new step instead of running it. */
+  skipsStep?(name: string): void;
   /** Takes the place of Attempt.runningSteps. */
   noteStep?(name: string, running: boolean): void;
   /** Default: the attempt keeps progress and output until they are sent. */
@@ -87,6 +89,8 @@ export class Attempt {
   output: OutputBuffer | undefined;
   /** @internal The steps whose functions run, and since when. The oldest is first. */
   runningSteps: Map<string, number> | undefined;
+  /** @internal Those of its task's definition. */
+  keys: Keys | undefined;
   /** @internal Set if the payload was encrypted. */
   sealer: Sealer | undefined;
   /** @internal The fields of the report that suspends or restarts the task, once the attempt has ended for that. */
@@ -264,6 +268,24 @@ export class Attempt {
   }
 
   /**
+   * Waits as `nextSignal` does, and returns a request that you can answer or reject. Send requests with `ask`. One that
+   * does not fit the schema is rejected and skipped. Needs feature level 6.
+   */
+  get nextRequest(): <Value = any, Answer = unknown>(name: string, options?: SignalOptions<Value>) => Wait<IncomingRequest<Value, Answer>> {
+    const flow = this.#watchedFlow;
+    return (name, options = {}) => flow.request(name, options);
+  }
+
+  /**
+   * Publishes a value, which replaces the one before it with this name, and resolves when it is recorded. Callers read it
+   * with `value`, without a worker, also after the task has finished. A replay never shows them an older value again.
+   * You can publish inside a step. Needs feature level 6.
+   */
+  get publish(): (name: string, value: unknown) => Promise<void> {
+    return (name, value) => this.flow.publish(name, value);
+  }
+
+  /**
    * Reports whether the handler has received all signals of a name. If so, the task succeeds only while that holds: when
    * another signal arrives first, the handler runs again, and gets false. Call it just before returning. Needs feature level 5.
    */
@@ -336,6 +358,7 @@ export class Attempt {
   /** @internal Returns the payload. With keys it decrypts the payload and the recorded steps. */
   open(keys: Keys | undefined): Content {
     const { assignment } = this;
+    this.keys = keys;
     const given = { data: assignment.payload, type: assignment.content_type };
     const payload: Content = keys ? keys.open("payload", assignment, given) : given;
     if (keys && payload.key !== undefined) {
@@ -369,7 +392,8 @@ export class Attempt {
       return answer;
     };
     const answered = host.record({ task: assignment.task, fence: assignment.fence, ...request });
-    return this.#failures > 0 ? answered.then(reset) : answered;
+    const isProgress = !request.publish && !request.answers;
+    return this.#failures > 0 && isProgress ? answered.then(reset) : answered;
   }
 
   async #askWorker(request: Json): Promise<string> {

@@ -11,6 +11,7 @@ import type { Sent } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { Call } from "../tasks/call.js";
 import { KEYS, OPTIONS, type Options } from "../tasks/options.js";
+import type { AskOptions } from "../tasks/recipient.js";
 import type { SendSignalOptions, Submitted } from "../tasks/submitted.js";
 import type { RequestOptions } from "../transport/limit.js";
 import type { Attempt } from "./attempt.js";
@@ -94,6 +95,11 @@ export class Task<Input, Result> {
   /** Signals the task of a unique key, or starts it with the signal: `chat.using({ uniqueKey }).signalWithStart(input, "message", text)`. */
   signalWithStart(input: Input, name: string, value?: unknown, options?: SendSignalOptions): Promise<Submitted<Sent<Result>>> {
     return client().signalWithStart(this.call(...([input] as Given<Input>)), name, value, options);
+  }
+
+  /** Asks the task of a unique key, or starts it with the request, and returns the answer: see `signalWithStart` and Submitted.ask. */
+  askWithStart<Answer = unknown>(input: Input, name: string, value?: unknown, options?: AskOptions): Promise<Answer> {
+    return client().askWithStart(this.call(...([input] as Given<Input>)), name, value, options);
   }
 
   /** Returns what the handler gets for a payload. TypeError if it does not fit the schema. */

@@ -26,7 +26,8 @@ export interface Binding {
   kind?: string | undefined;
 }
 
-type Role = "payload" | "result";
+/** The sender of a signal may not know the task's queue and kind, so it is bound to its name, as the kind. */
+type Role = "payload" | "result" | "signal";
 
 /** The keys that encrypt the payloads, results and steps of tasks. Pass them as the option `keys`. */
 export class Keys {

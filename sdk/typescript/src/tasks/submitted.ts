@@ -15,6 +15,7 @@ import { type Changes, changesRule, toChanges, withOptionsOf } from "./changes.j
 import { follow, type FollowOptions, type Update } from "./follow.js";
 import { resultOf, type TaskInfo, toInfo } from "./info.js";
 import { type Output, type OutputOptions, readOutput } from "./output.js";
+import { ASK, type AskOptions, Recipient, type ValueOptions } from "./recipient.js";
 
 declare module "../core/errors.js" {
   interface TaskraftError {
@@ -154,6 +155,37 @@ export class Submitted<Result> {
    */
   async signal(name: string, value?: unknown, options?: SendSignalOptions): Promise<void> {
     await this.#masters.change("POST", `/v1/tasks/${this.id}:signal`, ...toSignal(name, value, options));
+  }
+
+  /**
+   * Returns the latest value that the task has published under a name. With a timeout, it waits for the first one. Throws
+   * NoValue if there is none by then, or when the task has finished. Needs feature level 6.
+   */
+  async value<Value = unknown>(name: string, options: ValueOptions = {}): Promise<Value> {
+    requireOptions("value()", options, REQUEST);
+    return this.#recipient(options).value(name) as Promise<Value>;
+  }
+
+  /**
+   * Yields the latest value of a name, and then each newer one, until the task has finished. It skips the versions that
+   * are replaced while you are busy. Throws NotYet after the timeout.
+   */
+  watchValue<Value = unknown>(name: string, options: ValueOptions = {}): AsyncGenerator<Value, void, void> {
+    requireOptions("watchValue()", options, REQUEST);
+    return this.#recipient(options).watch(name);
+  }
+
+  /**
+   * Sends a request, which the handler gets from `nextRequest`, and returns its answer. Throws RequestRejected, NoAnswer if
+   * the task finishes without answering, and AskTimeout. Needs feature level 6.
+   */
+  async ask<Answer = unknown>(name: string, value?: unknown, options: AskOptions = {}): Promise<Answer> {
+    requireOptions("ask()", options, ASK);
+    return this.#recipient(options).ask(name, value, options.requestId) as Promise<Answer>;
+  }
+
+  #recipient(options: ValueOptions): Recipient {
+    return new Recipient(this.#masters, this.id, this.#keys, options);
   }
 
   /** Cancels the task; a running one is told to stop. false: it had ended already. */

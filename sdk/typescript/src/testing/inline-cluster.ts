@@ -48,10 +48,57 @@ export class InlineCluster {
     return task.record.id;
   }
 
-  async signal(id: number, { name, payload, contentType }: Json): Promise<void> {
+  async signal(id: number, { name, payload, contentType, requestId }: Json): Promise<void> {
     const task = this.#task(id);
-    task.signal(name, { result: payload, content_type: contentType });
-    await this.#run(task);
+    if (!task.hasReceived(name, requestId)) {
+      task.signal(name, { result: payload, content_type: contentType, request_id: requestId });
+      await this.#run(task);
+    }
+  }
+
+  exported(id: number): Json {
+    return this.#task(id).exported;
+  }
+
+  /** Answers AskTask. Without an id, the request has a unique key. */
+  async ask(id: number | undefined, request: Json): Promise<Json> {
+    const { name, requestId, uniqueKey } = request;
+    id ??= this.#tasks.findLast((task) => task.record.spec.unique_key === uniqueKey && task.hasReceived(name, requestId))?.record.id;
+    if (id === undefined) {
+      id = Number((await this.signalByKey(request)).id);
+    } else if (!hasEnded(this.record(id))) {
+      await this.signal(id, request);
+    }
+    const { value, ...response } = this.value(id, { name, request_id: requestId });
+    return { ...response, answer: value };
+  }
+
+  /** Answers GetValue, without waiting. Without an id, the query has a unique key. */
+  value(id: number | undefined, { name, after = 0, request_id, unique_key }: Json): Json {
+    id ??= this.records.findLast(({ spec }) => spec.unique_key === unique_key)?.id;
+    if (id === undefined) {
+      throw new Refused(404, { reason: "TASK_NOT_FOUND", detail: `no task has the unique key ${unique_key}` });
+    }
+    const task = this.#task(id);
+    const { state, spec } = task.record;
+    const step = task.find(name, request_id);
+    const metadata = { id: String(id), state, error: step?.error };
+    if (step?.error) {
+      throw new Refused(409, { reason: "REQUEST_REJECTED", detail: `task ${id} rejected the request: ${step.error}`, metadata });
+    }
+    if (request_id && !step && hasEnded(task.record)) {
+      throw new Refused(409, { reason: "NO_ANSWER", detail: `task ${id} is ${state}, and has not answered the request`, metadata });
+    }
+    return { id, state, queue: spec.queue, kind: spec.kind, value: step && (request_id || step.index > Number(after)) ? step : undefined };
+  }
+
+  /** Lets the next timer of a task or its child tasks expire. false: there is none. */
+  async passTime(id: number): Promise<boolean> {
+    const [next] = this.#family(this.#task(id)).filter((one) => !one.busy && one.timer).sort((a, b) => a.timer!.due - b.timer!.due);
+    if (next) {
+      await this.#run(next, true);
+    }
+    return next !== undefined;
   }
 
   /** Signals the unfinished task that has a unique key. If there is none, it adds the task `start`. */
@@ -79,12 +126,8 @@ export class InlineCluster {
   /** Waits for a task. That lets time pass, so the timeouts of signals expire. */
   async finished(id: number): Promise<Json> {
     const task = this.#task(id);
-    for (;;) {
-      const [next] = this.#family(task).filter((one) => !one.busy && one.timer).sort((a, b) => a.timer!.due - b.timer!.due);
-      if (!next) {
-        break;
-      }
-      await this.#run(next, true);
+    for (let more = true; more; ) {
+      more = await this.passTime(id);
     }
     const unhandled = this.#family(task).find(({ record }) => !hasEnded(record) && !this.handlers.has(record.spec.kind));
     if (unhandled) {
@@ -243,6 +286,9 @@ export class InlineCluster {
     const { record } = task;
     const endless = (what: string): Promise<void> =>
       this.#finish(task, { state: "DEAD", error: `inline mode has stopped it after ${what}` });
+    if (to === "releases" || body.error !== undefined) {
+      task.unsettled.clear();
+    }
     if (to === "completions") {
       if (task.complete(body.signals)) {
         await this.#finish(task, { state: "SUCCEEDED", result: body.result, result_content_type: body.content_type });

@@ -1,11 +1,15 @@
 /** What a client needs of Masters, answered by an InlineCluster. */
 
 import { NotYet, Refused, TaskraftError } from "../core/errors.js";
-import { after, onAbort } from "../core/pause.js";
+import { VALUES } from "../core/feature.js";
+import { after, onAbort, pause } from "../core/pause.js";
 import { checkSpecs } from "../core/spec-checks.js";
 import type { Json } from "../core/values.js";
 import { Limit, type RequestOptions } from "../transport/limit.js";
+import { hasEnded } from "../transport/watcher.js";
 import type { InlineCluster } from "./inline-cluster.js";
+
+const POLL = 0.005; // seconds
 
 /** @internal */
 export class InlineMasters {
@@ -25,15 +29,32 @@ export class InlineMasters {
 
   async get(path: string): Promise<Json> {
     if (path === "/v1/cluster/status") {
-      return { blobs: { max_payload: Infinity } }; // so that no payload is uploaded
+      return { feature_level: VALUES, blobs: { max_payload: Infinity } }; // so that no payload is uploaded
+    }
+    const [, of, parameters] = /^\/v1\/tasks(?:\/(\d+))?:value\?(.*)$/.exec(path) ?? [];
+    if (parameters) {
+      return this.inline.value(of ? Number(of) : undefined, Object.fromEntries(new URLSearchParams(parameters)));
     }
     const [, id] = /^\/v1\/tasks\/(\d+)$/.exec(path) ?? unsupported(path);
-    return this.inline.record(Number(id));
+    return this.inline.exported(Number(id));
+  }
+
+  /** Polls for a value. That lets time pass, so the timeouts of signals expire. */
+  async wait(path: (wait: string) => string, _most: number, signal: AbortSignal): Promise<Json> {
+    const response = await this.get(path("0s"));
+    if (response.value || hasEnded(response)) {
+      return response;
+    }
+    if (!(await this.inline.passTime(response.id))) {
+      await pause(POLL, signal);
+    }
+    signal.throwIfAborted();
+    return this.get(path("0s"));
   }
 
   async change(_method: string, path: string, sent: string | Json): Promise<Json> {
     const body: Json = typeof sent === "string" ? JSON.parse(sent) : sent;
-    const [, id, verb] = /^\/v1\/tasks(?:\/(\d+))?(:batch|:cancel|:signal)?$/.exec(path) ?? unsupported(path);
+    const [, id, verb] = /^\/v1\/tasks(?:\/(\d+))?(:batch|:cancel|:signal|:ask)?$/.exec(path) ?? unsupported(path);
     if (!id && verb === ":batch") {
       checkSpecs(Object.fromEntries(body.tasks.map((spec: Json, i: number) => [`tasks[${i}].`, spec])), this.maxPayload);
       const ids: number[] = [];
@@ -45,6 +66,10 @@ export class InlineMasters {
     if (!verb && !id && !body.broadcast) {
       checkSpecs({ "": body }, this.maxPayload);
       return { id: await this.inline.submit(body) };
+    }
+    if (verb === ":ask") {
+      checkSpecs(body.start ? { "start.": body.start } : {}, this.maxPayload);
+      return this.inline.ask(id ? Number(id) : undefined, body);
     }
     if (!id && verb === ":signal") {
       checkSpecs(body.start ? { "start.": body.start } : {}, this.maxPayload);
@@ -76,5 +101,5 @@ export class InlineMasters {
 }
 
 function unsupported(path: string): never {
-  throw new TaskraftError(`inline mode can only submit, read, signal and cancel single tasks: ${path} needs Master.open()`);
+  throw new TaskraftError(`inline mode can only submit, read, signal, ask and cancel single tasks: ${path} needs Master.open()`);
 }

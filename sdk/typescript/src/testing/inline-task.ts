@@ -39,6 +39,15 @@ export class InlineTask {
   #arrived: Json[] = []; // steps that no attempt has seen: they stand behind those of a running attempt
   #input: Json;
   #round = 0;
+  #restart: Json[] = []; // its step, for `exported`
+  /** By name: the API's Published. */
+  readonly #published = new Map<string, Json>();
+  /** The same since the last step. If the attempt fails, the next one publishes these again. */
+  readonly unsettled = new Map<string, Json>();
+  /** The latest value of each name, and the answers. */
+  readonly #lasting: Json[] = [];
+  /** The names and ids of the requests that it has got, also before a restart. */
+  readonly #requests = new Set<string>();
 
   constructor(
     given: Json,
@@ -84,16 +93,64 @@ export class InlineTask {
     const { id, spec, submit_time, steps, waits } = record;
     this.#arrived = [];
     this.woken = false;
+    this.#settle();
     const which = { task: id, fence: String(fence), attempt: ++record.attempts, round: this.#round, submit_time };
     const known = { failures: record.failures, max_attempts: this.maxAttempts, labels: spec.labels };
-    return { ...which, ...known, ...this.#input, queue: spec.queue, kind: spec.kind, steps: [...steps], waits: [...waits] };
+    return { ...which, ...known, ...this.#input, queue: spec.queue, kind: spec.kind, steps: [...steps], waits: [...waits], published: [...this.#published.values()] };
   }
 
   /** Records a step of the running attempt. */
   keep(step: Json): string {
+    if (!step.publish) {
+      this.#settle();
+    }
+    if (step.publish || step.answers) {
+      this.#publish(step);
+      return "STEP_RECORDED";
+    }
     this.record.steps.push({ ...step, task: undefined, kind: step.error ? "STEP_FAILURE" : "STEP_RUN", time: this.clock.read() });
     this.record.failures = 0;
     return "STEP_RECORDED";
+  }
+
+  #publish({ name, result, content_type, error, publish, nested, answers }: Json): void {
+    const step = { name, result, content_type, error, time: this.clock.read(), position: this.record.steps.length };
+    const known = this.find(name, answers);
+    if (answers) {
+      if (!known) {
+        this.#lasting.push({ ...step, kind: "STEP_ANSWER", request_id: answers });
+      }
+      this.#history.filter((one) => one.name === name && one.request_id === answers).forEach((signal) => (signal.answered = true));
+      return;
+    }
+    const value = { ...step, kind: "STEP_VALUE", index: (known?.index ?? 0) + 1 };
+    this.#lasting[known ? this.#lasting.indexOf(known) : this.#lasting.length] = value;
+    if (!nested) {
+      this.unsettled.set(name, { name, count: publish, position: step.position });
+    }
+  }
+
+  #settle(): void {
+    this.unsettled.forEach((published, name) => this.#published.set(name, published));
+    this.unsettled.clear();
+  }
+
+  /** Returns the latest value of a name, or the answer to a request. */
+  find(name: string, requestId?: string): Json | undefined {
+    return this.#lasting.find((step) => step.name === name && step.request_id === requestId);
+  }
+
+  hasReceived(name: string, requestId: string): boolean {
+    return this.#requests.has(JSON.stringify([name, requestId]));
+  }
+
+  /** Returns the record with its whole history, as a master would. */
+  get exported(): Json {
+    const steps = this.#history;
+    for (const { position, ...step } of [...this.#lasting].sort((a, b) => b.position - a.position)) {
+      steps.splice(position, 0, step);
+    }
+    return { ...this.record, steps: [...this.#restart, ...steps] };
   }
 
   /** Starts a wait, unless it has been started before. `addChild` creates the task that it calls. */
@@ -132,8 +189,12 @@ export class InlineTask {
     this.#arrived = [];
     this.#input = { payload, content_type };
     this.#round++;
+    this.#restart = [{ kind: "STEP_RESTART", result: payload, content_type, time: this.clock.read() }];
+    this.#published.clear();
+    this.unsettled.clear();
+    this.#lasting.forEach((step) => (step.position = 0));
     this.woken = true;
-    kept.forEach(({ name, result, content_type }) => this.signal(name, { result, content_type }));
+    kept.forEach(({ name, result, content_type, request_id }) => this.signal(name, { result, content_type, request_id }));
   }
 
   signal(name: string, content: Json): void {
@@ -141,6 +202,9 @@ export class InlineTask {
     let index = 0;
     while (taken.has(index)) {
       index++;
+    }
+    if (content.request_id) {
+      this.#requests.add(JSON.stringify([name, content.request_id]));
     }
     this.#arrive({ kind: SIGNAL, name, index }, content);
   }

@@ -7,6 +7,8 @@ import { NoMaster, NotTrusted, Refused } from "../core/errors.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { fill } from "../transport/blobs.js";
+import type { RequestOptions } from "../transport/limit.js";
+import type { Masters } from "../transport/masters.js";
 import type { Identity } from "./identity.js";
 import { GONE } from "./reporter.js";
 
@@ -46,18 +48,15 @@ export class Requests {
     }
   }
 
-  async #ask({ ask, task, fence, start, resume, children, token, level, optional, blob, input }: Json): Promise<Json> {
+  async #ask(request: Json): Promise<Json> {
+    const { ask, task, fence, start, resume, level, optional } = request;
     const { me, signal } = this;
     if (ask === "waits") {
       const foreign = me.checkChildren(start ?? []);
       return foreign ? { refused: foreign, permanent: true } : me.ask("waits", { task, fence, start, resume }, { signal });
     }
-    if (ask === "inputs") {
-      const query = new URLSearchParams([["page_size", "1000"], ["page_token", token], ...children.map((id: string) => ["children", id])]);
-      return me.masters.get(`/v1/tasks/${task}/inputs?${query}`, { signal });
-    }
-    if (ask === "blob") {
-      return fill(me.masters, task, { result_blob: blob }, "result", { signal }, input);
+    if (ask === "inputs" || ask === "blob") {
+      return readInput(me.masters, request, { signal });
     }
     if (this.#level < level && !(optional && now() < this.#asked + RECHECK)) {
       this.#level = (await me.masters.get("/v1/cluster/status", { signal })).feature_level ?? 1;
@@ -65,4 +64,13 @@ export class Requests {
     }
     return { level: this.#level };
   }
+}
+
+/** Answers the requests "inputs" and "blob". */
+export function readInput(masters: Masters, { ask, task, children, token, blob, input }: Json, options: RequestOptions): Promise<Json> {
+  if (ask === "blob") {
+    return fill(masters, task, { result_blob: blob }, "result", options, input);
+  }
+  const query = new URLSearchParams([["page_size", "1000"], ["page_token", token], ...children.map((id: string) => ["children", id])]);
+  return masters.get(`/v1/tasks/${task}/inputs?${query}`, options);
 }

@@ -20,6 +20,11 @@ export const NESTED = "application/json; nested=1";
 /** The names of markers.ts. */
 const MARKER = / \((started|compensating|after cancelling|checking waits|runs again)( \d+)?\)$/;
 
+/** Reports whether the SDK has added the step with this name by itself. */
+export function isMarker(name: string): boolean {
+  return MARKER.test(name);
+}
+
 export function isSignal({ kind }: Json): boolean {
   return kind === SIGNAL || kind === "STEP_REPEATED_SIGNAL";
 }
@@ -57,6 +62,8 @@ export class History {
   readonly starts = new Map<string, Json>();
   /** Sent with the suspension. */
   readonly cancels: Json[] = [];
+  /** The latest position that the handler has got. The steps that it records itself are beyond all. */
+  given = -1;
   seen: Moment = { time: "" };
   /** How many failures the handler has got that have no step after them in the history. */
   failures = 0;
@@ -117,13 +124,23 @@ export class History {
   expects(step: Json): boolean {
     const { kind, name, result, content_type } = step;
     const isResult = kind === "STEP_FAILURE" ? result === FINAL : kind !== "STEP_BACKOFF" && kind !== "STEP_RESTART";
-    return isResult && !this.asked.has(keyOf(step)) && content_type !== NESTED && !MARKER.test(name);
+    return isResult && !this.asked.has(keyOf(step)) && content_type !== NESTED && !isMarker(name);
+  }
+
+  /** Returns the names of the steps, sleeps and calls of earlier runs that the handler has not asked for. */
+  unreached(): string[] {
+    const asOutcome = (step: Json): Json => (step.kind === "STEP_FAILURE" && step.result !== FINAL ? { ...step, kind: "STEP_RUN", index: 0 } : step);
+    const left = [...this.steps, ...this.open.values()].filter((step) => !isSignal(step) && this.expects(asOutcome(step)));
+    const gaveUp = new Set(this.steps.filter((step) => step.result === FINAL && this.asked.has(keyOf(step))).map(({ name }) => name));
+    return [...new Set(left.filter(({ kind, name }) => kind !== "STEP_FAILURE" || !gaveUp.has(name)).map(({ name }) => name))];
   }
 
   /** Notes that the handler gets a step. */
   see(step: Json): void {
     const { time = "", error } = step;
-    if (error && this.positions.get(keyOf(step))! > this.#acted) {
+    const position = this.positions.get(keyOf(step))!;
+    this.given = Math.max(this.given, position);
+    if (error && position > this.#acted) {
       this.failures++;
     }
     if (sortable(time) > this.seen.time) {

@@ -2,6 +2,7 @@
 
 import type { StopReason } from "../core/errors.js";
 import type { Json } from "../core/values.js";
+import type { Keys } from "../sealed/keys.js";
 import type { Call } from "../tasks/call.js";
 import type { IoWatch } from "./io.js";
 import type { Sealer } from "./sealer.js";
@@ -63,11 +64,12 @@ export interface Owner {
   readonly signal: AbortSignal;
   stop(why: StopReason): void;
 
+  readonly keys: Keys | undefined;
   readonly sealer: Sealer | undefined;
   callSpec(call: Call<unknown>): Json;
   openCall(done: Json, call: Call<unknown>): Json;
 
-  readonly host: { late(request: LateRequest): void; log(text: string): void };
+  readonly host: { late(request: LateRequest): void; log(text: string): void; skipsStep?(name: string): void };
   signals: Json[] | undefined;
   request(request: Json): Promise<string>;
   noteStep(name: string, running: boolean): void;

@@ -18,7 +18,7 @@ export class Sealer {
     return { ...body, result: data, content_type: type };
   }
 
-  /** Decrypts the result of a recorded step of this task. Signals are not encrypted. */
+  /** Decrypts the result of a recorded step of this task. A signal is decrypted by the wait that gets it. */
   openOwn(step: Json): Json {
     return step.kind === "STEP_RUN" ? openStep(this.keys, this.task, step) : step;
   }

@@ -1,7 +1,7 @@
 /** What a workflow asks of the masters, and the limits that it checks beforehand. */
 
 import { Permanent, Stopped, TaskraftError } from "../core/errors.js";
-import { LONG_HISTORIES, WORKFLOWS } from "../core/feature.js";
+import { lacks, LONG_HISTORIES, WORKFLOWS } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { decodedSize } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
@@ -73,7 +73,7 @@ export class Session {
   /** Fails permanently if the cluster lacks a feature. */
   async need(feature: string, level = WORKFLOWS): Promise<void> {
     if (!(await this.has(level))) {
-      throw new Permanent(`${feature} needs feature level ${level}: upgrade the masters and run taskraft cluster finalize`);
+      throw new Permanent(lacks(feature, level));
     }
   }
 

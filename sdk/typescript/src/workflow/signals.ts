@@ -14,6 +14,8 @@ export interface SignalWait {
   readonly timeout: number | undefined;
   readonly promise: Durable<any>;
   readonly made: Moment;
+  /** It gets a signal that it cannot decode, instead of skipping it. */
+  readonly takesUndecodable: boolean;
   /** The index that it was last paired with. */
   index?: number;
   /** Returns undefined while an asynchronous schema is at work. */
@@ -112,7 +114,7 @@ export class Signals {
       const step = this.history.steps[position]!;
       const inherited = step.since !== undefined && this.#inherited(wait, step);
       const decoded = step.error ? undefined : wait.decode(step);
-      if (step.error ? !inherited : decoded && "value" in decoded) {
+      if (step.error ? !inherited : decoded && ("value" in decoded || wait.takesUndecodable)) {
         return { wait, indexes, position };
       }
       if (decoded) {
@@ -120,10 +122,15 @@ export class Signals {
       } else if (!step.error) {
         return { wait, indexes };
       }
-      if (left !== undefined && step.since && !inherited) {
-        left -= (Date.parse(step.time) - Date.parse(step.since)) / 1000;
+      if (left !== undefined) {
+        left -= this.timeWaited(wait, step);
       }
     }
+  }
+
+  /** Returns the seconds of a wait's timeout that had passed when a signal arrived. */
+  timeWaited(wait: Pick<SignalWait, "name" | "made">, signal: Json): number {
+    return signal.since && !this.#inherited(wait, signal) ? (Date.parse(signal.time) - Date.parse(signal.since)) / 1000 : 0;
   }
 
   #has(name: string, index: number): boolean {
@@ -132,7 +139,7 @@ export class Signals {
   }
 
   /** Reports whether a timer belongs to an earlier wait for the signal, which was given up. */
-  #inherited({ name, made }: SignalWait, { since }: Json): boolean {
+  #inherited({ name, made }: Pick<SignalWait, "name" | "made">, { since }: Json): boolean {
     return this.#abandoned.has(name) && sortable(since) < this.history.timeOf(made);
   }
 

@@ -130,12 +130,16 @@ export class Step {
       }
       await this.flow.catchUp(this.promise, this.name, reason);
     }
+    if (this.flow.attempt.host.skipsStep) {
+      return this.#skip();
+    }
     const tried = await replay.running(() => this.flow.leftovers.during(this.promise, () => this.#try(index, index - first)));
     if (!tried) {
       return never();
     }
     const { step, turn, error } = tried;
     await turn;
+    session.history.given = Infinity;
     if (!this.#nested && (!step.error || step.result === FINAL)) {
       session.history.seen = { time: session.history.seen.time, own: keyOfOwn(step) };
     }
@@ -148,6 +152,19 @@ export class Step {
     }
     await this.#backOff(index, error instanceof RetryAfter ? error.seconds : delay(policy!, index - first));
     return this.#run(index + 1, first);
+  }
+
+  /** In a replay test, a new step is a wait that never ends, so that other branches get as far as they can. */
+  async #skip(): Promise<never> {
+    const { flow, name, promise } = this;
+    const starts = !promise.block?.closed && (!flow.draining || this.compensation);
+    if (starts) {
+      flow.attempt.host.skipsStep!(name);
+    }
+    if (starts && flow.attempt.running) {
+      await flow.wait(promise, name, [{ kind: "STEP_RUN", name }]);
+    }
+    return never();
   }
 
   /** Calls the function once, and records its result or its failure. It does not if the saga has failed meanwhile. */

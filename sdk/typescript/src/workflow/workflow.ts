@@ -2,10 +2,10 @@
 
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { NotInTime, Permanent, Stopped, TaskCancelled, TaskDead, TaskFailed } from "../core/errors.js";
-import { HANDLER_REPORTS, KEPT_HANDLERS } from "../core/feature.js";
+import { HANDLER_REPORTS, KEPT_HANDLERS, VALUES } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { type Checked, isPending, listIssues, type StandardSchema } from "../core/schema.js";
-import { decodedSize } from "../core/sizes.js";
+import { decodedSize, SEALED } from "../core/sizes.js";
 import { decode, type Json } from "../core/values.js";
 import { Call, type Definition } from "../tasks/call.js";
 import { InputDigests } from "./digests.js";
@@ -16,6 +16,7 @@ import { Markers } from "./markers.js";
 import type { Owner } from "./needs.js";
 import { runningBlock, runningStep } from "./place.js";
 import { own, unobserved } from "./promises.js";
+import { Publisher } from "./published.js";
 import { expectRejection } from "./rejections.js";
 import { Replay } from "./replay.js";
 import { Saga, Sagas } from "./saga.js";
@@ -47,6 +48,14 @@ export interface Signal<Value> {
   time: Date;
 }
 
+/** A signal whose sender may wait for an answer. Only the first answer or rejection counts. */
+export interface IncomingRequest<Value, Answer> extends Signal<Value> {
+  /** Makes the caller's `ask` return a value. It resolves when that is recorded. */
+  answer(this: void, value: Answer): Promise<void>;
+  /** Makes the caller's `ask` throw RequestRejected. The reason is not encrypted. */
+  reject(this: void, reason: string): Promise<void>;
+}
+
 /** How to call child tasks. */
 export interface ChildOptions {
   /** Whether they take the caller's priority, labels and trace. Default: true. */
@@ -73,6 +82,7 @@ export type OnFailure = (name: string, undo: () => unknown) => void;
 export class Workflow {
   readonly session: Session;
   readonly replay: Replay;
+  readonly publisher: Publisher;
   readonly markers = new Markers(this);
   readonly leftovers = new Leftovers();
   readonly sagas = new Sagas();
@@ -101,6 +111,7 @@ export class Workflow {
     this.#digests = new InputDigests(this.session);
     this.replay = new Replay(this.session, this.leftovers);
     this.replay.over = attempt.finished;
+    this.publisher = new Publisher(this);
   }
 
   step(name: string, act: Act<unknown>, policy?: StepPolicy, compensation = false): Durable<any> {
@@ -140,23 +151,67 @@ export class Workflow {
 
   signal(name: string, { timeout, input }: SignalOptions<unknown>, convert: (signal: Signal<unknown>) => unknown): Durable<any> {
     return this.#operation(async (promise) => {
-      this.#check(SIGNAL, name);
-      const { session, replay } = this;
-      const decoded = new Map<Json, Decoded | undefined>();
-      const seconds = timeout === undefined ? undefined : toSeconds(timeout);
-      const decodeOnce = (step: Json): Decoded | undefined => (decoded.has(step) || this.#decode(step, input, decoded), decoded.get(step));
-      if (promise.block?.closed && !session.history.compensates) {
-        return never();
+      const { step, decoded } = await this.#receive(promise, name, timeout, input, false);
+      return convert(toSignal(step, decoded));
+    });
+  }
+
+  request(name: string, { timeout, input }: SignalOptions<unknown>): Durable<any> {
+    return this.#operation(async (promise): Promise<IncomingRequest<unknown, unknown>> => {
+      const { publisher } = this;
+      for (let left = timeout; ; ) {
+        const { step, decoded, waited } = await this.#receive(promise, name, left, input, true);
+        if ("value" in decoded) {
+          return {
+            ...toSignal(step, decoded),
+            answer: (value) => this.#operation(() => publisher.answer(step, value)),
+            reject: (reason) => this.#operation(() => publisher.reject(step, reason)),
+          };
+        }
+        let cancelled = false;
+        promise.cancel = () => void (cancelled = true);
+        await publisher.reject(step, `the request cannot be decoded: ${decoded.problem}`);
+        if (cancelled) {
+          return never();
+        }
+        left = left === undefined ? undefined : toSeconds(left) - waited;
       }
-      replay.preparing(session.checkWait(name, seconds ?? 0)).catch((e) => (promise.cancel(), promise.fail(e)));
-      const step = await new Promise<Json>((deliver) => {
-        replay.signals.add({ name, timeout: seconds, promise, made: session.history.seen, decode: decodeOnce, deliver });
-      });
-      session.history.see(step);
-      if (step.error) {
-        throw new NotInTime(`signal "${name}" did not come in time`);
-      }
-      return convert({ value: (decoded.get(step) as { value: unknown }).value, sender: step.sender ?? "", time: new Date(step.time) });
+    });
+  }
+
+  /** Waits for the next signal. `waited` is the seconds of the timeout that it has used. */
+  async #receive(
+    promise: Durable<any>,
+    name: string,
+    timeout: Duration | undefined,
+    input: StandardSchema<any, unknown> | undefined,
+    isRequest: boolean,
+  ): Promise<{ step: Json; decoded: Decoded; waited: number }> {
+    this.#check(SIGNAL, name);
+    const { session, replay } = this;
+    const decoded = new Map<Json, Decoded | undefined>();
+    const seconds = timeout === undefined ? undefined : toSeconds(timeout);
+    const decodeOnce = (step: Json): Decoded | undefined => (decoded.has(step) || this.#decode(step, input, decoded), decoded.get(step));
+    if (promise.block?.closed && !session.history.compensates) {
+      return never();
+    }
+    const checked = Promise.all([session.checkWait(name, seconds ?? 0), isRequest && session.need("nextRequest", VALUES)]);
+    replay.preparing(checked).catch((e) => (promise.cancel(), promise.fail(e)));
+    const made = session.history.seen;
+    const step = await new Promise<Json>((deliver) => {
+      replay.signals.add({ name, timeout: seconds, promise, made, takesUndecodable: isRequest, decode: decodeOnce, deliver });
+    });
+    session.history.see(step);
+    if (step.error) {
+      throw new NotInTime(`signal "${name}" did not come in time`);
+    }
+    return { step, decoded: decoded.get(step)!, waited: replay.signals.timeWaited({ name, made }, step) };
+  }
+
+  publish(name: string, value: unknown): Durable<any> {
+    return this.#operation(async () => {
+      this.#check("STEP_RUN", name);
+      await this.publisher.publish(name, value);
     });
   }
 
@@ -205,7 +260,9 @@ export class Workflow {
     const judge = (checked: Checked<unknown>): unknown => (checked.issues ? skip(listIssues(checked.issues)) : into.set(step, { value: checked.value }));
     let value: unknown;
     try {
-      value = decode(step.result, step.content_type);
+      const given = { data: step.result, type: step.content_type };
+      const { data, type } = (given.type === SEALED && this.attempt.keys?.open("signal", { kind: step.name }, given)) || given;
+      value = decode(data, type);
     } catch (e) {
       skip((e as Error).message);
       return;
@@ -501,4 +558,8 @@ export class Workflow {
     this.#used.add(key);
     return key;
   }
+}
+
+function toSignal({ sender = "", time }: Json, decoded: Decoded): Signal<unknown> {
+  return { value: "value" in decoded ? decoded.value : undefined, sender, time: new Date(time) };
 }

@@ -252,7 +252,8 @@ class _Process:
             if verb == "record":
                 self._outbox.put(("answer", data[0], "STEP_VOID"))
         elif verb == "record":
-            attempt.record(data[1]).add_done_callback(functools.partial(self._answer, attempt, data[0]))
+            advances = not {"publish", "answers"} & data[1].keys()
+            attempt.record(data[1]).add_done_callback(functools.partial(self._answer, attempt, data[0], advances))
         elif verb == "size":
             self._outbox.put(("answer", data[0], attempt.result_problem(data[1])))
         elif verb == "step":
@@ -262,8 +263,8 @@ class _Process:
         else:
             attempt._write(*data)
 
-    def _answer(self, attempt: Attempt, number: int, answer: Future[str]) -> None:
-        attempt._advanced |= answer.result() == "STEP_RECORDED"  # for the observers, if the process dies
+    def _answer(self, attempt: Attempt, number: int, advances: bool, answer: Future[str]) -> None:
+        attempt._advanced |= advances and answer.result() == "STEP_RECORDED"  # for the observers, if the process dies
         self._outbox.put(("answer", number, answer.result()))
 
     def end(self, kill_at: float) -> None:

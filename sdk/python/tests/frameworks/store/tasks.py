@@ -77,6 +77,13 @@ if importlib.util.find_spec("django.tasks"):
         return await sync_to_async(rows)()
 
     @task
+    def stocktaking():
+        taskraft.publish_sync("rows", taskraft.step_sync("count", rows))
+        request = taskraft.next_request_sync("order", int)
+        request.answer_sync(request.value + rows())
+        taskraft.wait_signal_sync("close")
+
+    @task
     def fail(how):
         raise {"own": OutOfStock("no tea"), "builtin": KeyError("tea"), "permanent": taskraft.Permanent("never")}.get(how, ValueError(how))
 

@@ -1,0 +1,133 @@
+"""The requests behind reading a task's published values and asking it. The test modes replace them."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import math
+import time
+from typing import Any
+
+from . import blobs, payloads, timeouts, values
+from .call import Call
+from .durations import duration
+from .errors import NoAnswer, Refused, RequestRejected, TaskraftError
+from .feature import VALUES, lacks
+from .limits import SEALED, check_inline
+from .masters import Masters
+from .pages import query
+from .workflow.needs import Sealing
+
+Json = dict[str, Any]
+
+_FIRST_WAIT = 1.0  # seconds. A numbered call stays short, and a timeout can then name the task.
+_LONG_WAIT = 20.0
+_GRACE = 1.0  # seconds after a wait for the masters' response to arrive
+
+_OWN_CLASSES: dict[str, type[Refused]] = {"REQUEST_REJECTED": RequestRejected, "NO_ANSWER": NoAnswer}
+
+
+class Recipient:
+    """A task, by its id or else its unique key. An end is a monotonic time.
+
+    keys are those of a sealed task. A request submits start if no task holds the unique key.
+    """
+
+    TOO_LATE = " within the timeout"
+
+    def __init__(self, masters: Masters, keys: Sealing | None, id: int, unique_key: str = "", start: Call[Any] | None = None) -> None:
+        self._masters, self.keys = masters, keys
+        self.id, self.unique_key, self.start = id, unique_key, start
+
+    def waits_until(self, end: float) -> bool:
+        """Reports whether there is time for another poll."""
+        return time.monotonic() < end
+
+    async def get_value(self, name: str, end: float | None, after: int = 0, request_id: str = "") -> Json:
+        """Calls GetValue once, and waits unless end is None. From then on it keeps to the task that it has found."""
+        wait = 0.0 if end is None else _wait_time(end, _LONG_WAIT)
+        which = query(name=name, after=after, request_id=request_id, timeout=wait and duration(wait))
+        if self.id:
+            path = f"/v1/tasks/{self.id}:value?{which}"
+        else:
+            path = f"/v1/tasks:value?{which}&{query(unique_key=self.unique_key)}"
+        try:
+            with _limited(end):
+                response = await self._masters.read(path, wait=wait, patience=_patience(end))
+        except Refused as e:
+            raise await self._explained(e, "reading a published value") from None
+        self.id = int(response["id"])
+        return response
+
+    async def ask_task(self, request: Json, end: float) -> Json:
+        """Calls AskTask, and returns its response in the form of GetValue."""
+        masters, wait = self._masters, _wait_time(end, _FIRST_WAIT)
+        body = {**request, "timeout": duration(wait)}
+        options: Json = {"wait": wait, "patience": _patience(end)}
+        try:
+            with _limited(end):
+                if self.id:
+                    response = await masters.write("POST", f"/v1/tasks/{self.id}:ask", body, **options)
+                else:
+                    calls = await payloads.refer(masters, [] if self.start is None else [self.start])
+                    body["unique_key"] = self.unique_key
+                    if calls:
+                        body["start"] = calls[0].spec()
+                    response = await payloads.supply(masters, calls, lambda: masters.write("POST", "/v1/tasks:ask", body, **options))
+        except Refused as e:
+            raise await self._explained(e, "ask") from None
+        self.id = int(response["id"])
+        return {**response, "value": response.get("answer")}
+
+    async def download(self, step: Json) -> None:
+        """Fetches a large value, unless it is gone."""
+        await blobs.fill(self._masters, self.id, step, "result")
+
+    def encode(self, name: str, value: Any, request_id: str) -> Json:
+        """Returns the fields of a request."""
+        data, content_type = values.encode(value), values.CONTENT_TYPE
+        if self.keys is not None:
+            data, content_type = self.keys.seal_signal(name, data, content_type)
+        request = {"name": name, "payload": base64.b64encode(data).decode(), "content_type": content_type, "request_id": request_id}
+        return check_inline(request, "a request")
+
+    def decode(self, response: Json, want: Any) -> Any:
+        """Returns the value or the answer in a response, as want."""
+        step = response["value"]
+        data, content_type = base64.b64decode(blobs.inline(step, "result")), step.get("content_type", "")
+        if self.keys is not None:
+            data, content_type = self.keys.open("result", response.get("queue", ""), response.get("kind", ""), data, content_type)
+        elif content_type == SEALED:
+            raise ValueError(f"{step['name']!r} of task {self.id} is encrypted: pass the task's definition, which has its keys, as of=")
+        value, read = values.decode(data, content_type), values.reader(want)
+        return value if read is None else read(value)
+
+    async def _explained(self, refusal: Refused, feature: str) -> TaskraftError:
+        """Returns the error to raise. Masters of earlier versions lack these routes, and say so in several ways."""
+        if own := _OWN_CLASSES.get(refusal.reason):
+            return own(refusal.status, {"reason": refusal.reason, "detail": refusal.detail, "metadata": refusal.metadata})
+        if refusal.reason == "TASK_NOT_FOUND":
+            return refusal
+        with contextlib.suppress(TaskraftError):
+            status = await self._masters.read("/v1/cluster/status", timeout=3)
+            if status.get("feature_level", 1) < VALUES:
+                return Refused(refusal.status, {"reason": refusal.reason, "detail": lacks(feature, VALUES)})
+        return refusal
+
+
+def keys_of(read: object) -> Sealing | None:
+    """Returns the keys with which the reader of a task's result opens it, if the task is sealed."""
+    return getattr(read, "keys", None)
+
+
+def _wait_time(end: float, most: float) -> float:
+    return round(min(max(end - time.monotonic(), 0.0), most), 3)
+
+
+def _limited(end: float | None) -> contextlib.AbstractContextManager[None]:
+    return timeouts.until(math.inf if end is None else end + _GRACE)
+
+
+def _patience(end: float | None) -> float | None:
+    """A caller that has a timeout outlasts any outage within it."""
+    return None if end is None or end == math.inf else math.inf

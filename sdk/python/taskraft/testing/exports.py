@@ -1,0 +1,105 @@
+"""Reading a task's record as people save it, and checking that it has all that a replay needs."""
+
+from __future__ import annotations
+
+import copy
+import json
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from .. import blobs
+from ..errors import TaskraftError
+from ..workflow.history import CALL, RUN, is_replayed
+from .history import ANSWER, VALUE
+
+Json = dict[str, Any]
+Export = Mapping[str, Any] | str | bytes | os.PathLike[str]
+
+RESTART = "STEP_RESTART"
+
+_HOW = "export it with `taskraft task get ID -o json`"
+_WITH_RESULTS = (RUN, CALL, RESTART, "STEP_SIGNAL", "STEP_REPEATED_SIGNAL")
+
+
+class CannotReplay(TaskraftError, ValueError):
+    """A history is not a task's full record, or does not belong to the definition."""
+
+
+def read(export: Export) -> Json:
+    """Returns a copy of a record in the form of the HTTP API, which omits empty fields."""
+    found: Any = copy.deepcopy(dict(export)) if isinstance(export, Mapping) else _parse(export)
+    if isinstance(found, dict):
+        found = found.get("task", found.get("tasks", found))
+    if isinstance(found, list):
+        if len(found) != 1:
+            raise CannotReplay(f"the history has {len(found)} tasks, want one: {_HOW}")
+        found = found[0]
+    if not isinstance(found, dict) or not isinstance(found.get("spec"), dict) or "id" not in found:
+        raise CannotReplay(f"the history is not the record of a task: {_HOW}")
+    record = _without_empty(found)
+    record["spec"] = _without_empty(found["spec"])
+    for field in ("steps", "waits"):
+        record[field] = [_without_empty(one) for one in record.get(field, ())]
+    return record
+
+
+def _parse(export: str | bytes | os.PathLike[str]) -> Any:
+    data: str | bytes
+    if isinstance(export, bytes):
+        data = export
+    elif isinstance(export, str) and export.lstrip("\ufeff \t\r\n").startswith(("{", "[")):
+        data = export.lstrip("\ufeff")
+    else:
+        data = Path(export).read_bytes()
+    try:
+        return json.loads(data)  # which detects UTF-16 and a byte order mark in bytes
+    except ValueError as e:
+        raise CannotReplay(f"the history is not JSON ({e}): {_HOW}") from None
+
+
+def _without_empty(message: Json) -> Json:
+    return {field: value for field, value in message.items() if value and (field, value) != ("task", "0")}
+
+
+def check_whole(record: Json) -> None:
+    """Raises CannotReplay if the masters have left the payload or the results out of a record."""
+    task, queue = f"task {record['id']}", record["spec"].get("queue", "default")
+    if record.get("payload_removed"):
+        raise CannotReplay(f"{task} was archived without its payload and steps")
+    if _is_stripped(record):
+        row = f"it is a row of a list: {_HOW}"
+        role = f"it was exported with a token that lacks the role read on queue {queue}"
+        why = row if "summary" in record else role if "result_restricted" in record else f"{role}, or {row}"
+        raise CannotReplay(f"the record of {task} lacks its payload and step results: {why}")
+    steps = [step for step in record["steps"] if step["kind"] in _WITH_RESULTS and not step.get("error") and not step.get("unreceived")]
+    dropped = not any(map(_has_data, steps)) and any(step["kind"] == RESTART or is_replayed(step) for step in steps)
+    if record.get("state") == "SUCCEEDED" and dropped:
+        advice = f"export an unfinished task, or run `taskraft queue set {queue} --keep-steps` before the next one succeeds"
+        raise CannotReplay(f"{task} has succeeded, and its step results were dropped: {advice}")
+
+
+def _is_stripped(record: Json) -> bool:
+    holders = [record["spec"], *record["steps"]]
+    if any(map(_has_data, holders)):
+        return False
+    return "summary" in record or "result_restricted" in record or any("content_type" in holder for holder in holders)
+
+
+def _has_data(holder: Json) -> bool:
+    return any(field in holder for field in ("payload", "payload_blob", "result", "result_blob"))
+
+
+def check_large_values(record: Json, can_download: bool) -> None:
+    """Raises CannotReplay if a value that the handler gets is only referred to. A replay downloads child results itself."""
+    restarted = any(step["kind"] == RESTART for step in record["steps"])
+    missing = [] if restarted or not blobs.absent(record["spec"], "payload") else ["the payload"]
+    for step in record["steps"]:
+        is_missing = blobs.absent(step, "result") or step.get("omitted")
+        if is_missing and step["kind"] not in (VALUE, ANSWER) and not (step["kind"] == CALL and can_download):
+            missing.append(f"the result of {step.get('name', 'the restart')!r}")
+    if missing:
+        more = f" and {len(missing) - 1} more values" if len(missing) > 1 else ""
+        advice = "retention has removed it" if can_download else "pass the task's id and a client, to download large values"
+        raise CannotReplay(f"the record of task {record['id']} lacks {missing[0]}{more}: {advice}")

@@ -1,0 +1,65 @@
+"""Published values and requests in a test mode, which never waits."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from ..call import Call
+from ..errors import NoAnswer, Refused, RequestRejected
+from ..recipient import Json, Recipient
+from ..workflow.needs import Sealing
+from .checks import check_spec
+from .local import FINISHED, LocalTask
+
+if TYPE_CHECKING:
+    from .modes import LocalClient
+
+
+class LocalRecipient(Recipient):
+    """A task of a LocalClient."""
+
+    TOO_LATE = ", and a test mode does not wait: the task is suspended, or needs drain_sync()"
+
+    def __init__(self, client: LocalClient, keys: Sealing | None, id: int, unique_key: str, start: Call[Any] | None) -> None:
+        self._client, self.keys = client, keys
+        self.id, self.unique_key, self.start = id, unique_key, start
+
+    def waits_until(self, end: float) -> bool:
+        return False
+
+    async def get_value(self, name: str, end: float | None, after: int = 0, request_id: str = "") -> Json:
+        task = self._find(lambda found: True)
+        step = task._history.answers.get((name, request_id)) if request_id else task._history.values.get(name)
+        about = {"id": str(task.id), "state": task.state}
+        if step and step.get("error"):
+            detail = f"task {task.id} rejected the request: {step['error']}"
+            raise RequestRejected(409, {"reason": "REQUEST_REJECTED", "detail": detail, "metadata": {**about, "error": step["error"]}})
+        if request_id and not step and task.state in FINISHED:
+            detail = f"task {task.id} is {task.state}, and has not answered the request"
+            raise NoAnswer(409, {"reason": "NO_ANSWER", "detail": detail, "metadata": about})
+        newer = step and (request_id or step["index"] > after)
+        return {**about, "queue": task.queue, "kind": task.kind, "value": step if newer else None}
+
+    async def ask_task(self, request: Json, end: float) -> Json:
+        name, request_id = request["name"], request["request_id"]
+        task = self._find(lambda found: found.state not in FINISHED or (name, request_id) in found._signal_keys)
+        if task.state not in FINISHED and task._receive(request):
+            await self._client.run_if_inline([task])
+        return await self.get_value(name, end, request_id=request_id)
+
+    async def download(self, step: Json) -> None:
+        """Does nothing, because all values are in memory."""
+
+    def _find(self, wanted: Callable[[LocalTask[Any]], bool]) -> LocalTask[Any]:
+        """Returns the task with the id, or the newest wanted one with the unique key, or else starts one."""
+        for task in self._client.submitted[::-1]:
+            if task.id == self.id or (not self.id and task.options.get("unique_key") == self.unique_key and wanted(task)):
+                self.id = task.id
+                return task
+        if self.start is None:
+            raise Refused(404, {"reason": "TASK_NOT_FOUND", "detail": f"there is no task {self.id or repr(self.unique_key)}"})
+        check_spec(self.start.spec(), self._client.max_payload)
+        started: LocalTask[Any] = self._client.add(self.start)
+        self.id = started.id
+        return started

@@ -1,0 +1,222 @@
+"""Replay testing: running a handler against an exported history, without effects."""
+
+from __future__ import annotations
+
+import base64
+import json
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+from typing import Any, Generic, Literal, TypeVar
+from urllib.parse import urlencode
+
+from .. import blobs, values
+from ..client import Client
+from ..client import client as default_client
+from ..feature import VALUES
+from ..limits import SEALED
+from ..task import Task, registry
+from ..twins import block
+from ..worker import Attempt
+from ..worker.report import Report
+from ..workflow.history import RUN, SLEEP, is_marker, key_of
+from . import exports
+from .attempts import run_handler
+from .exports import CannotReplay, Export, Json
+from .history import History, now
+
+R = TypeVar("R")
+
+_MAX_RUNS = 100  # each cancelled child task can cost one
+
+
+@dataclass
+class ReplayReport(Generic[R]):
+    """What a handler did with a history."""
+
+    outcome: Literal["returned", "failed", "restarted", "pending"] = "pending"
+    """"pending": it has reached a step or a wait whose result the history does not have."""
+    result: R | None = None
+    """What it returned."""
+    error: str = ""
+    """Why it failed, with the stack trace."""
+    would_run: list[str] = field(default_factory=list)
+    """The steps whose functions it would call."""
+    would_wait: list[str] = field(default_factory=list)
+    """The sleeps, signal waits and child tasks that it would newly start."""
+    would_publish: list[str] = field(default_factory=list)
+    """The names under which it would publish new values."""
+    unused: list[str] = field(default_factory=list)
+    """The recorded steps, sleeps and child tasks that it did not reach."""
+
+    @property
+    def ok(self) -> bool:
+        """Whether the handler did not fail."""
+        return self.outcome != "failed"
+
+
+async def replay(definition: Task[..., R], history: Export | int, client: Client | None = None) -> ReplayReport[R]:
+    """Runs a handler against a task's history, to test new code before you deploy it.
+
+    It calls no step's function, submits no child task and publishes nothing. Middleware and the code between the steps do run.
+
+    history is the output of `taskraft task get ID -o json`, as a path or as JSON, or a TaskRecord, or a task's id.
+    client reads that task, and the large values that an export lacks. definition can also be a task of django.tasks.
+    Raises CannotReplay if the history is incomplete.
+    """
+    task = _handler_of(definition)
+    if isinstance(history, int):
+        client = client or default_client()
+        history = await client.task(history).record()
+    record = exports.read(history)
+    _check_definition(task, record)
+    exports.check_whole(record)
+    if client is not None and not client.local:
+        await _download(client, record)
+    exports.check_large_values(record, can_download=client is not None)
+    return await _Replay(task, record, client).run()
+
+
+def replay_sync(definition: Task[..., R], history: Export | int, client: Client | None = None) -> ReplayReport[R]:
+    """Runs a handler against a task's history, as replay does."""
+    return block(replay(definition, history, client))
+
+
+def _handler_of(definition: Any) -> Task[Any, Any]:
+    found = definition if isinstance(definition, Task) else registry.get(getattr(definition, "module_path", ""))
+    if found is None:
+        raise TypeError(f"definition: got {definition!r}, want a function with @taskraft.task")
+    return found
+
+
+def _check_definition(task: Task[Any, Any], record: Json) -> None:
+    spec = record["spec"]
+    if spec.get("kind", "") != task.kind:
+        raise CannotReplay(f"task {record['id']} has the kind {spec.get('kind', '')!r}, not {task.kind!r}")
+    if spec.get("content_type") == SEALED and task.keys is None:
+        raise CannotReplay(f"task {record['id']} is encrypted, and its definition has no keys")
+
+
+async def _download(client: Client, record: Json) -> None:
+    await blobs.fill_task(client.masters, record)
+    for step in record["steps"]:
+        if step["kind"] == exports.RESTART:
+            await blobs.fill(client.masters, record["id"], step, "result")
+
+
+class _Replay:
+    """Stands in for the masters during one replay test."""
+
+    def __init__(self, task: Task[Any, Any], record: Json, client: Client | None) -> None:
+        self.report: ReplayReport[Any] = ReplayReport()
+        self._task, self._record, self._client = task, record, client
+        self._history = History.of_export(record["steps"], record["waits"])
+        self._problem: Exception | None = None  # for the test, not for the handler
+
+    async def run(self) -> ReplayReport[Any]:
+        for _ in range(_MAX_RUNS):
+            attempt = _DryAttempt(self._assignment(), self)
+            ended = await run_handler(self._task, attempt)
+            if self._problem is not None:
+                raise self._problem
+            if not self._catch_up(ended.body):
+                break
+        self._conclude(attempt, ended)
+        return self.report
+
+    def _assignment(self) -> Json:
+        record, spec = self._record, self._record["spec"]
+        assignment = {name: spec[name] for name in ("queue", "kind", "payload", "content_type", "labels", "max_attempts") if name in spec}
+        for step in record["steps"]:
+            if step["kind"] == exports.RESTART:
+                assignment |= {"payload": step.get("result", ""), "content_type": step.get("content_type", "")}
+        assignment |= {name: record[name] for name in ("schedule", "fire_time") if name in record}
+        assignment |= {"task": str(record["id"]), "fence": "1", "submit_time": record.get("submit_time", now())}
+        return {**assignment, **self._history.assignment()}
+
+    def _catch_up(self, report: Json) -> bool:
+        """Applies a suspension. True: the SDK has only suspended the task for a moment, and the handler would continue."""
+        waits = report.get("suspend") or {"start": [report["park"]] if "park" in report else []}
+        self.start_waits(waits["start"])
+        markers = [wait for wait in waits["start"] if wait["kind"] == SLEEP and is_marker(wait["name"])]
+        if not markers:
+            return False
+        cancelled = {key_of(wait) for wait in waits.get("cancel", ())}
+        for call in self._history.calls():
+            if key_of(call) in cancelled:
+                self._history.end(call, {"task": call.get("task", "0"), "error": "CANCELLED"})
+        self._history.change_waits([], waits.get("cancel", []))
+        for marker in markers:
+            self._history.end(marker, {})
+        return True
+
+    def start_waits(self, waits: list[Json]) -> None:
+        """Notes new waits. A step that a dry run skips looks like one."""
+        for wait in waits:
+            if wait["kind"] != RUN and not is_marker(wait["name"]):
+                _note(self.report.would_wait, wait["name"])
+
+    def answer(self, request: Json) -> Json:
+        """Answers a request of worker/requests.py."""
+        if request["ask"] == "level":
+            return {"level": VALUES}
+        if request["ask"] == "waits":
+            self.start_waits(request["start"])
+            return {"outcome": "STEP_RECORDED"}
+        try:
+            return self._read_input(request)
+        except Exception as e:
+            self._problem = e
+            return {"refused": str(e), "permanent": True}
+
+    def _read_input(self, request: Json) -> Json:
+        id = self._record["id"]
+        if self._client is None:
+            raise CannotReplay(f"the record of task {id} lacks the inputs that its handler reads: pass the task's id and a client")
+        masters = self._client.masters
+        if request["ask"] == "blob":
+            block(blobs.fill(masters, id, request, "result", request["input"]))
+            return request
+        which = urlencode({"page_size": 1000, "children": request["children"], "page_token": request["page_token"]}, doseq=True)
+        return masters.get(f"/v1/tasks/{id}/inputs?{which}")
+
+    def _conclude(self, attempt: Attempt, ended: Report) -> None:
+        report, body = self.report, ended.body
+        report.unused = attempt.steps.history.unreached()
+        if ended.to == "completions":
+            report.outcome, report.result = "returned", self._result(attempt, body)
+        elif "restart" in body:
+            report.outcome = "restarted"
+        elif ended.to == "releases" or ("error" in body and not body.get("snooze")):
+            report.outcome, report.error = "failed", body.get("error") or body.get("detail", "")
+
+    def _result(self, attempt: Attempt, completion: Json) -> Any:
+        data, content_type = base64.b64decode(completion.get("result", "")), completion.get("content_type", "")
+        if self._task.keys is not None:
+            data, content_type = self._task.keys.open("result", attempt.queue, attempt.kind, data, content_type)
+        return self._task._read_result(values.decode(data, content_type))
+
+
+class _DryAttempt(Attempt):
+    """An attempt that runs no step, and records nothing."""
+
+    inline = True
+
+    def __init__(self, assignment: Json, replay: _Replay) -> None:
+        super().__init__(assignment)
+        self._replay = replay
+
+    def _skips_step(self, name: str) -> bool:
+        _note(self._replay.report.would_run, name)
+        return True
+
+    def record(self, step: Json) -> Future[str]:
+        answer: Future[str] = Future()
+        if "publish" in step:
+            _note(self._replay.report.would_publish, step["name"])
+        answer.set_result(json.dumps(self._replay.answer(step)) if "ask" in step else "STEP_RECORDED")
+        return answer
+
+
+def _note(names: list[str], name: str) -> None:
+    if name not in names:
+        names.append(name)

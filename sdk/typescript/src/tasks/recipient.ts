@@ -1,0 +1,214 @@
+/** Reading the values that a task publishes, and asking it for an answer. */
+
+import { type Shape, strict, text } from "../core/checks.js";
+import { type Duration, duration, toSeconds } from "../core/durations.js";
+import { AskTimeout, NoAnswer, NoMaster, NotYet, NoValue, Refused, RequestRejected } from "../core/errors.js";
+import { lacks, VALUES } from "../core/feature.js";
+import { after, now, onAbort, pause } from "../core/pause.js";
+import { absent, checkInline, inline, SEALED } from "../core/sizes.js";
+import { CONTENT_TYPE, decode, encode, type Json } from "../core/values.js";
+import type { Keys } from "../sealed/keys.js";
+import { query } from "../transport/api.js";
+import { fill } from "../transport/blobs.js";
+import { REQUEST } from "../transport/limit.js";
+import type { Masters } from "../transport/masters.js";
+import { uniqueHex } from "../transport/numbers.js";
+import { Payloads } from "../transport/payloads.js";
+import { hasEnded } from "../transport/watcher.js";
+
+const FIRST_WAIT = 1; // seconds. A numbered call stays short, and a timeout can then name the task.
+const GRACE = 1; // seconds after a wait for the masters' response to arrive
+
+/** How to read a published value. */
+export interface ValueOptions {
+  /** `value` waits so long for the first value, and by default not at all. For `watchValue` it limits the whole iteration. */
+  timeout?: Duration | undefined;
+  /** Ends the waiting. */
+  signal?: AbortSignal | undefined;
+}
+
+/** How to send a request. */
+export interface AskOptions {
+  /** An idempotency key: a repeated request is not delivered again, and gets the same answer. Default: a new one. */
+  requestId?: string | undefined;
+  /** After this time AskTimeout is thrown. Default: no limit. */
+  timeout?: Duration | undefined;
+  /** Ends the waiting, not the request. */
+  signal?: AbortSignal | undefined;
+}
+
+/** @internal */
+export const ASK: Shape<AskOptions> = { ...REQUEST, requestId: strict(text) };
+
+/** @internal A task, by its id or its unique key, for one call. It keeps to the task that it has found. */
+export class Recipient {
+  #id = 0;
+  readonly #uniqueKey: string | undefined;
+  readonly #signal: AbortSignal | undefined;
+  /** On the clock of `now`. */
+  readonly #end: number;
+  readonly #hasTimeout: boolean;
+
+  constructor(
+    readonly masters: Masters,
+    task: number | { uniqueKey: string },
+    readonly keys: Keys | undefined,
+    { timeout, signal }: ValueOptions,
+  ) {
+    if (typeof task === "object") {
+      this.#uniqueKey = task.uniqueKey;
+    } else {
+      this.#id = task;
+    }
+    this.#signal = signal;
+    this.#hasTimeout = timeout !== undefined;
+    this.#end = now() + toSeconds(timeout ?? Infinity);
+  }
+
+  get #left(): number {
+    return Math.max(this.#end - now(), 0);
+  }
+
+  async value(name: string): Promise<unknown> {
+    const response = await this.#nextValue(name, 0, this.#hasTimeout);
+    if (!response.value) {
+      throw new NoValue(this.#id, name, response.state);
+    }
+    return this.#decode(response);
+  }
+
+  async *watch(name: string): AsyncGenerator<any, void, void> {
+    for (let version = 0; ; ) {
+      const response = await this.#nextValue(name, version, true);
+      if (response.value) {
+        version = response.value.index;
+        yield this.#decode(response);
+      }
+      if (hasEnded(response)) {
+        return;
+      }
+      if (!response.value || this.#left === 0) {
+        throw new NotYet(`task ${this.#id} has not finished within the timeout`);
+      }
+    }
+  }
+
+  /** Sends a request, and returns its answer. `start` is the task to submit if none has the unique key. */
+  async ask(name: string, value: unknown, requestId: string | undefined, start?: Json): Promise<unknown> {
+    const request_id = requestId || uniqueHex(16);
+    const payload = encode(value, `the request ${name}`) ?? "";
+    const plain = { data: payload, type: payload && CONTENT_TYPE };
+    const { data, type } = this.keys?.seal("signal", { kind: name }, plain) ?? plain;
+    const request = checkInline({ name, payload: data, contentType: type, requestId: request_id }, "a request");
+    const late = (why: string): Error => new AskTimeout(`${why}; repeat request "${name}" with the requestId "${request_id}" to get its answer`, this.#id, request_id);
+    let response: Json | undefined;
+    try {
+      response = await this.#askTask(request, start);
+      while (!response.value && this.#left > 0) {
+        response = await this.#poll({ name, request_id });
+      }
+      await this.#download(response);
+    } catch (e) {
+      throw e instanceof NoMaster && (response || e.maybe || this.#hasTimeout) ? late(e.message) : e;
+    }
+    if (!response.value) {
+      throw late(`task ${this.#id} has not answered within the timeout`);
+    }
+    return this.#decode(response);
+  }
+
+  /** Returns the response of AskTask in the form of GetValue. */
+  async #askTask(request: Json, start: Json | undefined): Promise<Json> {
+    const { masters } = this;
+    const wait = Math.min(this.#left, FIRST_WAIT);
+    const limit = masters.limit({ timeout: this.#hasTimeout ? this.#left + GRACE : undefined, signal: this.#signal });
+    const body = { ...request, timeout: duration(wait), uniqueKey: this.#uniqueKey, start };
+    const send = async (): Promise<Json> => {
+      if (this.#id) {
+        return masters.change("POST", `/v1/tasks/${this.#id}:ask`, body, { limit, wait });
+      }
+      const payloads = new Payloads(masters, limit);
+      return payloads.supply(await payloads.refer(start ? [start] : []), () => masters.change("POST", "/v1/tasks:ask", body, { limit, wait }));
+    };
+    const response = await this.#found(send(), "ask");
+    return { ...response, value: response.answer };
+  }
+
+  /** Returns the first response that has a newer value, or else the last one. */
+  async #nextValue(name: string, version: number, waits: boolean): Promise<Json> {
+    const which = { name, after: version || undefined };
+    for (let gone; ; ) {
+      const response = await (waits ? this.#poll(which) : this.#found(this.masters.get(this.#path(which), { signal: this.#signal })));
+      await this.#download(response);
+      const missing = response.value && absent(response.value, "result"); // a newer version has replaced it meanwhile
+      if (response.value ? !missing || missing === gone : !waits || hasEnded(response) || this.#left === 0) {
+        return response;
+      }
+      gone = missing;
+    }
+  }
+
+  #path(parameters: Json): string {
+    return this.#id ? `/v1/tasks/${this.#id}:value?${query(parameters)}` : `/v1/tasks:value?${query({ ...parameters, unique_key: this.#uniqueKey })}`;
+  }
+
+  /** Calls GetValue with a wait. A caller that has a timeout outlasts any outage within it. */
+  async #poll(parameters: Json): Promise<Json> {
+    this.#signal?.throwIfAborted();
+    const over = new AbortController();
+    const disarm = after(this.#left + GRACE, () => over.abort(new NoMaster(`no master has answered in time (${this.masters.trouble || "no response"})`)));
+    const ignore = onAbort(this.#signal, () => over.abort(this.#signal!.reason));
+    try {
+      for (;;) {
+        try {
+          return await this.#found(this.masters.wait((timeout) => this.#path({ ...parameters, timeout }), this.#left, over.signal));
+        } catch (e) {
+          if (!(e instanceof NoMaster && this.#hasTimeout) || over.signal.aborted) {
+            throw e;
+          }
+          await pause(0.05, over.signal);
+        }
+      }
+    } finally {
+      disarm();
+      ignore();
+    }
+  }
+
+  /** Notes the task of a response, or explains its error. */
+  async #found(responding: Promise<Json>, feature = "reading a published value"): Promise<Json> {
+    try {
+      const response = await responding;
+      this.#id = Number(response.id);
+      return response;
+    } catch (e) {
+      throw e instanceof Refused ? await this.#explained(e, feature) : e;
+    }
+  }
+
+  /** Masters of earlier versions lack these routes, and say so in several ways. */
+  async #explained(refusal: Refused, feature: string): Promise<Refused> {
+    const { status, reason, detail, metadata } = refusal;
+    if (reason === "REQUEST_REJECTED" || reason === "NO_ANSWER") {
+      return new (reason === "NO_ANSWER" ? NoAnswer : RequestRejected)(status, { reason, detail, metadata });
+    }
+    const cluster = reason === "TASK_NOT_FOUND" ? undefined : await this.masters.get("/v1/cluster/status", { timeout: 3 }).catch(() => undefined);
+    return cluster && (cluster.feature_level ?? 1) < VALUES ? new Refused(status, { reason, detail: lacks(feature, VALUES) }) : refusal;
+  }
+
+  /** It is outside the timeout, or a short one would never get the value. */
+  async #download({ value }: Json): Promise<void> {
+    if (value) {
+      await fill(this.masters, this.#id, value, "result", { signal: this.#signal });
+    }
+  }
+
+  #decode({ value, queue, kind }: Json): unknown {
+    const given = { data: inline(value, "result"), type: value.content_type };
+    if (!this.keys && given.type === SEALED) {
+      throw new TypeError(`"${value.name}" of task ${this.#id} is encrypted: pass the task's definition, which has its keys`);
+    }
+    const { data, type } = this.keys?.open("result", { queue, kind }, given) ?? given;
+    return decode(data, type);
+  }
+}

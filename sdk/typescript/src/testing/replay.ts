@@ -1,0 +1,215 @@
+/** Replay testing: running a handler against an exported history, without effects. */
+
+import { type Client, client as defaultClient } from "../client/client.js";
+import { callable, listOf, requireOptions, rule } from "../core/checks.js";
+import { CannotReplay } from "../core/errors.js";
+import { VALUES } from "../core/feature.js";
+import { log } from "../core/log.js";
+import { SEALED } from "../core/sizes.js";
+import { decode, type Json, type Sent } from "../core/values.js";
+import { Attempt, type Host } from "../handler/attempt.js";
+import type { AnyTask } from "../handler/execute.js";
+import type { Task } from "../handler/task.js";
+import { fill, fillTask } from "../transport/blobs.js";
+import { Emitter } from "../worker/events.js";
+import type { Middleware } from "../worker/middleware.js";
+import type { Report } from "../worker/report.js";
+import { readInput } from "../worker/requests.js";
+import { Runner } from "../worker/runner.js";
+import { isMarker, keyOf } from "../workflow/history.js";
+import { hasHooks } from "../workflow/promises.js";
+import { checkLargeValues, checkWhole, readExport } from "./exports.js";
+
+const MAX_RUNS = 100; // each cancelled child task can cost one
+const HOLD = 0.05; // seconds for a handler that may be doing I/O beside a wait to show that it is
+
+/** How to replay a history. */
+export interface ReplayOptions {
+  /** Reads a task by its id, and the large values that an export lacks. Default for an id: the client that tasks use. */
+  client?: Client;
+  /** As a worker's. */
+  middleware?: readonly Middleware[];
+}
+
+/** What a handler did with a history. */
+export interface ReplayReport<Result> {
+  /** "pending": it has reached a step or a wait whose result the history does not have. */
+  outcome: "returned" | "failed" | "restarted" | "pending";
+  /** Whether the handler did not fail. */
+  ok: boolean;
+  /** What it returned. */
+  result: Result | undefined;
+  /** Why it failed, with the stack trace. */
+  error: string | undefined;
+  /** The steps whose functions it would call. */
+  wouldRun: string[];
+  /** The sleeps, signal waits and child tasks that it would newly start. */
+  wouldWait: string[];
+  /** The names under which it would publish new values. */
+  wouldPublish: string[];
+  /** The recorded steps, sleeps and child tasks that it did not reach. */
+  unused: string[];
+}
+
+/**
+ * Runs a handler against a task's history, to test new code before you deploy it. It calls no step's function, submits no
+ * child task and publishes nothing. The code between the steps does run.
+ *
+ * `history` is the output of `taskraft task get ID -o json`, as a path or as JSON, or a task's record, or its id.
+ * Throws CannotReplay if the history is incomplete.
+ */
+export async function replay<Result>(
+  definition: Task<any, Result>,
+  history: object | string | number,
+  options: ReplayOptions = {},
+): Promise<ReplayReport<Sent<Result>>> {
+  requireOptions("replay()", options, { client: rule("a Client", (value) => !!value?.task), middleware: listOf("an array of functions", callable) });
+  const client = options.client ?? (typeof history === "number" ? defaultClient() : undefined);
+  const record = readExport(typeof history === "number" ? await client!.task(history).record() : history);
+  const { id, spec, steps } = record;
+  if ((spec.kind ?? "") !== definition.kind) {
+    throw new CannotReplay(`task ${id} has the kind "${spec.kind ?? ""}", not "${definition.kind}"`);
+  }
+  if (spec.content_type === SEALED && !definition.handling.keys) {
+    throw new CannotReplay(`task ${id} is encrypted, and its definition has no keys`);
+  }
+  checkWhole(record);
+  if (client) {
+    await fillTask(client.masters, record, {});
+    await fill(client.masters, id, steps.find(isRestart) ?? {}, "result", {});
+  }
+  checkLargeValues(record, client !== undefined);
+  return new DryRun(record, client).run(definition, new Runner(options.middleware ?? [], new Emitter(() => undefined)));
+}
+
+const isRestart = ({ kind }: Json): boolean => kind === "STEP_RESTART";
+
+/** Stands in for the worker and the masters during one replay test. */
+class DryRun {
+  readonly #wouldRun = new Set<string>();
+  readonly #wouldWait = new Set<string>();
+  readonly #wouldPublish = new Set<string>();
+  readonly #steps: Json[] = [];
+  readonly #published = new Map<string, Json>();
+  #waits: Json[];
+  /** For the test, not for the handler. */
+  #problem: unknown;
+
+  constructor(
+    readonly record: Json,
+    readonly client: Client | undefined,
+  ) {
+    this.#waits = record.waits;
+    for (const step of record.steps) {
+      if (step.kind === "STEP_VALUE") {
+        // A record lacks the number of the call, which is at most the version.
+        this.#published.set(step.name, { name: step.name, count: step.index, position: this.#steps.length });
+      } else if (step.kind !== "STEP_ANSWER") {
+        this.#steps.push(step);
+      }
+    }
+  }
+
+  async run(task: AnyTask, runner: Runner): Promise<ReplayReport<any>> {
+    for (let runs = 1; ; runs++) {
+      let attempt!: Attempt;
+      const report = await new Promise<Report | undefined>((resolve) => {
+        attempt = new Attempt(this.#assignment(), this.#host(() => attempt.running || resolve(undefined)));
+        void runner.run(task, attempt, "replay").then(resolve);
+      });
+      if (this.#problem) {
+        throw this.#problem;
+      }
+      if (!this.#catchUp(report?.body.suspend ?? {}) || runs === MAX_RUNS) {
+        return this.#conclude(attempt, report);
+      }
+    }
+  }
+
+  #assignment(): Json {
+    const { id, spec, submit_time, schedule, fire_time } = this.record;
+    const { queue = "default", kind, labels, max_attempts } = spec;
+    const restart = this.#steps.find(isRestart);
+    const input = restart ? { payload: restart.result, content_type: restart.content_type } : { payload: spec.payload, content_type: spec.content_type };
+    const history = { steps: [...this.#steps], waits: this.#waits, published: [...this.#published.values()] };
+    return { task: String(id), fence: "1", queue, kind, labels, max_attempts, submit_time, schedule, fire_time, ...input, ...history };
+  }
+
+  /** `skipped` is called for each new step. One in middleware ends the run, because only a handler can wait. */
+  #host(skipped: () => void): Host {
+    return {
+      cluster: "",
+      watchesIo: () => true,
+      skipsStep: (name) => {
+        this.#wouldRun.add(name);
+        skipped();
+      },
+      record: async (sent) => {
+        if (sent.publish) {
+          this.#wouldPublish.add(sent.name);
+        }
+        return sent.ask ? JSON.stringify(await this.#answer(sent)) : "STEP_RECORDED";
+      },
+      suspend: (attempt, { mayStay }) => (mayStay && hasHooks() && !attempt.running?.io?.idle ? { hold: HOLD } : { dropped: {} }),
+      late: () => undefined,
+      log,
+      stepFailed: () => undefined,
+    };
+  }
+
+  /** Answers a request of worker/requests.ts. */
+  async #answer(request: Json): Promise<Json> {
+    if (request.ask === "level") {
+      return { level: VALUES };
+    }
+    if (request.ask === "waits") {
+      this.#noteWaits(request.start);
+      return { outcome: "STEP_RECORDED" };
+    }
+    try {
+      if (!this.client) {
+        throw new CannotReplay(`the record of task ${request.task} lacks the inputs that its handler reads: pass the task's id and a client`);
+      }
+      return await readInput(this.client.masters, request, {});
+    } catch (e) {
+      this.#problem = e;
+      return { refused: (e as Error).message, permanent: true };
+    }
+  }
+
+  /** A step that a dry run skips looks like a wait. */
+  #noteWaits(started: Json[]): void {
+    started.filter(({ kind, name }) => kind !== "STEP_RUN" && !isMarker(name)).forEach(({ name }) => this.#wouldWait.add(name));
+  }
+
+  /** Applies a suspension. true: the SDK has only suspended the task for a moment, and the handler would continue. */
+  #catchUp({ start = [], cancel = [] }: Json): boolean {
+    this.#noteWaits(start);
+    const markers: Json[] = start.filter(({ kind, name }: Json) => kind === "STEP_SLEEP" && isMarker(name));
+    const cancelled = new Set(cancel.map(keyOf));
+    const calls = this.#waits.filter((wait) => wait.kind === "STEP_CALL" && cancelled.has(keyOf(wait)));
+    const time = new Date().toISOString();
+    this.#waits = this.#waits.filter((wait) => !cancelled.has(keyOf(wait)));
+    this.#steps.push(...calls.map((call) => ({ ...call, error: "CANCELLED", time })), ...markers.map(({ kind, name }) => ({ kind, name, time })));
+    return markers.length > 0;
+  }
+
+  #conclude(attempt: Attempt, report: Report | undefined): ReplayReport<unknown> {
+    const { to, body = {} } = report ?? {};
+    const failed = to === "releases" || (body.error !== undefined && !body.snooze);
+    const given = { data: body.result, type: body.content_type };
+    const { data, type } = (to === "completions" && attempt.sealer?.keys.open("result", attempt.assignment, given)) || given;
+    const unused = attempt.flow.session.history.unreached();
+    attempt.finish();
+    return {
+      outcome: to === "completions" ? "returned" : body.restart ? "restarted" : failed ? "failed" : "pending",
+      ok: !failed,
+      result: decode(data, type),
+      error: failed ? (body.error ?? body.detail) : undefined,
+      wouldRun: [...this.#wouldRun],
+      wouldWait: [...this.#wouldWait],
+      wouldPublish: [...this.#wouldPublish],
+      unused,
+    };
+  }
+}
