@@ -82,6 +82,14 @@ func (n *Node) LeadsSince(at int64) bool { return n.engine.LeadsSince(at) }
 // nothing, or when this node does not lead.
 func (n *Node) Progress(t *fsm.Task) *leader.Progress { return n.engine.Progress(t) }
 
+// SetRunningSteps replaces the steps that a worker is running: see leader.Engine.SetRunningSteps.
+func (n *Node) SetRunningSteps(ctx context.Context, worker string, reports []leader.StepReport) error {
+	return n.engine.SetRunningSteps(ctx, worker, reports)
+}
+
+// RunningSteps returns the steps that a task's present attempt is running; nil when this node does not lead.
+func (n *Node) RunningSteps(t *fsm.Task) []leader.RunningStep { return n.engine.RunningSteps(t) }
+
 // Now is the table's clock as this node tells it while it leads, Unix nanoseconds:
 // deadlines of tasks are compared with it.
 func (n *Node) Now() int64 { return n.engine.Now() }

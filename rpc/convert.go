@@ -129,7 +129,7 @@ func task(t *fsm.Task, whole bool) *taskraftv1.Task {
 	return out
 }
 
-// liveTask is task with the progress of the present attempt, if this master has it.
+// liveTask is task with the progress and the running steps of the present attempt, if this master has them.
 func (s *Server) liveTask(t *fsm.Task, whole bool) *taskraftv1.Task {
 	out := task(t, whole)
 	if p := s.node.Progress(t); p != nil {
@@ -137,6 +137,7 @@ func (s *Server) liveTask(t *fsm.Task, whole bool) *taskraftv1.Task {
 	}
 	if out.Attempt != nil {
 		out.UploadHeldBy = s.heldUploads.of(t.Fence)
+		out.RunningSteps = s.runningSteps(t)
 	}
 	return out
 }

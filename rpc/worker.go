@@ -153,6 +153,11 @@ func (s *Server) Heartbeat(ctx context.Context, req *taskraftv1.HeartbeatRequest
 			return nil, s.statusOf(err)
 		}
 	}
+	if running := req.GetRunning(); running != nil {
+		if err := s.node.SetRunningSteps(ctx, req.GetWorkerId(), stepReports(running)); err != nil {
+			return nil, s.statusOf(err)
+		}
+	}
 	return &taskraftv1.HeartbeatResponse{Aborts: aborts(void[:min(len(void), maxAborts)]), Ttl: durationpb.New(ttl), Position: s.position(s.node.Position())}, nil
 }
 

@@ -112,6 +112,9 @@ func (s *Server) receive(ctx context.Context, stream workStream, ws *leader.Stre
 			}
 			ws.AddLive(progress, output)
 		}
+		if running := m.GetRunning(); running != nil {
+			ws.SetRunningSteps(stepReports(running))
+		}
 		if m.Withheld != nil { // before the reports, whose slots would be filled at once
 			ws.Withhold(int(min(m.GetWithheld(), fsm.MaxSlots)))
 		}

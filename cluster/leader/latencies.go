@@ -50,6 +50,8 @@ type QueueLatencies struct {
 	// Wait is from when an attempt could start to when it did, Run the length of
 	// attempts that ended, Total from submit to the end of the task.
 	Wait, Run, Total Histogram
+	// FailedAttempts and FailedTries count as FailedAttempt and FailedTry decide.
+	FailedAttempts, FailedTries uint64
 	// Ended counts tasks by kind and state.
 	Ended map[string]*[fsm.Cancelled + 1]uint64
 }
@@ -114,6 +116,10 @@ func (l *latencies) applied(a *fsm.Applied, now int64) {
 			l.finished(ev)
 		case fsm.TaskReady, fsm.TaskScheduled:
 			l.ran(ev)
+		case fsm.StepRecorded:
+			if FailedTry(ev) != nil {
+				l.queueLatencies(ev.Task.Queue).FailedTries++
+			}
 		}
 	}
 }
@@ -142,7 +148,11 @@ func (l *latencies) finished(ev *fsm.Event) {
 func (l *latencies) ran(ev *fsm.Event) {
 	if n := len(ev.Task.Ended); ev.Fence != 0 && n > 0 {
 		e := &ev.Task.Ended[n-1]
-		l.queueLatencies(ev.Task.Queue).Run.add(e.At - e.StartedAt)
+		q := l.queueLatencies(ev.Task.Queue)
+		q.Run.add(e.At - e.StartedAt)
+		if failed, _ := FailedAttempt(ev); failed {
+			q.FailedAttempts++
+		}
 	}
 }
 

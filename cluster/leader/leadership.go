@@ -241,6 +241,7 @@ func (l *leadership) noteEvent(m *fsm.Machine, ev *fsm.Event) {
 			l.sessionOpened(rec)
 		}
 	case fsm.SessionClosed:
+		l.live.setSteps(ev.Name, workerSteps{})
 		l.sessionClosed(ev.Session, ev.Cause)
 	case fsm.ScheduleChanged:
 		l.schedulesChanged.Notify()

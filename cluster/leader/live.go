@@ -43,15 +43,17 @@ func (p outputPosition) before(q outputPosition) bool {
 	return p.fence < q.fence || p.fence == q.fence && p.offset < q.offset
 }
 
-// live is the leader's memory of progress and output.
+// live is the leader's memory of progress, output and running steps.
 type live struct {
-	followed atomic.Int64 // open Follows; with none, applied has nothing to do
-	known    atomic.Int64 // tasks in memory; with none, a read has nothing to do
+	followed  atomic.Int64 // open Follows; with none, applied has nothing to do
+	known     atomic.Int64 // tasks in memory; with none, a read has nothing to do
+	stepCount atomic.Int64 // running steps in memory; changed under mu
 
 	mu      sync.Mutex // locked after Table.mu and leadership.mu
 	tasks   map[uint64]*liveTask
 	recency *list.List // of *liveTask, the one with the latest news in front
 	bytes   int
+	steps   map[string]workerSteps // by worker
 }
 
 type liveTask struct {
@@ -65,7 +67,9 @@ type liveTask struct {
 	follows    []*Follow
 }
 
-func newLive() *live { return &live{tasks: make(map[uint64]*liveTask), recency: list.New()} }
+func newLive() *live {
+	return &live{tasks: make(map[uint64]*liveTask), recency: list.New(), steps: make(map[string]workerSteps)}
+}
 
 // add stores progress and output of attempts that were found to be the worker's own.
 func (v *live) add(progress []*Progress, output []Output) {

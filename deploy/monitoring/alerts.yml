@@ -136,6 +136,17 @@ groups:
         annotations:
           summary: "Tasks are failing permanently in queue {{ $labels.queue }}"
           description: "{{ $value | printf \"%.0f\" }} tasks entered the dead-letter queue in 10 minutes. Run taskraft dead groups --queue {{ $labels.queue }} to see the errors."
+      - alert: TaskraftStepsFail
+        # A step under a retry policy can fail for hours before its task is DEAD.
+        expr: |
+          sum by (cluster, namespace, queue) (increase(taskraft_failures_total{of="step"}[10m])) > 10
+          and sum by (cluster, namespace, queue) (increase(taskraft_failures_total{of="step"}[10m]))
+            > sum by (cluster, namespace, queue) (increase(taskraft_tasks_ended_total{state="succeeded"}[10m]) or 0 * taskraft_failures_total)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Workflow steps keep failing in queue {{ $labels.queue }}"
+          description: "{{ $value | printf \"%.0f\" }} tries failed in 10 minutes, which is more than the tasks that succeeded. The dashboard's Errors page names the steps."
       - alert: TaskraftWorkersVanish
         expr: sum by (cluster, namespace) (increase(taskraft_sessions_expired_total[10m])) > 5
         for: 0m

@@ -186,3 +186,14 @@ tests:
         exp_samples:
           - {labels: '{alertname="TaskraftFollowerStalled",instance="n3"}', value: 1}
           - {labels: '{alertname="TaskraftMasterUnreachable",member="n3"}', value: 1}
+  - name: steps fail more often than tasks succeed
+    interval: 1m
+    input_series:
+      - {series: 'taskraft_failures_total{queue="down",of="step"}', values: '0+5x30'}
+      - {series: 'taskraft_failures_total{queue="busy",of="step"}', values: '0+5x30'}
+      - {series: 'taskraft_tasks_ended_total{queue="busy",kind="pay",state="succeeded"}', values: '0+100x30'}
+    promql_expr_test:
+      - expr: count by (queue) (ALERTS{alertname="TaskraftStepsFail",alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{queue="down"}', value: 1}

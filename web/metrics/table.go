@@ -58,6 +58,9 @@ func (c *collector) queueLatencies(s sink) {
 		s.histogram("task_wait_seconds", "Queue latency: time from an attempt becoming eligible to its start (leader).", w.Wait, "queue", w.Queue)
 		s.histogram("task_run_seconds", "Duration of finished attempts (leader).", w.Run, "queue", w.Queue)
 		s.histogram("task_total_seconds", "Time from submitting a task to its finishing (leader).", w.Total, "queue", w.Queue)
+		const failuresHelp = "Failed or timed-out attempts, and failed tries of workflow steps. A try that makes its task DEAD counts only as a step (leader)."
+		s.counter("failures_total", failuresHelp, float64(w.FailedAttempts), "queue", w.Queue, "of", "attempt")
+		s.counter("failures_total", failuresHelp, float64(w.FailedTries), "queue", w.Queue, "of", "step")
 		for kind, states := range w.Ended {
 			for _, state := range []fsm.State{fsm.Succeeded, fsm.Dead, fsm.Cancelled} {
 				s.counter("tasks_ended_total", "Finished tasks, by kind and final state (leader).", float64(states[state]),

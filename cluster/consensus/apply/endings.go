@@ -19,18 +19,21 @@ type Endings struct {
 	Runs [RunBuckets]uint32
 	// Waits counts, in the same buckets, how long finished tasks waited for their last attempt.
 	Waits [RunBuckets]uint32
-	// Failures are the attempts that failed or timed out, oldest first, whether or not their tasks
-	// are retried. Of more than maxFailures it is an even sample.
+	// Failures are the attempts that failed or timed out, and the failed tries of steps, oldest first, whether or not
+	// they are retried. Of more than maxFailures it is an even sample.
 	Failures []Failure
+	// PassedOn counts the other failed attempts: their errors are those of a child task or a try, whose Failures have them.
+	PassedOn uint32
 
 	stride uint32 // how many attempts a Failure stands for, less one
 }
 
-// Failure is an attempt that failed or timed out.
+// Failure is an attempt that failed or timed out, or a failed try of a step.
 type Failure struct {
 	Task          uint64
 	At            int64 // Unix nanoseconds
 	Worker, Error string
+	Step          string // the name, for a try
 	Count         uint32 // attempts that it stands for in a sample
 }
 
@@ -95,6 +98,10 @@ func (e *endings) entry(events []fsm.Event) {
 			e.ran(ev)
 		case fsm.TaskReady, fsm.TaskScheduled:
 			e.ran(ev)
+		case fsm.StepRecorded:
+			if try := leader.FailedTry(ev); try != nil {
+				e.of(ev.Task.Options).fail(Failure{Task: ev.Task.ID, At: try.At, Worker: ev.Task.Worker, Error: try.Error, Step: try.Name})
+			}
 		}
 	}
 }
@@ -115,7 +122,10 @@ func (e *endings) ran(ev *fsm.Event) {
 		if ev.Kind == fsm.TaskFinished && !leader.Resumed(ev.Task) { // before a retry, EligibleAt is already the next attempt's
 			x.Waits[bucket(a.StartedAt-ev.Task.EligibleAt)]++
 		}
-		if a.Cause != fsm.CauseCompleted {
+		switch failed, origin := leader.FailedAttempt(ev); {
+		case failed && origin != nil:
+			x.PassedOn++
+		case failed:
 			x.fail(Failure{Task: ev.Task.ID, At: a.At, Worker: a.Worker, Error: cmp.Or(ev.Task.Error, a.Error)})
 		}
 	}

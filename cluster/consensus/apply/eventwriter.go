@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/cluster/store/events"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -90,6 +91,9 @@ func ofTask(v *events.Event, ev *fsm.Event, command *fsmpb.Command) {
 	switch v.Type {
 	case events.StepRecorded, events.Signalled:
 		v.Detail = ev.Name
+		if try := leader.RecordedFailure(ev); try != nil {
+			v.Error = capped(try.Error)
+		}
 	case events.Updated:
 		v.Detail = changeText(ev)
 	case events.Parked:

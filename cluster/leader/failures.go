@@ -1,0 +1,125 @@
+package leader
+
+import (
+	"cmp"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/taskraft/taskraft/fsm"
+)
+
+// One bug in a workflow fails several things: the try, the steps around it, the task, and the tasks that called it. The
+// charts and the metrics use these functions to count it once.
+
+// RecordedFailure returns the StepFailure that an event has added to a history, or nil.
+func RecordedFailure(ev *fsm.Event) *fsm.Step {
+	done := ev.Task.Steps().Done
+	if ev.Kind != fsm.StepRecorded || len(done) == 0 {
+		return nil
+	}
+	step := &done[len(done)-1]
+	if step.Kind != fsm.StepFailure || step.Fence != ev.Fence || step.Name != ev.Name {
+		return nil
+	}
+	return step
+}
+
+// FailedTry is RecordedFailure, but returns nil for a step that only passes on the failure of a step inside it.
+func FailedTry(ev *fsm.Event) *fsm.Step {
+	step, done := RecordedFailure(ev), ev.Task.Steps().Done
+	if step == nil || namedFailure(done[:len(done)-1], step.Error) != nil {
+		return nil
+	}
+	return step
+}
+
+// FailedAttempt reports whether the attempt that an event has ended counts as a failure. It does not if it has only made
+// its task DEAD with the error of a try, which was counted. origin is as of Origin.
+func FailedAttempt(ev *fsm.Event) (failed bool, origin *fsm.Step) {
+	n := len(ev.Task.Ended)
+	if ev.Fence == 0 || n == 0 {
+		return false, nil
+	}
+	a := &ev.Task.Ended[n-1]
+	if a.Cause != fsm.CauseFailed && a.Cause != fsm.CauseTimedOut {
+		return false, nil
+	}
+	origin = Origin(ev.Task, cmp.Or(ev.Task.Error, a.Error))
+	counted := origin != nil && origin.Kind == fsm.StepFailure && ev.Task.State == fsm.Dead
+	return !counted, origin
+}
+
+// Origin returns the failed try or the failed call in t's history that an error of t passes on, or nil. Of nested steps it
+// returns the innermost.
+func Origin(t *fsm.Task, message string) *fsm.Step {
+	done := t.Steps().Done
+	if len(done) == 0 {
+		return nil
+	}
+	if step := namedFailure(done, message); step != nil {
+		return step
+	}
+	if t.State != fsm.Dead || t.Reason != fsm.ReasonPermanent {
+		return nil
+	}
+	// A saga records the permanent error of a step without a policy, compensates, and then fails with the same error.
+	for i := len(done) - 1; i >= 0; i-- {
+		if step := &done[i]; step.Kind == fsm.StepFailure {
+			if summary := summaryOf(step.Error); summary != "" && strings.HasSuffix(summaryOf(message), summary) {
+				return step
+			}
+			return nil
+		}
+	}
+	return nil
+}
+
+// passedOn matches how all SDKs begin the error for a step that has given up, and for a child task that is DEAD.
+var passedOn = regexp.MustCompile(`\bstep (["'].*?["']) failed: |\btask (\d+) is DEAD\b`)
+
+// namedFailure returns the innermost of the failures that a message names, or nil. It reads only the message's summary,
+// because a stack trace also has the errors that were handled before another one was raised.
+func namedFailure(done []fsm.Step, message string) (innermost *fsm.Step) {
+	if !strings.Contains(message, " failed: ") && !strings.Contains(message, " is DEAD") {
+		return nil
+	}
+	for _, match := range passedOn.FindAllStringSubmatch(summaryOf(message), -1) {
+		i := lastFailure(done, match[1], match[2])
+		if i < 0 {
+			break
+		}
+		innermost, done = &done[i], done[:i]
+		if innermost.Kind == fsm.StepCall { // the rest of the message is about the child's history
+			break
+		}
+	}
+	return innermost
+}
+
+// lastFailure returns the position of the last failure of the step with this quoted name, or of the call of this child task.
+func lastFailure(done []fsm.Step, quotedName, child string) int {
+	id, _ := strconv.ParseUint(child, 10, 64) // 0: it is about a step
+	name, err := strconv.Unquote(quotedName)
+	if err != nil && quotedName != "" { // Python's single quotes, or TypeScript's, which escapes nothing
+		name = quotedName[1 : len(quotedName)-1]
+	}
+	for i := len(done) - 1; i >= 0; i-- {
+		switch step := &done[i]; {
+		case id != 0 && step.Task == id && step.Error != "":
+			return i
+		case id == 0 && step.Kind == fsm.StepFailure && step.Name == name:
+			return i
+		}
+	}
+	return -1
+}
+
+// summaryOf returns an error without its stack trace. Of a Python exception group, it returns the first member.
+func summaryOf(message string) string {
+	summary, rest, _ := strings.Cut(strings.TrimSpace(message), "\n\n")
+	if _, member, ok := strings.Cut("\n\n"+rest, "\n\nMember 1 of "); ok && strings.Contains(summary, "ExceptionGroup") {
+		return summaryOf(member)
+	}
+	return summary
+}

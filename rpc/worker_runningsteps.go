@@ -1,0 +1,37 @@
+package rpc
+
+import (
+	"strings"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// maxStepReports is how many running steps of one heartbeat are read.
+const maxStepReports = 16 << 10
+
+// stepReports converts a worker's running steps. It leaves out those that no step could be recorded for, instead of
+// rejecting the heartbeat: they are only shown, and must not cost the worker its session.
+func stepReports(in *taskraftv1.RunningSteps) (out []leader.StepReport) {
+	steps := in.GetSteps()
+	for _, step := range steps[:min(len(steps), maxStepReports)] {
+		var v violations
+		v.stepName("name", step.GetName())
+		if v.err() != nil {
+			continue
+		}
+		out = append(out, leader.StepReport{
+			Task: step.GetTask(), Fence: step.GetFence(), Name: strings.Clone(step.GetName()), Elapsed: step.GetElapsed().AsDuration(),
+		})
+	}
+	return out
+}
+
+// runningSteps returns the steps that a task's attempt is running, if this master has them.
+func (s *Server) runningSteps(t *fsm.Task) (out []*taskraftv1.RunningStep) {
+	for _, step := range s.node.RunningSteps(t) {
+		out = append(out, &taskraftv1.RunningStep{Name: step.Name, StartTime: timestamp(step.StartedAt)})
+	}
+	return out
+}
