@@ -66,3 +66,26 @@ func (n *narrator) stop(e *taskraftv1.Event) {
 	}
 	p.Bad = !slices.Contains([]string{"completed", "parked", "snoozed", "released", "closed", "left"}, p.Cause)
 }
+
+// UsedAttempts returns a task's assignments, unless some were suspended or went to workers that could not run it. Those
+// have no limit, and the record keeps only the last ones, so it then counts the failures and the attempt after them.
+func UsedAttempts(t *taskraftv1.Task) uint32 {
+	if !slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return IsRefusal(e) || e.GetCause() == "parked" }) {
+		return t.GetAttempts()
+	}
+	used := t.GetFailures()
+	switch t.GetState() {
+	case taskraftv1.TaskState_RUNNING, taskraftv1.TaskState_STOPPING, taskraftv1.TaskState_SUCCEEDED:
+		used++
+	default:
+		if slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return !IsRefusal(e) }) {
+			used = max(used, 1)
+		}
+	}
+	return min(used, t.GetAttempts())
+}
+
+// IsRefusal reports whether a worker has released an attempt because it cannot run the task, at all or for now.
+func IsRefusal(e *taskraftv1.EndedAttempt) bool {
+	return e.GetCause() == "cannot_run" || e.GetCause() == "unwell"
+}

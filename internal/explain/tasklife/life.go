@@ -35,6 +35,8 @@ type Part struct {
 	By     string // who asked for it, as Event.principal
 	Worker string
 
+	Suspended bool // it is a wait for a workflow's sleep, signal or child task
+
 	Attempt uint32
 	Fence   uint64
 	Task    uint64 // another one that it is about
@@ -74,6 +76,10 @@ type Facts struct {
 	Leaders   []*taskraftv1.Event
 	KnownFrom time.Time         // as of Life
 	Queue     *taskraftv1.Queue // the task's, as it is now; nil: not known
+	// ErrorsHidden says that the viewer gets no errors, so that a call or a wait without one may have failed.
+	ErrorsHidden bool
+
+	withoutSteps bool // the record's steps, of which there can be thousands, do not become parts
 }
 
 // Of tells the life of a task until now. The record must not be older than the events.

@@ -172,7 +172,7 @@ func TestLives(t *testing.T) {
 			{Kind: taskraftv1.StepKind_STEP_RUN, Name: "pay", Time: at(time.Second), Fence: 1},
 		}}, tasklife.Facts{}, day, []string{
 			"+0s submitted",
-			"+0s attempt 1 on w1 parked after 2s",
+			"+0s attempt 1 on w1 suspended after 2s",
 			"+1s step recorded: pay",
 			"+2s waits for signal approve after 23h59m58s until +72h0m0s",
 		}},

@@ -41,7 +41,7 @@ func (n *narrator) tell(e *taskraftv1.Event) {
 		}
 	case "retried":
 		n.number = 0
-		n.add(Part{From: at, What: "retried manually", By: asked(e), Why: onlyIf(e.GetDetail() == unknown, "the time is no longer recorded")})
+		n.add(Part{From: at, What: retriedManually, By: asked(e), Why: onlyIf(e.GetDetail() == unknown, "the time is no longer recorded")})
 		n.wait(at, n.waitAfter(e))
 	case "assigned", "resumed":
 		n.start(e)
@@ -56,10 +56,14 @@ func (n *narrator) tell(e *taskraftv1.Event) {
 		n.finish(e, lost)
 	case "refused":
 		n.add(Part{From: at, What: "late result rejected", Why: refusals[e.GetOutcome()], Worker: e.GetWorkerId(), Bad: true})
-	case "step_recorded":
-		n.add(Part{From: at, What: "step recorded:", Name: e.GetDetail()})
-	case "signalled":
-		n.add(Part{From: at, What: signalled, Name: e.GetDetail(), By: asked(e)})
+	case stepRecorded:
+		p := Part{From: at, What: "step recorded:", Cause: stepRecorded, Name: e.GetDetail()}
+		if e.GetError() != "" {
+			p.What, p.Text, p.Bad = "step failed:", e.GetError(), true
+		}
+		n.add(p)
+	case signalSent:
+		n.add(Part{From: at, What: signalled, Cause: signalSent, Name: e.GetDetail(), By: asked(e)})
 	default:
 		n.around(e)
 	}
@@ -138,8 +142,17 @@ func (n *narrator) wait(at time.Time, p Part) {
 	n.begin(p)
 }
 
-// signalled is the What of a signal.
-const signalled = "signal received:"
+// The What of a signal, which the handler may never take, and of a manual retry.
+const (
+	signalled       = "signal sent:"
+	retriedManually = "retried manually"
+)
+
+// The types of the events about a workflow's history, which are also the Cause of their parts.
+const (
+	stepRecorded = "step_recorded"
+	signalSent   = "signalled"
+)
 
 // submitted tells who, or what, made the task.
 func (n *narrator) submitted(e *taskraftv1.Event) {

@@ -21,7 +21,10 @@ func told(t *taskraftv1.Task, f Facts) []*taskraftv1.Event {
 		r.beginning()
 	}
 	r.attempts()
-	r.addSteps()
+	if !f.withoutSteps {
+		r.addSteps()
+	}
+	r.addWaits()
 	r.end()
 	r.leaders(f)
 	slices.SortStableFunc(r.missing, func(a, b *taskraftv1.Event) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) })

@@ -15,22 +15,27 @@ import (
 // forWorker is the wait of a READY task.
 var forWorker = Part{What: "for a worker"}
 
+// forAttempt is the What of a wait between attempts.
+const forAttempt = "for the next attempt"
+
 // waitAfter is what the task waits for from an event on.
 func (n *narrator) waitAfter(e *taskraftv1.Event) Part {
 	parents := len(n.task.GetSpec().GetAfter())
 	switch {
 	case e.GetType() == "parked":
-		return parked(e.GetDetail())
+		p := parked(e.GetDetail())
+		p.Suspended = true
+		return p
 	case e.GetDetail() == unknown:
-		return Part{What: "for the next attempt"}
+		return Part{What: forAttempt}
 	case e.GetState() == taskraftv1.TaskState_READY:
 		return forWorker
 	case e.GetState() == taskraftv1.TaskState_RUNNING: // a broadcast has no attempts of its own
 		return Part{What: "for its target workers"}
 	case e.GetType() == "failed", e.GetType() == "timed_out":
-		return Part{What: "for the next attempt", Why: "retry backoff"}
+		return Part{What: forAttempt, Why: "retry backoff"}
 	case e.GetType() == "snoozed":
-		return Part{What: "for the next attempt", Why: "snoozed by its handler"}
+		return Part{What: forAttempt, Why: "snoozed by its handler"}
 	case parents == 1:
 		return Part{What: "for task", Task: n.task.GetSpec().GetAfter()[0]}
 	case parents > 1:
@@ -42,7 +47,7 @@ func (n *narrator) waitAfter(e *taskraftv1.Event) Part {
 	case e.GetType() == "created", e.GetType() == "replaced":
 		return Part{What: "for its start time", Why: "submitted with a delay"}
 	}
-	return Part{What: "for the next attempt"}
+	return Part{What: forAttempt}
 }
 
 // parked is a wait without a worker, of which Event.detail says what for.
@@ -53,6 +58,8 @@ func parked(detail string) Part {
 		return Part{What: "for room for its child tasks"}
 	case "sleep":
 		return Part{What: "in a sleep step:", Name: name}
+	case "backoff":
+		return Part{What: "to retry the step", Name: name}
 	case "signal":
 		return Part{What: "for signal", Name: name}
 	case "call":

@@ -55,7 +55,7 @@ var causes = map[string]string{
 	"unwell":     "worker unhealthy",
 	"left":       "worker left",
 	"revoked":    "worker's token revoked",
-	"parked":     "parked",
+	"parked":     "suspended",
 }
 
 // Outcome says in words how an attempt ended, or that it runs.

@@ -123,6 +123,16 @@ func TestGetShowsEveryField(t *testing.T) {
 		"progress.task":  "the task itself",
 		"progress.fence": "its attempt",
 		"progress.time":  "a moment ago",
+		// A workflow's timeline shows these where they apply: see TestGetTellsAWorkflow in taskcmd.
+		"ended.fence":      "of an attempt that went wrong",
+		"ended.worker_id":  "of an attempt that went wrong",
+		"steps.time":       "as a duration",
+		"steps.task":       "of a call",
+		"steps.omitted":    "of a call",
+		"steps.index":      "of a signal",
+		"steps.sender":     "of a signal",
+		"steps.unreceived": "of a signal",
+		"steps.answered":   "of a signal",
 	}
 	for name, tt := range map[string]struct {
 		root  proto.Message

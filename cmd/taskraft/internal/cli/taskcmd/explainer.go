@@ -10,6 +10,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
+	"github.com/taskraft/taskraft/internal/explain/tasklife"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -91,7 +92,7 @@ func (e *Explainer) reasons(tasks []*taskraftv1.Task, withRoutine bool) (reasons
 
 // latestRefusal returns a task's last finished attempt if its worker could not run the task, or nil.
 func latestRefusal(t *taskraftv1.Task) *taskraftv1.EndedAttempt {
-	if ended := t.GetEnded(); len(ended) > 0 && isRefusal(ended[len(ended)-1]) && ended[len(ended)-1].GetError() != "" {
+	if ended := t.GetEnded(); len(ended) > 0 && tasklife.IsRefusal(ended[len(ended)-1]) && ended[len(ended)-1].GetError() != "" {
 		return ended[len(ended)-1]
 	}
 	return nil

@@ -3,12 +3,17 @@ package taskcmd
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
-	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/traceback"
+	"github.com/taskraft/taskraft/internal/explain/tasklife"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -60,53 +65,86 @@ func describeWait(w *taskraftv1.StepWait) string {
 	return text
 }
 
-// describeSteps prints what a task has behind it.
-func describeSteps(w io.Writer, steps []*taskraftv1.Step) error {
-	for _, s := range steps {
-		what := show.Clean(s.GetName()) + ordinal(s.GetIndex())
-		if s.GetKind() != taskraftv1.StepKind_STEP_RUN {
-			what = stepWord(s.GetKind()) + " " + what
-		}
-		if s.GetTask() != 0 {
-			what += fmt.Sprintf(" (task %d)", s.GetTask())
-		}
-		if s.GetSince() != nil {
-			what += " (waited " + s.GetTime().AsTime().Sub(s.GetSince().AsTime()).Round(time.Millisecond).String() + ")"
-		}
-		if s.GetOmitted() {
-			what += " (see that task for its result)"
-		}
-		if s.GetUnreceived() {
-			what += " (not received)"
-		}
-		if s.GetSender() != "" {
-			what += " (from " + show.Clean(s.GetSender()) + ")"
-		}
-		if s.GetFence() != 0 {
-			what += fmt.Sprintf(" (fence %d)", s.GetFence())
-		}
-		if s.GetContentType() != "" && s.GetContentType() != "application/json" {
-			what += " (" + show.Clean(s.GetContentType()) + ")"
-		}
-		failure, trace, _ := strings.Cut(s.GetError(), "\n\nStack trace:\n")
-		if s.GetOmitted() && failure == fsm.ErrorTooLarge {
-			failure = ""
-		}
-		for _, left := range []string{DescribeBytes(s.GetResult(), s.GetContentType()), DescribeBlobs(s.GetResultBlob()), show.Clean(failure)} {
-			if left != "" {
-				what += ": " + left
-			}
-		}
-		if err := show.Line(w, 4, "  %s  step %s", phrase.Stamp(s.GetTime()), what); err != nil {
+// runningFields are the names and values of the lines that say which steps a task is running.
+func runningFields(t *taskraftv1.Task) (fields []string) {
+	for _, s := range t.GetRunningSteps() {
+		took := show.Duration(max(time.Since(s.GetStartTime().AsTime()), 0))
+		fields = append(fields, "running step", fmt.Sprintf("%s for %s, since %s", show.Clean(s.GetName()), took, phrase.Stamp(s.GetStartTime())))
+	}
+	return fields
+}
+
+// describeWorkflow prints a workflow's published values and its timeline.
+func describeWorkflow(w io.Writer, t *taskraftv1.Task) error {
+	flow := tasklife.WorkflowOf(t, tasklife.Facts{}, time.Now())
+	if len(flow.Values) > 0 {
+		if _, err := fmt.Fprintln(w, "published values:"); err != nil {
 			return err
 		}
-		for line := range strings.Lines(trace) {
-			if _, err := fmt.Fprintln(w, "     ", show.Clean(strings.TrimRight(line, "\n"))); err != nil {
-				return err
-			}
+	}
+	for _, v := range flow.Values {
+		if err := show.Line(w, 4, "  %s: %s", show.Clean(v.Name), describeValue(v.Step)); err != nil {
+			return err
+		}
+	}
+	if _, err := fmt.Fprintln(w, "timeline:"); err != nil {
+		return err
+	}
+	return describeEntries(w, flow.Entries, "", &errorPrinter{})
+}
+
+func describeEntries(w io.Writer, entries []tasklife.Entry, indent string, traces *errorPrinter) error {
+	for i := range entries {
+		e := &entries[i]
+		if err := show.Line(w, 4, "  %s  %s%s", phrase.Stamp(timestamppb.New(e.From)), indent, describeEntry(e)); err != nil {
+			return err
+		}
+		if err := traces.printRest(w, 6, e.Text); err != nil {
+			return err
+		}
+		if err := describeEntries(w, e.Below, indent+"  ", traces); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// describeEntry returns a line of a timeline, such as: step charge (2s, after 3 tries): "r-17".
+func describeEntry(e *tasklife.Entry) string {
+	var notes []string
+	note := func(applies bool, text string) {
+		if applies {
+			notes = append(notes, show.Clean(text))
+		}
+	}
+	note(e.Task != 0, fmt.Sprint("task ", e.Task))
+	note(e.Kind != tasklife.Moment, show.Duration(e.Took()))
+	note(e.Why != "", e.Why)
+	note(e.Worker != "", "on "+e.Worker)
+	note(e.Fence != 0, fmt.Sprint("fence ", e.Fence))
+	note(tasklife.IsSignal(e.Step.GetKind()) && e.Step.GetIndex() > 0, fmt.Sprint("number ", e.Step.GetIndex()+1))
+	note(e.Name != "" && e.Step.GetRequestId() != "", "request "+e.Step.GetRequestId())
+	note(e.By != "", "from "+e.Who())
+	note(!e.Until.IsZero(), "until "+phrase.Stamp(timestamppb.New(e.Until)))
+	text := strings.Join(slices.DeleteFunc([]string{e.What, show.Clean(e.Name), e.State}, func(s string) bool { return s == "" }), " ")
+	if len(notes) > 0 {
+		text += " (" + strings.Join(notes, ", ") + ")"
+	}
+	for _, value := range []string{describeValue(e.Step), show.Clean(traceback.Headline(e.Text))} {
+		if value != "" {
+			text += ": " + value
+		}
+	}
+	return text
+}
+
+// describeValue returns the value of a step, which may be nil.
+func describeValue(s *taskraftv1.Step) string {
+	text := DescribeBytes(s.GetResult(), s.GetContentType()) + DescribeBlobs(s.GetResultBlob())
+	if kind := s.GetContentType(); text != "" && kind != "" && !strings.HasPrefix(kind, "application/json") && utf8.Valid(s.GetResult()) {
+		text += " (" + show.Clean(kind) + ")"
+	}
+	return text
 }
 
 // ordinal tells the later signals, or tries, of a name from the first.

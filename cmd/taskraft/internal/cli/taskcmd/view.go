@@ -13,6 +13,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
+	"github.com/taskraft/taskraft/fsm/traceback"
+	"github.com/taskraft/taskraft/internal/explain/tasklife"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -59,32 +61,14 @@ func newTaskList(a *app.App) *show.List[*taskraftv1.Task] {
 func TaskName(t *taskraftv1.Task) string { return strconv.FormatUint(t.GetId(), 10) }
 
 func attempts(t *taskraftv1.Task) string {
-	return fmt.Sprintf("%d/%d", usedAttempts(t), t.GetSpec().GetMaxAttempts())
-}
-
-// usedAttempts returns a task's assignments, unless some were suspended or went to workers that could not run it. Those
-// have no limit, and the record keeps only the last ones, so it then counts the failures and the attempt after them.
-func usedAttempts(t *taskraftv1.Task) uint32 {
-	if !slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return isRefusal(e) || e.GetCause() == "parked" }) {
-		return t.GetAttempts()
-	}
-	used := t.GetFailures()
-	switch t.GetState() {
-	case taskraftv1.TaskState_RUNNING, taskraftv1.TaskState_STOPPING, taskraftv1.TaskState_SUCCEEDED:
-		used++
-	default:
-		if slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return !isRefusal(e) }) {
-			used = max(used, 1)
-		}
-	}
-	return min(used, t.GetAttempts())
+	return fmt.Sprintf("%d/%d", tasklife.UsedAttempts(t), t.GetSpec().GetMaxAttempts())
 }
 
 // describeAttempts returns the attempts of a task in words.
 func describeAttempts(t *taskraftv1.Task) string {
-	used := usedAttempts(t)
+	used := tasklife.UsedAttempts(t)
 	text := fmt.Sprintf("%d of %d, %d failed, %d crashed", used, t.GetSpec().GetMaxAttempts(), t.GetFailures(), t.GetCrashes())
-	if used != t.GetAttempts() {
+	if used != t.GetAttempts() && !tasklife.IsWorkflow(t) {
 		text += ", " + phrase.Plural(int(t.GetAttempts()), "assignment")
 	}
 	return text
@@ -93,6 +77,9 @@ func describeAttempts(t *taskraftv1.Task) string {
 func why(t *taskraftv1.Task) string {
 	if t.GetState() == taskraftv1.TaskState_DEAD && t.GetReplacedBy() != 0 { // first, because no retry can run it
 		return "replaced by task " + phrase.NonZero(t.GetReplacedBy()) + ": " + cmp.Or(t.GetError(), t.GetReason())
+	}
+	if running := t.GetRunningSteps(); len(running) > 0 && t.GetUploadHeldBy() == "" {
+		return "running step " + running[0].GetName()
 	}
 	waiting, _ := WhyWaiting(t)
 	return cmp.Or(waiting, t.GetError(), t.GetReason())
@@ -170,9 +157,9 @@ func DescribeTask(w io.Writer, t *taskraftv1.Task) error {
 		"held by", t.GetHeldBy(),
 		"upload held by", t.GetUploadHeldBy(),
 		"full queue", t.GetFullQueue(),
-	}, waitFields(t), []string{
+	}, runningFields(t), waitFields(t), []string{
 		"reason", show.Clean(t.GetReason()),
-		"error", show.Clean(t.GetError()),
+		"error", show.Clean(traceback.Headline(t.GetError())),
 		"attempts", describeAttempts(t),
 		"submitted", phrase.Stamp(t.GetSubmitTime()),
 		"not before", eligible,
@@ -194,10 +181,52 @@ func DescribeTask(w io.Writer, t *taskraftv1.Task) error {
 	})...); err != nil {
 		return err
 	}
-	if err := describeSteps(w, t.GetSteps()); err != nil {
+	if err := describeError(w, t.GetError()); err != nil {
 		return err
 	}
-	return describeEnded(w, t)
+	describePast := describeEnded
+	if tasklife.IsWorkflow(t) {
+		describePast = describeWorkflow
+	}
+	if err := describePast(w, t); err != nil {
+		return err
+	}
+	return describeLateResults(w, t)
+}
+
+// describeError prints an error of several lines, such as one with a stack trace, in full.
+func describeError(w io.Writer, message string) error {
+	message = strings.TrimSpace(message)
+	if !strings.Contains(message, "\n") {
+		return nil
+	}
+	if _, err := fmt.Fprintln(w, "error in full:"); err != nil {
+		return err
+	}
+	return printIndented(w, 2, message)
+}
+
+// printIndented prints a user's text line by line. It does not wrap them, because the columns of a stack trace matter.
+func printIndented(w io.Writer, indent int, text string) error {
+	for line := range strings.Lines(text) {
+		line = strings.Repeat(" ", indent) + show.Clean(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    "))
+		if _, err := fmt.Fprintln(w, strings.TrimRight(line, " ")); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// errorPrinter prints the further lines of errors, unless it has just printed the same ones.
+type errorPrinter struct{ last string }
+
+func (p *errorPrinter) printRest(w io.Writer, indent int, message string) error {
+	if message == "" || message == p.last {
+		return nil
+	}
+	p.last = message
+	_, rest, _ := strings.Cut(strings.TrimSpace(message), "\n")
+	return printIndented(w, indent, strings.TrimLeft(rest, "\r\n"))
 }
 
 func describeResult(t *taskraftv1.Task) string {
@@ -226,32 +255,45 @@ func attemptFields(t *taskraftv1.Task) []string {
 	if a == nil {
 		return nil
 	}
+	counted := "attempt"
+	if tasklife.IsWorkflow(t) { // the number also grows with each suspension
+		counted = "run"
+	}
 	return []string{
 		"running at", fmt.Sprintf("%s since %s", show.Clean(a.GetWorkerId()), phrase.Stamp(a.GetStartTime())),
-		"attempt", strconv.Itoa(int(a.GetNumber())),
+		counted, strconv.Itoa(int(a.GetNumber())),
 		"fence", phrase.NonZero(a.GetFence()),
 		"progress", describeProgress(t.GetProgress()),
 		"deadline", phrase.Stamp(a.GetDeadline()),
 	}
 }
 
-// describeEnded prints the attempts that have ended and the results that came too late.
+// describeEnded prints the attempts that have ended.
 func describeEnded(w io.Writer, t *taskraftv1.Task) error {
 	if len(t.GetEnded()) > 0 {
 		if _, err := fmt.Fprintln(w, "past attempts, oldest first:"); err != nil {
 			return err
 		}
 	}
+	traces := errorPrinter{last: t.GetError()}
 	for _, e := range t.GetEnded() {
 		ran := ""
 		if e.GetStartTime() != nil {
 			ran = " after " + show.Duration(e.GetEndTime().AsTime().Sub(e.GetStartTime().AsTime()))
 		}
 		if err := show.Line(w, 4, "  %s  on %s (fence %d): %s%s %s", phrase.Stamp(e.GetEndTime()), show.Clean(e.GetWorkerId()),
-			e.GetFence(), e.GetCause(), ran, show.Clean(e.GetError())); err != nil {
+			e.GetFence(), e.GetCause(), ran, show.Clean(traceback.Headline(e.GetError()))); err != nil {
+			return err
+		}
+		if err := traces.printRest(w, 6, e.GetError()); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// describeLateResults prints the results that came too late.
+func describeLateResults(w io.Writer, t *taskraftv1.Task) error {
 	for _, s := range t.GetSuperseded() {
 		cut := ""
 		if s.GetTruncated() {

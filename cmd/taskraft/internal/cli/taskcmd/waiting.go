@@ -54,6 +54,8 @@ func WhyWaiting(t *taskraftv1.Task) (why string, routine bool) {
 		return "the key " + key + " is at its rate limit", true
 	case state == taskraftv1.TaskState_READY:
 		return "waits for a free worker", true
+	case t.GetParkedFor().GetKind() == taskraftv1.StepKind_STEP_BACKOFF:
+		return "waits to retry step " + t.GetParkedFor().GetName(), true
 	case t.GetParkedFor() != nil:
 		return "waits for " + stepWord(t.GetParkedFor().GetKind()) + " " + t.GetParkedFor().GetName(), true
 	case t.GetHeld() && t.GetSchedule() != "":
@@ -70,15 +72,10 @@ func WhyWaiting(t *taskraftv1.Task) (why string, routine bool) {
 	return "starts at " + at, true
 }
 
-// isRefusal reports whether a worker has released an attempt because it cannot run the task, at all or for now.
-func isRefusal(e *taskraftv1.EndedAttempt) bool {
-	return e.GetCause() == "cannot_run" || e.GetCause() == "unwell"
-}
-
 // lastRefusal returns what the last worker that could not run a task has said, as the end of a sentence.
 func lastRefusal(t *taskraftv1.Task) string {
 	for _, e := range slices.Backward(t.GetEnded()) {
-		if isRefusal(e) && e.GetError() != "" {
+		if tasklife.IsRefusal(e) && e.GetError() != "" {
 			return "; " + e.GetWorkerId() + " reports: " + e.GetError()
 		}
 	}

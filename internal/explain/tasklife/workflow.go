@@ -1,0 +1,163 @@
+package tasklife
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// noticeable is how long a workflow must wait for a worker, or run outside steps, for that to get an entry.
+const noticeable = time.Second
+
+// Entry is a line of a workflow's timeline: a step, a wait or a signal, or a part of its Life that those do not explain.
+// Its Kind is Run for work, and its Cause is "completed" if that work has succeeded.
+type Entry struct {
+	Part
+	State string  // in words of ours; "" if What says all
+	Below []Entry // the tries of a step, the answer to a signal, or the notable entries of a Fold
+
+	Step     *taskraftv1.Step // that has its value; nil if there is none
+	Position int              // of Step in Task.steps; of the first hidden entry in Workflow.Entries, for a Fold
+	Redo     bool             // a manual retry can begin here, by Name
+}
+
+// Workflow is the timeline of a task that has steps. Suspensions end attempts, so it does not number attempts, and it
+// shows only those that went wrong.
+type Workflow struct {
+	Life    *Life   // without the steps that only the record has
+	Entries []Entry // in the order in which they began
+	Values  []Entry // the current value of each published name, by name
+
+	Steps, Children, FailedTries, FailedAttempts int
+}
+
+// IsWorkflow reports whether a task has used steps, waits or signals.
+func IsWorkflow(t *taskraftv1.Task) bool {
+	return len(t.GetSteps())+len(t.GetWaits())+len(t.GetRunningSteps()) > 0 || t.GetParkedFor() != nil ||
+		slices.ContainsFunc(t.GetEnded(), func(a *taskraftv1.EndedAttempt) bool { return a.GetCause() == "parked" })
+}
+
+// WorkflowOf returns the timeline of a task, or nil if it is no workflow. Its arguments are those of Of.
+func WorkflowOf(t *taskraftv1.Task, f Facts, now time.Time) *Workflow {
+	if !IsWorkflow(t) && !slices.ContainsFunc(f.Events, func(e *taskraftv1.Event) bool { return e.GetType() == stepRecorded }) {
+		return nil
+	}
+	f.withoutSteps = true
+	h := newHistory(t, Of(t, f, now))
+	h.errorsHidden = f.ErrorsHidden
+	for i, s := range t.GetSteps() {
+		h.addStep(i, s)
+	}
+	h.addOpen()
+	h.finishSteps()
+	h.markUnread()
+	h.addLife()
+	slices.SortStableFunc(h.Entries, func(a, b Entry) int { return a.From.Compare(b.From) })
+	slices.SortFunc(h.Values, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
+	return &h.Workflow
+}
+
+// addLife adds the parts of the task's life that its steps do not explain. Those that can cause a step, such as the submit or
+// a retry, go first, because that step can have the same time.
+func (h *history) addLife() {
+	var first, rest []Entry
+	for _, p := range h.Life.Parts {
+		e, shown := h.entryOf(p)
+		switch {
+		case !shown:
+		case len(first) == 0:
+			first = append(first, e)
+		case e.From.Before(h.restarted): // the history before a restart is gone
+		case e.Kind == Moment && e.Cause == "":
+			first = append(first, e)
+		default:
+			rest = append(rest, e)
+		}
+	}
+	h.Entries = slices.Concat(first, h.Entries, rest)
+}
+
+// entryOf returns the entry for a part of the task's life, if it needs one.
+func (h *history) entryOf(p Part) (e Entry, shown bool) {
+	e = Entry{Part: p}
+	switch p.Kind {
+	case Moment:
+		if p.Cause == stepRecorded || p.Cause == signalSent {
+			return h.lostStep(p)
+		}
+		return e, true
+	case Wait:
+		if lastUntil(h.workedAt, p.To).After(p.From) { // a Trail has dropped the events of the attempts in between
+			return e, false
+		}
+		if p.Suspended {
+			return e, p.Bad || p.Open && len(h.task.GetWaits()) == 0
+		}
+		return e, p.Open || p.Bad || p.Why != "" || p.What != "waited "+forAttempt && p.Took() >= noticeable
+	case Run:
+		return h.attemptEntry(p)
+	}
+	return e, false
+}
+
+// attemptEntry returns the entry for what an attempt did after its last step.
+func (h *history) attemptEntry(p Part) (e Entry, shown bool) {
+	e = Entry{Part: p, State: p.Outcome()}
+	e.What = "attempt"
+	if last := lastUntil(h.recordedAt, p.To); last.After(p.From) {
+		e.From = last
+	}
+	switch {
+	case p.Open:
+		e.What, e.Why = "handler", ""
+		return e, len(h.task.GetRunningSteps()) == 0
+	case p.Cause == "parked", p.Cause == "completed", p.Cause == "":
+		e.What, e.State, e.Cause = "ran outside steps", "", "completed"
+		stepsKnown := len(h.recordedAt) > 0 && !p.From.Before(h.retried)
+		return e, stepsKnown && e.Took() >= noticeable
+	case p.Cause == "failed" && h.passesOn(p):
+		return e, false
+	case p.Cause == "failed", p.Cause == "timed_out":
+		h.FailedAttempts++
+	}
+	return e, true
+}
+
+// lastUntil returns the last of these sorted times that is not after end, or zero.
+func lastUntil(times []time.Time, end time.Time) time.Time {
+	i, _ := slices.BinarySearchFunc(times, end.Add(time.Nanosecond), time.Time.Compare)
+	if i == 0 {
+		return time.Time{}
+	}
+	return times[i-1]
+}
+
+// passesOn reports whether an attempt has only ended the task with the error of a step or a child task, whose entry has it.
+func (h *history) passesOn(p Part) bool {
+	if end := h.task.GetFinishTime(); end == nil || !end.AsTime().Equal(p.To) || h.lastError == "" || h.task.GetFailures() > 1 {
+		return false
+	}
+	headline, _, _ := strings.Cut(strings.TrimSpace(h.lastError), "\n")
+	return strings.Contains(p.Text, headline)
+}
+
+// lostStep returns the entry for a step or a signal of which only an event is left.
+func (h *history) lostStep(p Part) (e Entry, shown bool) {
+	e = Entry{Part: p}
+	if isMarker(taskraftv1.StepKind_STEP_RUN, p.Name) {
+		return e, false
+	}
+	if len(h.task.GetSteps()) == 0 && h.task.GetGeneration() <= 1 { // the record is removed, or has dropped them all
+		return e, true
+	}
+	if p.Cause != stepRecorded || !p.From.Before(h.retried) || lastUntil(h.recordedAt, p.From).Equal(p.From) {
+		return e, false
+	}
+	if _, published := h.values[p.Name]; published { // its events look like those of steps
+		return e, false
+	}
+	e.Why = "before the retry, which has dropped it"
+	return e, true
+}

@@ -1,0 +1,139 @@
+package tasklife
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const (
+	// manyChildren in a row become one entry.
+	manyChildren = 8
+	// examples is how many failed child tasks, and how many unfinished ones, stay below that entry.
+	examples = 3
+	// triesShown of one step: the first and the last ones.
+	triesShown = 4
+)
+
+// Folded returns about so many entries at most. It keeps the first, the last, and the latest of those that are open or bad.
+// The others are summed up by entries of the kind Fold.
+func (w *Workflow) Folded(most int) []Entry {
+	spans := w.spans()
+	keep := make([]bool, len(spans))
+	notable := most / 4
+	for i, s := range slices.Backward(spans) {
+		keep[i] = len(spans) <= most || i < most/4 || i >= len(spans)-most/2
+		if !keep[i] && notable > 0 && slices.ContainsFunc(w.Entries[s.from:s.to], isNotable) {
+			keep[i] = true
+			notable--
+		}
+	}
+	var out []Entry
+	for i := 0; i < len(spans); i++ {
+		s := spans[i]
+		for !keep[i] && i+1 < len(spans) && !keep[i+1] {
+			i++
+			s.to = spans[i].to
+		}
+		out = append(out, w.fold(s))
+	}
+	return out
+}
+
+func isNotable(e Entry) bool { return e.Open || e.Bad }
+
+// entrySpan is a range of Workflow.Entries.
+type entrySpan struct{ from, to int }
+
+// spans returns one span for each entry, except that many child tasks in a row share one.
+func (w *Workflow) spans() (out []entrySpan) {
+	for from := 0; from < len(w.Entries); {
+		to := from
+		for to < len(w.Entries) && w.Entries[to].What == whatChild {
+			to++
+		}
+		if to-from < manyChildren {
+			to = from + 1
+		}
+		out = append(out, entrySpan{from, to})
+		from = to
+	}
+	return out
+}
+
+// fold returns one entry for a span.
+func (w *Workflow) fold(s entrySpan) Entry {
+	entries := w.Entries[s.from:s.to]
+	if len(entries) == 1 {
+		return entries[0].WithFewTries()
+	}
+	f := Entry{Part: Part{Kind: Fold, From: entries[0].From, To: entries[0].To, Cause: "completed"}, Position: s.from}
+	var failed, open []Entry
+	states, sorts := make(map[string]int), make(map[string]bool)
+	for i := range entries {
+		e := &entries[i]
+		if e.To.After(f.To) {
+			f.To = e.To
+		}
+		f.Open = f.Open || e.Open
+		f.Bad = f.Bad || e.Bad
+		sorts[e.What] = true
+		states[e.countedAs()]++
+		if e.Bad && len(failed) < examples {
+			failed = append(failed, *e)
+		}
+		if e.Open && !e.Bad && len(open) < examples {
+			open = append(open, *e)
+		}
+	}
+	f.What = fmt.Sprintf("%d more entries", len(entries))
+	f.Name = entries[0].Name + " … " + entries[len(entries)-1].Name
+	switch {
+	case len(sorts) == 1 && sorts[whatChild]:
+		f.What, f.Below = fmt.Sprintf("%d child tasks", len(entries)), slices.Concat(failed, open)
+	case len(sorts) == 1 && sorts[whatStep]:
+		f.What = fmt.Sprintf("%d more steps", len(entries))
+	default:
+		f.Name = ""
+	}
+	var words []string
+	for _, state := range []string{"succeeded", "finished", "failed", "cancelled", Unread, "unfinished"} {
+		if n := states[state]; n > 0 {
+			words = append(words, fmt.Sprintf("%d %s", n, state))
+		}
+	}
+	f.Why = strings.Join(words, ", ")
+	if states["succeeded"] == len(entries) {
+		f.Why = "all succeeded"
+	}
+	return f
+}
+
+// countedAs returns the word under which a Fold counts an entry.
+func (e *Entry) countedAs() string {
+	switch {
+	case e.Open:
+		return "unfinished"
+	case e.Cause == "completed":
+		return "succeeded"
+	}
+	return e.State
+}
+
+// WithFewTries returns the entry with one line for the middle of its tries, if it has many.
+func (e Entry) WithFewTries() Entry {
+	n := len(e.Below)
+	if e.What != whatStep || n <= triesShown+1 {
+		return e
+	}
+	middle := e.Below[1 : n-triesShown+2]
+	f := Entry{State: "failed", Part: Part{
+		Kind: Run, From: middle[0].From, To: middle[len(middle)-1].To, What: fmt.Sprintf("tries 2 to %d", len(middle)+1), Bad: true,
+	}}
+	f.Why = "with the same error"
+	if slices.ContainsFunc(middle, func(try Entry) bool { return try.Text != e.Below[0].Text }) {
+		f.Why = "with different errors"
+	}
+	e.Below = slices.Concat(e.Below[:1], []Entry{f}, e.Below[1+len(middle):])
+	return e
+}

@@ -1,0 +1,108 @@
+package tasklife
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+func second(n int) *timestamppb.Timestamp { return timestamppb.New(time.Unix(1e9+int64(n), 0)) }
+
+func suspension(fence uint64, from, to int) *taskraftv1.EndedAttempt {
+	return &taskraftv1.EndedAttempt{Fence: fence, Cause: "parked", StartTime: second(from), EndTime: second(to)}
+}
+
+func entryLines(entries []Entry, indent string) (lines []string) {
+	for _, e := range entries {
+		words := strings.Fields(fmt.Sprint(e.What, " ", e.Name, " ", e.State, " ", e.Took(), " ", e.Why, " ", e.Text))
+		lines = append(lines, indent+strings.Join(words, " "))
+		lines = append(lines, entryLines(e.Below, indent+"  ")...)
+	}
+	return lines
+}
+
+func TestWorkflowOf(t *testing.T) {
+	type step = taskraftv1.Step
+	const (
+		run, failure, backoff = taskraftv1.StepKind_STEP_RUN, taskraftv1.StepKind_STEP_FAILURE, taskraftv1.StepKind_STEP_BACKOFF
+		signal, repeated      = taskraftv1.StepKind_STEP_SIGNAL, taskraftv1.StepKind_STEP_REPEATED_SIGNAL
+		value, answer         = taskraftv1.StepKind_STEP_VALUE, taskraftv1.StepKind_STEP_ANSWER
+	)
+	approve := &taskraftv1.StepWait{Kind: signal, Name: "approve", Since: second(5)}
+	pause := &taskraftv1.StepWait{Kind: backoff, Name: "charge", Since: second(1), Until: second(20)}
+	for name, tt := range map[string]struct {
+		task *taskraftv1.Task
+		want []string
+	}{
+		"tries are below their step, and suspensions are no attempts": {&taskraftv1.Task{
+			State: taskraftv1.TaskState_RUNNING, Attempts: 2, Ended: []*taskraftv1.EndedAttempt{suspension(1, 0, 1)},
+			Attempt:      &taskraftv1.Attempt{Number: 2, Fence: 2, StartTime: second(3)},
+			RunningSteps: []*taskraftv1.RunningStep{{Name: "ship", StartTime: second(4)}},
+			Steps: []*step{
+				{Kind: failure, Name: "charge", Error: "down", Fence: 1, Time: second(1)},
+				{Kind: backoff, Name: "charge", Since: second(1), Time: second(3)},
+				{Kind: run, Name: "charge", Fence: 2, Time: second(4)},
+				{Kind: run, Name: "ship (started)", Fence: 2, Time: second(4)},
+			},
+		}, []string{"submitted 0s", "step charge 4s after 2 tries", "  try 1 failed 1s down", "  try 2 succeeded 1s", "step ship running 6s"}},
+		"a step in its backoff": {&taskraftv1.Task{
+			State: taskraftv1.TaskState_SCHEDULED, Attempts: 1, Ended: []*taskraftv1.EndedAttempt{suspension(1, 0, 1)},
+			ParkedFor: pause, Waits: []*taskraftv1.StepWait{pause},
+			Steps: []*step{{Kind: failure, Name: "charge", Error: "down", Fence: 1, Time: second(1)}},
+		}, []string{"submitted 0s", "step charge retrying 10s", "  try 1 failed 1s down"}},
+		"signals, answers and values": {&taskraftv1.Task{
+			State: taskraftv1.TaskState_SCHEDULED, Attempts: 2, Ended: []*taskraftv1.EndedAttempt{suspension(1, 2, 2), suspension(2, 5, 5)},
+			EligibleTime: second(0), ParkedFor: approve, Waits: []*taskraftv1.StepWait{approve},
+			Steps: []*step{
+				{Kind: signal, Name: "note", Time: second(1)},
+				{Kind: signal, Name: "add", Time: second(1)},
+				{Kind: repeated, Name: "add", Index: 1, RequestId: "r", Since: second(2), Time: second(5)},
+				{Kind: answer, Name: "add", RequestId: "r", Error: "sold out", Fence: 2, Time: second(5)},
+				{Kind: value, Name: "status", Index: 2, Fence: 2, Time: second(5)},
+				{Kind: signal, Name: "aprove", Time: second(7)},
+			},
+		}, []string{
+			"submitted 0s", "waited for a worker 2s",
+			"signal note sent 0s no wait was open for it; the handler may have taken it later",
+			"signal add received 0s", "signal add received 3s", "  rejected 0s sold out", "published status 0s version 2",
+			"signal approve waiting 5s", "signal aprove unread 0s no wait has taken it",
+		}},
+	} {
+		tt.task.SubmitTime, tt.task.Generation = second(0), 1
+		got := entryLines(WorkflowOf(tt.task, Facts{}, second(10).AsTime()).Entries, "")
+		if diff := cmp.Diff(tt.want, got); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", name, diff)
+		}
+	}
+}
+
+func TestFoldedWorkflowKeepsWhatIsNotable(t *testing.T) {
+	task := &taskraftv1.Task{SubmitTime: second(0), Generation: 1}
+	for i := range 20_000 {
+		s := &taskraftv1.Step{Kind: taskraftv1.StepKind_STEP_RUN, Name: fmt.Sprint("s", i), Time: second(0)}
+		if i >= 19_700 {
+			s.Kind, s.Task = taskraftv1.StepKind_STEP_CALL, uint64(i)
+		}
+		switch i {
+		case 5000:
+			s.Kind, s.Error, s.Result = taskraftv1.StepKind_STEP_FAILURE, "down", []byte(`{"final":true}`)
+		case 19_800:
+			s.Error = "DEAD: no mailbox"
+		}
+		task.Steps = append(task.Steps, s)
+	}
+	want := []string{
+		"submitted 0s", "step s0 0s", "4999 more steps s1 … s4999 0s all succeeded", "step s5000 failed 0s down",
+		"14697 more steps s5001 … s19697 0s all succeeded", "step s19698 0s", "step s19699 0s",
+		"300 child tasks s19700 … s19999 0s 299 succeeded, 1 failed", "  child task s19800 failed 0s no mailbox", "waits for a worker 0s",
+	}
+	if diff := cmp.Diff(want, entryLines(WorkflowOf(task, Facts{}, second(0).AsTime()).Folded(8), "")); diff != "" {
+		t.Error(diff)
+	}
+}
