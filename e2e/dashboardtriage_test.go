@@ -161,6 +161,7 @@ func TestDashboardAfterABadDeployment(t *testing.T) {
 	holdsTheList(t, s, b)
 	keep("tasks")
 	pages["workflow"], pages["limits"], pages["rerun"] = s.url+"/ui/tasks/"+order, s.url+"/ui/limits/mail", s.url+"/ui/rerun/"+ledger
+	pages["workflows"] = s.url + "/ui/workflows"
 	pages["backfill"] = s.url + "/ui/backfill/sitemap"
 	for name, url := range pages {
 		b.open(url)
@@ -170,7 +171,7 @@ func TestDashboardAfterABadDeployment(t *testing.T) {
 	t.Log("approve this order")
 	home()
 	b.search("order-1042", "Waiting for the signal")
-	b.shows(".steps .depth1", "pick")
+	b.shows(".flow .depth1", "pick")
 	b.run(chromedp.Click("[aria-label='Dismiss: New error']"))
 	home()
 	b.shows("#trouble", "is failing")

@@ -37,7 +37,7 @@ func (m *master) visit(path string, form url.Values) (status int, text string) {
 	return resp.StatusCode, string(data)
 }
 
-var hiddenField = regexp.MustCompile(`<input type="hidden" name="([a-z]+)" value="([^"]*)">`)
+var hiddenField = regexp.MustCompile(`<input type="hidden" name="([a-z_]+)" value="([^"]*)">`)
 
 // press sends the first form of a page that has a button, with the fields that the page has given it.
 func (m *master) press(page, verb string) (status int, text string) {

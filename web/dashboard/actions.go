@@ -32,7 +32,7 @@ var actions = map[string]action{
 	"queue.pause":      {path: "/v1/queues/%s:pause", done: "paused", undo: "queue.resume"},
 	"queue.resume":     {path: "/v1/queues/%s:resume", done: "resumed", undo: "queue.pause"},
 	"task.cancel":      {path: "/v1/tasks/%s:cancel", ask: "Cancel %s? Running tasks are told to stop.", yes: "Yes, cancel", done: "cancelled", undo: "task.retry", states: living},
-	"task.retry":       {path: "/v1/tasks/%s:retry", ask: "Retry %s?", yes: "Retry", done: "retried", body: withDependents, states: failed},
+	"task.retry":       {path: "/v1/tasks/%s:retry", ask: "Retry %s?", yes: "Retry", done: "retried", body: retryOptions, states: failed},
 	"task.now":         {path: "/v1/tasks/%s", method: http.MethodPatch, done: "ready to run", body: startNow},
 	"task.priority":    {path: "/v1/tasks/%s", method: http.MethodPatch, done: "priority changed", body: newPriority},
 	"task.signal":      {path: "/v1/tasks/%s:signal", done: "signal sent", body: newSignal},
@@ -110,6 +110,9 @@ func (h *Handler) do(w http.ResponseWriter, r *http.Request) {
 	var done outcome
 	for _, t := range targets {
 		answer := h.ask(r, cmp.Or(a.method, http.MethodPost), strings.ReplaceAll(a.path, "%s", url.PathEscape(t)), bodyOf(verb, t, r.PostForm))
+		if verb == "task.retry" && len(targets) == 1 && h.confirmAtOnce(w, r, answer, back) {
+			return
+		}
 		done.add(t, answer, a.many())
 		if answer.Status >= http.StatusInternalServerError { // nobody leads: the next one would wait in vain, too
 			break

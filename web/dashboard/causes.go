@@ -17,13 +17,14 @@ import (
 )
 
 const (
-	noMessage    = "(no message)"
-	newFor       = 24 * time.Hour // after an error was first seen
-	groupsAtOnce = 500            // under one lock
+	noMessage     = "(no message)"
+	newFor        = 24 * time.Hour // after an error was first seen
+	groupsAtOnce  = 500            // under one lock
+	triesSearched = 20             // of one task, for an error's message
 )
 
 // cause is an error in all queues: the groups of dead tasks with one causeID, and the failed attempts
-// with that causeID that this master has counted.
+// and tries with that causeID that this master has counted.
 type cause struct {
 	causeID
 	Message        string // of the example; "" if that has succeeded or was removed
@@ -33,19 +34,28 @@ type cause struct {
 	Groups         []*fsm.DeadGroup
 	Places         []place
 	Workers        []string
+	Steps          []string // of workflows
 
+	callers uint64 // the dead tasks that have it from a child task
 	counted []history.Error
 }
 
 // place is a queue and kind in which an error occurs.
 type place struct{ Queue, Kind string }
 
-// Archived is the address of the archived tasks that died here of the error with this title.
-func (p place) Archived(title string) string {
+// Archived is the address of the archived tasks that died of the error in a place.
+func (c *cause) Archived(p place) string {
+	title := c.Title
 	if title == noMessage {
 		title = ""
 	}
-	return fmt.Sprintf("ui/tasks?archived=true&error=%016x&queue=%s", fsm.GroupID(p.Queue, p.Kind, title), p.Queue)
+	id := fsm.GroupID(p.Queue, p.Kind, title)
+	for _, g := range c.Groups {
+		if g.Queue == p.Queue && g.Kind == p.Kind && g.Error != c.Title { // workflows that have passed it on
+			id = g.ID
+		}
+	}
+	return fmt.Sprintf("ui/tasks?archived=true&error=%016x&queue=%s", id, p.Queue)
 }
 
 // New reports whether the error began recently.
@@ -77,12 +87,30 @@ func (c *cause) add(p place, first, last time.Time, example uint64) {
 	c.Places = append(c.Places, p)
 }
 
+func (c *cause) addGroup(g deadGroup) {
+	c.Groups = append(c.Groups, g.DeadGroup)
+	c.Dead += uint64(g.Count)
+	c.add(place{g.Queue, g.Kind}, time.Unix(0, g.FirstAt), time.Unix(0, g.LastAt), g.Example)
+	message := g.Message
+	if o := g.origin; o != nil {
+		message = o.message
+		if o.step != "" {
+			c.Steps = append(c.Steps, o.step)
+		}
+		if len(o.queues) > 0 {
+			c.callers += uint64(g.Count)
+		}
+	}
+	if c.Example == g.Example {
+		c.Message = message
+	}
+}
+
 // causes returns the errors that the viewer may read in a queue, or in all for "", in no order.
 func (h *Handler) causes(ctx context.Context, queue string) []*cause {
 	var out []*cause
 	byID := make(map[causeID]*cause)
-	of := func(kind, title string) *cause {
-		id := causeOf(kind, title)
+	of := func(id causeID) *cause {
 		if byID[id] == nil {
 			byID[id] = &cause{causeID: id}
 			out = append(out, byID[id])
@@ -91,16 +119,13 @@ func (h *Handler) causes(ctx context.Context, queue string) []*cause {
 	}
 	for _, g := range h.deadGroups(ctx) {
 		if queue == "" || g.Queue == queue {
-			c := of(g.Kind, g.Error)
-			c.Groups, c.Dead = append(c.Groups, g), c.Dead+uint64(g.Count)
-			if c.add(place{g.Queue, g.Kind}, time.Unix(0, g.FirstAt), time.Unix(0, g.LastAt), g.Example); c.Example == g.Example {
-				c.Message = g.Message
-			}
+			of(g.cause()).addGroup(g)
 		}
 	}
 	for _, e := range h.countedErrors(ctx) {
 		if queue == "" || e.Queue == queue {
-			c := of(e.Kind, e.Title)
+			c := of(causeOf(e.Kind, e.Title))
+			c.Steps = append(c.Steps, e.Steps...)
 			c.counted, c.Failures, c.Workers = append(c.counted, e), c.Failures+e.Count, append(c.Workers, e.Workers...)
 			c.add(place{e.Queue, e.Kind}, e.First, e.Last, e.Example)
 		}
@@ -108,7 +133,11 @@ func (h *Handler) causes(ctx context.Context, queue string) []*cause {
 	for _, c := range out {
 		slices.Sort(c.Workers)
 		slices.SortFunc(c.Places, func(a, b place) int { return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Kind, b.Kind)) })
-		c.Workers, c.Places, c.Failures = slices.Compact(c.Workers), slices.Compact(c.Places), max(c.Failures, c.Dead)
+		slices.Sort(c.Steps)
+		c.Workers = slices.Compact(c.Workers)
+		c.Places = slices.Compact(c.Places)
+		c.Steps = slices.Compact(c.Steps)
+		c.Failures = cmp.Or(max(c.Failures, c.Dead-c.callers), c.Dead)
 	}
 	return out
 }
@@ -121,6 +150,9 @@ func (h *Handler) addMessages(ctx context.Context, causes []*cause) {
 			if t == nil {
 				continue
 			}
+			if message := failureTitled(t.Steps().Done, c.Title); message != "" {
+				c.Message = message
+			}
 			for _, e := range t.Ended {
 				if traceback.Title(e.Error) == c.Title {
 					c.Message = e.Error
@@ -131,6 +163,20 @@ func (h *Handler) addMessages(ctx context.Context, causes []*cause) {
 			}
 		}
 	})
+}
+
+// failureTitled returns the error of a recent failed try with this title, or "".
+func failureTitled(done []fsm.Step, title string) string {
+	for i, left := len(done)-1, triesSearched; i >= 0 && left > 0; i-- {
+		if done[i].Kind != fsm.StepFailure {
+			continue
+		}
+		if traceback.Title(done[i].Error) == title {
+			return done[i].Error
+		}
+		left--
+	}
+	return ""
 }
 
 // archivedMessage returns the error of an example that has left memory, or "" if the archive lacks it too.
@@ -155,12 +201,14 @@ type deadCache struct {
 	mu     sync.Mutex
 	until  time.Time
 	erased uint64 // a deletion ends it early
-	groups []*fsm.DeadGroup
+	groups []deadGroup
+
+	origins map[originKey]*errorOrigin // of the last read; nil for a group without one
 }
 
 // allDeadGroups returns every group, with the title that it has from feature level 4 on. The caller must
 // not change them.
-func (h *Handler) allDeadGroups(ctx context.Context) []*fsm.DeadGroup {
+func (h *Handler) allDeadGroups(ctx context.Context) []deadGroup {
 	c := &h.deadCache
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -168,6 +216,11 @@ func (h *Handler) allDeadGroups(ctx context.Context) []*fsm.DeadGroup {
 	if began.Before(c.until) && erased == c.erased {
 		return c.groups
 	}
+	known := c.origins
+	if erased != c.erased {
+		known = nil
+	}
+	c.origins = make(map[originKey]*errorOrigin)
 	c.groups, c.until, c.erased = nil, time.Time{}, erased
 	for after, more := uint64(0), true; more; {
 		more = false
@@ -177,7 +230,14 @@ func (h *Handler) allDeadGroups(ctx context.Context) []*fsm.DeadGroup {
 					g.Error = traceback.Title(g.Message)
 				}
 				g.Error = cmp.Or(g.Error, noMessage)
-				c.groups, after, more = append(c.groups, g), g.ID, true
+				key := originKey{g.ID, g.Example, g.Count}
+				origin, ok := known[key]
+				if !ok {
+					origin = originOfGroup(m, g)
+				}
+				c.origins[key] = origin
+				c.groups = append(c.groups, deadGroup{g, origin})
+				after, more = g.ID, true
 			}
 		})
 	}

@@ -23,6 +23,8 @@ type confirmation struct {
 	Verb, Yes, Back string
 	Hint            string // what else happens
 	Priority        string // that the tasks get
+	FromStep        string // at which a retry begins
+	Risk            string // why the API has rejected it without at_once
 	Targets         []string
 	Groups          []affected
 	Sorted          int // so many tasks are in Groups
@@ -52,6 +54,10 @@ func (h *Handler) confirm(w http.ResponseWriter, r *http.Request, verb string, t
 	}
 	question, hint, _ := strings.Cut(fmt.Sprintf(a.ask, what(verb, c.Targets, c.Count)), "? ")
 	c.Hint = hint
+	if verb == "task.retry" && r.PostForm.Get("from_step") != "" {
+		c.FromStep = r.PostForm.Get("from_step")
+		question = strings.TrimSuffix(question, "?") + " from step " + short(c.FromStep)
+	}
 	v := h.view(r, "confirm", strings.TrimSuffix(question, "?")+"?")
 	v.Data = c
 	h.render(w, http.StatusOK, v)

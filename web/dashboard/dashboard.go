@@ -89,6 +89,7 @@ type Handler struct {
 	batches   taskraftv1.BatchServiceClient
 	events    taskraftv1.EventServiceClient
 	trails    trails
+	previews  previews
 	callbacks callbackSearches
 	workers   taskraftv1.WorkerServiceClient
 	watch     *watch
@@ -124,6 +125,7 @@ func New(cfg Config) *Handler {
 	h.mux.HandleFunc("GET /ui/tasks/{id}", h.page("task", h.task))
 	h.mux.HandleFunc("GET /ui/tasks/{id}/{part}", h.taskPart)
 	h.mux.HandleFunc("GET /ui/output/{id}/{fence}/{part}", h.attemptOutput)
+	h.mux.HandleFunc("GET /ui/workflows", h.page("workflows", h.workflowList))
 	h.mux.HandleFunc("GET /ui/batches", h.page("batches", h.batchList))
 	h.mux.HandleFunc("GET /ui/batches/{id}", h.page("batch", h.batch))
 	h.mux.HandleFunc("GET /ui/broadcasts", h.page("broadcasts", h.broadcastList))

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/taskraft/taskraft/internal/explain/tasklife"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/web/problem"
 )
@@ -94,7 +95,11 @@ func lastFence(t *taskraftv1.Task) uint64 {
 
 func newOutputCard(t *taskraftv1.Task, a *taskraftv1.AttemptOutput) *outputCard {
 	c := &outputCard{AttemptOutput: a, Title: "Output of an earlier attempt", Download: fmt.Sprintf("ui/output/%d/%d/", t.GetId(), a.GetFence())}
-	if a.GetAttempt() != 0 {
+	switch {
+	case a.GetAttempt() == 0:
+	case tasklife.IsWorkflow(t): // its attempts also end at waits
+		c.Title = fmt.Sprint("Output of run ", a.GetAttempt())
+	default:
 		c.Title = fmt.Sprint("Output of attempt ", a.GetAttempt())
 	}
 	for _, e := range t.GetEnded() {

@@ -15,11 +15,11 @@ func (h *Handler) drawQueue(scope stateview.Scope, span *timeSpan, queue string,
 	t := h.series(scope, span, to)
 	throughput := t.chart("throughput", "Throughput, per second",
 		chart.Line{Name: "tasks finished", Class: "succeeded", Values: t.values(func(s *history.Step) float64 { return each(s.Queue(queue).Ended, s) })},
-		chart.Line{Name: "attempts failed", Class: "died", Values: t.values(func(s *history.Step) float64 { return each(attemptsOf(s, queue).Failed, s) })},
+		chart.Line{Name: "failures", Class: "died", Values: t.values(func(s *history.Step) float64 { return each(attemptsOf(s, queue).Failed, s) })},
 	)
 	failures := t.chart("failures", "Failure rate, in % of attempts", chart.Line{Name: "failed", Class: "died", Values: t.values(func(s *history.Step) float64 {
-		if a := attemptsOf(s, queue); a.Runs.Count() > 0 {
-			return rounded(100 * float64(a.Failed) / float64(a.Runs.Count()))
+		if a := attemptsOf(s, queue); a.Count() > 0 {
+			return rounded(100 * float64(a.Failed) / float64(a.Count()))
 		}
 		return chart.Missing
 	})})

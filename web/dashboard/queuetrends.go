@@ -79,7 +79,7 @@ func trendsIn(steps []history.Step) map[string]queueTrend {
 				}
 				x := queues[q.Name]
 				x.sum.Add(a)
-				x.failures = append(x.failures, samples{s.At, float64(a.Runs.Count()), float64(a.Failed)})
+				x.failures = append(x.failures, samples{s.At, float64(a.Count()), float64(a.Failed)})
 				x.waits, x.runs = append(x.waits, bucketsOf(s.At, &a.Waits)), append(x.runs, bucketsOf(s.At, &a.Runs))
 			}
 		}
@@ -151,10 +151,10 @@ func p95(h *history.Histogram) string {
 
 // FailureRate is the share of the attempts that failed.
 func (t queueTrend) FailureRate() string {
-	if t.Runs.Count() == 0 {
+	if t.Count() == 0 {
 		return "–"
 	}
-	return fmt.Sprintf("%.0f %%", math.Ceil(100*float64(t.Failed)/float64(t.Runs.Count())))
+	return fmt.Sprintf("%.0f %%", math.Ceil(100*float64(t.Failed)/float64(t.Count())))
 }
 
 // Trend returns how a queue is doing.

@@ -117,7 +117,7 @@ func (s *sampler) read() (history.Step, map[string]int) {
 		}
 		q := queue(e.Queue)
 		q.Ended += uint64(e.Succeeded) + uint64(e.Dead) + uint64(e.Cancelled)
-		if a := s.attempts(&e); a.Runs.Count() > 0 {
+		if a := s.attempts(&e); a.Count() > 0 {
 			a.Add(q.Attempts)
 			q.Attempts = a
 		}
@@ -159,7 +159,7 @@ func (s *sampler) read() (history.Step, map[string]int) {
 // attempts returns the attempts of a queue and kind, and counts their errors. A failure has its own
 // time, so it counts even while the master catches up.
 func (s *sampler) attempts(e *cluster.Endings) *history.Attempts {
-	a := new(history.Attempts)
+	a := &history.Attempts{Failed: uint64(e.PassedOn)}
 	for b := range e.Runs {
 		a.Runs[b], a.Waits[b] = uint64(e.Runs[b]), uint64(e.Waits[b])
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/stateview"
@@ -51,8 +50,15 @@ func (h *Handler) countedErrors(ctx context.Context) []history.Error {
 	return slices.DeleteFunc(h.history.Errors(), func(e history.Error) bool { return !scope.Queue(e.Queue) })
 }
 
-// deadGroups returns the groups of dead tasks that the viewer may read.
-func (h *Handler) deadGroups(ctx context.Context) []*fsm.DeadGroup {
+// deadGroups returns the groups of dead tasks that the viewer may read, without origins that it may not read.
+func (h *Handler) deadGroups(ctx context.Context) []deadGroup {
 	scope := scopeOf(ctx, rights.Read)
-	return slices.DeleteFunc(slices.Clone(h.allDeadGroups(ctx)), func(g *fsm.DeadGroup) bool { return !scope.Queue(g.Queue) })
+	hidden := func(queue string) bool { return !scope.Queue(queue) }
+	groups := slices.DeleteFunc(slices.Clone(h.allDeadGroups(ctx)), func(g deadGroup) bool { return hidden(g.Queue) })
+	for i, g := range groups {
+		if g.origin != nil && slices.ContainsFunc(g.origin.queues, hidden) {
+			groups[i].origin = nil
+		}
+	}
+	return groups
 }

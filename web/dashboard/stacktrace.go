@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/traceback"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/web/history"
@@ -48,6 +49,14 @@ func (h *Handler) traceOfTask(ctx context.Context, t *taskraftv1.Task) *stackTra
 		return e.ErrorKey == history.ErrorKey{Queue: t.GetSpec().GetQueue(), Kind: t.GetSpec().GetKind(), Title: title}
 	}) {
 		trace.To = causeOf(t.GetSpec().GetKind(), title).To()
+	}
+	if grouped && len(t.GetSteps()) > 0 { // the row may be that of a step or a child task
+		id := fsm.GroupID(t.GetSpec().GetQueue(), t.GetSpec().GetKind(), title)
+		for _, g := range h.deadGroups(ctx) {
+			if g.ID == id {
+				trace.To = g.cause().To()
+			}
+		}
 	}
 	return trace
 }

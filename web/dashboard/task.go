@@ -20,6 +20,9 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
+// longHistory is the number of steps from which a page does not ask for liveOutput, whose answer would have them all.
+const longHistory = 1000
+
 // taskView is one task with all that became of it.
 type taskView struct {
 	*taskraftv1.Task
@@ -31,7 +34,7 @@ type taskView struct {
 	Output  outputCards
 	Texts   []*text
 	Trace   *stackTrace
-	Steps   []stepLine
+	Values  []*text // that a workflow has published
 	Graph   *pipeline
 	Place   string // in its queue
 	Labels  []labelLink
@@ -61,11 +64,29 @@ func (v *taskView) Long() bool {
 		slices.ContainsFunc(v.Output.Cards, func(c *outputCard) bool { return c.Folded != nil || c.GetSize() > headBytes })
 }
 
+// Doing is what a workflow is doing now.
+func (v *taskView) Doing() []tasklife.Part { return tasklife.Activities(v.Task, 0) }
+
+// Retryable reports whether the task's state allows a manual retry.
+func (v *taskView) Retryable() bool {
+	return !v.Removed && slices.Contains(failed, v.GetState().String())
+}
+
+// allTexts returns the page's values, the most important first. Some are nil.
+func (v *taskView) allTexts() []*text {
+	texts := slices.Concat(v.Texts, v.Values)
+	for _, row := range slices.Backward(v.Life.Rows) {
+		texts = append(texts, row.Value)
+	}
+	return texts
+}
+
 // labelLink leads to the tasks with the same label.
 type labelLink struct{ Text, To string }
 
 func (h *Handler) task(r *http.Request) (string, any, error) {
 	ctx, id := r.Context(), taskID(r)
+	index := h.cfg.Node.Position().Index
 	t, err := h.taskNow(ctx, id)
 	if problem.Of(err).Reason == reason.Forgotten {
 		return h.removedTask(r, id, err)
@@ -77,8 +98,10 @@ func (h *Handler) task(r *http.Request) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	if t, err = h.taskNow(ctx, id); err != nil { // again: it must not be older than the events
-		return "", nil, err
+	if n := len(facts.Events); n > 0 && facts.Events[n-1].GetIndex() > index { // the record must not be older than the events
+		if t, err = h.taskNow(ctx, id); err != nil {
+			return "", nil, err
+		}
 	}
 	if t.GetState() == taskraftv1.TaskState_READY && scopeOf(ctx, rights.Watch).Queue(t.GetSpec().GetQueue()) { // its submitter may see only the task
 		q, err := h.queues.GetQueue(ctx, &taskraftv1.GetQueueRequest{Name: t.GetSpec().GetQueue(), Consistency: stale})
@@ -87,16 +110,20 @@ func (h *Handler) task(r *http.Request) (string, any, error) {
 		}
 		facts.Queue = q.GetQueue()
 	}
+	facts.ErrorsHidden = h.hidesErrors(ctx, t)
 	facts.Leaders = sooner(facts.Leaders, h.led.leaders())
-	v := &taskView{Task: t, Own: h.made(ctx, id), Command: cmdline.Of(t.GetSpec().GetKind(), t.GetSpec().GetPayload()), Life: lineOf(t, facts, r.URL.Query().Has("all"))}
-	v.Life.Reading = !complete
+	v := &taskView{Task: t, Own: h.made(ctx, id), Command: cmdline.Of(t.GetSpec().GetKind(), t.GetSpec().GetPayload())}
 	v.Related = h.relations(ctx, t)
 	v.Output = h.outputCards(r, t)
-	output, progress := h.said(r, t, len(v.Output.Links) == 0 && v.Output.Fault == "")
-	if progress != nil {
-		v.Progress = progress
+	var output []byte
+	if len(v.Output.Links) == 0 && v.Output.Fault == "" && len(t.GetSteps()) < longHistory {
+		output = h.liveOutput(r, t)
 	}
-	v.Texts, v.Steps = textsOf(t, output, v.Output.hasLast(t)), h.stepLines(ctx, t, facts.Events)
+	h.addLive(r, t)
+	v.Life = h.lineOf(r, t, facts)
+	v.Life.Reading = !complete
+	v.Texts, v.Values = textsOf(t, output, v.Output.hasLast(t)), publishedValues(t, v.Life.Flow)
+	h.addPreviews(r, id, v.allTexts())
 	v.Trace, v.Graph, v.Place = h.traceOfTask(ctx, t), h.pipelineOf(ctx, t, v.Related), h.placeOf(ctx, t)
 	for _, x := range v.Texts {
 		x.To = fmt.Sprintf("ui/tasks/%d/%s", id, x.Part)
@@ -121,7 +148,7 @@ func (h *Handler) removedTask(r *http.Request, id uint64, gone error) (string, a
 		return "", nil, gone
 	}
 	facts.KnownFrom = time.Time{} // all of its events are kept
-	v := &taskView{Task: t, Removed: true, Life: lineOf(t, facts, r.URL.Query().Has("all")), Related: new(relations), Trace: traceOf(t.GetError())}
+	v := &taskView{Task: t, Removed: true, Life: h.lineOf(r, t, facts), Related: new(relations), Trace: traceOf(t.GetError())}
 	v.Life.Reading = !complete
 	return "Task " + strconv.FormatUint(id, 10), v, nil
 }
@@ -138,6 +165,11 @@ func taskID(r *http.Request) uint64 {
 		return 0
 	}
 	return id
+}
+
+// hidesErrors reports whether the API leaves out a task's errors and values for the viewer.
+func (h *Handler) hidesErrors(ctx context.Context, t *taskraftv1.Task) bool {
+	return !scopeOf(ctx, rights.Read).Queue(t.GetSpec().GetQueue()) && !h.made(ctx, t.GetId())
 }
 
 // made reports whether a task was made with the token of who looks at it.

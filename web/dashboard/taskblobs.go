@@ -22,9 +22,9 @@ func (c withBlobs) Invoke(ctx context.Context, method string, args, reply any, o
 	return c.ClientConnInterface.Invoke(metadata.AppendToOutgoingContext(ctx, blobref.Header, "1"), method, args, reply, opts...)
 }
 
-// blobText offers a large value as a download.
+// blobText offers a large value as a download, and for addPreviews.
 func blobText(title, ref, contentType string) *text {
-	return &text{Title: title, Part: ref, Note: visible(contentType), Size: blobref.Size(ref), Blob: true}
+	return &text{Title: title, Part: ref, Note: visible(contentType), Size: blobref.Size(ref), Blob: true, Sealed: isSealed(contentType)}
 }
 
 // blobTexts returns the large values of a task outside its steps.

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"time"
 
@@ -23,47 +24,73 @@ const (
 // lifeLine is a task's life as a table with a drawing in each row.
 type lifeLine struct {
 	*tasklife.Life
+	Flow    *tasklife.Workflow // nil if the task is none
 	Rows    []lifeRow
+	Count   int   // of the rows if nothing were folded
 	Lane    []bar // all parts in one drawing
 	Hidden  int   // parts that stand folded in the rows
 	All     bool  // nothing is folded
 	Reading bool  // more events will come
 	Uneven  bool  // some parts are drawn longer than they were
+
+	Earlier, Later, Last string // addresses of a workflow's other entries
 }
 
-// lifeRow is one part.
+// lifeRow is one part, or one entry of a workflow.
 type lifeRow struct {
-	tasklife.Part
+	tasklife.Entry
 	Day   string // before the first row of a day
 	After string // since the submit
 	Bars  []bar
+
+	Depth  int             // 1 for a try or a step of a child task, and so on
+	Value  *text           // what a step has returned
+	Trace  *stackTrace     // of its error
+	Doing  []tasklife.Part // what a child task is doing
+	Unfold string          // the address of the entries that it stands for
 }
 
 // bar is a piece of a row's drawing, in percent of its width.
 type bar struct{ X, Width, Class string }
 
-// lineOf lays a task's life out; all: with every part of it.
-func lineOf(t *taskraftv1.Task, f tasklife.Facts, all bool) *lifeLine {
-	l := &lifeLine{Life: tasklife.Of(t, f, time.Now()), All: all}
+// lineOf lays a task's life out. With the parameter all, nothing is folded.
+func (h *Handler) lineOf(r *http.Request, t *taskraftv1.Task, f tasklife.Facts) *lifeLine {
+	if flow := tasklife.WorkflowOf(t, f, time.Now()); flow != nil {
+		return h.workflowLine(r, t, flow)
+	}
+	life := tasklife.Of(t, f, time.Now())
+	l := &lifeLine{Life: life, All: r.URL.Query().Has("all"), Count: len(life.Parts)}
 	parts := l.Parts
-	if !all {
+	if !l.All {
 		parts = l.Folded(linesShown)
 	}
-	scale, day := tasklife.NewScale(parts, leastShare), ""
+	scale := tasklife.NewScale(parts, leastShare)
+	var rows []lifeRow
 	for i := range parts {
 		p := &parts[i]
-		row := lifeRow{Part: *p, After: "+" + lasting(p.From.Sub(l.From)), Bars: barsOf(p, scale)}
-		if d := p.From.UTC().Format("2 Jan 2006"); d != day {
-			row.Day, day = d, d
-		}
+		row := lifeRow{Entry: tasklife.Entry{Part: *p, State: p.Outcome()}, Bars: barsOf(p, scale)}
 		l.Hidden += len(p.Parts)
 		l.Uneven = l.Uneven || p.Kind != tasklife.Moment && p.Took().Seconds() < leastShare*l.To.Sub(l.From).Seconds()
-		l.Rows = append(l.Rows, row)
+		rows = append(rows, row)
 		if p.Kind != tasklife.Moment {
 			l.Lane = append(l.Lane, row.Bars...)
 		}
 	}
+	l.setRows(rows)
 	return l
+}
+
+// setRows sets the rows, with their days and the time since the submit.
+func (l *lifeLine) setRows(rows []lifeRow) {
+	day := ""
+	for i := range rows {
+		row := &rows[i]
+		row.After = "+" + lasting(row.From.Sub(l.From))
+		if d := row.From.UTC().Format("2 Jan 2006"); d != day {
+			row.Day, day = d, d
+		}
+	}
+	l.Rows = rows
 }
 
 // barsOf draws a part: from where to where it was, and each attempt of a folded one.
@@ -122,6 +149,9 @@ func (l *lifeLine) Summary() string {
 	if l.Live {
 		sum += " so far"
 	}
+	if l.Flow != nil {
+		return strings.Join(append([]string{sum}, workflowSummary(l.Flow)...), ", ")
+	}
 	if l.Attempts == 0 {
 		return sum + ", all of it waiting"
 	}
@@ -164,6 +194,9 @@ func (r *lifeRow) Ends() *timestamppb.Timestamp {
 // Mood is the class of a row.
 func (r *lifeRow) Mood() string {
 	words := []string{[...]string{"moment", "wait", "run", "fold", "gap"}[r.Kind]}
+	if r.Depth > 0 {
+		words = append(words, fmt.Sprint("below depth", r.Depth))
+	}
 	if r.Open {
 		words = append(words, "open")
 	}

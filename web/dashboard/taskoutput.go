@@ -2,12 +2,11 @@ package dashboard
 
 import (
 	"bytes"
+	"encoding/json"
 	"net/http"
 	"regexp"
 	"strconv"
 	"time"
-
-	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -22,32 +21,27 @@ func (h *Handler) recent(t *taskraftv1.Task) bool {
 	return lead.Name != "" && (end == nil || time.Since(end.AsTime()) <= outputAsked)
 }
 
-// said asks the leader how far the last attempt is, and optionally for its output: a leader of an
-// earlier version has no ReadOutput.
-func (h *Handler) said(r *http.Request, t *taskraftv1.Task, output bool) ([]byte, *taskraftv1.Progress) {
+// liveOutput asks the leader for the output of the last attempt: a leader of an earlier version has no ReadOutput.
+func (h *Handler) liveOutput(r *http.Request, t *taskraftv1.Task) (out []byte) {
 	if t.GetAttempts() == 0 || !h.recent(t) {
-		return nil, nil
+		return nil
 	}
-	status, body := h.call(r, http.MethodGet, "/v1/tasks/"+strconv.FormatUint(t.GetId(), 10)+":follow?once=true&no_output="+strconv.FormatBool(!output), nil)
+	status, body := h.call(r, http.MethodGet, "/v1/tasks/"+strconv.FormatUint(t.GetId(), 10)+":follow?once=true", nil)
 	if status != http.StatusOK {
-		return nil, nil
+		return nil
 	}
-	var out []byte
-	var known *taskraftv1.Progress
 	for line := range bytes.Lines(body) {
-		line = bytes.TrimSuffix(bytes.TrimPrefix(bytes.TrimSpace(line), []byte(`{"result":`)), []byte("}"))
-		m := &taskraftv1.FollowTaskResponse{}
-		if protojson.Unmarshal(line, m) != nil {
+		var m struct {
+			Result struct{ Output []struct{ Data []byte } }
+		}
+		if json.Unmarshal(line, &m) != nil {
 			continue
 		}
-		for _, o := range m.GetOutput() {
-			out = append(out, o.GetData()...)
-		}
-		if m.GetProgress() != nil {
-			known = m.GetProgress()
+		for _, o := range m.Result.Output {
+			out = append(out, o.Data...)
 		}
 	}
-	return out, known
+	return out
 }
 
 // colours are what programs write for terminals that show them.

@@ -33,7 +33,7 @@ func (h *Handler) taskPart(w http.ResponseWriter, r *http.Request) {
 			show(w, r, fmt.Sprintf("/ui/output/%d/%d/output", t.GetId(), lastFence(t)))
 			return
 		}
-		data, _ = h.said(r, t, true)
+		data = h.liveOutput(r, t)
 	}
 	if len(data) == 0 {
 		h.fail(w, r, http.StatusNotFound, noSuchOutput)

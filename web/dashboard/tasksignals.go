@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/taskraft/taskraft/internal/explain/tasklife"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -23,7 +24,7 @@ var skippedLine = regexp.MustCompile(`skipped signal (["'].*?["']) number (\d+),
 func (v *taskView) Signals() (out []awaitedSignal) {
 	for _, w := range v.GetWaits() {
 		listed := slices.ContainsFunc(out, func(s awaitedSignal) bool { return s.Name == w.GetName() })
-		if stepKind(w.GetKind()) == "signal " && v.GetFinishTime() == nil && !listed {
+		if tasklife.IsSignal(w.GetKind()) && v.GetFinishTime() == nil && !listed {
 			out = append(out, v.awaited(w))
 		}
 	}

@@ -3,155 +3,176 @@ package dashboard
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
-	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/explain/tasklife"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 const (
-	stepsTold     = 50 // the last steps, which show what they returned
-	childrenRead  = 20 // child tasks whose own steps are shown
-	deepestChild  = 3
-	stepsOfAChild = 20
+	entriesShown    = 40  // of a workflow, before the others are folded
+	entriesPerPage  = 200 // when none are
+	triesPerStep    = 200 // the same
+	childrenRead    = 20  // child tasks whose own state and steps are shown
+	childStepsRead  = 20_000
+	valuesShown     = 50
+	deepestChild    = 3
+	entriesOfAChild = 8
 )
 
-// stepLine is a step, an open wait, or the part of the last attempt that follows its steps.
-type stepLine struct {
-	*taskraftv1.Step
-	Depth int    // 0 for the task's own steps, 1 for those of its child tasks, and so on
-	Class string // good, bad, open or wait
-	State string // in words, unless the step has succeeded
-	Text  *text  // what it returned
-	Bar   bar
-
-	from, to time.Time
+// workflowRows turns the entries of a workflow, and of its child tasks, into rows.
+type workflowRows struct {
+	h               *Handler
+	ctx             context.Context
+	page            *taskraftv1.Task
+	unfolded        bool
+	children, steps int // how many may still be read
+	rows            []lifeRow
 }
 
-// Took is the step's duration.
-func (l stepLine) Took() string { return lasting(l.to.Sub(l.from)) }
-
-// Trace returns the stack trace of a failed try, if it has one.
-func (l stepLine) Trace() string {
-	_, trace, _ := strings.Cut(l.GetError(), "\n\nStack trace:\n")
-	return trace
+// workflowLine lays out the timeline of a workflow. With the parameter all, it is a page of the entries from that position on.
+func (h *Handler) workflowLine(r *http.Request, t *taskraftv1.Task, flow *tasklife.Workflow) *lifeLine {
+	l := &lifeLine{Life: flow.Life, Flow: flow, All: r.URL.Query().Has("all"), Count: len(flow.Entries)}
+	var entries []tasklife.Entry
+	if l.All {
+		from, _ := strconv.Atoi(r.URL.Query().Get("all")) // anything else is the first page
+		from = max(min(from, l.Count-1), 0)
+		to := min(from+entriesPerPage, l.Count)
+		entries = flow.Entries[from:to]
+		if from > 0 {
+			l.Earlier = entriesLink(t.GetId(), max(from-entriesPerPage, 0))
+		}
+		if to < l.Count {
+			l.Later = entriesLink(t.GetId(), to)
+			l.Last = entriesLink(t.GetId(), l.Count-entriesPerPage)
+		}
+	} else {
+		entries = flow.Folded(entriesShown)
+		l.Hidden = l.Count - len(entries)
+	}
+	b := &workflowRows{h: h, ctx: r.Context(), page: t, unfolded: l.All, children: childrenRead, steps: childStepsRead}
+	b.add(t, entries, 0, !l.All)
+	l.setRows(b.rows)
+	drawOverlapping(l.Rows)
+	for _, e := range flow.Entries {
+		l.Hidden += len(e.Below) - len(e.WithFewTries().Below)
+	}
+	return l
 }
 
-// stepLines returns a workflow as a tree: each step has the steps of its child task below it.
-func (h *Handler) stepLines(ctx context.Context, t *taskraftv1.Task, events []*taskraftv1.Event) []stepLine {
-	budget, now := childrenRead, time.Now()
-	var tree func(lines []stepLine, depth int) []stepLine
-	tree = func(lines []stepLine, depth int) (out []stepLine) {
-		for _, l := range lines {
-			l.Depth = depth
-			var below []stepLine
-			if l.GetTask() != 0 && budget > 0 && depth < deepestChild {
-				budget--
-				if child, err := h.taskNow(ctx, l.GetTask()); err == nil { // else it was removed, or the viewer may not see it
-					below = stepsOf(child, child.GetSteps(), now)
-					if child.GetFinishTime() == nil {
-						l.State = state(child.GetState())
-					}
-				}
-			}
-			if depth > 0 {
-				l.Text = nil
-			}
-			out = append(append(out, l), tree(below[max(len(below)-stepsOfAChild, 0):], depth+1)...)
-		}
-		return out
-	}
-	steps := t.GetSteps()
-	if len(steps) == 0 && t.GetState() == taskraftv1.TaskState_SUCCEEDED { // its record has dropped them
-		for _, e := range events {
-			if e.GetType() == "step_recorded" {
-				steps = append(steps, &taskraftv1.Step{Kind: taskraftv1.StepKind_STEP_RUN, Name: e.GetDetail(), Time: e.GetTime(), Fence: e.GetFence()})
-			}
-		}
-	}
-	lines := tree(stepsOf(t, steps, now), 0)
-	drawSteps(lines)
-	return lines
+func entriesLink(id uint64, from int) string {
+	return fmt.Sprintf("ui/tasks/%d?all=%d#timeline", id, from)
 }
 
-// stepsOf returns the lines of one task in the order in which they began. A record has only the end of
-// a step that an attempt ran, so the step is taken to begin with the attempt or after the step before it.
-func stepsOf(t *taskraftv1.Task, steps []*taskraftv1.Step, now time.Time) (out []stepLine) {
-	starts := map[uint64]*timestamppb.Timestamp{t.GetAttempt().GetFence(): t.GetAttempt().GetStartTime()}
-	for _, a := range t.GetEnded() {
-		starts[a.GetFence()] = a.GetStartTime()
+// add adds entries of a task, with what is below them. nested includes the steps of child tasks.
+func (b *workflowRows) add(t *taskraftv1.Task, entries []tasklife.Entry, depth int, nested bool) {
+	for _, e := range entries {
+		if !b.unfolded || len(e.Below) > triesPerStep {
+			e = e.WithFewTries()
+		}
+		row := lifeRow{Entry: e, Depth: min(depth, deepestChild+1)}
+		row.Redo = e.Redo && t == b.page
+		if trace := traceOf(e.Text); trace != nil && len(trace.Blocks) > 0 {
+			row.Trace = trace
+		}
+		if t == b.page {
+			row.Value = stepText(t, &e)
+		}
+		if e.Kind == tasklife.Fold {
+			row.Unfold = entriesLink(t.GetId(), e.Position)
+		}
+		child := b.child(&e)
+		if child != nil && child.GetFinishTime() == nil && e.Open {
+			row.State = state(child.GetState())
+			row.Doing = tasklife.Activities(child, 0)
+		}
+		var below []tasklife.Entry
+		if child != nil && nested && depth < deepestChild {
+			below = b.stepsOfChild(child)
+		}
+		if len(below) > 0 {
+			row.Doing = nil
+		}
+		b.rows = append(b.rows, row)
+		b.add(t, e.Below, depth+1, false)
+		b.add(child, below, depth+1, true)
 	}
-	before := t.GetSubmitTime().AsTime()
-	begin := func(fence uint64) time.Time {
-		if at := starts[fence].AsTime(); at.After(before) {
-			return at
-		}
-		return before
-	}
-	for i, s := range steps {
-		if s.GetOmitted() && s.GetError() == fsm.ErrorTooLarge { // the child has succeeded, and its page has the result
-			s = proto.CloneOf(s)
-			s.Error = ""
-		}
-		l := stepLine{Step: s, Class: "wait", from: s.GetTime().AsTime(), to: s.GetTime().AsTime()}
-		if k := s.GetKind(); k == taskraftv1.StepKind_STEP_RUN || k == taskraftv1.StepKind_STEP_FAILURE {
-			l.Class, l.from, before = "good", begin(s.GetFence()), l.to
-		} else if s.GetSince() != nil {
-			l.from = s.GetSince().AsTime()
-		}
-		switch {
-		case s.GetError() != "" || s.GetKind() == taskraftv1.StepKind_STEP_FAILURE:
-			l.Class, l.State = "bad", "failed"
-		case s.GetTask() != 0:
-			l.Class = "good"
-		}
-		if len(s.GetResult()) > 0 && i >= len(steps)-stepsTold {
-			l.Text = newText(s.GetName(), fmt.Sprintf("step-%d", i), s.GetResult(), false)
-		} else if s.GetResultBlob() != "" && !s.GetOmitted() {
-			l.Text = blobText(s.GetName(), s.GetResultBlob(), "")
-		}
-		if l.Text != nil {
-			l.Text.To = fmt.Sprintf("ui/tasks/%d/%s", t.GetId(), l.Text.Part)
-		}
-		out = append(out, l)
-	}
-	for _, w := range t.GetWaits() {
-		l := stepLine{Step: &taskraftv1.Step{Kind: w.GetKind(), Name: w.GetName(), Task: w.GetTask()}, Class: "open", State: "waiting", from: w.GetSince().AsTime(), to: now}
-		if end := t.GetFinishTime(); end != nil {
-			l.Class, l.State, l.to = "wait", "unfinished", end.AsTime()
-		}
-		out = append(out, l)
-	}
-	if len(out) == 0 {
+}
+
+// child reads the child task of an entry. It returns nil if there is none, the viewer may not see it, or the page has read enough.
+func (b *workflowRows) child(e *tasklife.Entry) *taskraftv1.Task {
+	if e.Task == 0 || !e.Redo || b.children == 0 || b.steps <= 0 {
 		return nil
 	}
-	rest := func(name, class, state, err string, fence uint64, to time.Time) {
-		out = append(out, stepLine{Step: &taskraftv1.Step{Kind: taskraftv1.StepKind_STEP_RUN, Name: name, Error: err}, Class: class, State: state, from: begin(fence), to: to})
+	b.children--
+	child, err := b.h.taskNow(b.ctx, e.Task)
+	if err != nil {
+		return nil
 	}
-	if a, n := t.GetAttempt(), len(t.GetEnded()); a != nil {
-		rest("after the last step", "open", "running", "", a.GetFence(), now)
-	} else if n > 0 && !slices.ContainsFunc(steps, func(s *taskraftv1.Step) bool {
-		return s.GetKind() == taskraftv1.StepKind_STEP_FAILURE && s.GetFence() == t.GetEnded()[n-1].GetFence()
-	}) {
-		if a := t.GetEnded()[n-1]; a.GetCause() == "failed" || a.GetCause() == "timed_out" {
-			rest("after the last step", "bad", plain(a.GetCause()), a.GetError(), a.GetFence(), a.GetEndTime().AsTime())
+	b.steps -= len(child.GetSteps())
+	return child
+}
+
+// stepsOfChild returns the last steps and waits of a child task. Its own page has the rest.
+func (b *workflowRows) stepsOfChild(t *taskraftv1.Task) []tasklife.Entry {
+	flow := tasklife.WorkflowOf(t, tasklife.Facts{ErrorsHidden: b.h.hidesErrors(b.ctx, t)}, time.Now())
+	if flow == nil {
+		return nil
+	}
+	entries := slices.DeleteFunc(flow.Entries, func(e tasklife.Entry) bool { return e.Name == "" })
+	earlier := len(entries) - entriesOfAChild
+	if earlier <= 1 {
+		return entries
+	}
+	rest := tasklife.Part{Kind: tasklife.Fold, From: entries[0].From, To: entries[earlier].From, What: number(earlier) + " earlier entries"}
+	return append([]tasklife.Entry{{Part: rest}}, entries[earlier:]...)
+}
+
+// stepText returns the value of an entry of a task, or nil.
+func stepText(t *taskraftv1.Task, e *tasklife.Entry) (x *text) {
+	switch s := e.Step; {
+	case len(s.GetResult()) > 0 && string(s.GetResult()) != "null":
+		x = valueText(s.GetName(), fmt.Sprintf("step-%d", e.Position), s.GetResult(), s.GetContentType())
+	case s.GetResultBlob() != "" && !s.GetOmitted():
+		x = blobText(s.GetName(), s.GetResultBlob(), s.GetContentType())
+	default:
+		return nil
+	}
+	x.To = fmt.Sprintf("ui/tasks/%d/%s", t.GetId(), x.Part)
+	return x
+}
+
+// publishedValues returns the current values of a workflow, which may be nil.
+func publishedValues(t *taskraftv1.Task, flow *tasklife.Workflow) (out []*text) {
+	if flow == nil {
+		return nil
+	}
+	for _, e := range flow.Values[:min(len(flow.Values), valuesShown)] {
+		x := stepText(t, &e)
+		if x == nil { // it is null, or the viewer may not read it
+			x = &text{Title: e.Name, Open: string(e.Step.GetResult())}
 		}
+		x.At = e.Step.GetTime()
+		out = append(out, x)
 	}
-	slices.SortStableFunc(out, func(a, b stepLine) int { return a.from.Compare(b.from) })
 	return out
 }
 
-// drawSteps places the bars on one axis. Each interval between two bar ends has a least width, so that a
+// Brief reports whether a text fits into a line of a table.
+func (x *text) Brief() bool {
+	return x.Open != "" && !x.Cut && x.Folded == "" && len(x.Open) <= inlineWidth && !strings.Contains(x.Open, "\n")
+}
+
+// drawOverlapping places the bars on one axis. Each interval between two bar ends has a least width, so that a
 // step of a second stays visible beside a wait of a week.
-func drawSteps(lines []stepLine) {
+func drawOverlapping(rows []lifeRow) {
 	var ends []time.Time
-	for _, l := range lines {
-		ends = append(ends, l.from, l.to)
+	for i := range rows {
+		ends = append(ends, rows[i].From, rows[i].To)
 	}
 	slices.SortFunc(ends, time.Time.Compare)
 	ends = slices.CompactFunc(ends, time.Time.Equal)
@@ -163,8 +184,39 @@ func drawSteps(lines []stepLine) {
 		i, _ := slices.BinarySearchFunc(ends, t, time.Time.Compare)
 		return 99 * at[i] / max(at[len(at)-1], 1)
 	}
-	for i := range lines {
-		l := &lines[i]
-		l.Bar = bar{fmt.Sprintf("%.2f%%", percent(l.from)), fmt.Sprintf("%.2f%%", max(percent(l.to)-percent(l.from), 1)), l.Class}
+	for i := range rows {
+		row := &rows[i]
+		x := percent(row.From)
+		row.Bars = []bar{{fmt.Sprintf("%.2f%%", x), fmt.Sprintf("%.2f%%", max(percent(row.To)-x, 1)), barClass(&row.Part)}}
 	}
+}
+
+// barClass returns the colour of a workflow's entry; "" draws a dot.
+func barClass(p *tasklife.Part) string {
+	switch {
+	case p.Kind == tasklife.Moment:
+		return ""
+	case p.Kind == tasklife.Wait && p.Bad, p.Open && p.Bad:
+		return "wait held"
+	case p.Kind == tasklife.Wait, p.Kind == tasklife.Fold && p.Cause == "":
+		return "wait"
+	}
+	return "run " + classOf(p)
+}
+
+// workflowSummary counts what a workflow has done.
+func workflowSummary(w *tasklife.Workflow) (counts []string) {
+	count := func(n int, one, many string) {
+		switch {
+		case n == 1:
+			counts = append(counts, "1 "+one)
+		case n > 1:
+			counts = append(counts, number(n)+" "+many)
+		}
+	}
+	count(w.Steps, "step", "steps")
+	count(w.Children, "child task", "child tasks")
+	count(w.FailedTries, "failed try", "failed tries")
+	count(w.FailedAttempts, "failed attempt", "failed attempts")
+	return counts
 }

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -26,12 +29,33 @@ type text struct {
 	Lines, Size int
 	FromEnd     bool // the end stands open: that is where a program says why it failed
 	Cut         bool // there is more than is shown
-	Blob        bool // it can only be downloaded
+	Blob        bool // it is a large value, of which at most the beginning is shown
+	Sealed      bool // it is encrypted
+	Binary      bool // it is no text
+
+	PreviewTo string                 // the address of a page that shows the beginning of this large value
+	Asked     bool                   // this is that page
+	At        *timestamppb.Timestamp // when a value was published
 }
+
+// valueText is newText for a payload or a result.
+func valueText(title, part string, data []byte, contentType string) *text {
+	if isSealed(contentType) {
+		return &text{Title: title, Part: part, Size: len(data), Sealed: true}
+	}
+	x := newText(title, part, data, false)
+	x.Note = visible(contentType)
+	return x
+}
+
+// isSealed ignores the parameters that the SDKs add to the type of a step's result.
+func isSealed(contentType string) bool { return strings.HasPrefix(contentType, fsm.SealedType) }
 
 // newText prepares a text for people.
 func newText(title, part string, data []byte, fromEnd bool) *text {
 	x := &text{Title: title, Part: part, Size: len(data), FromEnd: fromEnd, Cut: len(data) > textShown}
+	_, isText := textIn(data[:min(len(data), textShown)])
+	x.Binary = !fromEnd && len(data) > 0 && !isText
 	var shown string
 	switch {
 	case fromEnd:
@@ -92,14 +116,22 @@ func foldAt(s string, fromEnd bool) int {
 
 // asText shows bytes that are no text in hexadecimal.
 func asText(b []byte) string {
+	if s, ok := textIn(b); ok {
+		return s
+	}
+	return hex.Dump(b[:min(len(b), 4096)])
+}
+
+// textIn returns bytes as text, and false if they are none.
+func textIn(b []byte) (string, bool) {
 	for n := 0; n < utf8.UTFMax && len(b) > n; n++ { // a cut may have split a character at either end
 		for m := 0; m < utf8.UTFMax && len(b)-m > n; m++ {
 			if s := b[n : len(b)-m]; utf8.Valid(s) && bytes.IndexByte(s, 0) < 0 {
-				return string(s)
+				return string(s), true
 			}
 		}
 	}
-	return hex.Dump(b[:min(len(b), 4096)])
+	return "", false
 }
 
 // textsOf are the texts of a task, what people look for first. stored leaves out the output in a
@@ -118,9 +150,7 @@ func textsOf(t *taskraftv1.Task, output []byte, stored bool) []*text {
 	case p != nil:
 		out = append(out, p.texts()...)
 	case len(t.GetResult()) > 0:
-		x := newText("Result", "result", t.GetResult(), false)
-		x.Note = visible(t.GetResultContentType())
-		out = append(out, x)
+		out = append(out, valueText("Result", "result", t.GetResult(), t.GetResultContentType()))
 	}
 	for i, s := range t.GetSuperseded() {
 		x := newText("Late result", fmt.Sprintf("late-%d", i), s.GetResult(), false)
@@ -135,9 +165,7 @@ func textsOf(t *taskraftv1.Task, output []byte, stored bool) []*text {
 		out = append(out, x)
 	}
 	if payload := t.GetSpec().GetPayload(); len(payload) > 0 {
-		x := newText("Payload", "payload", payload, false)
-		x.Note = visible(t.GetSpec().GetContentType())
-		out = append(out, x)
+		out = append(out, valueText("Payload", "payload", payload, t.GetSpec().GetContentType()))
 	}
 	return append(out, blobTexts(t)...)
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/fsm/traceback"
+	"github.com/taskraft/taskraft/internal/explain/tasklife"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -39,8 +40,9 @@ var above = map[string]string{
 var functions = template.FuncMap{
 	"link": link, "rows": rows, "amounts": quantity.FormatAmounts,
 	"age": age, "clock": clock, "content": content, "duration": duration, "lower": strings.ToLower, "number": number,
-	"short": short, "spared": spared, "span": span, "state": state, "stepKind": stepKind, "upper": strings.ToUpper, "visible": visible, "percent": percent,
-	"ago": timestamppb.New, "errorRows": errorRowsOf, "groupID": groupID, "headline": traceback.Summary, "lastAttempt": lastAttempt, "plural": plural, "size": func(n uint64) string { return quantity.FormatSize(int64(n)) }, "iso": iso, "moment": moment, "rfc": rfc,
+	"short": short, "spared": spared, "span": span, "state": state, "upper": strings.ToUpper, "visible": visible, "percent": percent,
+	"activities": tasklife.Activities, "ago": timestamppb.New, "since": func(t time.Time) string { return coarse(max(time.Since(t), 0)) },
+	"usedAttempts": tasklife.UsedAttempts, "errorRows": errorRowsOf, "groupID": groupID, "headline": traceback.Summary, "lastAttempt": lastAttempt, "plural": plural, "size": func(n uint64) string { return quantity.FormatSize(int64(n)) }, "iso": iso, "moment": moment, "rfc": rfc,
 	"answer": answer, "author": authorOf, "masterPage": masterPage, "plain": plain, "saved": func(list string) saveLinks { return saveAs(list, nil) }, "stamp": stamp, "tasksIn": tasksIn, "schedulePage": schedulePage,
 }
 
@@ -167,17 +169,6 @@ func state(s taskraftv1.TaskState) string { return strings.ToLower(s.String()) }
 
 func percent(p *taskraftv1.Progress) int {
 	return int(min(max(p.GetFraction(), 0), 1) * 100)
-}
-
-// stepKind stands before a step's name; what an attempt did itself needs no word.
-func stepKind(k taskraftv1.StepKind) string {
-	if k == taskraftv1.StepKind_STEP_REPEATED_SIGNAL {
-		k = taskraftv1.StepKind_STEP_SIGNAL
-	}
-	if k == taskraftv1.StepKind_STEP_RUN {
-		return ""
-	}
-	return strings.ToLower(strings.TrimPrefix(k.String(), "STEP_")) + " "
 }
 
 // plain is a name of the API as words.

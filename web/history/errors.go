@@ -12,19 +12,21 @@ import (
 const (
 	errorsKept  = 500
 	workersKept = 20 // of one error
+	stepsKept   = 5  // the same
 	errorLife   = 7 * 24 * time.Hour
 )
 
 // ErrorKey identifies an error.
 type ErrorKey struct{ Queue, Kind, Title string }
 
-// Error counts the failed attempts of one queue and kind whose errors have the same title.
+// Error counts the failed attempts and tries of one queue and kind whose errors have the same title.
 type Error struct {
 	ErrorKey
 	Count       uint64
 	First, Last time.Time
 	Example     uint64   // the task that failed last
 	Workers     []string // the first that reported it
+	Steps       []string `json:",omitempty"` // the first workflow steps that failed with it
 	Minutes     []Point  // of the hour before Last
 	Hours       []Point  // of the week before Last
 }
@@ -61,6 +63,9 @@ func (h *History) Fail(key ErrorKey, f cluster.Failure) {
 	e.Count, e.Last, e.Example = e.Count+n, at, f.Task
 	if len(e.Workers) < workersKept && !slices.Contains(e.Workers, f.Worker) {
 		e.Workers = append(e.Workers, f.Worker)
+	}
+	if f.Step != "" && len(e.Steps) < stepsKept && !slices.Contains(e.Steps, f.Step) {
+		e.Steps = append(e.Steps, f.Step)
 	}
 	e.Minutes = addPoint(e.Minutes, at.Truncate(time.Minute), n, time.Hour)
 	e.Hours = addPoint(e.Hours, at.Truncate(time.Hour), n, errorLife)
@@ -122,6 +127,7 @@ func (l *errorLog) list() []Error {
 		}
 		x := *e
 		x.Workers, x.Minutes, x.Hours = slices.Clone(e.Workers), slices.Clone(e.Minutes), slices.Clone(e.Hours)
+		x.Steps = slices.Clone(e.Steps)
 		out = append(out, x)
 	}
 	return out

@@ -36,9 +36,12 @@ type Queue struct {
 
 // Attempts describes the attempts of a queue that succeeded, failed or timed out.
 type Attempts struct {
-	Failed      uint64 // or timed out
+	Failed      uint64 // or timed out, with the failed tries of workflow steps
 	Runs, Waits Histogram
 }
+
+// Count returns the number of which Failed is a share. One attempt can have several failed tries.
+func (a *Attempts) Count() uint64 { return max(a.Runs.Count(), a.Failed) }
 
 // Add adds other attempts, which may be nil.
 func (a *Attempts) Add(b *Attempts) {

@@ -1,0 +1,127 @@
+package dashboard
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	previewBytes = 8 << 10
+	previewsRead = 8   // for one page; its other large values have a link
+	previewsKept = 256 // so that a page that refreshes itself does not download them again
+	previewWait  = 2 * time.Second
+)
+
+// previewKey identifies the beginning of a large value. Deleting a task changes erased, and so forgets its values.
+type previewKey struct {
+	task, erased uint64
+	ref          string
+}
+
+// previews remembers the beginnings of large values.
+type previews struct {
+	mu    sync.Mutex
+	heads map[previewKey][]byte
+}
+
+func (p *previews) get(key previewKey) []byte {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.heads[key]
+}
+
+func (p *previews) put(key previewKey, head []byte) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.heads == nil || len(p.heads) >= previewsKept {
+		p.heads = make(map[previewKey][]byte)
+	}
+	p.heads[key] = head
+}
+
+// addPreviews shows the beginnings of a page's first large values, and of the one that the parameter preview names. The
+// texts must come from the API's answer to the viewer, which has a reference only if the viewer may read the value.
+func (h *Handler) addPreviews(r *http.Request, id uint64, texts []*text) {
+	texts = slices.DeleteFunc(texts, func(x *text) bool { return x == nil || !x.Blob || x.Sealed })
+	ctx, cancel := context.WithTimeout(r.Context(), previewWait)
+	defer cancel()
+	query := r.URL.Query()
+	asked := query.Get("preview")
+	lead, _ := h.cfg.Node.Leader() // without one, a call would wait
+	for i, x := range texts {
+		key := previewKey{id, h.cfg.Node.Erased().Count(), x.Part}
+		head := h.previews.get(key)
+		if head == nil && lead.Name != "" && (i < previewsRead || x.Part == asked) {
+			head = h.readHead(r.WithContext(ctx), id, x.Part, min(x.Size, previewBytes))
+			h.previews.put(key, head)
+		}
+		if head == nil {
+			query.Set("preview", x.Part)
+			x.PreviewTo = address(fmt.Sprint("ui/tasks/", id), query) + "#preview"
+			continue
+		}
+		x.Asked = x.Part == asked
+		x.showHead(head)
+	}
+}
+
+// showHead fills the text of a large value from its first bytes.
+func (x *text) showHead(head []byte) {
+	shown := newText(x.Title, x.Part, head, false)
+	x.Cut, x.Binary = len(head) < x.Size, shown.Binary
+	if !x.Binary {
+		x.Open, x.Folded, x.Lines = shown.Open, shown.Folded, shown.Lines
+	}
+}
+
+// readHead returns the first bytes of a large value, or nil. It reads through the API, which finds the leader, and breaks the
+// download off.
+func (h *Handler) readHead(from *http.Request, id uint64, ref string, size int) (head []byte) {
+	r := from.Clone(from.Context())
+	r.URL = &url.URL{Path: fmt.Sprintf("/v1/tasks/%d/blobs/%s", id, ref)}
+	r.Header = http.Header{}
+	w := &headWriter{header: http.Header{}, size: size}
+	defer func() {
+		if reason := recover(); reason != nil && reason != http.ErrAbortHandler { // that is how a proxy ends a response early
+			panic(reason)
+		}
+		if w.status < http.StatusMultipleChoices && len(w.head) == size {
+			head = w.head
+		}
+	}()
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	h.cfg.API.ServeHTTP(w, r.WithContext(ctx))
+	return nil
+}
+
+// headWriter is a response that takes only so many bytes.
+type headWriter struct {
+	header       http.Header
+	status, size int
+	head         []byte
+}
+
+// Header implements http.ResponseWriter.
+func (w *headWriter) Header() http.Header { return w.header }
+
+// WriteHeader implements http.ResponseWriter.
+func (w *headWriter) WriteHeader(status int) { w.status = status }
+
+// Write implements http.ResponseWriter.
+func (w *headWriter) Write(b []byte) (int, error) {
+	n := min(len(b), w.size-len(w.head))
+	w.head = append(w.head, b[:n]...)
+	if n < len(b) {
+		return n, http.ErrContentLength
+	}
+	return n, nil
+}
+
+// Flush implements http.Flusher, which streaming routes require.
+func (*headWriter) Flush() {}

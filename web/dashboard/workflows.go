@@ -1,0 +1,174 @@
+package dashboard
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/explain/tasklife"
+	"github.com/taskraft/taskraft/rpc/stateview"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// No index tells workflows from other tasks, so the list reads the tasks of its states one by one.
+const (
+	workflowSearchFor = time.Second
+	slowSearch        = workflowSearchFor / 4 // a page that takes longer does not refresh itself
+	tasksAtOnce       = 1000                  // under one lock
+)
+
+// workflowTab is a choice of states.
+type workflowTab struct {
+	name   string
+	states []string
+}
+
+var workflowTabs = []workflowTab{
+	{"unfinished", living}, {"dead", []string{"DEAD"}}, {"succeeded", []string{"SUCCEEDED"}}, {"cancelled", []string{"CANCELLED"}},
+}
+
+// workflowPage is one page of the workflows that are not child tasks, newest first.
+type workflowPage struct {
+	Tabs        []stateTab
+	Tab         string
+	Queue, Kind string
+	Rows        []workflowRow
+	First, Next string // addresses
+	SearchedTo  uint64 // the search ran out of time at this id
+	slow        bool
+}
+
+type workflowRow struct {
+	*taskraftv1.Task
+	Doing  []tasklife.Part
+	Unread []string // names of signals
+}
+
+// Still keeps a long search from being repeated with every change.
+func (p *workflowPage) Still() bool { return p.slow }
+
+// Took is the time since the submit, until the end.
+func (r workflowRow) Took() string {
+	if end := r.GetFinishTime(); end != nil {
+		return lasting(end.AsTime().Sub(r.GetSubmitTime().AsTime()))
+	}
+	return coarse(time.Since(r.GetSubmitTime().AsTime()))
+}
+
+func (h *Handler) workflowList(r *http.Request) (string, any, error) {
+	q := r.URL.Query()
+	tab := workflowTabs[max(slices.IndexFunc(workflowTabs, func(t workflowTab) bool { return t.name == q.Get("show") }), 0)]
+	p := &workflowPage{Tab: tab.name, Queue: strings.TrimSpace(q.Get("queue")), Kind: strings.TrimSpace(q.Get("kind"))}
+	for _, t := range workflowTabs {
+		p.Tabs = append(p.Tabs, stateTab{To: p.link(t.name, 0), Text: t.name, Here: t.name == tab.name})
+	}
+	if _, err := h.newest(r.Context(), "id<=1", 1); err != nil { // the API explains a missing role
+		return "", nil, err
+	}
+	before, _ := strconv.ParseUint(q.Get("before"), 10, 64) // anything else is the first page
+	if before != 0 {
+		p.First = p.link(tab.name, 0)
+	}
+	filter := &fsmpb.TaskFilter{Queue: p.Queue, Kind: p.Kind}
+	for _, name := range tab.states {
+		filter.States = append(filter.States, uint32(taskraftv1.TaskState_value[name]))
+	}
+	var running map[uint64][]*taskraftv1.RunningStep
+	if tab.name == workflowTabs[0].name {
+		running = h.runningSteps(r, p, before)
+	}
+	err := h.findWorkflows(r.Context(), p, filter, before, running)
+	return "Workflows", p, err
+}
+
+func (p *workflowPage) link(tab string, before uint64) string {
+	q := url.Values{"show": {tab}}
+	if p.Queue != "" {
+		q.Set("queue", p.Queue)
+	}
+	if p.Kind != "" {
+		q.Set("kind", p.Kind)
+	}
+	if before != 0 {
+		q.Set("before", strconv.FormatUint(before, 10))
+	}
+	return address("ui/workflows", q)
+}
+
+// workflowCandidate is a task that the state shows to be a workflow.
+type workflowCandidate struct {
+	id       uint64
+	children int // unfinished ones
+}
+
+// findWorkflows fills a page with the workflows below an id.
+func (h *Handler) findWorkflows(ctx context.Context, p *workflowPage, filter *fsmpb.TaskFilter, before uint64, running map[uint64][]*taskraftv1.RunningStep) error {
+	began := time.Now()
+	defer func() { p.slow = time.Since(began) > slowSearch }()
+	for more := true; more; {
+		var found []workflowCandidate
+		more = false
+		h.table(ctx, func(m stateview.View) {
+			for t := range first(m.Sample().Find(filter, before), tasksAtOnce) {
+				before, more = t.ID, true
+				if (t.IsWorkflow() || len(t.Steps().Done) > 0 || running[t.ID] != nil) && !t.IsChild() {
+					found = append(found, workflowCandidate{t.ID, len(t.Steps().Calls)})
+				}
+			}
+		})
+		for _, c := range found {
+			if len(p.Rows) == pageSize || len(p.Rows) > 0 && time.Since(began) > workflowSearchFor {
+				p.Next = p.link(p.Tab, c.id+1)
+				return nil
+			}
+			if err := h.addWorkflow(ctx, p, c, running[c.id]); err != nil {
+				return err
+			}
+		}
+		if more && time.Since(began) > workflowSearchFor {
+			p.SearchedTo, p.Next = before, p.link(p.Tab, before)
+			return nil
+		}
+	}
+	return nil
+}
+
+// addWorkflow adds the row of a candidate, as the API shows it to the viewer.
+func (h *Handler) addWorkflow(ctx context.Context, p *workflowPage, c workflowCandidate, running []*taskraftv1.RunningStep) error {
+	tasks, err := h.newest(ctx, fmt.Sprintf("id>=%d id<=%d", c.id, c.id), 1)
+	if err != nil || len(tasks) == 0 || tasks[0].GetCaller() != 0 { // the state hides the caller from viewers that may only watch
+		return err
+	}
+	t := tasks[0]
+	if t.GetAttempt() != nil && len(t.GetRunningSteps()) == 0 {
+		t.RunningSteps = running
+	}
+	p.Rows = append(p.Rows, workflowRow{Task: t, Doing: tasklife.Activities(t, c.children), Unread: tasklife.UnreadSignals(t)})
+	return nil
+}
+
+// runningSteps asks the leader for the running steps of a page's newest running tasks, by task. Until a workflow has recorded
+// its first step, they are the only sign that it is one.
+func (h *Handler) runningSteps(r *http.Request, p *workflowPage, before uint64) map[uint64][]*taskraftv1.RunningStep {
+	filter := "state=RUNNING,STOPPING"
+	if p.Queue != "" {
+		filter += " queue=" + strconv.Quote(p.Queue)
+	}
+	if p.Kind != "" {
+		filter += " kind=" + strconv.Quote(p.Kind)
+	}
+	if before > 1 {
+		filter += fmt.Sprint(" id<=", before-1)
+	}
+	out := make(map[uint64][]*taskraftv1.RunningStep)
+	for _, t := range h.listLive(r, filter) {
+		out[t.GetId()] = t.GetRunningSteps()
+	}
+	return out
+}
