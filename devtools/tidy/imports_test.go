@@ -204,7 +204,7 @@ var layers = []layer{
 		dir: "lab/loadgen", mine: []string{"client", "worker", "rpc/taskraftv1", "verify/checker", "lab/measure", "lab/shape", "internal/clock/sleep"}, foreign: []string{},
 		why: "a load on a cluster comes from its clients, and what they saw is for the checker",
 	},
-	{dir: "examples", mine: []string{"client", "worker", "task", "rpc/taskraftv1"}, foreign: []string{}, why: "an example imports what its readers can"},
+	{dir: "examples", mine: []string{"client", "worker", "task", "rpc/reason", "rpc/taskraftv1"}, foreign: []string{}, why: "an example imports what its readers can"},
 	{dir: "verify/faultdisk", mine: []string{}, foreign: []string{"github.com/hanwen/go-fuse"}, why: "a disk knows nothing of what is stored on it"},
 	{dir: "internal/calls/tracing", foreign: openTelemetry, why: "clients and workers import it: a program that does not trace links no SDK"},
 	{dir: "verify/equivalence", mine: []string{"fsm", "fsm/fsmpb"}, foreign: []string{}, why: "it sees the state machine as its callers do"},

@@ -1,0 +1,104 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/task"
+	"github.com/taskraft/taskraft/worker"
+)
+
+var catalogue = []string{"tea", "cake", "milk"}
+
+// What the pages and the workflow share.
+var Cart = task.Define[struct{}, string]("cart", func(t *client.Task) { t.Queue = "shop" })
+
+const (
+	Add      = task.Request[string, int]("add")           // answers with the number of items
+	Checkout = task.Request[struct{}, string]("checkout") // answers with the receipt
+	Items    = task.Value[[]string]("items")
+	Status   = task.Value[string]("status")
+)
+
+// abandonAfter is how long a cart waits for its customer.
+const abandonAfter = 24 * time.Hour
+
+func runCart(ctx context.Context, _ struct{}) (string, error) {
+	var items []string
+	for {
+		add, checkout := Add.Next(ctx, abandonAfter), Checkout.Next(ctx, 0)
+		winner, err := worker.Select(ctx, add, checkout)
+		if err != nil {
+			return "", err
+		}
+		if winner == 0 {
+			items, err = addItem(ctx, add, items)
+		} else if len(items) > 0 {
+			return order(ctx, checkout, items)
+		} else {
+			err = rejectCheckout(ctx, checkout)
+		}
+		if errors.Is(err, worker.ErrNotInTime) {
+			return "abandoned", nil
+		}
+		if err != nil {
+			return "", err
+		}
+	}
+}
+
+func addItem(ctx context.Context, add *worker.Future[worker.Request[string, int]], items []string) ([]string, error) {
+	request, err := add.Get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(catalogue, request.Value) {
+		return items, request.Reject(ctx, fmt.Sprintf("we do not sell %q", request.Value))
+	}
+	items = append(items, request.Value)
+	if err := Items.Publish(ctx, items); err != nil { // first, so that the customer's next page has the item
+		return nil, err
+	}
+	return items, request.Answer(ctx, len(items))
+}
+
+func rejectCheckout(ctx context.Context, checkout *worker.Future[worker.Request[struct{}, string]]) error {
+	request, err := checkout.Get(ctx)
+	if err != nil {
+		return err
+	}
+	return request.Reject(ctx, "the cart is empty")
+}
+
+// order replies as soon as the items are paid, and then goes on to deliver them.
+func order(ctx context.Context, checkout *worker.Future[worker.Request[struct{}, string]], items []string) (string, error) {
+	request, err := checkout.Get(ctx)
+	if err != nil {
+		return "", err
+	}
+	receipt, err := worker.Step(ctx, "charge", func(ctx context.Context) (string, error) {
+		return fmt.Sprintf("%d items, payment %s", len(items), worker.StepKey(ctx)), nil
+	})
+	if err != nil {
+		return "", err
+	}
+	if err := Status.Publish(ctx, "paid"); err != nil {
+		return "", err
+	}
+	if err := request.Answer(ctx, receipt); err != nil {
+		return "", err
+	}
+	for _, status := range []string{"packed", "shipped"} {
+		if err := worker.Sleep(ctx, "until "+status, time.Second); err != nil {
+			return "", err
+		}
+		if err := Status.Publish(ctx, status); err != nil {
+			return "", err
+		}
+	}
+	return receipt, nil
+}
