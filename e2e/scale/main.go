@@ -36,6 +36,7 @@ var steps = []struct {
 	{"tls", (*bench).tls},
 	{"scrub", (*bench).scrub},
 	{"steps", (*bench).steps},
+	{"ask", (*bench).ask},
 	{"throughput", (*bench).throughput},
 	{"sustained", (*bench).sustained},
 	{"memory", (*bench).waiting},
