@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// ReadHistory reads a file that `taskraft task get ID --json` or GET /v1/tasks/ID has written, for worker.Replay.
+// ReadHistory reads a file that `taskraft task get ID -o json` or GET /v1/tasks/ID has written, for worker.Replay.
 func ReadHistory(path string) (worker.History, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
