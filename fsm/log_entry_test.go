@@ -349,6 +349,13 @@ func setLevel6Fields(c *fsmpb.Command) {
 		s := k.Checkpoint.Items[0]
 		s.Handler = &fsmpb.HandlerReport{Dropped: true, Settled: true, CutOff: true}
 		s.Start[0].InputDigest = 9
+		s.Publish, s.Answers, s.Nested = 2, "r", true
+	case *fsmpb.Command_Signal:
+		k.Signal.Ask = true
+	case *fsmpb.Command_Submit:
+		if k.Submit.Signal != nil {
+			k.Submit.Signal.Ask = true
+		}
 	case *fsmpb.Command_Tick:
 		k.Tick.Exhausted = true
 	case *fsmpb.Command_OpenBlob:
@@ -367,7 +374,7 @@ func setLevel6Fields(c *fsmpb.Command) {
 }
 
 func TestLevel6Golden(t *testing.T) {
-	for _, name := range []string{"fail", "checkpoint", "tick", "open_blob", "retry", "delete", "set_token", "set_issuer", "login", "set_queue"} {
+	for _, name := range []string{"fail", "checkpoint", "tick", "open_blob", "retry", "delete", "set_token", "set_issuer", "login", "set_queue", "signal"} {
 		c := proto.CloneOf(everyCommand()[name])
 		setLaterFields(c)
 		setLevel6Fields(c)

@@ -179,7 +179,9 @@ func (s *story) verb(verb string, o options) *fsmpb.Command {
 		})
 	case "step":
 		task, fence := s.attempt(o.rest[1])
-		return stepCmd(o.rest[0], &fsmpb.StepDone{Task: task, Fence: fence, Name: o.set["name"], Result: []byte(o.set["result"])})
+		return stepCmd(o.rest[0], &fsmpb.StepDone{
+			Task: task, Fence: fence, Name: o.set["name"], Result: []byte(o.set["result"]), Publish: uint32(o.num("publish")), Answers: o.set["answers"],
+		})
 	case "park":
 		task, fence := s.attempt(o.rest[1])
 		kinds := map[string]StepKind{"sleep": StepSleep, "signal": StepSignal, "call": StepCall}
@@ -189,7 +191,9 @@ func (s *story) verb(verb string, o options) *fsmpb.Command {
 		}
 		return parkCmd(o.rest[0], task, fence, p)
 	case "signal":
-		return signalCmd(&fsmpb.Signal{Task: s.number(o.rest[0]), Name: o.set["name"], Payload: []byte(o.set["payload"])})
+		return signalCmd(&fsmpb.Signal{
+			Task: s.number(o.rest[0]), Name: o.set["name"], Payload: []byte(o.set["payload"]), RequestId: o.set["request"], Ask: o.flag("ask"),
+		})
 	case "release":
 		task, fence := s.attempt(o.rest[1])
 		reasons := map[string]HandbackReason{"cannot": HandbackCannotRun, "unwell": HandbackUnwell}
