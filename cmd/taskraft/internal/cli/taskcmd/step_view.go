@@ -117,7 +117,11 @@ func describeEntry(e *tasklife.Entry) string {
 			notes = append(notes, show.Clean(text))
 		}
 	}
-	note(e.Task != 0, fmt.Sprint("task ", e.Task))
+	name := show.Clean(e.Name)
+	if name == "" && e.Task != 0 { // What ends with the word task
+		name = phrase.NonZero(e.Task)
+	}
+	note(e.Task != 0 && e.Name != "", fmt.Sprint("task ", e.Task))
 	note(e.Kind != tasklife.Moment, show.Duration(e.Took()))
 	note(e.Why != "", e.Why)
 	note(e.Worker != "", "on "+e.Worker)
@@ -126,7 +130,7 @@ func describeEntry(e *tasklife.Entry) string {
 	note(e.Name != "" && e.Step.GetRequestId() != "", "request "+e.Step.GetRequestId())
 	note(e.By != "", "from "+e.Who())
 	note(!e.Until.IsZero(), "until "+phrase.Stamp(timestamppb.New(e.Until)))
-	text := strings.Join(slices.DeleteFunc([]string{e.What, show.Clean(e.Name), e.State}, func(s string) bool { return s == "" }), " ")
+	text := strings.Join(slices.DeleteFunc([]string{e.What, name, e.State}, func(s string) bool { return s == "" }), " ")
 	if len(notes) > 0 {
 		text += " (" + strings.Join(notes, ", ") + ")"
 	}
