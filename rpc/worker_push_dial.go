@@ -195,7 +195,7 @@ func (w *pushWorker) Check(ctx context.Context, from leader.PushCaller, boot str
 	if err != nil {
 		return leader.PushState{}, w.fault(err)
 	}
-	return leader.PushState{Draining: resp.GetDraining(), Goodbye: resp.GetGoodbye()}, nil
+	return leader.PushState{Draining: resp.GetDraining(), Goodbye: resp.GetGoodbye(), Steps: stepReports(resp.GetRunning())}, nil
 }
 
 // Close ends the connection; executions at the worker go on.

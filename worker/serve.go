@@ -234,7 +234,7 @@ func (x *executor) Check(ctx context.Context, req *taskraftv1.CheckRequest) (*ta
 	if x.told == told {
 		x.told = now
 	}
-	return &taskraftv1.CheckResponse{Draining: now.refusing}, nil
+	return &taskraftv1.CheckResponse{Draining: now.refusing, Running: x.w.running.report()}, nil
 }
 
 // leaving reports whether the worker says goodbye.

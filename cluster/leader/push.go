@@ -69,6 +69,8 @@ type PushReport struct {
 type PushState struct {
 	Draining bool // it takes no more tasks
 	Goodbye  bool // it ends now
+	// Steps are all the steps that it is running.
+	Steps []StepReport
 }
 
 // runPushLinks runs a link for each address in the list, as the list changes, until the

@@ -220,6 +220,7 @@ func (k *pushLink) sendOutcomes(ctx context.Context, outcomes []TaskOutcome) {
 // keepAlive keeps the session alive as long as the worker answers, and follows its state.
 func (k *pushLink) keepAlive(ctx context.Context) {
 	drained := false
+	hadSteps := true // an earlier link may have left some
 	for ctx.Err() == nil {
 		call, cancel := context.WithTimeout(ctx, k.stream.Attached().HeartbeatEvery+pushCallTimeout)
 		state, err := k.w.Check(call, k.from, k.boot, nil)
@@ -229,6 +230,10 @@ func (k *pushLink) keepAlive(ctx context.Context) {
 			return
 		}
 		k.stream.KeepAlive()
+		if hadSteps || len(state.Steps) > 0 {
+			k.stream.SetRunningSteps(state.Steps)
+		}
+		hadSteps = len(state.Steps) > 0
 		if state.Draining && !drained {
 			drained = true
 			err = k.stream.Drain(ctx)

@@ -499,6 +499,7 @@ type CheckResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Draining      bool                   `protobuf:"varint,1,opt,name=draining,proto3" json:"draining,omitempty"` // The worker is taking no more tasks.
 	Goodbye       bool                   `protobuf:"varint,2,opt,name=goodbye,proto3" json:"goodbye,omitempty"`   // The worker is exiting now.
+	Running       *RunningSteps          `protobuf:"bytes,3,opt,name=running,proto3" json:"running,omitempty"`    // As in WorkerMessage. Only a Check without outcomes has it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -547,6 +548,13 @@ func (x *CheckResponse) GetGoodbye() bool {
 	return false
 }
 
+func (x *CheckResponse) GetRunning() *RunningSteps {
+	if x != nil {
+		return x.Running
+	}
+	return nil
+}
+
 var File_taskraft_v1_executor_proto protoreflect.FileDescriptor
 
 const file_taskraft_v1_executor_proto_rawDesc = "" +
@@ -583,10 +591,11 @@ const file_taskraft_v1_executor_proto_rawDesc = "" +
 	"\x06caller\x18\x01 \x01(\v2\x13.taskraft.v1.CallerR\x06caller\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x125\n" +
 	"\boutcomes\x18\x03 \x03(\v2\x19.taskraft.v1.OutcomeReplyR\boutcomes\x12-\n" +
-	"\x04wait\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04wait\"E\n" +
+	"\x04wait\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04wait\"z\n" +
 	"\rCheckResponse\x12\x1a\n" +
 	"\bdraining\x18\x01 \x01(\bR\bdraining\x12\x18\n" +
-	"\agoodbye\x18\x02 \x01(\bR\agoodbye2\xa3\x02\n" +
+	"\agoodbye\x18\x02 \x01(\bR\agoodbye\x123\n" +
+	"\arunning\x18\x03 \x01(\v2\x19.taskraft.v1.RunningStepsR\arunning2\xa3\x02\n" +
 	"\fTaskExecutor\x12G\n" +
 	"\bDescribe\x12\x1c.taskraft.v1.DescribeRequest\x1a\x1d.taskraft.v1.DescribeResponse\x12A\n" +
 	"\x06DoTask\x12\x1a.taskraft.v1.DoTaskRequest\x1a\x1b.taskraft.v1.DoTaskResponse\x12G\n" +
@@ -625,6 +634,7 @@ var file_taskraft_v1_executor_proto_goTypes = []any{
 	(*Abort)(nil),               // 14: taskraft.v1.Abort
 	(*OutcomeReply)(nil),        // 15: taskraft.v1.OutcomeReply
 	(*durationpb.Duration)(nil), // 16: google.protobuf.Duration
+	(*RunningSteps)(nil),        // 17: taskraft.v1.RunningSteps
 }
 var file_taskraft_v1_executor_proto_depIdxs = []int32{
 	0,  // 0: taskraft.v1.DescribeRequest.caller:type_name -> taskraft.v1.Caller
@@ -639,19 +649,20 @@ var file_taskraft_v1_executor_proto_depIdxs = []int32{
 	0,  // 9: taskraft.v1.CheckRequest.caller:type_name -> taskraft.v1.Caller
 	15, // 10: taskraft.v1.CheckRequest.outcomes:type_name -> taskraft.v1.OutcomeReply
 	16, // 11: taskraft.v1.CheckRequest.wait:type_name -> google.protobuf.Duration
-	1,  // 12: taskraft.v1.TaskExecutor.Describe:input_type -> taskraft.v1.DescribeRequest
-	3,  // 13: taskraft.v1.TaskExecutor.DoTask:input_type -> taskraft.v1.DoTaskRequest
-	5,  // 14: taskraft.v1.TaskExecutor.StopTask:input_type -> taskraft.v1.StopTaskRequest
-	7,  // 15: taskraft.v1.TaskExecutor.Check:input_type -> taskraft.v1.CheckRequest
-	2,  // 16: taskraft.v1.TaskExecutor.Describe:output_type -> taskraft.v1.DescribeResponse
-	4,  // 17: taskraft.v1.TaskExecutor.DoTask:output_type -> taskraft.v1.DoTaskResponse
-	6,  // 18: taskraft.v1.TaskExecutor.StopTask:output_type -> taskraft.v1.StopTaskResponse
-	8,  // 19: taskraft.v1.TaskExecutor.Check:output_type -> taskraft.v1.CheckResponse
-	16, // [16:20] is the sub-list for method output_type
-	12, // [12:16] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	17, // 12: taskraft.v1.CheckResponse.running:type_name -> taskraft.v1.RunningSteps
+	1,  // 13: taskraft.v1.TaskExecutor.Describe:input_type -> taskraft.v1.DescribeRequest
+	3,  // 14: taskraft.v1.TaskExecutor.DoTask:input_type -> taskraft.v1.DoTaskRequest
+	5,  // 15: taskraft.v1.TaskExecutor.StopTask:input_type -> taskraft.v1.StopTaskRequest
+	7,  // 16: taskraft.v1.TaskExecutor.Check:input_type -> taskraft.v1.CheckRequest
+	2,  // 17: taskraft.v1.TaskExecutor.Describe:output_type -> taskraft.v1.DescribeResponse
+	4,  // 18: taskraft.v1.TaskExecutor.DoTask:output_type -> taskraft.v1.DoTaskResponse
+	6,  // 19: taskraft.v1.TaskExecutor.StopTask:output_type -> taskraft.v1.StopTaskResponse
+	8,  // 20: taskraft.v1.TaskExecutor.Check:output_type -> taskraft.v1.CheckResponse
+	17, // [17:21] is the sub-list for method output_type
+	13, // [13:17] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_executor_proto_init() }
