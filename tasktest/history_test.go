@@ -77,8 +77,10 @@ func TestReplay(t *testing.T) {
 		want    worker.ReplayReport
 	}{
 		"unchanged": {runPurchase, worker.ReplayReport{Outcome: worker.ReplayPending}},
-		"a renamed step": {func(ctx context.Context, _ int) (int, error) { return worker.Step(ctx, "pay", never) },
-			worker.ReplayReport{Outcome: worker.ReplayPending, WouldRun: []string{"pay"}, Unused: []string{"charge", "invoice"}}},
+		"a renamed step": {
+			func(ctx context.Context, _ int) (int, error) { return worker.Step(ctx, "pay", never) },
+			worker.ReplayReport{Outcome: worker.ReplayPending, WouldRun: []string{"pay"}, Unused: []string{"charge", "invoice"}},
+		},
 		"new branches": {func(ctx context.Context, size int) (int, error) {
 			g, ctx := errgroup.WithContext(ctx)
 			g.Go(func() error { _, err := worker.StepWith(ctx, "audit", worker.StepPolicy{}, never); return err })
@@ -86,14 +88,18 @@ func TestReplay(t *testing.T) {
 			g.Go(func() error { return errors.Join(reminders.Publish(ctx, 1), worker.Sleep(ctx, "nap", time.Hour)) })
 			return 0, g.Wait()
 		}, worker.ReplayReport{Outcome: worker.ReplayPending, WouldRun: []string{"audit"}, WouldWait: []string{"nap"}, WouldPublish: []string{"reminders"}}},
-		"an early return": {func(ctx context.Context, _ int) (int, error) { return worker.Step(ctx, "charge", never) },
-			worker.ReplayReport{Outcome: worker.ReplayReturned, Result: worker.Result{Data: []byte("42"), ContentType: "application/json"}, Unused: []string{"invoice"}}},
+		"an early return": {
+			func(ctx context.Context, _ int) (int, error) { return worker.Step(ctx, "charge", never) },
+			worker.ReplayReport{Outcome: worker.ReplayReturned, Result: worker.Result{Data: []byte("42"), ContentType: "application/json"}, Unused: []string{"invoice"}},
+		},
 		"another type": {func(ctx context.Context, _ int) (int, error) {
 			_, err := worker.Step(ctx, "charge", func(context.Context) (bool, error) { return false, nil })
 			return 0, err
 		}, worker.ReplayReport{Outcome: worker.ReplayFailed, Error: `read the saved result of step "charge"`, Unused: []string{"invoice"}}},
-		"a child has become a step": {func(ctx context.Context, _ int) (int, error) { return worker.Step(ctx, "invoice", never) },
-			worker.ReplayReport{Outcome: worker.ReplayFailed, Error: `"invoice" is recorded as a child task`, Unused: []string{"charge", "invoice"}}},
+		"a child has become a step": {
+			func(ctx context.Context, _ int) (int, error) { return worker.Step(ctx, "invoice", never) },
+			worker.ReplayReport{Outcome: worker.ReplayFailed, Error: `"invoice" is recorded as a child task`, Unused: []string{"charge", "invoice"}},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := worker.Replay(t.Context(), task.Handle(purchase, v.handler).Handler, history)

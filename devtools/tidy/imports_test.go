@@ -119,8 +119,11 @@ var layers = []layer{
 	},
 	{
 		dir: "tasktest", foreign: []string{"google.golang.org/protobuf"},
-		mine: []string{"client", "cluster", "fsm", "server", "internal/clock/sleep", "internal/input/textfile", "internal/testing/testport", "rpc", "worker"},
-		why:  "the test kit runs a real master in its user's tests, so it alone among the libraries links one",
+		mine: []string{
+			"client", "cluster", "cluster/leader", "fsm", "server", "internal/clock/sleep", "internal/input/textfile", "internal/testing/testport",
+			"rpc", "rpc/taskraftv1", "worker",
+		},
+		why: "the test kit runs a real master in its user's tests, so it alone among the libraries links one",
 	},
 	{
 		dir: "server", mine: []string{"client", "cluster", "fsm", "rpc", "rpc/reason", "rpc/taskraftv1"}, foreign: []string{},
