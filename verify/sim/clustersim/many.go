@@ -143,7 +143,7 @@ var mustReach = []string{
 	"unsynced write lost", "flipped bit refused", "wiped master refused", "lost master replaced", "removed member ended by itself", "member removed and taken in again", "leader removed and taken in again", "disk hung for longer than its deadline", "disk hung for good",
 	"table read from a snapshot", "node counted snapshots", "node counted snapshots_installed", "node counted snapshots_spared", "node counted observed_death_failovers",
 	"fault: pause", "node counted silent_leader_failovers",
-	"entry compared", "session expired", "children deferred", "retried workflow succeeded",
+	"entry compared", "session expired", "children deferred", "retried workflow succeeded", "SDK: request answered", "SDK: request repeated",
 	"task debounced", "batch committed", "tenant answered KEY_TAKEN", "tenant answered TOKEN_CHANGED",
 	"SDK: answer lost", "SDK: submit ok", "SDK: submit maybe", "SDK: redirected to a follower", "SDK: complete answered ACCEPTED", "SDK: execution void", "SDK: worker killed",
 	"leader asked that was deposed unawares", "leader written to that was deposed unawares", "unsynced name lost",

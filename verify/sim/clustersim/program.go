@@ -16,13 +16,15 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// program is a user's program: it submits, reads and cancels tasks with the SDK, over gRPC. The
+// program is a user's program: it submits, reads, asks and cancels tasks with the SDK, over gRPC. The
 // SDK repeats calls and follows the leader. Answers are lost on their way to the SDK, with the
 // connection, after the masters have carried out the call.
 type program struct {
 	*caller
 	stream int // of calls that one after the other were answered
 	calls  int
+
+	lastAnswer tallyAnswer
 	redirectLoop
 }
 
@@ -52,6 +54,8 @@ func (p *program) run(ctx context.Context) {
 	for !p.faultsOver.Load() && sleep(ctx, p.chance(p.rng, p.swarm.think)) == nil {
 		op := checker.Op{Client: fmt.Sprintf("%s.%d", p.name, p.stream)}
 		switch n := p.rng.IntN(10); {
+		case n < 3 && p.swarm.workflows:
+			p.ask(ctx, sdk)
 		case n < 6:
 			p.submit(ctx, sdk, &op)
 		case n < 9:

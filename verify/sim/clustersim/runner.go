@@ -36,7 +36,7 @@ func (r *runner) run(ctx, life context.Context) {
 	for _, q := range r.queues {
 		cfg.Queues = append(cfg.Queues, sdk.Queue{Name: q.Queue, Weight: int(q.Weight)})
 	}
-	for _, name := range workflowQueues {
+	for _, name := range append([]string{tallyQueue}, workflowQueues...) {
 		if r.swarm.workflows {
 			cfg.Queues = append(cfg.Queues, sdk.Queue{Name: name})
 		}
@@ -78,12 +78,18 @@ func (r *runner) dialer(boot int) func(context.Context, string) (net.Conn, error
 func (r *runner) handle(ctx context.Context, t *sdk.Task) (sdk.Result, error) {
 	rng := r.random(1<<40 + t.Fence)
 	result := fmt.Sprint(rng.Uint64())
+	if t.Kind == tallyKind { // a kept handler finishes under a later fence, for which no result is recorded
+		result = ""
+	}
 	r.mu.Lock()
 	if _, twice := r.results[t.Fence]; twice {
 		r.failf("%s executes task %d twice under fence %d (S6)", r.name, t.ID, t.Fence)
 	}
 	r.results[t.Fence] = result
 	r.mu.Unlock()
+	if t.Kind == tallyKind {
+		return sdk.Result{}, countRequests(ctx, t)
+	}
 	if t.Kind == "workflow" && len(t.Payload) > 0 {
 		return sdk.Result{Data: []byte(result)}, fanOut(ctx, t)
 	}
