@@ -207,6 +207,8 @@ func noAnswer(t *fsm.Task, q fsm.ValueQuery) error {
 	switch {
 	case request != nil && request.Answered:
 		why = fmt.Sprintf("no longer has its answer to the request: it keeps the newest %d, up to %d MiB", fsm.KeptAnswers, fsm.KeptAnswerBytes>>20)
+	case request != nil && request.Unreceived:
+		why = "has succeeded without receiving the request, so it is safe to ask again with a new request id"
 	case request == nil && fsm.HasReceived(t, q.Name, q.RequestID):
 		why = "has restarted without answering the request, or no longer has the answer"
 	default:

@@ -117,6 +117,23 @@ func TestAsk(t *testing.T) {
 	}
 }
 
+func TestRequestThatNobodyReceives(t *testing.T) {
+	m := tasktest.Start(t)
+	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(basket, fillBasket))})
+	misspelled := basketOf(t, "ada", "r1")
+	misspelled.Name = "ad"
+	if _, err := m.Client().SendSignal(t.Context(), misspelled); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := addItem.Ask(t.Context(), m.Client(), basketOf(t, "ada", ""), "pay"); err != nil {
+		t.Fatal(err)
+	}
+	_, err := m.Client().Ask(t.Context(), misspelled)
+	if !errors.Is(err, client.ErrNoAnswer) || !strings.Contains(err.Error(), "without receiving the request") {
+		t.Errorf("got %v, want to learn that the request had no effect", err)
+	}
+}
+
 func TestConcurrentAsksGetTheirOwnAnswers(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{MaxKept: 10, Handlers: task.Handlers(task.Handle(basket, fillBasket))})
