@@ -92,6 +92,14 @@ def test_every_branch_gets_as_far_as_it_can(master: Master, history) -> None:
     assert len(list(master.client.tasks_sync())) == tasks
 
 
+def test_a_timeout_around_a_new_step_is_no_failure(history) -> None:
+    async def hasty(size: int = 1) -> None:
+        await asyncio.wait_for(taskraft.step("new", effect), 30)
+
+    report = replay_sync(changed(hasty), {**history, "steps": [], "waits": []})
+    assert report == ReplayReport("pending", would_run=["new"])
+
+
 def test_failures_and_restarts(history) -> None:
     def text() -> list[str]:
         return []

@@ -69,13 +69,18 @@ test("every branch gets as far as it can", async () => {
   const wider = changed(async ({ step, callTask, sleep, waitSignal }) => {
     await step("price", effect);
     await callTask("pack", parcel.call(1));
-    const late = setTimeout(100).then(() => step("b", effect));
-    await Promise.all([step("a", effect), callTask("second", parcel.call(1)), sleep("rest", "1h"), late, waitSignal("go")]);
+    const late = setTimeout(100).then(() => Promise.all([step("a", effect), step("b", effect)]));
+    await Promise.all([callTask("second", parcel.call(1)), sleep("rest", "1h"), late, waitSignal("go")]);
   });
   const tasks = (await all(client().tasks.list())).length;
   const { wouldRun, wouldWait, unused } = await replay(wider, history);
   assert.deepEqual([wouldRun, wouldWait.sort(), unused], [["a", "b"], ["rest", "second"], ["label"]]);
   assert.equal((await all(client().tasks.list())).length, tasks);
+});
+
+test("a timeout around a new step is no failure", async () => {
+  const hasty = changed(({ step }) => Promise.race([step("new", effect), setTimeout(3000, null, { ref: false }).then(() => Promise.reject(new Error("late")))]));
+  assert.deepEqual(await replay(hasty, { ...(await exported()), steps: [], waits: [] }), { ...PENDING, wouldRun: ["new"] });
 });
 
 test("failures and restarts", async () => {

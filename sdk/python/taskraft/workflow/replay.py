@@ -23,7 +23,7 @@ from ..errors import Parked, Permanent
 from . import allowance, idle
 from .block import Block, block_of
 from .context import inside
-from .history import CALL, Json, Key, Match, SignalWait, key_of, moved
+from .history import CALL, RUN, Json, Key, Match, SignalWait, key_of, moved
 from .idle import Activity, Task
 
 if TYPE_CHECKING:
@@ -365,6 +365,11 @@ class Replay:
 
     def _suspend(self, view: idle.View, signals: list[Match]) -> None:
         steps, suspension = self._steps, self._steps.suspension
+        if steps.attempt.inline and (skipped := next((key for key in self._blocked if key[0] == RUN), None)):
+            # A replay test has skipped this step. A timeout around it is allowed, and must not get the time to expire.
+            suspension.unwind(skipped, signals)
+            self._unwind()
+            return
         can_keep = self._prepared is not False and suspension.can_keep
         if can_keep and suspension.advice and self.root is not None:
             # A probe at every wait of a wide workflow would take quadratic time.

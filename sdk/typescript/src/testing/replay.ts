@@ -150,7 +150,11 @@ class DryRun {
         }
         return sent.ask ? JSON.stringify(await this.#answer(sent)) : "STEP_RECORDED";
       },
-      suspend: (attempt, { mayStay }) => (mayStay && hasHooks() && !attempt.running?.io?.idle ? { hold: HOLD } : { dropped: {} }),
+      suspend: (attempt, { mayStay }) => {
+        const working = hasHooks() && !attempt.running?.io?.idle;
+        // A timeout around a skipped step must not get the time to expire.
+        return mayStay && working && this.#wouldRun.size === 0 ? { hold: HOLD } : { dropped: {} };
+      },
       late: () => undefined,
       log,
       stepFailed: () => undefined,
