@@ -78,6 +78,7 @@ def test_running_steps(_taskraft_process, tmp_path: Path, caplog: pytest.LogCapt
                 assert "refuse" not in caplog.text
             else:
                 until(lambda: next_heartbeat() == [(task.id, "book") for task in sent], "the names")
+                assert [[step.name for step in task.record_sync().running_steps] for task in sent] == [["book"]] * 3
                 gate.touch()
                 until(lambda: next_heartbeat() is None, "no list")
                 assert [listed for listed in proxy.accepted if listed is not None][-1] == []

@@ -48,6 +48,7 @@ describe("running steps", { concurrency: true }, () => {
     const listed = (): string[] | undefined => sent.at(-1)?.steps.map(({ task, name }: Json) => `${task} ${name}`);
     await until(() => tasks.every(({ id }) => listed()?.includes(`${id} book`)), "the names");
     assert.equal(listed()!.length, 3);
+    await until(async () => (await tasks[2]!.get()).runningSteps[0]?.name === "book", "the record");
     writeFileSync(file, "");
     await until(() => listed()?.length === 0, "an empty list");
   });

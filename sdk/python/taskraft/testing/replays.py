@@ -200,14 +200,14 @@ class _DryAttempt(Attempt):
     """An attempt that runs no step, and records nothing."""
 
     inline = True
+    _dry = True
 
     def __init__(self, assignment: Json, replay: _Replay) -> None:
         super().__init__(assignment)
         self._replay = replay
 
-    def _skips_step(self, name: str) -> bool:
+    def _note_skipped(self, name: str) -> None:
         _note(self._replay.report.would_run, name)
-        return True
 
     def record(self, step: Json) -> Future[str]:
         answer: Future[str] = Future()

@@ -76,6 +76,7 @@ class Attempt:
 
     handler: Task[Any, Any]  # the decorated function
     inline = False  # true in a test mode, which has no worker
+    _dry = False  # true in a replay test, which calls no step's function
     _entering = float("inf")  # since when middleware has kept the handler from starting
     _advanced = False  # it has recorded a step or started a wait
     _pauses = 0  # while it is not 0, the clock moves the deadline along
@@ -119,9 +120,8 @@ class Attempt:
         else:
             self._running_steps.pop(name, None)
 
-    def _skips_step(self, name: str) -> bool:
-        """Is asked before a step's function is called. Only a replay test says yes."""
-        return False
+    def _note_skipped(self, name: str) -> None:
+        """Notes a step that a dry attempt does not run."""
 
     def _has_level(self, level: int) -> bool | None:
         """Reports whether the cluster has a feature level. None: it has to be asked."""

@@ -9,6 +9,7 @@ BRIEF = 5.0  # for a handler that may be doing nothing, and may hold a lock
 MINUTE = 60.0
 SECOND_RUN = 600.0
 SLACK = 10.0  # for a report to reach the masters before their timer ends
+DRY = 1.0  # in a replay test, where a plain future would cost a minute, because it looks like I/O
 POSTPONED = 900.0  # the timer of a second run that its worker has no room for
 
 

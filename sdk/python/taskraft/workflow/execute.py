@@ -171,7 +171,8 @@ class _Step:
         """Makes one try. Returns None if it has failed, and its backoff has ended within the attempt."""
         history, name, policy = self._steps.history, self._name, self._policy
         await self._await_start()
-        if self._steps.attempt._skips_step(name):  # a wait that never ends, so that other branches get as far as they can
+        if self._steps.attempt._dry:  # a wait that never ends, so that other branches get as far as they can
+            self._steps.attempt._note_skipped(name)
             await waits.wait(self._steps, name, [park_of((RUN, name, 0))], self._blocking)
         await self._steps.reserve(name, 1, self._blocking)
         with self._steps.doing(name):

@@ -104,7 +104,7 @@ class Replay:
         self._turns = 0  # since then
         self._prepared: bool | None = None  # the result of Suspension.prepare since then
         self._flushed = 0.0  # _progress when the waits were last started
-        self._gap = allowance.MINUTE  # the longest wait for a step that is not asked for
+        self._gap = allowance.BRIEF if steps.attempt._dry else allowance.MINUTE  # the longest wait for a step that is not asked for
         self._review_is_due = False
         self._timer: asyncio.TimerHandle | None = None
         self.asking = 0  # requests to the masters whose answers a branch awaits
@@ -365,7 +365,7 @@ class Replay:
 
     def _suspend(self, view: idle.View, signals: list[Match]) -> None:
         steps, suspension = self._steps, self._steps.suspension
-        if steps.attempt.inline and (skipped := next((key for key in self._blocked if key[0] == RUN), None)):
+        if steps.attempt._dry and (skipped := next((key for key in self._blocked if key[0] == RUN), None)):
             # A replay test has skipped this step. A timeout around it is allowed, and must not get the time to expire.
             suspension.unwind(skipped, signals)
             self._unwind()

@@ -99,6 +99,8 @@ class Suspension:
     def time_in_slot(self, activity: Activity, since: float) -> float:
         """Returns the seconds from since for which a handler that cannot be kept holds its slot."""
         attempt = self._steps.attempt
+        if attempt._dry:
+            return min(self.allowance.in_slot(activity), allowance.DRY)
         if self.allowance.second_run and not attempt._may_hold_slot():
             self._postponed = True
             return 0.0
