@@ -212,8 +212,8 @@ def test_a_timeout_block(taskraft_master):
 
     over = asyncio.Event()
     asyncio.run(main())
-    with pytest.raises(ValueError, match="timeout: got '5'"):
-        taskraft.client().queue_sync("aio", timeout="5")
+    with pytest.raises(ValueError, match="timeout: got 'soon'"):
+        taskraft.client().queue_sync("aio", timeout="soon")
 
 
 def test_batches_and_run_all(client):
