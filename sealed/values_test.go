@@ -61,3 +61,31 @@ func TestValuesAndRequestsAreSealed(t *testing.T) {
 		t.Errorf("the master can read the task: %v, %v", record, err)
 	}
 }
+
+func TestRequestWithUnknownKeyFailsTheAttempt(t *testing.T) {
+	_, keys := newKeys(t)
+	_, foreign := newKeys(t)
+	m, ctx := tasktest.Start(t), t.Context()
+	m.Work(worker.Config{Middleware: []worker.Middleware{keys.Handler}, Default: func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+		_, err := worker.NextRequest[string, string](ctx, "echo", 0).Get(ctx)
+		return worker.Result{}, err
+	}})
+	start, err := keys.Seal(client.Task{Kind: "echo", MaxAttempts: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	receipt, err := m.Client().Submit(ctx, start)
+	if err != nil {
+		t.Fatal(err)
+	}
+	request, err := foreign.SealSignal(client.Signal{Task: receipt.ID, Name: "echo", Value: "secret"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.Client().Ask(ctx, request); !errors.Is(err, client.ErrNoAnswer) {
+		t.Fatalf("got %v, want no answer", err)
+	}
+	if record, err := m.Client().Get(ctx, receipt.ID); err != nil || record.GetReason() != "max_attempts" {
+		t.Errorf("got %v and %v, want an ordinary failure", record, err)
+	}
+}

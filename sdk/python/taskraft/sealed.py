@@ -109,6 +109,10 @@ class Keys:
             return data, content_type
         return self.open("signal", "", name, data, content_type)
 
+    def _lacks_key(self, error: ValueError) -> bool:
+        """Recognises UnknownKey for the modules that work without the package cryptography."""
+        return isinstance(error, UnknownKey)
+
     def open(
         self, role: str, queue: str, kind: str, data: bytes, content_type: str
     ) -> tuple[bytes, str]:

@@ -210,7 +210,10 @@ async def receive(steps: Steps, wait: SignalWait, blocking: bool) -> tuple[Json,
     done = await waits.signal(steps, wait, blocking)
     if done.get("error"):
         raise WaitTimeout(f"signal {wait.name!r} did not come in time")
-    return done, wait.values[done.get("index", 0)]
+    decoded = wait.values[done.get("index", 0)]
+    if isinstance(decoded, tuple) and isinstance(decoded[0], _MissingKey):
+        await steps.fail(decoded[0].error, blocking)
+    return done, decoded
 
 
 def arrival_time(signal: Json) -> datetime.datetime:
@@ -218,10 +221,22 @@ def arrival_time(signal: Json) -> datetime.datetime:
     return datetime.datetime.fromtimestamp(nanoseconds(signal["time"]) / 1e9, datetime.timezone.utc)
 
 
+@dataclass(frozen=True)
+class _MissingKey:
+    """Takes the place of a signal's value. Another worker may have the key, so the signal must not be skipped."""
+
+    error: ValueError
+
+
 def _read_signal(steps: Steps, read: values.Reader | None, signal: Json) -> Any:
     data, content_type = base64.b64decode(signal.get("result", "")), signal.get("content_type", "")
     if steps.keys is not None:
-        data, content_type = steps.keys.open_signal(signal["name"], data, content_type)
+        try:
+            data, content_type = steps.keys.open_signal(signal["name"], data, content_type)
+        except ValueError as e:
+            if steps.keys._lacks_key(e):
+                return _MissingKey(e)
+            raise
     value = values.decode(data, content_type)
     return value if read is None else read(value)
 

@@ -199,3 +199,42 @@ def test_values_requests_and_answers_are_sealed(taskraft_master: Master) -> None
     assert taskraft.testing.replay_sync(safe, history).unused == []
     with pytest.raises(taskraft.testing.CannotReplay, match="is encrypted"):
         taskraft.testing.replay_sync(taskraft.Task(safe.function, "safe", False, {}), history)
+
+
+async def _echo(text: str) -> None:
+    request = await taskraft.next_request("echo")
+    await request.answer(request.value)
+
+
+def _echo_sync(text: str) -> None:
+    request = taskraft.next_request_sync("echo")
+    request.answer_sync(request.value)
+
+
+@pytest.mark.parametrize("handler", [_echo, _echo_sync])
+def test_a_request_with_an_unknown_key_waits_for_a_worker_that_has_it(_taskraft_process, handler) -> None:
+    client, queue = _taskraft_process.client, f"rotation{handler.__name__}"
+    options = {"kind": queue, "queue": queue, "max_attempts": 1}
+    outdated = taskraft.task(**options, keys=taskraft.sealed.keys(key_file([1], 1)))(handler)
+    current = taskraft.task(**options, keys=keys)(handler)
+    task = client.submit_sync(outdated.call("a"))
+    sealed, _ = newer.seal_signal("echo", b'"secret"', "application/json")
+    body = {"name": "echo", "payload": base64.b64encode(sealed).decode(), "content_type": CONTENT_TYPE, "request_id": "r"}
+    client.masters.change("POST", f"/v1/tasks/{task.id}:signal", body)
+
+    worker = taskraft.Worker(outdated, client=client)
+    worker.start()
+    try:
+        with pytest.raises(taskraft.TaskDead, match="not known here"):
+            task.result_sync(timeout=30)
+    finally:
+        worker.stop()
+    assert task.record_sync()["reason"] == "max_attempts"
+
+    task.retry_sync()
+    worker = taskraft.Worker(current, client=client)
+    worker.start()
+    try:
+        assert task.ask_sync("echo", request_id="r", timeout=30) == "secret"
+    finally:
+        worker.stop()

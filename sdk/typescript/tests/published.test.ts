@@ -126,12 +126,22 @@ for (const [mode, start] of Object.entries({ kept: served({}), replayed: served(
       const sent = await secret.submit();
       assert.equal(await sent.value("large", PATIENCE), large);
       await assert.rejects(client().value(sent.id, "large"), /is encrypted/);
-      await assert.rejects(client().ask(sent.id, "echo", "", { task: flow(account, { keys: newKeys() }) }), RequestRejected);
       assert.equal(await client().ask(sent.id, "echo", "pin", { task: secret }), `pin${large}`);
       const stored = (await sent.record()).steps.filter(({ error }: Json) => !error);
       assert.deepEqual(new Set(stored.map((step: Json) => step.content_type)), new Set(["application/vnd.taskraft.sealed"]));
       await sent.signal("echo", "");
       await sent.result(PATIENCE);
+    });
+
+    test("a request with an unknown key fails the attempt, and stays unanswered", async (t) => {
+      const outdated = flow(account, { keys: newKeys() });
+      start(t, [outdated]);
+      const sent = await outdated.submit();
+      await assert.rejects(client().ask(sent.id, "add", 1, { task: flow(account, { keys: newKeys() }) }), NoAnswer);
+      const { state, reason, error, steps } = await sent.record();
+      assert.deepEqual([state, reason], ["DEAD", "max_attempts"]);
+      assert.match(error, /CannotDecrypt/);
+      assert.ok(!steps.some(({ kind }: Json) => kind === "STEP_ANSWER"));
     });
 
     test("values in a step are always sent, and are no progress", async (t) => {

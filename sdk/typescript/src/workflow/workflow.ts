@@ -1,7 +1,7 @@
 /** The durable operations of one run of a handler, behind the methods of Attempt. */
 
 import { type Duration, duration, toSeconds } from "../core/durations.js";
-import { NotInTime, Permanent, Stopped, TaskCancelled, TaskDead, TaskFailed } from "../core/errors.js";
+import { CannotDecrypt, NotInTime, Permanent, Stopped, TaskCancelled, TaskDead, TaskFailed } from "../core/errors.js";
 import { HANDLER_REPORTS, KEPT_HANDLERS, VALUES } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { type Checked, isPending, listIssues, type StandardSchema } from "../core/schema.js";
@@ -251,7 +251,7 @@ export class Workflow {
     this.attempt.host.log(`task ${this.attempt.task}: ${text}`);
   }
 
-  /** Puts a signal's value, or its problem, into a map. A schema that throws fails the attempt. */
+  /** Puts a signal's value, or its problem, into a map. A schema that throws, or a key that is missing, fails the attempt. */
   #decode(step: Json, schema: StandardSchema<any, unknown> | undefined, into: Map<Json, Decoded | undefined>): void {
     const skip = (problem: string): void => {
       into.set(step, { problem });
@@ -264,7 +264,12 @@ export class Workflow {
       const { data, type } = (given.type === SEALED && this.attempt.keys?.open("signal", { kind: step.name }, given)) || given;
       value = decode(data, type);
     } catch (e) {
-      skip((e as Error).message);
+      if (e instanceof CannotDecrypt && e.reason === "unknown_key") {
+        into.set(step, undefined);
+        void this.replay.preparing(Promise.resolve().then(() => this.session.fail(e))); // another worker may have the key
+      } else {
+        skip((e as Error).message);
+      }
       return;
     }
     into.set(step, undefined);
