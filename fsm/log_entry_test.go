@@ -345,11 +345,13 @@ func setLevel6Fields(c *fsmpb.Command) {
 		f := k.Fail.Items[0]
 		f.Suspend.Handler = &fsmpb.SuspendedHandler{Kept: true, ReplayAfter: 8, CutOff: true}
 		f.Park.InputDigest, f.Suspend.Start[0].InputDigest, f.Suspend.Cancel[0].InputDigest = 9, 9, 9
+		f.Step, f.StepElapsed = "s", 10
 	case *fsmpb.Command_Checkpoint:
 		s := k.Checkpoint.Items[0]
 		s.Handler = &fsmpb.HandlerReport{Dropped: true, Settled: true, CutOff: true}
 		s.Start[0].InputDigest = 9
 		s.Publish, s.Answers, s.Nested = 2, "r", true
+		s.Elapsed = 10
 	case *fsmpb.Command_Signal:
 		k.Signal.Ask = true
 	case *fsmpb.Command_Submit:

@@ -92,6 +92,8 @@ type Event struct {
 	Session uint64
 	Batch   uint64 // of the events of batches
 	Name    string // of the queue, schedule, worker, master or token that the event is about
+	// Try is set in StepRecorded, and for an attempt that failed or timed out in a step, if the worker has reported it.
+	Try *StepTry
 
 	// Of Task, for those who look at every event: by the end of a large entry its records have left the
 	// processor's cache.
@@ -110,6 +112,12 @@ type Event struct {
 	WithoutPayload bool // there; see Task.WithoutPayload
 
 	held *packed.Held[Task] // TaskTrimmed: see Removed
+}
+
+// StepTry is one call of a step's function. Only events have it: it is no part of the state.
+type StepTry struct {
+	Step    string // empty in StepRecorded, whose Name has it
+	Elapsed int64  // nanoseconds from the call to the report; 0: not known
 }
 
 // describe fills in what the event says of its task.

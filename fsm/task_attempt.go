@@ -58,6 +58,7 @@ func (m *Machine) failed(c *fsmpb.Fail) Result {
 	for i, it := range c.GetItems() {
 		r := attemptReport{c.GetWorker(), c.GetBoot(), it.GetTask(), it.GetFence(), VerbFail, it.GetDigest()}
 		t, o := m.checkFence(r)
+		earlier := len(m.events)
 		switch {
 		case o == Accepted && !m.blobs.attemptOwns(t, it.GetResultBlob(), it.GetRestart().GetPayloadBlob()):
 			m.failForBlob(t, r.digest)
@@ -66,9 +67,23 @@ func (m *Machine) failed(c *fsmpb.Fail) Result {
 		case t != nil:
 			m.recordRefusedReport(t, r, o, it.GetResult())
 		}
+		if it.GetStep() != "" {
+			nameFailedStep(m.events[earlier:], it)
+		}
 		outcomes[i] = o
 	}
 	return Result{Outcome: Accepted, Outcomes: outcomes}
+}
+
+// nameFailedStep copies the step of a report into the event with which it has ended its attempt. The report of an
+// attempt that has timed out is refused, but ends it too.
+func nameFailedStep(caused []Event, c *fsmpb.Failure) {
+	for i := range caused {
+		e := &caused[i]
+		if e.Fence == c.GetFence() && (e.Cause == CauseFailed || e.Cause == CauseTimedOut) {
+			e.Try = &StepTry{Step: c.GetStep(), Elapsed: c.GetStepElapsed()}
+		}
+	}
 }
 
 // endWithoutSuccess applies the report of a valid attempt that has restarted its workflow, suspended it, or failed.

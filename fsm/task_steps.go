@@ -142,7 +142,11 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 	t.EditSteps().Add(s)
 	q.classSteps(&t)
 	m.put(q, old, &t)
-	m.emit(Event{Kind: StepRecorded, Task: &t, Fence: s.Fence, Name: s.Name})
+	recorded := Event{Kind: StepRecorded, Task: &t, Fence: s.Fence, Name: s.Name}
+	if c.GetElapsed() > 0 {
+		recorded.Try = &StepTry{Elapsed: c.GetElapsed()}
+	}
+	m.emit(recorded)
 	if bundles { // as for an upload of the attempt
 		m.makeRoom(t.Queue, 0, m.blobs.fitsReserve)
 	}

@@ -269,6 +269,10 @@ func event(e *events.Event, cursor string) *taskraftv1.Event {
 		Attempt: e.Attempt, Fence: e.Fence, Session: e.Session, WorkerId: e.Worker,
 		Cause: e.Cause.String(), Error: e.Error, Reason: e.Reason,
 		Batch: e.Batch, Schedule: e.Schedule, Member: e.Member, Number: e.Number, Count: e.Count, Detail: e.Detail, Broadcast: e.Broadcast,
+		Step: e.Step,
+	}
+	if e.StepElapsed > 0 {
+		out.StepElapsed = duration(e.StepElapsed)
 	}
 	if e.Outcome != fsm.OutcomeNone {
 		out.Outcome = e.Outcome.String()

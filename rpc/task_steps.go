@@ -40,7 +40,7 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 		c.Items = append(c.Items, &fsmpb.StepDone{
 			Task: step.GetTask(), Fence: step.GetFence(), Name: step.GetName(), Result: step.GetResult(), ResultBlob: step.GetResultBlob(), ContentType: step.GetContentType(),
 			Error: fsm.Clip(step.GetError(), fsm.MaxError), Index: step.GetIndex(), ConcurrentFailures: step.GetConcurrentFailures(),
-			Publish: step.GetPublish(), Nested: step.GetNested(), Answers: step.GetAnswers(),
+			Publish: step.GetPublish(), Nested: step.GetNested(), Answers: step.GetAnswers(), Elapsed: s.stepElapsed(step.GetElapsed()),
 		})
 	}
 	if err := v.err(); err != nil {

@@ -252,11 +252,13 @@ func (s *Server) failure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 		flags[0] |= 2
 	}
 	text := fsm.Clip(f.GetError(), fsm.MaxError)
-	return &fsmpb.Failure{
+	item := &fsmpb.Failure{
 		Task: f.GetTask(), Fence: f.GetFence(), Error: text, Permanent: f.GetPermanent(), RetryAfter: after,
 		Snooze: f.GetSnooze(), Result: f.GetResult(), ResultBlob: f.GetResultBlob(), ContentType: f.GetContentType(),
 		Digest: digest([]byte(text), append(flags, f.GetResultBlob()...), f.GetResult(), []byte(f.GetContentType())),
-	}, nil
+	}
+	s.addFailedStep(item, f)
+	return item, nil
 }
 
 // resultSize refuses a result that is too large; the task keeps its attempt.

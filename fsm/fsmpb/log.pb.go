@@ -2402,11 +2402,13 @@ type Failure struct {
 	Snooze        bool                   `protobuf:"varint,7,opt,name=snooze,proto3" json:"snooze,omitempty"`                           // retry_after without burning an attempt
 	Result        []byte                 `protobuf:"bytes,8,opt,name=result,proto3" json:"result,omitempty"`                            // what the attempt produced before it failed
 	ContentType   string                 `protobuf:"bytes,9,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	Park          *Park                  `protobuf:"bytes,10,opt,name=park,proto3" json:"park,omitempty"`                               // feature.Steps: it waits, and has not failed; only the digest counts beside it
-	Suspend       *Suspend               `protobuf:"bytes,11,opt,name=suspend,proto3" json:"suspend,omitempty"`                         // feature.Workflows: the same, for any number of waits
-	Restart       *Restart               `protobuf:"bytes,12,opt,name=restart,proto3" json:"restart,omitempty"`                         // feature.Workflows: it runs again without its steps; only the digest counts beside it
-	Elsewhere     bool                   `protobuf:"varint,13,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`                    // feature.Avoidance: the task avoids this session; if permanent, it is handed on where it can be
-	ResultBlob    string                 `protobuf:"bytes,14,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // feature.Blobs
+	Park          *Park                  `protobuf:"bytes,10,opt,name=park,proto3" json:"park,omitempty"`                                   // feature.Steps: it waits, and has not failed; only the digest counts beside it
+	Suspend       *Suspend               `protobuf:"bytes,11,opt,name=suspend,proto3" json:"suspend,omitempty"`                             // feature.Workflows: the same, for any number of waits
+	Restart       *Restart               `protobuf:"bytes,12,opt,name=restart,proto3" json:"restart,omitempty"`                             // feature.Workflows: it runs again without its steps; only the digest counts beside it
+	Elsewhere     bool                   `protobuf:"varint,13,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`                        // feature.Avoidance: the task avoids this session; if permanent, it is handed on where it can be
+	ResultBlob    string                 `protobuf:"bytes,14,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"`     // feature.Blobs
+	Step          string                 `protobuf:"bytes,15,opt,name=step,proto3" json:"step,omitempty"`                                   // feature.Values: in which the attempt failed or timed out; only for the event
+	StepElapsed   int64                  `protobuf:"varint,16,opt,name=step_elapsed,json=stepElapsed,proto3" json:"step_elapsed,omitempty"` // feature.Values: ns since that step's function was called
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2537,6 +2539,20 @@ func (x *Failure) GetResultBlob() string {
 		return x.ResultBlob
 	}
 	return ""
+}
+
+func (x *Failure) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *Failure) GetStepElapsed() int64 {
+	if x != nil {
+		return x.StepElapsed
+	}
+	return 0
 }
 
 // Suspend ends an attempt until one of its task's waits ends.
@@ -3081,6 +3097,7 @@ type StepDone struct {
 	Publish            uint32         `protobuf:"varint,14,opt,name=publish,proto3" json:"publish,omitempty"`                                                // feature.Values: the result is a value, which the handler publishes under name for this time, from 1
 	Answers            string         `protobuf:"bytes,15,opt,name=answers,proto3" json:"answers,omitempty"`                                                 // feature.Values: the result or the error answers the signal with name and this request id
 	Nested             bool           `protobuf:"varint,16,opt,name=nested,proto3" json:"nested,omitempty"`                                                  // feature.Values: with publish, a replay does not make this call
+	Elapsed            int64          `protobuf:"varint,17,opt,name=elapsed,proto3" json:"elapsed,omitempty"`                                                // feature.Values: ns for which the step's function ran; only for the event
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -3225,6 +3242,13 @@ func (x *StepDone) GetNested() bool {
 		return x.Nested
 	}
 	return false
+}
+
+func (x *StepDone) GetElapsed() int64 {
+	if x != nil {
+		return x.Elapsed
+	}
+	return 0
 }
 
 // Signal gives a task something that it waits for, or will wait for.
@@ -7323,7 +7347,7 @@ const file_log_proto_rawDesc = "" +
 	"\x04Fail\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12+\n" +
-	"\x05items\x18\x03 \x03(\v2\x15.taskraft.fsm.FailureR\x05items\"\xbc\x03\n" +
+	"\x05items\x18\x03 \x03(\v2\x15.taskraft.fsm.FailureR\x05items\"\xf3\x03\n" +
 	"\aFailure\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x16\n" +
@@ -7341,7 +7365,9 @@ const file_log_proto_rawDesc = "" +
 	"\arestart\x18\f \x01(\v2\x15.taskraft.fsm.RestartR\arestart\x12\x1c\n" +
 	"\telsewhere\x18\r \x01(\bR\telsewhere\x12\x1f\n" +
 	"\vresult_blob\x18\x0e \x01(\tR\n" +
-	"resultBlob\"\xe1\x01\n" +
+	"resultBlob\x12\x12\n" +
+	"\x04step\x18\x0f \x01(\tR\x04step\x12!\n" +
+	"\fstep_elapsed\x18\x10 \x01(\x03R\vstepElapsed\"\xe1\x01\n" +
 	"\aSuspend\x12(\n" +
 	"\x05start\x18\x01 \x03(\v2\x12.taskraft.fsm.ParkR\x05start\x12*\n" +
 	"\x06cancel\x18\x02 \x03(\v2\x12.taskraft.fsm.ParkR\x06cancel\x122\n" +
@@ -7384,7 +7410,7 @@ const file_log_proto_rawDesc = "" +
 	"Checkpoint\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12,\n" +
-	"\x05items\x18\x03 \x03(\v2\x16.taskraft.fsm.StepDoneR\x05items\"\xfa\x03\n" +
+	"\x05items\x18\x03 \x03(\v2\x16.taskraft.fsm.StepDoneR\x05items\"\x94\x04\n" +
 	"\bStepDone\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x12\n" +
@@ -7403,7 +7429,8 @@ const file_log_proto_rawDesc = "" +
 	"\ahandler\x18\r \x01(\v2\x1b.taskraft.fsm.HandlerReportR\ahandler\x12\x18\n" +
 	"\apublish\x18\x0e \x01(\rR\apublish\x12\x18\n" +
 	"\aanswers\x18\x0f \x01(\tR\aanswers\x12\x16\n" +
-	"\x06nested\x18\x10 \x01(\bR\x06nested\"\xbd\x01\n" +
+	"\x06nested\x18\x10 \x01(\bR\x06nested\x12\x18\n" +
+	"\aelapsed\x18\x11 \x01(\x03R\aelapsed\"\xbd\x01\n" +
 	"\x06Signal\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +

@@ -59,14 +59,18 @@ type Event struct {
 	Error   string `protobuf:"bytes,18,opt,name=error,proto3" json:"error,omitempty"`     // The first 256 bytes.
 	// Why the task is DEAD, CANCELLED or STOPPING. For trimmed: the limit that removed the record
 	// (age, count or bytes).
-	Reason        string `protobuf:"bytes,19,opt,name=reason,proto3" json:"reason,omitempty"`
-	Batch         uint64 `protobuf:"varint,20,opt,name=batch,proto3" json:"batch,omitempty"`
-	Schedule      string `protobuf:"bytes,21,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	Member        string `protobuf:"bytes,22,opt,name=member,proto3" json:"member,omitempty"`
-	Number        uint64 `protobuf:"varint,23,opt,name=number,proto3" json:"number,omitempty"`       // For sweep_started: the sweep's id. For level_raised: the level.
-	Count         uint64 `protobuf:"varint,24,opt,name=count,proto3" json:"count,omitempty"`         // Number of tasks affected.
-	Detail        string `protobuf:"bytes,25,opt,name=detail,proto3" json:"detail,omitempty"`        // A human-readable description.
-	Broadcast     uint64 `protobuf:"varint,26,opt,name=broadcast,proto3" json:"broadcast,omitempty"` // The broadcast that the task is a target of.
+	Reason    string `protobuf:"bytes,19,opt,name=reason,proto3" json:"reason,omitempty"`
+	Batch     uint64 `protobuf:"varint,20,opt,name=batch,proto3" json:"batch,omitempty"`
+	Schedule  string `protobuf:"bytes,21,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Member    string `protobuf:"bytes,22,opt,name=member,proto3" json:"member,omitempty"`
+	Number    uint64 `protobuf:"varint,23,opt,name=number,proto3" json:"number,omitempty"`       // For sweep_started: the sweep's id. For level_raised: the level.
+	Count     uint64 `protobuf:"varint,24,opt,name=count,proto3" json:"count,omitempty"`         // Number of tasks affected.
+	Detail    string `protobuf:"bytes,25,opt,name=detail,proto3" json:"detail,omitempty"`        // A human-readable description.
+	Broadcast uint64 `protobuf:"varint,26,opt,name=broadcast,proto3" json:"broadcast,omitempty"` // The broadcast that the task is a target of.
+	// For failed, timed_out and dead: the step in which the attempt failed or timed out, if its worker has reported one.
+	Step string `protobuf:"bytes,27,opt,name=step,proto3" json:"step,omitempty"`
+	// With step, and for step_recorded: how long before the event the step's function was called, if that is known.
+	StepElapsed   *durationpb.Duration `protobuf:"bytes,28,opt,name=step_elapsed,json=stepElapsed,proto3" json:"step_elapsed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -281,6 +285,20 @@ func (x *Event) GetBroadcast() uint64 {
 		return x.Broadcast
 	}
 	return 0
+}
+
+func (x *Event) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *Event) GetStepElapsed() *durationpb.Duration {
+	if x != nil {
+		return x.StepElapsed
+	}
+	return nil
 }
 
 // ListEventsRequest pages through events, oldest first. An unset filter matches all events.
@@ -643,7 +661,7 @@ var File_taskraft_v1_event_proto protoreflect.FileDescriptor
 
 const file_taskraft_v1_event_proto_rawDesc = "" +
 	"\n" +
-	"\x17taskraft/v1/event.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\"\xaa\x05\n" +
+	"\x17taskraft/v1/event.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\"\xfc\x05\n" +
 	"\x05Event\x12\x16\n" +
 	"\x06cursor\x18\x01 \x01(\tR\x06cursor\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
@@ -673,7 +691,9 @@ const file_taskraft_v1_event_proto_rawDesc = "" +
 	"\x06number\x18\x17 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05count\x18\x18 \x01(\x04R\x05count\x12\x16\n" +
 	"\x06detail\x18\x19 \x01(\tR\x06detail\x12\x1c\n" +
-	"\tbroadcast\x18\x1a \x01(\x04R\tbroadcast\"\x85\x02\n" +
+	"\tbroadcast\x18\x1a \x01(\x04R\tbroadcast\x12\x12\n" +
+	"\x04step\x18\x1b \x01(\tR\x04step\x12<\n" +
+	"\fstep_elapsed\x18\x1c \x01(\v2\x19.google.protobuf.DurationR\vstepElapsed\"\x85\x02\n" +
 	"\x11ListEventsRequest\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\tR\x05since\x12\x12\n" +
 	"\x04task\x18\x02 \x01(\x04R\x04task\x12\x14\n" +
@@ -736,22 +756,23 @@ var file_taskraft_v1_event_proto_goTypes = []any{
 	(*Position)(nil),              // 8: taskraft.v1.Position
 }
 var file_taskraft_v1_event_proto_depIdxs = []int32{
-	5, // 0: taskraft.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6, // 1: taskraft.v1.Event.state:type_name -> taskraft.v1.TaskState
-	7, // 2: taskraft.v1.ListEventsRequest.wait:type_name -> google.protobuf.Duration
-	0, // 3: taskraft.v1.ListEventsResponse.events:type_name -> taskraft.v1.Event
-	8, // 4: taskraft.v1.ListEventsResponse.position:type_name -> taskraft.v1.Position
-	0, // 5: taskraft.v1.WatchEventsResponse.events:type_name -> taskraft.v1.Event
-	8, // 6: taskraft.v1.WatchEventsResponse.position:type_name -> taskraft.v1.Position
-	1, // 7: taskraft.v1.EventService.ListEvents:input_type -> taskraft.v1.ListEventsRequest
-	3, // 8: taskraft.v1.EventService.WatchEvents:input_type -> taskraft.v1.WatchEventsRequest
-	2, // 9: taskraft.v1.EventService.ListEvents:output_type -> taskraft.v1.ListEventsResponse
-	4, // 10: taskraft.v1.EventService.WatchEvents:output_type -> taskraft.v1.WatchEventsResponse
-	9, // [9:11] is the sub-list for method output_type
-	7, // [7:9] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	5,  // 0: taskraft.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,  // 1: taskraft.v1.Event.state:type_name -> taskraft.v1.TaskState
+	7,  // 2: taskraft.v1.Event.step_elapsed:type_name -> google.protobuf.Duration
+	7,  // 3: taskraft.v1.ListEventsRequest.wait:type_name -> google.protobuf.Duration
+	0,  // 4: taskraft.v1.ListEventsResponse.events:type_name -> taskraft.v1.Event
+	8,  // 5: taskraft.v1.ListEventsResponse.position:type_name -> taskraft.v1.Position
+	0,  // 6: taskraft.v1.WatchEventsResponse.events:type_name -> taskraft.v1.Event
+	8,  // 7: taskraft.v1.WatchEventsResponse.position:type_name -> taskraft.v1.Position
+	1,  // 8: taskraft.v1.EventService.ListEvents:input_type -> taskraft.v1.ListEventsRequest
+	3,  // 9: taskraft.v1.EventService.WatchEvents:input_type -> taskraft.v1.WatchEventsRequest
+	2,  // 10: taskraft.v1.EventService.ListEvents:output_type -> taskraft.v1.ListEventsResponse
+	4,  // 11: taskraft.v1.EventService.WatchEvents:output_type -> taskraft.v1.WatchEventsResponse
+	10, // [10:12] is the sub-list for method output_type
+	8,  // [8:10] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_event_proto_init() }

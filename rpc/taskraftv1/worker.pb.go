@@ -616,8 +616,12 @@ type Failure struct {
 	Restart *Restart `protobuf:"bytes,11,opt,name=restart,proto3" json:"restart,omitempty"` // Run the handler again without its steps. Needs feature level 4.
 	// The cause may be this worker, so the task avoids it while another one could run it. If there is such a worker, a
 	// permanent failure hands the task on to it without using an attempt. Ignored below feature level 5.
-	Elsewhere     bool   `protobuf:"varint,12,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`
-	ResultBlob    string `protobuf:"bytes,13,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
+	Elsewhere  bool   `protobuf:"varint,12,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`
+	ResultBlob string `protobuf:"bytes,13,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
+	// The step whose error has failed the attempt, or in which it has timed out. Only the attempt's event gets it.
+	// Ignored below feature level 6, or if it is no valid name.
+	Step          string               `protobuf:"bytes,14,opt,name=step,proto3" json:"step,omitempty"`
+	StepElapsed   *durationpb.Duration `protobuf:"bytes,15,opt,name=step_elapsed,json=stepElapsed,proto3" json:"step_elapsed,omitempty"` // With step: since its function was called.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -741,6 +745,20 @@ func (x *Failure) GetResultBlob() string {
 		return x.ResultBlob
 	}
 	return ""
+}
+
+func (x *Failure) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *Failure) GetStepElapsed() *durationpb.Duration {
+	if x != nil {
+		return x.StepElapsed
+	}
+	return nil
 }
 
 // Suspend suspends a task until one of its waits ends: one of these, or one that was started
@@ -1452,7 +1470,9 @@ type StepDone struct {
 	// error. Only the first answer counts. Needs feature level 6.
 	Answers string `protobuf:"bytes,11,opt,name=answers,proto3" json:"answers,omitempty"`
 	// With publish: the call is inside a step's function. A replay does not reach it, so it does not count.
-	Nested        bool `protobuf:"varint,12,opt,name=nested,proto3" json:"nested,omitempty"`
+	Nested bool `protobuf:"varint,12,opt,name=nested,proto3" json:"nested,omitempty"`
+	// For how long the step's function ran. Only the step's event gets it. Ignored below feature level 6.
+	Elapsed       *durationpb.Duration `protobuf:"bytes,13,opt,name=elapsed,proto3" json:"elapsed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1569,6 +1589,13 @@ func (x *StepDone) GetNested() bool {
 		return x.Nested
 	}
 	return false
+}
+
+func (x *StepDone) GetElapsed() *durationpb.Duration {
+	if x != nil {
+		return x.Elapsed
+	}
+	return nil
 }
 
 // Published says which calls to publish a value a replay must skip, so that readers never see an older value again.
@@ -4787,7 +4814,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x0fReceivedSignals\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12!\n" +
-	"\fnone_pending\x18\x03 \x01(\bR\vnonePending\"\xbc\x03\n" +
+	"\fnone_pending\x18\x03 \x01(\bR\vnonePending\"\x8e\x04\n" +
 	"\aFailure\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x14\n" +
@@ -4804,7 +4831,9 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\arestart\x18\v \x01(\v2\x14.taskraft.v1.RestartR\arestart\x12\x1c\n" +
 	"\telsewhere\x18\f \x01(\bR\telsewhere\x12\x1f\n" +
 	"\vresult_blob\x18\r \x01(\tR\n" +
-	"resultBlob\"\xc5\x01\n" +
+	"resultBlob\x12\x12\n" +
+	"\x04step\x18\x0e \x01(\tR\x04step\x12<\n" +
+	"\fstep_elapsed\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\vstepElapsed\"\xc5\x01\n" +
 	"\aSuspend\x12'\n" +
 	"\x05start\x18\x01 \x03(\v2\x11.taskraft.v1.ParkR\x05start\x12)\n" +
 	"\x06cancel\x18\x02 \x03(\v2\x11.taskraft.v1.ParkR\x06cancel\x12-\n" +
@@ -4860,7 +4889,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x12StartWaitsResponse\x122\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x18.taskraft.v1.StepOutcomeR\aoutcome\x121\n" +
 	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
-	"\bdeferred\x18\x03 \x01(\bR\bdeferred\"\xcd\x02\n" +
+	"\bdeferred\x18\x03 \x01(\bR\bdeferred\"\x82\x03\n" +
 	"\bStepDone\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x12\n" +
@@ -4875,7 +4904,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\apublish\x18\n" +
 	" \x01(\rR\apublish\x12\x18\n" +
 	"\aanswers\x18\v \x01(\tR\aanswers\x12\x16\n" +
-	"\x06nested\x18\f \x01(\bR\x06nested\"Q\n" +
+	"\x06nested\x18\f \x01(\bR\x06nested\x123\n" +
+	"\aelapsed\x18\r \x01(\v2\x19.google.protobuf.DurationR\aelapsed\"Q\n" +
 	"\tPublished\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x1a\n" +
@@ -5307,145 +5337,147 @@ var file_taskraft_v1_worker_proto_depIdxs = []int32{
 	14,  // 7: taskraft.v1.Failure.park:type_name -> taskraft.v1.Park
 	8,   // 8: taskraft.v1.Failure.suspend:type_name -> taskraft.v1.Suspend
 	13,  // 9: taskraft.v1.Failure.restart:type_name -> taskraft.v1.Restart
-	14,  // 10: taskraft.v1.Suspend.start:type_name -> taskraft.v1.Park
-	14,  // 11: taskraft.v1.Suspend.cancel:type_name -> taskraft.v1.Park
-	68,  // 12: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
-	9,   // 13: taskraft.v1.Suspend.handler:type_name -> taskraft.v1.SuspendedHandler
-	68,  // 14: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
-	10,  // 15: taskraft.v1.ReportHandlersRequest.reports:type_name -> taskraft.v1.HandlerReport
-	70,  // 16: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
-	61,  // 17: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
-	71,  // 18: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
-	68,  // 19: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
-	69,  // 20: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
-	14,  // 21: taskraft.v1.StartWaitsRequest.start:type_name -> taskraft.v1.Park
-	0,   // 22: taskraft.v1.StartWaitsResponse.outcome:type_name -> taskraft.v1.StepOutcome
-	70,  // 23: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
-	20,  // 24: taskraft.v1.RunningSteps.steps:type_name -> taskraft.v1.StepInProgress
-	68,  // 25: taskraft.v1.StepInProgress.elapsed:type_name -> google.protobuf.Duration
-	17,  // 26: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
-	0,   // 27: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
-	70,  // 28: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
-	72,  // 29: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
-	25,  // 30: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
-	70,  // 31: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
-	1,   // 32: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
-	4,   // 33: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
-	5,   // 34: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
-	7,   // 35: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
-	26,  // 36: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
-	27,  // 37: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
-	73,  // 38: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
-	72,  // 39: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
-	29,  // 40: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
-	19,  // 41: taskraft.v1.WorkerMessage.running:type_name -> taskraft.v1.RunningSteps
-	68,  // 42: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
-	74,  // 43: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
-	74,  // 44: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
-	75,  // 45: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
-	76,  // 46: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
-	62,  // 47: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
-	68,  // 48: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
-	18,  // 49: taskraft.v1.Assignment.published:type_name -> taskraft.v1.Published
-	77,  // 50: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
-	68,  // 51: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
-	68,  // 52: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
-	70,  // 53: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
-	70,  // 54: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
-	33,  // 55: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
-	30,  // 56: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
-	31,  // 57: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
-	32,  // 58: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
-	34,  // 59: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
-	35,  // 60: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
-	3,   // 61: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
-	63,  // 62: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
-	68,  // 63: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
-	68,  // 64: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
-	64,  // 65: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
-	30,  // 66: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
-	68,  // 67: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
-	70,  // 68: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
-	5,   // 69: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
-	77,  // 70: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	70,  // 71: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 72: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
-	77,  // 73: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	70,  // 74: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
-	5,   // 75: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
-	7,   // 76: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
-	26,  // 77: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
-	31,  // 78: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
-	70,  // 79: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
-	73,  // 80: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
-	72,  // 81: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
-	19,  // 82: taskraft.v1.HeartbeatRequest.running:type_name -> taskraft.v1.RunningSteps
-	32,  // 83: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
-	68,  // 84: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
-	70,  // 85: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
-	2,   // 86: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
-	74,  // 87: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
-	3,   // 88: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
-	65,  // 89: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
-	68,  // 90: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
-	68,  // 91: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
-	74,  // 92: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
-	48,  // 93: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
-	66,  // 94: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
-	67,  // 95: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
-	78,  // 96: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
-	74,  // 97: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
-	74,  // 98: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
-	79,  // 99: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
-	47,  // 100: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
-	70,  // 101: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
-	79,  // 102: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
-	47,  // 103: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	70,  // 104: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
-	80,  // 105: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
-	77,  // 106: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	47,  // 107: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	70,  // 108: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
-	80,  // 109: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
-	77,  // 110: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	70,  // 111: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
-	80,  // 112: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
-	70,  // 113: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
-	28,  // 114: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
-	37,  // 115: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
-	39,  // 116: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
-	41,  // 117: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
-	45,  // 118: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
-	21,  // 119: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
-	23,  // 120: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
-	15,  // 121: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
-	11,  // 122: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
-	43,  // 123: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
-	49,  // 124: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
-	51,  // 125: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
-	53,  // 126: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
-	55,  // 127: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
-	57,  // 128: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
-	36,  // 129: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
-	38,  // 130: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
-	40,  // 131: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
-	42,  // 132: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
-	46,  // 133: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
-	22,  // 134: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
-	24,  // 135: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
-	16,  // 136: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
-	12,  // 137: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
-	44,  // 138: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
-	50,  // 139: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
-	52,  // 140: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
-	54,  // 141: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
-	56,  // 142: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
-	58,  // 143: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
-	129, // [129:144] is the sub-list for method output_type
-	114, // [114:129] is the sub-list for method input_type
-	114, // [114:114] is the sub-list for extension type_name
-	114, // [114:114] is the sub-list for extension extendee
-	0,   // [0:114] is the sub-list for field type_name
+	68,  // 10: taskraft.v1.Failure.step_elapsed:type_name -> google.protobuf.Duration
+	14,  // 11: taskraft.v1.Suspend.start:type_name -> taskraft.v1.Park
+	14,  // 12: taskraft.v1.Suspend.cancel:type_name -> taskraft.v1.Park
+	68,  // 13: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
+	9,   // 14: taskraft.v1.Suspend.handler:type_name -> taskraft.v1.SuspendedHandler
+	68,  // 15: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
+	10,  // 16: taskraft.v1.ReportHandlersRequest.reports:type_name -> taskraft.v1.HandlerReport
+	70,  // 17: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
+	61,  // 18: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
+	71,  // 19: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
+	68,  // 20: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
+	69,  // 21: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
+	14,  // 22: taskraft.v1.StartWaitsRequest.start:type_name -> taskraft.v1.Park
+	0,   // 23: taskraft.v1.StartWaitsResponse.outcome:type_name -> taskraft.v1.StepOutcome
+	70,  // 24: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
+	68,  // 25: taskraft.v1.StepDone.elapsed:type_name -> google.protobuf.Duration
+	20,  // 26: taskraft.v1.RunningSteps.steps:type_name -> taskraft.v1.StepInProgress
+	68,  // 27: taskraft.v1.StepInProgress.elapsed:type_name -> google.protobuf.Duration
+	17,  // 28: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
+	0,   // 29: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
+	70,  // 30: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
+	72,  // 31: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
+	25,  // 32: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
+	70,  // 33: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
+	1,   // 34: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
+	4,   // 35: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
+	5,   // 36: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
+	7,   // 37: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
+	26,  // 38: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
+	27,  // 39: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
+	73,  // 40: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
+	72,  // 41: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
+	29,  // 42: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
+	19,  // 43: taskraft.v1.WorkerMessage.running:type_name -> taskraft.v1.RunningSteps
+	68,  // 44: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
+	74,  // 45: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
+	74,  // 46: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
+	75,  // 47: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
+	76,  // 48: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
+	62,  // 49: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
+	68,  // 50: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
+	18,  // 51: taskraft.v1.Assignment.published:type_name -> taskraft.v1.Published
+	77,  // 52: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
+	68,  // 53: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
+	68,  // 54: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
+	70,  // 55: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
+	70,  // 56: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
+	33,  // 57: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
+	30,  // 58: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
+	31,  // 59: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
+	32,  // 60: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
+	34,  // 61: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
+	35,  // 62: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
+	3,   // 63: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
+	63,  // 64: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
+	68,  // 65: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
+	68,  // 66: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
+	64,  // 67: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
+	30,  // 68: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
+	68,  // 69: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
+	70,  // 70: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
+	5,   // 71: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
+	77,  // 72: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	70,  // 73: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
+	7,   // 74: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
+	77,  // 75: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	70,  // 76: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
+	5,   // 77: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
+	7,   // 78: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
+	26,  // 79: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
+	31,  // 80: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
+	70,  // 81: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
+	73,  // 82: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
+	72,  // 83: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
+	19,  // 84: taskraft.v1.HeartbeatRequest.running:type_name -> taskraft.v1.RunningSteps
+	32,  // 85: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
+	68,  // 86: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
+	70,  // 87: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
+	2,   // 88: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
+	74,  // 89: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
+	3,   // 90: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
+	65,  // 91: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
+	68,  // 92: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
+	68,  // 93: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
+	74,  // 94: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
+	48,  // 95: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
+	66,  // 96: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
+	67,  // 97: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
+	78,  // 98: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
+	74,  // 99: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
+	74,  // 100: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
+	79,  // 101: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
+	47,  // 102: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
+	70,  // 103: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
+	79,  // 104: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
+	47,  // 105: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	70,  // 106: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
+	80,  // 107: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
+	77,  // 108: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	47,  // 109: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	70,  // 110: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
+	80,  // 111: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
+	77,  // 112: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	70,  // 113: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
+	80,  // 114: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
+	70,  // 115: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
+	28,  // 116: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
+	37,  // 117: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
+	39,  // 118: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
+	41,  // 119: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
+	45,  // 120: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
+	21,  // 121: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
+	23,  // 122: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
+	15,  // 123: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
+	11,  // 124: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
+	43,  // 125: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
+	49,  // 126: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
+	51,  // 127: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
+	53,  // 128: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
+	55,  // 129: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
+	57,  // 130: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
+	36,  // 131: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
+	38,  // 132: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
+	40,  // 133: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
+	42,  // 134: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
+	46,  // 135: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
+	22,  // 136: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
+	24,  // 137: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
+	16,  // 138: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
+	12,  // 139: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
+	44,  // 140: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
+	50,  // 141: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
+	52,  // 142: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
+	54,  // 143: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
+	56,  // 144: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
+	58,  // 145: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
+	131, // [131:146] is the sub-list for method output_type
+	116, // [116:131] is the sub-list for method input_type
+	116, // [116:116] is the sub-list for extension type_name
+	116, // [116:116] is the sub-list for extension extendee
+	0,   // [0:116] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_worker_proto_init() }

@@ -88,6 +88,9 @@ func ofTask(v *events.Event, ev *fsm.Event, command *fsmpb.Command) {
 			v.Broadcast = x.Target.Broadcast
 		}
 	}
+	if ev.Try != nil {
+		v.Step, v.StepElapsed = ev.Try.Step, ev.Try.Elapsed
+	}
 	switch v.Type {
 	case events.StepRecorded, events.Signalled:
 		v.Detail = ev.Name

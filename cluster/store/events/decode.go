@@ -139,6 +139,12 @@ func (d *Decoder) restOf(v *Event, mask uint64) {
 	if mask&hasBroadcast != 0 {
 		v.Broadcast = d.number()
 	}
+	if mask&hasStep != 0 {
+		v.Step = d.text()
+	}
+	if mask&hasStepElapsed != 0 {
+		v.StepElapsed = d.signed()
+	}
 }
 
 func (d *Decoder) byte() byte {

@@ -10,8 +10,8 @@ import "encoding/binary"
 // Numbers are varints, strings have their length before them; task, fence and session
 // are signed differences. In an entry of many like events, one takes five bytes.
 //
-// A field is appended to the mask, never moved, and raises segmentVersion: a version
-// that cannot read a segment forgets it.
+// A field is appended to the mask, never moved. It must stay empty below its feature level,
+// because an earlier version takes a record that has it for a damaged one.
 
 // The bits of the mask, in the order of the fields behind it.
 const (
@@ -36,6 +36,8 @@ const (
 	hasCount
 	hasDetail
 	hasBroadcast
+	hasStep
+	hasStepElapsed
 	hasEnd
 )
 
@@ -202,6 +204,12 @@ func appendRest(b []byte, mask uint64, v *Event) []byte {
 	if mask&hasBroadcast != 0 {
 		b = binary.AppendUvarint(b, v.Broadcast)
 	}
+	if mask&hasStep != 0 {
+		b = appendText(b, v.Step)
+	}
+	if mask&hasStepElapsed != 0 {
+		b = binary.AppendVarint(b, v.StepElapsed)
+	}
 	return b
 }
 
@@ -277,6 +285,12 @@ func rareDifferences(v, last *Event) (mask uint64) {
 	}
 	if v.Broadcast != last.Broadcast {
 		mask |= hasBroadcast
+	}
+	if v.Step != last.Step {
+		mask |= hasStep
+	}
+	if v.StepElapsed != last.StepElapsed {
+		mask |= hasStepElapsed
 	}
 	return mask
 }

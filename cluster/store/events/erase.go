@@ -33,12 +33,13 @@ func (r *Ring) redacted(e *Event) *Event {
 }
 
 func (e *Event) hasTaskTexts() bool {
-	return (e.Error != "" || e.Reason != "" || e.Detail != "") && e.Type != Trimmed
+	return (e.Error != "" || e.Reason != "" || e.Detail != "" || e.Step != "") && e.Type != Trimmed
 }
 
 func (e *Event) withoutTexts() *Event {
 	bare := *e
 	bare.Error, bare.Reason, bare.Detail = "", "", ""
+	bare.Step = ""
 	return &bare
 }
 

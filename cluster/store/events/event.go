@@ -140,6 +140,9 @@ type Event struct {
 	Number    uint64
 	Count     uint64
 	Detail    string // for people
+
+	Step        string // in which the attempt failed or timed out
+	StepElapsed int64  // nanoseconds since the function of that step, or of a recorded one, was called; 0: not known
 }
 
 // Cursor returns the place behind the event.

@@ -58,6 +58,7 @@ func anything(rng *rand.Rand, v *Event) {
 	v.Cause, v.Outcome = fsm.Cause(rng.IntN(9)), fsm.Outcome(rng.IntN(20))
 	v.Error, v.Reason, v.Schedule, v.Member, v.Detail = text(), text(), text(), text(), text()
 	v.Batch, v.Broadcast, v.Number, v.Count = rng.Uint64N(2), rng.Uint64N(2), rng.Uint64N(1<<40), rng.Uint64N(9)
+	v.Step, v.StepElapsed = text(), rng.Int64N(3)<<32
 }
 
 // TestRecordsReadBack: what is encoded is decoded, and equal events have equal bytes.

@@ -1428,6 +1428,12 @@ func (r *reader) messageFailure(m *taskraftv1.Failure) *taskraftv1.Failure {
 		case "result_blob", "resultBlob":
 			r.once(&seen, 12)
 			m.ResultBlob = r.text()
+		case "step":
+			r.once(&seen, 13)
+			m.Step = r.text()
+		case "step_elapsed", "stepElapsed":
+			r.once(&seen, 14)
+			m.StepElapsed = r.duration()
 		default:
 			r.fail()
 		}

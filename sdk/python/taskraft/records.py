@@ -727,6 +727,12 @@ class Event(Record):
     """A human-readable description."""
     broadcast: Field[int] = Field(int, 0)
     """The broadcast that the task is a target of."""
+    step: Field[str] = Field(str, "")
+    """For failed, timed_out and dead: the step in which the attempt failed or timed out, if its
+    worker has reported one."""
+    step_elapsed: Field[timedelta | None] = optional(read_duration)
+    """With step, and for step_recorded: how long before the event the step's function was
+    called, if that is known."""
 
 
 class QueueWeight(Record):

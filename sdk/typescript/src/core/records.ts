@@ -851,6 +851,13 @@ export interface EventRecord {
   detail: string;
   /** The broadcast that the task is a target of. */
   broadcast: number;
+  /**
+   * For failed, timed_out and dead: the step in which the attempt failed or timed out, if its worker has reported
+   * one.
+   */
+  step: string;
+  /** With step, and for step_recorded: how long before the event the step's function was called, if that is known. */
+  stepElapsed: number | undefined;
 }
 
 /** Worker is a worker id and its session, if it has one. */
@@ -1460,6 +1467,8 @@ export const FIELDS: Record<string, Record<string, string>> = {
     count: "number",
     detail: "string",
     broadcast: "number",
+    step: "string",
+    step_elapsed: "duration?",
   },
   Worker: {
     worker_id: "string",

@@ -114,6 +114,9 @@ func how(e *taskraftv1.Event, wide bool) string {
 	if e.GetCount() > 0 {
 		say("%s", phrase.Plural(int(e.GetCount()), "task"))
 	}
+	if e.GetStep() != "" {
+		say("step %s", e.GetStep())
+	}
 	if e.GetDetail() != "" {
 		say("%s", e.GetDetail())
 	}
