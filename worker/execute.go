@@ -104,6 +104,9 @@ func (w *worker) reportReturn(ctx context.Context, res Result, err error) report
 			h.reportSignals(ctx, r.complete)
 			h.warnOfUnawaited(ctx)
 		}
+		if r.fail != nil {
+			h.nameFailedStep(r.fail, err)
+		}
 		return r
 	case e.rerun != nil:
 		if next := h.forRerun(ctx, *e.rerun); next != nil {

@@ -79,6 +79,7 @@ type history struct {
 	deliveries
 	callChecks
 	publishing
+	stepTries
 }
 
 // historyOf returns the history of the attempt whose handler has this context.

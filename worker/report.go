@@ -53,7 +53,7 @@ func (r *report) size() int {
 	const fixed = 32
 	if r.complete == nil {
 		waits := proto.Size(r.fail.GetPark()) + proto.Size(r.fail.GetSuspend()) + proto.Size(r.fail.GetRestart())
-		return fixed + len(r.fail.GetResult()) + len(r.fail.GetError()) + waits + len(r.release.GetDetail())
+		return fixed + len(r.fail.GetResult()) + len(r.fail.GetError()) + len(r.fail.GetStep()) + waits + len(r.release.GetDetail())
 	}
 	n := fixed + len(r.complete.GetResult())
 	for _, spec := range r.complete.GetFollowUp() {
@@ -182,5 +182,5 @@ func panicError(p any) error {
 	if i := strings.Index(stack, "\npanic("); i >= 0 {
 		stack = stack[i+1:]
 	}
-	return fmt.Errorf("panic: %v\n\n%s", p, trim(stack, maxStack))
+	return fmt.Errorf("%w: %v\n\n%s", errPanicked, p, trim(stack, maxStack))
 }

@@ -158,12 +158,12 @@ func (h *history) run(ctx context.Context, name string, timeout time.Duration, d
 	running := &recorderOf(ctx).w.running
 	defer running.remove(running.add(TaskOf(ctx), name))
 	if timeout == 0 {
-		return do(context.WithValue(ctx, stepKey{}, name))
+		return h.callStep(ctx, name, do)
 	}
 	late := fmt.Errorf("timed out after %v", timeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, late)
 	defer cancel()
-	if err = do(context.WithValue(ctx, stepKey{}, name)); errors.Is(err, context.DeadlineExceeded) && context.Cause(ctx) == late {
+	if err = h.callStep(ctx, name, do); errors.Is(err, context.DeadlineExceeded) && context.Cause(ctx) == late {
 		return late
 	}
 	return err

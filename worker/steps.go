@@ -164,6 +164,7 @@ func (h *history) record(ctx context.Context, step *taskraftv1.StepDone) (positi
 	if before, ran := h.failedBefore[step.GetName()]; ran {
 		step.ConcurrentFailures = h.failed - before
 		delete(h.failedBefore, step.GetName())
+		h.describeTry(step)
 	}
 	if step.GetError() != "" {
 		h.failed++

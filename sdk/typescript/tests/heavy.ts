@@ -44,6 +44,9 @@ async function handle({ act, file = "" }: { act: string; file?: string }, attemp
       await attempt.sleep("nap", 0.01);
       return [first, attempt.number, await attempt.waitSignal("go")];
     }
+    case "failing step":
+      await attempt.step("validate", () => 1);
+      return attempt.step("book", () => Promise.reject(new Error("broken")));
     case "hanging step":
       await attempt.step("validate", () => 1);
       return attempt.step("book", () => {

@@ -44,7 +44,8 @@ class InlineAttempt(Attempt):
             self._history.publish(step)
             answer.set_result("STEP_RECORDED")
         else:
-            self._history.add({"kind": "STEP_FAILURE" if step.get("error") else "STEP_RUN", **step})
+            kept = {field: value for field, value in step.items() if field != "elapsed"}
+            self._history.add({"kind": "STEP_FAILURE" if step.get("error") else "STEP_RUN", **kept})
             answer.set_result("STEP_RECORDED")
         return answer
 

@@ -17,6 +17,7 @@ from ..durations import seconds
 from ..errors import Stopped
 from ..feature import BLOBS, lacks
 from ..workflow.context import of_attempt
+from ..workflow.failed_steps import Try
 from ..workflow.state import Steps
 from .buffer import OutputBuffer
 from .live import Live
@@ -101,6 +102,7 @@ class Attempt:
         self.deadline = time.monotonic() + seconds(timeout) if timeout else float("inf")
         self._end: Callable[[], None] | None = None
         self._running_steps: dict[str, float] = {}  # since when, the oldest first
+        self._timed_out_in: Try | None = None
 
     @contextlib.contextmanager
     def _timer_paused(self) -> Iterator[None]:
@@ -119,6 +121,10 @@ class Attempt:
             self._running_steps[name] = time.monotonic()
         else:
             self._running_steps.pop(name, None)
+
+    def _oldest_step(self) -> Try | None:
+        """Returns the step whose function has been running for longest."""
+        return next((Try(*one) for one in self._running_steps.copy().items()), None)
 
     def _note_skipped(self, name: str) -> None:
         """Notes a step that a dry attempt does not run."""
@@ -295,6 +301,8 @@ class Attempt:
     def stop(self, why: str) -> None:
         """Tells the handler to end. The first reason stays."""
         if not self.stopping:
+            if why == "timed_out":
+                self._timed_out_in = self._oldest_step()
             self.stopped_at, self.stopping = time.monotonic(), why
             self.overdue = self.stopped_at + OVERDUE
             if self._end is not None:

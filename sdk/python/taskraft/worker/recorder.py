@@ -11,6 +11,7 @@ from ..errors import NoMaster, NotTrusted, Refused
 from ..masters import Interrupted
 from ..wire import Interrupt
 from .identity import MAX_BYTES, MAX_REPORTS, Identity
+from .new_fields import NewFields
 from .requests import Requests
 
 log = logging.getLogger("taskraft")
@@ -31,6 +32,7 @@ class Recorder(threading.Thread):
         self.requests = Requests(me, self._interrupt)
         self._came = threading.Condition()
         self._waiting: list[Recording] = []
+        self._new_fields = NewFields("elapsed")
 
     def close(self) -> None:
         """Ends the thread. Nobody waits for it any more."""
@@ -71,8 +73,8 @@ class Recorder(threading.Thread):
             return steps
 
     def _send(self, steps: list[Recording]) -> None:
-        body = {"steps": [step for step, _ in steps]}
         while True:
+            body = {"steps": [self._new_fields.fit(step) for step, _ in steps]}
             try:
                 said = self._me.ask("steps", body, interrupt=self._interrupt)
                 answers = said.get("outcomes", [])
@@ -86,6 +88,8 @@ class Recorder(threading.Thread):
                 if e.status == 401 or not e.reason:  # its file may get a new token soon, or the proxy recover
                     log.warning("the masters refuse to record steps, trying again: %s", e)
                     self._interrupt.event.wait(1.0)
+                    continue
+                if self._new_fields.rejected(e, body["steps"]):
                     continue
                 if e.reason in _BAD and len(steps) > 1:
                     for one in steps:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
+import time
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .. import values
 from ..durations import duration
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, Stopped, Unwell
 from ..tracebacks import MAX_ERROR, cut, describe, is_permanent
+from ..workflow.failed_steps import Try
 from .attempt import Attempt
 
 if TYPE_CHECKING:
@@ -56,6 +58,19 @@ def returned(attempt: Attempt, value: Any, keys: Keys | None = None) -> Report:
 
 def raised(attempt: Attempt, error: BaseException) -> Report:
     """The handler raised an exception."""
+    report = _classify(attempt, error)
+    if "error" in report.body and "snooze" not in report.body:
+        failed_steps = attempt.steps.failed_steps
+        report.body.update(step_fields(attempt._timed_out_in or (failed_steps.culprit(error) if failed_steps else None)))
+    return report
+
+
+def step_fields(culprit: Try | None) -> dict[str, Any]:
+    """Returns the fields of a Failure that name the step in which it happened."""
+    return {} if culprit is None else {"step": culprit.name, "step_elapsed": duration(time.monotonic() - culprit.began)}
+
+
+def _classify(attempt: Attempt, error: BaseException) -> Report:
     if is_permanent(error):
         return failed(attempt, describe(error, plain=isinstance(error, Permanent)), permanent=True)
     if attempt.steps.failure:

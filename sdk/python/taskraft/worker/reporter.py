@@ -11,6 +11,7 @@ from .attempt import Attempt
 from .handler import log_failure
 from .heart import Heart
 from .identity import Identity
+from .new_fields import NewFields
 from .report import Report, failed, note_outcome
 from .session import Session, message_of
 from .table import Table
@@ -28,12 +29,14 @@ class Reporter(threading.Thread):
         super().__init__(name="taskraft-reporter", daemon=True)
         self._me, self._table, self._heart = me, table, heart
         self._session = session
+        self._new_fields = NewFields("step", "step_elapsed")
         self.given_up = False  # nobody waits for it any more
 
     def run(self) -> None:
         while reports := self._table.next_reports():
             self._tell_last_news([a for a, _ in reports])
-            if not self._session.report(reports):
+            risky = any("step" in report.body for _, report in reports)  # an older master would close the stream
+            if risky or not self._session.report(reports):
                 self._send(reports)
                 self._table.settled()
 
@@ -46,8 +49,8 @@ class Reporter(threading.Thread):
                 return  # the masters do not take it
 
     def _send(self, reports: list[tuple[Attempt, Report]]) -> None:
-        body = message_of(reports)
         while not self.given_up:
+            body = message_of([(attempt, Report(to, self._new_fields.fit(item))) for attempt, (to, item) in reports])
             try:
                 outcomes = {o.get("fence"): o.get("outcome", "") for o in self._me.ask("report", body).get("outcomes", ())}
                 for attempt, report in reports:
@@ -59,6 +62,8 @@ class Reporter(threading.Thread):
                 self._me.silence(e)
                 time.sleep(1)
             except Refused as e:
+                if self._new_fields.rejected(e, body.get("failures", [])):
+                    continue
                 if e.reason in _GONE:
                     log.warning("%d results came too late: %s", len(reports), e)
                 elif e.reason in _BAD:

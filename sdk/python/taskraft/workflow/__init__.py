@@ -11,6 +11,7 @@
     suspension.py suspends a task, and keeps its handler alive or has it unwind
     resources.py  database connections and transactions
     execute.py    runs a step, with its retry policy
+    failed_steps.py which step has failed an attempt
     published.py  published values, and answers to requests
     children.py   child tasks and their results
     digests.py    notices calls whose inputs have changed places

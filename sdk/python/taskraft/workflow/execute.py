@@ -11,6 +11,7 @@ import inspect
 import logging
 import random
 import sys
+import time
 import weakref
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, wait
@@ -28,6 +29,7 @@ from ..twins import finish
 from . import idle, resources, waits
 from .block import Compensating, block_of
 from .context import inside
+from .failed_steps import Try
 from .history import BACKOFF, FAILURE, NESTED, RUN, Json, park_of
 from .state import Steps, current
 
@@ -138,6 +140,7 @@ class _Step:
 
     details: Callable[[], str] | None = None
     _running = False  # its function
+    _began = _ended = 0.0  # when that was last called, and has ended
 
     def __init__(
         self, steps: Steps, name: str, do: functools.partial[Any], policy: StepPolicy | None, blocking: bool, discard: bool
@@ -145,7 +148,8 @@ class _Step:
         self._steps, self._name, self._do = steps, name, do
         self._policy, self._blocking, self._discard = policy, blocking, discard
         self._annotation = Any if discard else _returned_by(do)
-        self._nested = NESTED if inside.get() else ""
+        self._outer = inside.get()
+        self._nested = NESTED if self._outer else ""
 
     async def done(self) -> Json:
         """Replays the failed tries, and returns the step once it is recorded."""
@@ -278,13 +282,14 @@ class _Step:
             if policy is None or interrupted or self._returned:
                 with steps.lock:
                     steps.history.count -= 1
+                    steps.note_error(Try(self._name, self._began), self._outer, e)
                     if policy is None:
                         steps.history.unrecorded.add(self._name)
                 if is_permanent(e):
                     steps.history.permanent[self._name] = failure
                 raise
             self._log_failure(e, earlier + 1)
-            return await record(steps, failure | {"error": self._traced(e)}, self._blocking), e
+            return await record(steps, failure | {"error": self._traced(e), "elapsed": self._elapsed}, self._blocking), e
         finally:
             inside.reset(before)
             self._note_running(False)
@@ -292,7 +297,15 @@ class _Step:
     def _note_running(self, running: bool) -> None:
         if running != self._running:
             self._running = running
+            if running:
+                self._began = time.monotonic()
+            else:
+                self._ended = time.monotonic()
             self._steps.attempt._note_step(self._name, running)
+
+    @property
+    def _elapsed(self) -> str:
+        return duration(self._ended - self._began)
 
     def _log_failure(self, error: Exception, number: int) -> None:
         """Logs a failed try as the worker logs a failed attempt, so error trackers report it."""
@@ -388,7 +401,7 @@ class _Step:
             content_type += self._nested
         if len(data) > largest(content_type):
             raise Permanent(f"step {name!r} returns {len(data)} bytes, want at most {largest(content_type)}")
-        return {"name": name, "result": base64.b64encode(data).decode(), "content_type": content_type}
+        return {"name": name, "result": base64.b64encode(data).decode(), "content_type": content_type, "elapsed": self._elapsed}
 
     def read(self, step: Json) -> Any:
         """Returns a recorded result, as the function's annotation wants it."""

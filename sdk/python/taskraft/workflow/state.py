@@ -24,6 +24,7 @@ from ..tracebacks import is_permanent
 from ..twins import finish
 from .context import inside, of_attempt
 from .digests import InputCheck
+from .failed_steps import FailedSteps, Try
 from .history import MAX_NAME, RUN, History, Json, Match
 from .idle import Task, has_just_scheduled
 from .needs import Running, Sealing
@@ -61,6 +62,7 @@ class Steps:
     failure: Json | None = None  # the fields of the report that suspends or restarts the task
     error: BaseException | None = None  # with which the attempt fails instead
     undo_error: Exception | None = None  # of a compensation: the attempt fails with it, whatever the handler does
+    failed_steps: FailedSteps | None = None
     running = 0  # steps whose functions run
     compensating = 0  # sagas. A limit may be what has failed them, so they use the slack that masters leave beyond it
     catching_up = 0  # branches inside suspending_promptly
@@ -215,6 +217,11 @@ class Steps:
                 f"the handler has returned without awaiting the child tasks {listed}, which are cancelled or never start: "
                 "to start a task that outlives its parent, submit it inside a step"
             )
+
+    def note_error(self, failed: Try, outer: str, error: Exception) -> None:
+        """Notes the error of a try that is not recorded. It needs lock."""
+        self.failed_steps = self.failed_steps or FailedSteps()
+        self.failed_steps.add(failed, outer, error)
 
     def abort(self, error: BaseException) -> None:
         """Ends the attempt with an error that the handler cannot catch. The caller unwinds the handler."""

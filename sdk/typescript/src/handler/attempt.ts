@@ -6,6 +6,7 @@ import type { Json, Sent } from "../core/values.js";
 import type { Content, Keys } from "../sealed/keys.js";
 import type { Call } from "../tasks/call.js";
 import { type Duration, seconds } from "../tasks/options.js";
+import { FailedSteps, type Try } from "../workflow/failed-steps.js";
 import type { Input } from "../workflow/inputs.js";
 import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
 import { openStep, Sealer } from "../workflow/sealer.js";
@@ -89,6 +90,10 @@ export class Attempt {
   output: OutputBuffer | undefined;
   /** @internal The steps whose functions run, and since when. The oldest is first. */
   runningSteps: Map<string, number> | undefined;
+  /** @internal The oldest of those when the attempt timed out. */
+  timedOutIn: Try | undefined;
+  /** @internal Set when a step first fails without a record. */
+  failedSteps: FailedSteps | undefined;
   /** @internal Those of its task's definition. */
   keys: Keys | undefined;
   /** @internal Set if the payload was encrypted. */
@@ -420,6 +425,18 @@ export class Attempt {
     }
   }
 
+  /** @internal Returns the step whose function has been running for longest. */
+  oldestStep(): Try | undefined {
+    const [name, began] = this.runningSteps?.entries().next().value ?? [];
+    return name === undefined ? undefined : { name, began: began! };
+  }
+
+  /** @internal Notes the error of a try that is not recorded. */
+  noteStepError(failed: Try, outer: string | undefined, error: unknown): void {
+    this.failedSteps ??= new FailedSteps();
+    this.failedSteps.add(failed, outer, error);
+  }
+
   /** @internal Reports a failed try of a step to the worker. */
   stepFailed(step: string, error: unknown): void {
     this.host.stepFailed(this, step, error);
@@ -437,6 +454,7 @@ export class Attempt {
   stop(why: StopReason): void {
     if (!this.#stopping) {
       this.#stopping = why;
+      this.timedOutIn = why === "timed_out" ? this.oldestStep() : undefined;
       this.stoppedAt = now();
       this.overdue = now() + OVERDUE;
       this.#controller?.abort(new Stopped(why));

@@ -108,7 +108,7 @@ export class InlineTask {
       this.#publish(step);
       return "STEP_RECORDED";
     }
-    this.record.steps.push({ ...step, task: undefined, kind: step.error ? "STEP_FAILURE" : "STEP_RUN", time: this.clock.read() });
+    this.record.steps.push({ ...step, task: undefined, elapsed: undefined, kind: step.error ? "STEP_FAILURE" : "STEP_RUN", time: this.clock.read() });
     this.record.failures = 0;
     return "STEP_RECORDED";
   }

@@ -100,7 +100,7 @@ export class Isolate {
   async execute(attempt: Attempt, assignment: Json): Promise<unknown> {
     attempt.isolate = this;
     this.#hosts.set(attempt.cluster, attempt.host);
-    const { result, error, park, signals, broken, outputFailure } = await this.#run(attempt, assignment);
+    const { result, error, culprit, park, signals, broken, outputFailure } = await this.#run(attempt, assignment);
     if (outputFailure && attempt.output) {
       attempt.output.failure ||= outputFailure;
       attempt.output.truncated = true;
@@ -117,6 +117,9 @@ export class Isolate {
       return decode(result);
     }
     const thrown = revive(error);
+    if (culprit) {
+      attempt.noteStepError({ name: culprit.name, began: now() - culprit.elapsed }, undefined, thrown);
+    }
     if (thrown instanceof Stopped) {
       attempt.stop(thrown.why);
     }
@@ -152,6 +155,12 @@ export class Isolate {
         this.#receive = (message) => message.fence === assignment.fence && this.#handle(attempt, message, resolve);
         this.#send({ run: assignment, cluster: attempt.cluster, watchesIo: attempt.host.watchesIo(attempt) });
       });
+    } catch (e) {
+      const interrupted = attempt.oldestStep(); // the isolate is gone
+      if (interrupted) {
+        attempt.noteStepError(interrupted, undefined, e);
+      }
+      throw e;
     } finally {
       this.#receive = this.#interrupt = undefined;
       ignore();

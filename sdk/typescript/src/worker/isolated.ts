@@ -4,6 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import { describe } from "../core/describe.js";
 import { Permanent, type StopReason } from "../core/errors.js";
+import { now } from "../core/pause.js";
 import { shared } from "../core/shared.js";
 import { encode, type Json } from "../core/values.js";
 import { Attempt, type Host } from "../handler/attempt.js";
@@ -39,6 +40,8 @@ export interface Finished {
   /** As JSON in base64. */
   result?: string | undefined;
   error?: FlatError;
+  /** The step that has caused the error, and the seconds since it began. */
+  culprit?: { name: string; elapsed: number } | undefined;
   park?: Json | undefined;
   signals?: Json[] | undefined;
   /** Why it has dropped complete output. */
@@ -152,7 +155,9 @@ async function run(found: Promise<AnyTask>, attempt: Attempt): Promise<Finished>
     const handle = async (): Promise<unknown> => execute(task!, await inputOf(task!, attempt), attempt);
     value = await (shared.tracing ? shared.tracing.under(attempt.assignment, handle) : handle());
   } catch (e) {
-    return { finished: true, error: flatten(e), park: attempt.park, broken: !task };
+    const failed = attempt.failedSteps?.culprit(e);
+    const culprit = failed && { name: failed.name, elapsed: now() - failed.began };
+    return { finished: true, error: flatten(e), culprit, park: attempt.park, broken: !task };
   } finally {
     attempt.finish();
   }

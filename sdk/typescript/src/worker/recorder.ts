@@ -5,6 +5,7 @@ import { pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { Bell } from "./bell.js";
 import type { Identity } from "./identity.js";
+import { NewFields } from "./new-fields.js";
 import { BAD, GONE } from "./reporter.js";
 import { Requests } from "./requests.js";
 import { MAX_BYTES, MAX_REPORTS } from "./table.js";
@@ -20,6 +21,7 @@ export class Recorder {
   readonly #came = new Bell();
   #waiting: Recording[] = [];
   readonly #requests: Requests;
+  readonly #newFields = new NewFields(["elapsed"]);
 
   constructor(readonly me: Identity) {
     this.#requests = new Requests(me, this.#closed.signal);
@@ -83,8 +85,9 @@ export class Recorder {
   async #ask(steps: Json[]): Promise<string[] | undefined> {
     const { signal } = this.#closed;
     while (!signal.aborted) {
+      const sent = steps.map((step) => this.#newFields.fit(step));
       try {
-        const { outcomes = [] } = await this.me.ask("steps", { steps }, { signal });
+        const { outcomes = [] } = await this.me.ask("steps", { steps: sent }, { signal });
         return outcomes.length === steps.length ? outcomes : steps.map(() => `${outcomes.length} answers for ${steps.length} steps`);
       } catch (e) {
         if (e instanceof NoMaster) {
@@ -97,6 +100,8 @@ export class Recorder {
         } else if (e.status === 401 || !e.reason) {
           this.me.log(`the masters refuse to record steps, trying again: ${e.message}`); // its file may get a new token, or the proxy recover
           await pause(1, signal);
+        } else if (this.#newFields.rejected(e, sent)) {
+          continue;
         } else if (BAD.has(e.reason) && steps.length > 1) {
           return undefined;
         } else {

@@ -3,6 +3,7 @@
 import { cut, describe, explain, isError } from "../core/describe.js";
 import { duration, parseSeconds } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, Stopped, Unwell } from "../core/errors.js";
+import { now } from "../core/pause.js";
 import { decodedSize, largest } from "../core/sizes.js";
 import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
@@ -39,11 +40,18 @@ export function parked(attempt: Attempt, park: Json): Report {
 
 /** The handler threw something, which may be anything. */
 export function threw(attempt: Attempt, error: unknown): Report {
+  let report: Report;
   try {
-    return classify(attempt, error);
+    report = classify(attempt, error);
   } catch {
-    return failed(attempt, describe(error)); // such as a proxy that throws when it is inspected
+    report = failed(attempt, describe(error)); // such as a proxy that throws when it is inspected
   }
+  const culprit = attempt.timedOutIn ?? attempt.failedSteps?.culprit(error);
+  if (culprit && report.to === "failures" && !report.body.snooze) {
+    report.body.step = culprit.name;
+    report.body.step_elapsed = duration(now() - culprit.began);
+  }
+  return report;
 }
 
 function classify(attempt: Attempt, error: unknown): Report {

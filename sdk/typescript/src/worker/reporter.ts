@@ -7,6 +7,7 @@ import { pause } from "../core/pause.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { Heart } from "./heart.js";
 import type { Identity } from "./identity.js";
+import { NewFields } from "./new-fields.js";
 import { failed } from "./report.js";
 import type { Stream } from "./stream.js";
 import { type Ended, sizeOf, type Table, toBody } from "./table.js";
@@ -19,6 +20,7 @@ const MAX_STREAMED = 64 << 10; // bytes of a report; a larger one may be too lar
 /** Sends everything that has ended since its last request, until a master has answered. */
 export class Reporter {
   readonly #closed = new AbortController();
+  readonly #newFields = new NewFields(["step", "step_elapsed"]);
 
   constructor(
     readonly me: Identity,
@@ -42,7 +44,8 @@ export class Reporter {
         if (ended.some(([attempt]) => attempt.live?.fresh)) {
           await this.#tellLastNews(ended.map(([attempt]) => attempt));
         }
-        if (ended.some(([, { body }]) => sizeOf(body) > MAX_STREAMED) || !this.stream?.report(ended)) {
+        // An older master would close the stream for a report that names a step.
+        if (ended.some(([, { body }]) => body.step || sizeOf(body) > MAX_STREAMED) || !this.stream?.report(ended)) {
           await this.#send(ended);
           this.table.settle(ended.map(([, { body }]) => body.fence));
         }
@@ -62,9 +65,9 @@ export class Reporter {
 
   /** `last`: there is no substitute if the masters refuse it. */
   async #send(ended: Ended[], last = false): Promise<void> {
-    const body = toBody(ended);
     const { signal } = this.#closed;
     while (!signal.aborted) {
+      const body = toBody(ended.map(([attempt, report]) => [attempt, { ...report, body: this.#newFields.fit(report.body) }]));
       try {
         await this.me.ask("report", body, { signal });
         return;
@@ -79,6 +82,8 @@ export class Reporter {
         } else if (GONE.has(e.reason)) {
           this.me.log(`${ended.length} results came too late: ${e.message}`);
           return;
+        } else if (this.#newFields.rejected(e, body.failures ?? [])) {
+          continue;
         } else if (BAD.has(e.reason)) {
           return this.#divide(ended, e, last);
         } else {

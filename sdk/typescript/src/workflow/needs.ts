@@ -4,6 +4,7 @@ import type { StopReason } from "../core/errors.js";
 import type { Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import type { Call } from "../tasks/call.js";
+import type { Try } from "./failed-steps.js";
 import type { IoWatch } from "./io.js";
 import type { Sealer } from "./sealer.js";
 
@@ -73,6 +74,7 @@ export interface Owner {
   signals: Json[] | undefined;
   request(request: Json): Promise<string>;
   noteStep(name: string, running: boolean): void;
+  noteStepError(failed: Try, outer: string | undefined, error: unknown): void;
   stepFailed(step: string, error: unknown): void;
   write(text: string): void;
   writeError(text: string): void;

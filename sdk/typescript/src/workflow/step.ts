@@ -5,7 +5,7 @@ import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, Unwell } from "../core/errors.js";
 import { LONG_HISTORIES } from "../core/feature.js";
-import { pause } from "../core/pause.js";
+import { now, pause } from "../core/pause.js";
 import { largest } from "../core/sizes.js";
 import { CONTENT_TYPE, decode, encode, type Json } from "../core/values.js";
 import { describeTry, textOfTry } from "./failure.js";
@@ -34,7 +34,8 @@ export type Act<Result> = (context: { signal: AbortSignal }) => Result | Promise
 
 /** @internal One call of a step. */
 export class Step {
-  readonly #nested = runningStep() !== undefined;
+  readonly #outer = runningStep();
+  readonly #nested = this.#outer !== undefined;
   /** Whether it was called after the handler was told to stop, as for a cleanup. */
   #afterStop = false;
 
@@ -202,6 +203,7 @@ export class Step {
     let returned = false; // then the step has had its effect, and must not look like a failed try
     let step: Json;
     let error: unknown;
+    const began = now();
     flow.attempt.noteStep(name, true);
     try {
       const value = await (policy ? this.#within(policy.timeout) : insideStep(name, this.act as () => unknown));
@@ -213,6 +215,7 @@ export class Step {
       error = e;
       if (!policy || returned || session.attempt.stopping || e instanceof Snooze || e instanceof CannotRun || e instanceof Unwell) {
         session.history.count--;
+        flow.attempt.noteStepError({ name, began }, this.#outer, e);
         if (!policy) {
           flow.unrecorded.add(name);
           flow.replay.detours.delete(name);
@@ -226,6 +229,7 @@ export class Step {
     } finally {
       flow.attempt.noteStep(name, false);
     }
+    step.elapsed = duration(now() - began);
     step.concurrent_failures = flow.failed - failed || undefined;
     return { step, error, ...(await record(flow, step)) };
   }

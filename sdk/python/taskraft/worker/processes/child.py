@@ -182,6 +182,7 @@ class _Far(Attempt):
         self._child.tell("progress", self.fence, state, message)
 
     def _note_step(self, name: str, running: bool) -> None:
+        super()._note_step(name, running)
         self._child.tell("step", self.fence, name, running)  # now, because the function may hold the GIL
 
     def _write(self, data: bytes, stderr: bool) -> None:

@@ -26,7 +26,7 @@ from ...tracebacks import describe
 from ..attempt import Attempt
 from ..handler import log_failure, observe_failure
 from ..lanes import Finish
-from ..report import Report, failed, raised, released
+from ..report import Report, failed, raised, step_fields, released
 from ..sizes import parse_size
 from . import child, forward
 from .setup import Setup
@@ -231,7 +231,7 @@ class _Process:
         else:
             when = "" if begun else " before the handler began"
             error = ProcessDied(f"the handler's process ended with code {self._process.exitcode}{when}")
-            report = failed(attempt, str(error))
+            report = failed(attempt, str(error), **step_fields(attempt._oldest_step()))
         if not ended:  # otherwise the observers in the process have seen the end
             contextvars.Context().run(observe_failure, task, attempt, error)
         if "error" in report.body:
