@@ -203,7 +203,7 @@ func TestLives(t *testing.T) {
 			"+0s attempt on w1 failed after 1s “bad”",
 			"+1s dead",
 			"+1s waited to be retried manually after 23h59m59s",
-			"+24h0m0s retried manually (the time is no longer recorded)",
+			"+24h0m0s retried manually (at this time or earlier)",
 			"+24h0m0s attempt 1 on w1 completed after 24h0m0s",
 			"+48h0m0s succeeded",
 		}},

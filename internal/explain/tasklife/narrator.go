@@ -41,7 +41,7 @@ func (n *narrator) tell(e *taskraftv1.Event) {
 		}
 	case "retried":
 		n.number = 0
-		n.add(Part{From: at, What: retriedManually, By: asked(e), Why: onlyIf(e.GetDetail() == unknown, "the time is no longer recorded")})
+		n.add(Part{From: at, What: retriedManually, By: asked(e), Why: onlyIf(e.GetDetail() == unknown, "at this time or earlier")})
 		n.wait(at, n.waitAfter(e))
 	case "assigned", "resumed":
 		n.start(e)

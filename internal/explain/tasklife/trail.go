@@ -87,6 +87,10 @@ func (r *Trail) read(ctx context.Context, list Lister, t *taskraftv1.Task) error
 		}
 		r.own.next, r.around.next = from, from
 	}
+	if end := t.GetFinishTime(); end != nil && end.AsTime().Before(r.knownFrom) { // all of its events are gone
+		r.own.caught, r.around.caught = true, true
+		return nil
+	}
 	// An ended task has few events and a busy cluster has many behind them: small pages end early.
 	size := pageSize
 	if t.GetFinishTime() != nil {

@@ -1,6 +1,7 @@
 package tasklife
 
 import (
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -41,16 +42,20 @@ func IsWorkflow(t *taskraftv1.Task) bool {
 
 // WorkflowOf returns the timeline of a task, or nil if it is no workflow. Its arguments are those of Of.
 func WorkflowOf(t *taskraftv1.Task, f Facts, now time.Time) *Workflow {
-	if !IsWorkflow(t) && !slices.ContainsFunc(f.Events, func(e *taskraftv1.Event) bool { return e.GetType() == stepRecorded }) {
+	aboutStep := func(e *taskraftv1.Event) bool { return e.GetType() == stepRecorded || e.GetStep() != "" }
+	if !IsWorkflow(t) && !slices.ContainsFunc(f.Events, aboutStep) {
 		return nil
 	}
 	f.withoutSteps = true
 	h := newHistory(t, Of(t, f, now))
 	h.errorsHidden = f.ErrorsHidden
+	h.readTries(f.Events)
 	for i, s := range t.GetSteps() {
 		h.addStep(i, s)
 	}
+	h.addFailedAttempts(math.MaxUint64)
 	h.addOpen()
+	h.addTimeOutsideSteps()
 	h.finishSteps()
 	h.markUnread()
 	h.addLife()
@@ -92,6 +97,9 @@ func (h *history) entryOf(p Part) (e Entry, shown bool) {
 		if lastUntil(h.workedAt, p.To).After(p.From) { // a Trail has dropped the events of the attempts in between
 			return e, false
 		}
+		if p.What == "waited "+forAttempt && !p.Bad && h.backoffFrom[p.From.UnixNano()] { // like the backoff of a step's policy
+			return e, false
+		}
 		if p.Suspended {
 			return e, p.Bad || p.Open && len(h.task.GetWaits()) == 0
 		}
@@ -114,13 +122,16 @@ func (h *history) attemptEntry(p Part) (e Entry, shown bool) {
 		e.What, e.Why = "handler", ""
 		return e, len(h.task.GetRunningSteps()) == 0
 	case p.Cause == "parked", p.Cause == "completed", p.Cause == "":
-		e.What, e.State, e.Cause = "ran outside steps", "", "completed"
+		e.What, e.State, e.Cause = whatOutside, "", "completed"
 		stepsKnown := len(h.recordedAt) > 0 && !p.From.Before(h.retried)
 		return e, stepsKnown && e.Took() >= noticeable
-	case p.Cause == "failed" && h.passesOn(p):
+	case h.shownAsTry[p.Fence], p.Cause == "failed" && h.passesOn(p):
 		return e, false
 	case p.Cause == "failed", p.Cause == "timed_out":
 		h.FailedAttempts++
+	}
+	if e.From.After(p.From) { // the time since its last step would read as the attempt's own
+		e.Kind, e.From, e.Why = Moment, p.To, "after "+rounded(p.Took())
 	}
 	return e, true
 }

@@ -97,7 +97,7 @@ func (w *Workflow) fold(s entrySpan) Entry {
 		f.Name = ""
 	}
 	var words []string
-	for _, state := range []string{"succeeded", "finished", "failed", "cancelled", Unread, "unfinished"} {
+	for _, state := range []string{"succeeded", "finished", "failed", "timed out", "cancelled", Unread, "unfinished"} {
 		if n := states[state]; n > 0 {
 			words = append(words, fmt.Sprintf("%d %s", n, state))
 		}

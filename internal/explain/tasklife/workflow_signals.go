@@ -35,7 +35,7 @@ func (h *history) addSignal(e Entry) {
 	h.Entries = append(h.Entries, e)
 }
 
-// addAnswer puts an answer below its signal, if the history still has that.
+// addAnswer puts an answer below its signal, if the history still has that, and the handler has done nothing in between.
 func (h *history) addAnswer(e Entry) {
 	e.What, e.From = "answered", e.To
 	switch {
@@ -45,8 +45,12 @@ func (h *history) addAnswer(e Entry) {
 		e.What = "rejected"
 	}
 	i, known := h.requests[request{e.Name, e.Step.GetRequestId()}]
-	if !known {
+	if known && h.Entries[i].State == "" {
+		h.Entries[i].State = "received"
+	}
+	if !known || h.lastWork > h.Entries[i].Position {
 		e.What += " the signal"
+		h.lastWork = e.Position
 		h.Entries = append(h.Entries, e)
 		return
 	}
@@ -66,7 +70,7 @@ func (h *history) markUnread() {
 		case e.Step.GetUnreceived():
 			e.State, e.Why, e.Bad = Unread, "the workflow has finished without it", true
 		case e.State != "":
-		case receipts.taken(e.Step), len(e.Below) > 0:
+		case receipts.taken(e.Step):
 			e.State = "received"
 		case receipts.unread(e.Step):
 			e.State, e.Why, e.Bad = Unread, "no wait has taken it", true

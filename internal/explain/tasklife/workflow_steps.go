@@ -18,11 +18,13 @@ const (
 	whatSleep   = "sleep"
 	whatSignal  = "signal"
 	whatPublish = "published"
+	whatOutside = "ran outside steps"
 )
 
 // history turns a task's steps and waits into entries.
 type history struct {
 	Workflow
+	tryEvents
 	task         *taskraftv1.Task
 	errorsHidden bool // as in Facts
 
@@ -34,6 +36,7 @@ type history struct {
 	values               map[string]int       // positions in Values
 	backedOff            map[string]uint32    // how many backoffs of a step have ended
 	latest               time.Time            // of the steps so far
+	lastWork             int                  // the position in the history of the last entry that is no signal
 	lastError            string               // of a try or a child task
 	restarted, retried   time.Time            // the last time; zero: never
 }
@@ -84,6 +87,12 @@ func (h *history) addStep(position int, s *taskraftv1.Step) {
 	if isMarker(s.GetKind(), s.GetName()) {
 		return
 	}
+	if s.GetKind() != taskraftv1.StepKind_STEP_RESTART {
+		h.addFailedAttempts(s.GetFence())
+	}
+	if !IsSignal(s.GetKind()) && s.GetKind() != taskraftv1.StepKind_STEP_ANSWER {
+		h.lastWork = position
+	}
 	switch s.GetKind() {
 	case taskraftv1.StepKind_STEP_RUN, taskraftv1.StepKind_STEP_FAILURE:
 		h.addTry(e)
@@ -98,10 +107,8 @@ func (h *history) addStep(position int, s *taskraftv1.Step) {
 		h.addSignal(e)
 	case taskraftv1.StepKind_STEP_ANSWER:
 		h.addAnswer(e)
-		return // it can come from inside a step
 	case taskraftv1.StepKind_STEP_VALUE:
 		h.addValue(e)
-		return // the same
 	case taskraftv1.StepKind_STEP_RESTART:
 		e.What, e.Why = "restarted with a new input", "the history before it was dropped"
 		h.restarted = at
@@ -112,16 +119,10 @@ func (h *history) addStep(position int, s *taskraftv1.Step) {
 	}
 }
 
-// addTry adds a recorded try. A record has only its end, so it is taken to begin with its attempt or after the step before it.
+// addTry adds a recorded try. A record has only its end.
 func (h *history) addTry(e Entry) {
-	e.From = h.latest
-	if start := h.attemptStart[e.Fence]; start.After(e.From) {
-		e.From = start
-	}
-	if e.From.After(e.To) {
-		e.From = e.To
-	}
-	e.Kind, e.Cause = Run, "completed"
+	h.placeTry(&e, h.tryStart[recordedTry{e.Name, e.To.UnixNano()}])
+	e.Kind, e.Cause, e.Redo = Run, "completed", true
 	if e.Step.GetKind() == taskraftv1.StepKind_STEP_FAILURE {
 		e.Cause, e.State, e.Bad = "failed", "failed", true
 		h.lastError = e.Text
@@ -134,7 +135,7 @@ func (h *history) addTry(e Entry) {
 func (h *history) putTry(try Entry) {
 	i, known := h.steps[try.Name]
 	if !known {
-		try.What, try.Redo = whatStep, !try.Open
+		try.What = whatStep
 		h.steps[try.Name] = len(h.Entries)
 		h.Entries = append(h.Entries, try)
 		h.Steps++
@@ -146,7 +147,7 @@ func (h *history) putTry(try Entry) {
 		tries = append(tries, asTry(*step, 1))
 	}
 	tries = append(tries, asTry(try, len(tries)+1))
-	try.What, try.From, try.Redo = whatStep, step.From, true
+	try.What, try.From, try.Redo = whatStep, step.From, try.Redo || step.Redo
 	*step = try
 	step.Text, step.Below = "", tries
 }
@@ -227,6 +228,7 @@ func (h *history) addOpen() {
 		}}
 		if i, known := h.steps[try.Name]; !known || h.Entries[i].Cause != "completed" { // else the record is newer than the report
 			h.putTry(try)
+			h.tries = append(h.tries, trySpan{from: try.From, to: try.To})
 		}
 	}
 }

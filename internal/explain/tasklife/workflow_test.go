@@ -2,11 +2,13 @@ package tasklife
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -78,6 +80,84 @@ func TestWorkflowOf(t *testing.T) {
 		got := entryLines(WorkflowOf(tt.task, Facts{}, second(10).AsTime()).Entries, "")
 		if diff := cmp.Diff(tt.want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
+		}
+	}
+}
+
+func TestWorkflowWithEvents(t *testing.T) {
+	type step = taskraftv1.Step
+	type event = taskraftv1.Event
+	const (
+		run, signal   = taskraftv1.StepKind_STEP_RUN, taskraftv1.StepKind_STEP_SIGNAL
+		value, answer = taskraftv1.StepKind_STEP_VALUE, taskraftv1.StepKind_STEP_ANSWER
+	)
+	seconds := func(n int) *durationpb.Duration { return durationpb.New(time.Duration(n) * time.Second) }
+	assigned := func(fence uint64, at int) *event { return &event{Type: "assigned", Fence: fence, Time: second(at)} }
+	failed := func(how string, fence uint64, at int, name string, elapsed int) *event {
+		return &event{Type: how, Cause: how, Fence: fence, Time: second(at), Step: name, StepElapsed: seconds(elapsed), State: taskraftv1.TaskState_SCHEDULED}
+	}
+	quick := &step{Kind: run, Name: "quick", Fence: 1, Time: second(3)}
+	for name, tt := range map[string]struct {
+		steps  []*step
+		events []*event
+		want   []string
+		redo   []string
+	}{
+		"failed attempts are tries of their step": {
+			[]*step{{Kind: run, Name: "book", Fence: 3, Time: second(7)}},
+			[]*event{assigned(1, 0), failed("failed", 1, 1, "book", 1), assigned(2, 2), failed("failed", 2, 4, "book", 2), assigned(3, 6)},
+			[]string{"step book 7s after 3 tries", "  try 1 failed 1s", "  try 2 failed 2s", "  try 3 succeeded 1s"},
+			[]string{"book"},
+		},
+		"the only step has recorded nothing": {
+			nil,
+			[]*event{assigned(1, 0), failed("failed", 1, 1, "book", 1)},
+			[]string{"step book failed 1s"},
+			nil,
+		},
+		"a timeout in a step, after time outside steps": {
+			[]*step{quick},
+			[]*event{
+				assigned(1, 0),
+				{Type: stepRecorded, Detail: "quick", Fence: 1, Time: second(3), StepElapsed: seconds(1)},
+				failed("timed_out", 1, 9, "hang", 6),
+			},
+			[]string{"ran outside steps 2s", "step quick 1s", "step hang timed out 6s its attempt ran for 9s"},
+			[]string{"quick"},
+		},
+		"a step that is recorded after the timeout has not failed": {
+			[]*step{quick},
+			[]*event{assigned(1, 0), failed("timed_out", 1, 9, "quick", 9)},
+			[]string{"step quick 3s", "attempt timed out 0s after 9s"},
+			[]string{"quick"},
+		},
+		"values and answers keep their places when starts are guessed": {
+			[]*step{
+				{Kind: signal, Name: "add", RequestId: "r", Time: second(0)},
+				{Kind: value, Name: "status", Fence: 1, Time: second(1)},
+				quick,
+				{Kind: answer, Name: "add", RequestId: "r", Fence: 1, Time: second(4)},
+				{Kind: run, Name: "ship", Fence: 1, Time: second(6)},
+			},
+			[]*event{assigned(1, 0)},
+			[]string{"signal add received 0s", "published status 0s", "step quick 2s", "answered the signal add 0s", "step ship 2s"},
+			[]string{"add", "quick", "ship"},
+		},
+	} {
+		task := &taskraftv1.Task{SubmitTime: second(0), EligibleTime: second(0), Generation: 1, Steps: tt.steps}
+		entries := WorkflowOf(task, Facts{Events: tt.events}, second(10).AsTime()).Entries
+		entries = slices.DeleteFunc(entries[1:], func(e Entry) bool { return e.Open })
+		if diff := cmp.Diff(tt.want, entryLines(entries, "")); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", name, diff)
+		}
+		var redo []string
+		for _, e := range entries {
+			if e.Redo {
+				redo = append(redo, e.Name)
+			}
+		}
+		if !slices.Equal(redo, tt.redo) {
+			t.Errorf("%s: a retry can begin at %v, want %v", name, redo, tt.redo)
 		}
 	}
 }

@@ -75,8 +75,7 @@ func runningFields(t *taskraftv1.Task) (fields []string) {
 }
 
 // describeWorkflow prints a workflow's published values and its timeline.
-func describeWorkflow(w io.Writer, t *taskraftv1.Task) error {
-	flow := tasklife.WorkflowOf(t, tasklife.Facts{}, time.Now())
+func describeWorkflow(w io.Writer, flow *tasklife.Workflow) error {
 	if len(flow.Values) > 0 {
 		if _, err := fmt.Fprintln(w, "published values:"); err != nil {
 			return err

@@ -92,7 +92,7 @@ func taskGetCommand(a *app.App) *cobra.Command {
 			return nil
 		},
 		Run: func(ctx context.Context, _ []string) error {
-			return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+			get := func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 				var opts []client.ReadOption
 				if stale {
 					opts = append(opts, client.WithStale())
@@ -110,7 +110,11 @@ func taskGetCommand(a *app.App) *cobra.Command {
 					return nil, err
 				}
 				return loadForScripts(ctx, a, c, t)
-			})
+			}
+			if len(ids) == 1 && a.Printer().People() {
+				return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return printWithEvents(ctx, a, c, ids[0], get) })
+			}
+			return eachTask(ctx, a, ids, get)
 		},
 	})
 }
@@ -142,9 +146,12 @@ func OneTask(ids *[]uint64, example string) func(*cobra.Command, []string) []set
 	}
 }
 
+// taskCall reads or changes a task, and returns its record.
+type taskCall func(context.Context, *client.Client, uint64) (*taskraftv1.Task, error)
+
 // eachTask calls do for each id, goes on past errors, and prints what it got:
 // one task in full, several as a list.
-func eachTask(ctx context.Context, a *app.App, ids []uint64, do func(context.Context, *client.Client, uint64) (*taskraftv1.Task, error)) error {
+func eachTask(ctx context.Context, a *app.App, ids []uint64, do taskCall) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		if len(ids) == 1 {
 			t, err := do(ctx, c, ids[0])

@@ -138,8 +138,12 @@ func printTask(a *app.App, t *taskraftv1.Task) error {
 	return a.Printer().Object(t, TaskName(t), func(w io.Writer) error { return DescribeTask(w, t) })
 }
 
-// DescribeTask writes the details that `task get` shows.
+// DescribeTask writes the details that `task get` shows of a record.
 func DescribeTask(w io.Writer, t *taskraftv1.Task) error {
+	return describeTask(w, t, tasklife.Facts{})
+}
+
+func describeTask(w io.Writer, t *taskraftv1.Task, facts tasklife.Facts) error {
 	generation, eligible := "", ""
 	if t.GetGeneration() > 1 {
 		generation = fmt.Sprintf(" (generation %d)", t.GetGeneration())
@@ -185,8 +189,8 @@ func DescribeTask(w io.Writer, t *taskraftv1.Task) error {
 		return err
 	}
 	describePast := describeEnded
-	if tasklife.IsWorkflow(t) {
-		describePast = describeWorkflow
+	if flow := tasklife.WorkflowOf(t, facts, time.Now()); flow != nil {
+		describePast = func(w io.Writer, _ *taskraftv1.Task) error { return describeWorkflow(w, flow) }
 	}
 	if err := describePast(w, t); err != nil {
 		return err
