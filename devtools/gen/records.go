@@ -16,6 +16,10 @@ var recordRoots = []protoreflect.Name{
 	"Task", "Batch", "Sweep", "DeadGroup", "Queue", "Schedule", "Event", "Worker", "Member", "GetStatusResponse",
 }
 
+// laterValues are enum values that are newer than a released record type. Its union cannot grow: a program that
+// handles each member would no longer compile. The property's comment lists them instead.
+var laterValues = []protoreflect.Name{"STEP_VALUE", "STEP_ANSWER"}
+
 // generateRecords writes the TypeScript SDK's record types, and the table by which it converts
 // the API's JSON to them.
 func generateRecords(p *protogen.Plugin) error {
@@ -34,7 +38,7 @@ func generateRecords(p *protogen.Plugin) error {
 		fmt.Fprintf(&table, "  %s: {\n", name)
 		for _, f := range m.Fields {
 			typ, code := recordField(f)
-			fmt.Fprintf(&types, "%s  %s: %s;\n", docComment("  ", f.Comments), f.Desc.JSONName(), typ)
+			fmt.Fprintf(&types, "%s  %s: %s;\n", docComment("  ", fieldComments(f)), f.Desc.JSONName(), typ)
 			fmt.Fprintf(&table, "    %s: %q,\n", f.Desc.Name(), code)
 		}
 		types.WriteString("}\n")
@@ -100,7 +104,9 @@ func recordValue(f *protogen.Field) (typ, code string) {
 	case protoreflect.EnumKind:
 		var words []string
 		for _, v := range f.Enum.Values[1:] {
-			words = append(words, strconv.Quote(string(v.Desc.Name())))
+			if !slices.Contains(laterValues, v.Desc.Name()) {
+				words = append(words, strconv.Quote(string(v.Desc.Name())))
+			}
 		}
 		return strings.Join(words, " | "), "string"
 	case protoreflect.MessageKind:
@@ -113,6 +119,21 @@ func recordValue(f *protogen.Field) (typ, code string) {
 		return "bigint", "bigint"
 	}
 	return "number", "number"
+}
+
+// fieldComments returns the comments of a field, and names the values that its type leaves out.
+func fieldComments(f *protogen.Field) protogen.CommentSet {
+	var later []string
+	for _, name := range laterValues {
+		if f.Enum != nil && f.Enum.Desc.Values().ByName(name) != nil {
+			later = append(later, strconv.Quote(string(name)))
+		}
+	}
+	comments := f.Comments
+	if len(later) > 0 {
+		comments.Trailing += protogen.Comments(" Later feature levels add " + strings.Join(later, " and ") + ": compare it `as string` to find them.")
+	}
+	return comments
 }
 
 // docComment returns the comments of a declaration as a TSDoc comment, or nothing.

@@ -383,7 +383,8 @@ export interface ProgressRecord {
 
 /** Step is a completed workflow step. Later attempts reuse its result instead of repeating it. */
 export interface StepRecord {
-  kind: "STEP_RUN" | "STEP_SLEEP" | "STEP_SIGNAL" | "STEP_CALL" | "STEP_FAILURE" | "STEP_BACKOFF" | "STEP_REPEATED_SIGNAL" | "STEP_RESTART" | "STEP_VALUE" | "STEP_ANSWER" | undefined;
+  /** Later feature levels add "STEP_VALUE" and "STEP_ANSWER": compare it `as string` to find them. */
+  kind: "STEP_RUN" | "STEP_SLEEP" | "STEP_SIGNAL" | "STEP_CALL" | "STEP_FAILURE" | "STEP_BACKOFF" | "STEP_REPEATED_SIGNAL" | "STEP_RESTART" | undefined;
   /** Kind, name and index identify the step. */
   name: string;
   result: Uint8Array;
@@ -423,7 +424,8 @@ export interface StepRecord {
 
 /** StepWait is a step that a task is waiting for. */
 export interface StepWaitRecord {
-  kind: "STEP_RUN" | "STEP_SLEEP" | "STEP_SIGNAL" | "STEP_CALL" | "STEP_FAILURE" | "STEP_BACKOFF" | "STEP_REPEATED_SIGNAL" | "STEP_RESTART" | "STEP_VALUE" | "STEP_ANSWER" | undefined;
+  /** Later feature levels add "STEP_VALUE" and "STEP_ANSWER": compare it `as string` to find them. */
+  kind: "STEP_RUN" | "STEP_SLEEP" | "STEP_SIGNAL" | "STEP_CALL" | "STEP_FAILURE" | "STEP_BACKOFF" | "STEP_REPEATED_SIGNAL" | "STEP_RESTART" | undefined;
   name: string;
   since: Date | undefined;
   /** Unset if there is no timeout. */
