@@ -21,8 +21,9 @@ var ErrNoValue = errors.New("the task has published no such value")
 // Value is a value that a workflow has published, or its answer to a request.
 type Value struct {
 	Task        uint64
-	Queue, Kind string // of the task
-	Version     uint32 // counts the published values of one name from 1; 0 in an answer
+	Queue, Kind string               // of the task
+	State       taskraftv1.TaskState // of the task, when the value was read
+	Version     uint32               // counts the published values of one name from 1; 0 in an answer
 	Time        time.Time
 	Data        []byte
 	ContentType string
@@ -119,13 +120,14 @@ type valueSource interface {
 	GetId() uint64
 	GetQueue() string
 	GetKind() string
+	GetState() taskraftv1.TaskState
 }
 
 // valueOf converts a step, and downloads its result if that is large.
 func (c *Client) valueOf(ctx context.Context, from valueSource, step *taskraftv1.Step) (Value, error) {
 	v := Value{
 		Task: from.GetId(), Queue: from.GetQueue(), Kind: from.GetKind(), Version: step.GetIndex(), Time: step.GetTime().AsTime(),
-		Data: step.GetResult(), ContentType: step.GetContentType(),
+		State: from.GetState(), Data: step.GetResult(), ContentType: step.GetContentType(),
 	}
 	ref := step.GetResultBlob()
 	err := c.resolve(ctx, v.Task, 0, &ref, &v.Data)

@@ -6,10 +6,8 @@ import (
 )
 
 // To ask is to send a signal, and to wait for the answer to its request id (task_values.go). The workflow may have
-// answered and finished before a caller repeats its request, which must then not reach or start another one (S55).
-
-// AskedTasks is how many finished tasks of a unique key are searched for a repeated request.
-const AskedTasks = 8
+// answered, finished and left the table before a caller repeats its request, which must then not reach or start another
+// one (S55). So a request by unique key is an idempotency key, like that of a submit (task_requests.go).
 
 // maySend returns the test of whether the caller may send a signal to a task. To ask, it must also read the task.
 func (m *Machine) maySend(c *fsmpb.Signal) func(*Task) bool {
@@ -22,22 +20,46 @@ func (m *Machine) maySend(c *fsmpb.Signal) func(*Task) bool {
 	}
 }
 
-// askedBefore returns the task that has received a request by unique key, or else recipient.
-func (m *Machine) askedBefore(c *fsmpb.Signal, recipient uint64, permitted func(*Task) bool) uint64 {
-	if t := m.tasks.Head(recipient); t != nil && hasSignal(t.Steps(), c.GetName(), c.GetRequestId()) {
-		return recipient
+// askKey returns the idempotency key of a request by unique key, or "" for any other signal. It begins with a
+// control character, which that of a submit cannot have.
+func askKey(c *fsmpb.Signal) string {
+	if !c.GetAsk() || c.GetUniqueKey() == "" || c.GetRequestId() == "" {
+		return ""
 	}
-	searched := 0
-	for t := range m.finishedWithKey(c.GetUniqueKey()) {
-		if permitted(t) && hasSignal(t.Steps(), c.GetName(), c.GetRequestId()) {
-			return t.ID
-		}
-		searched++
-		if searched == AskedTasks {
-			break
-		}
+	return "\x01" + receiptOf(c.GetUniqueKey()+"\x00"+c.GetName(), c.GetRequestId())
+}
+
+// askedBefore returns the task to which a request was delivered, even if its record is removed. 0: there is none that
+// the caller may ask.
+func (m *Machine) askedBefore(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
+	key := askKey(c)
+	if key == "" {
+		return 0
 	}
-	return recipient
+	r := m.requests.get(key)
+	if r == nil {
+		return 0
+	}
+	may := r.maker == m.maker() || m.callerMay(rights.Read, r.queue)
+	if t := m.tasks.Head(r.task); t != nil {
+		may = permitted(t)
+	}
+	if !may {
+		return 0
+	}
+	return r.task
+}
+
+// rememberAsk keeps the idempotency key of a request that was delivered to t. It may expire while t runs, whose
+// history has the request too.
+func (m *Machine) rememberAsk(t *Task, c *fsmpb.Signal) {
+	key := askKey(c)
+	if key == "" || t.Extras == nil || t.Extras.UniqueKey != c.GetUniqueKey() || m.requests.get(key) != nil {
+		return
+	}
+	r := &request{id: key, task: t.ID, createdAt: m.now, maker: m.maker(), queue: t.Queue}
+	m.requests.add(r)
+	m.requests.setFree(r, m.requestWindow(r.queue))
 }
 
 // HasReceived reports whether a task has got the signal with this name and request id, also before a restart.

@@ -18,7 +18,11 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	if !m.atLevel(feature.Workflows) {
 		return m.signalLevel3(c)
 	}
-	return m.signalTask(m.signalled(c, m.maySend(c)), c)
+	id := m.signalled(c, m.maySend(c))
+	if id != 0 && askKey(c) != "" && m.tasks.Head(id) == nil { // the archive may have the answer
+		return Result{Outcome: Duplicate, IDs: []uint64{id}}
+	}
+	return m.signalTask(id, c)
 }
 
 func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
@@ -83,8 +87,9 @@ func (m *Machine) signalled(c *fsmpb.Signal, permitted func(*Task) bool) uint64 
 		return c.GetTask()
 	case !m.atLevel(feature.VersionSignals) || base.Mutated("W7"):
 		return m.TaskOfUniqueKey(c.GetUniqueKey())
-	case c.GetAsk():
-		return m.askedBefore(c, m.recipientOf(c, permitted), permitted)
+	}
+	if id := m.askedBefore(c, permitted); id != 0 {
+		return id
 	}
 	return m.recipientOf(c, permitted)
 }
@@ -154,6 +159,7 @@ func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal) Outcome {
 	case limit != nil && uint64(q.liveBytes-q.targets.bytes)+uint64(step.Size()) > *limit:
 		return QueueFull
 	}
+	m.rememberAsk(old, c)
 	m.deliverSignal(old, step)
 	return Accepted
 }

@@ -36,6 +36,7 @@ func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result 
 	if r.Outcomes[0] != Accepted || t == nil || !t.Unfinished() { // an earlier task has the spec's request id
 		return m.signalTask(r.IDs[0], c)
 	}
+	m.rememberAsk(t, c)
 	m.deliverSignal(t, step)
 	return r
 }

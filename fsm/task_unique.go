@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"iter"
 	"math"
 
 	"github.com/taskraft/taskraft/fsm/internal/base"
@@ -30,19 +29,18 @@ func (m *Machine) TaskOfUniqueKey(key string) uint64 {
 	return 0
 }
 
-// finishedWithKey yields the finished tasks that have a unique key, newest first and without their payloads.
-func (m *Machine) finishedWithKey(key string) iter.Seq[*Task] {
-	return func(yield func(*Task) bool) {
-		first := finishedKey(key, math.MaxInt64)
-		for k := range m.uniqueKeys.finished.From(first) {
-			if k.At != first.At {
-				return
-			}
-			if t := m.tasks.Head(math.MaxInt64 - k.ID); t.Extras.UniqueKey == key && !yield(t) {
-				return
-			}
+// newestFinished returns the newest finished task that has a unique key, or 0.
+func (m *Machine) newestFinished(key string) uint64 {
+	first := finishedKey(key, math.MaxInt64)
+	for k := range m.uniqueKeys.finished.From(first) {
+		if k.At != first.At {
+			break
+		}
+		if t := m.tasks.Head(math.MaxInt64 - k.ID); t.Extras.UniqueKey == key {
+			return t.ID
 		}
 	}
+	return 0
 }
 
 // LatestOfUniqueKey returns the task that holds a unique key. Without one, it is the newest task that has released the
@@ -55,10 +53,7 @@ func (m *Machine) LatestOfUniqueKey(key string) uint64 {
 	for released := range m.uniqueKeys.olderVersions[key].From(0) {
 		id = released
 	}
-	for t := range m.finishedWithKey(key) {
-		return max(id, t.ID)
-	}
-	return id
+	return max(id, m.newestFinished(key))
 }
 
 // KeyHolder returns the other task whose unique key keeps a task from being retried, or nil. For a target,

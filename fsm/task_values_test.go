@@ -112,20 +112,52 @@ func TestOldAnswersDoNotPileUp(t *testing.T) {
 	check("after the success")
 }
 
-func TestRepeatedRequestFindsAFinishedTask(t *testing.T) {
+func TestRetryFromASignalForgetsItsAnswers(t *testing.T) {
+	w := newFlows(t)
+	id := w.ask("cart", "a").IDs[0]
+	w.step(id, "price")
+	w.sendSteps(id, &fsmpb.StepDone{Name: "add", Answers: "a", Result: []byte("5")})
+	answer := func() *Step {
+		found, _ := ValueQuery{Name: "add", RequestID: "a"}.Find(w.task(id))
+		return found
+	}
+	w.die(id)
+	w.do(retryFromCmd(id, "price"))
+	if r := w.ask("cart", "a"); r.Outcome != Duplicate || answer() == nil {
+		t.Errorf("a request that has stayed: %v, with the answer %+v (S55)", r.Outcome, answer())
+	}
+	w.die(id)
+	w.do(retryFromCmd(id, "add"))
+	if r := w.ask("cart", "a"); r.Outcome != Accepted || answer() != nil {
+		t.Errorf("a request that was undone: %v, with the answer %+v; want it delivered and unanswered", r.Outcome, answer())
+	}
+}
+
+func TestRepeatedRequestOutlastsItsTask(t *testing.T) {
 	w := newFlows(t)
 	var ids []uint64
-	for n := range AskedTasks + 1 {
+	for n := range 20 {
 		ids = append(ids, w.ask("cart", fmt.Sprint(n)).IDs[0])
 		w.succeed(ids[n], "")
 	}
-	if got := w.m.LatestOfUniqueKey("cart"); got != ids[AskedTasks] {
-		t.Errorf("the latest task of the key is %d, want %d", got, ids[AskedTasks])
+	if got := w.m.LatestOfUniqueKey("cart"); got != ids[19] {
+		t.Errorf("the latest task of the key is %d, want %d", got, ids[19])
 	}
-	if r := w.ask("cart", "1"); r.Outcome != Duplicate || r.IDs[0] != ids[1] {
-		t.Errorf("a repeated request: %v of task %v, want task %d (S55)", r.Outcome, r.IDs, ids[1])
+	holder := w.ask("cart", "new").IDs[0]
+	repeat := func(when string, want Outcome, task uint64) {
+		t.Helper()
+		if r := w.ask("cart", "0"); r.Outcome != want || r.IDs[0] != task {
+			t.Errorf("%s: %v of task %v, want %v of task %d (S55)", when, r.Outcome, r.IDs, want, task)
+		}
 	}
-	if r := w.ask("cart", "0"); r.Outcome != Accepted || r.IDs[0] <= ids[AskedTasks] {
-		t.Errorf("a request of a task beyond the limit: %v of task %v, want a new task", r.Outcome, r.IDs)
+	repeat("after the success", Duplicate, ids[0])
+	w.do(queueCmd(&fsmpb.SetQueue{Queue: "default", Settings: &fsmpb.QueueSettings{RetainCount: new(uint64(0))}}))
+	w.do(tickCmd())
+	if _, kept := w.m.tasks.Get(ids[0]); kept {
+		t.Fatal("retention has kept the task")
 	}
+	repeat("after its removal", Duplicate, ids[0])
+	w.now += KeepRequestID
+	w.do(tickCmd())
+	repeat("after the window", Accepted, holder)
 }

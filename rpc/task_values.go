@@ -62,8 +62,8 @@ func (s *Server) AskTask(ctx context.Context, req *taskraftv1.AskTaskRequest) (*
 	query := fsm.ValueQuery{Name: req.GetName(), RequestID: req.GetRequestId()}
 	sent, err := s.sendSignal(ctx, req, true)
 	id := sent.GetId()
-	if isAbsent(err) {
-		id, err = s.removedRecipient(ctx, req, err)
+	if isAbsent(err) && s.askedRemoved(ctx, req) {
+		id, err = req.GetId(), nil
 	}
 	if err != nil {
 		return nil, askRefusal(err)
@@ -74,7 +74,7 @@ func (s *Server) AskTask(ctx context.Context, req *taskraftv1.AskTaskRequest) (*
 	}
 	return &taskraftv1.AskTaskResponse{
 		Id: id, Answer: got.GetValue(), RequestId: query.RequestID, Started: sent.GetStarted(),
-		Queue: got.GetQueue(), Kind: got.GetKind(), Position: got.GetPosition(),
+		State: got.GetState(), Queue: got.GetQueue(), Kind: got.GetKind(), Position: got.GetPosition(),
 	}, nil
 }
 
@@ -104,27 +104,20 @@ func afterAsking(err error) error {
 	return err
 }
 
-// removedRecipient returns the task that got a request before retention removed it. If there is none, it returns absent.
-func (s *Server) removedRecipient(ctx context.Context, req *taskraftv1.AskTaskRequest, absent error) (uint64, error) {
-	id := req.GetId()
-	if id == 0 {
-		var err error
-		if id, err = s.latestOfKey(ctx, req.GetUniqueKey()); err != nil {
-			return 0, absent
-		}
+// askedRemoved reports whether a request by id had reached its task before retention removed that.
+func (s *Server) askedRemoved(ctx context.Context, req *taskraftv1.AskTaskRequest) bool {
+	if req.GetId() == 0 {
+		return false
 	}
-	t := s.node.Trimmed(id)
+	t := s.node.Trimmed(req.GetId())
 	if t == nil {
-		r, _, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, id)
+		r, _, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, req.GetId())
 		if err != nil {
-			return 0, absent
+			return false
 		}
 		t = r.Task
 	}
-	if !fsm.HasReceived(t, req.GetName(), req.GetRequestId()) {
-		return 0, absent
-	}
-	return id, nil
+	return fsm.HasReceived(t, req.GetName(), req.GetRequestId())
 }
 
 // latestOfKey returns the task that holds a unique key, or else the newest one that had it, wherever its record is.

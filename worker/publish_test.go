@@ -117,6 +117,36 @@ func TestAsk(t *testing.T) {
 	}
 }
 
+func TestRepeatedRequestOfAnArchivedTask(t *testing.T) {
+	m, ctx := tasktest.Start(t), t.Context()
+	c := m.Client()
+	if _, err := c.UpdateQueue(ctx, "default", client.QueueSettings{RetainCount: new(uint64(0)), Archive: client.ArchiveAll}); err != nil {
+		t.Fatal(err)
+	}
+	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(basket, fillBasket))})
+	pay := basketOf(t, "ada", "payment")
+	pay.Name, pay.Value = "add", "pay"
+	first, err := c.Ask(ctx, pay)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Wait(ctx, first.Task); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.Restart(); err != nil {
+		t.Fatal(err)
+	}
+	for _, when := range []string{"without a basket", "beside a new basket"} {
+		again, err := c.Ask(ctx, pay)
+		if again.Task != first.Task || string(again.Data) != string(first.Data) {
+			t.Error(invariant.Violation("S55", "%s: task %d answers %s, %v; want %s of task %d", when, again.Task, again.Data, err, first.Data, first.Task))
+		}
+		if _, err := addItem.Ask(ctx, c, basketOf(t, "ada", ""), "tea"); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestRequestThatNobodyReceives(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(basket, fillBasket))})

@@ -3633,8 +3633,8 @@ type AskTaskRequest struct {
 	ContentType string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	Call        *Call                  `protobuf:"bytes,5,opt,name=call,proto3" json:"call,omitempty"`
 	UniqueKey   string                 `protobuf:"bytes,6,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"` // Instead of id: the unfinished task that holds this unique key.
-	// An idempotency key of at most 128 bytes, which is generated if it is empty. A repeated request also finds its answer
-	// in the last 8 finished tasks of the unique key, while retention keeps them.
+	// An idempotency key of at most 128 bytes, which is generated if it is empty. With unique_key, a repeat within the
+	// queue's idempotency window reaches no other task, even if this one has finished or is archived.
 	RequestId     string               `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Start         *TaskSpec            `protobuf:"bytes,8,opt,name=start,proto3" json:"start,omitempty"`     // As in SignalTaskRequest.
 	Timeout       *durationpb.Duration `protobuf:"bytes,9,opt,name=timeout,proto3" json:"timeout,omitempty"` // How long to wait for the answer. Default 30 s, at most 60 s.
@@ -3745,6 +3745,7 @@ type AskTaskResponse struct {
 	Queue         string    `protobuf:"bytes,5,opt,name=queue,proto3" json:"queue,omitempty"`      // The task's queue and kind, which an encrypted answer is bound to.
 	Kind          string    `protobuf:"bytes,6,opt,name=kind,proto3" json:"kind,omitempty"`
 	Position      *Position `protobuf:"bytes,7,opt,name=position,proto3" json:"position,omitempty"`
+	State         TaskState `protobuf:"varint,8,opt,name=state,proto3,enum=taskraft.v1.TaskState" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3826,6 +3827,13 @@ func (x *AskTaskResponse) GetPosition() *Position {
 		return x.Position
 	}
 	return nil
+}
+
+func (x *AskTaskResponse) GetState() TaskState {
+	if x != nil {
+		return x.State
+	}
+	return TaskState_TASK_STATE_UNSPECIFIED
 }
 
 type GetValueRequest struct {
@@ -6984,7 +6992,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\a \x01(\tR\trequestId\x12+\n" +
 	"\x05start\x18\b \x01(\v2\x15.taskraft.v1.TaskSpecR\x05start\x123\n" +
-	"\atimeout\x18\t \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\xe2\x01\n" +
+	"\atimeout\x18\t \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\x90\x02\n" +
 	"\x0fAskTaskResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
 	"\x06answer\x18\x02 \x01(\v2\x11.taskraft.v1.StepR\x06answer\x12\x1d\n" +
@@ -6993,7 +7001,8 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\astarted\x18\x04 \x01(\bR\astarted\x12\x14\n" +
 	"\x05queue\x18\x05 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x06 \x01(\tR\x04kind\x121\n" +
-	"\bposition\x18\a \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xbe\x01\n" +
+	"\bposition\x18\a \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12,\n" +
+	"\x05state\x18\b \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\"\xbe\x01\n" +
 	"\x0fGetValueRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -7518,120 +7527,121 @@ var file_taskraft_v1_task_proto_depIdxs = []int32{
 	83,  // 83: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
 	18,  // 84: taskraft.v1.AskTaskResponse.answer:type_name -> taskraft.v1.Step
 	9,   // 85: taskraft.v1.AskTaskResponse.position:type_name -> taskraft.v1.Position
-	83,  // 86: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
-	18,  // 87: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
-	0,   // 88: taskraft.v1.GetValueResponse.state:type_name -> taskraft.v1.TaskState
-	9,   // 89: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
-	44,  // 90: taskraft.v1.ListInputsResponse.inputs:type_name -> taskraft.v1.Input
-	9,   // 91: taskraft.v1.ListInputsResponse.position:type_name -> taskraft.v1.Position
-	0,   // 92: taskraft.v1.Input.state:type_name -> taskraft.v1.TaskState
-	10,  // 93: taskraft.v1.CancelTaskRequest.call:type_name -> taskraft.v1.Call
-	8,   // 94: taskraft.v1.CancelTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	17,  // 95: taskraft.v1.CancelTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 96: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 97: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 98: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
-	84,  // 99: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
-	84,  // 100: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
-	7,   // 101: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
-	49,  // 102: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
-	9,   // 103: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
-	10,  // 104: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
-	8,   // 105: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	17,  // 106: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 107: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 108: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
-	58,  // 109: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	17,  // 110: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 111: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
-	58,  // 112: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 113: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 114: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
-	83,  // 115: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
-	84,  // 116: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
-	83,  // 117: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
-	58,  // 118: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 119: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
-	17,  // 120: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 121: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
-	58,  // 122: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 123: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 124: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
-	10,  // 125: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
-	9,   // 126: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 127: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
-	9,   // 128: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
-	84,  // 129: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
-	83,  // 130: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
-	17,  // 131: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 132: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
-	17,  // 133: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
-	9,   // 134: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
-	17,  // 135: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
-	22,  // 136: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
-	21,  // 137: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
-	9,   // 138: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 139: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	22,  // 140: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
-	75,  // 141: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
-	9,   // 142: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
-	7,   // 143: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	78,  // 144: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
-	9,   // 145: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
-	5,   // 146: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
-	28,  // 147: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
-	30,  // 148: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
-	32,  // 149: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
-	34,  // 150: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
-	45,  // 151: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
-	47,  // 152: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
-	50,  // 153: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
-	52,  // 154: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
-	54,  // 155: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
-	56,  // 156: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
-	59,  // 157: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
-	61,  // 158: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
-	63,  // 159: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
-	65,  // 160: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
-	67,  // 161: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
-	69,  // 162: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
-	71,  // 163: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
-	73,  // 164: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
-	76,  // 165: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
-	36,  // 166: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
-	38,  // 167: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
-	40,  // 168: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
-	42,  // 169: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
-	26,  // 170: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
-	29,  // 171: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
-	31,  // 172: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
-	33,  // 173: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
-	35,  // 174: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
-	46,  // 175: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
-	48,  // 176: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
-	51,  // 177: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
-	53,  // 178: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
-	55,  // 179: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
-	57,  // 180: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
-	60,  // 181: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
-	62,  // 182: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
-	64,  // 183: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
-	66,  // 184: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
-	68,  // 185: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
-	70,  // 186: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
-	72,  // 187: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
-	74,  // 188: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
-	77,  // 189: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
-	37,  // 190: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
-	39,  // 191: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
-	41,  // 192: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
-	43,  // 193: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
-	27,  // 194: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
-	171, // [171:195] is the sub-list for method output_type
-	147, // [147:171] is the sub-list for method input_type
-	147, // [147:147] is the sub-list for extension type_name
-	147, // [147:147] is the sub-list for extension extendee
-	0,   // [0:147] is the sub-list for field type_name
+	0,   // 86: taskraft.v1.AskTaskResponse.state:type_name -> taskraft.v1.TaskState
+	83,  // 87: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
+	18,  // 88: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
+	0,   // 89: taskraft.v1.GetValueResponse.state:type_name -> taskraft.v1.TaskState
+	9,   // 90: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
+	44,  // 91: taskraft.v1.ListInputsResponse.inputs:type_name -> taskraft.v1.Input
+	9,   // 92: taskraft.v1.ListInputsResponse.position:type_name -> taskraft.v1.Position
+	0,   // 93: taskraft.v1.Input.state:type_name -> taskraft.v1.TaskState
+	10,  // 94: taskraft.v1.CancelTaskRequest.call:type_name -> taskraft.v1.Call
+	8,   // 95: taskraft.v1.CancelTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	17,  // 96: taskraft.v1.CancelTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 97: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 98: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
+	9,   // 99: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
+	84,  // 100: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
+	84,  // 101: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
+	7,   // 102: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
+	49,  // 103: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
+	9,   // 104: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
+	10,  // 105: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
+	8,   // 106: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	17,  // 107: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 108: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 109: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
+	58,  // 110: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	17,  // 111: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 112: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
+	58,  // 113: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	10,  // 114: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
+	9,   // 115: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
+	83,  // 116: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
+	84,  // 117: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
+	83,  // 118: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
+	58,  // 119: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	10,  // 120: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
+	17,  // 121: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 122: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
+	58,  // 123: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	10,  // 124: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
+	9,   // 125: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
+	10,  // 126: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
+	9,   // 127: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 128: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
+	9,   // 129: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
+	84,  // 130: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
+	83,  // 131: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
+	17,  // 132: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 133: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
+	17,  // 134: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
+	9,   // 135: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
+	17,  // 136: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
+	22,  // 137: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
+	21,  // 138: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
+	9,   // 139: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
+	7,   // 140: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	22,  // 141: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
+	75,  // 142: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
+	9,   // 143: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
+	7,   // 144: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	78,  // 145: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
+	9,   // 146: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
+	5,   // 147: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
+	28,  // 148: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
+	30,  // 149: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
+	32,  // 150: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
+	34,  // 151: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
+	45,  // 152: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
+	47,  // 153: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
+	50,  // 154: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
+	52,  // 155: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
+	54,  // 156: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
+	56,  // 157: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
+	59,  // 158: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
+	61,  // 159: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
+	63,  // 160: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
+	65,  // 161: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
+	67,  // 162: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
+	69,  // 163: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
+	71,  // 164: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
+	73,  // 165: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
+	76,  // 166: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
+	36,  // 167: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
+	38,  // 168: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
+	40,  // 169: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
+	42,  // 170: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
+	26,  // 171: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
+	29,  // 172: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
+	31,  // 173: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
+	33,  // 174: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
+	35,  // 175: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
+	46,  // 176: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
+	48,  // 177: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
+	51,  // 178: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
+	53,  // 179: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
+	55,  // 180: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
+	57,  // 181: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
+	60,  // 182: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
+	62,  // 183: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
+	64,  // 184: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
+	66,  // 185: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
+	68,  // 186: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
+	70,  // 187: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
+	72,  // 188: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
+	74,  // 189: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
+	77,  // 190: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
+	37,  // 191: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
+	39,  // 192: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
+	41,  // 193: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
+	43,  // 194: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
+	27,  // 195: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
+	172, // [172:196] is the sub-list for method output_type
+	148, // [148:172] is the sub-list for method input_type
+	148, // [148:148] is the sub-list for extension type_name
+	148, // [148:148] is the sub-list for extension extendee
+	0,   // [0:148] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_task_proto_init() }

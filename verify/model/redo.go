@@ -90,11 +90,15 @@ func (t *Task) hasStep(name string) bool {
 }
 
 // goBack drops the steps of a name, and what the handler did in the knowledge of the first. What others
-// have sent stays, unless it has that name. No retry goes back beyond a restart.
+// have sent stays, unless it has that name, and then its answer goes too. No retry goes back beyond a restart.
 func (t *Task) goBack(name string) {
 	first := slices.IndexFunc(t.steps, func(s step) bool { return s.name == name && !s.isPublished() })
 	var kept []step
 	for i, s := range t.steps {
+		asked := func(o step) bool { return o.kind == aSignal && o.name == name && o.request == s.request }
+		if s.kind == anAnswer && s.name == name && slices.ContainsFunc(t.steps, asked) {
+			continue
+		}
 		later := first >= 0 && s.kind != aRestart && t.knew(t.deedAt(t.beginning(i)), first)
 		if later {
 			s.skips = 0

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -14,7 +15,12 @@ func (m *Table) signal(c *fsmpb.Signal) Result {
 	if t := m.addressee(c); t != nil {
 		id = t.ID
 	}
+	asked := m.askedBefore(c)
+	id = cmp.Or(asked, id)
 	t := m.find(id)
+	if t == nil && asked != 0 {
+		return Result{Outcome: "DUPLICATE", IDs: []uint64{id}}
+	}
 	if t == nil {
 		return Result{Outcome: m.absent(id)}
 	}
@@ -45,6 +51,9 @@ func (m *Table) signal(c *fsmpb.Signal) Result {
 		if r.Outcome = m.admitStep(t, s); r.Outcome == "ACCEPTED" {
 			m.deliver(t, s)
 			m.wakeFor(t, before)
+			if key := askedAs(c); key != "" && m.requests[key] == nil {
+				m.requests[key] = &request{task: id, created: m.now, maker: m.caller.number(), over: true, queue: t.Queue}
+			}
 		}
 	}
 	return r
@@ -75,17 +84,9 @@ func (m *Table) endsWait(t *Task, name string) bool {
 	}
 }
 
-// addressee returns the task for a signal by unique key.
-func (m *Table) addressee(c *fsmpb.Signal) *Task {
-	if c.GetAsk() && c.GetUniqueKey() != "" {
-		return m.askedBefore(c, m.signalledVersion(c))
-	}
-	return m.signalledVersion(c)
-}
-
-// signalledVersion returns a task of a signal's unique key. From level 5 on that is the version that has it already,
+// addressee returns a task of a signal's unique key. From level 5 on that is the version that has it already,
 // else the oldest one that waits for it, else the newest.
-func (m *Table) signalledVersion(c *fsmpb.Signal) *Task {
+func (m *Table) addressee(c *fsmpb.Signal) *Task {
 	holder := m.holder(c.GetUniqueKey())
 	if m.level < 5 || c.GetUniqueKey() == "" {
 		return holder
@@ -114,7 +115,7 @@ func (m *Table) signalledVersion(c *fsmpb.Signal) *Task {
 
 // signalOrStart sends a signal by unique key, to a new task if no other has the key.
 func (m *Table) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
-	if m.addressee(c) != nil {
+	if m.addressee(c) != nil || m.askedBefore(c) != 0 {
 		return m.signal(c)
 	}
 	if q := m.queues[s.GetQueue()]; q != nil && q.set.GetRequireSignalRole() && !m.caller.may("signal", s.GetQueue()) {

@@ -17,7 +17,7 @@ type request struct {
 	digest  uint64
 	created int64
 	maker   uint64 // who submitted that
-	over    bool   // another submit has replaced what this one said
+	over    bool   // its task does not hold it: another submit has replaced what this one said, or it is a request's
 	queue   string // whose window it has; "": 24 hours
 }
 

@@ -96,18 +96,23 @@ func withoutReplaced(steps []step) (kept []step) {
 	return kept
 }
 
-// askedBefore returns the task that has a request by unique key: its addressee, or one of the key's last 8 finished tasks.
-// If none has, it returns the addressee.
-func (m *Table) askedBefore(c *fsmpb.Signal, addressee *Task) *Task {
-	finished := m.all.sorted(func(t *Task) bool { return t.Terminal() && t.Unique == c.GetUniqueKey() }, byID)
-	finished = finished[max(len(finished)-8, 0):]
-	if addressee != nil && addressee.hasReceived(c) {
-		return addressee
+// askedAs returns the idempotency key of a request by unique key, or "" for another signal.
+func askedAs(c *fsmpb.Signal) string {
+	if c.GetAsk() && c.GetUniqueKey() != "" && c.GetRequestId() != "" {
+		return fmt.Sprintf("ask %q %q %q", c.GetUniqueKey(), c.GetName(), c.GetRequestId())
 	}
-	for _, t := range slices.Backward(finished) {
-		if m.maySend(t, c) && t.hasReceived(c) {
-			return t
-		}
+	return ""
+}
+
+// askedBefore returns the id of the task that got a request within the idempotency window, if the caller may ask it.
+func (m *Table) askedBefore(c *fsmpb.Signal) uint64 {
+	r := m.requests[askedAs(c)]
+	if r == nil {
+		return 0
 	}
-	return addressee
+	t := m.find(r.task)
+	if t != nil && m.maySend(t, c) || t == nil && (m.caller.number() == r.maker || m.caller.may("read", r.queue)) {
+		return r.task
+	}
+	return 0
 }

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -42,6 +43,11 @@ func (env *simEnv) checkAnswers(e fsm.Event) {
 			env.answers[t.ID] = append(env.answers[t.ID], d)
 			env.cover["request answered"]++
 		}
+	}
+	if t.Generation > 1 && len(env.answers[t.ID]) > 0 { // a retry from a signal drops those of its name with their answers
+		env.answers[t.ID] = slices.DeleteFunc(env.answers[t.ID], func(a fsm.Step) bool {
+			return !fsm.HasReceived(t, a.Name, a.RequestID)
+		})
 	}
 	for _, want := range env.answers[t.ID] {
 		got, _ := fsm.ValueQuery{Name: want.Name, RequestID: want.RequestID}.Find(t)

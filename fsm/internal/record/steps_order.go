@@ -37,11 +37,19 @@ func (b Beginning) Follows(s *Steps, i int) bool {
 // Before returns the steps and open calls that remain after a retry from the named step. That drops the steps with this
 // name, and everything that the handler began after seeing the first of them. Other signals remain, because the handler
 // did not cause them. So does a restart, which holds the handler's input. Values and answers remain for their readers.
+// Only the answer to a signal that is dropped goes with it, so that its sender can ask again.
 func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name && !d.IsPublished() })
 	dropped := func(n string, start Beginning) bool { return n == name || (first >= 0 && start.Follows(s, first)) }
 	began := make(map[string]Beginning) // the tries of a step stay or go together
+	undone := make(map[string]bool)     // the request ids of the signals that are dropped
 	for i, d := range s.Done {
+		if d.Name == name && d.IsSignal() {
+			undone[d.RequestID] = true
+		}
+		if d.Name == name && d.Kind == StepAnswer && undone[d.RequestID] {
+			continue
+		}
 		start := s.BeginningOf(i)
 		if d.Kind == StepRun || d.Kind == StepFailure || d.Kind == StepBackoff {
 			if _, tried := began[d.Name]; !tried {
