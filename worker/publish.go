@@ -13,9 +13,9 @@ import (
 // value is durable. Callers read or await it with client.Client.Value and AwaitValue, without a worker, and also after
 // the task has restarted or finished.
 //
-// A replay skips the calls that earlier attempts have made, so readers do not see an older value again. A task can publish
-// any number of times, under up to 1,000 names whose latest values have 32 MiB. The handler must return any error, including
-// [ErrParked]. It needs feature level 6.
+// A replay skips the calls that earlier attempts have made, but a failed attempt repeats those after its last step. A task can
+// publish any number of times, under up to 1,000 names whose latest values have 32 MiB. The handler must return any error,
+// including [ErrParked]. It needs feature level 6.
 func Publish(ctx context.Context, name string, value any) error {
 	h, err := historyOf(ctx)
 	if err != nil {

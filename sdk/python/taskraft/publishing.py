@@ -20,8 +20,8 @@ R = TypeVar("R")
 async def publish(name: str, value: Any) -> None:
     """Publishes a value, which replaces the one before it with this name. It returns when the value is recorded.
 
-    Callers read it with Submitted.value, without a worker, also after the task has finished. A replay
-    never shows them an older value again. You can publish inside a step. Needs feature level 6.
+    Callers read it with Submitted.value, without a worker, also after the task has finished. A replay skips
+    earlier calls, but a failed attempt repeats those after its last step. You can publish inside a step. Needs feature level 6.
     """
     await published.publish(current(), name, value, blocking=False)
 

@@ -98,7 +98,11 @@ class Recipient:
         if self.keys is not None:
             data, content_type = self.keys.open("result", response.get("queue", ""), response.get("kind", ""), data, content_type)
         elif content_type == SEALED:
-            raise ValueError(f"{step['name']!r} of task {self.id} is encrypted: pass the task's definition, which has its keys, as of=")
+            what, advice = repr(step["name"]), "pass the task's definition, which has its keys, as of="
+            if request_id := step.get("request_id"):  # a new ID would have its effect a second time
+                what = f"the request {what} was carried out, but the answer"
+                advice += f", and repeat it with request_id={request_id!r}"
+            raise ValueError(f"{what} of task {self.id} is encrypted: {advice}")
         value, read = values.decode(data, content_type), values.reader(want)
         return value if read is None else read(value)
 

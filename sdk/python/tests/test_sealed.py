@@ -187,6 +187,8 @@ def test_values_requests_and_answers_are_sealed(taskraft_master: Master) -> None
     assert {step.content_type for step in task.record_sync().steps} == {CONTENT_TYPE}
     with pytest.raises(ValueError, match="is encrypted"):
         client.value_sync(task.id, "content")
+    with pytest.raises(ValueError, match="was carried out, .* request_id='keyless'"):
+        client.ask_sync(task.id, "open", "pin", request_id="keyless")
     for name, request_id in (("open", "fits"), ("other", "misplaced")):
         sealed, _ = keys.seal_signal(name, b'""', "application/json")
         body = {"name": "open", "payload": base64.b64encode(sealed).decode(), "content_type": CONTENT_TYPE, "request_id": request_id}

@@ -129,7 +129,7 @@ for (const [mode, start] of Object.entries({ kept: served({}), replayed: served(
       assert.equal(await client().ask(sent.id, "echo", "pin", { task: secret }), `pin${large}`);
       const stored = (await sent.record()).steps.filter(({ error }: Json) => !error);
       assert.deepEqual(new Set(stored.map((step: Json) => step.content_type)), new Set(["application/vnd.taskraft.sealed"]));
-      await sent.signal("echo", "");
+      await assert.rejects(client().ask(sent.id, "echo", "", { requestId: "keyless" }), /was carried out, .* "keyless"/);
       await sent.result(PATIENCE);
     });
 

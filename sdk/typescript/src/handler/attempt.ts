@@ -283,7 +283,8 @@ export class Attempt {
 
   /**
    * Publishes a value, which replaces the one before it with this name, and resolves when it is recorded. Callers read it
-   * with `value`, without a worker, also after the task has finished. A replay never shows them an older value again.
+   * with `value`, without a worker, also after the task has finished. A replay skips earlier calls, but a failed
+   * attempt repeats those after its last step.
    * You can publish inside a step. Needs feature level 6.
    */
   get publish(): (name: string, value: unknown) => Promise<void> {

@@ -206,7 +206,10 @@ export class Recipient {
   #decode({ value, queue, kind }: Json): unknown {
     const given = { data: inline(value, "result"), type: value.content_type };
     if (!this.keys && given.type === SEALED) {
-      throw new TypeError(`"${value.name}" of task ${this.#id} is encrypted: pass the task's definition, which has its keys`);
+      // A request with a new ID would have its effect a second time.
+      const what = value.request_id ? `the request "${value.name}" was carried out, but the answer` : `"${value.name}"`;
+      const again = value.request_id ? `, and repeat it with the requestId "${value.request_id}"` : "";
+      throw new TypeError(`${what} of task ${this.#id} is encrypted: pass the task's definition, which has its keys${again}`);
     }
     const { data, type } = this.keys?.open("result", { queue, kind }, given) ?? given;
     return decode(data, type);

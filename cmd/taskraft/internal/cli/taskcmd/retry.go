@@ -114,8 +114,9 @@ A retry can change the same options as taskraft task update. A single task can a
 new payload, or a new command after --.
 
 A workflow resumes with its recorded steps and its child tasks, and repeats none of them.
-Use --from to redo a step. If a saga has compensated, --from needs --at-once if it keeps
-earlier or parallel steps, because they may have been undone.
+Use --from to redo a step. With the name of a signal, it drops all signals of that name
+and their answers, and the workflow waits for new ones. If a saga has compensated, --from
+needs --at-once if it keeps earlier or parallel steps, because they may have been undone.
 
 An archived task is retried by its id only, without its archived dependents.`,
 		Example: `  taskraft task retry 1042

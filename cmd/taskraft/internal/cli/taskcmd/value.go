@@ -35,7 +35,8 @@ func taskValueCommand(a *app.App) *cobra.Command {
 	return a.Command(app.Spec{
 		Use: "value ID NAME [flags]", Short: "Print a value that a workflow has published",
 		Long: `Print the latest value that a task has published under a name. This needs no worker, and
-also works after the task has finished. The exit code is 5 if there is no such value.`,
+also works after the task has finished. The exit code is 5 if there is no such value. --wait
+waits for the value, and not for a task with the unique key to be submitted.`,
 		Example: "  " + example + "\n  taskraft task value --unique order-17 status --follow",
 		Rows:    slices.Concat(rows, a.DataRows()),
 		Args:    taskAndName(&q.Task, &q.Name, example),
@@ -89,7 +90,7 @@ func valueFailure(ctx context.Context, err error) error {
 // printValue prints a published value or an answer. For people that is its bytes, and a line break after a text.
 func printValue(a *app.App, kind taskraftv1.StepKind, name string, v client.Value) error {
 	step := &taskraftv1.Step{Kind: kind, Name: name, Index: v.Version, Time: timestamppb.New(v.Time), Result: v.Data, ContentType: v.ContentType}
-	record := &taskraftv1.GetValueResponse{Id: v.Task, Queue: v.Queue, Kind: v.Kind, Value: step}
+	record := &taskraftv1.GetValueResponse{Id: v.Task, State: v.State, Queue: v.Queue, Kind: v.Kind, Value: step}
 	if !a.Printer().People() {
 		return a.Printer().Object(record, strconv.FormatUint(v.Task, 10), func(io.Writer) error { return nil })
 	}

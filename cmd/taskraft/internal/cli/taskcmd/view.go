@@ -78,9 +78,6 @@ func why(t *taskraftv1.Task) string {
 	if t.GetState() == taskraftv1.TaskState_DEAD && t.GetReplacedBy() != 0 { // first, because no retry can run it
 		return "replaced by task " + phrase.NonZero(t.GetReplacedBy()) + ": " + cmp.Or(t.GetError(), t.GetReason())
 	}
-	if running := t.GetRunningSteps(); len(running) > 0 && t.GetUploadHeldBy() == "" {
-		return "running step " + running[0].GetName()
-	}
 	waiting, _ := WhyWaiting(t)
 	return cmp.Or(waiting, t.GetError(), t.GetReason())
 }

@@ -22,7 +22,7 @@ func PublishCommand(a *app.App) *cobra.Command {
 		Long: `Publish a value that callers can read with taskraft task value, also after the task has
 finished. Call this from a script that is running as a task. It needs no token. A VALUE that is
 not JSON is published as a JSON string.`,
-		Example: "  " + example + "\n  taskraft publish parcel '{\"carrier\": \"post\", \"number\": 17}'",
+		Example: "  " + example + "\n  taskraft publish parcel '{\"carrier\": \"post\", \"number\": 17}'\n  taskraft publish -- balance -1",
 		Args: func(_ *cobra.Command, args []string) []settings.Problem {
 			switch {
 			case len(args) < 2:
@@ -37,7 +37,11 @@ not JSON is published as a JSON string.`,
 			if socket == "" {
 				return exit.With(exit.Usage, "taskraft submit -- sh script.sh", "not running inside a task, or the worker does not support steps")
 			}
-			value, err := json.Marshal(app.JSONOrText(args[1]))
+			given := app.JSONOrText(args[1])
+			if args[1] == "" { // a text like any other, since VALUE cannot be left out
+				given = ""
+			}
+			value, err := json.Marshal(given)
 			if err != nil {
 				return err
 			}
