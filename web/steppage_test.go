@@ -87,7 +87,7 @@ func TestValuesAndAnswersOnThePage(t *testing.T) {
 	run.record(`"name": "<status>", "publish": 2, "result": {"items": 1}`)
 	page := m.page("/ui/tasks/1")
 	wants(t, "the page", words(page), `Published values <status> {"items": 1}`, `published <status> → {"items": 1} version 2`,
-		"signal add received", `answered → {"total": 3}`, "rejected sold <out>")
+		"signal add received", `answered the signal add → {"total": 3}`, "rejected the signal add sold <out>")
 	lacks(t, "the page", page, "<status>", "<out>")
 }
 
