@@ -1,9 +1,11 @@
 package tasktest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/taskraft/taskraft/cluster"
@@ -26,19 +28,20 @@ func (m *Master) Now() time.Time {
 // schedules and retention all fall due in their order. Whenever a worker can run a task, the clock
 // waits until it has finished or is suspended. So does Advance before it returns.
 //
+// The real time that handlers take does not count towards d, so waits that add up to exactly d expire.
 // Only the master's clock moves. In a handler, time.Now and the timeout of an attempt keep to the real time.
 func (m *Master) Advance(ctx context.Context, d time.Duration) error {
-	end := m.Now().Add(d).UnixNano()
+	goal := m.jumped.Load() + int64(d)
 	for {
 		o, err := m.observe(ctx)
 		switch {
 		case err != nil:
 		case o.busy:
 			err = sleep.For(ctx, lookEvery)
-		case o.now >= end:
+		case m.jumped.Load() >= goal:
 			return nil
 		default:
-			err = m.skipTo(ctx, o.node, earliest(o.nextDue, end))
+			err = m.jump(ctx, o.node, cmp.Or(o.nextDue, math.MaxInt64), goal)
 		}
 		if err != nil {
 			return fmt.Errorf("advance the test master's clock: %w", err)
@@ -52,7 +55,7 @@ func (m *Master) SkipWaits() {
 	m.skipping.Go(func() {
 		for sleep.For(m.life, lookEvery) == nil {
 			if o, err := m.observe(m.life); err == nil && !o.busy && o.sleeping && !o.listening {
-				_ = m.skipTo(m.life, o.node, o.nextDue) // a master that is down is asked again
+				_ = m.jump(m.life, o.node, o.nextDue, math.MaxInt64) // a master that is down is asked again
 			}
 		}
 	})
@@ -115,11 +118,28 @@ func canStart(state *fsm.Machine, t *fsm.Task) bool {
 	return !lacksWorker && state.HeldBy(t) == 0 && state.WaitsBehind(t) == 0
 }
 
-// skipTo moves a node's clock forward to a time, unless it has passed that.
-func (m *Master) skipTo(ctx context.Context, node *cluster.Node, at int64) error {
+// jump moves a node's clock forward to a time, but only until m.jumped has reached goal.
+func (m *Master) jump(ctx context.Context, node *cluster.Node, at, goal int64) error {
 	m.skipMu.Lock()
 	defer m.skipMu.Unlock()
-	ahead, err := node.SkipTime(ctx, time.Duration(max(at-node.Now(), 0)))
+	length := max(min(at-node.Now(), goal-m.jumped.Load()), 0)
+	if err := m.skip(ctx, node, length); err != nil {
+		return err
+	}
+	m.jumped.Add(length)
+	return nil
+}
+
+// catchUp moves the clock of a restarted node, which knows only the time of its last entry, to the master's time.
+func (m *Master) catchUp(ctx context.Context, node *cluster.Node) error {
+	m.skipMu.Lock()
+	defer m.skipMu.Unlock()
+	return m.skip(ctx, node, max(m.Now().UnixNano()-node.Now(), 0))
+}
+
+// skip moves a node's clock forward by some nanoseconds. Called with skipMu held.
+func (m *Master) skip(ctx context.Context, node *cluster.Node, length int64) error {
+	ahead, err := node.SkipTime(ctx, time.Duration(length))
 	if err == nil {
 		m.skipped.Store(int64(ahead))
 	}

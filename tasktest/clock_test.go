@@ -64,19 +64,55 @@ func TestAdvance(t *testing.T) {
 		}
 	}
 	advance(9*day, 0)
-	advance(12*day+time.Hour, 2)
+	advance(12*day, 2)
 	if got := reports.Load(); got != 21 && got != 22 { // 22 if the test begins just before a fire time
 		t.Errorf("%d daily reports in 21 days", got)
 	}
 	if err := m.Restart(); err != nil {
 		t.Fatal(err)
 	}
-	advance(16*day+time.Hour, 3)
+	advance(16*day, 3)
 	if got, err := trial.Wait(ctx, c, receipt.ID); got != "expired" {
 		t.Errorf("got %q, %v", got, err)
 	}
-	if ahead := time.Until(m.Now()); ahead < 37*day || ahead > 38*day {
+	if ahead := time.Until(m.Now()); ahead.Round(time.Hour) != 37*day {
 		t.Errorf("the clock is %v ahead", ahead)
+	}
+}
+
+func TestAdvanceExpiresWaitsOfExactlyItsDuration(t *testing.T) {
+	m, ctx := tasktest.Start(t), t.Context()
+	chain := task.Define[[]time.Duration, any]("chain")
+	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(chain, func(ctx context.Context, timeouts []time.Duration) (any, error) {
+		for i, timeout := range timeouts {
+			if _, err := worker.WaitSignal[any](ctx, "approve", timeout); !errors.Is(err, worker.ErrNotInTime) {
+				return nil, err
+			}
+			if err := reminders.Publish(ctx, i+1); err != nil {
+				return nil, err
+			}
+		}
+		return nil, nil
+	}))})
+	for name, v := range map[string]struct {
+		timeouts, advances []time.Duration
+		expired            int
+	}{
+		"one wait":      {[]time.Duration{3 * day}, []time.Duration{3 * day}, 1},
+		"a chain":       {[]time.Duration{day, day, day}, []time.Duration{3 * day}, 3},
+		"two advances":  {[]time.Duration{3 * day}, []time.Duration{2 * day, day}, 1},
+		"an hour short": {[]time.Duration{day, day, day}, []time.Duration{3*day - time.Hour}, 2},
+	} {
+		receipt, err := chain.Submit(ctx, m.Client(), v.timeouts)
+		for _, d := range v.advances {
+			err = errors.Join(err, m.Advance(ctx, d))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := reminders.Get(ctx, m.Client(), task.Target{ID: receipt.ID}); got != v.expired {
+			t.Errorf("%s: %d waits have expired, want %d: %v", name, got, v.expired, err)
+		}
 	}
 }
 

@@ -49,6 +49,7 @@ type Master struct {
 	skipping sync.WaitGroup // see SkipWaits
 	skipMu   sync.Mutex     // held while the clock is moved
 	skipped  atomic.Int64   // nanoseconds by which the master's clock is ahead
+	jumped   atomic.Int64   // nanoseconds that Advance and SkipWaits have skipped, without the clock's drift
 
 	mu      sync.Mutex
 	run     *server.Server // nil while it is down
@@ -137,8 +138,8 @@ func (m *Master) start() (*server.Server, error) {
 	if err := awaitLeadership(ctx, s.Node()); err != nil {
 		return nil, errors.Join(err, s.Stop())
 	}
-	if m.skipped.Load() > 0 { // the new node knows only the time of its last entry
-		if err := m.skipTo(ctx, s.Node(), m.Now().UnixNano()); err != nil {
+	if m.skipped.Load() > 0 {
+		if err := m.catchUp(ctx, s.Node()); err != nil {
 			return nil, errors.Join(err, s.Stop())
 		}
 	}
