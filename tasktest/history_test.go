@@ -2,7 +2,9 @@ package tasktest_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -110,6 +112,83 @@ func TestReplay(t *testing.T) {
 				t.Errorf("%v (-want +got):\n%s", err, diff)
 			}
 		})
+	}
+}
+
+// awaitEach returns a handler that publishes a value before each of some waits. "a|b" is a race, and "a&b" needs both signals.
+// A name that begins with "ask" is a request.
+func awaitEach(waits string) func(context.Context, int) (int, error) {
+	return func(ctx context.Context, _ int) (int, error) {
+		next := func(name string) *worker.Future[worker.Signal[int]] { return worker.NextSignal[int](ctx, name, 0) }
+		await := func(wait string) (err error) {
+			if a, b, ok := strings.Cut(wait, "|"); ok {
+				_, err = worker.Select(ctx, next(a), next(b))
+			} else if a, b, ok := strings.Cut(wait, "&"); ok {
+				_, err = worker.All(next(a), next(b)).Get(ctx)
+			} else if !strings.HasPrefix(wait, "ask") {
+				_, err = next(wait).Get(ctx)
+			} else {
+				request, err := worker.NextRequest[int, int](ctx, wait, 0).Get(ctx)
+				if err != nil {
+					return err
+				}
+				return request.Answer(ctx, 1)
+			}
+			return err
+		}
+		for i, wait := range strings.Fields(waits) {
+			if err := reminders.Publish(ctx, i); err != nil {
+				return 0, err
+			}
+			if err := await(wait); err != nil {
+				return 0, err
+			}
+		}
+		return 0, nil
+	}
+}
+
+func TestReplayOfSignalsAndValues(t *testing.T) {
+	m, ctx := tasktest.Start(t), t.Context()
+	c := m.Client()
+	for i, v := range []struct {
+		old, changed string
+		early, late  string // the signals before and after the first suspension
+		unused       []string
+	}{
+		{old: "go end", late: "go", changed: "start end", unused: []string{"go"}},
+		{old: "go end", late: "go", changed: "end", unused: []string{"go"}},
+		{old: "go go end", early: "go", late: "go", changed: "go end", unused: []string{"go"}},
+		{old: "go go", early: "go", changed: "start", unused: []string{"go"}},
+		{old: "ask end", early: "ask", changed: "asks end", unused: []string{"ask"}},
+		{old: "end", early: "stray", changed: "start"},
+		{old: "a|b end", late: "a b", changed: "c|b end", unused: []string{"a"}},
+		{old: "a&b", late: "a", changed: "c&b", unused: []string{"a"}},
+	} {
+		flow := task.Define[int, int](fmt.Sprint("flow", i))
+		receipt, err := flow.Submit(ctx, c, 0)
+		send := func(names string) {
+			for _, name := range strings.Fields(names) {
+				_, failed := c.SendSignal(ctx, client.Signal{Task: receipt.ID, Name: name, RequestID: rand.Text()})
+				err = errors.Join(err, failed)
+			}
+		}
+		send(v.early)
+		m.Work(worker.Config{Handlers: task.Handlers(task.Handle(flow, awaitEach(v.old)))})
+		err = errors.Join(err, m.Advance(ctx, 0))
+		send(v.late)
+		if err := errors.Join(err, m.Advance(ctx, 0)); err != nil {
+			t.Fatal(err)
+		}
+		history := exported(t, c, receipt.ID)
+		got, err := worker.Replay(ctx, task.Handle(flow, awaitEach(v.old)).Handler, history)
+		if diff := cmp.Diff(worker.ReplayReport{Outcome: worker.ReplayPending}, got); err != nil || diff != "" {
+			t.Errorf("%q unchanged: %v (-want +got):\n%s", v.old, err, diff)
+		}
+		got, err = worker.Replay(ctx, task.Handle(flow, awaitEach(v.changed)).Handler, history)
+		if err != nil || !cmp.Equal(got.Unused, v.unused) {
+			t.Errorf("%q as %q: unused %q, want %q: %v", v.old, v.changed, got.Unused, v.unused, err)
+		}
 	}
 }
 

@@ -30,8 +30,9 @@ type ReplayReport struct {
 
 	WouldRun     []string // the steps whose functions it would call
 	WouldWait    []string // the sleeps, signals and child tasks that it would begin to wait for
-	WouldPublish []string // the names of the values that it has published on the way
-	// Unused has the recorded steps and child tasks that it has not reached. A step inside a recorded step is never reached.
+	WouldPublish []string // the names under which it would publish new values
+	// Unused has the recorded steps and child tasks that it has not reached, and the signals and requests that were received
+	// but that it has not asked for. A step inside a recorded step is never reached.
 	Unused []string
 }
 
@@ -99,7 +100,10 @@ func (h History) assignment() (*taskraftv1.Assignment, error) {
 	}
 	for _, s := range t.GetSteps() {
 		switch s.GetKind() {
-		case taskraftv1.StepKind_STEP_VALUE, taskraftv1.StepKind_STEP_ANSWER:
+		case taskraftv1.StepKind_STEP_VALUE: // a record lacks the number of the call, which is at most the version
+			a.Published = append(a.Published, &taskraftv1.Published{Name: s.GetName(), Count: s.GetIndex(), Position: uint32(len(a.Steps))})
+			continue
+		case taskraftv1.StepKind_STEP_ANSWER:
 			continue
 		case taskraftv1.StepKind_STEP_RESTART:
 			a.Payload, a.ContentType, a.PayloadBlob = s.GetResult(), s.GetContentType(), s.GetResultBlob()
@@ -143,7 +147,7 @@ func (h *history) rehearseStep(ctx context.Context, name string) error {
 	return h.suspendFor(ctx, id.park())
 }
 
-// unusedSteps returns the names of the recorded steps and child tasks that the handler has not asked for.
+// unusedSteps returns the names of the recorded steps, child tasks and signals that the handler has not asked for.
 func (h *history) unusedSteps() (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -159,5 +163,5 @@ func (h *history) unusedSteps() (names []string) {
 			names = append(names, w.GetName())
 		}
 	}
-	return names
+	return append(names, h.unusedSignals()...)
 }
