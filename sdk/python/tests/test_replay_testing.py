@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import subprocess
+import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -151,6 +152,7 @@ def test_a_succeeded_task_needs_keep_steps(master: Master) -> None:
     with pytest.raises(CannotReplay, match="queue set replayed --keep-steps"):
         replay_sync(shipment, dropped.id)
     assert replay_sync(shipment, kept.id) == ReplayReport("returned", 19)
+    assert replay_sync(changed(lambda size: 0), kept.id).unused == ["price", "label", "pack", "go"]
 
 
 def test_large_values_need_a_client(master: Master) -> None:
@@ -188,3 +190,42 @@ def test_a_record_of_a_test_mode(taskraft_inline) -> None:
     assert replay_sync(shipment, task.record_sync()) == ReplayReport("pending")
     task.signal_sync("go", 1)
     assert replay_sync(shipment, task.id) == ReplayReport("returned", 10)
+
+
+@define
+async def awaits_each(waits: str) -> None:
+    """Here "a|b" is a race, and "a&b" needs both signals. A name that begins with "ask" is a request."""
+    for wait in waits.split():
+        if "|" in wait:
+            await taskraft.wait_any(*map(taskraft.wait_signal, wait.split("|")))
+        elif wait.startswith("ask"):
+            await (await taskraft.next_request(wait)).answer(1)
+        else:
+            await asyncio.gather(*map(taskraft.wait_signal, wait.split("&")))
+
+
+@pytest.mark.parametrize(
+    ("old", "early", "late", "new", "unused"),
+    [
+        ("go end", "", "go", "start end", ["go"]),
+        ("go end", "", "go", "end", ["go"]),
+        ("go go end", "go", "go", "go end", ["go"]),
+        ("go go", "go", "", "start", ["go"]),
+        ("ask end", "ask", "", "asks end", ["ask"]),
+        ("end", "stray", "", "start", []),
+        ("a|b end", "", "a b", "c|b end", ["a"]),
+        ("a|b", "", "a b", "c|b", ["a"]),
+        ("a&b", "", "a", "c&b", ["a"]),
+    ],
+)
+def test_received_signals_can_be_unused(taskraft_recorder, old: str, early: str, late: str, new: str, unused: list[str]) -> None:
+    async def other(waits: str) -> None:
+        await awaits_each(new)
+
+    task = awaits_each.submit_sync(old)
+    for names in (early, late):
+        for name in names.split():
+            task.signal_sync(name, request_id=uuid.uuid4().hex)
+        taskraft_recorder.drain_sync()
+    assert replay_sync(awaits_each, task.id) == ReplayReport("returned" if task.state == "SUCCEEDED" else "pending")
+    assert replay_sync(taskraft.Task(other, "awaits_each", False, {}), task.id).unused == unused

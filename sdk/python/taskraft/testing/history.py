@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import itertools
 from typing import Any
 
 from ..durations import seconds
@@ -29,7 +30,7 @@ class History:
         self.round = 0
         self.failures = 0  # of attempts, since the last step or new wait
         self._open: dict[tuple[str, str, int], Json] = {}
-        self._clock = 0.0
+        self.clock = 0.0  # seconds. A child task's clock starts at its parent's time.
         self.values: dict[str, Json] = {}  # the latest of each name
         self.answers: dict[tuple[str, str], Json] = {}  # by name and request id
         self._published: dict[str, Json] = {}  # the API's Published, by name
@@ -92,17 +93,25 @@ class History:
     def end(self, wait: Json, outcome: Json) -> None:
         """Records the step that ends a wait."""
         kind, name, index = _key(wait)
+        if kind == SIGNAL and (waiting := self._open.get(_key(wait))):
+            outcome = {**outcome, "since": waiting["since"]}
         self.add({"kind": kind, "name": name, "index": index, "input_digest": wait.get("input_digest", "0"), **outcome})
 
     def signal(self, name: str, outcome: Json) -> None:
         """Records the next signal with this name."""
-        index = sum(_key(step)[:2] == (SIGNAL, name) for step in self.steps)
+        taken = {step["index"] for step in self.steps if _key(step)[:2] == (SIGNAL, name)}  # a later wait may have timed out
+        index = next(index for index in itertools.count() if index not in taken)
         self.end({"kind": SIGNAL, "name": name, "index": index}, outcome)
 
     def has_pending(self, receipts: list[Json]) -> bool:
         """Reports whether a signal keeps a completion from being accepted."""
-        keys = set(map(_key, self.steps))
-        return any(r["none_pending"] and (SIGNAL, r["name"], r["count"]) in keys for r in receipts)
+        received = {r["name"]: r["count"] for r in receipts if r["none_pending"]}
+        return any(step["name"] in received for step in self._unreceived(received))
+
+    def _unreceived(self, received: dict[str, int]) -> list[Json]:
+        """Returns the signals beyond those that the handler has counted. A timeout is no signal."""
+        sent = (step for step in self.steps if step["kind"] == SIGNAL and not step.get("error"))
+        return [step for step in sent if step["index"] >= received.get(step["name"], 0)]
 
     def change_waits(self, start: list[Json], cancel: list[Json]) -> None:
         """Cancels waits, and starts others."""
@@ -110,7 +119,7 @@ class History:
             self._open.pop(_key(wait), None)
         for wait in start:
             self.failures = 0
-            deadline = self._clock + seconds(wait.get("patience", ""))
+            deadline = self.clock + seconds(wait.get("patience", ""))
             self._open.setdefault(_key(wait), {**wait, "since": now(), "deadline": deadline})
 
     def calls(self) -> list[Json]:
@@ -122,18 +131,24 @@ class History:
         waits = self._open.values()
         if not waits or any(wait["kind"] in (SIGNAL, CALL) for wait in waits):
             return False
-        first = min(waits, key=lambda wait: float(wait["deadline"]))
-        self._clock = first["deadline"]
-        self.end(first, {})
+        self.expire(min(waits, key=lambda wait: float(wait["deadline"])))
         return True
+
+    def timers(self) -> list[Json]:
+        """Returns the open waits that have a deadline."""
+        return [wait for wait in self._open.values() if wait["kind"] != CALL and (wait["kind"] != SIGNAL or wait.get("patience"))]
+
+    def expire(self, timer: Json) -> None:
+        """Ends a sleep, or lets a wait for a signal time out."""
+        self.clock = max(self.clock, timer["deadline"])
+        self.end(timer, {"error": "not in time"} if timer["kind"] == SIGNAL else {})
 
     def restart(self, received: dict[str, int]) -> None:
         """Forgets everything but values, answers and the signals that the handler has not received."""
         self._published, self.unsettled = {}, {}
         for value in self.values.values():
             value["position"] = 0
-        signals = [step for step in self.steps if step["kind"] == SIGNAL]
+        signals = self._unreceived(received)
         self.steps, self._open, self.round = [], {}, self.round + 1
         for step in signals:
-            if step["index"] >= received.get(step["name"], 0):
-                self.signal(step["name"], {k: step[k] for k in ("result", "content_type", "request_id") if k in step})
+            self.signal(step["name"], {k: step[k] for k in ("result", "content_type", "request_id") if k in step})

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from .. import values
@@ -147,6 +147,26 @@ class LocalTask(Submitted[R]):
                 ended = True
         return ended or self._history.skip_time()
 
+    def _expire_timer(self) -> None:
+        """Ends the earliest timer of this task and of the child tasks that it waits for."""
+        histories = [task._history for task in self._family()]
+        timers = [(timer, history) for history in histories for timer in history.timers()]
+        if not timers:
+            raise TaskraftError(f"{self} waits for no sleep or timeout")
+        first, owner = min(timers, key=lambda found: float(found[0]["deadline"]))
+        owner.expire(first)
+        for history in histories:
+            history.clock = max(history.clock, first["deadline"])
+
+    def _family(self) -> Iterator[LocalTask[Any]]:
+        """Yields this task and the child tasks that it waits for, at any depth, if they are suspended."""
+        if self.state != "SCHEDULED":
+            return
+        yield self
+        for wait in self._history.calls():
+            if child := self._children.get(wait["name"]):
+                yield from child._family()
+
     async def _abandon(self, calls: list[dict[str, Any]]) -> None:
         """Sends unfinished child tasks their cancel signals."""
         for wait in calls:
@@ -164,6 +184,7 @@ class LocalTask(Submitted[R]):
             Call(spec["kind"], payload, options, None, spec["content_type"])
         )
         child._parent = self
+        child._history.clock = self._history.clock
         return child
 
     def _as_step(self) -> dict[str, Any]:
@@ -194,6 +215,8 @@ class LocalTask(Submitted[R]):
         """Returns the record of the finished task. It never waits, because nothing else runs it."""
         if self.state not in FINISHED:
             advice = "it snoozes or waits" if self._record["ended"] else "call drain_sync() first"
+            if any(task._history.timers() for task in self._family()):
+                advice += ": send a signal, or call the test client's expire_timer_sync(task)"
             raise TaskraftError(f"task {self.id} has not finished: {advice}")
         return await self.record()
 

@@ -61,8 +61,9 @@ def _using(client: LocalClient) -> Iterator[LocalClient]:
 class LocalClient(Client):
     """A client that keeps tasks in memory. Serialization and middleware work as in production.
 
-    Time is skipped: delays, backoff and sleeps take no time, and timeouts do not apply. Queue
-    limits, priorities, dependencies and deduplication need a real master.
+    Time is skipped: delays, backoff and sleeps take no time. A wait for a signal ends only with
+    the signal or expire_timer. Task timeouts, queue limits, priorities, dependencies and
+    deduplication need a real master.
     """
 
     local = True
@@ -167,8 +168,11 @@ class LocalClient(Client):
 
     def task(self, id: int | str, of: Task[..., Any] | None = None) -> Submitted[Any]:
         """Returns a recorded task, or raises Refused."""
+        return self._find(int(id))
+
+    def _find(self, id: int) -> LocalTask[Any]:
         for task in self.submitted:
-            if task.id == int(id):
+            if task.id == id:
                 return task
         raise Refused(404, {"reason": "TASK_NOT_FOUND", "detail": f"there is no task {id}"})
 
@@ -194,7 +198,17 @@ class LocalClient(Client):
         for task in self.submitted:  # which grows meanwhile
             await task.run(self.raise_errors)
 
+    async def expire_timer(self, task: Submitted[Any]) -> None:
+        """Lets the next timer of a suspended task or its child tasks expire: a signal's or request's timeout, or a sleep.
+
+        An inline task continues before this returns. Raises TaskraftError if there is no timer.
+        """
+        suspended = self._find(task.id)
+        suspended._expire_timer()
+        await self.run_if_inline([suspended])
+
     drain_sync = blocking(drain)
+    expire_timer_sync = blocking(expire_timer)
 
 
 class _LocalBatch(Batch[R]):

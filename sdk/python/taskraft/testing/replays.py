@@ -46,7 +46,7 @@ class ReplayReport(Generic[R]):
     would_publish: list[str] = field(default_factory=list)
     """The names under which it would publish new values."""
     unused: list[str] = field(default_factory=list)
-    """The recorded steps, sleeps and child tasks that it did not reach."""
+    """The recorded steps, sleeps and child tasks that it did not reach, and the received signals and requests that it did not ask for."""
 
     @property
     def ok(self) -> bool:
@@ -181,7 +181,9 @@ class _Replay:
 
     def _conclude(self, attempt: Attempt, ended: Report) -> None:
         report, body = self.report, ended.body
-        report.unused = attempt.steps.history.unreached()
+        history = attempt.steps.history
+        skipped = [key[1] for key in exports.received_signals(self._record) if key not in history.asked]
+        report.unused = list(dict.fromkeys([*history.unreached(), *skipped]))
         if ended.to == "completions":
             report.outcome, report.result = "returned", self._result(attempt, body)
         elif "restart" in body:
