@@ -117,6 +117,41 @@ test("compensations, steps after a cancelled child and steps of middleware would
   assert.deepEqual([audited.outcome, audited.wouldRun], ["pending", ["audit"]]);
 });
 
+/** "a|b" is a race, and "a&b" needs both signals. A name that begins with "ask" is a request. */
+async function awaitEach(waits: string, { nextRequest, waitSignal }: Attempt): Promise<void> {
+  for (const wait of waits.split(" ")) {
+    if (wait.startsWith("ask")) {
+      await (await nextRequest(wait)).answer(1);
+    } else {
+      const signals = wait.split(/[|&]/).map((name) => waitSignal(name));
+      await (wait.includes("|") ? Promise.race(signals) : Promise.all(signals));
+    }
+  }
+}
+
+test("received signals that new code does not ask for", async () => {
+  const history = await exported();
+  const time = history.submit_time;
+  const early = (name: string, more = {}): Json => ({ kind: "STEP_SIGNAL", name, time, ...more });
+  const late = (name: string, more = {}): Json => early(name, { since: time, ...more });
+  const cases: [string, Json[], Json[], string, string[]][] = [
+    ["go end", [late("go")], [late("end")], "start end", ["go"]],
+    ["go end", [late("go")], [late("end")], "end", ["go"]],
+    ["go go end", [early("go"), late("go", { kind: "STEP_REPEATED_SIGNAL", index: 1 })], [late("end")], "go end", ["go"]],
+    ["go go", [early("go")], [late("go", { index: 1 })], "start", ["go"]],
+    ["ask end", [early("ask", { request_id: "r", answered: true })], [late("end")], "asks end", ["ask"]],
+    ["end", [early("stray")], [late("end")], "start", []],
+    ["a|b end", [late("a"), late("b")], [late("end")], "c|b end", ["a"]],
+    ["a|b", [late("a"), late("b")], [], "c|b", ["a"]],
+    ["a&b", [late("a")], [late("b")], "c&b", ["a"]],
+  ];
+  for (const [old, steps, waits, next, unused] of cases) {
+    const replayed = (code: string) => replay(changed((attempt) => awaitEach(code, attempt)), { ...history, steps, waits });
+    assert.deepEqual(await replayed(old), { ...PENDING, outcome: waits.length > 0 ? "pending" : "returned" }, old);
+    assert.deepEqual((await replayed(next)).unused, unused, `${old} as ${next}`);
+  }
+});
+
 test("files as people save them, and typed records", async () => {
   const history = await exported();
   const printed = execFileSync(TASKRAFT, ["task", "get", history.id, "-o", "json", "--masters", `127.0.0.1:${MASTER}`], { encoding: "utf8" });

@@ -104,3 +104,16 @@ export function checkLargeValues({ id, spec, steps }: Json, canDownload: boolean
     throw new CannotReplay(`the record of task ${id} lacks ${missing[0]}${more}: ${advice}`);
   }
 }
+
+/** @internal Returns the signals that the handler is known to have received. Only an answer or a later wait reveals that of an early one. */
+export function receivedSignals({ steps, waits }: Json): Json[] {
+  const signals: Json[] = steps.filter(isSignal);
+  const counts = new Map<string, number>();
+  for (const { name, index = 0 } of waits.filter(isSignal)) {
+    counts.set(name, Math.max(counts.get(name) ?? 0, index));
+  }
+  for (const { name, index = 0 } of signals.filter(({ since, answered }) => since || answered)) {
+    counts.set(name, Math.max(counts.get(name) ?? 0, index + 1));
+  }
+  return signals.filter(({ name, index = 0 }) => index < (counts.get(name) ?? 0));
+}

@@ -18,7 +18,9 @@ import { readInput } from "../worker/requests.js";
 import { Runner } from "../worker/runner.js";
 import { isMarker, keyOf } from "../workflow/history.js";
 import { hasHooks } from "../workflow/promises.js";
-import { checkLargeValues, checkWhole, readExport } from "./exports.js";
+import type { SignalWait } from "../workflow/signals.js";
+import type { Workflow } from "../workflow/workflow.js";
+import { checkLargeValues, checkWhole, readExport, receivedSignals } from "./exports.js";
 
 const MAX_RUNS = 100; // each cancelled child task can cost one
 const HOLD = 0.05; // seconds for a handler that may be doing I/O beside a wait to show that it is
@@ -47,7 +49,7 @@ export interface ReplayReport<Result> {
   wouldWait: string[];
   /** The names under which it would publish new values. */
   wouldPublish: string[];
-  /** The recorded steps, sleeps and child tasks that it did not reach. */
+  /** The recorded steps, sleeps and child tasks that it did not reach, and the received signals and requests that it did not ask for. */
   unused: string[];
 }
 
@@ -84,6 +86,23 @@ export async function replay<Result>(
 
 const isRestart = ({ kind }: Json): boolean => kind === "STEP_RESTART";
 
+/** An attempt that keeps its signal waits. Signals itself forgets the losers of a race when the handler ends. */
+class DryAttempt extends Attempt {
+  readonly signalWaits: SignalWait[] = [];
+
+  override get flow(): Workflow {
+    if (!this.workflow) {
+      const { signals } = super.flow.replay;
+      const add = signals.add.bind(signals);
+      signals.add = (wait) => {
+        this.signalWaits.push(wait);
+        add(wait);
+      };
+    }
+    return super.flow;
+  }
+}
+
 /** Stands in for the worker and the masters during one replay test. */
 class DryRun {
   readonly #wouldRun = new Set<string>();
@@ -112,9 +131,9 @@ class DryRun {
 
   async run(task: AnyTask, runner: Runner): Promise<ReplayReport<any>> {
     for (let runs = 1; ; runs++) {
-      let attempt!: Attempt;
+      let attempt!: DryAttempt;
       const report = await new Promise<Report | undefined>((resolve) => {
-        attempt = new Attempt(this.#assignment(), this.#host(() => attempt.running || resolve(undefined)));
+        attempt = new DryAttempt(this.#assignment(), this.#host(() => attempt.running || resolve(undefined)));
         void runner.run(task, attempt, "replay").then(resolve);
       });
       if (this.#problem) {
@@ -198,12 +217,21 @@ class DryRun {
     return markers.length > 0;
   }
 
-  #conclude(attempt: Attempt, report: Report | undefined): ReplayReport<unknown> {
+  #unused({ flow, signalWaits }: DryAttempt): string[] {
+    const asked = new Map<string, number>(); // by name: the highest index
+    for (const { name, index = 0 } of signalWaits) {
+      asked.set(name, Math.max(asked.get(name) ?? 0, index));
+    }
+    const skipped = receivedSignals(this.record).filter(({ name, index = 0 }) => index > (asked.get(name) ?? -1));
+    return [...new Set([...flow.session.history.unreached(), ...skipped.map(({ name }) => name)])];
+  }
+
+  #conclude(attempt: DryAttempt, report: Report | undefined): ReplayReport<unknown> {
     const { to, body = {} } = report ?? {};
     const failed = to === "releases" || (body.error !== undefined && !body.snooze);
     const given = { data: body.result, type: body.content_type };
     const { data, type } = (to === "completions" && attempt.sealer?.keys.open("result", attempt.assignment, given)) || given;
-    const unused = attempt.flow.session.history.unreached();
+    const unused = this.#unused(attempt);
     attempt.finish();
     return {
       outcome: to === "completions" ? "returned" : body.restart ? "restarted" : failed ? "failed" : "pending",
