@@ -72,6 +72,7 @@
 //	task.go           what a handler gets and returns
 //	steps.go          steps that no attempt does again
 //	steppolicy.go     their retries and timeouts
+//	failedsteps.go    the one that has failed an attempt
 //	saga.go           their compensation
 //	marker.go         the steps that the worker adds by itself
 //	history.go        the steps and waits of earlier attempts, and their limits
@@ -94,6 +95,7 @@
 //	keptreports.go    what the masters learn of them
 //	restart.go        continuing with an empty history
 //	replay.go         testing a handler against an exported history
+//	replaysignals.go  the signals that it no longer asks for
 //	rehearsal.go      what then stands in for the masters
 //	inputs.go         the tasks that came before
 //	blob_values.go    which results and payloads become blobs

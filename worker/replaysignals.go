@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -10,10 +9,10 @@ import (
 // unusedSignals returns the names of the signals that earlier runs have received, and this one has not asked for. Called with
 // mu held.
 func (h *history) unusedSignals() (names []string) {
-	received, asked := h.knownReceipts(), h.askedSignals()
+	received := h.knownReceipts()
 	for _, s := range h.steps {
 		name := s.GetName()
-		unused := isSignal(s.GetKind()) && asked[name] <= s.GetIndex() && s.GetIndex() < received[name]
+		unused := isSignal(s.GetKind()) && h.asked[name] <= s.GetIndex() && s.GetIndex() < received[name]
 		if unused && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
@@ -36,37 +35,6 @@ func (h *history) knownReceipts() map[string]uint32 {
 		}
 	}
 	return counts
-}
-
-// askedSignals returns for each name how many signals this run has received, skipped or left to a later wait.
-func (h *history) askedSignals() map[string]uint32 {
-	counts := make(map[string]uint32)
-	maps.Copy(counts, h.received)
-	for s := range h.logged {
-		counts[s.GetName()] = max(counts[s.GetName()], s.GetIndex()+1)
-	}
-	for name := range h.abandoned { // the wait that lost a race was for the next one
-		counts[name]++
-	}
-	waitsAnew := false
-	for id := range h.signals {
-		counts[id.name] = max(counts[id.name], id.index)
-		waitsAnew = waitsAnew || h.open[id] == nil
-	}
-	for _, s := range h.steps {
-		if isSignal(s.GetKind()) && !waitsAnew && h.mayAwaitWithOthers(s) {
-			counts[s.GetName()] = max(counts[s.GetName()], s.GetIndex()+1)
-		}
-	}
-	return counts
-}
-
-// mayAwaitWithOthers reports whether a signal has arrived during a wait that is still open. If [All] has joined the two,
-// the handler receives the signal only when that wait ends.
-func (h *history) mayAwaitWithOthers(signal *taskraftv1.Step) bool {
-	return h.dropped && slices.ContainsFunc(h.waits, func(w *taskraftv1.StepWait) bool {
-		return !w.GetSince().AsTime().After(signal.GetTime().AsTime())
-	})
 }
 
 func isSignal(kind taskraftv1.StepKind) bool {

@@ -146,6 +146,7 @@ func (h *history) nextSignal(c *choice, p *part) (*taskraftv1.Step, int) {
 	id, left := idOf(p.park), p.signal.timeout
 	for id.index = max(h.received[id.name], c.next[id.name]); ; id.index++ {
 		put(&c.next, id.name, id.index+1)
+		put(&h.asked, id.name, max(h.asked[id.name], id.index+1))
 		s, at := h.find(id)
 		if s == nil {
 			park := id.park()

@@ -38,6 +38,7 @@ type waiting struct {
 
 	signals     map[stepID]awaitedSignal
 	received    map[string]uint32 // by name: the index of the next signal
+	asked       map[string]uint32 // by name: how many signals any wait has looked at, for a replay's report
 	abandoned   map[string]bool   // names for which the handler has given up a wait
 	nonePending map[string]bool   // names for which MayFinish has returned true
 	logged      map[*taskraftv1.Step]bool

@@ -18,8 +18,6 @@ import { readInput } from "../worker/requests.js";
 import { Runner } from "../worker/runner.js";
 import { isMarker, keyOf } from "../workflow/history.js";
 import { hasHooks } from "../workflow/promises.js";
-import type { SignalWait } from "../workflow/signals.js";
-import type { Workflow } from "../workflow/workflow.js";
 import { checkLargeValues, checkWhole, readExport, receivedSignals } from "./exports.js";
 
 const MAX_RUNS = 100; // each cancelled child task can cost one
@@ -86,23 +84,6 @@ export async function replay<Result>(
 
 const isRestart = ({ kind }: Json): boolean => kind === "STEP_RESTART";
 
-/** An attempt that keeps its signal waits. Signals itself forgets the losers of a race when the handler ends. */
-class DryAttempt extends Attempt {
-  readonly signalWaits: SignalWait[] = [];
-
-  override get flow(): Workflow {
-    if (!this.workflow) {
-      const { signals } = super.flow.replay;
-      const add = signals.add.bind(signals);
-      signals.add = (wait) => {
-        this.signalWaits.push(wait);
-        add(wait);
-      };
-    }
-    return super.flow;
-  }
-}
-
 /** Stands in for the worker and the masters during one replay test. */
 class DryRun {
   readonly #wouldRun = new Set<string>();
@@ -131,9 +112,9 @@ class DryRun {
 
   async run(task: AnyTask, runner: Runner): Promise<ReplayReport<any>> {
     for (let runs = 1; ; runs++) {
-      let attempt!: DryAttempt;
+      let attempt!: Attempt;
       const report = await new Promise<Report | undefined>((resolve) => {
-        attempt = new DryAttempt(this.#assignment(), this.#host(() => attempt.running || resolve(undefined)));
+        attempt = new Attempt(this.#assignment(), this.#host(() => attempt.running || resolve(undefined)));
         void runner.run(task, attempt, "replay").then(resolve);
       });
       if (this.#problem) {
@@ -217,16 +198,13 @@ class DryRun {
     return markers.length > 0;
   }
 
-  #unused({ flow, signalWaits }: DryAttempt): string[] {
-    const asked = new Map<string, number>(); // by name: the highest index
-    for (const { name, index = 0 } of signalWaits) {
-      asked.set(name, Math.max(asked.get(name) ?? 0, index));
-    }
-    const skipped = receivedSignals(this.record).filter(({ name, index = 0 }) => index > (asked.get(name) ?? -1));
+  #unused({ flow }: Attempt): string[] {
+    const { asked } = flow.replay.signals;
+    const skipped = receivedSignals(this.record).filter(({ name, index = 0 }) => index >= (asked.get(name) ?? 0));
     return [...new Set([...flow.session.history.unreached(), ...skipped.map(({ name }) => name)])];
   }
 
-  #conclude(attempt: DryAttempt, report: Report | undefined): ReplayReport<unknown> {
+  #conclude(attempt: Attempt, report: Report | undefined): ReplayReport<unknown> {
     const { to, body = {} } = report ?? {};
     const failed = to === "releases" || (body.error !== undefined && !body.snooze);
     const given = { data: body.result, type: body.content_type };

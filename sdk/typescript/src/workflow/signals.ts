@@ -43,6 +43,8 @@ export class Signals {
   readonly #received = new Map<string, { first: number; later: Set<number> }>();
   readonly #undecodable = new Set<Json>();
   readonly #nonePending = new Set<string>();
+  /** By name: how many signals any wait has looked at, for a replay's report. */
+  readonly asked = new Map<string, number>();
 
   constructor(
     readonly history: History,
@@ -106,6 +108,7 @@ export class Signals {
         continue;
       }
       indexes.push((wait.index = index));
+      this.asked.set(name, Math.max(this.asked.get(name) ?? 0, index + 1));
       const position = this.history.positions.get(keyOf({ kind: SIGNAL, name, index }));
       if (position === undefined) {
         const patience = left === undefined ? undefined : duration(Math.max(left, 0.001));
