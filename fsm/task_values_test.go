@@ -59,6 +59,29 @@ func TestValuesNeverFillAHistory(t *testing.T) {
 	}
 }
 
+func TestLargeValuesNeedNoBlobsOfAWorker(t *testing.T) {
+	w := newFlows(t)
+	id := w.submit(&fsmpb.TaskSpec{})
+	w.attempt(id)
+	for n := range 8 {
+		w.sendSteps(id, &fsmpb.StepDone{Name: fmt.Sprint(n), Publish: 1, Result: bytes.Repeat([]byte{byte(n)}, 60<<10)})
+	}
+	if w.task(id).Steps().Value("7").Blob == "" {
+		t.Fatal("the last value is no blob")
+	}
+	var snapshot bytes.Buffer
+	if _, err := w.m.Snapshot().WriteTo(&snapshot); err != nil {
+		t.Fatal(err)
+	}
+	restored, err := Restore(&snapshot)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if loaded, _ := restored.Task(id); w.task(id).HasBlobs || loaded.HasBlobs {
+		t.Errorf("it needs blobs: %t, and after a snapshot: %t (C1)", w.task(id).HasBlobs, loaded.HasBlobs)
+	}
+}
+
 func TestLimitOfValueNames(t *testing.T) {
 	w := newFlows(t)
 	id := w.submit(&fsmpb.TaskSpec{})

@@ -81,8 +81,15 @@ func OptionsFromProto(r *fsmpb.TaskRecord, queue string) Options {
 		Timeout: r.Timeout, MaxAttempts: r.MaxAttempts, BackoffBase: r.BackoffBase, BackoffMax: r.BackoffMax,
 		Retain: r.Retain, QueueRetain: r.QueueRetain, Program: r.Program, Maker: r.Maker, CompleteOutput: r.CompleteOutput,
 		HasSteps: slices.ContainsFunc(r.Steps, func(s *fsmpb.StepRecord) bool { return StepKind(s.Kind) != StepSignal }),
-		HasBlobs: InputBlobBytes(r.Blobs) > 0 || slices.ContainsFunc(r.Steps, func(s *fsmpb.StepRecord) bool { return s.Blob != "" }),
+		HasBlobs: InputBlobBytes(r.Blobs) > 0 || slices.ContainsFunc(r.Steps, handlerNeedsBlob),
 	}
+}
+
+// handlerNeedsBlob is the rule of Task.NeedsBlobs for a step in a snapshot. The two must agree, or a master that has
+// restarted assigns differently.
+func handlerNeedsBlob(r *fsmpb.StepRecord) bool {
+	step := Step{StepKey: StepKey{Kind: StepKind(r.Kind)}}
+	return r.Blob != "" && !step.IsPublished()
 }
 
 // AppendPacked appends the options in their form within a packed task, which uses protobuf's wire format.
