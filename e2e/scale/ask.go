@@ -16,6 +16,8 @@ const (
 	askWarmUp = 100 // requests, after which the handler is kept
 	askTurn   = 50  // calls of one kind in a row
 	maxAsks   = 8000
+	// askPause lets the handler's task be suspended again. Without it, a request also waits for that entry.
+	askPause = 20 * time.Millisecond
 )
 
 // ask compares asking a kept handler with submitting a task and waiting for its result, in alternating turns of one caller.
@@ -38,27 +40,33 @@ func (b *bench) ask(ctx context.Context) error {
 			return err
 		}
 		return b.handling(ctx, c, 2, echo, func(context.Context) error {
-			_, err := timeCalls(askWarmUp, ask)
-			var asks, runs []time.Duration
-			for end := time.Now().Add(b.measure); err == nil && time.Now().Before(end) && len(asks) < maxAsks; {
-				asked, askErr := timeCalls(askTurn, ask)
-				ran, runErr := timeCalls(askTurn, run)
-				asks = append(asks, asked...)
-				runs = append(runs, ran...)
-				err = errors.Join(askErr, runErr)
-			}
-			if err != nil {
+			if _, err := timeCalls(askWarmUp, 0, ask); err != nil {
 				return err
 			}
-			slices.Sort(asks)
-			slices.Sort(runs)
-			asking, running := millis(asks[len(asks)/2]), millis(runs[len(runs)/2])
-			b.note("asking a kept handler, p50", asking, "ms")
-			b.note("submit to result, p50", running, "ms")
-			b.judge("asking, as a multiple of submit to result", asking/running, "x", atMost(1.5))
-			return nil
+			return errors.Join(b.compareCalls("after a pause", askPause, ask, run), b.compareCalls("back to back", 0, ask, run))
 		})
 	})
+}
+
+// compareCalls judges the medians of two calls, each of which follows a pause.
+func (b *bench) compareCalls(how string, pause time.Duration, ask, run func() error) error {
+	var asks, runs []time.Duration
+	for end := time.Now().Add(b.measure); time.Now().Before(end) && len(asks) < maxAsks; {
+		asked, askErr := timeCalls(askTurn, pause, ask)
+		ran, runErr := timeCalls(askTurn, pause, run)
+		if err := errors.Join(askErr, runErr); err != nil {
+			return err
+		}
+		asks = append(asks, asked...)
+		runs = append(runs, ran...)
+	}
+	slices.Sort(asks)
+	slices.Sort(runs)
+	asking, running := millis(asks[len(asks)/2]), millis(runs[len(runs)/2])
+	b.note("asking a kept handler, p50, "+how, asking, "ms")
+	b.note("submit to result, p50, "+how, running, "ms")
+	b.judge("asking, as a multiple of submit to result, "+how, asking/running, "x", atMost(1.5))
+	return nil
 }
 
 // echo answers requests in a task of its kind, and finishes any other task at once.
@@ -75,8 +83,9 @@ func echo(ctx context.Context, t *worker.Task) (worker.Result, error) {
 	return worker.Result{}, nil
 }
 
-func timeCalls(n int, call func() error) (took []time.Duration, err error) {
+func timeCalls(n int, pause time.Duration, call func() error) (took []time.Duration, err error) {
 	for range n {
+		time.Sleep(pause)
 		began := time.Now()
 		if err := call(); err != nil {
 			return nil, err
