@@ -168,7 +168,7 @@ func TestReplayOfSignalsAndValues(t *testing.T) {
 		flow := task.Define[int, int](fmt.Sprint("flow", i))
 		receipt, err := flow.Submit(ctx, c, 0)
 		send := func(names string) {
-			for _, name := range strings.Fields(names) {
+			for name := range strings.FieldsSeq(names) {
 				_, failed := c.SendSignal(ctx, client.Signal{Task: receipt.ID, Name: name, RequestID: rand.Text()})
 				err = errors.Join(err, failed)
 			}

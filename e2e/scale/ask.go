@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/clock/sleep"
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/worker"
 )
@@ -40,20 +41,20 @@ func (b *bench) ask(ctx context.Context) error {
 			return err
 		}
 		return b.handling(ctx, c, 2, echo, func(context.Context) error {
-			if _, err := timeCalls(askWarmUp, 0, ask); err != nil {
+			if _, err := timeCalls(ctx, askWarmUp, 0, ask); err != nil {
 				return err
 			}
-			return errors.Join(b.compareCalls("after a pause", askPause, ask, run), b.compareCalls("back to back", 0, ask, run))
+			return errors.Join(b.compareCalls(ctx, "after a pause", askPause, ask, run), b.compareCalls(ctx, "back to back", 0, ask, run))
 		})
 	})
 }
 
 // compareCalls judges the medians of two calls, each of which follows a pause.
-func (b *bench) compareCalls(how string, pause time.Duration, ask, run func() error) error {
+func (b *bench) compareCalls(ctx context.Context, how string, pause time.Duration, ask, run func() error) error {
 	var asks, runs []time.Duration
 	for end := time.Now().Add(b.measure); time.Now().Before(end) && len(asks) < maxAsks; {
-		asked, askErr := timeCalls(askTurn, pause, ask)
-		ran, runErr := timeCalls(askTurn, pause, run)
+		asked, askErr := timeCalls(ctx, askTurn, pause, ask)
+		ran, runErr := timeCalls(ctx, askTurn, pause, run)
 		if err := errors.Join(askErr, runErr); err != nil {
 			return err
 		}
@@ -83,9 +84,11 @@ func echo(ctx context.Context, t *worker.Task) (worker.Result, error) {
 	return worker.Result{}, nil
 }
 
-func timeCalls(n int, pause time.Duration, call func() error) (took []time.Duration, err error) {
+func timeCalls(ctx context.Context, n int, pause time.Duration, call func() error) (took []time.Duration, err error) {
 	for range n {
-		time.Sleep(pause)
+		if err := sleep.For(ctx, pause); err != nil {
+			return nil, err
+		}
 		began := time.Now()
 		if err := call(); err != nil {
 			return nil, err

@@ -133,12 +133,13 @@ func describeEntry(e *tasklife.Entry) string {
 	if len(notes) > 0 {
 		text += " (" + strings.Join(notes, ", ") + ")"
 	}
+	parts := []string{text}
 	for _, value := range []string{describeValue(e.Step), show.Clean(traceback.Headline(e.Text))} {
 		if value != "" {
-			text += ": " + value
+			parts = append(parts, value)
 		}
 	}
-	return text
+	return strings.Join(parts, ": ")
 }
 
 // describeValue returns the value of a step, which may be nil.
