@@ -152,13 +152,15 @@ func TestRequestThatNobodyReceives(t *testing.T) {
 	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(basket, fillBasket))})
 	misspelled := basketOf(t, "ada", "r1")
 	misspelled.Name = "ad"
-	if _, err := m.Client().SendSignal(t.Context(), misspelled); err != nil {
+	id, err := m.Client().SendSignal(t.Context(), misspelled)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := addItem.Ask(t.Context(), m.Client(), basketOf(t, "ada", ""), "pay"); err != nil {
 		t.Fatal(err)
 	}
-	_, err := m.Client().Ask(t.Context(), misspelled)
+	// Only its task knows the request ID of a plain signal. By key, this could start another basket.
+	_, err = m.Client().Ask(t.Context(), client.Signal{Task: id, Name: misspelled.Name, RequestID: misspelled.RequestID})
 	if !errors.Is(err, client.ErrNoAnswer) || !strings.Contains(err.Error(), "without receiving the request") {
 		t.Errorf("got %v, want to learn that the request had no effect", err)
 	}
