@@ -192,7 +192,9 @@ func (m *Table) restart(t *Task, i *fsmpb.Failure) {
 	steps := []step{{label: label{kind: aRestart}, result: string(c.GetPayload()), blob: c.GetPayloadBlob(), fence: t.Fence, at: m.now}}
 	for _, s := range withoutReplaced(t.steps) {
 		received := slices.ContainsFunc(c.GetReceived(), func(r *fsmpb.Amount) bool { return r.GetName() == s.name && uint64(s.index) < r.GetAmount() })
-		if s.wait = nil; s.isPublished() || s.kind == aSignal && s.error == "" && !received {
+		pending := s.kind == aSignal && s.error == "" && !received
+		s.wait = nil
+		if s.isPublished() || pending {
 			steps = append(steps, s)
 		} else if s.request != "" && s.kind == aSignal {
 			t.received = append(slices.Clip(t.received), [2]string{s.name, s.request})

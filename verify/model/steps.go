@@ -151,7 +151,8 @@ func (m *Table) checkpoint(c *fsmpb.Checkpoint) Result {
 				outcome = "DEFERRED"
 			}
 		case current:
-			if outcome = m.record(t, i); outcome == "ACCEPTED" && i.GetPublish() == 0 && i.GetAnswers() == "" {
+			outcome = m.record(t, i)
+			if outcome == "ACCEPTED" && i.GetPublish() == 0 && i.GetAnswers() == "" {
 				m.progress(t)
 			}
 		case outcome == "CONFLICT": // it has reported its end
