@@ -1598,7 +1598,7 @@ func (x *StepDone) GetElapsed() *durationpb.Duration {
 	return nil
 }
 
-// Published says which calls to publish a value a replay must skip, so that readers never see an older value again.
+// Published says which calls to publish a value a replay must skip, so that it does not publish old values again.
 // Skip the n-th call for this name if n is at most count, unless the handler has got a step from position on.
 type Published struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
