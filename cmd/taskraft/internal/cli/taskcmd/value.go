@@ -80,7 +80,7 @@ func followValue(ctx context.Context, a *app.App, c *client.Client, q client.Val
 func valueFailure(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, client.ErrNoValue):
-		return &exit.Failure{Code: exit.NotFound, Err: err, Try: "taskraft task get {arg}\nthat command lists the values; --wait waits for one"}
+		return &exit.Failure{Code: exit.NotFound, Err: err, Try: "taskraft task get {arg}\ntask get lists the published values, and --wait waits for one"}
 	case errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(err, client.ErrNoLeader):
 		return exit.With(exit.Deadline, "use a longer --for", "timed out waiting for the value")
 	}
