@@ -138,6 +138,7 @@ def test_by_unique_key_also_after_the_task_has_finished(anywhere: None) -> None:
         ada.ask_sync("add", 3)
     assert keyed.ask_with_start_sync("add", 1, Balance) == Balance(1)
     assert ada.ask_sync("add", 1, Balance) == Balance(2)
+    assert ada.ask_sync("add", 3, Balance, request_id="first") == Balance(3)  # the new holder does not get it
 
 
 def test_a_timeout_tells_how_to_repeat_the_request(anywhere: None) -> None:

@@ -43,7 +43,8 @@ class LocalRecipient(Recipient):
 
     async def ask_task(self, request: Json, end: float) -> Json:
         name, request_id = request["name"], request["request_id"]
-        task = self._find(lambda found: found.state not in FINISHED or (name, request_id) in found._signal_keys)
+        earlier = self._search(lambda found: (name, request_id) in found._signal_keys)
+        task = earlier or self._find(lambda found: found.state not in FINISHED)
         if task.state not in FINISHED and task._receive(request):
             await self._client.run_if_inline([task])
         return await self.get_value(name, end, request_id=request_id)
@@ -51,12 +52,18 @@ class LocalRecipient(Recipient):
     async def download(self, step: Json) -> None:
         """Does nothing, because all values are in memory."""
 
-    def _find(self, wanted: Callable[[LocalTask[Any]], bool]) -> LocalTask[Any]:
-        """Returns the task with the id, or the newest wanted one with the unique key, or else starts one."""
+    def _search(self, wanted: Callable[[LocalTask[Any]], bool]) -> LocalTask[Any] | None:
+        """Returns the task with the id, or the newest wanted one with the unique key, and keeps to it."""
         for task in self._client.submitted[::-1]:
             if task.id == self.id or (not self.id and task.options.get("unique_key") == self.unique_key and wanted(task)):
                 self.id = task.id
                 return task
+        return None
+
+    def _find(self, wanted: Callable[[LocalTask[Any]], bool]) -> LocalTask[Any]:
+        """Returns what _search does, or else starts a task."""
+        if task := self._search(wanted):
+            return task
         if self.start is None:
             raise Refused(404, {"reason": "TASK_NOT_FOUND", "detail": f"there is no task {self.id or repr(self.unique_key)}"})
         check_spec(self.start.spec(), self._client.max_payload)
