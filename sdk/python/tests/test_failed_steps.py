@@ -1,13 +1,16 @@
 """The event of a failed attempt names the step in which that happened."""
 
 import asyncio
-import json
 import os
+from typing import Any
 
 import pytest
 from mocks import Answer, NoUpgrade, Request
 
 import taskraft
+from taskraft.worker import requests
+from taskraft.worker.identity import Identity
+from taskraft.worker.reporter import Reporter
 
 
 def fail() -> None:
@@ -68,24 +71,67 @@ def test_the_event_names_the_step(_taskraft_process) -> None:
     assert all(events["step_recorded"]["step_elapsed"] for events in seen)
 
 
-class OldMaster(NoUpgrade):
-    """Rejects the fields that describe a try."""
+class Status(NoUpgrade):
+    """Stands before a master of the newest level, whose events show which fields it has got."""
+
+    def __init__(self, master: str, status: Answer) -> None:
+        self.status = status
+        super().__init__(master)
 
     def answer(self, request: Request) -> Answer:
-        body = json.loads(request[3] or "{}") if request[1].endswith((":steps", ":report")) else {}
-        if any({"elapsed", "step", "step_elapsed"} & item.keys() for item in body.get("steps", body.get("failures", []))):
-            return 400, {"reason": "MALFORMED_REQUEST", "detail": "unknown field"}
-        return self.forward(request)
+        return self.status if request[1] == "/v1/cluster/status" else self.forward(request)
 
 
-def test_masters_of_earlier_versions_get_no_new_fields(_taskraft_process) -> None:
-    client = _taskraft_process.client
-    with OldMaster(_taskraft_process.http) as proxy:
+def details_of(client: taskraft.Client) -> tuple[bool, str, bool]:
+    """Runs a task that fails, and returns whether its step has a duration, its failed step, and whether that has one."""
+    events = events_of(client, client.submit_sync(on_thread.call("wrapped")))
+    assert events["dead"]["error"].startswith("no booking")
+    return "step_elapsed" in events["step_recorded"], events["dead"].get("step", ""), "step_elapsed" in events["dead"]
+
+
+@pytest.mark.parametrize("status", [(200, {"feature_level": 5}), (403, {})])
+def test_details_are_sent_only_from_level_6(_taskraft_process, monkeypatch: pytest.MonkeyPatch, status: Answer) -> None:
+    monkeypatch.setattr(requests, "RECHECK", 0.0)
+    with Status(_taskraft_process.http, status) as proxy:
         worker = taskraft.Worker(on_thread, client=taskraft.Client(taskraft.Settings([proxy.address])))
         worker.start()
         try:
-            events = events_of(client, client.submit_sync(on_thread.call("wrapped")))
+            assert details_of(_taskraft_process.client) == (False, "", False)
+            proxy.status = 200, {"feature_level": 6}
+            assert details_of(_taskraft_process.client) == (True, "book", True)
         finally:
             worker.stop()
-    assert events["step_recorded"]["detail"] == "quick"
-    assert events["dead"]["error"].startswith("no booking")
+
+
+@taskraft.task(queue="failed_steps", max_attempts=1)
+def fail_in_first_step(in_step: bool) -> None:
+    if in_step:
+        taskraft.step_sync("first", fail)
+    fail()
+
+
+@pytest.mark.parametrize(("level", "step"), [(5, ""), (6, "first")])
+def test_the_first_failure_on_a_stream(_taskraft_process, monkeypatch: pytest.MonkeyPatch, level: int, step: str) -> None:
+    client = _taskraft_process.client
+    reads: list[str] = []
+    requested: list[object] = []  # the reports that have not gone to the stream
+
+    def read(_me: Identity, path: str, _interrupt: object) -> dict[str, Any]:
+        reads.append(path)
+        return {"feature_level": level}
+
+    monkeypatch.setattr(requests, "RECHECK", 3600.0)
+    monkeypatch.setattr(Identity, "read", read)
+    send = Reporter._send
+    monkeypatch.setattr(Reporter, "_send", lambda reporter, reports: (requested.append(reports), send(reporter, reports)))
+    worker = taskraft.Worker(fail_in_first_step, client=client)
+    worker.start()
+    try:
+        events_of(client, client.submit_sync(fail_in_first_step.call(False)))
+        assert reads == []
+        for _ in range(2):
+            assert events_of(client, client.submit_sync(fail_in_first_step.call(True)))["dead"].get("step", "") == step
+        assert (set(reads), requested) == ({"/v1/cluster/status"}, [])
+        assert len(reads) <= 2  # a heartbeat may have asked at the same time
+    finally:
+        worker.stop()

@@ -10,6 +10,7 @@ from mocks import Answer, NoUpgrade, Request
 from workers import until
 
 import taskraft
+from taskraft.worker import requests
 
 
 def hang(gate: str) -> None:
@@ -35,21 +36,19 @@ async def hang_on_loop(gate: str) -> None:
 
 
 class Heartbeats(NoUpgrade):
-    """Notes the running steps of each heartbeat. An old master rejects that field."""
+    """Notes the running steps of each heartbeat. While old is true, the cluster has feature level 5."""
 
     def __init__(self, master: str, old: bool) -> None:
         self.old = old
         self.accepted: list[list[tuple[int, str]] | None] = []
-        self.rejected = 0
         super().__init__(master)
 
     def answer(self, request: Request) -> Answer:
+        if self.old and request[1] == "/v1/cluster/status":
+            return 200, {"feature_level": 5}
         if not request[1].endswith(":heartbeat"):
             return self.forward(request)
         running = json.loads(request[3]).get("running")
-        if self.old and running is not None:
-            self.rejected += 1
-            return 400, {"reason": "MALFORMED_REQUEST", "detail": 'unknown field "running"'}
         said = self.forward(request)
         if said[0] == 200:
             self.accepted.append(running and sorted((int(step["task"]), step["name"]) for step in running["steps"]))
@@ -57,9 +56,10 @@ class Heartbeats(NoUpgrade):
 
 
 @pytest.mark.parametrize("old", [False, True])
-def test_running_steps(_taskraft_process, tmp_path: Path, caplog: pytest.LogCaptureFixture, old: bool) -> None:
+def test_running_steps(_taskraft_process, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, old: bool) -> None:
+    monkeypatch.setattr(requests, "RECHECK", 0.0)
     master, gate = _taskraft_process, tmp_path / "gate"
-    tasks = [hang_on_loop] if old else [hang_on_loop, on_thread, in_pool]
+    tasks = [hang_on_loop, on_thread, in_pool]
     with Heartbeats(master.http, old) as proxy:
         worker = taskraft.Worker(*tasks, slots=3, drain_timeout=0, client=taskraft.Client(taskraft.Settings([proxy.address])))
         worker.start()
@@ -73,15 +73,16 @@ def test_running_steps(_taskraft_process, tmp_path: Path, caplog: pytest.LogCapt
         try:
             sent = [master.client.submit_sync(task.call(str(gate))) for task in tasks]
             if old:
-                until(lambda: next_heartbeat() is None and proxy.rejected, "a rejection")
-                assert (next_heartbeat(), proxy.rejected) == (None, 1)
-                assert "refuse" not in caplog.text
-            else:
-                until(lambda: next_heartbeat() == [(task.id, "book") for task in sent], "the names")
-                assert [[step.name for step in task.record_sync().running_steps] for task in sent] == [["book"]] * 3
-                gate.touch()
-                until(lambda: next_heartbeat() is None, "no list")
-                assert [listed for listed in proxy.accepted if listed is not None][-1] == []
+                until(lambda: sum("book" in one._running_steps for one in worker._links[0].table.running()) == 3, "the steps")
+                for _ in range(3):
+                    next_heartbeat()
+                assert not any(listed is not None for listed in proxy.accepted)
+                proxy.old = False
+            until(lambda: next_heartbeat() == [(task.id, "book") for task in sent], "the names")
+            assert [[step.name for step in task.record_sync().running_steps] for task in sent] == [["book"]] * 3
+            gate.touch()
+            until(lambda: next_heartbeat() is None, "no list")
+            assert [listed for listed in proxy.accepted if listed is not None][-1] == []
         finally:
             gate.touch()
             Path(f"{gate}.end").touch()

@@ -1,13 +1,14 @@
 /** The event of a failed attempt names the step in which that happened. */
 
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
-import { type Attempt, Client, client, type Json, type Submitted, TaskDead } from "taskraft";
+import { type Attempt, Client, client, type Json, Refused, type Submitted, TaskDead } from "taskraft";
 import { flow, PATIENCE, serve, useMaster } from "./flows.js";
 import { inThread } from "./heavy.js";
-import { Mock } from "./mocks.js";
+import { until } from "./mocks.js";
+import { MASTER } from "./places.js";
 
 useMaster();
 
@@ -41,21 +42,55 @@ test("the event names the step", async (t) => {
   assert.ok(seen.every(({ step_recorded }) => step_recorded.step_elapsed));
 });
 
-test("masters of earlier versions get no new fields", async (t) => {
-  const { masters } = client();
-  const proxy = await Mock.open(async (_, { method, path, body }) => {
-    if (/:(steps|report)$/.test(path) && /"(elapsed|step|step_elapsed)":/.test(body)) {
-      return [400, { reason: "MALFORMED_REQUEST", detail: "unknown field" }];
-    }
-    return masters.call(method, path, body || undefined).then(
-      (answer) => [200, answer.json()],
-      (e) => [e.status ?? 503, { reason: e.reason }],
-    );
-  });
-  const booking = afterAStep(({ step }) => step("book", fail));
-  serve(t, [booking], { client: new Client({ masters: [proxy.address] }) });
-  t.after(() => proxy.close());
-  const { dead, step_recorded } = await eventsOf(await booking.submit());
-  assert.equal(step_recorded.detail, "quick");
+/** Returns a worker's client, which gets the cluster's status from a function. The events show which fields it has sent. */
+function withStatus(t: TestContext, status: () => Json): Client {
+  const own = new Client({ masters: [`127.0.0.1:${MASTER + 2}`] });
+  const get = own.masters.get.bind(own.masters);
+  t.mock.method(own.masters, "get", async (...args: Parameters<typeof get>) => (args[0] === "/v1/cluster/status" ? status() : get(...args)));
+  return own;
+}
+
+/** Returns whether a task's step has a duration, its failed step, and whether that has one. */
+async function detailsOf(sent: Submitted<unknown>): Promise<unknown[]> {
+  const { dead, step_recorded } = await eventsOf(sent);
   assert.match(dead.error, /^Error: broken/);
+  return [Boolean(step_recorded.step_elapsed), dead.step ?? "", Boolean(dead.step_elapsed)];
+}
+
+test("the first failure names its step, and only that asks for the level", async (t) => {
+  const status = t.mock.fn(() => ({ feature_level: 6 }));
+  const [ordinary, first] = [flow(fail), flow(({ step }) => step("first", fail))];
+  const own = withStatus(t, status);
+  const calls = t.mock.method(own.masters, "call");
+  serve(t, [ordinary, first], { client: own });
+  await eventsOf(await ordinary.submit());
+  assert.equal(status.mock.callCount(), 0);
+  for (let i = 0; i < 2; i++) {
+    assert.equal((await eventsOf(await first.submit())).dead.step, "first");
+  }
+  assert.equal(status.mock.callCount(), 1);
+  assert.ok(!calls.mock.calls.some(({ arguments: [, path] }) => path.endsWith(":report")), "the reports use the stream");
+});
+
+test("details are sent only from level 6", async (t) => {
+  let level = 5;
+  const booking = afterAStep(({ step }) => step("book", fail));
+  serve(t, [booking], { client: withStatus(t, () => ({ feature_level: level })) });
+  assert.deepEqual(await detailsOf(await booking.submit()), [false, "", false]);
+  level = 6;
+  const hasDuration = async (): Promise<unknown> => {
+    await setTimeout(500); // the worker asks again after some seconds
+    return (await detailsOf(await booking.submit()))[0];
+  };
+  await until(hasDuration, "a duration");
+  assert.deepEqual(await detailsOf(await booking.submit()), [true, "book", true]);
+});
+
+test("steps and failures are sent although a proxy rejects the request for the level", async (t) => {
+  const booking = afterAStep(({ step }) => step("book", fail));
+  const rejected = (): never => {
+    throw new Refused(403, {});
+  };
+  serve(t, [booking], { client: withStatus(t, rejected) });
+  assert.deepEqual(await detailsOf(await booking.submit()), [false, "", false]);
 });

@@ -13,16 +13,16 @@ import { Mock, until } from "./mocks.js";
 
 useMaster();
 
-/** Starts a worker behind a proxy, and returns the `running` of its heartbeats. An old master rejects that field. */
+/** Starts a worker behind a proxy, and returns the `running` of its heartbeats. An old cluster has feature level 5. */
 async function heartbeats(t: TestContext, tasks: Task<any, unknown>[], old: boolean): Promise<{ sent: (Json | undefined)[]; lines: string[] }> {
   const sent: (Json | undefined)[] = [];
   const { masters } = client();
   const proxy = await Mock.open(async (_, { method, path, body }) => {
     if (path.endsWith(":heartbeat")) {
       sent.push(JSON.parse(body).running);
-      if (old && sent.at(-1)) {
-        return [400, { reason: "MALFORMED_REQUEST", detail: 'unknown field "running"' }];
-      }
+    }
+    if (old && path === "/v1/cluster/status") {
+      return [200, { feature_level: 5 }];
     }
     return masters.call(method, path, body || undefined).then(
       (answer) => [200, answer.json()],
@@ -53,14 +53,16 @@ describe("running steps", { concurrency: true }, () => {
     await until(() => listed()?.length === 0, "an empty list");
   });
 
-  test("are left out for masters of earlier versions", async (t) => {
+  test("are left out below feature level 6", async (t) => {
     const { file, onLoop } = hanging();
     const { sent, lines } = await heartbeats(t, [onLoop], true);
     const task = await onLoop.submit();
-    await until(() => sent.slice(0, -2).some(Boolean), "two heartbeats after the rejection");
+    await until(async () => (await task.get()).state === "RUNNING", "the attempt");
+    const before = sent.length;
+    await until(() => sent.length >= before + 3, "three heartbeats");
     writeFileSync(file, "");
     await task.result(PATIENCE);
-    assert.equal(sent.filter(Boolean).length, 1);
+    assert.equal(sent.filter(Boolean).length, 0);
     assert.doesNotMatch(lines.join("\n"), /refuse/);
   });
 });

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import logging
 import random
 import threading
@@ -14,6 +13,7 @@ from ..masters import Interrupted
 from ..wire import Interrupt
 from .attempt import Attempt
 from .identity import Identity
+from .requests import Requests
 from .running import RunningSteps
 from .standby import Standby
 from .table import MAX_BYTES, Table
@@ -31,7 +31,7 @@ class Heart(threading.Thread):
     masters have kept the tasks at least since then.
     """
 
-    def __init__(self, me: Identity, table: Table) -> None:
+    def __init__(self, me: Identity, table: Table, requests: Requests) -> None:
         super().__init__(name="taskraft-heart", daemon=True)
         self._me, self._table = me, table
         self.contact = time.monotonic()
@@ -40,7 +40,7 @@ class Heart(threading.Thread):
         self._interrupt = Interrupt()
         self._wake = threading.Event()
         self._lock = threading.Lock()  # one heartbeat at a time
-        self._running_steps = RunningSteps()
+        self._running_steps = RunningSteps(requests)
         self._term = ""
         self._sessionless = 0.0  # since when it has attempts but no session
         self._refusal = ""  # that was logged
@@ -123,17 +123,12 @@ class Heart(threading.Thread):
         self._table.abort(answer.get("aborts", []))
 
     def _send(self, body: dict[str, Any]) -> dict[str, Any]:
-        """Sends a heartbeat with the running steps, or without them if the masters reject those."""
-        third = self._me.ttl / 3
-        ask = functools.partial(self._me.ask, "heartbeat", patience=third, answer_time=third, interrupt=self._interrupt)
+        """Sends a heartbeat with the running steps."""
         running = self._running_steps.report(self._table.running())
-        if running is None:
-            return ask(body)
-        try:
-            answer = ask({**body, "running": running})
-        except Refused as e:
-            if not self._running_steps.rejected(e):
-                raise
-            return ask(body)
-        self._running_steps.accepted(running)
+        if running is not None:
+            body = {**body, "running": running}
+        third = self._me.ttl / 3
+        answer = self._me.ask("heartbeat", body, patience=third, answer_time=third, interrupt=self._interrupt)
+        if running is not None:
+            self._running_steps.accepted(running)
         return answer

@@ -46,15 +46,15 @@ class Link:
         self.me = me
         self.closed = False
         self.table = table = Table(slots)
-        self.heart = Heart(me, table)
         self.recorder = Recorder(me)
+        self.heart = Heart(me, table, self.recorder.requests)
         self.transfers = Transfers(me.masters, table, self.recorder, lambda a, report: self.uploader(a).finish(a, report))
         self.kept = Kept(me, table, self.heart, self.recorder.requests, self.transfers.finish, kept_limits)
         session = Session(me, table)
         start = functools.partial(self.transfers.fetch, begin=lambda some: begin(self, self.kept.resume(some)))
         self.poller = Poller(me, table, start, ended, self.heart, session)
         self._clock = Clock(me, table, self.heart, session, self.kept)
-        self._reporter = Reporter(me, table, self.heart, session)
+        self._reporter = Reporter(me, table, self.heart, session, self.recorder.requests)
         self._uploaders = Uploader(me, table, complete=False), Uploader(me, table, complete=True)
 
     def uploader(self, attempt: Attempt) -> Uploader:

@@ -8,10 +8,10 @@ from concurrent.futures import Future
 from typing import Any
 
 from ..errors import NoMaster, NotTrusted, Refused
+from ..feature import STEP_DETAILS
 from ..masters import Interrupted
 from ..wire import Interrupt
 from .identity import MAX_BYTES, MAX_REPORTS, Identity
-from .new_fields import NewFields
 from .requests import Requests
 
 log = logging.getLogger("taskraft")
@@ -32,7 +32,6 @@ class Recorder(threading.Thread):
         self.requests = Requests(me, self._interrupt)
         self._came = threading.Condition()
         self._waiting: list[Recording] = []
-        self._new_fields = NewFields("elapsed")
 
     def close(self) -> None:
         """Ends the thread. Nobody waits for it any more."""
@@ -72,9 +71,15 @@ class Recorder(threading.Thread):
             steps, self._waiting = self._waiting[:count], self._waiting[count:]
             return steps
 
+    def _for_level(self, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        """Returns steps without their durations, unless every master knows that field."""
+        if not any("elapsed" in step for step in steps) or self.requests.allows(STEP_DETAILS):
+            return steps
+        return [{field: value for field, value in step.items() if field != "elapsed"} for step in steps]
+
     def _send(self, steps: list[Recording]) -> None:
         while True:
-            body = {"steps": [self._new_fields.fit(step) for step, _ in steps]}
+            body = {"steps": self._for_level([step for step, _ in steps])}
             try:
                 said = self._me.ask("steps", body, interrupt=self._interrupt)
                 answers = said.get("outcomes", [])
@@ -88,8 +93,6 @@ class Recorder(threading.Thread):
                 if e.status == 401 or not e.reason:  # its file may get a new token soon, or the proxy recover
                     log.warning("the masters refuse to record steps, trying again: %s", e)
                     self._interrupt.event.wait(1.0)
-                    continue
-                if self._new_fields.rejected(e, body["steps"]):
                     continue
                 if e.reason in _BAD and len(steps) > 1:
                     for one in steps:

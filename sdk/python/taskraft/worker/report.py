@@ -33,6 +33,10 @@ class Report(NamedTuple):
         waits = self.body.get("park") or self.body.get("suspend") or self.body.get("restart")
         return len(self.body.get("result", "")) + (len(json.dumps(waits)) if waits else 0)
 
+    def without_step(self) -> Report:
+        """Returns the report without the fields of step_fields."""
+        return Report(self.to, {field: value for field, value in self.body.items() if field not in ("step", "step_elapsed")})
+
 
 def returned(attempt: Attempt, value: Any, keys: Keys | None = None) -> Report:
     """The handler returned a value. Raises Permanent if it cannot be encoded."""

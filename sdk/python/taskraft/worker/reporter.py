@@ -7,12 +7,13 @@ import threading
 import time
 
 from ..errors import NoMaster, NotTrusted, Refused
+from ..feature import STEP_DETAILS
 from .attempt import Attempt
 from .handler import log_failure
 from .heart import Heart
 from .identity import Identity
-from .new_fields import NewFields
 from .report import Report, failed, note_outcome
+from .requests import Requests
 from .session import Session, message_of
 from .table import Table
 
@@ -25,20 +26,25 @@ _BAD = {"INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUEST"}  # it is a repor
 class Reporter(threading.Thread):
     """Sends everything that has finished since its last message: on the stream, or as a request."""
 
-    def __init__(self, me: Identity, table: Table, heart: Heart, session: Session) -> None:
+    def __init__(self, me: Identity, table: Table, heart: Heart, session: Session, requests: Requests) -> None:
         super().__init__(name="taskraft-reporter", daemon=True)
         self._me, self._table, self._heart = me, table, heart
         self._session = session
-        self._new_fields = NewFields("step", "step_elapsed")
+        self._requests = requests
         self.given_up = False  # nobody waits for it any more
 
     def run(self) -> None:
         while reports := self._table.next_reports():
             self._tell_last_news([a for a, _ in reports])
-            risky = any("step" in report.body for _, report in reports)  # an older master would close the stream
-            if risky or not self._session.report(reports):
+            if not self._session.report(self._for_level(reports)):
                 self._send(reports)
                 self._table.settled()
+
+    def _for_level(self, reports: list[tuple[Attempt, Report]]) -> list[tuple[Attempt, Report]]:
+        """Returns reports without the steps of their failures, unless every master knows those fields."""
+        if not any("step" in report.body for _, report in reports) or self._requests.allows(STEP_DETAILS):
+            return reports
+        return [(attempt, report.without_step()) for attempt, report in reports]
 
     def _tell_last_news(self, ended: list[Attempt]) -> None:
         """Sends the last progress of handlers, in as many heartbeats as it takes."""
@@ -50,7 +56,7 @@ class Reporter(threading.Thread):
 
     def _send(self, reports: list[tuple[Attempt, Report]]) -> None:
         while not self.given_up:
-            body = message_of([(attempt, Report(to, self._new_fields.fit(item))) for attempt, (to, item) in reports])
+            body = message_of(self._for_level(reports))
             try:
                 outcomes = {o.get("fence"): o.get("outcome", "") for o in self._me.ask("report", body).get("outcomes", ())}
                 for attempt, report in reports:
@@ -62,8 +68,6 @@ class Reporter(threading.Thread):
                 self._me.silence(e)
                 time.sleep(1)
             except Refused as e:
-                if self._new_fields.rejected(e, body.get("failures", [])):
-                    continue
                 if e.reason in _GONE:
                     log.warning("%d results came too late: %s", len(reports), e)
                 elif e.reason in _BAD:

@@ -6,7 +6,9 @@ is a dict whose "ask" is "level", "waits", "inputs" or "blob".
 
 from __future__ import annotations
 
+import contextlib
 import json
+import threading
 import time
 from concurrent.futures import Future, wait
 from typing import Any
@@ -31,12 +33,51 @@ class Requests:
     def __init__(self, me: Identity, interrupt: Interrupt) -> None:
         self.level = 0  # the cluster's feature level when it was last asked for; it never falls
         self._recheck = 0.0
+        self._refused_until = 0.0  # the end of the pause after a rejection of _refresh_level
+        self._refreshing = threading.Lock()  # held while _refresh_level runs in the background
         self._wakes: set[Future[str]] = set()  # unanswered requests to resume a handler
         self._me, self._interrupt = me, interrupt
 
     def has_level(self, level: int) -> bool | None:
         """Reports whether the cluster has a feature level. None: it has to be asked."""
         return self.level >= level or (False if time.monotonic() < self._recheck else None)
+
+    def allows(self, level: int) -> bool:
+        """Reports whether the cluster is known to have a feature level, for a field that can be left out.
+
+        It asks first if the last answer is too low and not recent.
+        """
+        if self._should_refresh(level):
+            self._refresh_level()
+        return self.level >= level
+
+    def allows_now(self, level: int) -> bool:
+        """Is allows for a caller that must not wait. It asks in the background, for later calls."""
+        if self._should_refresh(level) and self._refreshing.acquire(blocking=False):
+            with contextlib.suppress(RuntimeError):  # the machine has no more threads, and the job stays queued
+                _threads.run(self._refresh_in_background)
+        return self.level >= level
+
+    def _should_refresh(self, level: int) -> bool:
+        return self.has_level(level) is None and time.monotonic() >= self._refused_until
+
+    def _refresh_in_background(self) -> None:
+        self._refresh_level()
+        self._refreshing.release()
+
+    def _refresh_level(self) -> None:
+        """Reads the level once. It does not retry, because a report must not depend on the answer."""
+        try:
+            self._read_level()
+        except NoMaster:
+            pass  # the caller's own request fails too, and its retry asks again
+        except Exception:
+            self._refused_until = time.monotonic() + RECHECK
+
+    def _read_level(self) -> None:
+        status = self._me.read("/v1/cluster/status", self._interrupt)
+        self.level = max(self.level, status.get("feature_level", 1))
+        self._recheck = time.monotonic() + RECHECK
 
     def send(self, request: dict[str, Any]) -> Future[str]:
         """Returns the answer as JSON. For an error, it has "refused" and "permanent"."""
@@ -82,6 +123,5 @@ class Requests:
             block(blobs.fill(self._me.masters, task, more, "result", more["input"]))
             return more
         if self.level < more["want"]:
-            self.level = self._me.read("/v1/cluster/status", self._interrupt).get("feature_level", 1)
-            self._recheck = time.monotonic() + RECHECK
+            self._read_level()
         return {"level": self.level}

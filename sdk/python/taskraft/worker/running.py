@@ -8,34 +8,32 @@ from collections.abc import Iterable
 from typing import Any
 
 from ..durations import duration
-from ..errors import Refused
+from ..feature import STEP_DETAILS
 from .attempt import Attempt
+from .requests import Requests
 
 MAX_OF_ATTEMPT = 16  # the leader keeps no more
 MAX_LISTED = 1000  # fit into a request beside the progress
-PAUSE = 300.0  # seconds without a list, after the masters have rejected one
-
-_REJECTIONS = {"MALFORMED_REQUEST", "INVALID_FIELD", "BODY_TOO_LARGE"}
 
 
 class RunningSteps:
     """Decides what each heartbeat of a worker says about its steps."""
 
-    def __init__(self) -> None:
+    def __init__(self, requests: Requests) -> None:
+        self._requests = requests
         self._leader_has_some = False
-        self._paused_until = 0.0
 
     def report(self, attempts: Iterable[Attempt]) -> dict[str, Any] | None:
         """Returns the API's RunningSteps, or None if the heartbeat needs none."""
         now = time.monotonic()
-        if now < self._paused_until:
-            return None
         running = [
             (began, attempt.task, attempt.fence, name)
             for attempt in attempts
             for name, began in list(attempt._running_steps.copy().items())[:MAX_OF_ATTEMPT]
         ]
         if not running and not self._leader_has_some:
+            return None
+        if not self._requests.allows_now(STEP_DETAILS):  # a late heartbeat could cost the session
             return None
         self._leader_has_some = True  # even if the response is lost
         steps = [
@@ -47,10 +45,3 @@ class RunningSteps:
     def accepted(self, report: dict[str, Any]) -> None:
         """Notes that the leader has a report."""
         self._leader_has_some = bool(report["steps"])
-
-    def rejected(self, refusal: Refused) -> bool:
-        """Reports whether a report may have caused an error. Masters of earlier versions reject the field."""
-        if refusal.reason not in _REJECTIONS:
-            return False
-        self._paused_until = time.monotonic() + PAUSE
-        return True

@@ -3,8 +3,7 @@
 import { Refused } from "../core/errors.js";
 import { after, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
-import type { Identity } from "./identity.js";
-import { BAD, GONE } from "./reporter.js";
+import { BAD, GONE, type Identity } from "./identity.js";
 
 const MAX_ITEMS = 1000; // of each list in a request
 const GATHER = 0.005; // seconds for more reports to join a request

@@ -8,6 +8,7 @@ import type { Live } from "../handler/live.js";
 import { Bell } from "./bell.js";
 import type { Identity } from "./identity.js";
 import { Keeper } from "./keeper.js";
+import type { Requests } from "./requests.js";
 import { RunningSteps } from "./running.js";
 import { MAX_BYTES, type Table } from "./table.js";
 
@@ -27,7 +28,7 @@ export class Heart {
   readonly #keeper: Keeper;
   readonly #closed = new AbortController();
   readonly #wake = new Bell();
-  readonly #runningSteps = new RunningSteps();
+  readonly #runningSteps: RunningSteps;
   #last: Promise<unknown> = Promise.resolve(); // one heartbeat at a time
   #term = "";
   #sessionless = 0; // since when it has attempts but no session
@@ -36,7 +37,9 @@ export class Heart {
   constructor(
     readonly me: Identity,
     readonly table: Table,
+    requests: Requests,
   ) {
+    this.#runningSteps = new RunningSteps(requests);
     this.known = new Promise((resolve) => (this.#setKnown = resolve));
     this.#keeper = new Keeper(me);
     this.#keeper.vitals.contact = now();
@@ -143,23 +146,16 @@ export class Heart {
     this.table.abort(answer.aborts);
   }
 
-  /** Sends a heartbeat with the running steps, or without them if the masters reject those. */
+  /** Sends a heartbeat with the running steps. */
   async #send(body: Json): Promise<Json> {
     const third = this.me.ttl / 3;
     const options = { patience: third, answerTime: third, signal: this.#closed.signal };
     const running = this.#runningSteps.report(this.table.running());
+    const answer = await this.me.ask("heartbeat", { ...body, running }, options);
     if (running) {
-      try {
-        const answer = await this.me.ask("heartbeat", { ...body, running }, options);
-        this.#runningSteps.accepted(running);
-        return answer;
-      } catch (e) {
-        if (!this.#runningSteps.rejected(e)) {
-          throw e;
-        }
-      }
+      this.#runningSteps.accepted(running);
     }
-    return this.me.ask("heartbeat", body, options);
+    return answer;
   }
 }
 

@@ -11,6 +11,9 @@ import type { Masters } from "../transport/masters.js";
 import { uniqueHex } from "../transport/numbers.js";
 import type { Emitter } from "./events.js";
 
+export const GONE = new Set(["NO_SESSION", "BOOT_REPLACED"]); // the tasks are others' by now
+export const BAD = new Set(["INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUEST"]); // it is a report's own fault
+
 /** What a worker says of itself when it asks for tasks. */
 export interface Hello {
   queues: { queue: string; weight: number }[];

@@ -8,11 +8,11 @@ import type { OutputBuffer } from "../handler/buffer.js";
 import type { LateRequest, SuspendAnswer, SuspendRequest } from "../workflow/needs.js";
 import { Clock } from "./clock.js";
 import { Heart } from "./heart.js";
-import type { Identity } from "./identity.js";
+import { GONE, type Identity } from "./identity.js";
 import { Intake } from "./intake.js";
 import { Poller } from "./poller.js";
 import { Recorder } from "./recorder.js";
-import { GONE, Reporter } from "./reporter.js";
+import { Reporter } from "./reporter.js";
 import type { Slots } from "./slots.js";
 import { Stream } from "./stream.js";
 import type { Suspensions } from "./suspensions.js";
@@ -54,14 +54,15 @@ export class Link implements Host {
     { exitWhenDone, streams }: LinkOptions,
   ) {
     const table = (this.table = new Table(slots));
-    const heart = (this.heart = new Heart(me, table));
+    this.#recorder = new Recorder(me);
+    const { requests } = this.#recorder;
+    const heart = (this.heart = new Heart(me, table, requests));
     const intake = (this.intake = new Intake(me, table, heart, this, (attempts) => start(this, attempts)));
     this.clock = new Clock(table, heart, () => this.#stream?.update());
     this.#stream = streams ? new Stream(me, table, heart, intake, exitWhenDone) : undefined;
     this.#poller = new Poller(me, table, heart, intake, exitWhenDone);
-    this.#recorder = new Recorder(me);
     this.transfers = new Transfers(me, table, this.#recorder);
-    this.#reporter = new Reporter(me, table, heart, this.#stream);
+    this.#reporter = new Reporter(me, table, heart, this.#stream, requests);
     this.#uploaders = [new Uploader(me, table, false), new Uploader(me, table, true)];
     this.#uploaders.forEach((uploader) => void uploader.run());
     void heart.run();

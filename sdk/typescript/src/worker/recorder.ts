@@ -1,12 +1,11 @@
 /** Recording what handlers have done. */
 
 import { NoMaster, NotTrusted, Refused } from "../core/errors.js";
+import { STEP_DETAILS } from "../core/feature.js";
 import { pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { Bell } from "./bell.js";
-import type { Identity } from "./identity.js";
-import { NewFields } from "./new-fields.js";
-import { BAD, GONE } from "./reporter.js";
+import { BAD, GONE, type Identity } from "./identity.js";
 import { Requests } from "./requests.js";
 import { MAX_BYTES, MAX_REPORTS } from "./table.js";
 
@@ -17,14 +16,13 @@ interface Recording {
 
 /** Sends the steps of all handlers since its last request, until a master has answered. */
 export class Recorder {
+  readonly requests: Requests;
   readonly #closed = new AbortController();
   readonly #came = new Bell();
   #waiting: Recording[] = [];
-  readonly #requests: Requests;
-  readonly #newFields = new NewFields(["elapsed"]);
 
   constructor(readonly me: Identity) {
-    this.#requests = new Requests(me, this.#closed.signal);
+    this.requests = new Requests(me, this.#closed.signal);
   }
 
   /** Gives up what no master has answered: the attempts are over. */
@@ -36,7 +34,7 @@ export class Recorder {
   /** Has a step recorded. Returns a StepOutcome, or why the masters refuse it. The answer to a request is JSON. */
   record(step: Json): Promise<string> {
     if (step.ask) {
-      return this.#requests.send(step).then(JSON.stringify);
+      return this.requests.send(step).then(JSON.stringify);
     }
     return new Promise((answer) => {
       this.#waiting.push({ step, answer });
@@ -81,11 +79,19 @@ export class Recorder {
     }
   }
 
+  /** Returns steps without their durations, unless every master knows that field. */
+  async #forLevel(steps: Json[]): Promise<Json[]> {
+    if (!steps.some((step) => step.elapsed) || (await this.requests.allows(STEP_DETAILS))) {
+      return steps;
+    }
+    return steps.map((step) => ({ ...step, elapsed: undefined }));
+  }
+
   /** Returns the answer to each step; undefined: one of several is wrong in itself. */
   async #ask(steps: Json[]): Promise<string[] | undefined> {
     const { signal } = this.#closed;
     while (!signal.aborted) {
-      const sent = steps.map((step) => this.#newFields.fit(step));
+      const sent = await this.#forLevel(steps);
       try {
         const { outcomes = [] } = await this.me.ask("steps", { steps: sent }, { signal });
         return outcomes.length === steps.length ? outcomes : steps.map(() => `${outcomes.length} answers for ${steps.length} steps`);
@@ -100,8 +106,6 @@ export class Recorder {
         } else if (e.status === 401 || !e.reason) {
           this.me.log(`the masters refuse to record steps, trying again: ${e.message}`); // its file may get a new token, or the proxy recover
           await pause(1, signal);
-        } else if (this.#newFields.rejected(e, sent)) {
-          continue;
         } else if (BAD.has(e.reason) && steps.length > 1) {
           return undefined;
         } else {

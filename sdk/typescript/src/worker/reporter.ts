@@ -3,30 +3,28 @@
 import { setImmediate } from "node:timers";
 
 import { NoMaster, NotTrusted, Refused } from "../core/errors.js";
+import { STEP_DETAILS } from "../core/feature.js";
 import { pause } from "../core/pause.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { Heart } from "./heart.js";
-import type { Identity } from "./identity.js";
-import { NewFields } from "./new-fields.js";
+import { BAD, GONE, type Identity } from "./identity.js";
 import { failed } from "./report.js";
+import type { Requests } from "./requests.js";
 import type { Stream } from "./stream.js";
 import { type Ended, sizeOf, type Table, toBody } from "./table.js";
-
-export const GONE = new Set(["NO_SESSION", "BOOT_REPLACED"]); // the tasks are others' by now
-export const BAD = new Set(["INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUEST"]); // it is a report's own fault
 
 const MAX_STREAMED = 64 << 10; // bytes of a report; a larger one may be too large, which would end the stream
 
 /** Sends everything that has ended since its last request, until a master has answered. */
 export class Reporter {
   readonly #closed = new AbortController();
-  readonly #newFields = new NewFields(["step", "step_elapsed"]);
 
   constructor(
     readonly me: Identity,
     readonly table: Table,
     readonly heart: Heart,
     readonly stream: Stream | undefined,
+    readonly requests: Requests,
   ) {}
 
   /** Gives up what no master has confirmed. */
@@ -44,13 +42,20 @@ export class Reporter {
         if (ended.some(([attempt]) => attempt.live?.fresh)) {
           await this.#tellLastNews(ended.map(([attempt]) => attempt));
         }
-        // An older master would close the stream for a report that names a step.
-        if (ended.some(([, { body }]) => body.step || sizeOf(body) > MAX_STREAMED) || !this.stream?.report(ended)) {
+        if (ended.some(([, { body }]) => sizeOf(body) > MAX_STREAMED) || !this.stream?.report(await this.#forLevel(ended))) {
           await this.#send(ended);
           this.table.settle(ended.map(([, { body }]) => body.fence));
         }
       }
     }
+  }
+
+  /** Returns reports without the steps of their failures, unless every master knows those fields. */
+  async #forLevel(ended: Ended[]): Promise<Ended[]> {
+    if (!ended.some(([, { body }]) => body.step) || (await this.requests.allows(STEP_DETAILS))) {
+      return ended;
+    }
+    return ended.map(([attempt, report]) => [attempt, { ...report, body: { ...report.body, step: undefined, step_elapsed: undefined } }]);
   }
 
   /** Sends the last progress of handlers, in as many heartbeats as it takes. */
@@ -67,7 +72,7 @@ export class Reporter {
   async #send(ended: Ended[], last = false): Promise<void> {
     const { signal } = this.#closed;
     while (!signal.aborted) {
-      const body = toBody(ended.map(([attempt, report]) => [attempt, { ...report, body: this.#newFields.fit(report.body) }]));
+      const body = toBody(await this.#forLevel(ended));
       try {
         await this.me.ask("report", body, { signal });
         return;
@@ -82,8 +87,6 @@ export class Reporter {
         } else if (GONE.has(e.reason)) {
           this.me.log(`${ended.length} results came too late: ${e.message}`);
           return;
-        } else if (this.#newFields.rejected(e, body.failures ?? [])) {
-          continue;
         } else if (BAD.has(e.reason)) {
           return this.#divide(ended, e, last);
         } else {

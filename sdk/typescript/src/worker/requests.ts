@@ -9,20 +9,60 @@ import type { Json } from "../core/values.js";
 import { fill } from "../transport/blobs.js";
 import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
-import type { Identity } from "./identity.js";
-import { GONE } from "./reporter.js";
+import { GONE, type Identity } from "./identity.js";
 
 const RECHECK = 10; // seconds for which an optional feature is taken to be missing
+const PATIENCE = 3; // seconds for which a report waits for the feature level
 
 /** Sends requests until a master has answered, or the signal is aborted. */
 export class Requests {
   #level = 0; // of the cluster, when it was last asked for
   #asked = -Infinity;
+  #refresh: Promise<void> | undefined; // the request of `allows` that is under way
+  #refused = -Infinity; // when such a request was last rejected
 
   constructor(
     readonly me: Identity,
     readonly signal: AbortSignal,
   ) {}
+
+  /**
+   * Reports whether the cluster is known to have a feature level, for a field that can be left out. It asks first if the
+   * last answer is too low and not recent.
+   */
+  async allows(level: number): Promise<boolean> {
+    if (!this.allowsNow(level)) {
+      await this.#refresh;
+    }
+    return this.#level >= level;
+  }
+
+  /** Is `allows` for a caller that must not wait. It asks in the background, for later calls. */
+  allowsNow(level: number): boolean {
+    if (this.#level < level && now() >= Math.max(this.#asked, this.#refused) + RECHECK) {
+      this.#refresh ??= this.#refreshLevel();
+    }
+    return this.#level >= level;
+  }
+
+  /** Reads the level once. It does not retry, because a report must not depend on the answer. */
+  async #refreshLevel(): Promise<void> {
+    try {
+      await this.#readLevel({ patience: PATIENCE });
+    } catch (e) {
+      // Without a master, the caller's own request fails too, and its retry asks again.
+      if (!(e instanceof NoMaster)) {
+        this.#refused = now();
+      }
+    }
+    this.#refresh = undefined;
+  }
+
+  async #readLevel(options: { patience?: number } = {}): Promise<void> {
+    const status = await this.me.masters.get("/v1/cluster/status", { ...options, signal: this.signal });
+    this.#level = Math.max(this.#level, status.feature_level ?? 1);
+    this.#asked = now();
+  }
 
   /** Returns the answer. For an error, it has `refused` and `permanent`. */
   async send(request: Json): Promise<Json> {
@@ -59,8 +99,7 @@ export class Requests {
       return readInput(me.masters, request, { signal });
     }
     if (this.#level < level && !(optional && now() < this.#asked + RECHECK)) {
-      this.#level = (await me.masters.get("/v1/cluster/status", { signal })).feature_level ?? 1;
-      this.#asked = now();
+      await this.#readLevel();
     }
     return { level: this.#level };
   }

@@ -1,31 +1,32 @@
 /** The steps whose functions are running, which a heartbeat lists. */
 
 import { duration } from "../core/durations.js";
-import { Refused } from "../core/errors.js";
+import { STEP_DETAILS } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
+import type { Requests } from "./requests.js";
 
 const MAX_OF_ATTEMPT = 16; // the leader keeps no more
 const MAX_LISTED = 1000; // fit into a request beside the progress
-const PAUSE = 300; // seconds without a list, after the masters have rejected one
-const REJECTIONS = new Set(["MALFORMED_REQUEST", "INVALID_FIELD", "BODY_TOO_LARGE"]);
 
 /** Decides what each heartbeat of a worker says about its steps. */
 export class RunningSteps {
   #leaderHasSome = false;
-  #pausedUntil = -Infinity;
+
+  constructor(readonly requests: Requests) {}
 
   /** Returns the API's RunningSteps, if the heartbeat needs them. */
   report(attempts: readonly Attempt[]): Json | undefined {
     const time = now();
-    if (time < this.#pausedUntil) {
-      return undefined;
-    }
     const running = attempts.flatMap(({ assignment, runningSteps = [] }) =>
       [...runningSteps].slice(0, MAX_OF_ATTEMPT).map(([name, began]) => ({ assignment, name, began })),
     );
     if (running.length === 0 && !this.#leaderHasSome) {
+      return undefined;
+    }
+    // It does not wait for the level, because a late heartbeat could cost the session.
+    if (!this.requests.allowsNow(STEP_DETAILS)) {
       return undefined;
     }
     this.#leaderHasSome = true; // even if the response is lost
@@ -36,14 +37,5 @@ export class RunningSteps {
   /** Notes that the leader has a report. */
   accepted(report: Json): void {
     this.#leaderHasSome = report.steps.length > 0;
-  }
-
-  /** Reports whether a report may have caused an error. Masters of earlier versions reject the field. */
-  rejected(error: unknown): boolean {
-    const rejected = error instanceof Refused && REJECTIONS.has(error.reason);
-    if (rejected) {
-      this.#pausedUntil = now() + PAUSE;
-    }
-    return rejected;
   }
 }
