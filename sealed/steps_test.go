@@ -2,6 +2,8 @@ package sealed_test
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -104,5 +106,42 @@ func TestInputsAndRestartsAreSealed(t *testing.T) {
 	}
 	if record, err = keys.Open(record); err != nil || string(record.GetResult()) != "secretsecret!!" {
 		t.Errorf("got %v, %v", record, err)
+	}
+}
+
+// The mark of a nested step is encrypted with its result.
+func TestReplayOfNestedSteps(t *testing.T) {
+	_, keys := newKeys(t)
+	handler := func(outer string) worker.Handler {
+		return keys.Handler(func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+			_, err := worker.Step(ctx, outer, func(ctx context.Context) (int, error) {
+				return worker.Step(ctx, "inner", func(context.Context) (int, error) { return 1, nil })
+			})
+			if err != nil {
+				return worker.Result{}, err
+			}
+			_, err = worker.WaitSignal[any](ctx, "go", 0)
+			return worker.Result{}, err
+		})
+	}
+	m, ctx := tasktest.Start(t), t.Context()
+	m.Work(worker.Config{Default: handler("outer")})
+	task, err := keys.Seal(client.Task{Kind: "nesting"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	receipt, err := m.Client().Submit(ctx, task)
+	if err := errors.Join(err, m.Advance(ctx, 0)); err != nil {
+		t.Fatal(err)
+	}
+	history, err := tasktest.LoadHistory(ctx, m.Client(), receipt.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for outer, want := range map[string][]string{"outer": nil, "renamed": {"outer"}} {
+		got, err := worker.Replay(ctx, handler(outer), history)
+		if err != nil || got.Outcome != worker.ReplayPending || !slices.Equal(got.Unused, want) {
+			t.Errorf("as %s: got %+v, %v, want the unused steps %q", outer, got, err, want)
+		}
 	}
 }

@@ -115,6 +115,55 @@ func TestReplay(t *testing.T) {
 	}
 }
 
+// nesting returns a handler whose first step has steps inside it. The tests of the other SDKs have the same one.
+func nesting(outer string) func(context.Context, int) (int, error) {
+	decline := func(ctx context.Context, name string) error {
+		_, err := worker.StepWith(ctx, name, worker.StepPolicy{MaxAttempts: 1}, func(context.Context) (int, error) { return 0, errors.New("no") })
+		if _, failed := errors.AsType[*worker.StepError](err); failed {
+			return nil
+		}
+		return err
+	}
+	return func(ctx context.Context, _ int) (int, error) {
+		_, err := worker.Step(ctx, outer, func(ctx context.Context) (int, error) {
+			if err := decline(ctx, "inner failure"); err != nil {
+				return 0, err
+			}
+			return worker.Step(ctx, "inner", func(context.Context) (int, error) { return 1, nil })
+		})
+		if err != nil {
+			return 0, err
+		}
+		if err := decline(ctx, "failure"); err != nil {
+			return 0, err
+		}
+		if err := worker.Sleep(ctx, "nap", 0); err != nil {
+			return 0, err
+		}
+		worker.StartSleep(ctx, "deadline", time.Hour)
+		return worker.WaitSignal[int](ctx, "go", 0)
+	}
+}
+
+func TestReplayOfNestedStepsFailuresAndSleeps(t *testing.T) {
+	m, ctx := tasktest.Start(t), t.Context()
+	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(purchase, nesting("outer")))})
+	receipt, err := purchase.Submit(ctx, m.Client(), 0)
+	if err := errors.Join(err, m.Advance(ctx, time.Second)); err != nil {
+		t.Fatal(err)
+	}
+	history := exported(t, m.Client(), receipt.ID)
+	for outer, want := range map[string]worker.ReplayReport{
+		"outer":   {Outcome: worker.ReplayPending},
+		"renamed": {Outcome: worker.ReplayPending, WouldRun: []string{"renamed"}, Unused: []string{"outer", "failure", "nap", "deadline"}},
+	} {
+		got, err := worker.Replay(ctx, task.Handle(purchase, nesting(outer)).Handler, history)
+		if diff := cmp.Diff(want, got); err != nil || diff != "" {
+			t.Errorf("as %s: %v (-want +got):\n%s", outer, err, diff)
+		}
+	}
+}
+
 // awaitEach returns a handler that publishes a value before each of some waits. "a|b" is a race, and "a&b" needs both signals.
 // A name that begins with "ask" is a request.
 func awaitEach(waits string) func(context.Context, int) (int, error) {

@@ -58,20 +58,21 @@ type history struct {
 	recorded     []*taskraftv1.Step // by this attempt, without their times; nil for one that was rejected
 	childBytes   int                // of the results that were read from child tasks
 	stepErr      error              // the latest error of a step without a policy
-	used         map[stepID]bool
-	count        int               // of steps, with open waits and running steps
-	size         historySize       // with the steps of this attempt
-	running      int               // steps whose functions run
-	seen         time.Time         // when the latest step that the handler has got was recorded
-	tries        map[string]uint32 // by step: the index of its next failure
-	permanent    map[string]string // by step: a permanent error that is not recorded
-	failed       uint32            // how many failed tries this attempt has recorded
-	failedBefore map[string]uint32 // by step: failed, when its function was called
-	unrecorded   []string          // steps without a policy whose last try has failed
-	undoNames    map[string]int    // how many steps and compensations have a compensation's name
-	lastRun      string            // the latest step that this handler has recorded
-	claimed      chan struct{}     // closed when a name is used; nil if no goroutine waits for that
-	changed      error             // see checkType
+	used         map[stepID]bool    // what the handler has asked for; false if it can use the name again
+	nestedSteps  map[string]bool    // the steps that it has called inside other steps
+	count        int                // of steps, with open waits and running steps
+	size         historySize        // with the steps of this attempt
+	running      int                // steps whose functions run
+	seen         time.Time          // when the latest step that the handler has got was recorded
+	tries        map[string]uint32  // by step: the index of its next failure
+	permanent    map[string]string  // by step: a permanent error that is not recorded
+	failed       uint32             // how many failed tries this attempt has recorded
+	failedBefore map[string]uint32  // by step: failed, when its function was called
+	unrecorded   []string           // steps without a policy whose last try has failed
+	undoNames    map[string]int     // how many steps and compensations have a compensation's name
+	lastRun      string             // the latest step that this handler has recorded
+	claimed      chan struct{}      // closed when a name is used; nil if no goroutine waits for that
+	changed      error              // see checkType
 	waiting
 	markers
 	activity
@@ -238,5 +239,5 @@ func (h *history) take(id stepID) (*taskraftv1.Step, error) {
 func (h *history) giveBack(id stepID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.used, id)
+	h.used[id] = false
 }

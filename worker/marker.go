@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/crc32"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +23,9 @@ type markers struct {
 	failures int // given to the handler, with no step after them in the history
 	followed int // how many of those a marker of this attempt has followed
 }
+
+// markerSuffix matches the names of the markers of all SDKs.
+var markerSuffix = regexp.MustCompile(` \((started|compensating|after cancelling|checking waits|runs again)( \d+)?\)$`)
 
 // markerName returns "NAME (NOTE)", shortened to fit.
 func markerName(name, note string) string {

@@ -24,6 +24,7 @@ type rehearsal struct {
 	started   []*taskraftv1.Park
 	published []string
 	unused    []string
+	sealer    Sealer // the handler's
 }
 
 var errRehearsal = errors.New("not available in a replay")
@@ -91,9 +92,18 @@ func (r *rehearsal) Download(context.Context, uint64, uint64, string) ([]byte, e
 	return nil, errRehearsal
 }
 
+func (r *rehearsal) noteSealer(s Sealer) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.sealer = s
+}
+
 // noteUnused follows the return of the handler.
 func (r *rehearsal) noteUnused(h *history) {
-	unused := h.unusedSteps()
+	r.mu.Lock()
+	sealer := r.sealer
+	r.mu.Unlock()
+	unused := h.unusedSteps(sealer)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.unused = unused

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -31,8 +30,9 @@ type ReplayReport struct {
 	WouldRun     []string // the steps whose functions it would call
 	WouldWait    []string // the sleeps, signals and child tasks that it would begin to wait for
 	WouldPublish []string // the names under which it would publish new values
-	// Unused has the recorded steps and child tasks that it has not reached, and the signals and requests that were received
-	// but that it has not asked for. A step inside a recorded step is never reached.
+	// Unused has the recorded steps, sleeps and child tasks that it has not reached, and the signals and requests that were
+	// received but that it has not asked for. It omits steps inside other steps, unless an earlier version of this package
+	// has recorded them. A wait inside a step is listed, because a history does not show where it began.
 	Unused []string
 }
 
@@ -55,7 +55,7 @@ func Replay(ctx context.Context, handler Handler, history History) (ReplayReport
 	if err != nil {
 		return ReplayReport{}, fmt.Errorf("replay task %d: %w", history.Task.GetId(), err)
 	}
-	masters := &rehearsal{history: history}
+	masters := &rehearsal{history: history, sealer: plain{}}
 	w := &worker{cfg: Config{ID: "replay", Default: handler, MaxResult: maxStepResult}, log: slog.New(slog.DiscardHandler), blobs: masters}
 	w.handlers = handlerReporter{w: w, news: make(chan struct{}, 1)}
 	life, stop := context.WithCancel(ctx)
@@ -147,21 +147,46 @@ func (h *history) rehearseStep(ctx context.Context, name string) error {
 	return h.suspendFor(ctx, id.park())
 }
 
-// unusedSteps returns the names of the recorded steps, child tasks and signals that the handler has not asked for.
-func (h *history) unusedSteps() (names []string) {
+// unusedSteps returns the names of the recorded steps, sleeps, child tasks and signals that the handler has not asked for.
+func (h *history) unusedSteps(sealer Sealer) (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, s := range h.steps {
-		isStep := s.GetKind() == taskraftv1.StepKind_STEP_RUN && s.GetContentType() != "" // else it is a marker
-		isMarker := strings.HasSuffix(s.GetName(), " (compensating)")
-		if (isStep || s.GetKind() == taskraftv1.StepKind_STEP_CALL) && !isMarker && !h.used[stepID{kind: s.GetKind(), name: s.GetName()}] {
+		if h.isUnasked(s.GetKind(), s.GetName()) && !wasNested(s, sealer) {
 			names = append(names, s.GetName())
 		}
 	}
 	for _, w := range h.waits {
-		if w.GetKind() == taskraftv1.StepKind_STEP_CALL && !h.used[stepID{kind: w.GetKind(), name: w.GetName()}] {
+		if h.isUnasked(w.GetKind(), w.GetName()) {
 			names = append(names, w.GetName())
 		}
 	}
-	return append(names, h.unusedSignals()...)
+	listed := make(map[string]bool)
+	return slices.DeleteFunc(append(names, h.unusedSignals()...), func(name string) bool {
+		repeated := listed[name]
+		listed[name] = true
+		return repeated
+	})
+}
+
+// isUnasked reports whether the handler has not asked for a step, a sleep or a child task. Called with mu held.
+func (h *history) isUnasked(kind taskraftv1.StepKind, name string) bool {
+	switch kind {
+	case taskraftv1.StepKind_STEP_FAILURE:
+		kind = taskraftv1.StepKind_STEP_RUN
+	case taskraftv1.StepKind_STEP_RUN, taskraftv1.StepKind_STEP_SLEEP, taskraftv1.StepKind_STEP_CALL:
+	default:
+		return false
+	}
+	_, asked := h.used[stepID{kind: kind, name: name}]
+	return !asked && !markerSuffix.MatchString(name)
+}
+
+// wasNested reports whether a step was recorded inside another step. An encrypted result contains its content type.
+func wasNested(s *taskraftv1.Step, sealer Sealer) bool {
+	if s.GetKind() != taskraftv1.StepKind_STEP_RUN {
+		return s.GetContentType() == nestedStepType
+	}
+	result, err := sealer.OpenStep(Result{Data: s.GetResult(), ContentType: s.GetContentType()})
+	return err == nil && result.ContentType == nestedStepType
 }

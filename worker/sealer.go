@@ -34,6 +34,9 @@ type sealerKey struct{}
 // WithSealer returns a context in which a handler's steps are encrypted. It is meant for
 // [Middleware].
 func WithSealer(ctx context.Context, s Sealer) context.Context {
+	if r, ok := ctx.Value(recorderKey{}).(*recorder); ok && r.rehearsal != nil {
+		r.rehearsal.noteSealer(s)
+	}
 	return context.WithValue(ctx, sealerKey{}, s)
 }
 

@@ -204,6 +204,9 @@ func (h *history) recordFailure(ctx context.Context, name string, index uint32, 
 	if final {
 		failure.Result = []byte(finalFailure)
 	}
+	if h.isNested(name) {
+		failure.ContentType = nestedStepType
+	}
 	h.mu.Lock()
 	h.count++
 	h.mu.Unlock()

@@ -41,6 +41,7 @@ func step[T any](ctx context.Context, name string, policy *StepPolicy, do func(c
 	if err != nil {
 		return out, err
 	}
+	h.noteNesting(ctx, name)
 	defer h.enter(ctx, name)()
 	var data []byte
 	err = h.try(ctx, name, policy, done != nil, func(ctx context.Context) (err error) {
@@ -200,7 +201,11 @@ func recordedStep(done *taskraftv1.StepDone, result []byte) *taskraftv1.Step {
 }
 
 func (h *history) recordResult(ctx context.Context, name string, data []byte) (position int, err error) {
-	left, err := sealerOf(ctx).SealStep(Result{Data: data, ContentType: "application/json"})
+	result := Result{Data: data, ContentType: "application/json"}
+	if h.isNested(name) {
+		result.ContentType = nestedStepType
+	}
+	left, err := sealerOf(ctx).SealStep(result)
 	if err != nil {
 		return 0, Permanent(fmt.Errorf("step %q: %w", name, err))
 	}
