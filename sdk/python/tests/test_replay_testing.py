@@ -1,6 +1,7 @@
 """Testing new code against exported histories, which come from one real master."""
 
 import asyncio
+import contextlib
 import json
 import os
 import subprocess
@@ -190,6 +191,41 @@ def test_a_record_of_a_test_mode(taskraft_inline) -> None:
     assert replay_sync(shipment, task.record_sync()) == ReplayReport("pending")
     task.signal_sync("go", 1)
     assert replay_sync(shipment, task.id) == ReplayReport("returned", 10)
+
+
+async def decline(name: str) -> None:
+    with contextlib.suppress(taskraft.StepFailed):
+        await taskraft.StepPolicy(max_attempts=1).step(name, lambda: 1 / 0)
+
+
+async def _nesting(outer: str = "outer") -> None:
+    """Its first step has steps inside it. The tests of the other SDKs have the same handler."""
+
+    async def inside() -> int:
+        await decline("inner failure")
+        return await taskraft.step("inner", lambda: 1)
+
+    await taskraft.step(outer, inside)
+    await decline("failure")
+    await taskraft.sleep("nap", 0)
+    await asyncio.gather(taskraft.sleep("deadline", "1h"), taskraft.wait_signal("go"))
+
+
+def test_nested_steps_failures_and_sleeps(master: Master) -> None:
+    async def renamed() -> None:
+        await _nesting("renamed")
+
+    nesting = taskraft.Task(_nesting, "nesting", False, {"queue": "nesting"})
+    worker = taskraft.Worker(nesting)
+    worker.start()
+    try:
+        task = nesting.submit_sync()
+        until(lambda: {wait.name for wait in task.record_sync().waits} == {"deadline", "go"}, "the waits")
+    finally:
+        worker.stop()
+    assert replay_sync(nesting, task.id) == ReplayReport("pending")
+    expected = ReplayReport("pending", would_run=["renamed"], unused=["outer", "failure", "nap", "deadline"])
+    assert replay_sync(taskraft.Task(renamed, "nesting", False, {}), task.id) == expected
 
 
 @define

@@ -173,7 +173,7 @@ def test_files_that_are_refused(tmp_path: Path) -> None:
 
 @taskraft.task(queue="t", max_attempts=1, keys=keys, unique_key="safe")
 async def safe() -> None:
-    await taskraft.publish("content", await taskraft.step("fill", lambda: "gold"))
+    await taskraft.publish("content", await taskraft.step("fill", lambda: taskraft.step_sync("inner", lambda: "gold")))
     while True:
         request = await taskraft.next_request("open", str)
         await request.answer(request.value * 50_000)
@@ -199,6 +199,7 @@ def test_values_requests_and_answers_are_sealed(taskraft_master: Master) -> None
         task.ask_sync("open", request_id="misplaced")
     history = task.record_sync()
     assert taskraft.testing.replay_sync(safe, history).unused == []
+    assert taskraft.testing.replay_sync(taskraft.Task(lambda: None, "safe", False, {}, keys), history).unused == ["fill", "open"]
     with pytest.raises(taskraft.testing.CannotReplay, match="is encrypted"):
         taskraft.testing.replay_sync(taskraft.Task(safe.function, "safe", False, {}), history)
 

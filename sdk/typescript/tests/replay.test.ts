@@ -117,6 +117,30 @@ test("compensations, steps after a cancelled child and steps of middleware would
   assert.deepEqual([audited.outcome, audited.wouldRun], ["pending", ["audit"]]);
 });
 
+/** Its first step has steps inside it. The tests of the other SDKs have the same handler. */
+async function nesting(outer: string, { step, sleep, waitSignal }: Attempt): Promise<void> {
+  const decline = (name: string): Promise<unknown> => step(name, () => Promise.reject(new Error("no")), { maxAttempts: 1 }).catch(() => undefined);
+  await step(outer, async () => {
+    await decline("inner failure");
+    return step("inner", () => undefined);
+  });
+  await decline("failure");
+  await sleep("nap", 0);
+  await Promise.all([sleep("deadline", "1h"), waitSignal("go")]);
+}
+
+for (const sealed of [false, true]) {
+  test(`nested steps, failures and sleeps${sealed ? ", encrypted" : ""}`, async (t) => {
+    const own = { queue: `nesting-${sealed}`, ...(sealed && { keys: newKeys() }) };
+    const named = (outer: string): Task<undefined, void> => task("nesting", own, (_: undefined, attempt) => nesting(outer, attempt));
+    serve(t, [named("outer")]);
+    const sent = await named("outer").submit();
+    await until(async () => (await sent.record()).waits?.length === 2, "the waits");
+    assert.deepEqual(await replay(named("outer"), sent.id), PENDING);
+    assert.deepEqual(await replay(named("renamed"), sent.id), { ...PENDING, wouldRun: ["renamed"], unused: ["outer", "failure", "nap", "deadline"] });
+  });
+}
+
 /** "a|b" is a race, and "a&b" needs both signals. A name that begins with "ask" is a request. */
 async function awaitEach(waits: string, { nextRequest, waitSignal }: Attempt): Promise<void> {
   for (const wait of waits.split(" ")) {

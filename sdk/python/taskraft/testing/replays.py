@@ -18,7 +18,7 @@ from ..task import Task, registry
 from ..twins import block
 from ..worker import Attempt
 from ..worker.report import Report
-from ..workflow.history import RUN, SLEEP, is_marker, key_of
+from ..workflow.history import NESTED, RUN, SLEEP, is_marker, key_of
 from . import exports
 from .attempts import run_handler
 from .exports import CannotReplay, Export, Json
@@ -183,13 +183,26 @@ class _Replay:
         report, body = self.report, ended.body
         history = attempt.steps.history
         skipped = [key[1] for key in exports.received_signals(self._record) if key not in history.asked]
-        report.unused = list(dict.fromkeys([*history.unreached(), *skipped]))
+        unreached = [name for name in history.unreached() if not self._is_sealed_nested(attempt, name)]
+        report.unused = list(dict.fromkeys([*unreached, *skipped]))
         if ended.to == "completions":
             report.outcome, report.result = "returned", self._result(attempt, body)
         elif "restart" in body:
             report.outcome = "restarted"
         elif ended.to == "releases" or ("error" in body and not body.get("snooze")):
             report.outcome, report.error = "failed", body.get("error") or body.get("detail", "")
+
+    def _is_sealed_nested(self, attempt: Attempt, name: str) -> bool:
+        """Reports whether an encrypted step was recorded inside another step. Its result contains its content type."""
+        step, keys = attempt.steps.history.find((RUN, name, 0)), self._task.keys
+        if step is None or keys is None:
+            return False
+        data = base64.b64decode(step.get("result", ""))
+        try:
+            _, content_type = keys.open("result", attempt.queue, attempt.kind, data, step.get("content_type", ""))
+        except ValueError:
+            return False
+        return content_type.endswith(NESTED)
 
     def _result(self, attempt: Attempt, completion: Json) -> Any:
         data, content_type = base64.b64decode(completion.get("result", "")), completion.get("content_type", "")

@@ -394,11 +394,9 @@ class _Step:
             data = values.encode(value, self._annotation, secrets) if known else values.encode(value)
         except (TypeError, ValueError) as e:
             raise Permanent(f"what step {name!r} returns cannot be recorded: {e}") from None
-        content_type = values.CONTENT_TYPE
+        content_type = values.CONTENT_TYPE + self._nested
         if keys is not None:
             data, content_type = keys.seal_result(attempt, data, content_type)
-        if content_type == values.CONTENT_TYPE:  # a sealed one takes no further parameter
-            content_type += self._nested
         if len(data) > largest(content_type):
             raise Permanent(f"step {name!r} returns {len(data)} bytes, want at most {largest(content_type)}")
         return {"name": name, "result": base64.b64encode(data).decode(), "content_type": content_type, "elapsed": self._elapsed}
