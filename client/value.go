@@ -45,7 +45,7 @@ type ValueQuery struct {
 	Task      uint64
 	UniqueKey string // instead of Task: the task that holds this key, or else the newest one that has finished with it
 	Name      string
-	After     uint32 // ignore the versions up to this one
+	After     uint32 // the version that the caller has, which is not returned again
 }
 
 // Value returns the latest value that a task has published under a name (see worker.Publish), or [ErrNoValue]. It needs

@@ -3,7 +3,7 @@ package fsm
 // ValueQuery selects a published value of a task, or one of its answers.
 type ValueQuery struct {
 	Name      string
-	After     uint32 // a value must have a higher version
+	After     uint32 // a value must have another version: a higher one, or after a restore a lower one
 	RequestID string // if set, the query is for the answer to this request
 }
 
@@ -11,7 +11,7 @@ type ValueQuery struct {
 func (q ValueQuery) Find(t *Task) (found *Step, final bool) {
 	s := t.Steps()
 	if q.RequestID == "" {
-		if value := s.Value(q.Name); value != nil && value.Index > q.After {
+		if value := s.Value(q.Name); value != nil && value.Index != q.After {
 			return value, true
 		}
 		return nil, t.State.Terminal()
@@ -33,7 +33,7 @@ func (q ValueQuery) IsEndedBy(e *Event) bool {
 	if e.Kind == StepRecorded {
 		last := &done[len(done)-1]
 		matches := last.IsPublished() && last.Name == q.Name && last.RequestID == q.RequestID
-		return matches && (last.Kind == StepAnswer || last.Index > q.After)
+		return matches && (last.Kind == StepAnswer || last.Index != q.After)
 	}
 	if !e.Task.HasRestarted() || done[0].Fence != e.Fence {
 		return false

@@ -3842,7 +3842,7 @@ type GetValueRequest struct {
 	// Instead of id: the task that holds this unique key, or else the newest one that has finished with it.
 	UniqueKey string `protobuf:"bytes,2,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"`
 	Name      string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	After     uint32 `protobuf:"varint,4,opt,name=after,proto3" json:"after,omitempty"` // Return only a version above this one. See STEP_VALUE.
+	After     uint32 `protobuf:"varint,4,opt,name=after,proto3" json:"after,omitempty"` // The version that the caller has. Only another one is returned, which after a restore can be lower. See STEP_VALUE.
 	// How long to wait for such a value, unless the task finishes. By default the call does not wait. At most 60 s.
 	Timeout *durationpb.Duration `protobuf:"bytes,5,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Return the answer to the signal with this name and request id instead, with the errors of AskTask.

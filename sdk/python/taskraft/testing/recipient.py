@@ -38,7 +38,7 @@ class LocalRecipient(Recipient):
         if request_id and not step and task.state in FINISHED:
             detail = f"task {task.id} is {task.state}, and has not answered the request"
             raise NoAnswer(409, {"reason": "NO_ANSWER", "detail": detail, "metadata": about})
-        newer = step and (request_id or step["index"] > after)
+        newer = step and (request_id or step["index"] != after)
         return {**about, "queue": task.queue, "kind": task.kind, "value": step if newer else None}
 
     async def ask_task(self, request: Json, end: float) -> Json:

@@ -89,7 +89,7 @@ export class InlineCluster {
     if (request_id && !step && hasEnded(task.record)) {
       throw new Refused(409, { reason: "NO_ANSWER", detail: `task ${id} is ${state}, and has not answered the request`, metadata });
     }
-    return { id, state, queue: spec.queue, kind: spec.kind, value: step && (request_id || step.index > Number(after)) ? step : undefined };
+    return { id, state, queue: spec.queue, kind: spec.kind, value: step && (request_id || step.index !== Number(after)) ? step : undefined };
   }
 
   /** Lets the next timer of a task or its child tasks expire. false: there is none. */
