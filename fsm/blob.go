@@ -193,10 +193,12 @@ func (x *blobTable) attemptOwnsCalls(t *Task, waits []*fsmpb.Park) bool {
 }
 
 // taskRemoved sets the deadlines of the blobs of a task that is removed. Unless the task was deleted, a client that has
-// waited for it gets time to download its result.
+// waited for it gets time to download its result, a value or an answer.
 func (x *blobTable) taskRemoved(t *Task, why TrimReason) {
 	if why != TrimDeleted {
-		x.edit(t.Blobs().GetResult(), func(b *fsmpb.BlobRecord) { b.Deadline = max(b.Deadline, base.AddTime(t.FinishedAt, KeepResultBlob)) })
+		for _, ref := range t.OutcomeBlobs() {
+			x.edit(ref, func(b *fsmpb.BlobRecord) { b.Deadline = max(b.Deadline, base.AddTime(t.FinishedAt, KeepResultBlob)) })
+		}
 		return
 	}
 	for _, ref := range t.OwnedBlobs() {

@@ -16,7 +16,7 @@ func spareKey(t *Task, class recordClass) (_ index.Key, ok bool) {
 		return index.Key{}, false
 	}
 	key := index.Key{At: t.FinishedAt, ID: t.ID}
-	if t.Blobs().GetResult() != "" {
+	if len(t.OutcomeBlobs()) > 0 {
 		key.At = base.AddTime(key.At, KeepResultBlob)
 	}
 	return key, class == ordinaryRecord || (class == retryInput && (t.Extras.Called || t.Extras.Batch != 0))

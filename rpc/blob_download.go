@@ -90,10 +90,11 @@ func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobReque
 	if step := t.Steps().FindBundled(ref); step != nil && req.GetInput() == 0 {
 		value.storedIn, value.offset = step.Bundle, int(step.BundleOffset)
 	}
+	awaited := slices.Contains(t.OutcomeBlobs(), ref) && s.node.Now() <= t.FinishedAt+fsm.KeepResultBlob
 	switch {
 	case !slices.Contains(all, value.storedIn):
 		return value, blobGone(cmp.Or(req.GetInput(), t.ID), "has no blob "+quoted(ref))
-	case !kept && (ref != result || s.node.Now() > t.FinishedAt+fsm.KeepResultBlob): // even if another task has the same bytes
+	case !kept && !awaited: // even if another task has the same bytes
 		return value, blobGone(t.ID, "has been removed by retention, and was not archived with its large values")
 	}
 	return value, nil

@@ -147,6 +147,29 @@ func TestRepeatedRequestOfAnArchivedTask(t *testing.T) {
 	}
 }
 
+func TestLargeAnswerOfARemovedTask(t *testing.T) {
+	m, ctx := tasktest.Start(t), t.Context()
+	c := m.Client()
+	if _, err := c.UpdateQueue(ctx, "default", client.QueueSettings{RetainCount: new(uint64(0)), Archive: client.ArchiveNone}); err != nil {
+		t.Fatal(err)
+	}
+	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(basket, fillBasket))})
+	start, err := basket.Task([]string{strings.Repeat("x", 300_000)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	pay := client.Signal{UniqueKey: "ada", Name: "add", Value: "pay", RequestID: "payment", Start: &start}
+	for _, when := range []string{"as the task finishes", "after its removal"} {
+		answer, err := c.Ask(ctx, pay)
+		if err != nil || len(answer.Data) < 300_000 {
+			t.Fatalf("%s: got %d bytes, %v", when, len(answer.Data), err)
+		}
+		if _, err := c.Wait(ctx, answer.Task); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestRequestThatNobodyReceives(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(basket, fillBasket))})

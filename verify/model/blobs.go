@@ -75,6 +75,17 @@ func (t *Task) blobs() []string {
 	return all
 }
 
+// awaitedBlobs returns the blobs of a task's result, values and answers.
+func (t *Task) awaitedBlobs() []string {
+	all := refs(nil, t.ResultBlob)
+	for _, s := range t.steps {
+		if s.blob != "" && s.isPublished() {
+			all = append(all, s.blob)
+		}
+	}
+	return all
+}
+
 // needsBlobs reports whether the worker of a task has to download something.
 func (t *Task) needsBlobs() bool {
 	return t.PayloadBlob != "" || len(t.Attachments) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.blob != "" && !s.isPublished() })
@@ -172,10 +183,12 @@ func (m *Table) failWithoutBlob(t *Task, digest uint64) {
 	m.failed(t, &fsmpb.Failure{Digest: digest, Error: "the worker has reported a blob that this attempt has not uploaded"})
 }
 
-// trimRecord is drop for retention, which leaves the producer a minute to download the result.
+// trimRecord is drop for retention, which leaves the producer a minute to download what it has waited for.
 func (m *Table) trimRecord(t *Task) {
-	if b := m.blob(t.ResultBlob); b != nil {
-		b.Deadline = max(b.Deadline, t.Finished+minute)
+	for _, b := range t.awaitedBlobs() {
+		if kept := m.blob(b); kept != nil {
+			kept.Deadline = max(kept.Deadline, t.Finished+minute)
+		}
 	}
 	m.archive.records[t.ID] = t
 	m.drop(t)
@@ -184,7 +197,7 @@ func (m *Table) trimRecord(t *Task) {
 // nextForRoom returns the record that is removed next to make room for the blobs of some tasks, or nil.
 func (m *Table) nextForRoom(among func(*Task) bool) *Task {
 	from := func(t *Task) int64 {
-		if t.ResultBlob != "" {
+		if len(t.awaitedBlobs()) > 0 {
 			return t.Finished + minute
 		}
 		return t.Finished

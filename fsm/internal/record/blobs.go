@@ -38,6 +38,23 @@ func (t *Task) Blobs() *fsmpb.BlobsRecord {
 // OwnedBlobs returns the references to all blobs that t keeps alive, including those of its steps.
 func (t *Task) OwnedBlobs() []string { return append(BlobRefs(t.Blobs()), t.Steps().blobs...) }
 
+// OutcomeBlobs returns the references to what callers wait for: a task's result, its published values and its answers.
+func (t *Task) OutcomeBlobs() (refs []string) {
+	if result := t.Blobs().GetResult(); result != "" {
+		refs = append(refs, result)
+	}
+	s := t.Steps()
+	if s.published.Large == 0 {
+		return refs
+	}
+	for i := range s.Done {
+		if d := &s.Done[i]; d.IsPublished() && d.Blob != "" {
+			refs = append(refs, d.Blob)
+		}
+	}
+	return refs
+}
+
 // InputBlob returns the reference to a large Input, or "".
 func (t *Task) InputBlob() string {
 	if t.HasRestarted() {
