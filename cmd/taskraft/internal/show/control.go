@@ -23,6 +23,8 @@ func Clean(s string) string {
 		switch {
 		case r == '\n' || r == '\t':
 			b.WriteByte(' ')
+		case acts(r) && r > unicode.MaxLatin1:
+			fmt.Fprintf(&b, "\\u%04x", r)
 		case acts(r):
 			fmt.Fprintf(&b, "\\x%02x", r)
 		default:

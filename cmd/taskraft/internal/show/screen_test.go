@@ -109,7 +109,7 @@ func TestScreenResetsColours(t *testing.T) {
 
 func TestClean(t *testing.T) {
 	for in, want := range map[string]string{
-		"a b": "a b", "a\nb\tc": "a b c", "\x1b[2J": `\x1b[2J`, "a\x7f\u0085": `a\x7f\x85`, "\xff": "\ufffd", "x\u202ey": `x\x202ey`, "日本": "日本",
+		"a b": "a b", "a\nb\tc": "a b c", "\x1b[2J": `\x1b[2J`, "a\x7f\u0085": `a\x7f\x85`, "\xff": "\ufffd", "x\u202ey": `x\u202ey`, "日本": "日本",
 	} {
 		if got := Clean(in); got != want {
 			t.Errorf("Clean(%q) = %q, want %q", in, got, want)

@@ -58,6 +58,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	a.Out, a.Err = onScreen(a.Out), onScreen(a.Err)
 	err := a.Execute(ctx, args)
 	a.resetScreens()
+	defer a.resetScreens() // an error can quote a user's text too
 	return a.Finish(err)
 }
 
