@@ -43,6 +43,7 @@ func TestB14RealFullDisks(t *testing.T) {
 	if a.GetTask() != held.ID {
 		t.Fatalf("the puller got task %d, want %d", a.GetTask(), held.ID)
 	}
+	requests := unansweredRequest(t, cl)
 	for _, m := range c.Masters() {
 		if m != leader {
 			fillers = append(fillers, fill(t, dir, m))
@@ -50,10 +51,39 @@ func TestB14RealFullDisks(t *testing.T) {
 	}
 	untilSubmit(t, cl, reason.DiskLow)
 	expect(t, "a completion while all disks are low", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
+	for _, repeat := range requests {
+		if _, err := cl.Ask(within(t, time.Minute), repeat); !errors.Is(err, client.ErrNoAnswer) {
+			t.Errorf("a repeated request while all disks are low: %v, want its first outcome", err)
+		}
+	}
 	for _, f := range fillers {
 		must(t, os.Remove(f))
 	}
 	untilSubmit(t, cl, "")
+}
+
+// unansweredRequest asks a task and cancels it. It returns that request by unique key and by id.
+func unansweredRequest(t *testing.T, cl *client.Client) []client.Signal {
+	t.Helper()
+	ctx := within(t, time.Minute)
+	byKey := client.Signal{UniqueKey: "cart", Name: "add", RequestID: "r1", Start: &client.Task{Queue: "carts"}}
+	asked := make(chan error, 1)
+	go func() {
+		_, err := cl.Ask(ctx, byKey)
+		asked <- err
+	}()
+	var id uint64
+	must(t, localcluster.Poll(ctx, 10*time.Millisecond, "the request has started its task", func() bool {
+		found, _ := cl.Find(ctx, "cart")
+		id = found.GetId()
+		return id != 0
+	}))
+	_, _, err := cl.Cancel(ctx, id, "")
+	must(t, err)
+	if err := <-asked; !errors.Is(err, client.ErrNoAnswer) {
+		t.Fatalf("the request of a cancelled task: %v", err)
+	}
+	return []client.Signal{byKey, {Task: id, Name: byKey.Name, RequestID: byKey.RequestID}}
 }
 
 // mountSmall mounts a file system of 640 MiB, or skips the test where that is not allowed.

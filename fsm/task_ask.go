@@ -29,25 +29,31 @@ func askKey(c *fsmpb.Signal) string {
 	return "\x01" + receiptOf(c.GetUniqueKey()+"\x00"+c.GetName(), c.GetRequestId())
 }
 
-// askedBefore returns the task to which a request was delivered, even if its record is removed. 0: there is none that
-// the caller may ask.
-func (m *Machine) askedBefore(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
+// askedBefore returns the idempotency key of a request that was delivered, or nil. Its task's record may be removed.
+func (m *Machine) askedBefore(c *fsmpb.Signal) *request {
 	key := askKey(c)
 	if key == "" {
+		return nil
+	}
+	return m.requests.get(key)
+}
+
+// askRemoved repeats a request whose task has left the table. The archive may have the answer.
+func (m *Machine) askRemoved(r *request) Result {
+	if r.maker != m.maker() && !m.callerMay(rights.Read, r.queue) {
+		return Result{Outcome: NotPermitted}
+	}
+	return Result{Outcome: Duplicate, IDs: []uint64{r.task}}
+}
+
+// TaskOfAsk returns the task that has received a request by unique key, even if its record is removed, or 0.
+func (m *Machine) TaskOfAsk(uniqueKey, name, requestID string) uint64 {
+	c := &fsmpb.Signal{UniqueKey: uniqueKey, Name: name, RequestId: requestID, Ask: true}
+	id := m.signalled(c, func(*Task) bool { return true })
+	if t := m.tasks.Head(id); t != nil && !HasReceived(t, name, requestID) {
 		return 0
 	}
-	r := m.requests.get(key)
-	if r == nil {
-		return 0
-	}
-	may := r.maker == m.maker() || m.callerMay(rights.Read, r.queue)
-	if t := m.tasks.Head(r.task); t != nil {
-		may = permitted(t)
-	}
-	if !may {
-		return 0
-	}
-	return r.task
+	return id
 }
 
 // rememberAsk keeps the idempotency key of a request that was delivered to t. It may expire while t runs, whose

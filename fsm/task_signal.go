@@ -18,11 +18,10 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	if !m.atLevel(feature.Workflows) {
 		return m.signalLevel3(c)
 	}
-	id := m.signalled(c, m.maySend(c))
-	if id != 0 && askKey(c) != "" && m.tasks.Head(id) == nil { // the archive may have the answer
-		return Result{Outcome: Duplicate, IDs: []uint64{id}}
+	if r := m.askedBefore(c); r != nil && m.tasks.Head(r.task) == nil {
+		return m.askRemoved(r)
 	}
-	return m.signalTask(id, c)
+	return m.signalTask(m.signalled(c, m.maySend(c)), c)
 }
 
 func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
@@ -88,8 +87,8 @@ func (m *Machine) signalled(c *fsmpb.Signal, permitted func(*Task) bool) uint64 
 	case !m.atLevel(feature.VersionSignals) || base.Mutated("W7"):
 		return m.TaskOfUniqueKey(c.GetUniqueKey())
 	}
-	if id := m.askedBefore(c, permitted); id != 0 {
-		return id
+	if r := m.askedBefore(c); r != nil {
+		return r.task
 	}
 	return m.recipientOf(c, permitted)
 }

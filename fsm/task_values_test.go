@@ -16,10 +16,12 @@ func (w flows) sendSteps(id uint64, steps ...*fsmpb.StepDone) Outcome {
 	return w.do(stepCmd("w01", steps...)).Outcomes[len(steps)-1]
 }
 
-func (w flows) ask(key, requestID string) Result {
+func askCmd(key, requestID string) *fsmpb.Command {
 	signal := &fsmpb.Signal{UniqueKey: key, Name: "add", RequestId: requestID, Ask: true}
-	return w.do(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{UniqueKey: key}}, Signal: signal}}})
+	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{UniqueKey: key}}, Signal: signal}}}
 }
+
+func (w flows) ask(key, requestID string) Result { return w.do(askCmd(key, requestID)) }
 
 func (w flows) resultOf(step *Step) []byte {
 	if step.Blob != "" {
@@ -183,4 +185,38 @@ func TestRepeatedRequestOutlastsItsTask(t *testing.T) {
 	w.now += KeepRequestID
 	w.do(tickCmd())
 	repeat("after the window", Accepted, holder)
+}
+
+func TestAnotherTokenCannotRepeatARequest(t *testing.T) {
+	w := newFlows(t)
+	for _, name := range []string{"first", "second"} {
+		w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"submit"}, Secrets: []*fsmpb.TokenSecret{secretOf(name, 0)}}))
+	}
+	id := w.do(w.as(askCmd("cart", "a"), "first", 0)).IDs[0]
+	repeat := func(when string) {
+		t.Helper()
+		first := w.do(w.as(askCmd("cart", "a"), "first", 0)).Outcome
+		second := w.do(w.as(askCmd("cart", "a"), "second", 0)).Outcome
+		if first != Duplicate || second != NotPermitted || w.m.TaskOfAsk("cart", "add", "a") != id {
+			t.Errorf("%s: its sender gets %v and another token %v; want that it reaches no other task (S55)", when, first, second)
+		}
+	}
+	repeat("before the success")
+	w.succeed(id, "")
+	repeat("after the success")
+	w.do(queueCmd(&fsmpb.SetQueue{Queue: "default", Settings: &fsmpb.QueueSettings{RetainCount: new(uint64(0))}}))
+	w.do(tickCmd())
+	repeat("after the removal")
+}
+
+func TestAReaderFollowsARestore(t *testing.T) {
+	w := newFlows(t)
+	id := w.submit(&fsmpb.TaskSpec{})
+	w.attempt(id)
+	w.sendSteps(id, &fsmpb.StepDone{Name: "status", Publish: 1}, &fsmpb.StepDone{Name: "status", Publish: 2})
+	for version, want := range map[uint32]bool{0: true, 1: true, 2: false, 3: true} {
+		if found, _ := (ValueQuery{Name: "status", After: version}).Find(w.task(id)); (found != nil) != want {
+			t.Errorf("a reader that has version %d gets %+v", version, found)
+		}
+	}
 }

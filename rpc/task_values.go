@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/taskraft/taskraft/cluster/leader"
@@ -62,10 +63,10 @@ func (s *Server) AskTask(ctx context.Context, req *taskraftv1.AskTaskRequest) (*
 	query := fsm.ValueQuery{Name: req.GetName(), RequestID: req.GetRequestId()}
 	sent, err := s.sendSignal(ctx, req, true)
 	id := sent.GetId()
-	if isAbsent(err) && s.askedRemoved(ctx, req) {
-		id, err = req.GetId(), nil
+	if isAbsent(err) || status.Code(err) == codes.ResourceExhausted { // a repeat needs neither the record nor room
+		id = s.askedBefore(ctx, req)
 	}
-	if err != nil {
+	if err != nil && id == 0 {
 		return nil, askRefusal(err)
 	}
 	got, err := s.awaitValue(ctx, id, query, wait)
@@ -89,7 +90,8 @@ func newRequestID(call *taskraftv1.Call) string {
 // askRefusal says why a request was not delivered.
 func askRefusal(err error) error {
 	if reasonOf(err) == reason.SignalDenied {
-		const text = "the token may not ask this task: it needs the roles signal and read in the task's queue"
+		const text = "the token may not ask this task: it needs the roles signal and read in the task's queue. " +
+			"The task's submitter needs neither, unless the queue has require_signal_role"
 		return statusError(codes.PermissionDenied, reason.SignalDenied, text, nil)
 	}
 	return err
@@ -104,20 +106,26 @@ func afterAsking(err error) error {
 	return err
 }
 
-// askedRemoved reports whether a request by id had reached its task before retention removed that.
-func (s *Server) askedRemoved(ctx context.Context, req *taskraftv1.AskTaskRequest) bool {
+// askedBefore returns the task that has already received a request, wherever its record is, or 0.
+func (s *Server) askedBefore(ctx context.Context, req *taskraftv1.AskTaskRequest) (id uint64) {
+	stale := leader.ReadOptions{Level: leader.Stale} // the leader has just rejected the request
 	if req.GetId() == 0 {
-		return false
+		look := func(m *fsm.Machine) { id = m.TaskOfAsk(req.GetUniqueKey(), req.GetName(), req.GetRequestId()) }
+		_, _ = s.node.Read(ctx, stale, look) // otherwise the rejection stands
+		return id
 	}
 	t := s.node.Trimmed(req.GetId())
 	if t == nil {
-		r, _, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, req.GetId())
+		r, _, err := s.lookUp(ctx, stale, req.GetId())
 		if err != nil {
-			return false
+			return 0
 		}
 		t = r.Task
 	}
-	return fsm.HasReceived(t, req.GetName(), req.GetRequestId())
+	if !fsm.HasReceived(t, req.GetName(), req.GetRequestId()) {
+		return 0
+	}
+	return t.ID
 }
 
 // latestOfKey returns the task that holds a unique key, or else the newest one that had it, wherever its record is.

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -15,10 +14,15 @@ func (m *Table) signal(c *fsmpb.Signal) Result {
 	if t := m.addressee(c); t != nil {
 		id = t.ID
 	}
-	asked := m.askedBefore(c)
-	id = cmp.Or(asked, id)
+	asked := m.requests[askedAs(c)]
+	if asked != nil {
+		id = asked.task
+	}
 	t := m.find(id)
-	if t == nil && asked != 0 {
+	if t == nil && asked != nil {
+		if m.caller.number() != asked.maker && !m.caller.may("read", asked.queue) {
+			return Result{Outcome: "NOT_PERMITTED"}
+		}
 		return Result{Outcome: "DUPLICATE", IDs: []uint64{id}}
 	}
 	if t == nil {
@@ -115,7 +119,7 @@ func (m *Table) addressee(c *fsmpb.Signal) *Task {
 
 // signalOrStart sends a signal by unique key, to a new task if no other has the key.
 func (m *Table) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
-	if m.addressee(c) != nil || m.askedBefore(c) != 0 {
+	if m.addressee(c) != nil || m.requests[askedAs(c)] != nil {
 		return m.signal(c)
 	}
 	if q := m.queues[s.GetQueue()]; q != nil && q.set.GetRequireSignalRole() && !m.caller.may("signal", s.GetQueue()) {

@@ -103,16 +103,3 @@ func askedAs(c *fsmpb.Signal) string {
 	}
 	return ""
 }
-
-// askedBefore returns the id of the task that got a request within the idempotency window, if the caller may ask it.
-func (m *Table) askedBefore(c *fsmpb.Signal) uint64 {
-	r := m.requests[askedAs(c)]
-	if r == nil {
-		return 0
-	}
-	t := m.find(r.task)
-	if t != nil && m.maySend(t, c) || t == nil && (m.caller.number() == r.maker || m.caller.may("read", r.queue)) {
-		return r.task
-	}
-	return 0
-}
