@@ -109,7 +109,7 @@ func (t *trimmer) reads(x *taskraftv1.Task) bool {
 }
 
 func (t *trimmer) made(id uint64) bool {
-	found, _, err := t.s.lookUp(t.ctx, leader.ReadOptions{Level: leader.Stale}, id)
+	found, err := t.s.lookUpRecent(t.ctx, leader.ReadOptions{Level: leader.Stale}, id)
 	return err == nil && t.caller.Made(found.Maker)
 }
 

@@ -120,3 +120,30 @@ func TestBroadcastStaysInItsQueues(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitForARemovedTaskWithAToken(t *testing.T) {
+	k := startKeyed(t)
+	if _, err := k.UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{Name: "q", Settings: &taskraftv1.QueueSettings{RetainCount: new(uint64(0))}}); err != nil {
+		t.Fatal(err)
+	}
+	submitter := k.holder(k.give("submitter", "submit:q"))
+	id := submit(t, submitter, &taskraftv1.TaskSpec{Queue: "q"})
+	complete(t, k.master, "w", id, pull(t, k.master, "w", 1, "q").GetFence(), "done")
+	if _, err := submitter.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: id}); status.Code(err) != codes.NotFound {
+		t.Fatalf("retention has kept the task: %v", err)
+	}
+	for name, c := range map[string]struct {
+		caller *master
+		want   string
+	}{
+		"its submitter":     {submitter, "done"},
+		"a reader":          {k.holder(k.give("reader", "read:q")), "done"},
+		"a watcher":         {k.holder(k.give("watcher", "watch:q")), ""},
+		"another submitter": {k.holder(k.give("other", "submit:q")), ""},
+	} {
+		got, err := c.caller.WaitTask(t.Context(), &taskraftv1.WaitTaskRequest{Id: id})
+		if result := string(got.GetTask().GetResult()); result != c.want {
+			t.Errorf("%s gets the result %q, %v; want %q", name, result, err, c.want)
+		}
+	}
+}

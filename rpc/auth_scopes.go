@@ -119,7 +119,7 @@ func (a *asking) task(id uint64, ormaker bool, others ...rights.Role) error {
 	if id == 0 {
 		return violated("id", "missing, want a task id of 1 or more")
 	}
-	t, _, err := a.s.lookUp(a.ctx, a.readOptions(), id)
+	t, err := a.s.lookUpRecent(a.ctx, a.readOptions(), id)
 	switch {
 	case err != nil:
 		return err

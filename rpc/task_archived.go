@@ -56,12 +56,20 @@ func (s *Server) fromArchive(ctx context.Context, id uint64, known bool) (archiv
 	return archive.Record{}, missing(id, true)
 }
 
-// ofDeletedTask is ofTask, but also finds a task whose result is only cached for waits. The traces of a forgotten
-// task can be of any queue, so erasing them takes the role on all.
-func ofDeletedTask(a *asking) error {
-	if t := a.s.node.Trimmed(a.message.(*taskraftv1.DeleteTaskRequest).GetId()); t != nil {
-		return a.call.WantFound(a.role, t.Queue)
+// lookUpRecent is lookUp, but also finds a task whose record is only cached for waits.
+func (s *Server) lookUpRecent(ctx context.Context, o leader.ReadOptions, id uint64) (*fsm.Task, error) {
+	r, _, err := s.lookUp(ctx, o, id)
+	if reasonOf(err) == reason.Forgotten {
+		if cached := s.node.Trimmed(id); cached != nil {
+			return cached, nil
+		}
 	}
+	return r.Task, err
+}
+
+// ofDeletedTask is ofTask for a deletion. The traces of a forgotten task can be of any queue, so erasing them takes the
+// role on all.
+func ofDeletedTask(a *asking) error {
 	err := ofTask(a)
 	if reasonOf(err) == reason.Forgotten && everywhere(a) == nil {
 		return nil

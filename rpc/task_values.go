@@ -114,7 +114,7 @@ func (s *Server) askedBefore(ctx context.Context, req *taskraftv1.AskTaskRequest
 		_, _ = s.node.Read(ctx, stale, look) // otherwise the rejection stands
 		return id
 	}
-	t := s.node.Trimmed(req.GetId())
+	t := s.node.Trimmed(req.GetId()) // the archive may have it without its steps
 	if t == nil {
 		r, _, err := s.lookUp(ctx, stale, req.GetId())
 		if err != nil {
