@@ -34,6 +34,16 @@ export function keyOf(step: Json): string {
   return `${isSignal(step) ? SIGNAL : step.kind} ${step.index ?? 0} ${step.name ?? ""}`;
 }
 
+/**
+ * Reports whether an assignment shows a manual retry, and has a wait that has ended. A retry drops steps but keeps the
+ * signals that followed them, and the sleeps that followed a failure. Unchanged code reaches those late, or never.
+ */
+export function mayHaveRetryGaps({ attempt, round = 0, steps = [] }: Json): boolean {
+  // A retry counts attempts from 1 again. Later attempts show only a retry from a step, which raises the round as a restart does.
+  const retried = attempt === 1 || (round > 0 && !steps.some(({ kind }: Json) => kind === "STEP_RESTART"));
+  return retried && steps.some(({ since }: Json) => since !== undefined);
+}
+
 /** A point in a handler's run: the latest time of the steps that it has got, and the key of the last that it has recorded. */
 export interface Moment {
   readonly time: string;

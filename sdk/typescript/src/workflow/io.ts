@@ -2,7 +2,7 @@
  * Guessing whether a handler awaits ordinary I/O, by the origin of its promises.
  *
  * Ordinary suspensions do not use the guess. It ends a bounded delay early, where a late request would come too late:
- * before a saga compensates, inline mode skips time or changed code passes a gap, and while a handler holds its slot.
+ * before a saga compensates, inline mode skips time or a replay passes a gap, and while a handler holds its slot.
  */
 
 import * as v8 from "node:v8";

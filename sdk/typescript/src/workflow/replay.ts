@@ -2,8 +2,8 @@
  * Handing results to a handler in their recorded order.
  *
  * A result is delivered once the handler has asked for it and for all earlier ones. The handler's microtasks run before
- * it gets the next. An earlier result that it has not asked for is a gap. Only changed code leaves a gap open, so a gap
- * is passed after a bounded wait.
+ * it gets the next. An earlier result that it has not asked for is a gap. Only changed code or a manual retry leaves a
+ * gap open, so a gap is passed after a bounded wait, or when the handler is known to be idle.
  */
 
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
