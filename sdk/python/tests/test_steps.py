@@ -124,6 +124,8 @@ async def wrong(how: str) -> None:
         await taskraft.sleep("", 1)
     if how == "two lines":
         await taskraft.step("a\nb", once)
+    if how == "half an emoji":
+        await taskraft.step("\ud83d", once)
     if how == "large":
         await taskraft.step("a", lambda: "x" * (16 << 20))
     if how == "no JSON":
@@ -157,6 +159,7 @@ def not_as_annotated() -> int:
         ("twice", "'a' is used twice in one attempt"),
         ("no name", "has 1 to 128 bytes, got 0"),
         ("two lines", "no control characters"),
+        ("half an emoji", r"no lone surrogates, got '\\ud83d'"),
         ("large", "returns 16777218 bytes, want at most 16777216"),
         ("no JSON", "object has no form in JSON"),
         ("other type", "cannot be recorded: got str, want int"),

@@ -276,7 +276,10 @@ class Steps:
 
     def check_name(self, name: str) -> None:
         """Rejects a name that the masters would reject."""
-        size = len(name.encode())
+        try:
+            size = len(name.encode())
+        except UnicodeEncodeError:
+            raise Permanent(f"a step's name has no lone surrogates, got {name!r}") from None
         if not 1 <= size <= MAX_NAME:
             raise Permanent(f"a step's name has 1 to {MAX_NAME} bytes, got {size}")
         if not name.isprintable() and any(c < " " or c == "\x7f" for c in name):

@@ -548,6 +548,9 @@ export class Workflow {
     if (/[^ -~\u0080-\uffff]/.test(name)) {
       throw new Permanent(`a step's name has no control characters, got ${JSON.stringify(name)}`);
     }
+    if (/\p{Surrogate}/u.test(name)) {
+      throw new Permanent(`a step's name has no lone surrogates, got ${JSON.stringify(name)}`);
+    }
     if (kind !== "STEP_RUN" && runningStep()) {
       throw new Permanent(`"${name}" waits inside of step "${runningStep()}": wait between steps`);
     }
