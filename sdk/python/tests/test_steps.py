@@ -122,6 +122,8 @@ async def wrong(how: str) -> None:
         await taskraft.step("a", once)
     if how == "no name":
         await taskraft.sleep("", 1)
+    if how == "no name of a value":
+        await taskraft.publish("", 1)
     if how == "two lines":
         await taskraft.step("a\nb", once)
     if how == "half an emoji":
@@ -158,6 +160,7 @@ def not_as_annotated() -> int:
     [
         ("twice", "'a' is used twice in one attempt"),
         ("no name", "has 1 to 128 bytes, got 0"),
+        ("no name of a value", "the name of a step, signal or published value has 1 to 128 bytes"),
         ("two lines", "no control characters"),
         ("half an emoji", r"no lone surrogates, got '\\ud83d'"),
         ("large", "returns 16777218 bytes, want at most 16777216"),

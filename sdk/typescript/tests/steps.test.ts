@@ -54,6 +54,7 @@ function pass(kind: new (...args: any[]) => Error, text: RegExp): (e: Error) => 
 const misuses: Record<string, [act: (attempt: Attempt) => Promise<unknown>, why: RegExp]> = {
   twice: [async ({ step }) => [await step("a", () => 1), await step("a", () => 1)], /"a" is used twice in one attempt/],
   "no name": [({ sleep }) => sleep("", 1), /has 1 to 128 bytes, got 0/],
+  "no name of a value": [({ publish }) => publish("", 1), /the name of a step, signal or published value has 1 to 128 bytes/],
   "two lines": [({ step }) => step("a\nb", () => 1), /no control characters/],
   "half an emoji": [async ({ step }) => [await step("💺", () => 1), await step("💺".slice(0, 1), () => 1)], /no lone surrogates, got "\\ud83d"/],
   large: [({ step }) => step("a", () => "x".repeat(16 << 20)), /returns 16777218 bytes, want at most 16777216/],

@@ -37,6 +37,7 @@ log = logging.getLogger("taskraft")
 LONG_HISTORY, SMALL_RESULT = 1 << 20, 1 << 10  # bytes; below LONG_HISTORIES, a long history keeps only small results inline
 REJECTED = "rejected: "  # begins the worker's answer to a step whose result can never be uploaded
 STALE = 1.0  # seconds. Each look at the waits costs a suspension, so quick steps share one.
+_ANY_NAME = "the name of a step, signal or published value"  # the subject of the errors about an invalid name
 
 
 class NotALeaf(BaseException):
@@ -279,11 +280,11 @@ class Steps:
         try:
             size = len(name.encode())
         except UnicodeEncodeError:
-            raise Permanent(f"a step's name has no lone surrogates, got {name!r}") from None
+            raise Permanent(f"{_ANY_NAME} has no lone surrogates, got {name!r}") from None
         if not 1 <= size <= MAX_NAME:
-            raise Permanent(f"a step's name has 1 to {MAX_NAME} bytes, got {size}")
+            raise Permanent(f"{_ANY_NAME} has 1 to {MAX_NAME} bytes, got {size}")
         if not name.isprintable() and any(c < " " or c == "\x7f" for c in name):
-            raise Permanent(f"a step's name has no control characters, got {name!r}")
+            raise Permanent(f"{_ANY_NAME} has no control characters, got {name!r}")
 
     def check_not_unwinding(self) -> None:
         """Keeps a suspended or dropped handler from starting anything."""

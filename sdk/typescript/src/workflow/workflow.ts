@@ -30,6 +30,8 @@ import { Durable, never } from "./wait.js";
 const STALE = 1;
 /** How many calls a warning names. */
 const MAX_NAMED = 5;
+/** The subject of the errors about an invalid name. */
+const ANY_NAME = "the name of a step, signal or published value";
 
 /** How to wait for a signal. */
 export interface SignalOptions<Value> {
@@ -543,13 +545,13 @@ export class Workflow {
   #check(kind: string, name: string): void {
     const size = Buffer.byteLength(name);
     if (size < 1 || size > MAX_NAME) {
-      throw new Permanent(`a step's name has 1 to ${MAX_NAME} bytes, got ${size}`);
+      throw new Permanent(`${ANY_NAME} has 1 to ${MAX_NAME} bytes, got ${size}`);
     }
     if (/[^ -~\u0080-\uffff]/.test(name)) {
-      throw new Permanent(`a step's name has no control characters, got ${JSON.stringify(name)}`);
+      throw new Permanent(`${ANY_NAME} has no control characters, got ${JSON.stringify(name)}`);
     }
     if (/\p{Surrogate}/u.test(name)) {
-      throw new Permanent(`a step's name has no lone surrogates, got ${JSON.stringify(name)}`);
+      throw new Permanent(`${ANY_NAME} has no lone surrogates, got ${JSON.stringify(name)}`);
     }
     if (kind !== "STEP_RUN" && runningStep()) {
       throw new Permanent(`"${name}" waits inside of step "${runningStep()}": wait between steps`);
