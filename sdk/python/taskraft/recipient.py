@@ -94,17 +94,25 @@ class Recipient:
     def decode(self, response: Json, want: Any) -> Any:
         """Returns the value or the answer in a response, as want."""
         step = response["value"]
-        data, content_type = base64.b64decode(blobs.inline(step, "result")), step.get("content_type", "")
+        if blobs.absent(step, "result"):
+            detail = f"{self._describe(step)} is gone: it was large, and retention has removed it"
+            raise Refused(404, {"reason": "BLOB_GONE", "detail": detail})
+        data, content_type = base64.b64decode(step.get("result", "")), step.get("content_type", "")
         if self.keys is not None:
             data, content_type = self.keys.open("result", response.get("queue", ""), response.get("kind", ""), data, content_type)
         elif content_type == SEALED:
-            what, advice = repr(step["name"]), "pass the task's definition, which has its keys, as of="
+            advice = "pass the task's definition, which has its keys, as of="
             if request_id := step.get("request_id"):  # a new ID would have its effect a second time
-                what = f"the request {what} was carried out, but the answer"
                 advice += f", and repeat it with request_id={request_id!r}"
-            raise ValueError(f"{what} of task {self.id} is encrypted: {advice}")
+            raise ValueError(f"{self._describe(step)} is encrypted: {advice}")
         value, read = values.decode(data, content_type), values.reader(want)
         return value if read is None else read(value)
+
+    def _describe(self, step: Json) -> str:
+        """Returns the subject of an error about a value or an answer that cannot be read."""
+        if step.get("request_id"):
+            return f"the request {step['name']!r} was carried out, but the answer of task {self.id}"
+        return f"the value {step['name']!r} of task {self.id}"
 
     async def _explained(self, refusal: Refused, feature: str) -> TaskraftError:
         """Returns the error to raise. Masters of earlier versions lack these routes, and say so in several ways."""

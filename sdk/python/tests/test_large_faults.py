@@ -84,6 +84,19 @@ def test_a_damaged_or_removed_blob_is_no_result(download, error):
             taskraft.Client(taskraft.Settings((mock.address,))).task(1).result_sync(60)
 
 
+def test_a_large_value_or_answer_that_is_gone_is_named() -> None:
+    value = {"name": "map", "result_blob": "00-1", "index": 1}
+    answer = {"name": "book", "result_blob": "00-1", "request_id": "r"}
+    response = {"id": "7", "value": value, "answer": answer}
+    with Mock(lambda mock: (404, {"reason": "BLOB_GONE"}) if "/blobs/" in mock.requests[-1][1] else (200, response)) as mock:
+        task = taskraft.Client(taskraft.Settings((mock.address,))).task(7)
+        with pytest.raises(taskraft.Refused, match="the value 'map' of task 7 is gone") as no_value:
+            task.value_sync("map")
+        with pytest.raises(taskraft.Refused, match="the request 'book' was carried out, but the answer of task 7 is gone") as no_answer:
+            task.ask_sync("book")
+        assert no_value.value.reason == no_answer.value.reason == "BLOB_GONE"
+
+
 def test_a_restricted_result_is_not_none():
     with Mock(lambda mock: (200, {"id": "1", "state": "SUCCEEDED", "result_restricted": True})) as mock:
         task = taskraft.Client(taskraft.Settings((mock.address,))).task(1)

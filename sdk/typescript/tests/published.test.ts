@@ -264,6 +264,16 @@ describe("with a master", { concurrency: true }, () => {
     await assert.rejects(through.ask({ uniqueKey: "k" }, "q", 1, { timeout: 0.2 }), (e) => e instanceof AskTimeout && e.id === 7);
   });
 
+  test("a large value or answer that is gone is named", async (t) => {
+    const value = { name: "map", result_blob: "00-1", index: 1 };
+    const answer = { name: "book", result_blob: "00-1", request_id: "r" };
+    const mock = await Mock.open((_, { path }) => (path.includes("/blobs/") ? [404, { reason: "BLOB_GONE" }] : [200, { id: "7", value, answer }]));
+    t.after(() => mock.close());
+    const sent = new Client({ masters: [mock.address] }).task(7);
+    await assert.rejects(sent.value("map"), { reason: "BLOB_GONE", message: /the value "map" of task 7 is gone/ });
+    await assert.rejects(sent.ask("book"), { reason: "BLOB_GONE", message: /the request "book" was carried out, but the answer of task 7 is gone/ });
+  });
+
   test("masters of earlier versions are named as the cause", async (t) => {
     const old = await Mock.open((_, { path }) => (path === "/v1/cluster/status" ? [200, { feature_level: 5 }] : [404, { reason: "NO_ROUTE" }]));
     t.after(() => old.close());

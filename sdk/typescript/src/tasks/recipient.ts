@@ -5,7 +5,7 @@ import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { AskTimeout, NoAnswer, NoMaster, NotYet, NoValue, Refused, RequestRejected } from "../core/errors.js";
 import { lacks, VALUES } from "../core/feature.js";
 import { after, now, onAbort, pause } from "../core/pause.js";
-import { absent, checkInline, inline, SEALED } from "../core/sizes.js";
+import { absent, checkInline, SEALED } from "../core/sizes.js";
 import { CONTENT_TYPE, decode, encode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { query } from "../transport/api.js";
@@ -204,10 +204,13 @@ export class Recipient {
   }
 
   #decode({ value, queue, kind }: Json): unknown {
-    const given = { data: inline(value, "result"), type: value.content_type };
+    const what = value.request_id ? `the request "${value.name}" was carried out, but the answer` : `the value "${value.name}"`;
+    if (absent(value, "result")) {
+      throw new Refused(404, { reason: "BLOB_GONE", detail: `${what} of task ${this.#id} is gone: it was large, and retention has removed it` });
+    }
+    const given = { data: value.result, type: value.content_type };
     if (!this.keys && given.type === SEALED) {
       // A request with a new ID would have its effect a second time.
-      const what = value.request_id ? `the request "${value.name}" was carried out, but the answer` : `"${value.name}"`;
       const again = value.request_id ? `, and repeat it with the requestId "${value.request_id}"` : "";
       throw new TypeError(`${what} of task ${this.#id} is encrypted: pass the task's definition, which has its keys${again}`);
     }
