@@ -29,6 +29,23 @@ func TestQueriesAsTyped(t *testing.T) {
 	m.want(200, "GET", "/v1/tasks/1:wait?timeout="+url.QueryEscape("1 ms"), "")
 }
 
+// TestIdentifiersOfSpaces: what a body can name, a query can too.
+func TestIdentifiersOfSpaces(t *testing.T) {
+	m := startMaster(t)
+	id := m.want(201, "POST", "/v1/tasks", `{"queue": "mail", "unique_key": " "}`).text("id")
+	m.want(200, "POST", "/v1/tasks:ask", `{"unique_key": " ", "name": " ", "request_id": " ", "timeout": "0s"}`)
+	for _, path := range []string{
+		"/v1/tasks:find?unique_key=%20",
+		"/v1/tasks:value?unique_key=%20&name=%20",
+		"/v1/tasks/" + id + ":value?name=%20&request_id=%20",
+	} {
+		if got := m.want(200, "GET", path, ""); got.text("id") != id {
+			t.Errorf("%s: %s, want task %s", path, got.raw, id)
+		}
+	}
+	m.want(400, "GET", "/v1/tasks:value?unique_key=&name=status", "")
+}
+
 // TestEmptyNeverMeansAll: a value that an unset variable left empty is refused.
 func TestEmptyNeverMeansAll(t *testing.T) {
 	m := startMaster(t)

@@ -49,7 +49,7 @@ func typed(field protoreflect.FieldDescriptor, text string) (string, error) {
 	switch {
 	case text == "" && begins(field):
 		return text, nil
-	case strings.TrimSpace(text) == "":
+	case text == "", strings.TrimSpace(text) == "" && !isVerbatim(field):
 		return "", errors.New("want a value, or leave the parameter out")
 	case !utf8.ValidString(text):
 		return "", errors.New("want UTF-8")
@@ -78,6 +78,11 @@ func typed(field protoreflect.FieldDescriptor, text string) (string, error) {
 // begins reports whether a parameter says where to go on: without a value that is the beginning.
 func begins(field protoreflect.FieldDescriptor) bool {
 	return field.Kind() == protoreflect.StringKind && (field.Name() == "page_token" || field.Name() == "since")
+}
+
+// isVerbatim reports whether a parameter is an identifier that a program has chosen, which may consist of spaces.
+func isVerbatim(field protoreflect.FieldDescriptor) bool {
+	return field.Name() == "name" || field.Name() == "unique_key" || field.Name() == "request_id"
 }
 
 // find returns the field of a message at a path of names, nil if it has none.
