@@ -219,6 +219,7 @@ func (s *Server) assignments(all []taskraftv1.Assignment, tasks []*fsm.Task, now
 				a.Round = x.Steps.Round
 				a.Payload, a.ContentType = t.Input()
 				a.SecondRun = t.IsSecondRun()
+				a.Retried = t.Generation > 1
 				addHistory(a, t)
 			}
 			keep, allowed := t.KeepAdvice()

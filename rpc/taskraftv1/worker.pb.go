@@ -2412,8 +2412,11 @@ type Assignment struct {
 	NoKeep      bool                 `protobuf:"varint,73,opt,name=no_keep,json=noKeep,proto3" json:"no_keep,omitempty"`               // This attempt must not keep its handler.
 	PayloadBlob string               `protobuf:"bytes,74,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"` // Instead of payload: the reference of a blob.
 	// The task is replayed because its last handler was cut off. Let this handler finish its work outside steps.
-	SecondRun     bool         `protobuf:"varint,75,opt,name=second_run,json=secondRun,proto3" json:"second_run,omitempty"`
-	Published     []*Published `protobuf:"bytes,76,rep,name=published,proto3" json:"published,omitempty"` // Unless resumes is set. Published values and answers are not among steps.
+	SecondRun bool         `protobuf:"varint,75,opt,name=second_run,json=secondRun,proto3" json:"second_run,omitempty"`
+	Published []*Published `protobuf:"bytes,76,rep,name=published,proto3" json:"published,omitempty"` // Unless resumes is set. Published values and answers are not among steps.
+	// The task has steps and was retried manually. A retry drops steps but keeps the waits that followed them, so unchanged
+	// code may reach those late, or never.
+	Retried       bool `protobuf:"varint,77,opt,name=retried,proto3" json:"retried,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2656,6 +2659,13 @@ func (x *Assignment) GetPublished() []*Published {
 		return x.Published
 	}
 	return nil
+}
+
+func (x *Assignment) GetRetried() bool {
+	if x != nil {
+		return x.Retried
+	}
+	return false
 }
 
 type OutcomeReply struct {
@@ -4960,7 +4970,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\t_withheld\"$\n" +
 	"\n" +
 	"StuckSlots\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xd3\b\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xed\b\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -4998,7 +5008,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\fpayload_blob\x18J \x01(\tR\vpayloadBlob\x12\x1d\n" +
 	"\n" +
 	"second_run\x18K \x01(\bR\tsecondRun\x124\n" +
-	"\tpublished\x18L \x03(\v2\x16.taskraft.v1.PublishedR\tpublished\x1a9\n" +
+	"\tpublished\x18L \x03(\v2\x16.taskraft.v1.PublishedR\tpublished\x12\x18\n" +
+	"\aretried\x18M \x01(\bR\aretried\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +

@@ -173,6 +173,8 @@ func (r *reader) readAssignment(b []byte, m, last *taskraftv1.Assignment) bool {
 			m.PayloadBlob = f.Text(last.GetPayloadBlob())
 		case 75:
 			m.SecondRun = f.Number() != 0
+		case 77:
+			m.Retried = f.Number() != 0
 		default:
 			return false
 		}
@@ -217,6 +219,7 @@ func (w *writer) writeAssignment(m *taskraftv1.Assignment) bool {
 	w.Bool(73, m.NoKeep)
 	w.Text(74, m.PayloadBlob)
 	w.Bool(75, m.SecondRun)
+	w.Bool(77, m.Retried)
 	return true
 }
 
@@ -249,7 +252,7 @@ func maxSizeAssignment(m *taskraftv1.Assignment) (n int) {
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
 	n += len(m.PayloadBlob)
-	return n + 269
+	return n + 272
 }
 
 // readOutcomeReply decodes b into the empty m. If it returns false, protobuf must decode b.

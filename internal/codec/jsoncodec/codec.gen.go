@@ -234,6 +234,10 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"published":`)
 		writeList(w, m.Published, w.messagePublished)
 	}
+	if m.Retried {
+		w.key(`"retried":`)
+		w.flag(m.Retried)
+	}
 	w.close('}')
 }
 

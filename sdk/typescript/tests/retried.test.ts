@@ -70,9 +70,9 @@ describe("a retried workflow", { concurrency: true }, () => {
     });
   }
 
-  test("redoes a step after a restart", async (t) => {
+  test("redoes a step after a restart, and is replayed again", async (t) => {
     let broken = true;
-    const rounds = task("rounds", { queue: "rounds", ...OPTIONS }, async (restarted: boolean, { restart, step, waitSignal }): Promise<unknown> => {
+    const rounds = task("rounds", { queue: "rounds", ...OPTIONS }, async (restarted: boolean, { number, restart, step, waitSignal }): Promise<unknown> => {
       if (!restarted) {
         return restart(true);
       }
@@ -80,6 +80,9 @@ describe("a retried workflow", { concurrency: true }, () => {
       const seat = await waitSignal("seat");
       if (broken) {
         throw new Permanent("broken");
+      }
+      if (number === 1) {
+        throw new Snooze(0);
       }
       return seat;
     });
@@ -93,15 +96,20 @@ describe("a retried workflow", { concurrency: true }, () => {
   });
 
   for (const [kind, { wait, signals }] of Object.entries(afterFailure)) {
-    test(`passes the ${kind} that followed a dropped failure`, async (t) => {
+    test(`passes the ${kind} that followed a dropped failure, in each replay`, async (t) => {
       let broken = true;
       const sent = await start(t, async (attempt) => {
+        let charged: string;
         try {
-          return await attempt.step("charge", () => (broken ? Promise.reject(new Error("declined")) : "charged"), { maxAttempts: 1 });
+          charged = await attempt.step("charge", () => (broken ? Promise.reject(new Error("declined")) : "charged"), { maxAttempts: 1 });
         } catch (e) {
           await wait(attempt);
           throw e;
         }
+        if (attempt.number === 1) {
+          throw new Snooze(0);
+        }
+        return charged;
       });
       await feed(sent, "seen", signals);
       await assert.rejects(sent.result(PATIENCE), TaskDead);

@@ -38,10 +38,9 @@ export function keyOf(step: Json): string {
  * Reports whether an assignment shows a manual retry, and has a wait that has ended. A retry drops steps but keeps the
  * signals that followed them, and the sleeps that followed a failure. Unchanged code reaches those late, or never.
  */
-export function mayHaveRetryGaps({ attempt, round = 0, steps = [] }: Json): boolean {
-  // A retry counts attempts from 1 again. Later attempts show only a retry from a step, which raises the round as a restart does.
-  const retried = attempt === 1 || (round > 0 && !steps.some(({ kind }: Json) => kind === "STEP_RESTART"));
-  return retried && steps.some(({ since }: Json) => since !== undefined);
+export function mayHaveRetryGaps({ retried, attempt, steps = [] }: Json): boolean {
+  // Earlier masters do not set `retried`, but a retry counts attempts from 1 again.
+  return (retried || attempt === 1) && steps.some(({ since }: Json) => since !== undefined);
 }
 
 /** A point in a handler's run: the latest time of the steps that it has got, and the key of the last that it has recorded. */
