@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+	"time"
 
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
@@ -108,12 +109,11 @@ func TestSparseFiles(t *testing.T) {
 		t.Fatalf("there are %d files, want 2", n)
 	}
 	old := left.(*piece).extents[0].segment
-	for range 100 {
-		if old.sparse() {
-			break
+	for deadline := time.Now().Add(time.Minute); !old.sparse(); runtime.Gosched() {
+		if time.Now().After(deadline) {
+			t.Fatal("the unreachable pieces still hold their file")
 		}
 		runtime.GC()
-		runtime.Gosched()
 	}
 	to := t.TempDir()
 	links := &Links{Dir: to, Store: s}
