@@ -207,10 +207,10 @@ func (h *history) see(s *taskraftv1.Step) {
 
 func checkStepName(name string) error {
 	if name == "" || len(name) > maxStepName {
-		return Permanent(fmt.Errorf("a step name must be 1 to %d bytes, got %d", maxStepName, len(name)))
+		return Permanent(fmt.Errorf("the name of a step, signal or published value must be 1 to %d bytes, got %d", maxStepName, len(name)))
 	}
 	if !isName(name) { // the masters would reject it, and everything else in the same call
-		return Permanent(fmt.Errorf("a step name must be UTF-8 without control characters, got %q", name))
+		return Permanent(fmt.Errorf("the name of a step, signal or published value must be UTF-8 without control characters, got %q", name))
 	}
 	return nil
 }
