@@ -1,7 +1,7 @@
 package feature
 
 // Newest is the highest level of any feature.
-const Newest = 6
+const Newest = 7
 
 // The features of level 2. Level 1 is the first released format.
 const (
