@@ -3,6 +3,8 @@ package fsm
 import (
 	"io"
 
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 	"github.com/taskraft/taskraft/fsm/internal/search"
 )
@@ -19,7 +21,7 @@ import (
 //
 // The cache is no stored format: any version may reject it. Change indexCacheVersion with its layout, with that of a
 // container, or with the meaning of an index that it has.
-const indexCacheVersion = "taskraft indexes 3"
+const indexCacheVersion = "taskraft indexes 4"
 
 // itemsPerQueue is how many items a table needs for each queue before a cache is worth it. Freezing the indexes
 // takes time for each queue, with the write lock held.
@@ -73,6 +75,9 @@ func (m *Machine) SnapshotWithIndexes() *Snapshot {
 }
 
 func (m *Machine) freezeIndexes() *frozenIndexes {
+	if !m.atLevel(feature.KeyWindows) && !base.Mutated("C3") {
+		m.unqueueDueRequests() // the cache has only the lists of the groups
+	}
 	x := &frozenIndexes{search: m.searchIndex.Freeze(), due: m.due.Freeze(), requestsByID: &m.requests.byID}
 	for _, q := range m.queueStates { // order-free: each is read into its own queue
 		x.queues = append(x.queues, q.freezeIndexes())

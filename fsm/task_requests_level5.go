@@ -33,8 +33,8 @@ func (m *Machine) queueDueRequests() {
 	}
 }
 
-// unqueueDueRequests undoes queueDueRequests when the table reaches level 6. A master that has loaded a snapshot since
-// has none of them among its due names, and both must drop the same ids (C1).
+// unqueueDueRequests undoes queueDueRequests, which changes no decision. A master that has loaded a snapshot has no
+// request ids among its due names. So the index cache and the upgrade to level 6 must not leave any there (C1).
 func (m *Machine) unqueueDueRequests() {
 	for _, it := range m.dueNames.Items() {
 		if it.kind == dueRequest {
