@@ -51,7 +51,22 @@ func (a *Archive) firstBatch(ctx context.Context, x *reader, which fsm.Series, w
 			b, err = a.fetchBatch(ctx, x, o, ReadRequest{Series: which, Span: want, First: true})
 		}
 	}
+	if err != nil {
+		a.withdrawEvictedOffers(which)
+	}
 	return b, err
+}
+
+// withdrawEvictedOffers forgets that other masters have records for which this one has had no room. They have probably
+// removed those too. Otherwise the next survey finds the records again.
+func (a *Archive) withdrawEvictedOffers(which fsm.Series) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.offers = slices.Clone(a.offers)
+	for i := range a.offers {
+		have := &a.offers[i].have[which]
+		*have = have.Minus(segment.Between(1, a.ledger.Floor[which]))
+	}
 }
 
 // Import adds what Export returned in the cluster from whose backup this one was restored. It leaves out what was

@@ -159,3 +159,28 @@ func TestRangeThatNoMasterOffersIsUploadedLater(t *testing.T) {
 		}
 	}
 }
+
+// fullTape is a tape at its size limit. It removes its first position when the export begins.
+type fullTape struct{ tape }
+
+func (p *fullTape) Export(ctx context.Context, stream string, want segment.Span, limit int) ([]byte, uint64, error) {
+	p.have = p.have.Minus(segment.Between(0, 0))
+	if !p.have.Has(want.From) {
+		return nil, 0, errors.New("the position is gone")
+	}
+	return p.tape.Export(ctx, stream, want, limit)
+}
+
+func TestUploadContinuesPastPositionsThatWereRemovedForRoom(t *testing.T) {
+	r := chain.Repository{Store: chain.Dir(t.TempDir())}
+	source := &fullTape{tape{have: segment.Between(0, 9)}}
+	copy(source.data[:], "0123456789")
+	u := NewUploader(chain.Config{Repository: r}, "c", new(chain.Counters), quiet, source)
+	if err := u.Pass(t.Context(), State{Now: time.Now(), Complete: true}); err != nil {
+		t.Fatal(err)
+	}
+	got, err := restoreTape(t, r, fsm.Archive{})
+	if want := "\x00123456789"; err != nil || string(got.data[:10]) != want {
+		t.Errorf("restored %q, %v, want %q", got.data[:10], err, want)
+	}
+}

@@ -166,8 +166,16 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 	for _, want := range slices.Concat(missing.Minus(outdated), missing.Within(outdated)) {
 		for want.From <= want.To {
 			blocks, last, err := source.Export(ctx, stream, want, fileBytes)
-			if err = cmp.Or(err, ctx.Err()); err != nil {
-				return err
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			if err != nil {
+				next := firstExportable(source, stream, want)
+				if next == want.From {
+					return err
+				}
+				want.From = next // a source at its size limit has removed the oldest positions during this pass
+				continue
 			}
 			f, err := u.put(ctx, u.newFile(stream, segment.Span{From: want.From, To: last}, s), blocks)
 			if err != nil {
@@ -180,6 +188,15 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 		}
 	}
 	return nil
+}
+
+// firstExportable returns the first position of a span that a source has now, or the position after the span.
+func firstExportable(source Source, stream string, span segment.Span) uint64 {
+	have, _ := source.Streams()
+	if rest := have[stream].Within(segment.Spans{span}); len(rest) > 0 {
+		return rest[0].From
+	}
+	return span.To + 1
 }
 
 // newFile describes a file whose content is read from the cluster now.
