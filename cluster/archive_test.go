@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// The archive's disk never answers, so a commit or a snapshot that waited for it would hang.
+// The archive's disk never answers, so a commit that waited for it would hang, and so would a snapshot that never gave up.
 func TestHungArchiveHoldsUpNoCommit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -19,7 +19,7 @@ func TestHungArchiveHoldsUpNoCommit(t *testing.T) {
 	hang := sync.OnceFunc(func() { close(hung); <-mended })
 	c := newTestCluster(t, 1, func(_ int, cfg *Config) {
 		cfg.SnapshotBytes = 8 << 20
-		cfg.hooks.archive = func(a *archive.Config) { a.StallsAfter, a.BeforeWrite = 0, func() error { hang(); return nil } }
+		cfg.hooks.archive = func(a *archive.Config) { a.HangsAfter, a.BeforeWrite = 0, func() error { hang(); return nil } }
 	})
 	n := c.start(0)
 	c.leader()

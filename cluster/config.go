@@ -177,6 +177,8 @@ func DefaultConfig() Config {
 		ScrubInterval:       10 * time.Minute,
 
 		Backups: chain.Config{History: true, FullInterval: 6 * time.Hour, LogInterval: 15 * time.Second, Retention: 3 * 24 * time.Hour},
+
+		hooks: buildHooks(),
 	}
 }
 

@@ -47,6 +47,7 @@ func (n *Node) newRaftNode(r *raft.Raft, tr *transport.Raft, snaps *snapshots.St
 		snapshots: snapshots.NewTaker(snapshots.Config{
 			Raft: r, Self: n.peers.Self, Store: n.store, Kept: snaps, Local: n.local, Low: n.disk.Low, Held: n.applier.Staging, Log: n.log,
 			Bytes: n.cfg.SnapshotBytes, Age: n.cfg.SnapshotAge, Tail: n.cfg.TailBytes, Least: n.cfg.hooks.trailing,
+			ApplyBeyond: n.healer.ApplyBeyond,
 		}),
 		installs: &snapshots.Installs{Raft: r, Store: n.store, Dir: n.dir, KeepsLog: n.divergence.KeepsLog, IsAhead: n.divergence.Contradicts, Fatal: n.fail},
 	}

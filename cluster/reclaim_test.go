@@ -39,6 +39,25 @@ func TestCompactFreesTheSpaceOfDeletedTasks(t *testing.T) {
 	c.sameDigest()
 }
 
+// Raft takes no snapshot between a restart and the first entry that it applies.
+func TestCompactOnARestartedFollowerOfAnIdleCluster(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, steadyLeader)
+	c.startAll()
+	id := c.submit("")
+	f := c.follower()
+	c.kept(id)
+	c.snapshot(f)
+	c.stop(f)
+	n := c.start(f)
+	if err := n.CatchUp(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := n.Compact(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestCompactDeletesALogOfFewLargeEntries(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, func(i int, cfg *Config) {

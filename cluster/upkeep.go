@@ -39,7 +39,7 @@ func (n *Node) wireUpkeep() {
 	n.history = history.New(history.Config{
 		ArchiveBytes: c.ArchiveBytes, OutputBytes: c.OutputBytes, EventBytes: c.EventBytes, Backups: c.Backups, Log: n.log,
 		Dir: n.dir, Disk: n.disk, Peers: n.peers, Applier: n.applier, Table: n.table, Leader: n.leader,
-		CatchUp: n.CatchUp, CaughtUp: n.CaughtUp, WallClock: c.wallClock,
+		CatchUp: n.CatchUp, CaughtUp: n.CaughtUp, WallClock: c.wallClock, LogBytesSince: n.store.BytesSince,
 		FoundDamage: func(what string, err error) { n.healer.ReportDamage(what, err) },
 		TuneArchive: c.hooks.archive, TuneOutput: c.hooks.output, TuneEvents: c.hooks.events,
 	})
@@ -89,6 +89,7 @@ func (u *upkeep) run(ctx context.Context) {
 	wg.Go(func() { u.disk.Run(ctx, u.handover.TransferOffFullDisk) })
 	wg.Go(func() { u.memory.Run(ctx) })
 	wg.Go(func() { u.history.Run(ctx) })
+	wg.Go(func() { u.history.KeepSaving(ctx) })
 	wg.Go(func() { u.handover.TransferOffSlowDisk(ctx) })
 	wg.Go(func() { u.divergence.Run(ctx) })
 	wg.Go(func() { u.members.Run(ctx) })

@@ -62,8 +62,9 @@ func (n *Node) wireApplier() {
 	n.applier = apply.New(n.ctx, apply.Config{
 		Name: n.cfg.Name, Log: n.log, Table: n.table, Tokens: n.tokens, Spill: newSpill, Spills: n.spills, Local: n.local,
 		Applied: n.engine.Applied, Renewed: n.tableReplaced, News: n.peersChanged, Locked: n.lock.Applied, Fatal: n.fail,
-		GetLog:    func(index uint64, l *raft.Log) error { return n.store.GetLog(index, l) },
-		ApplyHook: n.cfg.hooks.applied, RestoreHook: n.cfg.hooks.restored,
+		GetLog:       func(index uint64, l *raft.Log) error { return n.store.GetLog(index, l) },
+		AwaitHistory: func() error { return n.history.AwaitDurable(n.ctx) },
+		ApplyHook:    n.cfg.hooks.applied, RestoreHook: n.cfg.hooks.restored,
 	})
 	n.cfg.Gate.Tokens(func(id trust.Pin) bool {
 		known, _ := n.tokens.Get()

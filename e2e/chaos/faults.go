@@ -64,9 +64,14 @@ func killFollower(ctx context.Context, n *hand, f *checker.Fault) (string, error
 }
 
 func killAll(ctx context.Context, n *hand, f *checker.Fault) (string, error) {
+	return restartAll(ctx, n, f, syscall.SIGKILL)
+}
+
+// restartAll ends all masters together with a signal, and starts them again.
+func restartAll(ctx context.Context, n *hand, f *checker.Fault, signal syscall.Signal) (string, error) {
 	f.Target = "all"
 	for _, m := range n.stage.cluster.Masters() { // all signals first, then all funerals
-		if err := m.Process().Signal(syscall.SIGKILL); err != nil {
+		if err := m.Process().Signal(signal); err != nil {
 			return "", err
 		}
 	}

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/taskraft/taskraft/internal/clock/sleep"
@@ -18,6 +21,32 @@ var historyKinds = []kind{
 	{name: "replace all masters", do: replaceAll, history: true},
 	{name: "one disk stays full", do: fillOne, needs: needsDisk, history: true, unwritable: true},
 	{name: "all disks stay full", do: fillAll, needs: needsDisk, history: true, unwritable: true},
+	{name: "slow archives, stop all", do: restartAllWithSlowArchives(syscall.SIGTERM), history: true},
+	{name: "slow archives, kill all", do: restartAllWithSlowArchives(syscall.SIGKILL), history: true},
+}
+
+// archiveWriteDelay makes an archive lag for longer than a master waits at a stop, but not so long that it counts as hung.
+const archiveWriteDelay = 20 * time.Second
+
+// restartAllWithSlowArchives restarts all masters while their archives lag and snapshots are due. Only the log then has
+// the tasks that were archived last.
+func restartAllWithSlowArchives(signal syscall.Signal) fault {
+	return func(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
+		for _, m := range h.stage.cluster.Masters() {
+			path := filepath.Join(h.stage.dir, fmt.Sprintf("archive-%d", m.Process().PID()))
+			if err := os.WriteFile(path, []byte(archiveWriteDelay.String()), 0o600); err != nil {
+				return "", err
+			}
+			defer os.Remove(path)
+		}
+		h.crowd.ballast.Store(ballast) // the log grows until every master begins a snapshot
+		err := sleep.For(ctx, h.between(6, 10))
+		h.crowd.ballast.Store(0)
+		if err != nil {
+			return "", err
+		}
+		return restartAll(ctx, h, f, signal)
+	}
 }
 
 // replaceAll gives one master after the other an empty disk, and waits for health in between, as the manual says.
@@ -89,7 +118,7 @@ func (h *hand) fill(ctx context.Context, masters ...*localcluster.Master) (effec
 // take the last copy.
 func (n *nemesis) historySettled(ctx context.Context) error {
 	unsettled := func(alarm string) bool {
-		return alarm == "HISTORY_COPYING" || alarm == "DISK_LOW" || alarm == "ARCHIVE_FAILED"
+		return alarm == "HISTORY_COPYING" || alarm == "DISK_LOW" || alarm == "ARCHIVE_FAILED" || alarm == "HISTORY_UNSAVED"
 	}
 	return localcluster.Poll(ctx, 100*time.Millisecond, "all masters have the history, and room for it", func() bool {
 		return !slices.ContainsFunc(n.stage.cluster.Masters(), func(m *localcluster.Master) bool {

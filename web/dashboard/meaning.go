@@ -56,6 +56,7 @@ var meanings = map[string]meaning{
 	"backup":           {spareGone, "Tasks still run. If all masters were lost, a restore would lack the recent changes.", clusterPath, clusterName},
 	"history_copy":     {spareGone, "Tasks still run. Replacing the other masters now would lose history.", clusterPath, clusterName},
 	"history_space":    {spareGone, "Tasks still run. If the disk keeps filling, that master loses history and then rejects submits.", clusterPath, clusterName},
+	"history_unsaved":  {spareGone, "Tasks still run. If that master stops now, it loses history that the others may lack too.", clusterPath, clusterName},
 	"archive_reach":    {fine, "Older tasks or their large values are gone, unless another master has them.", clusterPath, clusterName},
 	"history_lost":     {fine, "Old tasks and their output may be gone, unless another master has them.", clusterPath, clusterName},
 	"settings":         {fine, "The cluster behaves differently, depending on which master leads.", clusterPath, clusterName},

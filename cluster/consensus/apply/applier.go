@@ -41,6 +41,8 @@ type Config struct {
 	Spills  *spill.Store      // behind it
 	Local   *snapshots.LocalWriter
 
+	AwaitHistory func() error // see snapshots.Table
+
 	// A simulator's; nil when there is none.
 	ApplyHook   func(l *raft.Log, done *fsm.Applied, hash uint64)
 	RestoreHook func(index uint64)
@@ -330,5 +332,5 @@ func (a *Applier) Snapshot() (raft.FSMSnapshot, error) {
 	var frozen *fsm.Snapshot
 	a.Table.Update(func(m *fsm.Machine) { frozen = m.SnapshotWithIndexes() })
 	view := func(read func()) { a.Table.View(func(*fsm.Machine) { read() }) }
-	return snapshots.Table{Frozen: frozen, Ring: a.events.ring, Archive: a.archive, Local: a.Local, Fatal: a.Fatal, View: view}, nil
+	return snapshots.Table{Frozen: frozen, Local: a.Local, Fatal: a.Fatal, View: view, AwaitHistory: a.AwaitHistory}, nil
 }

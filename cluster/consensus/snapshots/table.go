@@ -8,8 +8,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/taskraft/taskraft/cluster/fault"
-	"github.com/taskraft/taskraft/cluster/store/archive"
-	"github.com/taskraft/taskraft/cluster/store/events"
 	"github.com/taskraft/taskraft/cluster/store/spill"
 	"github.com/taskraft/taskraft/fsm"
 )
@@ -17,12 +15,14 @@ import (
 // Table writes one snapshot of the table, compressed, while entries go on
 // being applied.
 type Table struct {
-	Frozen  *fsm.Snapshot
-	Ring    *events.Ring     // nil: nothing to do with it
-	Archive *archive.Archive // the same
-	Local   *LocalWriter     // nil: it is to be whole
-	Fatal   func(*fault.Error)
-	View    func(read func()) // calls read with the table's read lock held; needed if Frozen has indexes
+	Frozen *fsm.Snapshot
+	Local  *LocalWriter // nil: it is to be whole
+	Fatal  func(*fault.Error)
+	View   func(read func()) // calls read with the table's read lock held; needed if Frozen has indexes
+
+	// AwaitHistory returns once the history that the log has produced so far no longer needs the log. After an
+	// error the snapshot is discarded. nil: there is no history.
+	AwaitHistory func() error
 }
 
 // Persist implements raft.FSMSnapshot.
@@ -45,8 +45,8 @@ func (f Table) Persist(sink raft.SnapshotSink) error {
 }
 
 // persist uses one encoder goroutine: a snapshot must
-// not take the cores from the work. After a restart the log brings events from the
-// snapshot on: those before it are handed to the kernel first.
+// not take the cores from the work. A restart replays only the entries after the newest
+// snapshot, so the history of earlier entries must be durable first (S33).
 func (f Table) persist(sink raft.SnapshotSink, local bool) error {
 	write := func() error { return f.write(sink, forOneself) }
 	if local {
@@ -65,11 +65,10 @@ func (f Table) persist(sink raft.SnapshotSink, local bool) error {
 	if local {
 		f.writeIndexCache(sink.(*snapshotSink))
 	}
-	if f.Ring != nil {
-		f.Ring.Flush()
-	}
-	if f.Archive != nil {
-		f.Archive.Flush()
+	if f.AwaitHistory != nil {
+		if err := f.AwaitHistory(); err != nil {
+			return errors.Join(fmt.Errorf("wait for the history: %w", err), sink.Cancel())
+		}
 	}
 	return sink.Close()
 }

@@ -3,6 +3,8 @@ package snapshots
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"slices"
@@ -38,6 +40,8 @@ type Config struct {
 	Age   time.Duration // after which any new entry triggers one
 	Tail  int64         // bytes of log that stay behind a snapshot
 	Least uint64        // entries that stay behind a snapshot whatever their size; 0: MinTrailing
+
+	ApplyBeyond func(ctx context.Context, index uint64) error // has a later entry written and applied
 }
 
 // Taker takes snapshots by log bytes and by age.
@@ -158,14 +162,26 @@ func (s *Taker) takeAfter(ctx context.Context, entries uint64, prepare func()) e
 	}
 	prepare()
 	start := time.Now()
-	// Raft takes the wish for a snapshot only when the one before is done, which a hung
-	// disk holds up for ever.
-	if err := await.Call(ctx, func() error { return s.Raft.Snapshot().Error() }); err != nil {
+	if err := s.snapshot(ctx); err != nil {
 		return err
 	}
 	s.taken.Add(1)
 	s.Log.Info("snapshot taken", slog.Uint64("index", peers.NewestSnapshot(s.Raft).Index), slog.Duration("dur", time.Since(start)))
 	return nil
+}
+
+// snapshot has Raft take a snapshot. After a restart, Raft takes none until it has applied an entry, which an idle
+// cluster must be asked to write.
+func (s *Taker) snapshot(ctx context.Context) error {
+	// Raft accepts the request only when the previous snapshot is done, which a hung disk delays forever.
+	request := func() error { return s.Raft.Snapshot().Error() }
+	if err := await.Call(ctx, request); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		return err
+	}
+	if err := s.ApplyBeyond(ctx, peers.NewestSnapshot(s.Raft).Index); err != nil {
+		return fmt.Errorf("wait for the first entry since this master started: %w", err)
+	}
+	return await.Call(ctx, request)
 }
 
 // Replace takes a snapshot for which all copies of blocks in memory are read back, and removes the

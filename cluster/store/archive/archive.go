@@ -21,10 +21,9 @@ const (
 	DefaultBytes = 8 << 30
 
 	loadWithin  = 10 * time.Second
-	flushWithin = time.Second
 	closeWithin = 2 * time.Second
-	// hangsAfter is how long the disk may take for one step before that is reported.
-	hangsAfter = 30 * time.Second
+	// flushPollInterval is how often Flush checks whether the writer has failed.
+	flushPollInterval = time.Second
 )
 
 // Span is a range of record numbers.
@@ -59,7 +58,7 @@ type Config struct {
 	FileAge      time.Duration // a file is closed after this time
 	RewriteEvery time.Duration // the least time between two rewrites of a file for deleted tasks
 	VerifyEvery  time.Duration // how often each file is read through
-	StallsAfter  time.Duration // a writer whose step takes this long gets no room for a burst
+	HangsAfter   time.Duration // a writer that makes no progress for this long counts as failed
 	BeforeWrite  func() error  // for tests, which make the disk hang or fail
 }
 
@@ -68,7 +67,7 @@ func DefaultConfig() Config {
 	return Config{
 		Bytes: DefaultBytes, Logger: slog.Default(), Peers: func() []Peer { return nil }, Restoring: func() bool { return false },
 		Every: 5 * time.Second, BatchAge: time.Minute, FileAge: time.Hour, RewriteEvery: 10 * time.Minute, VerifyEvery: 24 * time.Hour,
-		StallsAfter: 2 * time.Second, FoundDamage: func(string, error) {},
+		HangsAfter: 30 * time.Second, FoundDamage: func(string, error) {},
 	}
 }
 
@@ -78,8 +77,8 @@ type Archive struct {
 	readOnly bool
 	cancel   context.CancelFunc
 	done     chan struct{}
-	bell     chan struct{}      // there is a batch to write
-	flushes  chan chan struct{} // asks the writer to sync
+	bell     chan struct{}   // there is a batch to write
+	flushes  chan chan error // asks the writer to sync
 	// Slots for searches. Lookups by id have their own, so that they do not wait for long searches.
 	searches, lookups chan *reader
 	serving           chan *reader // slots for other masters, whose own searches hold a slot while they wait
@@ -101,7 +100,7 @@ type Archive struct {
 	ledger   ledger
 	offers   []offer // from the last survey, those that Export can read
 	err      error
-	busyAt   time.Time // since when the writer has been in its present step; zero: it is idle
+	busyAt   time.Time // when the writer last made progress; zero: it is idle
 	rawAt    time.Time // when the writer last had no time to compress
 
 	valueBacklog int64        // bytes of the values in batches, which are in the table's files
@@ -119,7 +118,7 @@ type series struct {
 
 func newArchive(cfg Config) *Archive {
 	a := &Archive{
-		cfg: cfg, limit: cfg.Bytes, done: make(chan struct{}), bell: make(chan struct{}, 1), flushes: make(chan chan struct{}),
+		cfg: cfg, limit: cfg.Bytes, done: make(chan struct{}), bell: make(chan struct{}, 1), flushes: make(chan chan error),
 		searches: make(chan *reader, readers), lookups: make(chan *reader, readers), serving: make(chan *reader, readers),
 		backfill: backfill.NewLoop(), adding: chanmutex.New(),
 	}
@@ -164,27 +163,40 @@ func await(done <-chan struct{}, within time.Duration) bool {
 	}
 }
 
-// Close writes what is left, but does not wait for a disk that hangs.
+// Close writes what is left, but waits only a moment. The log has the rest, unless a snapshot was taken without a
+// successful Flush.
 func (a *Archive) Close() {
 	a.cancel()
 	if !await(a.done, closeWithin) {
-		a.cfg.Logger.Warn("archive not closed: the disk does not answer", slog.String("dir", a.cfg.Dir))
+		a.cfg.Logger.Warn("archive not completely written before the stop: the next start continues from the log", slog.String("dir", a.cfg.Dir))
 	}
 }
 
-// Flush makes all records durable, unless that takes more than a second.
-func (a *Archive) Flush() {
-	late := time.NewTimer(flushWithin)
-	defer late.Stop()
-	did := make(chan struct{})
-	select {
-	case a.flushes <- did:
+// Flush makes all records so far durable. It waits for as long as the writer makes progress, and returns an error if the
+// writer has failed or hangs, or when ctx ends.
+func (a *Archive) Flush(ctx context.Context) error {
+	poll := time.NewTicker(flushPollInterval)
+	defer poll.Stop()
+	result := make(chan error, 1)
+	requests := a.flushes
+	for {
 		select {
-		case <-did:
-		case <-late.C:
+		case requests <- result:
+			requests = nil
+		case err := <-result:
+			return err
+		case <-poll.C:
+			a.mu.Lock()
+			err := a.failure()
+			a.mu.Unlock()
+			if err != nil {
+				return err
+			}
+		case <-a.done:
+			return errClosed
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		}
-	case <-a.done:
-	case <-late.C:
 	}
 }
 
@@ -303,16 +315,29 @@ type Stats struct {
 	Err          error     // why nothing is being written
 }
 
-var errHangs = errors.New("the disk does not answer")
+var (
+	errHangs  = errors.New("the disk does not answer")
+	errClosed = errors.New("the archive is closed")
+)
+
+// failure returns why the writer makes no progress, or nil if it works. With mu held.
+func (a *Archive) failure() error {
+	if a.stalledFor(a.cfg.HangsAfter) {
+		return errHangs
+	}
+	return a.err
+}
+
+// stalledFor reports whether the writer is busy, and has made no progress for this long. With mu held.
+func (a *Archive) stalledFor(d time.Duration) bool {
+	return !a.busyAt.IsZero() && time.Since(a.busyAt) >= d
+}
 
 // Stats returns the present figures.
 func (a *Archive) Stats() Stats {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	st := Stats{Retain: time.Duration(a.state.Retain), Bytes: a.bytes, Limit: a.limit, Dropped: a.dropped, LostAt: a.ledger.LostAt, Err: a.err}
-	if !a.busyAt.IsZero() && time.Since(a.busyAt) > hangsAfter {
-		st.Err = errHangs
-	}
+	st := Stats{Retain: time.Duration(a.state.Retain), Bytes: a.bytes, Limit: a.limit, Dropped: a.dropped, LostAt: a.ledger.LostAt, Err: a.failure()}
 	for which := range fsm.SeriesCount {
 		s := &a.series[which]
 		var all bounds

@@ -110,7 +110,7 @@ func TestReplayAfterACrashAddsWhatWasLost(t *testing.T) {
 		a := w.open(w.config(dir))
 		w.keep("q", 0)
 		w.run("q", 3000, 300)
-		a.Flush()
+		mustFlush(t, a)
 		if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
 			t.Fatal(err)
 		}
@@ -280,12 +280,49 @@ func TestBurstOfOneEntry(t *testing.T) {
 		if w.keep("q", 0); !a.Behind() || a.Stats().Dropped != 0 {
 			t.Errorf("behind: %v, %+v", a.Behind(), a.Stats())
 		}
-		if time.Sleep(cfg.StallsAfter); a.Behind() {
+		if time.Sleep(stallsAfter); a.Behind() {
 			t.Error("ticks would wait for a writer that has stalled")
 		}
 		close(slow)
-		a.Flush()
+		mustFlush(t, a)
 		wantAll(t, a, 500)
+	})
+}
+
+func mustFlush(t *testing.T, a *Archive) {
+	t.Helper()
+	if err := a.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Each write takes longer than the leader delays its ticks, and all of them far longer than a hung disk is waited for.
+func TestSlowDiskLosesNothing(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		cfg := w.config(t.TempDir())
+		var slow atomic.Bool
+		slow.Store(true)
+		cfg.BeforeWrite = func() error {
+			if slow.Load() {
+				time.Sleep(2 * stallsAfter)
+			}
+			return nil
+		}
+		a := w.open(cfg)
+		w.keep("q", 0)
+		w.run("q", 300, 64<<10)
+		time.Sleep(stallsAfter + time.Second)
+		w.run("q", 300, 64<<10)
+		began := time.Now()
+		mustFlush(t, a)
+		if took := time.Since(began); took < cfg.HangsAfter {
+			t.Errorf("the flush has taken only %v", took)
+		}
+		slow.Store(false)
+		if s := a.Stats(); s.Dropped > 0 || s.Bytes == 0 || a.Behind() {
+			t.Errorf("after the flush: %+v", s)
+		}
+		wantAll(t, a, 600)
 	})
 }
 
@@ -295,7 +332,7 @@ func TestDiskThatHangsOrFails(t *testing.T) {
 			good, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
 			var logged bytes.Buffer
 			cfg.Logger = slog.New(slog.NewTextHandler(&logged, nil))
-			cfg.StallsAfter = 0
+			cfg.HangsAfter = 0
 			broken, mend := context.WithCancel(context.Background())
 			cfg.Peers, cfg.BeforeWrite = peers(good), func() error {
 				if hangs {
@@ -313,7 +350,9 @@ func TestDiskThatHangsOrFails(t *testing.T) {
 				t.Errorf("the entries waited for %v", took)
 			}
 			time.Sleep(time.Minute)
-			a.Flush()
+			if a.Flush(t.Context()) == nil {
+				t.Errorf("hangs %v: the flush has succeeded", hangs)
+			}
 			s := a.Stats()
 			if s.Err == nil || s.Missing == 0 || s.Missing != s.Dropped || s.Tasks[fsm.SeriesFailed] != 120 || s.Tasks[fsm.SeriesSucceeded]+s.Missing != 480 {
 				t.Errorf("hangs %v: %+v", hangs, s)
@@ -407,7 +446,7 @@ func TestErrorEndsWithoutNewRecords(t *testing.T) {
 		a := w.open(cfg)
 		w.keep("q", 0)
 		w.run("q", 10, 30)
-		a.Flush()
+		mustFlush(t, a)
 		for _, fails := range []bool{true, false} {
 			broken.Store(fails)
 			time.Sleep(2 * time.Minute)

@@ -10,11 +10,13 @@ import (
 // drop the same ones, so a writer that works gets room for such a burst, and the leader delays the next one.
 
 const (
-	// backlogBytes is how much may wait for a writer that has failed or stalled.
+	// backlogBytes is how much may wait for a writer that has failed or hangs.
 	backlogBytes = 32 << 20
 	burstBytes   = 256 << 20
 	// failedBytes is the last part of either limit, which is for failed tasks.
 	failedBytes = 8 << 20
+	// stallsAfter is how long the leader delays ticks for a writer that makes no progress.
+	stallsAfter = 2 * time.Second
 )
 
 // hasRoom reports whether another record may wait for the writer. With mu held.
@@ -23,22 +25,18 @@ func (a *Archive) hasRoom(which fsm.Series) bool {
 	if which == fsm.SeriesSucceeded {
 		used += failedBytes
 	}
-	return used <= backlogBytes || used <= burstBytes && a.writing()
+	return used <= backlogBytes || (used <= burstBytes && a.failure() == nil)
 }
 
 // hasRoomForValues is hasRoom for large values, which wait on disk. With mu held.
 func (a *Archive) hasRoomForValues() bool {
-	return a.valueBacklog <= burstBytes || (a.valueBacklog <= a.limit && a.writing())
-}
-
-// writing reports whether the writer makes progress. With mu held.
-func (a *Archive) writing() bool {
-	return a.err == nil && (a.busyAt.IsZero() || time.Since(a.busyAt) < a.cfg.StallsAfter)
+	return a.valueBacklog <= burstBytes || (a.valueBacklog <= a.limit && a.failure() == nil)
 }
 
 // Behind reports whether the writer is working off a burst. It is false if waiting would not help.
 func (a *Archive) Behind() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return (a.backlog > backlogBytes/2 || a.valueBacklog > burstBytes/2) && a.writing()
+	inBurst := a.backlog > backlogBytes/2 || a.valueBacklog > burstBytes/2
+	return inBurst && a.failure() == nil && !a.stalledFor(stallsAfter)
 }

@@ -30,9 +30,9 @@ func fill(b *testing.B, w *world, a *Archive, n uint64) {
 		state.Counts[fsm.SeriesSucceeded]++
 		a.Record(&fsm.Applied{Events: []fsm.Event{{Kind: fsm.TaskTrimmed, Task: &t, Archived: true}}}, state, t.FinishedAt)
 		if id%10_000 == 0 || id == n {
-			written := make(chan struct{})
-			a.flushes <- written
-			<-written
+			if err := a.Flush(b.Context()); err != nil {
+				b.Fatal(err)
+			}
 		}
 	}
 	if s := a.Stats(); s.Tasks[fsm.SeriesSucceeded] != n {

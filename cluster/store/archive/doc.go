@@ -11,7 +11,7 @@
 // cluster, or known to be lacking. Then it is fetched from another master, and until then searched there.
 //
 // Record never waits for the disk. If the writer is too far behind, records are dropped, successes first.
-// A snapshot of the table calls Flush. What a crash loses after that, the log brings again.
+// A snapshot of the table waits for Flush. What a crash loses after that, the log brings again.
 //
 // Memory does not grow with the number of records. It holds a summary of each file. A search reads the
 // directories of the files that can have a match, then the Bloom filters of their blocks, and only then records.

@@ -168,7 +168,7 @@ func TestBadBlockCostsNoOther(t *testing.T) {
 		w.keep("q", 0)
 		for range 3 {
 			w.run("q", 50, 30)
-			a.Flush()
+			mustFlush(t, a)
 		}
 		first := a.locate(fsm.SeriesSucceeded, 1).unclosed[0]
 		for at, want := range map[int64]int{3: 150, first.filterAt + 6: 150, first.filterAt + 40: 150, first.recordsAt + 5: 110, first.recordsAt + 99: 110} {

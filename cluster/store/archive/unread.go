@@ -88,7 +88,6 @@ func (w *writer) readTasks(which fsm.Series, b *batch) (read []*batch) {
 		return []*batch{b}
 	}
 	w.setBusy(time.Now())
-	defer w.setBusy(time.Time{})
 	var unreadable int
 	var lastErr error
 	for tasks := b.unread; len(tasks) > 0; {

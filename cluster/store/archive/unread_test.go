@@ -78,7 +78,7 @@ func TestUnreadableTaskCostsNoOther(t *testing.T) {
 		w.run("mail", 20, 50)
 		disk.damage("<mail-6>")
 		w.keep("mail", 0)
-		a.Flush()
+		mustFlush(t, a)
 		if n := reports.Load(); n != 1 {
 			t.Errorf("the damage was reported %d times", n)
 		}
@@ -104,7 +104,9 @@ func TestFullDiskGetsTheTablesFilesBack(t *testing.T) {
 		full.Store(true)
 		w.keep("mail", 0)
 		w.log = nil
-		a.Flush()
+		if a.Flush(t.Context()) == nil {
+			t.Error("a flush to a full disk has succeeded")
+		}
 		if n := disk.piecesInUse(); n > 0 {
 			t.Errorf("%d pieces of the table are still in use", n)
 		}

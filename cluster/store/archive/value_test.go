@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"math/rand/v2"
 	"path/filepath"
@@ -105,7 +106,7 @@ func TestValueIsStoredOnceAndLeavesWithItsLastOwner(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.cancel(v.ids[500:]...)
-		a.Flush()
+		mustFlush(t, a)
 		if size := a.Stats().Bytes; size > 2*valueBytes || w.m.BlobUsage().Used != 0 {
 			t.Errorf("the archive has %d bytes, and the table %d", size, w.m.BlobUsage().Used)
 		}
@@ -135,14 +136,18 @@ func TestValuesAreReadOnlyByTheWriter(t *testing.T) {
 		a := w.open(cfg)
 		w.keep("q", 0)
 		w.run("q", 5, 30)
-		a.Flush() // the writer hangs from now on
+		soon, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := a.Flush(soon); err == nil { // the writer hangs from now on
+			t.Error("a writer that hangs has flushed")
+		}
 		v := w.archiveValue("q", 2)
 		if n := reads.Load(); n > fsm.BlobChunk {
 			t.Errorf("applying the entries has read %d bytes", n)
 		}
 		v.wantReaders(t, a, v.ids...)
 		close(slow)
-		a.Flush()
+		mustFlush(t, a)
 		v.wantOnDisk(t, cfg.Dir, v.ids...)
 	})
 }

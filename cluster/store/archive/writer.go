@@ -30,6 +30,7 @@ type writer struct {
 	compressAt  time.Time // from when the writer is within its share again
 	measuredAt  time.Time
 	retryAt     time.Time
+	lastErr     error  // of the last step that has failed
 	reported    uint64 // dropped records that have been logged
 	savedLedger []byte
 }
@@ -45,6 +46,7 @@ type growing struct {
 func (w *writer) start(ctx context.Context, tried func()) bool {
 	for {
 		w.step(w.load)
+		w.setBusy(time.Time{})
 		tried()
 		if w.loaded { // only this goroutine sets it
 			return true
@@ -61,9 +63,11 @@ func (w *writer) run(ctx context.Context) {
 	for {
 		select {
 		case <-w.bell:
+			w.setBusy(time.Now())
 			w.writeBatches(ctx)
 			w.shrink()
 		case <-tick.C:
+			w.setBusy(time.Now())
 			w.closeBatches(w.cfg.BatchAge)
 			w.writeBatches(ctx)
 			w.closeFiles(w.cfg.FileAge)
@@ -72,11 +76,9 @@ func (w *writer) run(ctx context.Context) {
 			w.probe()
 			w.saveLedger()
 			tick.Reset(aligned.Next(w.cfg.Every))
-		case did := <-w.flushes:
-			w.closeBatches(0)
-			w.writeBatches(ctx)
-			w.sync()
-			close(did)
+		case result := <-w.flushes:
+			w.setBusy(time.Now())
+			result <- w.flush(ctx)
 		case <-ctx.Done():
 			w.closeBatches(0)
 			w.writeBatches(context.WithoutCancel(ctx))
@@ -84,7 +86,22 @@ func (w *writer) run(ctx context.Context) {
 			w.saveLedger()
 			return
 		}
+		w.setBusy(time.Time{})
 	}
+}
+
+// flush writes and syncs all batches.
+func (w *writer) flush(ctx context.Context) error {
+	w.closeBatches(0)
+	written := w.writeBatches(ctx)
+	synced := w.sync()
+	switch {
+	case ctx.Err() != nil:
+		return errClosed
+	case !written, !synced:
+		return w.lastErr
+	}
+	return nil
 }
 
 // reportDropped logs the records that were dropped since its last call. A disk that is too slow reports no error.
@@ -110,7 +127,8 @@ func (w *writer) step(do func() error) bool {
 	err := do()
 	w.mu.Lock()
 	was := w.err
-	w.busyAt, w.err = time.Time{}, err
+	w.busyAt = time.Now()
+	w.err = err
 	w.mu.Unlock()
 	switch {
 	case err != nil && was == nil:
@@ -120,6 +138,7 @@ func (w *writer) step(do func() error) bool {
 	}
 	if err != nil {
 		w.retryAt = time.Now().Add(w.cfg.Every)
+		w.lastErr = err
 	}
 	return err == nil
 }
@@ -134,14 +153,15 @@ func (w *writer) closeBatches(age time.Duration) {
 	}
 }
 
-// writeBatches writes the batches that are closed now, failures first. After an error they stay, for another try. Their
-// tasks are read even then, or they would keep the table's files on a disk that may be full.
-func (w *writer) writeBatches(ctx context.Context) {
+// writeBatches writes the batches that are closed now, failures first, and reports whether it has written them all. After
+// an error they stay, for another try. Their tasks are read even then, or they would keep the table's files on a disk that
+// may be full.
+func (w *writer) writeBatches(ctx context.Context) (written bool) {
 	mayWrite := true
 	for _, which := range byWorth {
 		for _, closed := range w.closedBatches(which) {
 			if ctx.Err() != nil {
-				return
+				return false
 			}
 			for _, b := range w.readTasks(which, closed) {
 				mayWrite = mayWrite && !time.Now().Before(w.retryAt)
@@ -152,6 +172,7 @@ func (w *writer) writeBatches(ctx context.Context) {
 			}
 		}
 	}
+	return mayWrite
 }
 
 func (w *writer) closedBatches(which fsm.Series) []*batch {
@@ -290,10 +311,14 @@ func (w *writer) probe() {
 	})
 }
 
-func (w *writer) sync() {
+// sync makes the open files durable, and reports whether that has succeeded.
+func (w *writer) sync() (synced bool) {
+	synced = true
 	for which := range fsm.SeriesCount {
 		if g := w.open[which]; g != nil && g.out.synced < g.out.size && !w.step(g.out.sync) {
 			w.abandon(which)
+			synced = false
 		}
 	}
+	return synced
 }

@@ -1,9 +1,11 @@
 package events
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -21,6 +23,8 @@ const (
 	failPause = 10 * time.Second
 	// stopWithin bounds the wait for a disk that may hang.
 	stopWithin = 2 * time.Second
+	// flushWithin is how long a working disk takes at most to write the events that memory can hold.
+	flushWithin = 30 * time.Second
 )
 
 // files is what a ring needs of the file system for writing; tests put faults in.
@@ -65,6 +69,7 @@ type disk struct {
 	seen int  // epoch that out is of
 	buf  []byte
 	rest time.Time // no writes before
+	err  error     // why the last write or sync has failed
 }
 
 func (d *disk) init(r *Ring) {
@@ -122,15 +127,27 @@ func (d *disk) forget() {
 	}
 }
 
-// Flush makes durable what was appended so far, with the entries that had no events. It
-// returns when that is done, or has failed, or the disk does not answer within a moment.
-func (r *Ring) Flush() {
-	ctx, cancel := context.WithTimeout(context.Background(), stopWithin)
+var errHangs = errors.New("the disk does not answer")
+
+// Flush makes durable what was appended so far, with the entries that had no events. It returns an error if the disk has
+// failed or hangs, or when ctx ends.
+func (r *Ring) Flush(ctx context.Context) error {
+	d := &r.disk
+	if !d.on() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, flushWithin, errHangs)
 	defer cancel()
-	_ = r.disk.do(ctx, func() error { // write reports its errors
-		r.disk.write(true)
-		r.disk.closeOut()
-		return r.disk.syncNames()
+	return d.do(ctx, func() error {
+		d.write(true)
+		d.closeOut()
+		if d.err != nil {
+			return d.err
+		}
+		if err := d.syncNames(); !errors.Is(err, fs.ErrNotExist) { // the first segment creates the directory
+			return err
+		}
+		return nil
 	})
 }
 
@@ -147,13 +164,13 @@ func (d *disk) do(ctx context.Context, f func() error) error {
 	case <-d.done:
 		return ErrClosed
 	case <-ctx.Done():
-		return ctx.Err()
+		return context.Cause(ctx)
 	}
 	select {
 	case err := <-result:
 		return err
 	case <-ctx.Done():
-		return ctx.Err()
+		return context.Cause(ctx)
 	}
 }
 
@@ -188,12 +205,13 @@ func (d *disk) run() {
 	}
 }
 
-// write writes all that waits, block by block.
+// write writes all that waits, block by block. After a failure it sets d.err, and writes nothing until d.rest.
 func (d *disk) write(cover bool) {
 	d.clear()
 	if time.Now().Before(d.rest) {
 		return
 	}
+	d.err = nil
 	for {
 		b, ok := d.next(cover)
 		if !ok {
@@ -225,7 +243,7 @@ func (d *disk) clear() {
 
 func (d *disk) closeOut() {
 	if d.out != nil {
-		_, _ = d.out.Sync(), d.out.Close() // what is lost shows when it is read, and is then fetched
+		d.err = cmp.Or(d.err, d.out.Sync(), d.out.Close()) // what is lost shows when it is read, and is then fetched
 		d.out = nil
 	}
 }
@@ -361,5 +379,6 @@ func (d *disk) drop(n int) {
 func (d *disk) fail(err error) {
 	d.r.cfg.Logger.Warn("events not written: they are kept in memory only", slog.String("dir", d.r.cfg.Dir), slog.Any("err", err))
 	d.rest = time.Now().Add(failPause)
+	d.err = err
 	d.closeOut()
 }

@@ -8,8 +8,8 @@
 //	                              ▲
 //	Reader ───────────────────────┘ or from memory, at its own pace
 //
-// A goroutine that Append never waits for writes the segments, and syncs them for each
-// snapshot. What a crash takes from them, the log brings again: Append passes over what
+// A goroutine that Append never waits for writes the segments, and each snapshot waits
+// until they are synced. What a crash takes from them, the log brings again: Append passes over what
 // the ring has. Where that cannot close a gap (the table came from another master, the
 // disk failed, a file is damaged), the ring forgets everything before it, and fetches
 // that from other masters. Meanwhile a reader gets a CompactedError: never a gap.

@@ -42,6 +42,13 @@ func (f *badFile) Write(b []byte) (int, error) {
 	return f.file.Write(b)
 }
 
+func mustFlush(t *testing.T, r *Ring) {
+	t.Helper()
+	if err := r.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestFullDisk: the ring continues in memory, and writes that when there is room again.
 func TestFullDisk(t *testing.T) {
 	disk := new(badDisk)
@@ -51,11 +58,13 @@ func TestFullDisk(t *testing.T) {
 		r := Open(cfg)
 		defer r.Close()
 		fill(r, 1, 2000)
-		r.Flush()
+		mustFlush(t, r)
 		mustFollow(t, r, Cursor{}, 2000)
 		disk.fails.Store(true)
 		fill(r, 2001, 4000)
-		r.Flush()
+		if r.Flush(t.Context()) == nil {
+			t.Error("a flush to a full disk has succeeded")
+		}
 		if st := r.Stats(); st.SegmentsFailed != 0 || st.Last != 4000 {
 			t.Fatalf("on a full disk: %+v", st)
 		}
@@ -87,7 +96,7 @@ func TestHungDisk(t *testing.T) {
 	mustFollow(t, r, Cursor{Index: oldest}, 8000)
 	close(disk.hang)
 	fill(r, 8001, 8100)
-	r.Flush()
+	mustFlush(t, r)
 	mustFollow(t, r, Cursor{Index: oldest}, 8100)
 	if st := r.Stats(); st.Segments == 0 {
 		t.Errorf("after the disk came back: %+v", st)

@@ -17,7 +17,7 @@ func TestOlderEventsAreFetched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		whole, cfg := open(t, small(t)), small(t)
 		fill(whole, 1, 3000)
-		whole.Flush()
+		mustFlush(t, whole)
 		cfg.Owner, cfg.Peers = "c/n2", func() ([]Peer, error) { return []Peer{whole}, nil }
 		r := open(t, cfg)
 		r.Jump(2501)
@@ -71,7 +71,7 @@ func TestDeletedTasksLoseTheirTexts(t *testing.T) {
 			cfg.Erased.Reset(new(fsm.Archive))
 			check("after the deletions are forgotten")
 			fill(r, 3, 100)
-			r.Flush()
+			mustFlush(t, r)
 			mustFollow(t, r, Cursor{Index: 3}, 100)
 			paths, _ := filepath.Glob(filepath.Join(cfg.Dir, "*"))
 			for _, path := range paths {

@@ -116,7 +116,7 @@ func TestMemoryAndSegmentsAreOne(t *testing.T) {
 	r := open(t, small(t))
 	const last = 4000
 	fill(r, 1, last)
-	r.Flush()
+	mustFlush(t, r)
 	st := r.Stats()
 	if st.Oldest != 1 || st.Last != last || st.Segments < 2 || st.MemoryEvents > 8000 || st.MemoryEvents < 64 {
 		t.Fatalf("the ring is %+v", st)
@@ -134,7 +134,7 @@ func TestBounds(t *testing.T) {
 	const last = 8000
 	for i := uint64(1); i <= last; i += 100 {
 		fill(r, i, i+99)
-		r.Flush()
+		mustFlush(t, r)
 	}
 	st := r.Stats()
 	if most := cfg.DiskBytes + cfg.SegmentBytes + 2*chunkBytes; st.SegmentBytes > most || st.SegmentBytes < cfg.DiskBytes/2 {
@@ -183,7 +183,7 @@ func TestMemoryOnly(t *testing.T) {
 	cfg.Dir = ""
 	r := open(t, cfg)
 	fill(r, 1, 4000)
-	r.Flush()
+	mustFlush(t, r)
 	oldest := compacted(t, r, 1)
 	mustFollow(t, r, Cursor{Index: oldest}, 4000)
 	r.Close()
@@ -239,7 +239,7 @@ func TestJump(t *testing.T) {
 	cfg := small(t)
 	r := open(t, cfg)
 	fill(r, 1, 1000)
-	r.Flush()
+	mustFlush(t, r)
 	waits := make(chan error, 1)
 	go func() { _, err := follow(t, r, Cursor{Index: 1001}, 1001); waits <- err }()
 	r.Jump(2000) // it may wait already, or not yet
@@ -268,7 +268,7 @@ func TestTornTail(t *testing.T) {
 	cfg := small(t)
 	r := open(t, cfg)
 	fill(r, 1, 20)
-	r.Flush()
+	mustFlush(t, r)
 	fill(r, 21, 40)
 	r.Close()
 	path := segmentPath(cfg.Dir, 1)
@@ -336,7 +336,7 @@ func TestForeignSegments(t *testing.T) {
 	if oldest, last := r.Range(); oldest != 1 || last != 0 {
 		t.Errorf("opened with %d to %d", oldest, last)
 	}
-	r.Flush()
+	mustFlush(t, r)
 	if list, _ := os.ReadDir(cfg.Dir); len(list) > 1 {
 		t.Errorf("%d files are left", len(list))
 	}

@@ -72,12 +72,13 @@ type Status struct {
 	Output  output.Stats
 	Copy    *Copy // nil unless it has yet to copy some
 	AtRisk  bool  // the disk is so full that some may have to go
+	Unsaved bool  // some is only in memory, and no longer in the log
 	Lost    bool  // some has gone before its time, within lostAlarmFor
 }
 
 // Status returns the current state.
 func (h *Stores) Status() Status {
-	s := Status{Archive: h.ArchiveStats(), Output: h.OutputStats(), AtRisk: h.quota.AtRisk()}
+	s := Status{Archive: h.ArchiveStats(), Output: h.OutputStats(), AtRisk: h.quota.AtRisk(), Unsaved: h.unsavedSnapshots.Load() > 0}
 	if c := h.Copy(); h.lacksHistory(c) {
 		c.Unready = !c.Waiting && slices.ContainsFunc(h.Peers.Others(), func(o raft.Server) bool {
 			seen, ok := h.Peers.Fresh(o.ID)

@@ -38,6 +38,8 @@ type Config struct {
 	CaughtUp  func() bool
 	WallClock func() time.Time
 
+	LogBytesSince func(index uint64) int64 // the size of the Raft log after an entry
+
 	FoundDamage func(what string, err error) // logs and counts it
 
 	// For tests and simulators; nil changes nothing.
@@ -60,6 +62,8 @@ type Stores struct {
 	inherited     inheritance
 	unrestored    context.Context // done once the table comes from a backup
 	endUnrestored context.CancelFunc
+
+	unsavedSnapshots atomic.Int64 // taken without waiting for the stores, since these last caught up
 }
 
 // New returns Stores that are not open yet, because the master may have no cluster.

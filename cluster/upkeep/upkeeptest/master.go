@@ -110,11 +110,12 @@ func (m *Master) wire() {
 		Name: m.Peers.Name, Log: m.Log, Table: m.Table, GetLog: m.Store.GetLog, Tokens: notify.NewValue(machine.Tokens()),
 		Spill: func() *fsm.Spill { return nil }, Spills: spills, Local: &snapshots.LocalWriter{Store: spills, Least: snapshots.MinLocalBytes, Log: m.Log, LowDisk: func() bool { return false }},
 		Applied: m.Engine.Applied, Renewed: m.tableReplaced, News: func() {}, Locked: func(fsm.Lock) {}, Fatal: m.fail,
+		AwaitHistory: func() error { return m.History.AwaitDurable(m.ctx) },
 	})
 	m.History = history.New(history.Config{
 		ArchiveBytes: 1 << 30, OutputBytes: 1 << 30, EventBytes: 1 << 30, Log: m.Log,
 		Dir: m.Dir, Disk: m.Disk, Peers: m.Peers.Roster, Applier: m.Applier, Table: m.Table, Leader: m.Leader,
-		CatchUp: m.catchUp, CaughtUp: m.CaughtUp, WallClock: time.Now,
+		CatchUp: m.catchUp, CaughtUp: m.CaughtUp, WallClock: time.Now, LogBytesSince: m.Store.BytesSince,
 		FoundDamage: func(string, error) {},
 	})
 	m.History.Register(m.Peers.Port)

@@ -82,6 +82,9 @@ func (l *List) alarm(m *Master, alarm string) {
 		l.Add(Problem, "history_copy", who, "wait before you stop or replace another master", "is still copying history: %s", copyProgress(s.GetHistoryCopy()))
 	case "HISTORY_AT_RISK":
 		l.Add(Problem, "history_space", who, "free some disk space", "has %s free: its oldest stored output and archived tasks may be removed", wholeMiB(s.GetDiskFree()))
+	case "HISTORY_UNSAVED":
+		l.Add(Problem, "history_unsaved", who, "check its disk, and do not stop it until this clears",
+			"has archived tasks or events that are only in memory, because its disk has failed or is too slow")
 	case "HISTORY_LOST":
 		l.Add(Note, "history_lost", who, "check its log, and compare the masters with taskraft archive status", "has lost archived tasks or stored output in the last 24 hours")
 	case "SETTINGS_DIFFER": // no problem, or they could not be changed one master at a time

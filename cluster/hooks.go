@@ -1,0 +1,6 @@
+//go:build !chaos
+
+package cluster
+
+// buildHooks returns the hooks that this build always has.
+func buildHooks() hooks { return hooks{} }

@@ -1,0 +1,36 @@
+//go:build chaos
+
+package cluster
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/taskraft/taskraft/cluster/store/archive"
+)
+
+// buildHooks delays each write of the archive by the duration in the tap file archive-<pid>.
+func buildHooks() hooks {
+	delay := func() error {
+		time.Sleep(tappedDuration("archive")) // simulates a slow disk
+		return nil
+	}
+	return hooks{archive: func(cfg *archive.Config) { cfg.BeforeWrite = delay }}
+}
+
+// tappedDuration returns the duration in the file <name>-<pid>, in the directory that CHAOS_TAP names. It is 0 if there
+// is no such file, or while the file is being written.
+func tappedDuration(name string) time.Duration {
+	text, err := os.ReadFile(filepath.Join(os.Getenv("CHAOS_TAP"), fmt.Sprintf("%s-%d", name, os.Getpid())))
+	if err != nil {
+		return 0
+	}
+	d, err := time.ParseDuration(strings.TrimSpace(string(text)))
+	if err != nil {
+		return 0
+	}
+	return d
+}

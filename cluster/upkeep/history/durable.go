@@ -1,0 +1,71 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/taskraft/taskraft/cluster/await"
+	"github.com/taskraft/taskraft/cluster/upkeep/pressure"
+)
+
+// The archive and the events are derived from the log, and written in the background. A restart recovers what they lack
+// by replaying the log, but only from the newest snapshot on. So a snapshot waits until they are durable (S33). Stored
+// output does not come from the log, and needs no such wait.
+
+// unsavedRetryInterval is how often a store that a snapshot has not waited for is flushed again.
+const unsavedRetryInterval = 5 * time.Second
+
+var errLogFillsDisk = errors.New("the log would fill the disk")
+
+// Flush makes the archive and the events durable. It returns an error if a store has failed or hangs, or when ctx ends.
+func (h *Stores) Flush(ctx context.Context) error {
+	var archiveErr, eventsErr error
+	if err := h.archive.Load().Flush(ctx); err != nil {
+		archiveErr = fmt.Errorf("write the archive: %w", err)
+	}
+	if err := h.ring.Load().Flush(ctx); err != nil {
+		eventsErr = fmt.Errorf("write the events: %w", err)
+	}
+	return errors.Join(archiveErr, eventsErr)
+}
+
+// AwaitDurable holds back a snapshot while the stores catch up, and returns an error only when ctx ends. It gives up on a
+// store that has failed, and on one that is so slow that the log would fill the disk. Status.Unsaved is then set until
+// the stores have caught up.
+func (h *Stores) AwaitDurable(ctx context.Context) error {
+	waiting, giveUp := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	from := h.Applier.Index()
+	watcher.Go(func() { h.watchLogGrowth(waiting, from, giveUp) })
+	err := h.Flush(waiting)
+	giveUp(nil)
+	watcher.Wait()
+	if err == nil || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	h.Log.Warn("snapshot taken before the history was written: a crash would now lose history, unless another master has it", slog.Any("err", err))
+	h.unsavedSnapshots.Add(1)
+	return nil
+}
+
+// watchLogGrowth gives up once the log after an entry is larger than the free space that is left.
+func (h *Stores) watchLogGrowth(ctx context.Context, from uint64, giveUp context.CancelCauseFunc) {
+	for await.Pause(ctx, pressure.SpaceEvery) {
+		if space := h.Disk.Space(); space.Total > 0 && h.LogBytesSince(from) > space.Room() {
+			giveUp(errLogFillsDisk)
+		}
+	}
+}
+
+// KeepSaving clears Status.Unsaved whenever the stores have caught up, until ctx ends.
+func (h *Stores) KeepSaving(ctx context.Context) {
+	for await.Pause(ctx, unsavedRetryInterval) {
+		if unsaved := h.unsavedSnapshots.Load(); unsaved > 0 && h.Flush(ctx) == nil {
+			h.unsavedSnapshots.Add(-unsaved)
+		}
+	}
+}
