@@ -26,6 +26,7 @@ func (c *Client) SetBlobBytes(ctx context.Context, limit uint64) (uint64, error)
 		}
 		return err
 	})
+	c.reportWarnings(resp.GetWarnings())
 	return resp.GetBlobBytes(), wrap("set the limit for blobs", err, true)
 }
 

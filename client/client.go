@@ -41,6 +41,7 @@ type Client struct {
 
 	blobs          *blobcall.Caller
 	keepReferences bool // Config.KeepReferences
+	onWarning      func(text string)
 
 	life    context.Context // ends with Close
 	end     context.CancelFunc
@@ -60,6 +61,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("start client: %w", err)
 	}
 	c := &Client{follow: f, tracer: cfg.TracerProvider, reuse: len(cfg.DialOptions) == 0, blobs: blobcall.New(f), keepReferences: cfg.KeepReferences}
+	c.onWarning = cfg.warningHandler()
 	c.calls.Store(newCalls())
 	c.life, c.end = context.WithCancel(context.Background())
 	c.batcher.c, c.batcher.turns = c, make(chan struct{}, blobcall.Parallel)

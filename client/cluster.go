@@ -183,6 +183,7 @@ func (c *Client) SetRetention(ctx context.Context, count uint64) (uint64, error)
 		out = resp
 		return err
 	})
+	c.reportWarnings(out.GetWarnings())
 	return out.GetRetainCount(), wrap("set the retention", err, true)
 }
 
@@ -190,7 +191,8 @@ func (c *Client) SetRetention(ctx context.Context, count uint64) (uint64, error)
 // and deletes it. It requires feature level 4.
 func (c *Client) SetArchive(ctx context.Context, retain time.Duration) error {
 	err := c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		_, err := taskraftv1.NewClusterServiceClient(conn).SetArchive(ctx, &taskraftv1.SetArchiveRequest{Retain: durationpb.New(retain)})
+		resp, err := taskraftv1.NewClusterServiceClient(conn).SetArchive(ctx, &taskraftv1.SetArchiveRequest{Retain: durationpb.New(retain)})
+		c.reportWarnings(resp.GetWarnings())
 		return err
 	})
 	return wrap("set the archive's retention", err, true)

@@ -47,6 +47,9 @@ type Config struct {
 	// Logger receives leader changes at debug level, and unresponsive or unreachable masters at
 	// warn level. If it is nil, nothing is logged.
 	Logger *slog.Logger
+	// OnWarning receives the warnings about calls that have succeeded, such as a setting that shortens
+	// retention. If it is nil, they go to Logger, or without one to slog's default logger.
+	OnWarning func(text string)
 }
 
 // DefaultConfig returns a Config for the three masters of a local cluster, as `taskraft dev` starts

@@ -19,6 +19,7 @@ func (c *Client) PreviewUpdateQueue(ctx context.Context, name string, s QueueSet
 	}
 	return c.preview(ctx, op, func(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {
 		resp, err := taskraftv1.NewQueueServiceClient(conn).UpdateQueue(ctx, &taskraftv1.UpdateQueueRequest{Name: name, Settings: m, UpdateMask: mask, ValidateOnly: true})
+		c.reportWarnings(resp.GetQueue().GetWarnings())
 		return resp.GetQueue().GetDeadLettersDeleted(), err
 	})
 }
@@ -40,6 +41,7 @@ func (c *Client) PreviewResumeQueue(ctx context.Context, name string) (deadLette
 func (c *Client) PreviewRetention(ctx context.Context, count uint64) (deadLetters uint64, err error) {
 	return c.preview(ctx, "set the retention", func(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {
 		resp, err := taskraftv1.NewClusterServiceClient(conn).SetRetention(ctx, &taskraftv1.SetRetentionRequest{RetainCount: count, ValidateOnly: true})
+		c.reportWarnings(resp.GetWarnings())
 		return resp.GetDeadLettersDeleted(), err
 	})
 }

@@ -262,7 +262,7 @@ func (c *Client) ResumeQueue(ctx context.Context, name string) (*taskraftv1.Queu
 }
 
 // UpdateQueue changes the settings that are set in s, and leaves the others unchanged. It creates
-// the queue if necessary.
+// the queue if necessary. [Config.OnWarning] is told if finished tasks are now kept for a shorter time.
 func (c *Client) UpdateQueue(ctx context.Context, name string, s QueueSettings) (*taskraftv1.Queue, error) {
 	const op = "update queue"
 	m := s.message()
@@ -274,6 +274,7 @@ func (c *Client) UpdateQueue(ctx context.Context, name string, s QueueSettings) 
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateQueueResponse, error) {
 		return taskraftv1.NewQueueServiceClient(conn).UpdateQueue(ctx, &taskraftv1.UpdateQueueRequest{Name: name, Settings: m, UpdateMask: mask, Call: call})
 	})
+	c.reportWarnings(resp.GetQueue().GetWarnings())
 	return resp.GetQueue(), err
 }
 

@@ -74,35 +74,17 @@ func (m *Machine) Archive() Archive { return m.archive }
 // ArchiveFor returns how many nanoseconds after its end a task is kept in the archive; 0: there is none.
 func (m *Machine) ArchiveFor() int64 { return m.archive.Retain }
 
-// Archives reports whether retention would archive a finished task now. A retention period that the task
-// or its queue has named is a promise, which only the queue's own choice overrides.
-func (m *Machine) Archives(t *Task) bool {
-	q := m.queueStates[t.Queue]
-	return q != nil && m.archives(q.rec.settings, t, t.State)
-}
-
 // ArchivesSuccessOf reports whether retention would archive a task with the options of t that has succeeded.
 func (m *Machine) ArchivesSuccessOf(t *Task) bool {
 	q := m.queueStates[t.Queue] // a queue with settings is not removed
-	return q == nil || m.archives(q.rec.settings, t, Succeeded)
-}
-
-func (m *Machine) archives(s *fsmpb.QueueSettings, t *Task, end State) bool {
-	switch {
-	case m.archive.Retain == 0:
-		return false
-	case s.Archive != nil:
-		return Archiving(*s.Archive) == ArchiveAll || Archiving(*s.Archive) == ArchiveFailed && end != Succeeded
-	case end != Succeeded && s.RetainDead != nil:
-		return false
-	}
-	return t.QueueRetain && s.Retain == nil && (s.RetainCount == nil || *s.RetainCount > 0)
+	return q == nil || q.policy().archives(t.Options, endedSucceeded)
 }
 
 // archiveTrimmed marks the event of a record that goes to the archive, and counts the record.
 func (m *Machine) archiveTrimmed(q *queueState, e *Event) {
-	if s := q.rec.settings; e.Trim != TrimDeleted && m.archives(s, e.Task, e.Task.State) {
-		e.Archived, e.WithoutPayload = true, s.ArchivePayloads != nil && !*s.ArchivePayloads
+	if policy := q.policy(); e.Trim != TrimDeleted && policy.archivesNow(e.Task, m.now) {
+		e.Archived = true
+		e.WithoutPayload = !policy.archivesValues()
 		m.archive.Counts[SeriesOf(e.Task)]++
 	}
 	if e.Archived && !e.WithoutPayload {

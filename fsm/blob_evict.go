@@ -1,13 +1,14 @@
 package fsm
 
 import (
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
 // When a queue lacks room for blobs, finished tasks that have some are removed early: first those of the queue that holds
-// the most (S52). A queue that holds less than the one that needs the room gives up only tasks that the archive takes with
-// their values. Dead letters and what they need are never removed for room.
+// the most (S52). A queue that holds less than the one that needs the room gives up nothing, because a full archive would
+// not keep the values. Dead letters and what they need are never removed for room.
 
 // spareKey returns the place of a finished task among those that may make room, if it has one. A task that is kept for a
 // retry is listed too, because its workflow or batch may be cancelled.
@@ -84,7 +85,7 @@ func (m *Machine) nextSpare(queue string, bytes int64) *Task {
 			continue
 		}
 		t := m.firstSpare(lists, m.removableForRoom)
-		if t != nil && (holder.queue == queue || holder.bytes > wanted || m.archivesWhole(t) || base.Mutated("S52b")) {
+		if t != nil && (holder.queue == queue || holder.bytes > wanted || m.yieldsToArchive(t) || base.Mutated("S52b")) {
 			return t
 		}
 	}
@@ -141,8 +142,12 @@ func (m *Machine) keptForCancelledBatch(t *Task) bool {
 	return b != nil && b.rec.cancelledAt != 0 && b.counts[Dead] == 0
 }
 
-// archivesWhole reports whether retention would move a finished task to the archive with its values.
-func (m *Machine) archivesWhole(t *Task) bool {
-	payloads := m.queueStates[t.Queue].rec.settings.ArchivePayloads
-	return m.Archives(t) && (payloads == nil || *payloads)
+// yieldsToArchive reports whether a task makes room for a queue that holds more than its own. At level 6 it does if the
+// archive takes it with its values.
+func (m *Machine) yieldsToArchive(t *Task) bool {
+	if m.atLevel(feature.FairRetention) && !base.Mutated("S56c") {
+		return false
+	}
+	policy := m.queueStates[t.Queue].policy()
+	return policy.archivesNow(t, m.now) && policy.archivesValues()
 }

@@ -170,17 +170,19 @@ func TestResultsDoNotTakeAnotherQueuesShare(t *testing.T) {
 
 func TestTheLargestQueueGivesWayFirst(t *testing.T) {
 	for name, tt := range map[string]struct {
+		level     uint32
 		archive   int64
 		settings  *fsmpb.QueueSettings
 		keepsLast bool
 	}{
-		"no archive":       {0, nil, true},
-		"its own period":   {Hour, &fsmpb.QueueSettings{Retain: new(int64(Hour))}, true},
-		"without payloads": {Hour, &fsmpb.QueueSettings{ArchivePayloads: new(false)}, true},
-		"archived whole":   {Hour, nil, false},
+		"no archive":                  {Level, 0, nil, true},
+		"archived whole":              {Level, Hour, nil, true},
+		"its own period at level 6":   {6, Hour, &fsmpb.QueueSettings{Retain: new(int64(Hour))}, true},
+		"without payloads at level 6": {6, Hour, &fsmpb.QueueSettings{ArchivePayloads: new(false)}, true},
+		"archived whole at level 6":   {6, Hour, nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newShareTest(t, Level, 20)
+			w := newShareTest(t, tt.level, 20)
 			w.apply(archiveCmd(tt.archive), queueCmd(&fsmpb.SetQueue{Queue: "small", Settings: tt.settings}))
 			oldest := w.document("small", 1)
 			w.do(cancelCmd("", oldest))

@@ -98,7 +98,8 @@
 //	                 retries of archived tasks (reload);
 //	                 child tasks (calls, cascade, fanout, deferral)
 //	queue_*          which task a session gets (assign, choose, heads), ready lists (pool, class, keys),
-//	                 order per key, rate limits, settings, retention (retainall: over all queues)
+//	                 order per key, rate limits, settings, retention (retainall: over all queues;
+//	                 lifetime: until when a finished task is readable)
 //	archive_*        what goes to the archive, and what is erased from it
 //	batch_*          batches; staging in chunks
 //	blob_*           large values and their uploads

@@ -340,9 +340,9 @@ func indexesOf(m *Machine) indexes {
 	return x
 }
 
-// dueQueuesOf returns the queues that retention waits for, by class and in order.
+// dueQueuesOf returns the queues that retention waits for, by class and in the order of each heap.
 func dueQueuesOf(m *Machine) (all []dueName) {
-	for _, queues := range m.retention.dueQueues {
+	for _, queues := range slices.Concat(m.retention.dueQueues[:], m.retention.longestQueues[:]) {
 		sorted := newDueNames()
 		for _, e := range queues {
 			sorted.Set(e.dueName())

@@ -40,13 +40,16 @@ func deadLimitsOf(s *fsmpb.QueueSettings, level uint16) deadLimits {
 
 func (q *queueState) deadLimits() deadLimits { return deadLimitsOf(q.rec.settings, q.m.level) }
 
-// expiry is when a dead letter is too old.
-func (l deadLimits) expiry(t *Task) int64 {
-	if t.QueueRetain {
-		return base.AddTime(t.FinishedAt, l.age)
+// ageLimit returns how long after its end a dead letter is kept.
+func (l deadLimits) ageLimit(o *Options) int64 {
+	if o.QueueRetain {
+		return l.age
 	}
-	return base.AddTime(t.FinishedAt, t.Retain)
+	return o.Retain
 }
+
+// expiry is when a dead letter is too old.
+func (l deadLimits) expiry(t *Task) int64 { return base.AddTime(t.FinishedAt, l.ageLimit(t.Options)) }
 
 // The rest of this file predicts how many dead letters a change deletes. It changes nothing. It counts a called
 // task by its own age, although that one stays as long as its caller.

@@ -117,7 +117,7 @@ func (m *Machine) dropQueue(q *queueState) {
 	}
 	m.setNameDue(dueToken, name, rec.rateDry, 0)
 	for class := range recordClasses {
-		m.retention.dueQueues[class].set(q, &q.kept[class], 0)
+		m.retention.setDue(q, class, 0)
 	}
 	q.clearRounds()
 	m.changeKeyRate(q, rate{})

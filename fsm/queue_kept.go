@@ -32,8 +32,8 @@ type keptRecords struct {
 	order    index.Sorted // those that retention may remove, in the order in which it does
 	count    int64
 	size     keptSize
-	dueAt    int64 // the queue's time in retentionState.dueQueues; 0: not there
-	duePlace int   // its index there
+	byDue    heapSlot // in retentionState.dueQueues
+	byLength heapSlot // in retentionState.longestQueues
 }
 
 // classOf returns the class of a task's record. Targets are removed with their broadcast, so they
@@ -63,7 +63,7 @@ func (m *Machine) classOf(t *Task) recordClass {
 
 // keptKey returns a record's place in its list: its time is when retention removes the record.
 func (q *queueState) keptKey(class recordClass, t *Task) index.Key {
-	retain := t.Retain
+	retain := q.listedOrdinaryAge(t.Options, t.ID)
 	switch {
 	case class == ordinaryRecord:
 	case class == neededRecord:

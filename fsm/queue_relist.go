@@ -8,37 +8,84 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Two values decide where many records stand in retention's lists (queue_kept.go): the pin on the tasks of a batch,
-// and a queue's age limit for dead letters. When one changes, a relisting moves the records, newest first, in as
-// many entries as that takes (S36). If the value has changed again by its end, it starts over. Retention removes
-// nothing meanwhile.
+// Three values decide where many records stand in retention's lists (queue_kept.go): the pin on the tasks of a batch,
+// and a queue's age limits for dead letters and for ordinary records. When one changes, a relisting moves the records,
+// newest first, in as many entries as that takes (S36). If the value has changed again by its end, it starts over.
+// Retention removes nothing meanwhile.
 
 // relistingOverdraft is how far the entry that begins a relisting may exceed its budget. Most relistings are small,
 // and should not pause retention because their entry is full.
 const relistingOverdraft = 2 * MaxTransitions
 
-func relistingKey(batch uint64, queue string) string {
-	return strconv.FormatUint(batch, 10) + "/" + queue
+// relistedValue identifies one of these values.
+type relistedValue struct {
+	batch    uint64
+	queue    string
+	ordinary bool
+}
+
+func (v relistedValue) key() string {
+	if v.ordinary {
+		return "ordinary/" + v.queue
+	}
+	return strconv.FormatUint(v.batch, 10) + "/" + v.queue
+}
+
+func relistingKey(r *fsmpb.Relisting) string {
+	return relistedValue{r.Batch, r.Queue, r.Ordinary}.key()
 }
 
 // deadLimitsFor returns the limits by which a record is listed.
 func (q *queueState) deadLimitsFor(t *Task) deadLimits {
 	l := q.deadLimits()
-	l.age = q.m.retention.effectiveValue(0, q.rec.name, t.ID, l.age)
+	l.age = q.m.retention.effectiveValue(relistedValue{queue: q.rec.name}, t.ID, l.age)
 	return l
 }
 
-// relist follows a change of a value. r.New is the value before, as if a pass for that one had just ended.
-func (m *Machine) relist(r *fsmpb.Relisting) {
-	key := relistingKey(r.Batch, r.Queue)
-	if _, busy := m.retention.relistings.Get(key); busy {
-		return
+// listedOrdinaryAge returns the age limit by which an ordinary record is listed.
+func (q *queueState) listedOrdinaryAge(o *Options, id uint64) int64 {
+	value := relistedValue{queue: q.rec.name, ordinary: true}
+	return ordinaryAge(o, q.m.retention.effectiveValue(value, id, q.policy().minOrdinaryAge()))
+}
+
+// relistingsForLifetimes returns the relistings that apply each queue's period to its finished tasks at the upgrade to
+// level 7.
+func (m *Machine) relistingsForLifetimes() (relistings []*fsmpb.Relisting) {
+	m.queues.Scan(func(name string, _ *queueRecord) bool {
+		if q := m.queueStates[name]; q.counts[Succeeded]+q.counts[Cancelled] > 0 {
+			relistings = append(relistings, &fsmpb.Relisting{Queue: name, Ordinary: true})
+		}
+		return true
+	})
+	return relistings
+}
+
+// relist follows a change of some values. In each relisting, New is the value before the change, as if a pass for that
+// value had just ended.
+func (m *Machine) relist(relistings ...*fsmpb.Relisting) {
+	m.startRelistings(m.registerRelistings(relistings))
+}
+
+// registerRelistings keeps all records listed by the old values, and returns the relistings that were not under way
+// already. A record can depend on several values, so all must be registered before any record moves.
+func (m *Machine) registerRelistings(relistings []*fsmpb.Relisting) (added []*fsmpb.Relisting) {
+	for _, r := range relistings {
+		if _, busy := m.retention.relistings.Get(relistingKey(r)); !busy {
+			m.retention.relistings.Set(relistingKey(r), r)
+			added = append(added, r)
+		}
 	}
-	m.retention.relistings.Set(key, r)
+	return added
+}
+
+// startRelistings makes the first pass of relistings that were just registered.
+func (m *Machine) startRelistings(relistings []*fsmpb.Relisting) {
+	floor := -relistingOverdraft
 	if m.loading || !m.atLevel(feature.Cascades) {
-		m.advanceRelisting(r, math.MinInt)
-	} else {
-		m.advanceRelisting(r, -relistingOverdraft)
+		floor = math.MinInt
+	}
+	for _, r := range relistings {
+		m.advanceRelisting(r, floor)
 	}
 }
 
@@ -53,10 +100,18 @@ func (m *Machine) continueRelistings() {
 // advanceRelisting moves records until all are listed by the present value, or the budget has fallen to floor.
 func (m *Machine) advanceRelisting(r *fsmpb.Relisting, floor int) {
 	present, states := r.New, []uint32{uint32(Dead), uint32(Cancelled)}
-	if r.Batch != 0 {
-		present, states = int64(m.retention.pinnedBatches[r.Batch].strongest()), append(states, uint32(Succeeded))
-	} else if q := m.queueStates[r.Queue]; q != nil {
-		present, r.Last = q.deadLimits().age, m.lastTask
+	switch q := m.queueStates[r.Queue]; {
+	case r.Batch != 0:
+		present = int64(m.retention.pinnedBatches[r.Batch].strongest())
+		states = append(states, uint32(Succeeded))
+	case q == nil:
+	case r.Ordinary:
+		present = q.policy().minOrdinaryAge()
+		states = []uint32{uint32(Succeeded), uint32(Cancelled)}
+		r.Last = m.lastTask
+	default:
+		present = q.deadLimits().age
+		r.Last = m.lastTask
 	}
 	for r.Next != 0 || r.New != present {
 		if r.Next == 0 {
@@ -71,7 +126,7 @@ func (m *Machine) advanceRelisting(r *fsmpb.Relisting, floor int) {
 		}
 		r.Next = 0
 	}
-	m.retention.relistings.Delete(relistingKey(r.Batch, r.Queue))
+	m.retention.relistings.Delete(relistingKey(r))
 }
 
 // relistRecord makes a change on which the place of a finished task's record depends.

@@ -44,3 +44,51 @@ func TestRelistingIsSpreadOverEntries(t *testing.T) {
 	w.now += Hour
 	dead(0)
 }
+
+// A longer period reaches the finished tasks of a queue over several entries, when it is set and at the upgrade to level 7.
+func TestLongerRetentionReachesFinishedTasks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	const n = 20_000
+	longer := queueCmd(&fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{Retain: new(int64(48 * Hour))}})
+	for _, level := range []uint32{6, Level} {
+		w := newTable(t)
+		w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: Level}), finalizeCmd(level))
+		for range n / MaxBatch {
+			w.do(cancelCmd("", w.do(submitCmd(slices.Repeat([]*fsmpb.TaskSpec{{}}, MaxBatch)...)).IDs...))
+		}
+		own := w.do(submitCmd(&fsmpb.TaskSpec{Retain: new(int64(Hour))})).IDs[0]
+		w.do(cancelCmd("", own))
+		packAll(w.m)
+		w.do(longer)
+		if level < Level {
+			w.do(finalizeCmd(Level))
+		}
+		if !w.m.HasUnfinished() {
+			t.Fatalf("level %d: one entry has moved all %d records (S36)", level, n)
+		}
+		check(t, w.m)
+		w.advance(47 * Hour)
+		if left, _ := w.m.Task(own); w.m.EndedTasks() != n || left != nil {
+			t.Errorf("level %d: after 47 hours there are %d records, want all but the one with its own period", level, w.m.EndedTasks())
+		}
+		w.advance(Hour)
+		if w.m.EndedTasks() != 0 {
+			t.Errorf("level %d: after 48 hours there are %d records", level, w.m.EndedTasks())
+		}
+	}
+}
+
+// Below level 7 a longer period takes existing tasks out of the archive without keeping them longer.
+func TestLongerRetentionWarnsBeforeFinalize(t *testing.T) {
+	longer := &fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{Retain: new(int64(90 * 24 * Hour))}}
+	for level, want := range map[uint32]bool{6: true, Level: false} {
+		w := newTable(t)
+		w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: Level}), finalizeCmd(level))
+		w.apply(archiveCmd(DefaultArchiveFor), submitCmd(&fsmpb.TaskSpec{}))
+		if got := w.m.ShorteningsOfQueue(longer); (len(got) > 0) != want {
+			t.Errorf("level %d: %+v", level, got)
+		}
+	}
+}

@@ -3,11 +3,11 @@ package fsm
 import (
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
 // Beside the limits of each queue there is one on the records of ended tasks over all queues, from
-// level 2 on. Above it, the queue whose next record is due first loses that one: first those that
-// exceed limits of their own, then by the end of the record's time, then by name. What may not be
+// level 2 on. Above it, queueToTrim chooses the queue that loses its next record. What may not be
 // removed by the rules of one queue is not removed by this one. The limit applies to each class of
 // records separately, so that neither successes nor dead letters can evict the other.
 
@@ -50,7 +50,7 @@ func (m *Machine) keepsTooMany(class recordClass) bool {
 func (m *Machine) trimAll(n int) (removed int) {
 	for class := range recordClasses {
 		for ; removed < n && m.keepsTooMany(class); removed++ {
-			q := m.retention.dueQueues[class][0].queue
+			q := m.queueToTrim(class)
 			if q.kept[class].order.Len() == 0 { // a tick is to delete the queue
 				break
 			}
@@ -59,4 +59,15 @@ func (m *Machine) trimAll(n int) (removed int) {
 		}
 	}
 	return removed
+}
+
+// queueToTrim returns the queue that loses a record of a class for the limit over all queues. Queues that exceed their own
+// limits come first, and then those with an expired record. Otherwise it is the queue with the most records, so that no
+// queue erases the tasks of a smaller one (S56). Below level 7, it is the queue whose next record expires first.
+func (m *Machine) queueToTrim(class recordClass) *queueState {
+	first := m.retention.dueQueues[class][0]
+	if first.key <= m.now || !m.atLevel(feature.FairRetention) || base.Mutated("S56b") {
+		return first.queue
+	}
+	return m.retention.longestQueues[class][0].queue
 }

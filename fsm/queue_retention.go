@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"math"
+
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
@@ -73,7 +75,7 @@ func (m *Machine) trim(q *queueState, class recordClass) {
 	if why == TrimBytes && m.lastNeverFits(q, class) {
 		it = q.kept[class].order.Last()
 	}
-	t := m.taskToTrim(class, it)
+	t := m.taskToTrim(q, class, it)
 	if last := m.lastTarget(t); last != nil {
 		t = last
 	}
@@ -89,31 +91,23 @@ func (m *Machine) trim(q *queueState, class recordClass) {
 }
 
 // taskToTrim returns what removal needs of the task at a place in a list. Most tasks have a summary, and are not read.
-func (m *Machine) taskToTrim(class recordClass, it index.Key) *Task {
-	if summary, ok := m.tasks.Summary(it.ID); ok && class == ordinaryRecord {
-		return m.summarizer.StandIn(it.ID, summary, it.At, m.entryBuffers.next())
+func (m *Machine) taskToTrim(q *queueState, class recordClass, it index.Key) *Task {
+	summary, ok := m.tasks.Summary(it.ID)
+	if !ok || class != ordinaryRecord || it.At == math.MaxInt64 { // an expiry that has overflowed does not give the end time
+		return m.entryBuffers.read(m.tasks, it.ID)
 	}
-	return m.entryBuffers.read(m.tasks, it.ID)
+	finishedAt := it.At - q.listedOrdinaryAge(m.summarizer.OptionsOf(summary), it.ID)
+	return m.summarizer.StandIn(it.ID, summary, finishedAt, m.entryBuffers.next())
 }
 
 // lastNeverFits reports whether the last record of a list, which is usually the newest, exceeds a limit in bytes by itself.
 // It then goes first, because removing the others would not save it.
 func (m *Machine) lastNeverFits(q *queueState, class recordClass) bool {
-	_, limit := q.limitsOf(class)
+	_, limit := q.policy().limitsOf(class)
 	if !limit.countsBlobs || !m.atLevel(feature.Weights) { // no record reaches the default
 		return false
 	}
 	return !limit.allows(m.keptSizeOf(m.tasks.Head(q.kept[class].order.Last().ID)))
-}
-
-// limitsOf returns how many records of a class the queue keeps, and how large they may be together.
-func (q *queueState) limitsOf(class recordClass) (count uint64, bytes byteLimit) {
-	if class != ordinaryRecord {
-		dead := q.deadLimits()
-		return dead.count, dead.bytes
-	}
-	s := q.rec.settings
-	return firstSet(nil, s.RetainCount, DefaultRetainCount), byteLimitOf(s.RetainBytes, DefaultRetainBytes)
 }
 
 // TrimReason is why retention removed a record.
@@ -130,7 +124,7 @@ const (
 // trimReason is why the queue's next record of a class is removed.
 func (q *queueState) trimReason(class recordClass) TrimReason {
 	k := &q.kept[class]
-	count, bytes := q.limitsOf(class)
+	count, bytes := q.policy().limitsOf(class)
 	switch {
 	case q.rec.deleting:
 		return TrimDeleted

@@ -15,11 +15,12 @@ type retentionState struct {
 	relistings ordered.Map[string, *fsmpb.Relisting] // changes of a pin or a setting that ticks are still applying; see queue_relist.go
 
 	// Indexes.
-	counts        [recordClasses]int64 // finished tasks over all queues
-	dueQueues     [recordClasses]dueQueueHeap
-	largeQueues   ordered.Set[dueName] // the queues that may keep more than DefaultRetainAll, by that number
-	pinnedTasks   map[uint64]pins      // reference counts of the tasks whose records others need; see task_inputs.go
-	pinnedBatches map[uint64]pins      // pins on all tasks of a batch
+	counts        [recordClasses]int64     // finished tasks over all queues
+	dueQueues     [recordClasses]queueHeap // by when their next record is removed
+	longestQueues [recordClasses]queueHeap // the same queues, by the negated number of records that they can lose
+	largeQueues   ordered.Set[dueName]     // the queues that may keep more than DefaultRetainAll, by that number
+	pinnedTasks   map[uint64]pins          // reference counts of the tasks whose records others need; see task_inputs.go
+	pinnedBatches map[uint64]pins          // pins on all tasks of a batch
 }
 
 func newRetentionState() retentionState {
@@ -45,7 +46,7 @@ func (x *retentionState) loadMeta(meta *fsmpb.Meta) {
 	x.maxCount = meta.RetainCount
 	x.trimmed = meta.TrimmedTotal
 	for _, r := range meta.Relistings {
-		x.relistings.Set(relistingKey(r.Batch, r.Queue), r)
+		x.relistings.Set(relistingKey(r), r)
 	}
 }
 
@@ -86,7 +87,7 @@ func (x *retentionState) pinOf(t *Task) pin {
 	}
 	if !t.Extras.Plain() && t.Extras.Batch != 0 {
 		batchPin := x.pinnedBatches[t.Extras.Batch].strongest()
-		p = max(p, pin(x.effectiveValue(t.Extras.Batch, "", t.ID, int64(batchPin))))
+		p = max(p, pin(x.effectiveValue(relistedValue{batch: t.Extras.Batch}, t.ID, int64(batchPin))))
 	}
 	return p
 }
@@ -99,11 +100,11 @@ func (x *retentionState) awaitsRetry(class recordClass, t *Task) bool {
 
 // effectiveValue returns the value of a batch's pin or a queue's setting that applies to one finished task. During a
 // relisting, the tasks that it has not reached still have the old value. Otherwise it returns current.
-func (x *retentionState) effectiveValue(batch uint64, queue string, id uint64, current int64) int64 {
+func (x *retentionState) effectiveValue(v relistedValue, id uint64, current int64) int64 {
 	if x.relistings.Len() == 0 {
 		return current
 	}
-	switch r, ok := x.relistings.Get(relistingKey(batch, queue)); {
+	switch r, ok := x.relistings.Get(v.key()); {
 	case !ok:
 		return current
 	case id <= r.Next:
@@ -140,11 +141,22 @@ func (x *retentionState) indexQueueLimit(q *queueState) {
 	q.largeCount = limit
 }
 
-// indexQueue updates dueQueues after a change of a queue's finished tasks or settings.
+// indexQueue updates the heaps after a change of a queue's finished tasks or settings.
 func (x *retentionState) indexQueue(q *queueState) {
 	for class := range recordClasses {
-		if k := &q.kept[class]; class == ordinaryRecord || k.dueAt != 0 || k.order.Len() > 0 {
-			x.dueQueues[class].set(q, k, q.trimAt(class))
+		if k := &q.kept[class]; class == ordinaryRecord || k.byDue.key != 0 || k.order.Len() > 0 {
+			x.setDue(q, class, q.trimAt(class))
 		}
 	}
+}
+
+// setDue sets when a queue next has a record of a class to remove. 0 means never.
+func (x *retentionState) setDue(q *queueState, class recordClass, at int64) {
+	k := &q.kept[class]
+	removable := int64(k.order.Len())
+	if at == 0 {
+		removable = 0
+	}
+	x.dueQueues[class].set(q, &k.byDue, at)
+	x.longestQueues[class].set(q, &k.byLength, -removable)
 }

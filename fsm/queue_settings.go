@@ -68,6 +68,7 @@ func (q *queueState) rearrangedBy(s *fsmpb.QueueSettings) (n int64) {
 // applyChanged replaces a queue's settings. Its tasks may be waiting and running.
 func (m *Machine) applyChanged(q *queueState, settings *fsmpb.QueueSettings) {
 	perKey, mostPerKey, retainDead := q.perKey, q.mostPerKey, q.deadLimits().age
+	minOrdinaryAge := q.policy().minOrdinaryAge()
 	limits := q.rec.settings.KeyLimits
 	apply := func() {
 		m.editQueue(q).settings = settings
@@ -85,9 +86,14 @@ func (m *Machine) applyChanged(q *queueState, settings *fsmpb.QueueSettings) {
 	}
 	q.updateLimitedKeys(limits)
 	q.updateLimitedKeys(settings.KeyLimits)
+	var relistings []*fsmpb.Relisting
 	if q.deadLimits().age != retainDead {
-		m.relist(&fsmpb.Relisting{Queue: q.rec.name, New: retainDead})
+		relistings = append(relistings, &fsmpb.Relisting{Queue: q.rec.name, New: retainDead})
 	}
+	if q.policy().minOrdinaryAge() != minOrdinaryAge {
+		relistings = append(relistings, &fsmpb.Relisting{Queue: q.rec.name, Ordinary: true, New: minOrdinaryAge})
+	}
+	m.relist(relistings...)
 	m.changeOrdering(q, Ordering(settings.GetOrdered()))
 	m.retention.indexQueueLimit(q)
 	m.requests.setWindow(q.rec.name, m.requestWindow(q.rec.name))
@@ -155,6 +161,10 @@ func (m *Machine) raiseLevel(level uint16) {
 		m.finishDeadRetries()
 	}
 	m.level = level
+	var relistings []*fsmpb.Relisting
+	if passes(feature.Lifetimes) { // before any conversion moves a record
+		relistings = m.registerRelistings(m.relistingsForLifetimes())
+	}
 	if passes(feature.QueueRemoval) {
 		m.beginLevel2()
 	}
@@ -182,4 +192,5 @@ func (m *Machine) raiseLevel(level uint16) {
 	if passes(feature.KeyWindows) {
 		m.unqueueDueRequests()
 	}
+	m.startRelistings(relistings)
 }

@@ -41,7 +41,7 @@ func sameIndexes(t reporter, rebuilt, cached *Machine) {
 // busyTable has packed tasks that wait, are delayed and have finished, in several queues, and a few with a key.
 func busyTable(t *testing.T, disk *fakeDisk) *table {
 	w := newTable(t)
-	w.do(finalizeCmd(Level))
+	w.raise()
 	w.m.Spill(disk.spill(0))
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "q0"}, {Queue: "q1"}}}))
 	for _, shape := range []string{"keyed", "delayed", "ordinary", "keyed"} {

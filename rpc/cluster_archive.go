@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -28,12 +29,19 @@ func (s *Server) SetArchive(ctx context.Context, req *taskraftv1.SetArchiveReque
 	if !s.atLevel(ctx, feature.Archive) {
 		return nil, tooEarly(feature.Archive, "the archive")
 	}
+	out := new(taskraftv1.SetArchiveResponse)
+	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
+		out.Warnings = archiveWarnings(m, set)
+	})
+	if err != nil {
+		return nil, s.statusOf(err)
+	}
 	cmd := command(ctx, nil, nil)
 	cmd.Kind = &fsmpb.Command_SetArchive{SetArchive: set}
 	if _, _, err := s.node.Propose(ctx, cmd); err != nil {
 		return nil, s.statusOf(err)
 	}
-	return new(taskraftv1.SetArchiveResponse), nil
+	return out, nil
 }
 
 func archiveStatus(a *cluster.ArchiveStats) *taskraftv1.ArchiveStatus {

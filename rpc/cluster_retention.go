@@ -34,7 +34,10 @@ func (s *Server) SetRetention(ctx context.Context, req *taskraftv1.SetRetentionR
 	}
 	set, out := &fsmpb.SetRetention{Count: req.GetRetainCount(), BlobBytes: req.BlobBytes}, new(taskraftv1.SetRetentionResponse)
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
-		if out.RetainCount, out.BlobBytes = m.RetainCount(), uint64(m.BlobUsage().Limit); set.BlobBytes == nil {
+		out.RetainCount = m.RetainCount()
+		out.BlobBytes = uint64(m.BlobUsage().Limit)
+		out.Warnings = clusterRetentionWarnings(m, set)
+		if set.BlobBytes == nil {
 			out.DeadLettersDeleted = m.DeadLossOfRetention(set)
 		}
 	}); err != nil {

@@ -85,11 +85,13 @@ func (s *Server) setQueue(ctx context.Context, name string, call *taskraftv1.Cal
 	}
 	if q != nil {
 		q.DeadLettersDeleted = before.GetDeadLettersDeleted()
+		q.Warnings = before.GetWarnings()
 	}
 	return q, s.position(pos), nil
 }
 
-// previewQueue counts the dead letters that a change deletes. For a dry run it also returns the queue as it is.
+// previewQueue counts the dead letters that a change deletes, and has its warnings. For a dry run it also returns the
+// queue as it is.
 func (s *Server) previewQueue(ctx context.Context, set *fsmpb.SetQueue, dryRun bool) (*taskraftv1.Queue, *taskraftv1.Position, error) {
 	q, now := &taskraftv1.Queue{Name: set.GetQueue()}, s.node.Now()
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
@@ -97,6 +99,7 @@ func (s *Server) previewQueue(ctx context.Context, set *fsmpb.SetQueue, dryRun b
 			q = queue(present, m.Presence())
 		}
 		q.DeadLettersDeleted = m.DeadLossOfQueue(set, now)
+		q.Warnings = queueRetentionWarnings(m, set)
 	})
 	if err != nil {
 		return nil, nil, s.statusOf(err)

@@ -72,6 +72,10 @@ comparisons=(
 	'S51c|waiting for the disk uses up the timeout|TestAmpleAndScarceRoom'
 	'S52|one queue can take all the room|TestAmpleAndScarceRoom'
 	'S52b|a queue erases the results of a smaller one|TestAmpleAndScarceRoom'
+	'S56|a longer retention leaves existing tasks out|TestLifetimesWithOtherSettings'
+	'S56b|the limit over all queues takes from the smallest|TestLifetimesBesideNeighbours'
+	'S56c|a neighbour pushes values into a full archive|TestLifetimesBesideNeighbours'
+	'C3|the index cache omits keys that are expiring|TestUninterruptedAndRestarted'
 )
 
 # The same in the masters and in the SDK, for the simulator of clusters.

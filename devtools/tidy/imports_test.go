@@ -210,7 +210,7 @@ var layers = []layer{
 	{dir: "examples", mine: []string{"client", "worker", "task", "rpc/reason", "rpc/taskraftv1"}, foreign: []string{}, why: "an example imports what its readers can"},
 	{dir: "verify/faultdisk", mine: []string{}, foreign: []string{"github.com/hanwen/go-fuse"}, why: "a disk knows nothing of what is stored on it"},
 	{dir: "internal/calls/tracing", foreign: openTelemetry, why: "clients and workers import it: a program that does not trace links no SDK"},
-	{dir: "verify/equivalence", mine: []string{"fsm", "fsm/fsmpb"}, foreign: []string{}, why: "it sees the state machine as its callers do"},
+	{dir: "verify/equivalence", mine: []string{"fsm", "fsm/fsmpb", "verify/sim"}, foreign: []string{}, why: "it sees the state machine as its callers do"},
 	{dir: "verify/badinput", foreign: []string{}, why: "a list, and a test that reads sources"},
 	{
 		dir: "verify/model", mine: []string{"fsm/fsmpb"}, foreign: []string{"google.golang.org/protobuf"},

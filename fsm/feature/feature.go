@@ -98,3 +98,9 @@ const (
 	FairLimits     = 6 // no queue or token can use up the room for batches, staged data, schedules or small bulk cancellations
 	Values         = 6 // a workflow publishes values and answers requests
 )
+
+// The features of level 7.
+const (
+	Lifetimes     = 7 // a longer retention applies to existing tasks, and keeps no task out of the archive that it outlasts
+	FairRetention = 7 // the limits over all queues remove finished tasks only from the queues that hold the most
+)

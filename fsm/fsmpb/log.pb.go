@@ -6915,7 +6915,8 @@ func (x *FireItem) GetSkip() bool {
 //   - Against a queue's limit count its own charge, and four fifths of the other blobs. Of those, what another queue is
 //     charged beyond the limit is left out.
 //   - Records are trimmed queue by queue, from the one with the highest charge, and then by name. Another queue that is not
-//     charged more than this one would be is passed over, unless the archive takes its next record with the values.
+//     charged more than this one would be is passed over. At level 6 it is not, if the archive takes its next record with
+//     the values.
 //   - A record that only the callbacks of a cancelled batch without DEAD tasks keep counts like a child of a cancelled workflow.
 type OpenBlob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`

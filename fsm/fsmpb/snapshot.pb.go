@@ -680,9 +680,10 @@ func (x *RoomPlace) GetTask() uint64 {
 // Relisting moves the records of a batch or a queue to their new places in retention's lists.
 type Relisting struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Batch         uint64                 `protobuf:"varint,1,opt,name=batch,proto3" json:"batch,omitempty"` // its pin has changed, or
-	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`  // its age limit for dead letters
-	First         uint64                 `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"` // ids
+	Batch         uint64                 `protobuf:"varint,1,opt,name=batch,proto3" json:"batch,omitempty"`       // its pin has changed, or
+	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`        // its age limit for dead letters
+	Ordinary      bool                   `protobuf:"varint,8,opt,name=ordinary,proto3" json:"ordinary,omitempty"` // with queue: its age limit for ordinary records instead; from level 7
+	First         uint64                 `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"`       // ids
 	Last          uint64                 `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
 	Next          uint64                 `protobuf:"varint,5,opt,name=next,proto3" json:"next,omitempty"` // the records from first to next are still listed by the old value
 	Old           int64                  `protobuf:"varint,6,opt,name=old,proto3" json:"old,omitempty"`
@@ -733,6 +734,13 @@ func (x *Relisting) GetQueue() string {
 		return x.Queue
 	}
 	return ""
+}
+
+func (x *Relisting) GetOrdinary() bool {
+	if x != nil {
+		return x.Ordinary
+	}
+	return false
 }
 
 func (x *Relisting) GetFirst() uint64 {
@@ -6294,10 +6302,11 @@ const file_snapshot_proto_rawDesc = "" +
 	"\tRoomPlace\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x12\n" +
-	"\x04task\x18\x03 \x01(\x04R\x04task\"\x99\x01\n" +
+	"\x04task\x18\x03 \x01(\x04R\x04task\"\xb5\x01\n" +
 	"\tRelisting\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12\x14\n" +
-	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x1a\n" +
+	"\bordinary\x18\b \x01(\bR\bordinary\x12\x14\n" +
 	"\x05first\x18\x03 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x04 \x01(\x04R\x04last\x12\x12\n" +
 	"\x04next\x18\x05 \x01(\x04R\x04next\x12\x10\n" +

@@ -1460,6 +1460,7 @@ type SetRetentionResponse struct {
 	RetainCount        uint64                 `protobuf:"varint,1,opt,name=retain_count,json=retainCount,proto3" json:"retain_count,omitempty"`                          // The limit now in effect.
 	DeadLettersDeleted uint64                 `protobuf:"varint,130,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"` // How many dead letters retention deletes because of the change.
 	BlobBytes          uint64                 `protobuf:"varint,2,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`                                // The limit for blobs that is now in effect.
+	Warnings           []string               `protobuf:"bytes,131,rep,name=warnings,proto3" json:"warnings,omitempty"`                                                  // Which finished tasks the change keeps for a shorter time, as text for people.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1515,6 +1516,13 @@ func (x *SetRetentionResponse) GetBlobBytes() uint64 {
 	return 0
 }
 
+func (x *SetRetentionResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type SetArchiveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Counted from the time at which a task finishes, from one minute to ten years. Zero turns the
@@ -1563,6 +1571,7 @@ func (x *SetArchiveRequest) GetRetain() *durationpb.Duration {
 
 type SetArchiveResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Warnings      []string               `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"` // Which finished tasks the change keeps for a shorter time, as text for people.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1595,6 +1604,13 @@ func (x *SetArchiveResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SetArchiveResponse.ProtoReflect.Descriptor instead.
 func (*SetArchiveResponse) Descriptor() ([]byte, []int) {
 	return file_taskraft_v1_cluster_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *SetArchiveResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type CompactRequest struct {
@@ -2410,15 +2426,17 @@ const file_taskraft_v1_cluster_proto_rawDesc = "" +
 	"\rvalidate_only\x18\x82\x01 \x01(\bR\fvalidateOnly\x12\"\n" +
 	"\n" +
 	"blob_bytes\x18\x02 \x01(\x04H\x00R\tblobBytes\x88\x01\x01B\r\n" +
-	"\v_blob_bytes\"\x8b\x01\n" +
+	"\v_blob_bytes\"\xa8\x01\n" +
 	"\x14SetRetentionResponse\x12!\n" +
 	"\fretain_count\x18\x01 \x01(\x04R\vretainCount\x121\n" +
 	"\x14dead_letters_deleted\x18\x82\x01 \x01(\x04R\x12deadLettersDeleted\x12\x1d\n" +
 	"\n" +
-	"blob_bytes\x18\x02 \x01(\x04R\tblobBytes\"F\n" +
+	"blob_bytes\x18\x02 \x01(\x04R\tblobBytes\x12\x1b\n" +
+	"\bwarnings\x18\x83\x01 \x03(\tR\bwarnings\"F\n" +
 	"\x11SetArchiveRequest\x121\n" +
-	"\x06retain\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06retain\"\x14\n" +
-	"\x12SetArchiveResponse\"\x10\n" +
+	"\x06retain\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06retain\"0\n" +
+	"\x12SetArchiveResponse\x12\x1a\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings\"\x10\n" +
 	"\x0eCompactRequest\"U\n" +
 	"\x0fCompactResponse\x12!\n" +
 	"\fbytes_before\x18\x01 \x01(\x04R\vbytesBefore\x12\x1f\n" +

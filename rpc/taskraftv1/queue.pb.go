@@ -531,11 +531,13 @@ type Queue struct {
 	RetentionPaused bool `protobuf:"varint,130,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"`
 	// Only in the response to an update or a resume: how many dead letters retention deletes because
 	// of that change.
-	DeadLettersDeleted uint64         `protobuf:"varint,131,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"`
-	Blobs              []*BlobHolding `protobuf:"bytes,140,rep,name=blobs,proto3" json:"blobs,omitempty"`                              // The states whose tasks have large values.
-	RequestIds         uint64         `protobuf:"varint,150,opt,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"` // Stored idempotency keys that follow the queue's idempotency_window.
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	DeadLettersDeleted uint64 `protobuf:"varint,131,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"`
+	// Only in the response to an update: which finished tasks that change keeps for a shorter time, as text for people.
+	Warnings      []string       `protobuf:"bytes,132,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Blobs         []*BlobHolding `protobuf:"bytes,140,rep,name=blobs,proto3" json:"blobs,omitempty"`                              // The states whose tasks have large values.
+	RequestIds    uint64         `protobuf:"varint,150,opt,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"` // Stored idempotency keys that follow the queue's idempotency_window.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Queue) Reset() {
@@ -762,6 +764,13 @@ func (x *Queue) GetDeadLettersDeleted() uint64 {
 		return x.DeadLettersDeleted
 	}
 	return 0
+}
+
+func (x *Queue) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 func (x *Queue) GetBlobs() []*BlobHolding {
@@ -1893,7 +1902,7 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\tRateLimit\x12\x16\n" +
 	"\x06tokens\x18\x01 \x01(\rR\x06tokens\x121\n" +
 	"\x06period\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xb4\t\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xd1\t\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x126\n" +
@@ -1923,7 +1932,8 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\x11blocked_key_count\x18y \x01(\x04R\x0fblockedKeyCount\x12$\n" +
 	"\x0edead_key_count\x18z \x01(\x04R\fdeadKeyCount\x12*\n" +
 	"\x10retention_paused\x18\x82\x01 \x01(\bR\x0fretentionPaused\x121\n" +
-	"\x14dead_letters_deleted\x18\x83\x01 \x01(\x04R\x12deadLettersDeleted\x12/\n" +
+	"\x14dead_letters_deleted\x18\x83\x01 \x01(\x04R\x12deadLettersDeleted\x12\x1b\n" +
+	"\bwarnings\x18\x84\x01 \x03(\tR\bwarnings\x12/\n" +
 	"\x05blobs\x18\x8c\x01 \x03(\v2\x18.taskraft.v1.BlobHoldingR\x05blobs\x12 \n" +
 	"\vrequest_ids\x18\x96\x01 \x01(\x04R\n" +
 	"requestIdsB\t\n" +

@@ -34,18 +34,26 @@ type cluster struct {
 	index   uint64
 	now     int64
 	session uint64
+
+	onEntry func(data []byte, done *fsm.Applied) // nil: nobody watches
+}
+
+const startTime = 1_800_000_000 * fsm.Second
+
+// emptyCluster returns a cluster at feature level 1 that has applied nothing.
+func emptyCluster(t *testing.T, c conditions) *cluster {
+	return &cluster{T: t, conditions: c, table: fsm.New(), now: startTime}
 }
 
 func newCluster(t *testing.T, c conditions) *cluster {
-	cl := &cluster{T: t, conditions: c, table: fsm.New(), now: 1_800_000_000 * fsm.Second}
+	cl := emptyCluster(t, c)
 	if c.finalized {
 		cl.finalize(5)
 	} else {
 		cl.finalize(fsm.Level)
 	}
 	cl.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: fsm.DefaultArchiveFor}}})
-	keep := &fsmpb.SetQueue{Queue: reports, Settings: &fsmpb.QueueSettings{Retain: new(int64(7 * 24 * fsm.Hour))}}
-	cl.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: keep}})
+	cl.setQueue(reports, &fsmpb.QueueSettings{Retain: new(int64(7 * 24 * fsm.Hour))})
 	if c.scarce {
 		limit := &fsmpb.SetRetention{BlobBytes: new(uint64(scarceBlobs * largeSize))}
 		cl.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: limit}})
@@ -64,12 +72,20 @@ func (c *cluster) apply(cmd *fsmpb.Command) fsm.Result {
 		c.Fatal(err)
 	}
 	c.index++
-	return c.table.Apply(c.index, 1, entry).Results[0]
+	done := c.table.Apply(c.index, 1, entry)
+	if c.onEntry != nil {
+		c.onEntry(data, done)
+	}
+	return done.Results[0]
 }
 
 func (c *cluster) finalize(level uint32) {
 	c.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", Level: level}}})
 	c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: level}}})
+}
+
+func (c *cluster) setQueue(name string, settings *fsmpb.QueueSettings) {
+	c.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: name, Settings: settings}}})
 }
 
 func (c *cluster) openSession() {

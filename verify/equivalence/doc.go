@@ -4,5 +4,10 @@
 // A seed draws a scenario: workflows with steps, child tasks, sleeps, signals, values and answers, batches whose callbacks read their results,
 // and an operator who deletes children and retries dead tasks. Its outcome does not depend on the order in which tasks run.
 // The tests play it twice on a real state machine, and compare the effects of its handlers and the answers that its clients
-// get. scripts/mutants.sh shows that each comparison can fail.
+// get.
+//
+// Two further comparisons have scenarios of their own. One checks that finished tasks stay readable at least as long with more
+// generous settings, or without a neighbour. The other checks that a restart changes no decision, at every feature level.
+//
+// scripts/mutants.sh shows that each comparison can fail.
 package equivalence

@@ -1,6 +1,9 @@
 package model
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // A queue limits the records of its finished tasks, and from feature level 2 on there is a limit
 // over all queues. From level 3 on dead letters are counted apart from the other records, for both.
@@ -43,16 +46,20 @@ func (m *Table) keptUntil(t *Task) int64 {
 	if kind == retryRecord && t.State == Succeeded || t.child && m.needed[t.ID] == forRetry { // as long as it is needed
 		return t.Finished + 36500*24*hour
 	}
-	if kind == otherRecord || kind != retryRecord && !t.keptByQueue {
-		return t.Finished + t.Retain
-	}
 	set := m.queues[t.Queue].set
+	asOther := t.Retain
+	if m.level >= 7 && t.keptByQueue { // a queue's later period counts if it is longer
+		asOther = max(asOther, pick(nil, set.Retain, 24*hour))
+	}
+	if kind == otherRecord || (kind != retryRecord && !t.keptByQueue) {
+		return t.Finished + asOther
+	}
 	asDead := pick(set.RetainDead, set.Retain, 14*24*hour)
 	if m.level >= 4 && set.RetainDead == nil {
 		asDead = max(asDead, 14*24*hour)
 	}
 	if kind == retryRecord {
-		return t.Finished + max(asDead, t.Retain)
+		return t.Finished + max(asDead, asOther)
 	}
 	return t.Finished + asDead
 }
@@ -202,7 +209,8 @@ func (m *Table) trimOverAll(most int, again bool) {
 }
 
 // firstToGo returns the record that goes next, given how many each queue keeps: one of a queue that
-// keeps more than it may, else the one whose time comes first.
+// keeps more than it may, else the one whose time comes first. From level 7 on, a record whose time has not
+// come yet goes only from the queue that has the most records to lose.
 func (m *Table) firstToGo(kind int, kept map[string]int) (first *Task) {
 	at := func(t *Task) int64 {
 		if kept[t.Queue] > m.mostKept(m.queues[t.Queue], kind) {
@@ -216,5 +224,23 @@ func (m *Table) firstToGo(kind int, kept map[string]int) (first *Task) {
 			first = t
 		}
 	}
-	return first
+	if m.level < 7 || first == nil || at(first) <= m.now {
+		return first
+	}
+	return m.firstOfLongestQueue(kind)
+}
+
+// firstOfLongestQueue returns the next record of the queue that has the most removable records of a kind.
+func (m *Table) firstOfLongestQueue(kind int) *Task {
+	var removable []*Task
+	lengths := make(map[string]int)
+	for _, t := range m.all {
+		if m.trimmable(t) && m.kindOf(t) == kind {
+			removable = append(removable, t)
+			lengths[t.Queue]++
+		}
+	}
+	return slices.MinFunc(removable, func(a, b *Task) int {
+		return cmp.Or(cmp.Compare(lengths[b.Queue], lengths[a.Queue]), cmp.Compare(a.Queue, b.Queue), m.byRetention(a, b))
+	})
 }

@@ -80,7 +80,7 @@ func (m *Table) nextToGiveWay(queue string, more int64) *Task {
 	largestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(charges[b], charges[a]), cmp.Compare(a, b)) }
 	for _, name := range slices.SortedFunc(maps.Keys(charges), largestFirst) {
 		t := m.nextForRoom(func(t *Task) bool { return t.Queue == name })
-		if t != nil && (name == queue || charges[name] > charges[queue]+more || m.archivedWithValues(t)) {
+		if t != nil && (name == queue || charges[name] > charges[queue]+more || (m.level == 6 && m.archivedWithValues(t))) {
 			return t
 		}
 	}
@@ -96,7 +96,7 @@ func (m *Table) ofCancelledBatch(t *Task) bool {
 	return !slices.ContainsFunc(m.all, func(o *Task) bool { return o.Batch == t.Batch && o.State == Dead })
 }
 
-// archivedWithValues reports whether the archive would take a record with its values (docs/guides/archive.md).
+// archivedWithValues reports whether the archive of a table at level 6 would take a record with its values.
 func (m *Table) archivedWithValues(t *Task) bool {
 	const all, failed = 0, 1
 	set := m.queues[t.Queue].set

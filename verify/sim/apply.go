@@ -29,6 +29,9 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 	env.traceEntry(h, batch)
 	busy := env.table.HasUnfinished()
 	done := env.table.Apply(env.index, env.leader.term, decoded)
+	if env.onCommit != nil {
+		env.onCommit(LogEntry{env.leader.term, data})
+	}
 	checkCost(env.table, decoded)
 	env.archive.record(done)
 	env.checkRoles(e.Commands, done)

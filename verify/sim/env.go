@@ -18,7 +18,8 @@ type simEnv struct {
 	trace io.Writer // nil: no trace
 	cover Coverage
 
-	lastLevel uint32 // the feature level to which the table is raised
+	lastLevel uint32         // the feature level to which the table is raised
+	onCommit  func(LogEntry) // nil: nobody records the log
 
 	now        int64
 	timers     timers

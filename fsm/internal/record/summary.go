@@ -2,7 +2,6 @@ package record
 
 import (
 	"encoding/binary"
-	"math"
 
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/packed"
@@ -38,7 +37,7 @@ type Summarizer struct {
 // Summarize implements packed.Summarizer. Dead letters and tasks with rare extras are in further indexes, so they have no
 // summary.
 func (x *Summarizer) Summarize(t *Task) (s packed.Summary, ok bool) {
-	if t.State == Dead || !t.Extras.Plain() || t.Retain > math.MaxInt64-t.FinishedAt {
+	if t.State == Dead || !t.Extras.Plain() {
 		return s, false
 	}
 	size := t.RecordBytes()
@@ -72,9 +71,15 @@ func (x *Summarizer) Release(s packed.Summary) {
 // Shared returns how many options and endings the summaries refer to.
 func (x *Summarizer) Shared() int { return x.options.Len() + x.endings.Len() }
 
+// OptionsOf returns the options of a summarized task.
+func (x *Summarizer) OptionsOf(s packed.Summary) *Options {
+	number, _ := sharedNumbers(&s)
+	return x.options.Value(number)
+}
+
 // StandIn builds a task in a buffer that has the ID, options, state, generation, attempts, last worker, end time, hash and
-// RecordBytes of a summarized one, and nothing else. keptUntil is the end time plus Options.Retain.
-func (x *Summarizer) StandIn(id uint64, s packed.Summary, keptUntil int64, into *Buffer) *Task {
+// RecordBytes of a summarized one, and nothing else.
+func (x *Summarizer) StandIn(id uint64, s packed.Summary, finishedAt int64, into *Buffer) *Task {
 	optionsNumber, endNumber := sharedNumbers(&s)
 	options := x.options.Value(optionsNumber)
 	end := x.endings.Value(endNumber)
@@ -83,7 +88,7 @@ func (x *Summarizer) StandIn(id uint64, s packed.Summary, keptUntil int64, into 
 	t := &into.Task
 	*t = Task{
 		ID: id, Generation: end.generation, State: end.state, Options: options, Attempt: &NoAttempt, ResultFields: &NoResultFields,
-		Payload: filler[:size-len(options.Kind)], FinishedAt: keptUntil - options.Retain, Attempts: end.attempts, Ended: into.ended[:],
+		Payload: filler[:size-len(options.Kind)], FinishedAt: finishedAt, Attempts: end.attempts, Ended: into.ended[:],
 	}
 	t.submittedHash = base.Hash(binary.LittleEndian.Uint64(s[:])) - t.HashChanging()
 	return t

@@ -592,6 +592,9 @@ class QueueRecord(Record):
     dead_letters_deleted: Field[int] = Field(int, 0)
     """Only in the response to an update or a resume: how many dead letters retention deletes
     because of that change."""
+    warnings: Field[list[str]] = repeated(str)
+    """Only in the response to an update: which finished tasks that change keeps for a shorter
+    time, as text for people."""
     blobs: Field[list[BlobHolding]] = repeated(BlobHolding)
     """The states whose tasks have large values."""
     request_ids: Field[int] = Field(int, 0)

@@ -146,6 +146,16 @@ def test_a_change_counts_the_dead_letters_that_it_deletes(client):
         assert client.update_queue_sync("shrunk", retain_dead_count=0, dry_run=dry_run).dead_letters_deleted == 1
 
 
+def test_a_change_that_shortens_retention_is_logged(client, caplog):
+    assert not client.update_queue_sync("forgetful", retain="90d").warnings
+    assert not caplog.messages
+    warnings = client.update_queue_sync("forgetful", retain="1h").warnings
+    assert "for 1h instead of 90d" in warnings[0]
+    assert caplog.messages == list(warnings)
+    client.set_retention_sync(1, dry_run=True)
+    assert "the lower limit" in caplog.messages[-1]
+
+
 def test_a_retry_takes_the_options_of_its_call(client):
     task = day.using(queue="unserved", max_attempts=6).submit_sync(1)
     task.kill_sync()

@@ -10,7 +10,7 @@ from ..masters import Masters
 from ..pages import query, segment
 from ..records import LeaderInfo, MasterStatus, Member, StateDigest, StateHash
 from ..twins import blocking
-from .base import Calls
+from .base import Calls, log_warnings
 
 _SLOW = 60.0  # seconds that the masters may need for a change of their membership or leader
 
@@ -121,7 +121,10 @@ class ClusterCalls(Calls):
         self, method: str, path: str, body: Any, timeout: Duration | None
     ) -> dict[str, Any]:
         """Makes a change that has no call number."""
-        return (await self.masters.request(method, path, body, wait=_SLOW, timeout=timeout)).json()
+        response = await self.masters.request(method, path, body, wait=_SLOW, timeout=timeout)
+        answer: dict[str, Any] = response.json()
+        log_warnings(answer)
+        return answer
 
     status_sync = blocking(status)
     digest_sync = blocking(digest)

@@ -9,7 +9,7 @@ from ..durations import Duration, backoff, duration
 from ..pages import listed, query, segment
 from ..records import QueueRecord, SweepRecord
 from ..twins import blocking, blocking_iterator
-from .base import Calls
+from .base import Calls, log_warnings
 from .tasks import sweep_of
 
 if TYPE_CHECKING:
@@ -94,6 +94,7 @@ class QueueCalls(Calls):
         """Changes the settings that are given, and creates the queue if it does not exist.
 
         The result has the number of dead letters that this deletes. `dry_run` only counts them.
+        If finished tasks are now kept for a shorter time, a warning is logged.
         """
         if unknown := settings.keys() - QueueOptions.__annotations__.keys():
             raise TypeError(f"there is no queue setting {min(unknown)!r}")
@@ -105,6 +106,7 @@ class QueueCalls(Calls):
         answer = await self.masters.write(
             "PATCH", f"/v1/queues/{segment(name)}?{mask}", body, timeout=timeout
         )
+        log_warnings(answer)
         return QueueRecord(answer)
 
     async def pause_queue(self, name: str, *, timeout: Duration | None = None) -> QueueRecord:

@@ -3,6 +3,7 @@
 import { boolean, integer, show, text } from "../core/checks.js";
 import { toRecord } from "../core/convert.js";
 import { type Duration, duration } from "../core/durations.js";
+import { withWarnings } from "../core/log.js";
 import type { LeaderInfoRecord, MemberRecord, StatusRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import { checked, named, query } from "../transport/api.js";
@@ -127,6 +128,7 @@ export class Admin {
 
   /** These requests have no call number. */
   async #change(method: string, path: string, body: Json | undefined, request: RequestOptions): Promise<Json> {
-    return (await this.#masters.call(method, path, body, { limit: this.#masters.limit(request), answerTime: 60 })).json();
+    const response = await this.#masters.call(method, path, body, { limit: this.#masters.limit(request), answerTime: 60 });
+    return withWarnings(response.json());
   }
 }

@@ -13,3 +13,11 @@ export function warn(text: string, key = text): void {
     process.emitWarning(text, "TaskraftWarning");
   }
 }
+
+/** Emits the masters' warnings about a change that they have accepted, and returns their answer. */
+export function withWarnings<T extends { warnings?: string[] }>(answer: T): T {
+  for (const text of answer.warnings ?? []) {
+    warn(text);
+  }
+  return answer;
+}

@@ -571,6 +571,11 @@ export interface QueueRecord {
   retentionPaused: boolean;
   /** Only in the response to an update or a resume: how many dead letters retention deletes because of that change. */
   deadLettersDeleted: number;
+  /**
+   * Only in the response to an update: which finished tasks that change keeps for a shorter time, as text for
+   * people.
+   */
+  warnings: Array<string>;
   /** The states whose tasks have large values. */
   blobs: Array<BlobHoldingRecord>;
   /** Stored idempotency keys that follow the queue's idempotency_window. */
@@ -1345,6 +1350,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     dead_key_count: "number",
     retention_paused: "boolean",
     dead_letters_deleted: "number",
+    warnings: "string[]",
     blobs: "BlobHolding[]",
     request_ids: "number",
   },

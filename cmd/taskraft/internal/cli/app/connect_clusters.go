@@ -2,6 +2,7 @@ package app
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
@@ -59,6 +60,12 @@ func (a *App) chooseCluster(c Spec) []settings.Problem {
 
 // newClient connects to the masters. One of several clusters refuses tasks that belong to another.
 func (a *App) newClient(cfg client.Config) (*client.Client, error) {
+	var shown sync.Map // a change repeats the warnings of its preview
+	cfg.OnWarning = func(text string) {
+		if _, repeated := shown.LoadOrStore(text, true); !repeated {
+			a.Warn("%s", text)
+		}
+	}
 	if a.Cluster == "" {
 		return client.New(cfg)
 	}

@@ -64,8 +64,8 @@ func clusterRetentionCommand(a *app.App) *cobra.Command {
 	return a.Command(app.Spec{
 		Use: "retention [flags]", Short: "Show or set how many finished tasks are kept, and how long they are archived",
 		Long: `Without flags, show the number of finished task records, their cluster-wide limit, and how
-long the archive keeps tasks. Above the limit, the oldest records are removed first,
-regardless of each queue's own limit (taskraft queue set --retain-count). Dead letters,
+long the archive keeps tasks. Above the limit, the queue with the most records loses
+its oldest, regardless of its own limit (taskraft queue set --retain-count). Dead letters,
 and the records that their retries need, are counted separately against the same limit.
 
 Records that retention removes go to the archive. Shortening --archive deletes the archived

@@ -1,0 +1,124 @@
+package fsm
+
+import (
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/internal/base"
+)
+
+// This file decides until when a finished task and its values are readable (S56). A task stays in the table until it
+// reaches its age limit, or until a limit on counts or bytes removes it. The archive then keeps it for the rest of the
+// archive's period.
+//
+// A retention period that a task or its queue names is also a promise to keep the task no longer. The archive has one
+// period for all tasks, so it takes such a task only if the named period is at least as long as its own.
+
+// retentionPolicy is everything that decides how long the finished tasks of a queue are kept.
+type retentionPolicy struct {
+	settings   *fsmpb.QueueSettings
+	level      uint16
+	archiveFor int64 // 0: there is no archive
+}
+
+// policyOf returns the retention policy of a queue with these settings.
+func (m *Machine) policyOf(s *fsmpb.QueueSettings) retentionPolicy {
+	return retentionPolicy{settings: s, level: m.level, archiveFor: m.archive.Retain}
+}
+
+func (q *queueState) policy() retentionPolicy { return q.m.policyOf(q.rec.settings) }
+
+// taskEnding is how a task has finished, as far as retention depends on that.
+type taskEnding uint8
+
+const (
+	endedSucceeded  taskEnding = iota
+	endedCancelled             // except for tasks that were cancelled with a parent
+	endedDeadLetter            // Dead, or cancelled with a parent
+)
+
+func endingOf(t *Task) taskEnding {
+	switch {
+	case t.State == Succeeded:
+		return endedSucceeded
+	case t.State == Dead, cancelledWithParent(t):
+		return endedDeadLetter
+	}
+	return endedCancelled
+}
+
+// minOrdinaryAge returns the least time for which the table keeps an ordinary record that names no period itself. Below
+// level 7, such a record has only the period that its queue had at the submit.
+func (p retentionPolicy) minOrdinaryAge() int64 {
+	if p.level < feature.Lifetimes || base.Mutated("S56") {
+		return 0
+	}
+	return firstSet(nil, p.settings.Retain, DefaultRetain)
+}
+
+// ordinaryAge returns the age limit of an ordinary record. A queue's new period can extend it, but never shortens it.
+func ordinaryAge(o *Options, minAge int64) int64 {
+	if o.QueueRetain {
+		return max(o.Retain, minAge)
+	}
+	return o.Retain
+}
+
+// ageLimit returns how long after its end the table keeps a task that no other task needs.
+func (p retentionPolicy) ageLimit(o *Options, ending taskEnding) int64 {
+	if ending == endedDeadLetter {
+		return deadLimitsOf(p.settings, p.level).ageLimit(o)
+	}
+	return ordinaryAge(o, p.minOrdinaryAge())
+}
+
+// limitsOf returns how many records of a class the queue keeps, and how large they may be together.
+func (p retentionPolicy) limitsOf(class recordClass) (count uint64, bytes byteLimit) {
+	if class != ordinaryRecord {
+		dead := deadLimitsOf(p.settings, p.level)
+		return dead.count, dead.bytes
+	}
+	return firstSet(nil, p.settings.RetainCount, DefaultRetainCount), byteLimitOf(p.settings.RetainBytes, DefaultRetainBytes)
+}
+
+// archives reports whether the archive takes a task that retention removes. A queue's own choice overrides the promise
+// of a named period.
+func (p retentionPolicy) archives(o *Options, ending taskEnding) bool {
+	s := p.settings
+	switch {
+	case p.archiveFor == 0:
+		return false
+	case s.Archive != nil:
+		choice := Archiving(*s.Archive)
+		return choice == ArchiveAll || (choice == ArchiveFailed && ending != endedSucceeded)
+	case s.RetainCount != nil && *s.RetainCount == 0:
+		return false
+	case !p.namesPeriod(o, ending):
+		return true
+	}
+	return p.level >= feature.Lifetimes && p.ageLimit(o, ending) >= p.archiveFor
+}
+
+// namesPeriod reports whether a task or its queue has set the task's retention period.
+func (p retentionPolicy) namesPeriod(o *Options, ending taskEnding) bool {
+	if !o.QueueRetain || p.settings.Retain != nil {
+		return true
+	}
+	if p.level < feature.Lifetimes { // the period for dead letters counted for every cancelled task
+		return p.settings.RetainDead != nil && ending != endedSucceeded
+	}
+	return p.settings.RetainDead != nil && ending == endedDeadLetter
+}
+
+// archivesValues reports whether archived tasks keep their payloads, results and steps.
+func (p retentionPolicy) archivesValues() bool {
+	return p.settings.ArchivePayloads == nil || *p.settings.ArchivePayloads
+}
+
+// archivesNow reports whether the archive takes a task that retention removes at this time. From level 7 on, it takes no
+// task that is older than its period, because a longer period would later make that task readable again.
+func (p retentionPolicy) archivesNow(t *Task, now int64) bool {
+	if p.level >= feature.Lifetimes && base.AddTime(t.FinishedAt, p.archiveFor) <= now {
+		return false
+	}
+	return p.archives(t.Options, endingOf(t))
+}

@@ -1,0 +1,145 @@
+package fsm
+
+import (
+	"cmp"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// This file predicts what a change of settings makes unreadable sooner, so that the caller can be warned. It changes
+// nothing.
+
+// Lifetime is how long after its end a task that names no retention period itself is readable.
+type Lifetime struct {
+	Memory  int64 // in the table, unless a limit on counts or bytes removes it sooner
+	Archive int64 // in the archive; 0: it is not archived
+}
+
+// Longest returns how long the task is readable if no limit on counts or bytes applies.
+func (l Lifetime) Longest() int64 { return max(l.Memory, l.Archive) }
+
+// covers reports whether l keeps every task at least as long as other, under the same limits on counts and bytes.
+func (l Lifetime) covers(other Lifetime) bool {
+	return l.Longest() >= other.Longest() && l.Archive >= other.Archive
+}
+
+// Shortening is how a change of settings makes some finished tasks of a queue unreadable sooner.
+type Shortening struct {
+	States        []State
+	Before, After Lifetime
+
+	OnlyValues    bool // the lifetimes are those of payloads, results and steps, and the rest of a task loses nothing
+	OnlyExisting  bool // it concerns the tasks that were submitted before the change
+	LowerLimits   bool // the lifetime stays, but a limit on counts or bytes is lower, and the archive does not make up for it
+	ByNamedPeriod bool // the queue's retention period keeps the tasks out of the archive
+}
+
+// ShorteningsOfQueue returns what a change of a queue's settings shortens.
+func (m *Machine) ShorteningsOfQueue(c *fsmpb.SetQueue) []Shortening {
+	settings := new(fsmpb.QueueSettings)
+	hasTasks := false
+	if q := m.queueStates[queueName(c.GetQueue())]; q != nil {
+		settings = q.rec.settings
+		hasTasks = q.records() > 0
+	}
+	before := m.policyOf(settings)
+	after := m.policyOf(changedSettings(settings, c.GetSettings(), c.GetUnset()))
+	return shorteningsOf(before, after, hasTasks)
+}
+
+// QueuesLeavingArchive returns the queues whose tasks are no longer archived if the archive's period becomes longer than
+// their own, in alphabetical order.
+func (m *Machine) QueuesLeavingArchive(c *fsmpb.SetArchive) (names []string) {
+	if c.GetRetain() <= m.archive.Retain {
+		return nil
+	}
+	m.queues.Scan(func(name string, rec *queueRecord) bool {
+		before := m.policyOf(rec.settings)
+		after := before
+		after.archiveFor = c.GetRetain()
+		if len(shorteningsOf(before, after, false)) > 0 {
+			names = append(names, name)
+		}
+		return true
+	})
+	return names
+}
+
+// LowersLimit reports whether a change lowers the limit over all queues that it sets.
+func (m *Machine) LowersLimit(c *fsmpb.SetRetention) bool {
+	if c.BlobBytes != nil {
+		return cmp.Or(*c.BlobBytes, DefaultBlobBytes) < uint64(m.blobs.limitBytes())
+	}
+	return cmp.Or(c.Count, m.retention.defaultMaxCount()) < m.RetainCount()
+}
+
+// shorteningsOf compares two policies for each way in which a task can finish. States with the same loss share an entry.
+func shorteningsOf(before, after retentionPolicy, hasTasks bool) (all []Shortening) {
+	states := [...]State{endedSucceeded: Succeeded, endedCancelled: Cancelled, endedDeadLetter: Dead}
+	for ending, state := range states {
+		s, shortens := shorteningOf(before, after, after.newTaskOptions(), taskEnding(ending))
+		if !shortens && hasTasks {
+			s, shortens = shorteningOf(before, after, before.newTaskOptions(), taskEnding(ending))
+			s.OnlyExisting = true
+		}
+		switch {
+		case !shortens:
+		case len(all) > 0 && all[len(all)-1].sameLoss(s):
+			all[len(all)-1].States = append(all[len(all)-1].States, state)
+		default:
+			s.States = []State{state}
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+// shorteningOf compares the lifetime of a task under the policy before with that of a task with these options afterwards.
+func shorteningOf(before, after retentionPolicy, o *Options, ending taskEnding) (_ Shortening, shortens bool) {
+	was, valuesWere := before.lifetimes(before.newTaskOptions(), ending)
+	is, valuesAre := after.lifetimes(o, ending)
+	byNamedPeriod := is.Archive == 0 && after.archiveFor > 0 && after.settings.Archive == nil
+	switch {
+	case !is.covers(was):
+		return Shortening{Before: was, After: is, ByNamedPeriod: byNamedPeriod}, true
+	case !valuesAre.covers(valuesWere):
+		return Shortening{Before: valuesWere, After: valuesAre, OnlyValues: true}, true
+	case !after.coversLimitsOf(before, ending) && valuesAre.Archive < valuesWere.Memory:
+		return Shortening{Before: valuesWere, After: valuesAre, LowerLimits: true, ByNamedPeriod: byNamedPeriod}, true
+	}
+	return Shortening{}, false
+}
+
+func (s *Shortening) sameLoss(other Shortening) bool {
+	return s.Before == other.Before && s.After == other.After && s.OnlyValues == other.OnlyValues &&
+		s.OnlyExisting == other.OnlyExisting && s.LowerLimits == other.LowerLimits && s.ByNamedPeriod == other.ByNamedPeriod
+}
+
+// newTaskOptions returns the options of retention that a task gets if its submit names no period.
+func (p retentionPolicy) newTaskOptions() *Options {
+	return &Options{Retain: firstSet(nil, p.settings.Retain, DefaultRetain), QueueRetain: true}
+}
+
+// lifetimes returns how long a task is readable, and how long its payload, result and steps are.
+func (p retentionPolicy) lifetimes(o *Options, ending taskEnding) (task, values Lifetime) {
+	task.Memory = p.ageLimit(o, ending)
+	values = task
+	if p.archives(o, ending) {
+		task.Archive = p.archiveFor
+	}
+	if p.archivesValues() {
+		values = task
+	}
+	return task, values
+}
+
+// coversLimitsOf reports whether the limits of p on counts and bytes allow everything that those of other allow.
+func (p retentionPolicy) coversLimitsOf(other retentionPolicy, ending taskEnding) bool {
+	class := ordinaryRecord
+	if ending == endedDeadLetter {
+		class = deadLetter
+	}
+	count, bytes := p.limitsOf(class)
+	otherCount, otherBytes := other.limitsOf(class)
+	return count >= otherCount && bytes.covers(otherBytes)
+}

@@ -1,0 +1,69 @@
+package fsm
+
+import "container/heap"
+
+// queueHeap orders queues by a key, then by name. Under load the first queue's key changes with every task, which costs
+// a heap far less than a tree.
+type queueHeap []queueHeapEntry
+
+type queueHeapEntry struct {
+	key   int64
+	queue *queueState
+	slot  *heapSlot
+}
+
+// heapSlot is what a queue knows of its entry in one heap.
+type heapSlot struct {
+	key   int64 // 0: the queue is not in the heap
+	index int
+}
+
+func (e *queueHeapEntry) dueName() dueName { return dueName{e.key, dueQueue, e.queue.rec.name} }
+
+// set changes the key of a queue. 0 removes the queue.
+func (h *queueHeap) set(q *queueState, slot *heapSlot, key int64) {
+	was := slot.key
+	slot.key = key
+	switch {
+	case was == key:
+	case was == 0:
+		heap.Push(h, queueHeapEntry{key, q, slot})
+	case key == 0:
+		heap.Remove(h, slot.index)
+	default:
+		(*h)[slot.index].key = key
+		heap.Fix(h, slot.index)
+	}
+}
+
+// These implement heap.Interface.
+
+func (h *queueHeap) Len() int { return len(*h) }
+
+func (h *queueHeap) Less(i, j int) bool {
+	a, b := &(*h)[i], &(*h)[j]
+	if a.key != b.key {
+		return a.key < b.key
+	}
+	return a.queue.rec.name < b.queue.rec.name
+}
+
+func (h *queueHeap) Swap(i, j int) {
+	all := *h
+	all[i], all[j] = all[j], all[i]
+	all[i].slot.index = i
+	all[j].slot.index = j
+}
+
+func (h *queueHeap) Push(entry any) {
+	e := entry.(queueHeapEntry)
+	e.slot.index = len(*h)
+	*h = append(*h, e)
+}
+
+func (h *queueHeap) Pop() any {
+	last := len(*h) - 1
+	(*h)[last] = queueHeapEntry{}
+	*h = (*h)[:last]
+	return nil // nobody needs it
+}

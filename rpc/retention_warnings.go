@@ -1,0 +1,104 @@
+package rpc
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/internal/input/quantity"
+)
+
+// A setting that makes finished tasks unreadable sooner is accepted, and its response says so.
+
+const (
+	archiveRemedy = "to archive them, set the queue's archive to all (--archive all)"
+	// maxNamedQueues is how many queues one warning names.
+	maxNamedQueues = 10
+)
+
+// queueRetentionWarnings describes what a change of a queue's settings shortens.
+func queueRetentionWarnings(m *fsm.Machine, set *fsmpb.SetQueue) (warnings []string) {
+	for _, s := range m.ShorteningsOfQueue(set) {
+		text := fmt.Sprintf("queue %s %s", set.GetQueue(), describeShortening(s))
+		if s.ByNamedPeriod {
+			text += "; its own retention settings keep them out of the archive: " + archiveRemedy
+		}
+		warnings = append(warnings, text)
+	}
+	return warnings
+}
+
+func describeShortening(s fsm.Shortening) string {
+	subject := listOfStates(s.States) + " tasks"
+	if s.OnlyExisting {
+		subject += " that were submitted before this change"
+	}
+	if s.OnlyValues {
+		subject = "the payloads, results and steps of " + subject
+	}
+	switch {
+	case s.LowerLimits:
+		return fmt.Sprintf("can lose %s sooner, because a limit on their number or size is lower, or now counts large values", subject)
+	case s.After.Longest() < s.Before.Longest():
+		return fmt.Sprintf("keeps %s for %s instead of %s", subject, retentionPeriod(s.After.Longest()), retentionPeriod(s.Before.Longest()))
+	}
+	return fmt.Sprintf("no longer archives %s, so a limit on their number or size can remove them before %s have passed",
+		subject, retentionPeriod(s.After.Memory))
+}
+
+// listOfStates returns a list such as "SUCCEEDED, CANCELLED and DEAD".
+func listOfStates(states []fsm.State) string {
+	var names []string
+	for _, state := range states {
+		names = append(names, state.String())
+	}
+	last := len(names) - 1
+	if last == 0 {
+		return names[0]
+	}
+	return strings.Join(names[:last], ", ") + " and " + names[last]
+}
+
+// retentionPeriod formats nanoseconds as the settings are written: 30d, 24h or 90s.
+func retentionPeriod(ns int64) string {
+	const day = 24 * fsm.Hour
+	if ns > day && ns%day == 0 {
+		return fmt.Sprintf("%dd", ns/day)
+	}
+	return quantity.FormatDuration(time.Duration(ns))
+}
+
+// archiveWarnings describes what a change of the archive's period shortens.
+func archiveWarnings(m *fsm.Machine, set *fsmpb.SetArchive) []string {
+	before, after := m.ArchiveFor(), set.GetRetain()
+	switch {
+	case after == 0 && before > 0:
+		return []string{"the archive is turned off, and all tasks in it are deleted"}
+	case after < before:
+		return []string{fmt.Sprintf("the archive keeps tasks for %s instead of %s, and older ones are deleted", retentionPeriod(after), retentionPeriod(before))}
+	}
+	queues := m.QueuesLeavingArchive(set)
+	if len(queues) == 0 {
+		return nil
+	}
+	names := strings.Join(queues[:min(len(queues), maxNamedQueues)], ", ")
+	if more := len(queues) - maxNamedQueues; more > 0 {
+		names += fmt.Sprintf(" and %d more", more)
+	}
+	return []string{fmt.Sprintf("these queues now have a shorter retention period than the archive, so it no longer takes the tasks "+
+		"that a limit on their number or size removes: %s; %s", names, archiveRemedy)}
+}
+
+// clusterRetentionWarnings describes what a change of a limit over all queues shortens.
+func clusterRetentionWarnings(m *fsm.Machine, set *fsmpb.SetRetention) []string {
+	if !m.LowersLimit(set) {
+		return nil
+	}
+	subject := "finished tasks"
+	if set.BlobBytes != nil {
+		subject += " with large values"
+	}
+	return []string{fmt.Sprintf("the lower limit removes %s sooner, and those that are not archived are then lost", subject)}
+}

@@ -1,0 +1,305 @@
+package equivalence
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+const (
+	day int64 = 24 * fsm.Hour
+	// A lifetime scenario advances in steps. Tasks are submitted and finish in the first steps.
+	stepTime   = 12 * fsm.Hour
+	busySteps  = 8
+	totalSteps = 250
+	// trialsPerSeed is how many changes of settings a seed stands for.
+	trialsPerSeed = 25
+
+	reportTasks  = 8
+	largeReports = 2
+	// With these limits over all queues, the reports are within their queue's share of both.
+	recordsOfAllQueues = 5 * reportTasks
+	blobsOfAllQueues   = 10 * largeReports
+)
+
+// report is a task of the queue whose lifetimes are compared.
+type report struct {
+	submitStep, finishStep int
+	large                  bool
+	end                    fsm.State
+}
+
+// lifetimeScenario is what happens to the queue of reports.
+type lifetimeScenario struct {
+	settings   *fsmpb.QueueSettings
+	archiveFor int64
+	reports    []report
+	changeStep int
+}
+
+// lifetimeConditions may not shorten any lifetime.
+type lifetimeConditions struct {
+	change      *fsmpb.Command // of the settings, at changeStep; nil: none
+	neighbours  bool           // other queues use up all room for records and blobs
+	fullArchive bool           // it keeps no large values
+}
+
+// lifetimes has the number of steps for which each report was readable, and its payload.
+type lifetimes struct {
+	records, payloads [reportTasks]int
+	warned            bool // the change was predicted to shorten something
+}
+
+// More generous settings keep every finished task readable at least as long, and so does any other change that gives no
+// warning (S56).
+func TestLifetimesWithOtherSettings(t *testing.T) {
+	silentChanges := 0
+	for seed := uint64(1); seed <= *seeds*trialsPerSeed; seed++ {
+		rng := rand.New(rand.NewPCG(seed, 56))
+		s := drawLifetimeScenario(rng)
+		unchanged := s.play(t, lifetimeConditions{})
+
+		generous := setReports(moreGenerous(rng, s.settings))
+		got := s.play(t, lifetimeConditions{change: generous})
+		if got.warned || !got.covers(unchanged) {
+			t.Fatalf("seed %d differs after %v, from %v:\n got %+v\nwant %+v", seed, generous, s.settings, got, unchanged)
+		}
+
+		arbitrary := setReports(drawSettings(rng))
+		if seed%5 == 0 {
+			arbitrary.Kind = &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: s.archiveFor + oneOf(rng, day, 70*day)}}
+		}
+		got = s.play(t, lifetimeConditions{change: arbitrary})
+		if got.warned {
+			continue
+		}
+		silentChanges++
+		if !got.covers(unchanged) {
+			t.Fatalf("seed %d differs without a warning after %v, from %v:\n got %+v\nwant %+v", seed, arbitrary, s.settings, got, unchanged)
+		}
+	}
+	if silentChanges < int(*seeds) {
+		t.Errorf("only %d arbitrary changes gave no warning", silentChanges)
+	}
+}
+
+// A queue within its share loses nothing to its neighbours (S56).
+func TestLifetimesBesideNeighbours(t *testing.T) {
+	for seed := uint64(1); seed <= *seeds*2; seed++ {
+		s := drawLifetimeScenario(rand.New(rand.NewPCG(seed, 56)))
+		alone := s.play(t, lifetimeConditions{fullArchive: true})
+		if got := s.play(t, lifetimeConditions{fullArchive: true, neighbours: true}); got != alone {
+			t.Fatalf("seed %d differs with %v:\n got %+v\nwant %+v", seed, s.settings, got, alone)
+		}
+	}
+}
+
+// The comparisons would also hold if nothing were ever readable.
+func TestLifetimesOfKnownSettings(t *testing.T) {
+	const steps = int(day / stepTime)
+	for _, tt := range []struct {
+		change *fsmpb.QueueSettings
+		days   int
+		warned bool
+	}{
+		{&fsmpb.QueueSettings{}, 30, false},
+		{&fsmpb.QueueSettings{Retain: new(90 * day)}, 90, false},
+		{&fsmpb.QueueSettings{Retain: new(7 * day)}, 7, true},
+		{&fsmpb.QueueSettings{Retain: new(7 * day), Archive: new(uint32(fsm.ArchiveAll))}, 30, false},
+	} {
+		s := lifetimeScenario{settings: new(fsmpb.QueueSettings), archiveFor: 30 * day, changeStep: 1, reports: []report{
+			{end: fsm.Succeeded, large: true}, {end: fsm.Cancelled, finishStep: 3},
+		}}
+		want := lifetimes{warned: tt.warned}
+		want.records = [reportTasks]int{tt.days * steps, tt.days * steps}
+		want.payloads = want.records
+		if got := s.play(t, lifetimeConditions{change: setReports(tt.change)}); got != want {
+			t.Errorf("after %v:\n got %+v\nwant %+v", tt.change, got, want)
+		}
+	}
+}
+
+func (l lifetimes) covers(other lifetimes) bool {
+	for i := range reportTasks {
+		if l.records[i] < other.records[i] || l.payloads[i] < other.payloads[i] {
+			return false
+		}
+	}
+	return true
+}
+
+func oneOf[T any](rng *rand.Rand, values ...T) T { return values[rng.IntN(len(values))] }
+
+// maybe returns nil in two of three cases, and otherwise one of the values.
+func maybe[T any](rng *rand.Rand, values ...T) *T {
+	if rng.IntN(3) > 0 {
+		return nil
+	}
+	return new(oneOf(rng, values...))
+}
+
+func setReports(settings *fsmpb.QueueSettings) *fsmpb.Command {
+	return &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: reports, Settings: settings}}}
+}
+
+func drawSettings(rng *rand.Rand) *fsmpb.QueueSettings {
+	return &fsmpb.QueueSettings{
+		Retain:          maybe(rng, fsm.Hour, 7*day, 30*day, 90*day),
+		RetainCount:     maybe[uint64](rng, 0, 1, 3, 1000),
+		RetainBytes:     maybe[uint64](rng, largeSize, 1<<30),
+		RetainDead:      maybe(rng, day, 20*day, 90*day),
+		RetainDeadCount: maybe[uint64](rng, 1, 1000),
+		Archive:         maybe(rng, uint32(fsm.ArchiveAll), uint32(fsm.ArchiveFailed), uint32(fsm.ArchiveNone)),
+		ArchivePayloads: maybe(rng, true, false),
+	}
+}
+
+// moreGenerous returns a change that asks for more than the settings give. Its periods exceed all that are drawn.
+func moreGenerous(rng *rand.Rand, s *fsmpb.QueueSettings) *fsmpb.QueueSettings {
+	change := &fsmpb.QueueSettings{
+		Retain:          maybe(rng, 100*day),
+		RetainCount:     maybe[uint64](rng, 200_000),
+		RetainDead:      maybe(rng, 100*day),
+		RetainDeadCount: maybe[uint64](rng, 200_000),
+		Archive:         maybe(rng, uint32(fsm.ArchiveAll)),
+		ArchivePayloads: maybe(rng, true),
+	}
+	if s.RetainBytes != nil {
+		change.RetainBytes = maybe[uint64](rng, 1<<31)
+	}
+	return change
+}
+
+func drawLifetimeScenario(rng *rand.Rand) lifetimeScenario {
+	s := lifetimeScenario{settings: drawSettings(rng), archiveFor: oneOf(rng, 0, 10*day, 30*day, 30*day), changeStep: rng.IntN(busySteps)}
+	for i := range reportTasks {
+		r := report{submitStep: rng.IntN(busySteps), large: i < largeReports, end: oneOf(rng, fsm.Succeeded, fsm.Succeeded, fsm.Cancelled, fsm.Dead)}
+		r.finishStep = r.submitStep + rng.IntN(busySteps-r.submitStep)
+		s.reports = append(s.reports, r)
+	}
+	return s
+}
+
+// archivedRecord is what an archive has of a task.
+type archivedRecord struct {
+	finishedAt int64
+	hasPayload bool
+}
+
+// play runs the scenario until every report has expired.
+func (s *lifetimeScenario) play(t *testing.T, conds lifetimeConditions) (got lifetimes) {
+	c := emptyCluster(t, conditions{large: true})
+	archive := make(map[uint64]archivedRecord)
+	c.onEntry = func(_ []byte, done *fsm.Applied) {
+		for _, e := range done.Events {
+			if e.Archived {
+				dropped := conds.fullArchive && e.Task.Blobs() != nil
+				archive[e.Task.ID] = archivedRecord{e.Task.FinishedAt, !e.WithoutPayload && !dropped}
+			}
+		}
+	}
+	c.finalize(fsm.Level)
+	c.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: s.archiveFor}}})
+	for _, limit := range []*fsmpb.SetRetention{{Count: recordsOfAllQueues}, {BlobBytes: new(uint64(blobsOfAllQueues * largeSize))}} {
+		c.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: limit}})
+	}
+	c.setQueue(reports, s.settings)
+	c.openSession()
+
+	ids := make([]uint64, len(s.reports))
+	for step := range totalSteps {
+		if step == s.changeStep && conds.change != nil {
+			got.warned = c.warnsOf(conds.change)
+			c.apply(conds.change)
+		}
+		for i, r := range s.reports {
+			if step == r.submitStep {
+				ids[i] = c.submitDelayed(reports, fmt.Sprint("report ", i), r.large)
+			}
+			if step == r.finishStep {
+				c.finish(ids[i], r.end)
+			}
+		}
+		if conds.neighbours && step < 2*busySteps {
+			c.crowdOut(step)
+		}
+		for i, r := range s.reports {
+			task, _ := c.table.Task(ids[i])
+			record, archived := archive[ids[i]]
+			archived = archived && c.now < record.finishedAt+c.table.ArchiveFor()
+			if step >= r.finishStep && (task != nil || archived) {
+				got.records[i]++
+			}
+			if step >= r.finishStep && (task != nil || (archived && record.hasPayload)) {
+				got.payloads[i]++
+			}
+		}
+		c.tick(stepTime)
+	}
+	return got
+}
+
+// warnsOf reports whether a change of settings is predicted to shorten something.
+func (c *cluster) warnsOf(change *fsmpb.Command) bool {
+	if set := change.GetSetArchive(); set != nil {
+		return len(c.table.QueuesLeavingArchive(set)) > 0
+	}
+	return len(c.table.ShorteningsOfQueue(change.GetSetQueue())) > 0
+}
+
+// submitDelayed returns the ID of a new task that no worker gets, or 0 if there is no room for its payload.
+func (c *cluster) submitDelayed(queue, payload string, large bool) uint64 {
+	spec := &fsmpb.TaskSpec{Queue: queue, Delay: 1000 * day, Payload: []byte(payload)}
+	if large {
+		v, stored := c.store(payload, &fsmpb.OpenBlob{Queue: queue})
+		if !stored {
+			return 0
+		}
+		spec.Payload = nil
+		spec.PayloadBlob = v.blob
+	}
+	return c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{spec}}}}).IDs[0]
+}
+
+// finish brings a delayed task into a final state.
+func (c *cluster) finish(id uint64, end fsm.State) {
+	var last fsm.Result
+	switch ids := []uint64{id}; end {
+	case fsm.Cancelled:
+		last = c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}})
+	case fsm.Dead:
+		last = c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: ids}}})
+	default:
+		c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: ids, Change: &fsmpb.Change{Delay: new(int64(0))}}}})
+		assigned := c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: c.session, N: 1}}}).Tasks
+		if len(assigned) == 0 {
+			c.Fatalf("task %d has not started", id)
+		}
+		done := []*fsmpb.Completion{{Task: id, Fence: assigned[0].Fence}}
+		last = c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Worker: "w", Boot: "b", Items: done}}})
+	}
+	if last.Outcomes[0] != fsm.Accepted {
+		c.Fatalf("task %d has not become %v: %v", id, end, last.Outcomes[0])
+	}
+}
+
+// crowdOut has one neighbour finish more tasks than all queues may keep, and another fill the room for blobs with a backlog.
+// The backlog is cancelled afterwards, so that the reports of the next step find room.
+func (c *cluster) crowdOut(step int) {
+	c.setQueue("clicks", &fsmpb.QueueSettings{Retain: new(200 * day)})
+	for range recordsOfAllQueues {
+		c.finish(c.submitDelayed("clicks", "click", false), []fsm.State{fsm.Cancelled, fsm.Dead}[step%2])
+	}
+	var backlog []uint64
+	for i := range blobsOfAllQueues {
+		if id := c.submitDelayed("scans", fmt.Sprint("scan ", step, i), true); id != 0 {
+			backlog = append(backlog, id)
+		}
+	}
+	for _, id := range backlog {
+		c.finish(id, fsm.Cancelled)
+	}
+}
