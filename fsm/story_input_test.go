@@ -407,6 +407,7 @@ func (o options) change() *fsmpb.Change {
 	if payload, ok := o.set["payload"]; ok {
 		c.Payload = []byte(payload)
 	}
+	c.KeepStart = o.flag("keep_start")
 	if proto.Size(c) == 0 {
 		return nil
 	}

@@ -79,7 +79,7 @@ func (m *Machine) retryOne(t *Task, how retrying) Outcome {
 	m.retryTask(m.queueStates[t.Queue], t, how)
 	if how.change != nil {
 		retried, _ := m.tasks.Get(t.ID)
-		m.change(retried, how.change)
+		m.change(retried, m.resolveKeptStart(how.change, t))
 	}
 	if how.dependents {
 		m.dependencies.planRetry(t.ID)

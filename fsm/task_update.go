@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
@@ -62,6 +64,20 @@ const SealedType = "application/vnd.taskraft.sealed"
 // options and its payload.
 func allowsChange(t *Task, c *fsmpb.Change) bool {
 	return t.Broadcast() == nil && t.Target() == nil && !(moves(t, c) && t.ContentType == SealedType)
+}
+
+// StartsEarlyOnRetry reports whether a finished task has never started, and a retry at this time would start it before it
+// was due.
+func StartsEarlyOnRetry(t *Task, now int64) bool { return t.Attempts == 0 && t.EligibleAt > now }
+
+// resolveKeptStart returns the change for the retry of a finished task, with a start time in place of keep_start.
+func (m *Machine) resolveKeptStart(c *fsmpb.Change, t *Task) *fsmpb.Change {
+	if !c.KeepStart || changesStart(c) || !StartsEarlyOnRetry(t, m.now) {
+		return c
+	}
+	resolved := proto.CloneOf(c)
+	resolved.RunAt = t.EligibleAt
+	return resolved
 }
 
 func changesStart(c *fsmpb.Change) bool { return c.Delay != nil || c.RunAt != 0 }

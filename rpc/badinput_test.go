@@ -41,7 +41,7 @@ var badSpecs = []struct {
 	{"E08", "300 years", "timeout", &spec{Timeout: &durationpb.Duration{Seconds: 300 * 365 * 86400}}},
 	{"E08", "sign mismatch", "timeout", &spec{Timeout: &durationpb.Duration{Seconds: 1, Nanos: -1}}},
 	{"E08", "seconds overflow", "expires_in", &spec{ExpiresIn: &durationpb.Duration{Seconds: math.MaxInt64}}},
-	{"E08", "negative delay", "delay", &spec{Start: &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(-1)}}},
+	{"E08", "a delay of 101 years", "delay", &spec{Start: &taskraftv1.TaskSpec_Delay{Delay: days(101 * 365)}}},
 	{"E09", "invalid nanos", "run_at", &spec{Start: &taskraftv1.TaskSpec_RunAt{RunAt: &timestamppb.Timestamp{Nanos: 2e9}}}},
 	{"E09", "year 9999", "run_at", &spec{Start: &taskraftv1.TaskSpec_RunAt{RunAt: timestamppb.New(time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC))}}},
 	{"E10", "priority -101", "priority", &spec{Priority: proto.Int32(-101)}},
@@ -268,34 +268,6 @@ func TestBadCalls(t *testing.T) {
 			_, err := m.CompleteTask(ctx, &taskraftv1.CompleteTaskRequest{WorkerId: "w", BootId: "b", Completion: &taskraftv1.Completion{Task: 1, Fence: 1, Result: make([]byte, 1<<20+1)}})
 			return err
 		}, codes.ResourceExhausted, reason.InvalidField, ""},
-		{"E18", "progress of 101 %", func(ctx context.Context) error {
-			_, err := m.Heartbeat(ctx, &taskraftv1.HeartbeatRequest{WorkerId: "w", BootId: "b", Progress: []*taskraftv1.Progress{{Task: 1, Fence: 1, Fraction: 1.01}}})
-			return err
-		}, codes.InvalidArgument, reason.InvalidField, "progress.fraction"},
-		{"E18", "progress NaN", func(ctx context.Context) error {
-			_, err := m.Heartbeat(ctx, &taskraftv1.HeartbeatRequest{WorkerId: "w", BootId: "b", Progress: []*taskraftv1.Progress{{Task: 1, Fence: 1, Fraction: math.NaN()}}})
-			return err
-		}, codes.InvalidArgument, reason.InvalidField, "progress.fraction"},
-		{"E18", "progress of more than all", func(ctx context.Context) error {
-			_, err := m.Heartbeat(ctx, &taskraftv1.HeartbeatRequest{WorkerId: "w", BootId: "b", Progress: []*taskraftv1.Progress{{Task: 1, Fence: 1, Done: 2, Total: 1}}})
-			return err
-		}, codes.InvalidArgument, reason.InvalidField, "progress.done"},
-		{"E18", "a novel as progress", func(ctx context.Context) error {
-			_, err := m.Heartbeat(ctx, &taskraftv1.HeartbeatRequest{WorkerId: "w", BootId: "b", Progress: []*taskraftv1.Progress{{Task: 1, Fence: 1, Message: strings.Repeat("x", 257)}}})
-			return err
-		}, codes.InvalidArgument, reason.InvalidField, "progress.message"},
-		{"E18", "a large chunk of output", func(ctx context.Context) error {
-			_, err := m.Heartbeat(ctx, &taskraftv1.HeartbeatRequest{WorkerId: "w", BootId: "b", Output: []*taskraftv1.OutputChunk{{Task: 1, Fence: 1, Stream: taskraftv1.OutputStream_STDOUT, Data: make([]byte, 64<<10+1)}}})
-			return err
-		}, codes.InvalidArgument, reason.InvalidField, "output.data"},
-		{"E18", "output to nowhere", func(ctx context.Context) error {
-			_, err := m.Heartbeat(ctx, &taskraftv1.HeartbeatRequest{WorkerId: "w", BootId: "b", Output: []*taskraftv1.OutputChunk{{Task: 1, Fence: 1, Stream: 9, Data: []byte("x")}}})
-			return err
-		}, codes.InvalidArgument, reason.InvalidField, "output.stream"},
-		{"E18", "output from beyond", func(ctx context.Context) error {
-			_, err := m.Heartbeat(ctx, &taskraftv1.HeartbeatRequest{WorkerId: "w", BootId: "b", Output: []*taskraftv1.OutputChunk{{Task: 1, Fence: 1, Offset: math.MaxUint64, Stream: taskraftv1.OutputStream_STDOUT, Data: []byte("x")}}})
-			return err
-		}, codes.InvalidArgument, reason.InvalidField, "output.offset"},
 		{"E15", "follow task 0", func(ctx context.Context) error {
 			stream, err := m.FollowTask(ctx, &taskraftv1.FollowTaskRequest{})
 			if err == nil {

@@ -61,6 +61,7 @@ func (s *Server) SubmitBatch(stream batchStream) error {
 	}
 	return stream.SendAndClose(&taskraftv1.SubmitBatchResponse{
 		Id: res.Batch, FirstTask: firstTask(res), Total: res.Count, Existing: res.Outcome == fsm.Existing, Position: s.position(pos),
+		Warnings: in.warnings,
 	})
 }
 
@@ -82,6 +83,8 @@ type batchInput struct {
 	sum    hash.Hash // of all so far
 	buffer []byte    // for encoding the next task
 	traced submitTrace
+
+	warnings []string // about all tasks so far
 }
 
 // batchChunk is the tasks of one message.
@@ -97,7 +100,7 @@ func (in *batchInput) next() (*batchChunk, error) {
 	if err != nil {
 		return nil, err
 	}
-	var v violations
+	v := violations{warnings: in.warnings}
 	switch {
 	case in.spec == nil:
 		in.spec = in.s.batchSpec(&v, req.GetBatch())
@@ -131,6 +134,7 @@ func (in *batchInput) next() (*batchChunk, error) {
 	if err := v.err(); err != nil {
 		return nil, err
 	}
+	in.warnings = v.warnings
 	for _, spec := range c.tasks {
 		in.add(appendContent(in.buffer[:0], spec))
 	}

@@ -13,9 +13,10 @@ type form struct {
 }
 
 var (
-	queueName  = form{pattern: `^[a-z0-9][a-z0-9_.-]{0,63}$`, also: "_.-", most: 64}
-	memberName = form{pattern: `^[a-z0-9][a-z0-9-]{0,62}$`, also: "-", most: 63}
-	workerID   = form{pattern: `^[A-Za-z0-9][A-Za-z0-9_.:@-]{0,127}$`, capitals: true, also: "_.:@-", most: 128}
+	queueName    = form{pattern: `^[a-z0-9][a-z0-9_.-]{0,63}$`, also: "_.-", most: 64}
+	memberName   = form{pattern: `^[a-z0-9][a-z0-9-]{0,62}$`, also: "-", most: 63}
+	scheduleName = form{pattern: `^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$`, capitals: true, also: "_.-", most: 128}
+	workerID     = form{pattern: `^[A-Za-z0-9][A-Za-z0-9_.:@-]{0,127}$`, capitals: true, also: "_.:@-", most: 128}
 )
 
 func (f *form) matches(name string) bool {

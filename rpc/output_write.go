@@ -15,7 +15,7 @@ func (s *Server) WriteOutput(ctx context.Context, req *taskraftv1.WriteOutputReq
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	_, chunks, err := liveOutput(nil, req.GetOutput())
+	chunks, err := liveOutput(req.GetOutput())
 	if err != nil {
 		return nil, err
 	}

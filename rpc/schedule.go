@@ -3,7 +3,9 @@ package rpc
 import (
 	"context"
 	"encoding/base64"
+	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
@@ -26,20 +28,47 @@ func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateSched
 	set.Schedule, set.Replace, set.Paused = req.GetName(), req.GetReplace(), req.GetPaused()
 	cmd := command(ctx, &v, req.GetCall())
 	cmd.Kind = &fsmpb.Command_SetSchedule{SetSchedule: set}
+	if name := req.GetName(); scheduleName.matches(name) && !queueName.matches(name) && s.belowLevel(&v, feature.ScheduleNames) {
+		v.add("name", "%s", earlyText(feature.ScheduleNames, "a name with upper case or more than 64 characters"))
+	}
 	s.finishSpecs(set.GetTask())
+	s.warnOfTakeover(ctx, &v, set)
 	res, sched, pos, err := s.changeSchedule(ctx, v, cmd, req.GetName())
 	if err != nil {
 		return nil, err
 	}
+	if warning := scheduleWarning(set); warning != "" {
+		v.warn(warning)
+	}
 	return &taskraftv1.CreateScheduleResponse{
-		Schedule: sched, Existing: res.Outcome == fsm.Existing, Warning: scheduleWarning(set), Position: pos,
+		Schedule: sched, Existing: res.Outcome == fsm.Existing, Warning: strings.Join(v.warnings, "; "), Position: pos,
 	}, nil
+}
+
+// warnOfTakeover warns of a schedule that replaces one of another queue or kind. Two applications that use the same name
+// would otherwise stop each other's tasks without notice.
+func (s *Server) warnOfTakeover(ctx context.Context, v *violations, set *fsmpb.SetSchedule) {
+	if !set.Replace || set.Task == nil {
+		return
+	}
+	s.readForWarnings(ctx, func(m *fsm.Machine) {
+		old := m.Schedule(set.Schedule)
+		if old == nil || (scheduledQueue(old) == set.Task.Queue && old.Task.GetKind() == set.Task.Kind) {
+			return
+		}
+		was := "another task"
+		if seenBy(ctx, rights.Watch).queue(scheduledQueue(old)) {
+			was = describeTask(old.Task.GetKind(), scheduledQueue(old))
+		}
+		v.warn(fmt.Sprintf("schedule %s has submitted %s, and now submits %s instead: if both are needed, give one schedule another name",
+			set.Schedule, was, describeTask(set.Task.Kind, set.Task.Queue)))
+	})
 }
 
 // GetSchedule returns one schedule with its next fire times.
 func (s *Server) GetSchedule(ctx context.Context, req *taskraftv1.GetScheduleRequest) (*taskraftv1.GetScheduleResponse, error) {
 	var v violations
-	v.queue("name", req.GetName())
+	v.schedule("name", req.GetName())
 	level := v.consistency(req.GetConsistency(), leader.Linearizable)
 	n := int(req.GetNext())
 	if n < 0 || n > maxNext {
@@ -168,7 +197,7 @@ func (s *Server) DeleteSchedule(ctx context.Context, req *taskraftv1.DeleteSched
 // changeSchedule checks the name, proposes the change and returns the schedule
 // after it, nil when it is gone.
 func (s *Server) changeSchedule(ctx context.Context, v violations, cmd *fsmpb.Command, name string) (res fsm.Result, c *taskraftv1.Schedule, at *taskraftv1.Position, err error) {
-	v.queue("name", name)
+	v.schedule("name", name)
 	if err := v.err(); err != nil {
 		return res, nil, nil, err
 	}

@@ -21,7 +21,7 @@ const clockSlack = time.Minute
 // BackfillSchedule submits a schedule's task for each of its fire times in a past range.
 func (s *Server) BackfillSchedule(ctx context.Context, req *taskraftv1.BackfillScheduleRequest) (*taskraftv1.BackfillScheduleResponse, error) {
 	var v violations
-	v.queue("name", req.GetName())
+	v.schedule("name", req.GetName())
 	cmd := command(ctx, &v, req.GetCall())
 	start, end := v.pastRange(req.GetStartTime(), req.GetEndTime())
 	if err := v.err(); err != nil {

@@ -65,7 +65,7 @@ func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpe
 	out.Priority = v.priority("priority", in.Priority)
 	switch start := in.GetStart().(type) {
 	case *taskraftv1.TaskSpec_Delay:
-		out.Delay = v.duration("delay", start.Delay, tasklimit.MinDelay, tasklimit.MaxDelay)
+		out.Delay = v.delay("delay", start.Delay)
 	case *taskraftv1.TaskSpec_RunAt:
 		out.RunAt = v.runAt("run_at", start.RunAt)
 	}
@@ -80,6 +80,9 @@ func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpe
 	v.onExisting(in, out)
 	if in.GetDeadline() != nil {
 		v.deadline(out)
+	}
+	if out.ExpiresIn != 0 {
+		v.warnOfEarlyExpiry(out)
 	}
 	if out.RequestId != "" {
 		out.ContentDigest = specDigest(appendContent, out)
@@ -275,8 +278,8 @@ func (v *violations) runAt(field string, at *timestamppb.Timestamp) int64 {
 		v.add(field, "not a valid timestamp")
 		return 0
 	}
-	if t := at.AsTime(); time.Until(t) > year {
-		v.add(field, "got %s, want at most one year ahead", t.Format(time.RFC3339))
+	if t := at.AsTime(); time.Until(t) > tasklimit.MaxDelay {
+		v.add(field, "got %s, want at most 100 years ahead", t.Format(time.RFC3339))
 		return 0
 	}
 	if at.GetSeconds() <= 0 { // before the years that nanoseconds can express

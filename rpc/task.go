@@ -49,13 +49,15 @@ func (s *Server) SubmitTask(ctx context.Context, req *taskraftv1.SubmitTaskReque
 	traced := s.accept(ctx)
 	traced.stamp([]*taskraftv1.TaskSpec{req.GetTask()}, specs)
 	s.finishSpecs(specs...)
+	s.warnOfReplacedKinds(ctx, &v, specs)
 	res, pos, err := s.submit(ctx, cmd)
 	traced.end(res, err)
 	if err != nil {
 		return nil, err
 	}
+	s.warnOfForeignKeys(ctx, &v, specs, res)
 	return &taskraftv1.SubmitTaskResponse{
-		Id: res.IDs[0], Existing: existing(res, 0), Replaced: replaced(res, 0), Position: s.position(pos),
+		Id: res.IDs[0], Existing: existing(res, 0), Replaced: replaced(res, 0), Position: s.position(pos), Warnings: v.warnings,
 	}, nil
 }
 
@@ -83,15 +85,17 @@ func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksReq
 	traced := s.accept(ctx)
 	traced.stamp(req.GetTasks(), specs)
 	s.finishSpecs(specs...)
+	s.warnOfReplacedKinds(ctx, &v, specs)
 	res, pos, err := s.submit(ctx, cmd)
 	traced.end(res, err)
 	if err != nil {
 		return nil, err // the tasks may still be on their way into the log
 	}
+	s.warnOfForeignKeys(ctx, &v, specs, res)
 	draft.Reset()
 	drafts.Put(draft)
 	grpccodec.Done(req)
-	out := &taskraftv1.SubmitTasksResponse{Ids: res.IDs, Position: s.position(pos)}
+	out := &taskraftv1.SubmitTasksResponse{Ids: res.IDs, Position: s.position(pos), Warnings: v.warnings}
 	for i := range res.Outcomes {
 		if existing(res, i) {
 			if out.Existing == nil {

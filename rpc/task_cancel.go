@@ -35,7 +35,7 @@ func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksReq
 	if len(what.States) == 0 {
 		what.States = live
 	}
-	sweep, count, pos, err := s.sweep(ctx, cmd, what, &fsmpb.Sweep{Reason: req.GetReason()}, req.GetValidateOnly())
+	sweep, count, pos, err := s.sweep(ctx, &v, cmd, what, &fsmpb.Sweep{Reason: req.GetReason()}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (s *Server) PurgeQueue(ctx context.Context, req *taskraftv1.PurgeQueueReque
 	if !known {
 		return nil, refusal(fsm.NoQueue, map[string]string{"queue": req.GetName()})
 	}
-	sweep, count, pos, err := s.sweep(ctx, cmd, &taskFilter{TaskFilter: what}, &fsmpb.Sweep{Reason: reasonPurged}, req.GetValidateOnly())
+	sweep, count, pos, err := s.sweep(ctx, &v, cmd, &taskFilter{TaskFilter: what}, &fsmpb.Sweep{Reason: reasonPurged}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
@@ -69,9 +69,12 @@ func (s *Server) PurgeQueue(ctx context.Context, req *taskraftv1.PurgeQueueReque
 }
 
 // sweep begins a sweep, or counts what it would be about.
-func (s *Server) sweep(ctx context.Context, cmd *fsmpb.Command, what *taskFilter, sweep *fsmpb.Sweep, onlyCount bool) (id, count uint64, at *taskraftv1.Position, err error) {
+func (s *Server) sweep(ctx context.Context, v *violations, cmd *fsmpb.Command, what *taskFilter, sweep *fsmpb.Sweep, onlyCount bool) (id, count uint64, at *taskraftv1.Position, err error) {
 	if sweep.What, err = s.forSweep(ctx, what); err != nil {
 		return 0, 0, nil, err
+	}
+	if sweep.Action == uint32(fsm.SweepRetry) && !namesStart(sweep.Change) {
+		s.warnOfEarlyStarts(ctx, v, sweep.What)
 	}
 	if onlyCount {
 		pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {

@@ -11,9 +11,8 @@ import (
 )
 
 const (
-	maxProgressText = 256
-	maxOffset       = 1 << 62
-	followPage      = 512 << 10 // bytes of output in one response
+	maxOffset  = 1 << 62
+	followPage = 512 << 10 // bytes of output in one response
 
 )
 
@@ -116,43 +115,4 @@ func progress(p *leader.Progress) *taskraftv1.Progress {
 	return &taskraftv1.Progress{
 		Task: p.Task, Fence: p.Fence, Fraction: p.Fraction, Done: p.Done, Total: p.Total, Message: p.Message, Time: timestamp(p.At),
 	}
-}
-
-// liveOutput checks the progress and output of running attempts.
-func liveOutput(in []*taskraftv1.Progress, chunks []*taskraftv1.OutputChunk) ([]*leader.Progress, []leader.Output, error) {
-	var v violations
-	progress := make([]*leader.Progress, len(in))
-	for i, p := range in {
-		fraction := p.GetFraction()
-		if !(fraction >= 0 && fraction <= 1) { // nor NaN
-			v.add("progress.fraction", "task %d: got %v, want 0 to 1", p.GetTask(), fraction)
-		}
-		if p.GetTotal() > 0 {
-			fraction = float64(p.GetDone()) / float64(p.GetTotal())
-		}
-		if p.GetDone() > p.GetTotal() {
-			v.add("progress.done", "task %d: got %d of %d, want at most all", p.GetTask(), p.GetDone(), p.GetTotal())
-		}
-		v.text("progress.message", p.GetMessage(), maxProgressText)
-		progress[i] = &leader.Progress{
-			Task: p.GetTask(), Fence: p.GetFence(), Fraction: fraction, Done: p.GetDone(), Total: p.GetTotal(), Message: p.GetMessage(),
-		}
-	}
-	out := make([]leader.Output, len(chunks))
-	for i, o := range chunks {
-		if n := len(o.GetData()); n > leader.MaxOutput {
-			v.add("output.data", "task %d: got %d bytes, want at most %d", o.GetTask(), n, leader.MaxOutput)
-		}
-		if o.GetOffset() > maxOffset {
-			v.add("output.offset", "task %d: got %d, want at most %d", o.GetTask(), o.GetOffset(), uint64(maxOffset))
-		}
-		if s := o.GetStream(); len(o.GetData()) > 0 && s != taskraftv1.OutputStream_STDOUT && s != taskraftv1.OutputStream_STDERR {
-			v.add("output.stream", "task %d: got %d, want STDOUT or STDERR", o.GetTask(), s)
-		}
-		out[i] = leader.Output{
-			Task: o.GetTask(), Fence: o.GetFence(), Attempt: o.GetAttempt(), Offset: o.GetOffset(),
-			Stream: uint8(o.GetStream()), Data: o.GetData(), End: o.GetEnd(),
-		}
-	}
-	return progress, out, v.err()
 }

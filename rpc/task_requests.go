@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"strconv"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -19,6 +20,10 @@ import (
 // until returns Unix nanoseconds; 0: the submit always counts.
 func (v *violations) until(at *timestamppb.Timestamp) int64 {
 	if at == nil {
+		return 0
+	}
+	if at.IsValid() && time.Until(at.AsTime()) > year {
+		v.add("until", "got %s, want at most one year ahead", at.AsTime().Format(time.RFC3339))
 		return 0
 	}
 	return v.runAt("until", at)

@@ -58,6 +58,9 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 			return nil, err
 		}
 	}
+	if err == nil && !namesStart(change) && fsm.StartsEarlyOnRetry(r.Task, s.node.Now()) {
+		v.warn("the task was due later, and starts now: " + keepStartRemedy)
+	}
 	retry := &fsmpb.Retry{Tasks: []uint64{req.GetId()}, FromStep: req.GetFromStep(), Change: change}
 	if s.atLevel(ctx, feature.RetryDependents) {
 		retry.Dependents, retry.AtOnce = req.GetDependents(), req.GetAtOnce()
@@ -72,7 +75,7 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.RetryTaskResponse{Task: t, Position: pos}, nil
+	return &taskraftv1.RetryTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
 }
 
 // keepsUndoneSteps rejects a retry that forgets a saga's compensations, but keeps steps that they may have

@@ -35,7 +35,8 @@ func (s *Server) UpdateTask(ctx context.Context, req *taskraftv1.UpdateTaskReque
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.UpdateTaskResponse{Task: t, Position: pos}, nil
+	v.warnOfPostponement(t)
+	return &taskraftv1.UpdateTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
 }
 
 // UpdateTasks changes all waiting tasks that match, or counts them.
@@ -53,7 +54,7 @@ func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksReq
 	if !s.atLevel(ctx, feature.Updates) {
 		return nil, tooEarly(feature.Updates, "updating tasks")
 	}
-	sweep, count, pos, err := s.sweep(ctx, cmd, what, &fsmpb.Sweep{Action: uint32(fsm.SweepUpdate), Change: change}, req.GetValidateOnly())
+	sweep, count, pos, err := s.sweep(ctx, &v, cmd, what, &fsmpb.Sweep{Action: uint32(fsm.SweepUpdate), Change: change}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
@@ -73,11 +74,11 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	if !s.atLevel(ctx, feature.Updates) {
 		return nil, tooEarly(feature.Updates, "a retry by filter")
 	}
-	sweep, count, pos, err := s.sweep(ctx, cmd, what, retry, req.GetValidateOnly())
+	sweep, count, pos, err := s.sweep(ctx, &v, cmd, what, retry, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.RetryTasksResponse{Sweep: sweep, Count: count, Position: pos}, nil
+	return &taskraftv1.RetryTasksResponse{Sweep: sweep, Count: count, Position: pos, Warnings: v.warnings}, nil
 }
 
 // filterWithin parses the filter of a bulk operation that applies to some states only. A filter without
@@ -116,9 +117,14 @@ func (s *Server) changes(v *violations, in *taskraftv1.TaskChanges) *fsmpb.Chang
 	}
 	switch start := in.GetStart().(type) {
 	case *taskraftv1.TaskChanges_Delay:
-		out.Delay = new(v.duration("changes.delay", start.Delay, tasklimit.MinDelay, tasklimit.MaxDelay))
+		out.Delay = new(v.delay("changes.delay", start.Delay))
 	case *taskraftv1.TaskChanges_RunAt:
 		out.RunAt = s.node.TableTime(v.runAt("changes.run_at", start.RunAt))
+	case *taskraftv1.TaskChanges_KeepStart:
+		out.KeepStart = start.KeepStart
+		if out.KeepStart && s.belowLevel(v, feature.KeptStarts) {
+			v.add("changes.keep_start", "%s", earlyText(feature.KeptStarts, "keeping the start time"))
+		}
 	}
 	return out
 }
@@ -128,6 +134,9 @@ func (s *Server) someChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.C
 	out := s.changes(v, in)
 	if out == nil {
 		v.add("changes", "nothing is set: want queue, priority, delay, run_at, timeout or max_attempts")
+	}
+	if out.GetKeepStart() {
+		v.add("changes.keep_start", "allowed only in a retry: an update keeps the start time anyway")
 	}
 	return out
 }

@@ -3,6 +3,7 @@ package rpc
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/internal/input/tasklimit"
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
@@ -36,6 +38,8 @@ type violations struct {
 	first []*errdetails.BadRequest_FieldViolation // at most maxListed
 	more  int
 
+	warnings []string // about what is valid, and probably not meant; at most maxListed, all different
+
 	atLevel [feature.Newest + 1]*bool // whether the cluster has reached a feature level; nil: not asked yet
 }
 
@@ -47,6 +51,13 @@ func (v *violations) add(field, format string, args ...any) {
 	v.first = append(v.first, &errdetails.BadRequest_FieldViolation{
 		Field: field, Description: fsm.Clip(fmt.Sprintf(format, args...), maxViolation),
 	})
+}
+
+// warn adds a warning for the response of a request that succeeds.
+func (v *violations) warn(text string) {
+	if len(v.warnings) < maxListed && !slices.Contains(v.warnings, text) {
+		v.warnings = append(v.warnings, text)
+	}
 }
 
 // err returns nil or one INVALID_ARGUMENT. It lists as many violations as fit into the
@@ -83,6 +94,12 @@ func (v *violations) queue(field, name string) {
 	}
 }
 
+func (v *violations) schedule(field, name string) {
+	if !scheduleName.matches(name) {
+		v.add(field, "got %s, want %s", quoted(name), scheduleName.pattern)
+	}
+}
+
 func (v *violations) member(field, name string) {
 	if !memberName.matches(name) {
 		v.add(field, "got %s, want %s", quoted(name), memberName.pattern)
@@ -105,6 +122,15 @@ func (v *violations) workerID(field, id string) {
 	if !workerID.matches(id) {
 		v.add(field, "got %s, want %s", quoted(id), workerID.pattern)
 	}
+}
+
+// delay checks the time until a start, and returns it in nanoseconds. A negative delay means now, as a start time in the
+// past does.
+func (v *violations) delay(field string, d *durationpb.Duration) int64 {
+	if d.IsValid() && d.AsDuration() < 0 {
+		return 0
+	}
+	return v.duration(field, d, tasklimit.MinDelay, tasklimit.MaxDelay)
 }
 
 // duration checks an optional duration and returns it in nanoseconds, 0 when unset.

@@ -140,10 +140,8 @@ func (s *Server) Heartbeat(ctx context.Context, req *taskraftv1.HeartbeatRequest
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	progress, output, err := liveOutput(req.GetProgress(), req.GetOutput())
-	if err != nil {
-		return nil, err
-	}
+	progress := liveProgress(req.GetProgress())
+	output, _ := liveOutput(req.GetOutput()) // readers see a gap where a chunk was invalid
 	void, ttl, err := s.node.Heartbeat(ctx, req.GetWorkerId(), req.GetBootId(), req.GetHeld())
 	if err != nil {
 		return nil, s.statusOf(err)
@@ -221,6 +219,16 @@ func (s *Server) completion(level func() uint32, out *fsmpb.Completion, c *taskr
 	return nil
 }
 
+// retryDelayOf returns the delay of a failure's next attempt in nanoseconds, or 0 for the task's backoff. Handlers often take
+// the delay from another server's response, so a time in the past or beyond the limit is brought into range.
+func retryDelayOf(f *taskraftv1.Failure) int64 {
+	delay := f.GetRetryAfter().AsDuration()
+	if delay < 0 || (delay == 0 && f.GetSnooze() && f.RetryAfter != nil) {
+		return int64(time.Millisecond)
+	}
+	return int64(min(delay, tasklimit.MaxDelay))
+}
+
 // failure checks a failure and stamps its digest.
 func (s *Server) failure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	if f == nil {
@@ -231,7 +239,7 @@ func (s *Server) failure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	}
 	var v violations
 	s.value(&v, "failure.result", f.GetResult(), f.GetResultBlob(), s.cfg.MaxResult)
-	after := v.duration("failure.retry_after", f.GetRetryAfter(), 0, year)
+	after := retryDelayOf(f)
 	if f.GetSnooze() && after == 0 {
 		v.add("failure.retry_after", "missing: a snooze needs a duration")
 	}

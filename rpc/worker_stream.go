@@ -106,11 +106,8 @@ func (s *Server) receive(ctx context.Context, stream workStream, ws *leader.Stre
 			ws.Heartbeat(h.GetSeq(), int(h.GetHeldCount()), h.GetHeldHash())
 		}
 		if len(m.GetProgress())+len(m.GetOutput()) > 0 {
-			progress, output, err := liveOutput(m.GetProgress(), m.GetOutput())
-			if err != nil {
-				return err
-			}
-			ws.AddLive(progress, output)
+			output, _ := liveOutput(m.GetOutput()) // readers see a gap where a chunk was invalid
+			ws.AddLive(liveProgress(m.GetProgress()), output)
 		}
 		if running := m.GetRunning(); running != nil {
 			ws.SetRunningSteps(stepReports(running))

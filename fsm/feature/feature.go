@@ -103,4 +103,6 @@ const (
 const (
 	Lifetimes     = 7 // a longer retention applies to existing tasks, and keeps no task out of the archive that it outlasts
 	FairRetention = 7 // the limits over all queues remove finished tasks only from the queues that hold the most
+	KeptStarts    = 7 // a retry can keep the start time of a task that has never started
+	ScheduleNames = 7 // the name of a schedule can have upper case and 128 bytes
 )

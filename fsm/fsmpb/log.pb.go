@@ -3745,6 +3745,7 @@ type Change struct {
 	ContentType   *string                `protobuf:"bytes,8,opt,name=content_type,json=contentType,proto3,oneof" json:"content_type,omitempty"`
 	Program       string                 `protobuf:"bytes,9,opt,name=program,proto3" json:"program,omitempty"`                             // with payload: as in TaskSpec
 	PayloadBlob   string                 `protobuf:"bytes,10,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"` // feature.Blobs: with payload, and only in a Retry
+	KeepStart     bool                   `protobuf:"varint,11,opt,name=keep_start,json=keepStart,proto3" json:"keep_start,omitempty"`      // feature.KeptStarts: instead of delay, in a retry: a task without attempts keeps a future start time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3847,6 +3848,13 @@ func (x *Change) GetPayloadBlob() string {
 		return x.PayloadBlob
 	}
 	return ""
+}
+
+func (x *Change) GetKeepStart() bool {
+	if x != nil {
+		return x.KeepStart
+	}
+	return false
 }
 
 // Delete removes the records of tasks that have ended.
@@ -7470,7 +7478,7 @@ const file_log_proto_rawDesc = "" +
 	"\x0earchived_blobs\x18\xc9\x01 \x03(\tR\rarchivedBlobs\"L\n" +
 	"\x06Update\x12\x14\n" +
 	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\x12,\n" +
-	"\x06change\x18\x02 \x01(\v2\x14.taskraft.fsm.ChangeR\x06change\"\x9c\x03\n" +
+	"\x06change\x18\x02 \x01(\v2\x14.taskraft.fsm.ChangeR\x06change\"\xbb\x03\n" +
 	"\x06Change\x12\x19\n" +
 	"\x05queue\x18\x01 \x01(\tH\x00R\x05queue\x88\x01\x01\x12\x1f\n" +
 	"\bpriority\x18\x02 \x01(\x11H\x01R\bpriority\x88\x01\x01\x12\x1d\n" +
@@ -7482,7 +7490,9 @@ const file_log_proto_rawDesc = "" +
 	"\fcontent_type\x18\b \x01(\tH\x06R\vcontentType\x88\x01\x01\x12\x18\n" +
 	"\aprogram\x18\t \x01(\tR\aprogram\x12!\n" +
 	"\fpayload_blob\x18\n" +
-	" \x01(\tR\vpayloadBlobB\b\n" +
+	" \x01(\tR\vpayloadBlob\x12\x1d\n" +
+	"\n" +
+	"keep_start\x18\v \x01(\bR\tkeepStartB\b\n" +
 	"\x06_queueB\v\n" +
 	"\t_priorityB\n" +
 	"\n" +

@@ -218,6 +218,7 @@ type SubmitBatchResponse struct {
 	Total         uint64                 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
 	Existing      bool                   `protobuf:"varint,4,opt,name=existing,proto3" json:"existing,omitempty"` // True if a batch with this request_id already existed.
 	Position      *Position              `protobuf:"bytes,5,opt,name=position,proto3" json:"position,omitempty"`
+	Warnings      []string               `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"` // As in SubmitTaskResponse, for all tasks together; at most 10.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -283,6 +284,13 @@ func (x *SubmitBatchResponse) GetExisting() bool {
 func (x *SubmitBatchResponse) GetPosition() *Position {
 	if x != nil {
 		return x.Position
+	}
+	return nil
+}
+
+func (x *SubmitBatchResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -957,14 +965,15 @@ const file_taskraft_v1_batch_proto_rawDesc = "" +
 	"\fkeep_results\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\vkeepResults\"o\n" +
 	"\x12SubmitBatchRequest\x12,\n" +
 	"\x05batch\x18\x01 \x01(\v2\x16.taskraft.v1.BatchSpecR\x05batch\x12+\n" +
-	"\x05tasks\x18\x02 \x03(\v2\x15.taskraft.v1.TaskSpecR\x05tasks\"\xa9\x01\n" +
+	"\x05tasks\x18\x02 \x03(\v2\x15.taskraft.v1.TaskSpecR\x05tasks\"\xc5\x01\n" +
 	"\x13SubmitBatchResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
 	"first_task\x18\x02 \x01(\x04R\tfirstTask\x12\x14\n" +
 	"\x05total\x18\x03 \x01(\x04R\x05total\x12\x1a\n" +
 	"\bexisting\x18\x04 \x01(\bR\bexisting\x121\n" +
-	"\bposition\x18\x05 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xdc\x04\n" +
+	"\bposition\x18\x05 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\"\xdc\x04\n" +
 	"\x05Batch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +

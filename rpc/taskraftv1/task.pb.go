@@ -797,7 +797,7 @@ type TaskSpec struct {
 	// See docs/guides/retries.md.
 	Backoff *Backoff `protobuf:"bytes,10,opt,name=backoff,proto3" json:"backoff,omitempty"`
 	// The task is CANCELLED with the reason `expired` if it has not started this long after it was
-	// submitted. From 1 ms to a year.
+	// submitted, which includes its delay. From 1 ms to 100 years.
 	// Default: never.
 	ExpiresIn *durationpb.Duration `protobuf:"bytes,11,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
 	// An idempotency key, which makes a submit safe to retry: the same id with the same content returns
@@ -881,7 +881,7 @@ type TaskSpec struct {
 	// See docs/guides/idempotency.md.
 	OnExisting OnExisting `protobuf:"varint,70,opt,name=on_existing,json=onExisting,proto3,enum=taskraft.v1.OnExisting" json:"on_existing,omitempty"`
 	// Limits a debounce: however often the task is replaced, it may start this long after it was first
-	// submitted. From 1 ms to a year, and at least `delay`. Requires `on_existing` to be `replace`.
+	// submitted. From 1 ms to 100 years, and at least `delay`. Requires `on_existing` to be `replace`.
 	// Default: no limit.
 	// See docs/guides/idempotency.md.
 	AtLatest *durationpb.Duration `protobuf:"bytes,71,opt,name=at_latest,json=atLatest,proto3" json:"at_latest,omitempty"`
@@ -1198,15 +1198,16 @@ type isTaskSpec_Start interface {
 }
 
 type TaskSpec_Delay struct {
-	// The task does not start until this long after it was submitted. At most a year. Cannot be
-	// combined with `run_at`.
+	// The task does not start until this long after it was submitted. At most 100 years. A negative
+	// delay means now. Cannot be combined with `run_at`.
 	// Default: none.
 	// See docs/guides/schedules.md.
 	Delay *durationpb.Duration `protobuf:"bytes,6,opt,name=delay,proto3,oneof"`
 }
 
 type TaskSpec_RunAt struct {
-	// The task does not start before this time. At most a year ahead. Cannot be combined with `delay`.
+	// The task does not start before this time. At most 100 years ahead. A time in the past means now.
+	// Cannot be combined with `delay`.
 	// Default: now.
 	// See docs/guides/schedules.md.
 	RunAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=run_at,json=runAt,proto3,oneof"`
@@ -2970,11 +2971,13 @@ func (x *SubmitTaskRequest) GetCall() *Call {
 }
 
 type SubmitTaskResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Existing      bool                   `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"` // True if a task with this request_id or unique_key already existed.
-	Position      *Position              `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
-	Replaced      bool                   `protobuf:"varint,70,opt,name=replaced,proto3" json:"replaced,omitempty"` // True if this call replaced the existing task; see OnExisting.
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Id       uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Existing bool                   `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"` // True if a task with this request_id or unique_key already existed.
+	Position *Position              `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
+	Replaced bool                   `protobuf:"varint,70,opt,name=replaced,proto3" json:"replaced,omitempty"` // True if this call replaced the existing task; see OnExisting.
+	// Why the task may not run as intended, as text for people. Equal causes give equal texts, so a client can log each once.
+	Warnings      []string `protobuf:"bytes,71,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3035,6 +3038,13 @@ func (x *SubmitTaskResponse) GetReplaced() bool {
 		return x.Replaced
 	}
 	return false
+}
+
+func (x *SubmitTaskResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type SubmitTasksRequest struct {
@@ -3106,6 +3116,7 @@ type SubmitTasksResponse struct {
 	Existing      []bool                 `protobuf:"varint,2,rep,packed,name=existing,proto3" json:"existing,omitempty"` // For each task, whether it already existed; empty if none did.
 	Position      *Position              `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
 	Replaced      []bool                 `protobuf:"varint,70,rep,packed,name=replaced,proto3" json:"replaced,omitempty"` // For each task, whether it was replaced; empty if none was.
+	Warnings      []string               `protobuf:"bytes,71,rep,name=warnings,proto3" json:"warnings,omitempty"`         // As in SubmitTaskResponse, for all tasks together; at most 10.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3164,6 +3175,13 @@ func (x *SubmitTasksResponse) GetPosition() *Position {
 func (x *SubmitTasksResponse) GetReplaced() []bool {
 	if x != nil {
 		return x.Replaced
+	}
+	return nil
+}
+
+func (x *SubmitTasksResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -4998,6 +5016,7 @@ type RetryTaskResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Task          *Task                  `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
 	Position      *Position              `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // For example, that the task starts before its original time.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5042,6 +5061,13 @@ func (x *RetryTaskResponse) GetTask() *Task {
 func (x *RetryTaskResponse) GetPosition() *Position {
 	if x != nil {
 		return x.Position
+	}
+	return nil
+}
+
+func (x *RetryTaskResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -5128,6 +5154,7 @@ type RetryTasksResponse struct {
 	Sweep         uint64                 `protobuf:"varint,1,opt,name=sweep,proto3" json:"sweep,omitempty"` // The id for GetSweep; 0 with validate_only.
 	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // Number of matching tasks.
 	Position      *Position              `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
+	Warnings      []string               `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"` // As in RetryTaskResponse, also with validate_only.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5183,6 +5210,13 @@ func (x *RetryTasksResponse) GetPosition() *Position {
 	return nil
 }
 
+func (x *RetryTasksResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // TaskChanges are new options for an existing task, with the limits of TaskSpec. An unset field
 // leaves its option unchanged.
 type TaskChanges struct {
@@ -5193,6 +5227,7 @@ type TaskChanges struct {
 	//
 	//	*TaskChanges_Delay
 	//	*TaskChanges_RunAt
+	//	*TaskChanges_KeepStart
 	Start   isTaskChanges_Start  `protobuf_oneof:"start"`
 	Timeout *durationpb.Duration `protobuf:"bytes,5,opt,name=timeout,proto3" json:"timeout,omitempty"` // The time limit of each further attempt.
 	// Includes the attempts that have already failed. The task always keeps at least one more.
@@ -5270,6 +5305,15 @@ func (x *TaskChanges) GetRunAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *TaskChanges) GetKeepStart() bool {
+	if x != nil {
+		if x, ok := x.Start.(*TaskChanges_KeepStart); ok {
+			return x.KeepStart
+		}
+	}
+	return false
+}
+
 func (x *TaskChanges) GetTimeout() *durationpb.Duration {
 	if x != nil {
 		return x.Timeout
@@ -5296,9 +5340,17 @@ type TaskChanges_RunAt struct {
 	RunAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=run_at,json=runAt,proto3,oneof"` // The new start time.
 }
 
+type TaskChanges_KeepStart struct {
+	// Only in a retry: a task that has never started keeps its start time, if that is still ahead. This undoes a
+	// cancellation. Without it, a retried task starts now. Needs feature level 7.
+	KeepStart bool `protobuf:"varint,7,opt,name=keep_start,json=keepStart,proto3,oneof"`
+}
+
 func (*TaskChanges_Delay) isTaskChanges_Start() {}
 
 func (*TaskChanges_RunAt) isTaskChanges_Start() {}
+
+func (*TaskChanges_KeepStart) isTaskChanges_Start() {}
 
 type UpdateTaskRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5364,6 +5416,7 @@ type UpdateTaskResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Task          *Task                  `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
 	Position      *Position              `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // For example, that the task now expires before it is due.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5408,6 +5461,13 @@ func (x *UpdateTaskResponse) GetTask() *Task {
 func (x *UpdateTaskResponse) GetPosition() *Position {
 	if x != nil {
 		return x.Position
+	}
+	return nil
+}
+
+func (x *UpdateTaskResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -6926,21 +6986,23 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\bposition\x18\x04 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"e\n" +
 	"\x11SubmitTaskRequest\x12)\n" +
 	"\x04task\x18\x01 \x01(\v2\x15.taskraft.v1.TaskSpecR\x04task\x12%\n" +
-	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\"\x8f\x01\n" +
+	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\"\xab\x01\n" +
 	"\x12SubmitTaskResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\bexisting\x18\x02 \x01(\bR\bexisting\x121\n" +
 	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
-	"\breplaced\x18F \x01(\bR\breplaced\"\x9a\x01\n" +
+	"\breplaced\x18F \x01(\bR\breplaced\x12\x1a\n" +
+	"\bwarnings\x18G \x03(\tR\bwarnings\"\x9a\x01\n" +
 	"\x12SubmitTasksRequest\x12+\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x15.taskraft.v1.TaskSpecR\x05tasks\x12%\n" +
 	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\x120\n" +
-	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\x92\x01\n" +
+	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xae\x01\n" +
 	"\x13SubmitTasksResponse\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x04R\x03ids\x12\x1a\n" +
 	"\bexisting\x18\x02 \x03(\bR\bexisting\x121\n" +
 	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
-	"\breplaced\x18F \x03(\bR\breplaced\"\x98\x01\n" +
+	"\breplaced\x18F \x03(\bR\breplaced\x12\x1a\n" +
+	"\bwarnings\x18G \x03(\tR\bwarnings\"\x98\x01\n" +
 	"\x0eGetTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12:\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x18.taskraft.v1.ConsistencyR\vconsistency\x12\x1b\n" +
@@ -7105,10 +7167,11 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\fpayload_blob\x18V \x01(\tR\vpayloadBlobB\n" +
 	"\n" +
 	"\b_payloadB\x0f\n" +
-	"\r_content_type\"m\n" +
+	"\r_content_type\"\x89\x01\n" +
 	"\x11RetryTaskResponse\x12%\n" +
 	"\x04task\x18\x01 \x01(\v2\x11.taskraft.v1.TaskR\x04task\x121\n" +
-	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xcb\x01\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xcb\x01\n" +
 	"\x11RetryTasksRequest\x12\x16\n" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\x122\n" +
 	"\achanges\x18\x02 \x01(\v2\x18.taskraft.v1.TaskChangesR\achanges\x12\x1e\n" +
@@ -7116,16 +7179,19 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"dependents\x18\x03 \x01(\bR\n" +
 	"dependents\x12#\n" +
 	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x12%\n" +
-	"\x04call\x18\x05 \x01(\v2\x11.taskraft.v1.CallR\x04call\"s\n" +
+	"\x04call\x18\x05 \x01(\v2\x11.taskraft.v1.CallR\x04call\"\x8f\x01\n" +
 	"\x12RetryTasksResponse\x12\x14\n" +
 	"\x05sweep\x18\x01 \x01(\x04R\x05sweep\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xbf\x02\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xe0\x02\n" +
 	"\vTaskChanges\x12\x19\n" +
 	"\x05queue\x18\x01 \x01(\tH\x01R\x05queue\x88\x01\x01\x12\x1f\n" +
 	"\bpriority\x18\x02 \x01(\x05H\x02R\bpriority\x88\x01\x01\x121\n" +
 	"\x05delay\x18\x03 \x01(\v2\x19.google.protobuf.DurationH\x00R\x05delay\x123\n" +
-	"\x06run_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampH\x00R\x05runAt\x123\n" +
+	"\x06run_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampH\x00R\x05runAt\x12\x1f\n" +
+	"\n" +
+	"keep_start\x18\a \x01(\bH\x00R\tkeepStart\x123\n" +
 	"\atimeout\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12&\n" +
 	"\fmax_attempts\x18\x06 \x01(\x05H\x03R\vmaxAttempts\x88\x01\x01B\a\n" +
 	"\x05startB\b\n" +
@@ -7135,10 +7201,11 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x11UpdateTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\achanges\x18\x02 \x01(\v2\x18.taskraft.v1.TaskChangesR\achanges\x12%\n" +
-	"\x04call\x18\x03 \x01(\v2\x11.taskraft.v1.CallR\x04call\"n\n" +
+	"\x04call\x18\x03 \x01(\v2\x11.taskraft.v1.CallR\x04call\"\x8a\x01\n" +
 	"\x12UpdateTaskResponse\x12%\n" +
 	"\x04task\x18\x01 \x01(\v2\x11.taskraft.v1.TaskR\x04task\x121\n" +
-	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xac\x01\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xac\x01\n" +
 	"\x12UpdateTasksRequest\x12\x16\n" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\x122\n" +
 	"\achanges\x18\x02 \x01(\v2\x18.taskraft.v1.TaskChangesR\achanges\x12#\n" +
@@ -7657,6 +7724,7 @@ func file_taskraft_v1_task_proto_init() {
 	file_taskraft_v1_task_proto_msgTypes[49].OneofWrappers = []any{
 		(*TaskChanges_Delay)(nil),
 		(*TaskChanges_RunAt)(nil),
+		(*TaskChanges_KeepStart)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

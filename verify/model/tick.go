@@ -120,8 +120,7 @@ func (m *Table) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause uint
 	if c.GetFromStep() != "" {
 		t.goBack(c.GetFromStep())
 	}
-	m.retryTask(t, c.GetAtOnce())
-	m.change(t, c.GetChange())
+	m.retryWith(t, c.GetAtOnce(), c.GetChange())
 	if c.GetDependents() {
 		m.retryDependents(id)
 	}

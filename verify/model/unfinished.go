@@ -157,8 +157,7 @@ func (m *Table) turn(k *bulkOperation, id uint64) {
 	case k.action == updates:
 		m.change(m.tasks[id], k.change)
 	case k.kind == ofDead, k.action == retries:
-		m.retryTask(m.tasks[id], false)
-		m.change(m.tasks[id], k.change)
+		m.retryWith(m.tasks[id], false, k.change)
 		if k.dependents {
 			m.retryDependents(id)
 		}

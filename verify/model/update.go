@@ -98,12 +98,24 @@ func (m *Table) fitsAfter(t *Task, c *fsmpb.Change) bool {
 	return m.takes(make(loads), queue, load{1, size}) == ""
 }
 
+// retryWith retries a task, and applies a change, which may be nil. With keep_start, a task that has had no attempt is due
+// when it was due before, unless that time has passed or the change names another.
+func (m *Table) retryWith(t *Task, atOnce bool, c *fsmpb.Change) {
+	due := t.Eligible
+	keeps := c.GetKeepStart() && c.Delay == nil && c.RunAt == 0 && t.Attempts == 0 && due > m.now
+	m.retryTask(t, atOnce)
+	m.change(t, c)
+	if keeps {
+		m.change(t, &fsmpb.Change{RunAt: due})
+	}
+}
+
 // change sets what c names, and nothing else (S29). c may be nil.
 func (m *Table) change(t *Task, c *fsmpb.Change) {
 	if c == nil {
 		return
 	}
-	knownFields(c.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
+	knownFields(c.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11)
 	m.touch(t)
 	if to := pick(c.Queue, nil, t.Queue); to != t.Queue {
 		m.queue(to)

@@ -155,6 +155,7 @@ func (env *simEnv) play() {
 	env.changeTokens()
 	env.startPeople()
 	env.changeBlobLimit()
+	env.undoCancellations()
 	for _, one := range env.workers {
 		env.after(env.rng.Int64N(second), one.start)
 	}

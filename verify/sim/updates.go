@@ -51,6 +51,8 @@ func (c *client) change() *fsmpb.Change {
 		change.Delay = new(env.rng.Int64N(4 * second))
 	case 2:
 		change.RunAt = env.now - second + env.rng.Int64N(4*second)
+	case 3, 4:
+		change.KeepStart = env.has(feature.KeptStarts)
 	}
 	return change
 }
@@ -98,6 +100,25 @@ func (env *simEnv) changeSettings() {
 		}
 		if env.cfg.lengths || env.cfg.defaults {
 			env.propose(setQueue([]string{"a", "b"}[env.rng.IntN(2)], set), nil)
+		}
+	})
+}
+
+// undoCancellations now and then cancels a delayed task, and retries it with its start time.
+func (env *simEnv) undoCancellations() {
+	if env.lastLevel < feature.KeptStarts {
+		return
+	}
+	env.every(10*second, func() {
+		if !env.has(feature.KeptStarts) {
+			return
+		}
+		for t := range env.table.Find(&fsmpb.TaskFilter{States: []uint32{uint32(fsm.Scheduled)}}, 0) {
+			ids := []uint64{t.ID}
+			retry := &fsmpb.Retry{Tasks: ids, Change: &fsmpb.Change{KeepStart: true}}
+			env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}}, nil)
+			env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: retry}}, nil)
+			return
 		}
 	})
 }

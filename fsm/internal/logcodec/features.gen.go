@@ -87,6 +87,7 @@ var addedFields = map[string]uint16{
 	"Retry.archived":                    feature.Reloads,
 	"Retry.archived_blobs":              feature.Reloads,
 	"Change.payload_blob":               feature.Blobs,
+	"Change.keep_start":                 feature.KeptStarts,
 	"Delete.archived":                   feature.Archive,
 	"Delete.request_id":                 feature.Archive,
 	"Delete.key_slot":                   feature.DeletionTraces,

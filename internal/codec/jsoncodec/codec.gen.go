@@ -524,6 +524,10 @@ func (w *writer) messageSubmitTaskResponse(m *taskraftv1.SubmitTaskResponse) {
 		w.key(`"replaced":`)
 		w.flag(m.Replaced)
 	}
+	if len(m.Warnings) > 0 {
+		w.key(`"warnings":`)
+		writeList(w, m.Warnings, w.text)
+	}
 	w.close('}')
 }
 
@@ -546,6 +550,10 @@ func (w *writer) messageSubmitTasksResponse(m *taskraftv1.SubmitTasksResponse) {
 	if len(m.Replaced) > 0 {
 		w.key(`"replaced":`)
 		writeList(w, m.Replaced, w.flag)
+	}
+	if len(m.Warnings) > 0 {
+		w.key(`"warnings":`)
+		writeList(w, m.Warnings, w.text)
 	}
 	w.close('}')
 }

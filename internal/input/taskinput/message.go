@@ -78,11 +78,21 @@ func (r *reader) message(at string, raw []byte, m protoreflect.Message) error {
 		if err == nil && unchosen(m, name, value) {
 			err = refuse(here, `got "", want a value, or omit the key`)
 		}
-		if err != nil {
+		if err != nil && isOptionalReport(m.Descriptor(), name) {
+			r.warnings = append(r.warnings, "ignored: "+err.Error())
+			m.Clear(field)
+		} else if err != nil {
 			return err
 		}
 	}
 	return p.finish(m)
+}
+
+// isOptionalReport reports whether a field only informs about running attempts. An invalid value there must not fail the
+// heartbeat or the results that travel in the same message.
+func isOptionalReport(d protoreflect.MessageDescriptor, field string) bool {
+	fromWorker := d.FullName() == "taskraft.v1.HeartbeatRequest" || d.FullName() == "taskraft.v1.WorkerMessage"
+	return fromWorker && (field == "progress" || field == "output" || field == "running")
 }
 
 // unchosen reports whether a condition was written and is empty, as a variable leaves it that was

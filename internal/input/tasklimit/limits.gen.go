@@ -13,7 +13,7 @@ const (
 	MinPriority       = -100
 	MaxPriority       = 100
 	MinDelay          = 0 * time.Millisecond
-	MaxDelay          = 31536000000 * time.Millisecond
+	MaxDelay          = 3153600000000 * time.Millisecond
 	MinTimeout        = 1 * time.Millisecond
 	MaxTimeout        = 2592000000 * time.Millisecond
 	MinMaxAttempts    = 1
@@ -21,14 +21,14 @@ const (
 	MinBackoff        = 1 * time.Millisecond
 	MaxBackoff        = 2592000000 * time.Millisecond
 	MinExpiresIn      = 1 * time.Millisecond
-	MaxExpiresIn      = 31536000000 * time.Millisecond
+	MaxExpiresIn      = 3153600000000 * time.Millisecond
 	MaxRequestID      = 128 // bytes
 	MinRetain         = 1000 * time.Millisecond
 	MaxRetain         = 31536000000 * time.Millisecond
 	MaxConcurrencyKey = 128 // bytes
 	MaxUniqueKey      = 128 // bytes
 	MinAtLatest       = 1 * time.Millisecond
-	MaxAtLatest       = 31536000000 * time.Millisecond
+	MaxAtLatest       = 3153600000000 * time.Millisecond
 	MinDeadline       = 1 * time.Millisecond
 	MaxDeadline       = 3153600000000 * time.Millisecond
 )

@@ -30,12 +30,12 @@ class Options(TypedDict, total=False):
     or 0."""
 
     delay: Duration
-    """The task does not start until this long after it was submitted. At most a year. Cannot be
-    combined with `run_at`. Default: none."""
+    """The task does not start until this long after it was submitted. At most 100 years. A
+    negative delay means now. Cannot be combined with `run_at`. Default: none."""
 
     run_at: Time
-    """The task does not start before this time. At most a year ahead. Cannot be combined with
-    `delay`. Default: now."""
+    """The task does not start before this time. At most 100 years ahead. A time in the past
+    means now. Cannot be combined with `delay`. Default: now."""
 
     timeout: Duration
     """The time limit of one attempt, from 1 ms to 30 days. Default: the queue's setting, or 5
@@ -53,7 +53,7 @@ class Options(TypedDict, total=False):
 
     expires_in: Duration
     """The task is CANCELLED with the reason `expired` if it has not started this long after it
-    was submitted. From 1 ms to a year. Default: never."""
+    was submitted, which includes its delay. From 1 ms to 100 years. Default: never."""
 
     request_id: str
     """An idempotency key, which makes a submit safe to retry: the same id with the same content
@@ -112,8 +112,8 @@ class Options(TypedDict, total=False):
 
     at_latest: Duration
     """Limits a debounce: however often the task is replaced, it may start this long after it was
-    first submitted. From 1 ms to a year, and at least `delay`. Requires `on_existing` to be
-    `replace`. Default: no limit."""
+    first submitted. From 1 ms to 100 years, and at least `delay`. Requires `on_existing` to
+    be `replace`. Default: no limit."""
 
     needs: Mapping[str, Union[int, str]]
     """Resource requests: up to 8 named amounts, such as GPUs or bytes of memory, that the task

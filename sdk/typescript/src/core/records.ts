@@ -143,13 +143,13 @@ export interface TaskSpecRecord {
    */
   priority: number | undefined;
   /**
-   * The task does not start until this long after it was submitted. At most a year. Cannot be combined with
-   * `run_at`. Default: none. See docs/guides/schedules.md.
+   * The task does not start until this long after it was submitted. At most 100 years. A negative delay means now.
+   * Cannot be combined with `run_at`. Default: none. See docs/guides/schedules.md.
    */
   delay: number | undefined;
   /**
-   * The task does not start before this time. At most a year ahead. Cannot be combined with `delay`. Default: now.
-   * See docs/guides/schedules.md.
+   * The task does not start before this time. At most 100 years ahead. A time in the past means now. Cannot be
+   * combined with `delay`. Default: now. See docs/guides/schedules.md.
    */
   runAt: Date | undefined;
   /**
@@ -170,8 +170,8 @@ export interface TaskSpecRecord {
    */
   backoff: BackoffRecord | undefined;
   /**
-   * The task is CANCELLED with the reason `expired` if it has not started this long after it was submitted. From 1
-   * ms to a year. Default: never.
+   * The task is CANCELLED with the reason `expired` if it has not started this long after it was submitted, which
+   * includes its delay. From 1 ms to 100 years. Default: never.
    */
   expiresIn: number | undefined;
   /**
@@ -261,7 +261,7 @@ export interface TaskSpecRecord {
   onExisting: "ON_EXISTING_KEEP" | "ON_EXISTING_REPLACE" | undefined;
   /**
    * Limits a debounce: however often the task is replaced, it may start this long after it was first submitted.
-   * From 1 ms to a year, and at least `delay`. Requires `on_existing` to be `replace`. Default: no limit. See
+   * From 1 ms to 100 years, and at least `delay`. Requires `on_existing` to be `replace`. Default: no limit. See
    * docs/guides/idempotency.md.
    */
   atLatest: number | undefined;

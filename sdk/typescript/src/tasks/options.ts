@@ -21,11 +21,14 @@ export interface Options {
   /** From -100 to 100. Tasks with a higher priority start first. Default: the queue's setting, or 0. */
   priority?: number;
   /**
-   * The task does not start until this long after it was submitted. At most a year. Cannot be combined with
-   * `runAt`. Default: none.
+   * The task does not start until this long after it was submitted. At most 100 years. A negative delay means now.
+   * Cannot be combined with `runAt`. Default: none.
    */
   delay?: Duration;
-  /** The task does not start before this time. At most a year ahead. Cannot be combined with `delay`. Default: now. */
+  /**
+   * The task does not start before this time. At most 100 years ahead. A time in the past means now. Cannot be
+   * combined with `delay`. Default: now.
+   */
   runAt?: Date;
   /** The time limit of one attempt, from 1 ms to 30 days. Default: the queue's setting, or 5 minutes. */
   timeout?: Duration;
@@ -42,8 +45,8 @@ export interface Options {
    */
   backoff?: readonly [Duration, Duration];
   /**
-   * The task is CANCELLED with the reason `expired` if it has not started this long after it was submitted. From 1
-   * ms to a year. Default: never.
+   * The task is CANCELLED with the reason `expired` if it has not started this long after it was submitted, which
+   * includes its delay. From 1 ms to 100 years. Default: never.
    */
   expiresIn?: Duration;
   /**
@@ -106,7 +109,7 @@ export interface Options {
   onExisting?: "keep" | "replace";
   /**
    * Limits a debounce: however often the task is replaced, it may start this long after it was first submitted.
-   * From 1 ms to a year, and at least `delay`. Requires `onExisting` to be `replace`. Default: no limit.
+   * From 1 ms to 100 years, and at least `delay`. Requires `onExisting` to be `replace`. Default: no limit.
    */
   atLatest?: Duration;
   /**

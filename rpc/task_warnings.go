@@ -1,0 +1,140 @@
+package rpc
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// Some valid calls drop a task or move it in time, which their callers rarely mean. Such a call succeeds, and its response
+// has a warning that names the remedy. The warnings of a submit name no key and no ID, so a client can log each text once.
+
+const (
+	sharedKeysRemedy = "all kinds and queues share the unique keys, so put the kind into the key"
+	keepStartRemedy  = "to keep the original start time, retry with keep_start (--keep-start)"
+	// maxCheckedRetries is how many tasks of a bulk retry are read to warn of early starts.
+	maxCheckedRetries = 2000
+)
+
+// warnOfEarlyExpiry warns of a task whose expires_in passes before its start time.
+func (v *violations) warnOfEarlyExpiry(spec *fsmpb.TaskSpec) {
+	delay := spec.Delay
+	if spec.RunAt != 0 {
+		delay = spec.RunAt - time.Now().UnixNano()
+	}
+	if spec.AtLatest != 0 {
+		delay = min(delay, spec.AtLatest)
+	}
+	if delay >= spec.ExpiresIn {
+		v.warn(describeTask(spec.Kind, spec.Queue) + " expires before it is due, and will not run: expires_in counts from the submit, so add the delay to it")
+	}
+}
+
+// warnOfPostponement warns of an updated task that expires, or reaches its deadline, before its start time.
+func (v *violations) warnOfPostponement(t *taskraftv1.Task) {
+	if t.GetState() != taskraftv1.TaskState_SCHEDULED {
+		return
+	}
+	due := t.GetEligibleTime().AsTime()
+	expires := t.GetExpireTime() != nil && t.GetAttempts() == 0 && !t.GetExpireTime().AsTime().After(due)
+	if expires || (t.GetDeadlineTime() != nil && !t.GetDeadlineTime().AsTime().After(due)) {
+		v.warn("the task reaches its expires_in or deadline before it is due, and will not run: cancel it, and submit a new one")
+	}
+}
+
+func describeTask(kind, queue string) string {
+	return fmt.Sprintf("a task of kind %s in queue %s", quoted(kind), queue)
+}
+
+// describeHolder is describeTask for the holder of a unique key, as far as the caller may see it.
+func describeHolder(ctx context.Context, holder *fsm.Task) string {
+	if !sees(ctx, holder) {
+		return "a task of another kind or queue"
+	}
+	return describeTask(holder.Kind, holder.Queue)
+}
+
+// readForWarnings reads this master's state. If that fails, only a warning is lost, so the call continues.
+func (s *Server) readForWarnings(ctx context.Context, read func(*fsm.Machine)) {
+	_, _ = s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, read)
+}
+
+// warnOfForeignKeys follows a submit. It warns of tasks that were dropped because a task of another kind or queue has
+// their unique key.
+func (s *Server) warnOfForeignKeys(ctx context.Context, v *violations, specs []*fsmpb.TaskSpec, res fsm.Result) {
+	var dropped []int
+	for i, outcome := range res.Outcomes {
+		if outcome == fsm.Existing && specs[i].UniqueKey != "" {
+			dropped = append(dropped, i)
+		}
+	}
+	if len(dropped) == 0 {
+		return
+	}
+	s.readForWarnings(ctx, func(m *fsm.Machine) {
+		for _, i := range dropped {
+			spec := specs[i]
+			holder, _ := m.Task(res.IDs[i])
+			if holder == nil || (spec.RequestId != "" && m.TaskOfRequest(spec.RequestId) == holder.ID) {
+				continue // a repeated submit finds its own task, which may have been moved
+			}
+			if holder.Kind != spec.Kind || holder.Queue != spec.Queue {
+				v.warn(fmt.Sprintf("%s was not submitted, because %s has its unique key: %s",
+					describeTask(spec.Kind, spec.Queue), describeHolder(ctx, holder), sharedKeysRemedy))
+			}
+		}
+	})
+}
+
+// warnOfReplacedKinds precedes a submit. It warns of debounced tasks that replace a task of another kind.
+func (s *Server) warnOfReplacedKinds(ctx context.Context, v *violations, specs []*fsmpb.TaskSpec) {
+	if !slices.ContainsFunc(specs, (*fsmpb.TaskSpec).GetReplace) {
+		return
+	}
+	s.readForWarnings(ctx, func(m *fsm.Machine) {
+		for _, spec := range specs {
+			if !spec.Replace {
+				continue
+			}
+			if holder, _ := m.Task(m.TaskOfUniqueKey(spec.UniqueKey)); holder != nil && holder.Kind != spec.Kind {
+				v.warn(fmt.Sprintf("%s has replaced %s with the same unique key: %s",
+					describeTask(spec.Kind, spec.Queue), describeHolder(ctx, holder), sharedKeysRemedy))
+			}
+		}
+	})
+}
+
+// namesStart reports whether the change of a retry, which may be nil, says when the task starts.
+func namesStart(c *fsmpb.Change) bool {
+	return c != nil && (c.Delay != nil || c.RunAt != 0 || c.KeepStart)
+}
+
+// warnOfEarlyStarts precedes a bulk retry, and warns of tasks that it starts before they were due.
+func (s *Server) warnOfEarlyStarts(ctx context.Context, v *violations, filter *fsmpb.TaskFilter) {
+	checked, early, now := 0, 0, s.node.Now()
+	s.readForWarnings(ctx, func(m *fsm.Machine) {
+		for t := range m.Find(filter, 0) {
+			checked++
+			if checked > maxCheckedRetries {
+				return
+			}
+			if fsm.StartsEarlyOnRetry(t, now) {
+				early++
+			}
+		}
+	})
+	switch complete := checked <= maxCheckedRetries; {
+	case complete && early > 0:
+		v.warn(fmt.Sprintf("the retry starts %d of these tasks now, before they are due: %s", early, keepStartRemedy))
+	case early > 0:
+		v.warn(fmt.Sprintf("the retry starts at least %d of these tasks now, before they are due: %s", early, keepStartRemedy))
+	case !complete && slices.Contains(filter.States, uint32(fsm.Cancelled)):
+		v.warn("the retry starts all of these tasks now, even if they are due later: " + keepStartRemedy)
+	}
+}

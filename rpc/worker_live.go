@@ -1,0 +1,63 @@
+package rpc
+
+import (
+	"math"
+	"strings"
+
+	"github.com/taskraft/taskraft/cluster/leader"
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// Progress and live output travel with a worker's heartbeats. A heartbeat that was rejected for them would cost the worker
+// its session, and every task on it a second start. So invalid progress is corrected, and invalid output is dropped.
+
+const maxProgressText = 256
+
+// liveProgress converts the progress of running attempts, and brings each value into its range.
+func liveProgress(in []*taskraftv1.Progress) []*leader.Progress {
+	out := make([]*leader.Progress, len(in))
+	for i, p := range in {
+		total := max(p.GetTotal(), p.GetDone()) // an import may find more rows than it has counted
+		fraction := p.GetFraction()
+		if total > 0 {
+			fraction = float64(p.GetDone()) / float64(total)
+		}
+		if math.IsNaN(fraction) {
+			fraction = 0
+		}
+		out[i] = &leader.Progress{
+			Task: p.GetTask(), Fence: p.GetFence(), Fraction: min(max(fraction, 0), 1), Done: p.GetDone(), Total: total,
+			Message: fsm.Clip(strings.Map(controlToSpace, p.GetMessage()), maxProgressText),
+		}
+	}
+	return out
+}
+
+func controlToSpace(r rune) rune {
+	if control(r) {
+		return ' '
+	}
+	return r
+}
+
+// liveOutput converts the valid chunks of output. The error describes the others.
+func liveOutput(chunks []*taskraftv1.OutputChunk) (valid []leader.Output, _ error) {
+	var v violations
+	for _, o := range chunks {
+		switch stream := o.GetStream(); {
+		case len(o.GetData()) > leader.MaxOutput:
+			v.add("output.data", "task %d: got %d bytes, want at most %d", o.GetTask(), len(o.GetData()), leader.MaxOutput)
+		case o.GetOffset() > maxOffset:
+			v.add("output.offset", "task %d: got %d, want at most %d", o.GetTask(), o.GetOffset(), uint64(maxOffset))
+		case len(o.GetData()) > 0 && stream != taskraftv1.OutputStream_STDOUT && stream != taskraftv1.OutputStream_STDERR:
+			v.add("output.stream", "task %d: got %d, want STDOUT or STDERR", o.GetTask(), stream)
+		default:
+			valid = append(valid, leader.Output{
+				Task: o.GetTask(), Fence: o.GetFence(), Attempt: o.GetAttempt(), Offset: o.GetOffset(),
+				Stream: uint8(stream), Data: o.GetData(), End: o.GetEnd(),
+			})
+		}
+	}
+	return valid, v.err()
+}
