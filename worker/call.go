@@ -35,7 +35,8 @@ func StartTask(ctx context.Context, name string, t *taskraftv1.TaskSpec) *Future
 
 // StartTasks fans out over child tasks, of which at most limit run at once; 0 means no limit. The
 // calls are named name/0, name/1 and so on. The task is woken only when all of them have finished,
-// so wait for them with [All]. Definition.FanOut in package task is the typed form.
+// so wait for them with [All]. A replay may pass the tasks in another order: from feature level 6,
+// each kind and payload gets its own result. Definition.FanOut in package task is the typed form.
 func StartTasks(ctx context.Context, name string, tasks []*taskraftv1.TaskSpec, limit int) []*Future[Result] {
 	err := needWorkflows(ctx, "a fan-out")
 	if err == nil && limit < 0 {
@@ -46,10 +47,12 @@ func StartTasks(ctx context.Context, name string, tasks []*taskraftv1.TaskSpec, 
 	}
 	parks := make([]*taskraftv1.Park, len(tasks))
 	for i, t := range tasks {
-		parks[i] = &taskraftv1.Park{Name: name + "/" + strconv.Itoa(i), Call: t, Group: name, Limit: uint32(min(limit, len(tasks)))}
+		parks[i] = &taskraftv1.Park{Name: fanOutName(name, i), Call: t, Group: name, Limit: uint32(min(limit, len(tasks)))}
 	}
 	return startCalls(ctx, name, parks)
 }
+
+func fanOutName(group string, i int) string { return group + "/" + strconv.Itoa(i) }
 
 type noInheritKey struct{}
 
@@ -78,8 +81,16 @@ func failedCalls(n int, err error) []*Future[Result] {
 // startCalls starts all of the calls, or none.
 func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*Future[Result] {
 	h, err := historyOf(ctx)
+	inputs := make([][]byte, len(parks)) // before their encryption
 	for i := 0; i < len(parks) && err == nil; i++ {
-		err = h.prepareCall(ctx, parks[i])
+		inputs[i] = parks[i].GetCall().GetPayload()
+		err = prepareCall(ctx, parks[i])
+	}
+	if err == nil {
+		err = h.claimCalls(parks)
+	}
+	for i := 0; i < len(parks) && err == nil; i++ {
+		err = h.checkClaimedCall(ctx, parks[i], inputs[i])
 	}
 	if err == nil {
 		err = h.start(ctx, name, parks...)
@@ -101,8 +112,8 @@ func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*F
 	return futures
 }
 
-// prepareCall completes and checks the wait for a child task, and claims its name.
-func (h *history) prepareCall(ctx context.Context, p *taskraftv1.Park) (err error) {
+// prepareCall completes and checks the wait for a child task.
+func prepareCall(ctx context.Context, p *taskraftv1.Park) (err error) {
 	p.Kind, p.NoInherit = taskraftv1.StepKind_STEP_CALL, ctx.Value(noInheritKey{}) != nil
 	if p.CancelSignal, _ = ctx.Value(cancelSignalKey{}).(string); p.CancelSignal != "" {
 		if err := errors.Join(checkStepName(p.CancelSignal), needLevel(ctx, feature.PendingSignals, "a cancel signal")); err != nil {
@@ -119,13 +130,20 @@ func (h *history) prepareCall(ctx context.Context, p *taskraftv1.Park) (err erro
 	if _, err := checkCall(ctx, name, p.GetCall()); err != nil {
 		return err
 	}
-	done, err := h.take(idOf(p))
-	if err != nil {
+	p.InputDigest = inputDigest(p.GetCall())
+	return checkStepName(p.GetName())
+}
+
+// checkClaimedCall makes the checks that depend on the recorded call.
+func (h *history) checkClaimedCall(ctx context.Context, p *taskraftv1.Park, input []byte) error {
+	if err := h.checkInput(ctx, p, input); err != nil {
 		return err
 	}
-	p.InputDigest = inputDigest(p.GetCall())
-	if err := h.checkInput(ctx, p); err != nil || done != nil {
-		return err
+	h.mu.Lock()
+	done, _ := h.find(idOf(p))
+	h.mu.Unlock()
+	if done != nil {
+		return nil
 	}
 	return Permanent(recorderOf(ctx).w.home.checkFollowing(p.GetCall()))
 }

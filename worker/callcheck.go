@@ -17,8 +17,20 @@ const namedCalls = 5
 // callChecks is the part of a history that notices mixed-up and forgotten child tasks. It is guarded by history.mu.
 type callChecks struct {
 	digests   map[string]uint64 // by name: of the input with which a call was started
-	displaced map[uint64]string // recorded digests of calls that this run has made with another input
-	unawaited map[string]bool   // unfinished calls that the handler has neither waited for nor cancelled
+	displaced map[displacedInput]changedCall
+	unawaited map[string]bool // unfinished calls that the handler has neither waited for nor cancelled
+}
+
+// displacedInput is the recorded input of a call that this run has made with another input.
+type displacedInput struct {
+	stem   string // of the call's name
+	digest uint64
+}
+
+// changedCall is a call that has got the result of its recorded input, although it has another input now.
+type changedCall struct {
+	name     string
+	contents uint64 // the unorderedDigest of the present input
 }
 
 // inputDigest is for a child task as the masters get it. Package sealed encrypts deterministically, so its digests are
@@ -30,33 +42,50 @@ func inputDigest(t *taskraftv1.TaskSpec) uint64 {
 	return binary.BigEndian.Uint64(sum.Sum(nil)) | 1
 }
 
-// checkInput compares a call with the recorded one of its name. Inputs may differ, as timestamps do, but they may not
-// change places. The handler then gets ErrParked, as from checkType.
-func (h *history) checkInput(ctx context.Context, p *taskraftv1.Park) error {
-	warn, err := h.compareInput(p.GetName(), p.GetInputDigest())
+// unorderedDigest is equal for two encodings of a value that differ only in the order of their elements.
+func unorderedDigest(input []byte) (digest uint64) {
+	for _, b := range input {
+		digest += splitmix64(uint64(b))
+	}
+	return digest
+}
+
+// checkInput compares a claimed call with the recorded call of its name. Inputs may differ, as timestamps do. But a
+// numbered loop must not start an item again in place of an item that it has skipped. The handler then gets ErrParked,
+// as from checkType.
+func (h *history) checkInput(ctx context.Context, p *taskraftv1.Park, input []byte) error {
+	warn, err := h.compareInput(p, input)
 	if warn {
 		fmt.Fprintf(Output(ctx, Stderr), "call %q has another input in this replay, and gets the result of the recorded input\n", p.GetName())
 	}
 	return err
 }
 
-func (h *history) compareInput(name string, digest uint64) (warn bool, err error) {
+func (h *history) compareInput(p *taskraftv1.Park, input []byte) (warn bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	name, digest := p.GetName(), p.GetInputDigest()
 	recorded := h.digests[name]
-	switch first := h.displaced[digest]; {
-	case recorded == digest || h.dropped: // a dropped handler may pass on the zero values of its waits
-	case first != "":
-		h.changed = Permanent(fmt.Errorf("this replay passes call %q the input that is recorded for call %q: "+
-			"name calls after their items instead of their positions, or fix the order in a step", name, first))
-		return false, &parkError{name: name}
-	case recorded == 0:
-		put(&h.digests, name, digest)
-	default:
-		warn = len(h.displaced) == 0
-		put(&h.displaced, recorded, name)
+	if recorded == digest || h.dropped { // a dropped handler may pass on the zero values of its waits
+		return false, nil
 	}
-	return warn, nil
+	if recorded != 0 {
+		warn = len(h.displaced) == 0
+		put(&h.displaced, displacedInput{nameStem(name), recorded}, changedCall{name, unorderedDigest(input)})
+		return warn, nil
+	}
+	done, _ := h.find(idOf(p))
+	if _, open := h.open[idOf(p)]; open || done != nil { // it was started without a digest
+		return false, nil
+	}
+	first, repeated := h.displaced[displacedInput{nameStem(name), digest}]
+	if repeated && first.contents != unorderedDigest(input) {
+		h.changed = Permanent(fmt.Errorf("this replay passes call %q the input that is recorded for call %q: "+
+			"name calls after their items instead of their positions, or fix the order in a step", name, first.name))
+		return false, &parkError{name: name}
+	}
+	put(&h.digests, name, digest)
+	return false, nil
 }
 
 // noteAwaited is called with mu held.

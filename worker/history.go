@@ -79,6 +79,7 @@ type history struct {
 	unwinding
 	deliveries
 	callChecks
+	callMatches
 	publishing
 	stepTries
 }
@@ -223,16 +224,24 @@ func (h *history) take(id stepID) (*taskraftv1.Step, error) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if err := h.claim(id); err != nil {
+		return nil, err
+	}
+	done, _ := h.find(id)
+	return done, nil
+}
+
+// claim is the part of take that needs mu, which the caller holds.
+func (h *history) claim(id stepID) error {
 	if h.used[id] {
-		return nil, Permanent(fmt.Errorf("step %q is used twice in one attempt", id.name))
+		return Permanent(fmt.Errorf("step %q is used twice in one attempt", id.name))
 	}
 	put(&h.used, id, true)
 	if h.claimed != nil {
 		close(h.claimed)
 		h.claimed = nil
 	}
-	done, _ := h.find(id)
-	return done, nil
+	return nil
 }
 
 // giveBack lets the attempt use the name of a failed step again.

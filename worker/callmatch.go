@@ -1,0 +1,135 @@
+package worker
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// A loop over a map numbers its calls differently in every replay. A call whose input has moved therefore exchanges names
+// with the call that is recorded with that input. An exchange neither adds nor drops a name, so no input runs twice.
+
+// callMatches is the part of a history that finds recorded calls by their inputs. It is guarded by history.mu.
+type callMatches struct {
+	recordedNames map[string]string // by the handler's name for a call, after an exchange
+	handlerNames  map[string]string // the inverse of recordedNames
+	siblings      map[siblingKey][]string
+}
+
+// siblingKey selects the recorded calls that have one input, and were started together under one numbered name.
+type siblingKey struct {
+	stem   string
+	since  int64 // Unix time in nanoseconds; 0 if this attempt has started the calls
+	digest uint64
+}
+
+func callID(name string) stepID { return stepID{kind: taskraftv1.StepKind_STEP_CALL, name: name} }
+
+// nameStem returns a name without its numbers.
+func nameStem(name string) string {
+	return strings.Join(strings.FieldsFunc(name, unicode.IsDigit), "")
+}
+
+// claimCalls gives a single call, or the calls of a fan-out, their names in the history, and claims those names.
+func (h *history) claimCalls(calls []*taskraftv1.Park) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(calls) > 0 && calls[0].GetGroup() != "" {
+		h.matchFanOut(calls)
+	} else if len(calls) > 0 {
+		h.matchSibling(calls[0])
+	}
+	for _, p := range calls {
+		p.Name = h.recordedName(p.GetName())
+		if err := h.claim(idOf(p)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *history) recordedName(name string) string { return cmp.Or(h.recordedNames[name], name) }
+
+// exchangeNames gives the handler's call an unclaimed recorded name, whose owner gets the call's former name.
+func (h *history) exchangeNames(name, recorded string) {
+	owner := cmp.Or(h.handlerNames[recorded], recorded)
+	vacated := h.recordedName(name)
+	put(&h.recordedNames, owner, vacated)
+	put(&h.handlerNames, vacated, owner)
+	put(&h.recordedNames, name, recorded)
+	put(&h.handlerNames, recorded, name)
+}
+
+// matchFanOut finds the recorded call for each input that has moved. The other inputs get the remaining names.
+func (h *history) matchFanOut(calls []*taskraftv1.Park) {
+	var moved []*taskraftv1.Park
+	unmatched := make(map[uint64][]string) // recorded names by digest
+	for i := 0; ; i++ {
+		name := h.recordedName(fanOutName(calls[0].GetGroup(), i))
+		digest := h.digests[name]
+		if i >= len(calls) && digest == 0 { // the recorded fan-out may be longer
+			break
+		}
+		if h.used[callID(name)] {
+			continue
+		}
+		if i < len(calls) {
+			if calls[i].GetInputDigest() == digest {
+				continue
+			}
+			moved = append(moved, calls[i])
+		}
+		if digest != 0 {
+			unmatched[digest] = append(unmatched[digest], name)
+		}
+	}
+	for _, p := range moved {
+		if names := unmatched[p.GetInputDigest()]; len(names) > 0 {
+			h.exchangeNames(p.GetName(), names[0])
+			unmatched[p.GetInputDigest()] = names[1:]
+		}
+	}
+}
+
+// matchSibling finds the recorded call for a single call whose input has moved. It ignores calls that were started at
+// another time: in a sequential loop, a timestamp in an input can have advanced to the timestamp of a later call.
+func (h *history) matchSibling(p *taskraftv1.Park) {
+	own := h.recordedName(p.GetName())
+	if digest := h.digests[own]; digest == 0 || digest == p.GetInputDigest() || h.used[callID(own)] {
+		return
+	}
+	if h.siblings == nil {
+		h.indexSiblings()
+	}
+	key := h.siblingKeyOf(own, p.GetInputDigest())
+	for len(h.siblings[key]) > 0 {
+		name := h.siblings[key][0]
+		h.siblings[key] = h.siblings[key][1:]
+		if !h.used[callID(name)] {
+			h.exchangeNames(p.GetName(), name)
+			return
+		}
+	}
+}
+
+func (h *history) indexSiblings() {
+	h.siblings = make(map[siblingKey][]string)
+	for name, digest := range h.digests {
+		key := h.siblingKeyOf(name, digest)
+		h.siblings[key] = append(h.siblings[key], name)
+	}
+	for _, names := range h.siblings {
+		slices.Sort(names) // so that equal replays match alike
+	}
+}
+
+func (h *history) siblingKeyOf(name string, digest uint64) siblingKey {
+	since := h.open[callID(name)].GetSince()
+	if done, _ := h.find(callID(name)); done != nil {
+		since = done.GetSince()
+	}
+	return siblingKey{stem: nameStem(name), since: since.AsTime().UnixNano(), digest: digest}
+}
