@@ -22,15 +22,10 @@ def invoices() -> str:
 
 
 @define
-async def pays_in_any_order(form: str) -> None:
+async def pays_in_any_order() -> None:
     with contextlib.suppress(BaseException):
-        if form == "fan-out":
-            await taskraft.fan_out("pay", map(pay_invoice.call, invoices()))
-        elif form == "gather":
-            await asyncio.gather(*(pay_invoice.step(f"pay/{i}", one) for i, one in enumerate(invoices())), return_exceptions=True)
-        else:
-            for i, one in enumerate(invoices()):
-                await pay_invoice.step(f"pay/{i}", one)
+        for i, one in enumerate(invoices()):
+            await pay_invoice.step(f"pay/{i}", one)
 
 
 @define
@@ -43,11 +38,70 @@ def pays_in_any_order_sync() -> None:
 @pytest.mark.parametrize("mode", ["taskraft_inline", "taskraft_master"])
 def test_a_mix_up_fails_the_task(mode: str, request) -> None:
     request.getfixturevalue(mode)
-    for call in (*map(pays_in_any_order.call, ("loop", "gather", "fan-out")), pays_in_any_order_sync.call()):
+    for call in (pays_in_any_order.call(), pays_in_any_order_sync.call()):
         paid.clear()
         with pytest.raises(taskraft.TaskDead, match="replay, call 'pay/1'.*call 'pay/0'"):
             taskraft.client().submit_sync(call).result_sync(30)
         assert len(paid) == len(set(paid))
+
+
+def inputs_of_run(runs: list[str]) -> str:
+    return runs[min(taskraft.attempt().number, len(runs)) - 1]
+
+
+@define
+async def pays_together(form: str, runs: list[str]) -> str:
+    if form == "gather":
+        return "".join(await asyncio.gather(*(pay_invoice.step(f"pay {i}", one) for i, one in enumerate(inputs_of_run(runs)))))
+    return "".join(await taskraft.fan_out("pay", map(pay_invoice.call, inputs_of_run(runs)), limit=2))
+
+
+@define
+def pays_together_sync(form: str, runs: list[str]) -> str:
+    if form == "gather":
+        return "".join(taskraft.wait_all_sync(*(pay_invoice.step(f"pay {i}", one) for i, one in enumerate(inputs_of_run(runs)))))
+    return "".join(taskraft.fan_out_sync("pay", map(pay_invoice.call, inputs_of_run(runs)), limit=2))
+
+
+@pytest.mark.parametrize("mode", ["taskraft_inline", "taskraft_master"])
+@pytest.mark.parametrize(
+    ("form", "runs", "result", "started"),
+    [
+        ("gather", ["abbcd", "dbcab"], "dbcab", "abbcd"),
+        ("fan-out", ["abbcd", "dbcab"], "dbcab", "abbcd"),
+        ("fan-out", ["ab", "cbda", "dacb"], "dacb", "abcd"),
+        ("fan-out", ["aa", "baa", "aba"], "aba", "aab"),
+        ("fan-out", ["abc", "c"], "c", "abc"),
+        ("fan-out", ["abc", "cxa"], "cba", "abc"),
+    ],
+)
+def test_calls_in_another_order_get_their_own_results(
+    mode: str, form: str, runs: list[str], result: str, started: str, request: pytest.FixtureRequest
+) -> None:
+    request.getfixturevalue(mode)
+    for handler in (pays_together, pays_together_sync):
+        paid.clear()
+        assert taskraft.client().submit_sync(handler.call(form, runs)).result_sync(30) == result
+        assert "".join(sorted(paid)) == started
+
+
+@define
+async def pays_in_turn(names: list[str], runs: list[list[str]]) -> list[str]:
+    run = runs[min(taskraft.attempt().number, len(runs)) - 1]
+    return [await pay_invoice.step(name, one) for name, one in zip(names, run, strict=True)]
+
+
+@pytest.mark.parametrize(
+    ("names", "runs", "results"),
+    [
+        pytest.param(["n1", "n2"], [["t1", "t1"], ["t2", "t2"]], ["t1", "t2"], id="a timestamp"),
+        pytest.param(["n1", "n2"], [["ab", "ab"], ["ba", "ab"]], ["ab", "ab"], id="the order within an input"),
+        pytest.param(["start", "end"], [["a", "b"], ["b", "a"]], ["a", "a"], id="unrelated names"),
+        pytest.param(["n1", "n2"], [["a", "b"], ["a", "b"], ["b", "a"]], ["a", "b"], id="nothing is left to start"),
+    ],
+)
+def test_sequential_calls_are_found_by_name(taskraft_inline: object, names: list[str], runs: list[list[str]], results: list[str]) -> None:
+    assert pays_in_turn.run_sync(names, runs) == results
 
 
 @define

@@ -93,7 +93,7 @@ class History:
     def end(self, wait: Json, outcome: Json) -> None:
         """Records the step that ends a wait."""
         kind, name, index = _key(wait)
-        if kind == SIGNAL and (waiting := self._open.get(_key(wait))):
+        if kind in (SIGNAL, CALL) and (waiting := self._open.get(_key(wait))):
             outcome = {**outcome, "since": waiting["since"]}
         self.add({"kind": kind, "name": name, "index": index, "input_digest": wait.get("input_digest", "0"), **outcome})
 
@@ -117,10 +117,11 @@ class History:
         """Cancels waits, and starts others."""
         for wait in cancel:
             self._open.pop(_key(wait), None)
+        since = now()
         for wait in start:
             self.failures = 0
             deadline = self.clock + seconds(wait.get("patience", ""))
-            self._open.setdefault(_key(wait), {**wait, "since": now(), "deadline": deadline})
+            self._open.setdefault(_key(wait), {**wait, "since": since, "deadline": deadline})
 
     def calls(self) -> list[Json]:
         """Returns the open waits for child tasks."""

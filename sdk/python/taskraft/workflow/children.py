@@ -58,11 +58,11 @@ async def call_all(name: str, calls: Mapping[str, Child[R]], options: Json, bloc
     elif options:
         feature = "a fan-out" if "group" in options else "a call without inheritance"
         await steps.need_level(WORKFLOWS, feature, blocking)
+    digests = [input_digest(call.kind, call.payload) for call in calls.values()]
+    names = _claim_calls(steps, list(calls), digests, options.get("group"))
     parks = []
-    for each, call in calls.items():
-        steps.take(CALL, each)
-        digest = input_digest(call.kind, call.payload)
-        await _check_input(steps, each, digest, blocking)
+    for each, call, digest in zip(names, calls.values(), digests, strict=True):
+        await _check_input(steps, each, digest, call.payload, blocking)
         park: Json = {"kind": CALL, "name": each}
         if not steps.history.has((CALL, each, 0)):
             park |= {"call": call.spec(), "input_digest": str(digest), **options}
@@ -79,16 +79,34 @@ async def call_all(name: str, calls: Mapping[str, Child[R]], options: Json, bloc
     return done
 
 
-async def _check_input(steps: Steps, name: str, digest: int, blocking: bool) -> None:
-    """Fails the task, whatever the handler catches, if a replay has mixed up its calls."""
+def _claim_calls(steps: Steps, names: list[str], digests: list[int], group: str | None) -> list[str]:
+    """Claims and returns the names in the history for a single call, or for the calls of a fan-out."""
+    if not names:
+        return []
+    for name in names:
+        steps.check(CALL, name)
+    matcher = steps.call_matcher
     with steps.lock:
-        warned = bool(steps.input_check.displaced)
-        other = steps.input_check.mixed_up_with(name, digest, steps.history.digest_of((CALL, name, 0)))
+        if group is None:
+            matcher.match_sibling(names[0], digests[0])
+        else:
+            matcher.match_fan_out(group, digests)
+        recorded = [matcher.recorded_name(name) for name in names]
+        for name in recorded:
+            steps.claim(CALL, name)
+    return recorded
+
+
+async def _check_input(steps: Steps, name: str, digest: int, payload: bytes, blocking: bool) -> None:
+    """Fails the task, whatever the handler catches, before a numbered loop starts an item again."""
+    with steps.lock:
+        warned = steps.call_matcher.has_changed_input
+        other = steps.call_matcher.find_repeated(name, digest, payload)
     if other is not None:
         problem = f"in this replay, call {name!r} has the input that is recorded for call {other!r}, so their results would be mixed up"
         remedy = "name calls after their items instead of their positions, or fix the order in a step"
         await steps.fail(Permanent(f"{problem}: {remedy}"), blocking)
-    if steps.input_check.displaced and not warned:
+    if steps.call_matcher.has_changed_input and not warned:
         steps.warn(f"call {name!r} has another input in this replay, and gets the result of its recorded input")
 
 

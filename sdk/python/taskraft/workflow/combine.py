@@ -14,6 +14,7 @@ from ..steps import sleep
 from ..twins import finish
 from .children import call_all, call_options, called
 from .history import Json
+from .matching import fan_out_name
 from .state import current
 
 if TYPE_CHECKING:
@@ -53,7 +54,8 @@ async def fan_out(
 
     The handler is woken only when all have finished. If some did not succeed, it raises TaskDead or
     TaskCancelled for the first, or with return_exceptions puts these in the place of the results.
-    The calls are named name/0, name/1 and so on. Call.step describes inherit and cancel_signal.
+    The calls are named name/0, name/1 and so on. A replay may pass them in another order: from feature
+    level 6, each input gets its own result. Call.step describes inherit and cancel_signal.
     """
     return await _fan_out(name, list(calls), limit, call_options(inherit, cancel_signal), return_exceptions, blocking=False)
 
@@ -96,7 +98,7 @@ async def _fan_out(
     if limit < 0:
         raise ValueError(f"limit: got {limit}, want 0 or more")
     options = {"group": name, "limit": min(limit, len(calls)), **options}
-    steps = await call_all(name, {f"{name}/{i}": c for i, c in enumerate(calls)}, options, blocking)
+    steps = await call_all(name, {fan_out_name(name, i): c for i, c in enumerate(calls)}, options, blocking)
     results = []
     for done, call in zip(steps, calls, strict=True):
         try:

@@ -1,4 +1,4 @@
-"""Input digests, by which a replay notices that the names of child calls have changed places."""
+"""Input digests, by which a replay notices that inputs have changed places."""
 
 from __future__ import annotations
 

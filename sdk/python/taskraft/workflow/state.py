@@ -23,10 +23,10 @@ from ..limits import DEFAULT_SIZE, decoded_size
 from ..tracebacks import is_permanent
 from ..twins import finish
 from .context import inside, of_attempt
-from .digests import InputCheck
 from .failed_steps import FailedSteps, Try
 from .history import MAX_NAME, RUN, History, Json, Match
 from .idle import Task, has_just_scheduled
+from .matching import CallMatcher
 from .needs import Running, Sealing
 from .replay import Replay
 from .resources import Transactions
@@ -92,10 +92,11 @@ class Steps:
                     self.unconfirmed: dict[str, int] = {}  # positions of steps that are being recorded
                     self.suspension = Suspension(self)
                     self.transactions = Transactions(self.warn)
-                    self.input_check = InputCheck()
                     self.leaves: dict[str, bool] = {}  # steps that must contain no step or wait; False once one has tried
                     self._skipped: set[tuple[str, int]] = set()
-                    self._history = History(self.attempt.assignment)
+                    history = History(self.attempt.assignment)
+                    self.call_matcher = CallMatcher(history)
+                    self._history = history
         return self._history
 
     def run_sync(self, handler: Callable[..., Any], args: Any, kwargs: Any) -> Any:
@@ -295,11 +296,15 @@ class Steps:
         """Claims a name. If it were used twice, the second step would get the first one's result."""
         self.check(kind, name)
         with self.lock:
-            if (kind, name, 0) in self.history.used:
-                raise Permanent(f"step {name!r} is used twice in one attempt")
-            self.history.used.add((kind, name, 0))
-            self.history.asked.add((kind, name, 0))
-            self.lock.notify_all()
+            self.claim(kind, name)
+
+    def claim(self, kind: str, name: str) -> None:
+        """Is take for a name that has passed check. It needs lock."""
+        if (kind, name, 0) in self.history.used:
+            raise Permanent(f"step {name!r} is used twice in one attempt")
+        self.history.used.add((kind, name, 0))
+        self.history.asked.add((kind, name, 0))
+        self.lock.notify_all()
 
     async def reserve(self, name: str, count: int, blocking: bool) -> None:
         """Makes room for more steps or waits, before any of them has an effect."""
