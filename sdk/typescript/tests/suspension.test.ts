@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
-import { type Attempt, type Middleware, Parked, Permanent } from "taskraft";
+import { type Attempt, type Middleware, Parked, Permanent, task } from "taskraft";
 import { inline } from "taskraft/testing";
 import { TIMES } from "../dist/workflow/times.js";
 import { flow, newKeys, outputOf, park, PATIENCE, serve, useMaster } from "./flows.js";
@@ -150,6 +150,26 @@ async function payInAnyOrder({ callTask, number }: Attempt): Promise<void> {
   }
 }
 
+/** Returns the inputs of an attempt. The last list is for all later attempts. */
+function inputsOf<Inputs>(runs: readonly Inputs[], { number }: Attempt): Inputs {
+  return runs[Math.min(number, runs.length) - 1]!;
+}
+
+async function echoTogether(form: string, inputs: string, { callTask, fanOut }: Attempt, child = echo): Promise<string> {
+  const calls = inputs.split("").map((one) => child.call(one));
+  const results = form === "fan-out" ? fanOut("echo", calls, { limit: 2 }) : Promise.all(calls.map((call, i) => callTask(`echo ${i}`, call)));
+  return (await results).join("");
+}
+
+const REORDERED = [
+  ["Promise.all", ["abbcd", "dbcab"], "dbcab"],
+  ["fan-out", ["abbcd", "dbcab"], "dbcab"],
+  ["fan-out", ["ab", "cbda", "dacb"], "dacb"],
+  ["fan-out", ["aa", "baa", "aba"], "aba"],
+  ["fan-out", ["abc", "c"], "c"],
+  ["fan-out", ["abc", "cxa"], "cba"],
+] as const;
+
 const MIXED_UP = /replay.*"pay 1".*"pay 0".*name calls after their items/;
 
 describe("child calls", { concurrency: true }, () => {
@@ -158,6 +178,36 @@ describe("child calls", { concurrency: true }, () => {
     serve(t, [paying], { maxKept: 0 });
     await assert.rejects(paying.run(undefined, PATIENCE), MIXED_UP);
   });
+
+  for (const [index, [form, runs, result]] of REORDERED.entries()) {
+    test(`a ${form} over ${runs.join(", then ")} returns ${result}`, async (t) => {
+      const keys = newKeys();
+      const name = `sealed-${index}`;
+      const sealedEcho = task(name, { queue: name, keys }, (text: string) => text);
+      const flows = [
+        flow((attempt) => echoTogether(form, inputsOf(runs, attempt), attempt)),
+        flow((attempt) => echoTogether(form, inputsOf(runs, attempt), attempt, sealedEcho), { keys }),
+      ];
+      serve(t, [...flows, sealedEcho], { maxKept: 0 });
+      assert.deepEqual(await Promise.all(flows.map((one) => one.run(undefined, PATIENCE))), [result, result]);
+    });
+  }
+
+  for (const [change, names, runs, results] of [
+    ["a timestamp", ["n1", "n2"], [["t1", "t1"], ["t2", "t2"]], ["t1", "t2"]],
+    ["the order within an input", ["n1", "n2"], [["ab", "ab"], ["ba", "ab"]], ["ab", "ab"]],
+    ["the inputs of unrelated names", ["start", "end"], [["a", "b"], ["b", "a"]], ["a", "a"]],
+    ["the order of finished calls", ["n1", "n2"], [["a", "b"], ["a", "b"], ["b", "a"]], ["a", "b"]],
+  ] as const) {
+    test(`sequential calls are found by name after a change of ${change}`, async (t) => {
+      const inTurn = flow(async (attempt) => {
+        const inputs = inputsOf<readonly string[]>(runs, attempt);
+        return [await attempt.callTask(names[0], echo.call(inputs[0]!)), await attempt.callTask(names[1], echo.call(inputs[1]!))];
+      });
+      serve(t, [inTurn], { maxKept: 0 });
+      assert.deepEqual(await inTurn.run(undefined, PATIENCE), results);
+    });
+  }
 
   test("inputs that merely change get their recorded results, and one warning", async (t) => {
     const stamped = flow(({ fanOut, number }) => fanOut("stamp", [echo.call(`a${number}`), echo.call(`b${number}`)]));
@@ -197,4 +247,10 @@ test("inline mode replays at every wait, and notices mixed-up calls", async (t) 
   const paying = flow(payInAnyOrder);
   t.after(inline([paying, echo]).close);
   await assert.rejects(paying.run(), MIXED_UP);
+});
+
+test("inline mode gives calls in another order their own results", async (t) => {
+  const flows = REORDERED.map(([form, runs]) => flow((attempt) => echoTogether(form, inputsOf(runs, attempt), attempt)));
+  t.after(inline([...flows, echo]).close);
+  assert.deepEqual(await Promise.all(flows.map((one) => one.run())), REORDERED.map(([, , result]) => result));
 });

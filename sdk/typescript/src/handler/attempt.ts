@@ -312,6 +312,7 @@ export class Attempt {
   /**
    * Runs child tasks, at most `limit` at once, and returns their results in order when all have finished. Throws
    * TaskDead or TaskCancelled for the first that did not succeed. The calls are named name/0, name/1 and so on.
+   * A replay may pass them in another order: from feature level 6, each input gets its own result.
    */
   get fanOut(): {
     <Result>(name: string, calls: Iterable<Call<Result>>, options: FanOutOptions & { settled: true }): Wait<PromiseSettledResult<Result>[]>;

@@ -58,6 +58,15 @@ export class Call<Result> {
     return String(hash.digest().readBigUInt64BE() || 1n);
   }
 
+  /** @internal Is equal for two inputs that differ only in the order of their elements. */
+  unorderedDigest(): number {
+    const counts = new Uint32Array(256);
+    for (const byte of Buffer.from(this.#payload ?? "", "base64")) {
+      counts[byte]!++;
+    }
+    return createHash("sha256").update(counts).digest().readUInt32BE();
+  }
+
   /** @internal Encrypts with these keys, and the callbacks that have none of their own too. `key` is one's id. */
   specWith(keys: Keys | undefined, key?: number): Json {
     const spec = toSpec(this.options, (callback) => checkInline(keys && !callback.keys ? callback.specWith(keys) : callback.spec(), "a callback"));

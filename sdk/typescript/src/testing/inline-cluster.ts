@@ -279,7 +279,8 @@ export class InlineCluster {
       this.#cancelSignals.set(id, cancel_signal);
       return id;
     };
-    parks.forEach((park) => task.start(park, () => addChild(park)));
+    const callTime = task.clock.read(); // a replay recognizes calls that were started together by their equal times
+    parks.forEach((park) => task.start(park, callTime, () => addChild(park)));
   }
 
   async #apply(task: InlineTask, { to, body }: Report): Promise<void> {

@@ -153,13 +153,13 @@ export class InlineTask {
     return { ...this.record, steps: [...this.#restart, ...steps] };
   }
 
-  /** Starts a wait, unless it has been started before. `addChild` creates the task that it calls. */
-  start(park: Json, addChild: () => number): void {
+  /** Starts a wait, unless it has been started before. `addChild` creates the task that it calls, at `callTime`. */
+  start(park: Json, callTime: string, addChild: () => number): void {
     const { kind, name, index, patience, call, input_digest } = park;
     if (!call && this.#history.some((step) => same(step, park))) {
       this.woken = true;
     } else if (!this.#waits.some((wait) => same(wait, park))) {
-      const since = this.clock.read();
+      const since = call ? callTime : this.clock.read();
       const due = patience && this.clock.milliseconds + 1000 * seconds(patience);
       const task = call && addChild();
       this.#waits.push({ kind, name, index, since, due, until: due && new Date(due).toISOString(), task, input_digest });

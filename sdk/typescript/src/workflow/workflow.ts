@@ -8,7 +8,7 @@ import { type Checked, isPending, listIssues, type StandardSchema } from "../cor
 import { decodedSize, SEALED } from "../core/sizes.js";
 import { decode, type Json } from "../core/values.js";
 import { Call, type Definition } from "../tasks/call.js";
-import { InputDigests } from "./digests.js";
+import { fanOutName, InputDigests } from "./digests.js";
 import { keyOf, MAX_NAME, SIGNAL } from "./history.js";
 import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
 import { Leftovers } from "./leftovers.js";
@@ -110,7 +110,7 @@ export class Workflow {
 
   constructor(readonly attempt: Owner) {
     this.session = new Session(attempt);
-    this.#digests = new InputDigests(this.session);
+    this.#digests = new InputDigests(this.session, this.#used);
     this.replay = new Replay(this.session, this.leftovers);
     this.replay.over = attempt.finished;
     this.publisher = new Publisher(this);
@@ -297,7 +297,7 @@ export class Workflow {
         throw new Permanent(`the limit of fan-out "${name}" is ${limit}, want a whole number`);
       }
       const options = { group: name, limit: Math.min(limit, calls.length), no_inherit: !inherit || undefined, cancel_signal: cancelSignal };
-      const steps = await this.#call(promise, name, calls.map((call, i) => [`${name}/${i}`, call]), options, "a fan-out");
+      const steps = await this.#call(promise, name, calls.map((call, i) => [fanOutName(name, i), call]), options, "a fan-out");
       const result = (done: Json, i: number): unknown => this.#called(done, calls[i]!);
       return settled ? Promise.allSettled(steps.map(async (done, i) => result(done, i))) : steps.map(result);
     });
@@ -306,10 +306,20 @@ export class Workflow {
   async #call(promise: Durable<any>, name: string, calls: [string, Call<unknown>][], options: Json, feature?: string): Promise<Json[]> {
     const { session, replay } = this;
     const { sealer } = this.attempt;
-    const parks = calls.map(([each, call]): Json => {
+    const digests = calls.map(([each, call]) => {
+      this.#check("STEP_CALL", each);
+      return call.digest(call.keys ?? sealer?.keys, sealer?.key);
+    });
+    if (options.group === undefined) {
+      this.#digests.matchSibling(name, digests[0]!);
+    } else {
+      this.#digests.matchFanOut(name, digests);
+    }
+    const parks = calls.map(([given, call], i): Json => {
+      const each = this.#digests.recordedName(given);
       const key = this.#take("STEP_CALL", each);
-      const input_digest = call.digest(call.keys ?? sealer?.keys, sealer?.key);
-      this.#digests.check(each, input_digest);
+      const input_digest = digests[i]!;
+      this.#digests.check(each, input_digest, call);
       return { kind: "STEP_CALL", name: each, ...(session.history.has(key) ? {} : { call: this.attempt.callSpec(call), input_digest, ...options }) };
     });
     const checked = options.cancel_signal ? session.need("cancelSignal", KEPT_HANDLERS) : feature ? session.need(feature) : undefined;
