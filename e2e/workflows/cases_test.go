@@ -20,6 +20,8 @@ var cases = map[string]func(*run){
 	"a fan-out with large results":          func(r *run) { fanOut(r, 30, 50_000, false) },
 	"a fan-out in the language's own form":  func(r *run) { fanOut(r, 100, 1, true) },
 	"a fan-out keeps its limit":             limit,
+	"a fan-out in another order":            func(r *run) { reordered(r, false) },
+	"numbered calls in another order":       func(r *run) { reordered(r, true) },
 	"a step's policy":                       policy,
 	"a saga that succeeds undoes nothing":   sagaSucceeds,
 	"a saga undoes after a failed child":    sagaAfterChild,
@@ -105,6 +107,13 @@ func fanOut(r *run, n, size int, native bool) {
 	r.succeeds(r.start("fan", map[string]any{"n": n, "size": size, "limit": 100, "native": native}), fmt.Sprint(n*size))
 }
 
+// reordered runs a handler that starts its children in another order in each replay, and fails once to get a replay.
+func reordered(r *run, native bool) {
+	t := r.task("reordered", native)
+	t.MaxAttempts, t.BackoffBase, t.BackoffMax = 3, 10*time.Millisecond, 10*time.Millisecond
+	r.succeeds(r.submit(t), `["1 x","2 xx","2 xx","3 xxx","4 xxxx"]`)
+}
+
 // fullQueue limits the queue, so no other case can run beside it. The large fan-out takes several messages.
 func fullQueue(r *run) {
 	limit := func(tasks uint64) {
@@ -123,6 +132,7 @@ func fullQueue(r *run) {
 	}
 	r.succeeds(id, `["0","1","2"]`)
 	fanOut(r, 10, 1, true)
+	reordered(r, false)
 	limit(400)
 	fanOut(r, 1100, 1, false)
 }

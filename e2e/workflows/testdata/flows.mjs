@@ -94,6 +94,15 @@ define("fan", async ({ n, size, limit, native }, { callTask, fanOut }) => {
   return texts.join("").length;
 });
 
+define("reordered", async (native, a) => {
+  const sizes = [1, 2, 2, 3, 4];
+  sizes.push(...sizes.splice(0, a.number % sizes.length));
+  const calls = sizes.map((size) => pad.call(size));
+  const texts = await (native ? Promise.all(calls.map((call, i) => a.callTask(`pad ${i}`, call))) : a.fanOut("pad", calls, { limit: 2 }));
+  await a.step("replay", () => flaky(a, "replay", 1));
+  return texts.map((text, i) => `${sizes[i]} ${text}`).toSorted();
+});
+
 define("limited", (_, { fanOut }) => fanOut("gate", [gate.call(), gate.call(), gate.call()], { limit: 1 }));
 
 define("policy", async (_, a) => {

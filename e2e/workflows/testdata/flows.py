@@ -102,6 +102,19 @@ async def fan(n: int, size: int, limit: int, native: bool) -> int:
 
 
 @task
+async def reordered(native: bool, /) -> list[str]:
+    sizes = [1, 2, 2, 3, 4]
+    first = taskraft.attempt().number % len(sizes)
+    sizes = sizes[first:] + sizes[:first]
+    if native:
+        texts = await asyncio.gather(*(pad.step(f"pad {i}", size) for i, size in enumerate(sizes)))
+    else:
+        texts = await taskraft.fan_out("pad", map(pad.call, sizes), limit=2)
+    await taskraft.step("replay", flaky, "replay", 1)
+    return sorted(f"{size} {text}" for size, text in zip(sizes, texts, strict=True))
+
+
+@task
 async def limited() -> list[str]:
     return await taskraft.fan_out("gate", [gate.call()] * 3, limit=1)
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -51,6 +52,7 @@ func main() {
 		route("years", years), route("full", full), route("lost", lost), route("branches", branches), route("late", late),
 		route("impatient", impatient), route("twice", twice), route("unrecordable", unrecordable), route("fallback", fallback),
 		route("afterwards", afterwards), route("beside", beside), route("unnoticed", unnoticed), route("long", long),
+		route("reordered", reordered),
 	)
 	log.Fatal(worker.Run(context.Background(), cfg))
 }
@@ -175,6 +177,32 @@ func fan(ctx context.Context, in fanOut) (_ int, err error) {
 		texts, err = pad.FanOut(ctx, "pad", sizes, in.Limit).Get(ctx)
 	}
 	return len(strings.Join(texts, "")), err
+}
+
+func reordered(ctx context.Context, native bool) (pairs []string, err error) {
+	sizes := []int{1, 2, 2, 3, 4}
+	first := worker.TaskOf(ctx).Attempt % len(sizes)
+	sizes = slices.Concat(sizes[first:], sizes[:first])
+	var all *worker.Future[[]string]
+	if native {
+		var calls []*worker.Future[string]
+		for i, size := range sizes {
+			calls = append(calls, pad.Start(ctx, fmt.Sprint("pad ", i), size))
+		}
+		all = worker.All(calls...)
+	} else {
+		all = pad.FanOut(ctx, "pad", sizes, 2)
+	}
+	texts, err := all.Get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for i, text := range texts {
+		pairs = append(pairs, fmt.Sprint(sizes[i], " ", text))
+	}
+	slices.Sort(pairs)
+	_, err = worker.Step(ctx, "replay", flaky("replay", 1))
+	return pairs, err
 }
 
 func limited(ctx context.Context, _ none) ([]string, error) {
