@@ -38,9 +38,9 @@ describe("timers", { concurrency: true }, () => {
 
     test(`I/O that ends after its handler has settled continues, with maxKept ${maxKept}`, async (t) => {
       const io = outlastTimer();
-      const slow = flow(({ number, waitSignal }) => Promise.race([waitSignal("never"), io.then(() => number === 1)]));
+      const slow = flow(({ number, waitSignal }) => Promise.race([waitSignal("never"), io.then(() => number)]));
       serve(t, [slow], { maxKept });
-      assert.equal(await slow.run(undefined, PATIENCE), maxKept > 0);
+      assert.equal(await slow.run(undefined, PATIENCE), 2);
     });
   }
 
@@ -61,6 +61,19 @@ describe("timers", { concurrency: true }, () => {
       const slow = flow(({ callTask, waitSignal }) => Promise.race([waitSignal("never"), io.then(() => callTask("child", echo.call("done")))]));
       serve(t, [slow], { maxKept, client: atLevel(t, level) });
       assert.equal(await slow.run(undefined, PATIENCE), "done");
+    });
+  }
+
+  for (const [what, waits, seconds] of [["a long wait", 1, 1.5], ["a loop of short waits", 10, 0.15]] as const) {
+    test(`the code before ${what} runs again`, async (t) => {
+      const waiting = flow(async ({ number, sleep }) => {
+        for (let i = 0; i < waits; i++) {
+          await sleep(`nap ${i}`, seconds);
+        }
+        return number;
+      });
+      serve(t, [waiting]);
+      assert.notEqual(await waiting.run(undefined, PATIENCE), 1);
     });
   }
 

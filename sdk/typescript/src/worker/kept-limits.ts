@@ -52,7 +52,6 @@ export class KeptLimits {
     readonly maxKept: number,
     readonly maxBytes: number,
     readonly slots: number,
-    readonly hasMiddleware: boolean,
   ) {}
 
   /** How many more handlers may hold a slot. Half of the slots remain for other tasks. */
@@ -89,15 +88,6 @@ export class KeptLimits {
     this.#evict();
     if (this.#secondRuns.bytes > this.maxBytes) {
       void handler.wake(); // its next attempt sends the output
-    }
-  }
-
-  /** Ends the protection of a second run that has had its time. */
-  settle(handler: KeptHandler): void {
-    const claim = this.#secondRuns.claims.get(handler);
-    if (claim) {
-      this.remove(handler);
-      this.add(handler, claim, false);
     }
   }
 

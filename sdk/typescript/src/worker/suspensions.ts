@@ -1,8 +1,8 @@
 /**
  * The worker's side of the suspension rule. docs/sdks/http-workflows.md has the protocol.
  *
- * Every handler is kept if the limits allow it. The I/O of a dropped handler continues, so the worker need not guess
- * whether it had any: a late request causes a second run, and a handler that makes none settles.
+ * Every handler is kept until it has settled, if the limits allow it. The I/O of a dropped handler continues, so the worker
+ * need not guess whether it had any: a late request causes a second run, and a handler that makes none settles.
  */
 
 import { clearInterval, setImmediate, setInterval } from "node:timers";
@@ -45,6 +45,10 @@ export class Suspensions {
   readonly #postponed = new ExpiringNotes<string>();
   /** The seconds that the I/O of each second run is expected to take. */
   readonly #secondRuns = new WeakMap<Attempt, number>();
+  /** When each run of a handler first waited. */
+  readonly #firstWaits = new WeakMap<Attempt, number>();
+  /** The kept handlers that have used a part of their time in earlier waits, and so are dropped before they settle. */
+  readonly #earlyDrops = new ExpiringNotes<KeptHandler>((_task, handler) => handler.drop());
   readonly #keepTimes = new KeepTimes((task) => this.#forget(task));
   readonly #reports: HandlerReports;
   readonly #checker = setInterval(() => this.#check(), 1000 * TIMES.check).unref();
@@ -72,7 +76,8 @@ export class Suspensions {
     const secondRun = ioTime !== undefined;
     const advice = seconds(assignment.keep) || 0;
     const claim = { bytes: request.bytes, isolated: isolate !== undefined, yieldsAt: now() + Math.max(advice, ioTime ?? 0) };
-    const mayStay = request.mayStay && !attempt.stopping && !attempt.finished && !this.#draining;
+    const keepFor = Math.max(advice, this.#timeLeft(attempt, secondRun));
+    const mayStay = request.mayStay && keepFor > 0 && !attempt.stopping && !attempt.finished && !this.#draining;
     const allowed = !assignment.no_keep || Boolean(assignment.resumes); // at level 5, a lapse sets no_keep too
     const kept = mayStay && allowed && this.limits.admits(claim, secondRun);
     if (secondRun && mayStay && !kept) {
@@ -84,7 +89,15 @@ export class Suspensions {
     if (!attempt.finished) {
       this.#unsettled.set(task, { fence: assignment.fence, secondRun, isolate }, time);
     }
-    return kept ? this.#keep(attempt, { ...request.changes, ...fields }, claim, secondRun) : { dropped: fields };
+    if (!kept) {
+      return { dropped: fields };
+    }
+    const answer = this.#keep(attempt, { ...request.changes, ...fields }, claim, secondRun);
+    const handler = this.#kept.get(task);
+    if (handler && keepFor < time) {
+      this.#earlyDrops.set(task, handler, keepFor);
+    }
+    return answer;
   }
 
   /** Causes the second run of a task whose dropped handler has asked for more. */
@@ -164,6 +177,17 @@ export class Suspensions {
     return this.#secondRuns.get(attempt);
   }
 
+  /**
+   * Returns the seconds for which a handler may still be kept without the masters' advice. They count from its first wait,
+   * because a loop of short waits would otherwise never run the code before it again.
+   */
+  #timeLeft(attempt: Attempt, secondRun: boolean): number {
+    const time = now();
+    const firstWait = this.#firstWaits.get(attempt) ?? time;
+    this.#firstWaits.set(attempt, firstWait);
+    return (secondRun ? TIMES.secondRun : TIMES.firstRun) - (time - firstWait);
+  }
+
   /** Returns the fields of a suspension that gives its handler so many seconds. */
   #describe(attempt: Attempt, { changes }: SuspendRequest, time: number, handler: Json): Json {
     if (!this.#reporting) {
@@ -182,6 +206,7 @@ export class Suspensions {
         buffered: (bytes) => this.limits.grow(handler, bytes),
         ended: (answer) => {
           const needed = this.#kept.delete(task);
+          this.#earlyDrops.delete(task);
           this.limits.remove(handler);
           if (needed && answer.dropped) {
             this.#report(task, assignment.fence, { dropped: true });
@@ -226,12 +251,7 @@ export class Suspensions {
       return;
     }
     this.#report(task, fence, { settled: true });
-    const handler = this.#kept.get(task);
-    if (isolate || this.limits.hasMiddleware) {
-      handler?.drop(); // it holds more than memory
-    } else if (handler) {
-      this.limits.settle(handler);
-    }
+    this.#kept.get(task)?.drop(); // what it has fetched outside steps, such as a token, may expire during a longer wait
   }
 
   /** Drops the handler of a task that has finished, and aborts its I/O. */

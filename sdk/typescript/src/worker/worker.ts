@@ -117,8 +117,8 @@ export class Worker {
     this.#drainTimeout = parseSeconds(drainTimeout) || 0;
     this.#events = new Emitter(this.#log);
     Object.entries(on).forEach(([name, listener]) => listener && this.#events.on(name as keyof WorkerEvents, listener));
-    const limits = new KeptLimits(maxKept, maxKeptBytes, slots, middleware.length > 0);
-    this.#runner = new Runner(middleware, this.#events, this.#isolates, limits.hasMiddleware ? limits : undefined);
+    const limits = new KeptLimits(maxKept, maxKeptBytes, slots);
+    this.#runner = new Runner(middleware, this.#events, this.#isolates, middleware.length > 0 ? limits : undefined);
     this.#of = options.client ?? client();
     const places = this.#of.forQueues(Object.keys(queues));
     if (places.length > 1 && (exitWhenDone || options.has)) {
