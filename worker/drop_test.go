@@ -337,6 +337,26 @@ func testSlowRerun(t *testing.T, maxKept int) {
 	}
 }
 
+// A token that the handler has fetched before its waits must not get older without limit.
+func TestASecondRunIsReplayedInTheEnd(t *testing.T) {
+	worker.ShortenRerunLifetime(t)
+	m := tasktest.Start(t)
+	m.Work(worker.Config{MaxKept: 1, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
+		began := worker.TaskOf(ctx).Attempt
+		var background sync.WaitGroup
+		background.Go(func() { _ = httptrace.ContextClientTrace(ctx) }) // this causes a second run
+		background.Wait()
+		if err := worker.Sleep(ctx, "beyond the second run", 1500*time.Millisecond); err != nil {
+			return "", err
+		}
+		err := worker.Sleep(ctx, "next", 0)
+		return fmt.Sprint(worker.TaskOf(ctx).Attempt - began), err
+	}))})
+	if got, err := flow.Run(t.Context(), m.Client(), 0); got != "0" || err != nil {
+		t.Errorf("the last run of the handler began %s attempts ago (%v), want a replay", got, err)
+	}
+}
+
 // runFlow returns the result or error of a workflow, followed by its output.
 func runFlow(t *testing.T, handler func(context.Context, int) (string, error)) string {
 	m := tasktest.Start(t)

@@ -191,6 +191,9 @@ func (k *keptHandler) resume(a *attempt, news *history) bool {
 	if news.resumes != k.attempt.Load().task.Fence || k.ctx.Err() != nil || !h.extend(news) {
 		return false
 	}
+	if time.Since(k.began) >= rerunLifetime { // a loop of short waits would never run the code before it again
+		h.plan = runPlan{failing: h.plan.failing, mayFail: h.plan.mayFail}
+	}
 	k.expiry.Stop()
 	k.attempt.Store(a)
 	k.suspended = false

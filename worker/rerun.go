@@ -29,6 +29,7 @@ const (
 var (
 	rerunPatience  = 500 * time.Millisecond // the least time for which the waits of a rerun block
 	secondRunDelay = 10 * time.Second       // from a drop to the second run
+	rerunLifetime  = maxPatience            // from the start of a rerun until its plan no longer keeps it
 	overdueAfter   = outsideSteps           // from an ErrParked to the warning that the handler has not returned
 )
 
