@@ -115,6 +115,29 @@ def test_a_second_run_settles(max_kept: int) -> None:
         assert task.result_sync(30) == 1
 
 
+@define
+async def ticks_beside_a_lock() -> bool:
+    """Returns whether the code before the loop has run again after a second run. It stays below the length of a long workflow."""
+    task = taskraft.attempt().task
+    if runs[task]:
+        return True
+    runs[task] = int(is_second_run())
+    blocked = asyncio.create_task(asyncio.Semaphore(0).acquire())
+    try:
+        if not runs[task]:
+            await taskraft.wait_signal("never")
+        for i in range(15):
+            await taskraft.sleep(f"tick {i}", 0.1)
+    finally:
+        blocked.cancel()
+    return False
+
+
+def test_a_second_run_in_a_loop_of_waits_is_replayed_in_the_end() -> None:
+    with working(second_run=0.3):
+        assert ticks_beside_a_lock.submit_sync().result_sync(60)
+
+
 def test_a_task_with_needs_holds_its_slot_within_its_timeout() -> None:
     with working(has={"gpu": 1}):
         task = beside_signal.using(needs={"gpu": 1}, timeout=5).submit_sync("io")

@@ -24,6 +24,11 @@ class Allowance:
         number: int = 1 if inline else assignment.get("attempt", 1)
         self._factor = max((number & -number) // 2, 1)
 
+    def end_second_run(self) -> None:
+        """Gives a handler the times of a first run from now on."""
+        self.second_run = False
+        self.longest = MINUTE
+
     def kept(self, activity: Activity) -> float:
         """Returns the time after which a kept handler is dropped."""
         if activity is Activity.IDLE:

@@ -40,6 +40,7 @@ class Suspension:
         self.unwinding = {steps.thread}  # the threads that may start nothing once Steps.park is set
         self.allowance = allowance.Allowance(steps.attempt.assignment, steps.attempt.inline)
         self.since = 0.0  # when the handler was last kept
+        self._first_kept: float | None = None
         self._until = 0.0  # when it is dropped at the latest
         self._activity: Activity | None = None  # of the kept handler, if it has been probed
         self._fence = 0  # of the attempt that has kept the handler
@@ -168,6 +169,8 @@ class Suspension:
         steps.log_skipped(signals)
         handler: Json = {"kept": True}
         self.since = time.monotonic()
+        if self._first_kept is None:
+            self._first_kept = self.since
         if activity is Activity.IDLE:
             self._until = self.since + (self.advice or allowance.BRIEF)
         else:
@@ -230,6 +233,8 @@ class Suspension:
         """Continues a kept handler in a new attempt."""
         with self._steps.lock:
             self._steps.history.extend(assignment)
+            if self._first_kept is not None and time.monotonic() - self._first_kept >= allowance.SECOND_RUN:
+                self.allowance.end_second_run()  # a loop of waits would never run the code before it again
             self.kept = False
         self._steps.notify()
 
