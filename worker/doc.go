@@ -85,6 +85,7 @@
 //	publish.go        values that it publishes
 //	runningsteps.go   the steps that heartbeats report
 //	call.go           child tasks
+//	callmatch.go      child tasks whose inputs have changed places
 //	callcheck.go      mixed-up and forgotten child tasks
 //	idle.go           when a handler only waits
 //	drop.go           how it then unwinds

@@ -14,7 +14,8 @@
     failed_steps.py which step has failed an attempt
     published.py  published values, and answers to requests
     children.py   child tasks and their results
-    digests.py    notices calls whose inputs have changed places
+    digests.py    digests of inputs
+    matching.py   finds the recorded calls whose inputs have changed places
     combine.py    several waits at once
     saga.py       compensation
     inputs.py     the tasks that came before
