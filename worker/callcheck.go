@@ -1,12 +1,15 @@
 package worker
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -42,10 +45,12 @@ func inputDigest(t *taskraftv1.TaskSpec) uint64 {
 	return binary.BigEndian.Uint64(sum.Sum(nil)) | 1
 }
 
-// unorderedDigest is equal for two encodings of a value that differ only in the order of their elements.
+// unorderedDigest is equal for two encodings of a value that differ only in the order of their elements. It hashes the
+// words between JSON's punctuation, so 12 and 21 differ.
 func unorderedDigest(input []byte) (digest uint64) {
-	for _, b := range input {
-		digest += splitmix64(uint64(b))
+	isPunctuation := func(r rune) bool { return strings.ContainsRune(`{}[],:" `, r) }
+	for word := range bytes.FieldsFuncSeq(input, isPunctuation) {
+		digest += splitmix64(uint64(crc32.ChecksumIEEE(word)))
 	}
 	return digest
 }

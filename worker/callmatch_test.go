@@ -58,7 +58,7 @@ func TestCallsWhoseInputsChange(t *testing.T) {
 		"a fan-out with a changed input":   {callInFanOut, []string{"a b c", "c x a"}, "c b a", "a b c"},
 		"numbered calls in another order":  {callTogether, []string{"a b b c d", "d b c a b"}, "d b c a b", "a b b c d"},
 		"a timestamp in a loop":            {callInTurn("n1", "n2"), []string{"t1 t1", "t2 t2"}, "t1 t2", "t1 t2"},
-		"the order within an input":        {callInTurn("n1", "n2"), []string{"ab ab", "ba ab"}, "ab ab", "ab ab"},
+		"the order within an input":        {callInTurn("n1", "n2"), []string{"a,b a,b", "b,a a,b"}, "a,b a,b", "a,b a,b"},
 		"unrelated names":                  {callInTurn("start", "end"), []string{"a b", "b a"}, "a a", "a a"},
 		"nothing is left to start":         {callInTurn("n1", "n2"), []string{"a b", "a b", "b a"}, "a b", "a b"},
 	} {

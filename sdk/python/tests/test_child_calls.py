@@ -95,7 +95,7 @@ async def pays_in_turn(names: list[str], runs: list[list[str]]) -> list[str]:
     ("names", "runs", "results"),
     [
         pytest.param(["n1", "n2"], [["t1", "t1"], ["t2", "t2"]], ["t1", "t2"], id="a timestamp"),
-        pytest.param(["n1", "n2"], [["ab", "ab"], ["ba", "ab"]], ["ab", "ab"], id="the order within an input"),
+        pytest.param(["n1", "n2"], [["a,b", "a,b"], ["b,a", "a,b"]], ["a,b", "a,b"], id="the order within an input"),
         pytest.param(["start", "end"], [["a", "b"], ["b", "a"]], ["a", "a"], id="unrelated names"),
         pytest.param(["n1", "n2"], [["a", "b"], ["a", "b"], ["b", "a"]], ["a", "b"], id="nothing is left to start"),
     ],

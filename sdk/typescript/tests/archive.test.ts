@@ -65,7 +65,7 @@ test("a change that shortens retention emits a warning", async (t) => {
   const emitted = t.mock.method(process, "emitWarning", () => {});
   assert.deepEqual((await client.queues.update("forgetful", { retain: "90d" })).warnings, []);
   const { warnings } = await client.queues.update("forgetful", { retain: "1h" });
-  assert.match(warnings[0], /for 1h instead of 90d/);
+  assert.match(String(warnings[0]), /for 1h instead of 90d/);
   await client.admin.setRetention(1, { dryRun: true });
   const texts = emitted.mock.calls.map((call) => call.arguments[0]);
   assert.deepEqual(texts.slice(0, -1), warnings);

@@ -195,7 +195,7 @@ describe("child calls", { concurrency: true }, () => {
 
   for (const [change, names, runs, results] of [
     ["a timestamp", ["n1", "n2"], [["t1", "t1"], ["t2", "t2"]], ["t1", "t2"]],
-    ["the order within an input", ["n1", "n2"], [["ab", "ab"], ["ba", "ab"]], ["ab", "ab"]],
+    ["the order within an input", ["n1", "n2"], [["a,b", "a,b"], ["b,a", "a,b"]], ["a,b", "a,b"]],
     ["the inputs of unrelated names", ["start", "end"], [["a", "b"], ["b", "a"]], ["a", "a"]],
     ["the order of finished calls", ["n1", "n2"], [["a", "b"], ["a", "b"], ["b", "a"]], ["a", "b"]],
   ] as const) {

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections import Counter, defaultdict, deque
+from collections import defaultdict, deque
 from collections.abc import Sequence
 
 from .history import CALL, History
 
-_MAX_COUNTED = 4096  # bytes of a payload. Counting more would slow down every replay whose inputs have timestamps.
+_PUNCTUATION_TO_SPACE = bytes.maketrans(b'{}[],:"', b"       ")
 _NUMBER = re.compile(r"\d+")
 
 _SiblingKey = tuple[str, str, int]  # the stem of a name, the time at which the call was started, and a digest
@@ -127,7 +127,5 @@ def _stem(name: str) -> str:
 
 
 def _unordered_digest(payload: bytes) -> int:
-    """Is equal for two encodings of a value that differ only in the order of their elements."""
-    if len(payload) > _MAX_COUNTED:
-        return len(payload)
-    return hash(frozenset(Counter(payload).items()))
+    """Is equal for two encodings of a value that differ only in the order of their elements. 12 and 21 differ."""
+    return sum(map(hash, payload.translate(_PUNCTUATION_TO_SPACE).split()))

@@ -58,13 +58,10 @@ export class Call<Result> {
     return String(hash.digest().readBigUInt64BE() || 1n);
   }
 
-  /** @internal Is equal for two inputs that differ only in the order of their elements. */
+  /** @internal Is equal for two inputs that differ only in the order of their elements. 12 and 21 differ. */
   unorderedDigest(): number {
-    const counts = new Uint32Array(256);
-    for (const byte of Buffer.from(this.#payload ?? "", "base64")) {
-      counts[byte]!++;
-    }
-    return createHash("sha256").update(counts).digest().readUInt32BE();
+    const words = Buffer.from(this.#payload ?? "", "base64").toString("latin1").split(/[{}[\],:" ]+/);
+    return createHash("sha256").update(words.sort().join(" ")).digest().readUInt32BE();
   }
 
   /** @internal Encrypts with these keys, and the callbacks that have none of their own too. `key` is one's id. */
