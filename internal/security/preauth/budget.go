@@ -1,0 +1,163 @@
+package preauth
+
+import (
+	"container/list"
+	"net"
+	"sync"
+)
+
+// MaxBytes is the size of a master's budget. It has room for the simultaneous TLS handshakes of
+// more than a thousand clients.
+const MaxBytes = 128 << 20
+
+// heavyShare defines a heavy source: one that holds more than 1/heavyShare of the budget. Fewer
+// than heavyShare sources can be heavy, so the heaviest is quick to find.
+const heavyShare = 16
+
+// Budget is the memory that unauthenticated clients may hold together. It is safe for concurrent use.
+type Budget struct {
+	maxBytes      int
+	minClaimBytes int
+
+	mu        sync.Mutex
+	usedBytes int
+	evictions uint64
+	claims    list.List          // of *Claim, oldest first
+	sources   map[string]*source // by IP address
+	heavy     map[*source]struct{}
+}
+
+// source holds the claims of one IP address.
+type source struct {
+	host      string
+	usedBytes int
+	claims    list.List // of *Claim, oldest first
+}
+
+// Claim is the part of a Budget that one connection or call holds.
+type Claim struct {
+	budget *Budget
+	evict  func()
+
+	// The fields below are guarded by budget.mu.
+	source             *source // nil after the release or eviction
+	bytes              int
+	inBudget, inSource *list.Element
+}
+
+// NewBudget returns a budget of maxBytes. It also holds at most maxClaims claims, because each
+// connection takes a file descriptor. Both must be positive.
+func NewBudget(maxBytes, maxClaims int) *Budget {
+	return &Budget{
+		maxBytes:      maxBytes,
+		minClaimBytes: maxBytes / maxClaims,
+		sources:       make(map[string]*source),
+		heavy:         make(map[*source]struct{}),
+	}
+}
+
+// Claim charges bytes to the client at an address, until the claim is released or evicted. An
+// eviction calls evict once, which must free the memory. It may do so before Claim returns.
+func (b *Budget) Claim(client net.Addr, bytes int, evict func()) *Claim {
+	host, _, _ := net.SplitHostPort(client.String()) // addresses without a port share one source
+	c := &Claim{budget: b, evict: evict, bytes: bytes}
+	b.mu.Lock()
+	c.source = b.sources[host]
+	if c.source == nil {
+		c.source = &source{host: host}
+		b.sources[host] = c.source
+	}
+	c.inBudget = b.claims.PushBack(c)
+	c.inSource = c.source.claims.PushBack(c)
+	b.charge(c.source, c.chargedBytes())
+	b.mu.Unlock()
+	b.evictExcess()
+	return c
+}
+
+// Evictions returns how many claims were evicted because the budget was full. A nil Budget has none.
+func (b *Budget) Evictions() uint64 {
+	if b == nil {
+		return 0
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.evictions
+}
+
+// Grow adds bytes to the claim, unless the claim has been released or evicted.
+func (c *Claim) Grow(bytes int) {
+	b := c.budget
+	b.mu.Lock()
+	if c.source != nil {
+		before := c.chargedBytes()
+		c.bytes += bytes
+		b.charge(c.source, c.chargedBytes()-before)
+	}
+	b.mu.Unlock()
+	b.evictExcess()
+}
+
+// Release returns the claim's bytes to the budget. It may be called again, and after an eviction.
+func (c *Claim) Release() {
+	c.budget.mu.Lock()
+	defer c.budget.mu.Unlock()
+	if c.source != nil {
+		c.budget.remove(c)
+	}
+}
+
+func (c *Claim) chargedBytes() int { return max(c.bytes, c.budget.minClaimBytes) }
+
+// evictExcess evicts claims until the rest fit. It calls their functions without the lock, because
+// closing a connection releases claims.
+func (b *Budget) evictExcess() {
+	var evicted []*Claim
+	b.mu.Lock()
+	for b.usedBytes > b.maxBytes {
+		c := b.nextToEvict()
+		b.remove(c)
+		b.evictions++
+		evicted = append(evicted, c)
+	}
+	b.mu.Unlock()
+	for _, c := range evicted {
+		c.evict()
+	}
+}
+
+// nextToEvict returns the oldest claim of the heaviest source, so that a flood from a few addresses
+// displaces only itself. If no source is heavy, it returns the oldest claim of all. Otherwise a flood
+// from thousands of addresses would make any client with two connections the heaviest.
+func (b *Budget) nextToEvict() *Claim {
+	claims := &b.claims
+	mostBytes := 0
+	for s := range b.heavy {
+		if s.usedBytes > mostBytes {
+			claims = &s.claims
+			mostBytes = s.usedBytes
+		}
+	}
+	return claims.Front().Value.(*Claim)
+}
+
+func (b *Budget) remove(c *Claim) {
+	s := c.source
+	c.source = nil
+	b.claims.Remove(c.inBudget)
+	s.claims.Remove(c.inSource)
+	b.charge(s, -c.chargedBytes())
+	if s.claims.Len() == 0 {
+		delete(b.sources, s.host)
+	}
+}
+
+func (b *Budget) charge(s *source, bytes int) {
+	b.usedBytes += bytes
+	s.usedBytes += bytes
+	if s.usedBytes > b.maxBytes/heavyShare {
+		b.heavy[s] = struct{}{}
+	} else {
+		delete(b.heavy, s)
+	}
+}
