@@ -90,19 +90,21 @@ func (p *Party) use(now look, log *slog.Logger) {
 		return
 	}
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	was := p.has
 	p.has, p.certs = has, nil
-	ended := 0
+	var ended []*Conn
 	for c := range p.open {
 		c.outdated = c.outdated || has.tokenID() != was.tokenID()
 		if !has.vouchesFor(c) {
-			c.raw.Close()
 			delete(p.open, c)
-			ended++
+			ended = append(ended, c)
 		}
 	}
-	log.Info("reloaded the cluster key or token", slog.String("key", has.String()), slog.String("was", was.String()), slog.Int("ended", ended))
+	p.mu.Unlock()
+	for _, c := range ended {
+		c.raw.Close() // of a relayed connection this is the relay's Conn, which takes the lock
+	}
+	log.Info("reloaded the cluster key or token", slog.String("key", has.String()), slog.String("was", was.String()), slog.Int("ended", len(ended)))
 }
 
 // CloseOutdated closes the connections that were authenticated with a token that the file no longer has. It
