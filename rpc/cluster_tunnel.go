@@ -14,21 +14,53 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/calls/tunnel"
+	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 // How many tunnels a master relays at a time. Those to HTTP ports are for a few commands of the CLI, and must leave room
-// there for the requests that this master forwards.
+// there for the requests that this master forwards. A tunnel counts once its client has authenticated.
 const (
 	maxTunnels     = 10_000
 	maxHTTPTunnels = 64
+)
+
+// What a WebSocket is charged for its tunnel until the client has authenticated inside. In a burst of
+// reconnects most tunnels wait for the other master's handshake, and have no buffers yet.
+const (
+	relayDialBytes = 16 << 10 // the connection to the other master
+	relayCopyBytes = 64 << 10 // the goroutines that copy, and their buffers
 )
 
 // tunnels is the state of Tunnel.
 type tunnels struct {
 	own        atomic.Pointer[string] // the address of the gRPC listener
 	open, http atomic.Int64
+}
+
+// checkRoom returns an error if a further tunnel would exceed a limit.
+func (t *tunnels) checkRoom(toHTTP bool) error {
+	return checkTunnelCounts(t.open.Load()+1, t.http.Load()+1, toHTTP)
+}
+
+// count adds delta tunnels to the counts, and returns an error if they exceed a limit then.
+func (t *tunnels) count(delta int64, toHTTP bool) error {
+	var http int64
+	if toHTTP {
+		http = t.http.Add(delta)
+	}
+	return checkTunnelCounts(t.open.Add(delta), http, toHTTP)
+}
+
+func checkTunnelCounts(open, http int64, toHTTP bool) error {
+	switch {
+	case open > maxTunnels:
+		return tooManyTunnels(maxTunnels)
+	case toHTTP && http > maxHTTPTunnels:
+		return tooManyTunnels(maxHTTPTunnels)
+	}
+	return nil
 }
 
 // Tunnel connects its caller to a port of a master. It grants nothing, because that master authenticates the caller.
@@ -40,32 +72,48 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 			return s.refuse(ctx, taskraftv1.ClusterService_Tunnel_FullMethodName, err)
 		}
 	}
-	defer s.tunnels.open.Add(-1)
-	if s.tunnels.open.Add(1) > maxTunnels {
-		return tooManyTunnels(maxTunnels)
-	}
 	first, err := stream.Recv()
 	if err != nil {
 		return err
 	}
 	to := first.GetTo()
+	toHTTP := false
 	switch own := s.tunnels.own.Load(); {
 	case own != nil && (to == "" || to == s.node.GRPCAddress()): // a master may not reach its advertised address
 		to = *own
 	case to != "" && slices.Contains(s.masters(), to):
 	case to != "" && slices.Contains(s.memberAddresses((*fsmpb.SetMember).GetHttp), to):
-		defer s.tunnels.http.Add(-1)
-		if s.tunnels.http.Add(1) > maxHTTPTunnels {
-			return tooManyTunnels(maxHTTPTunnels)
-		}
+		toHTTP = true
 	default:
 		return violated("to", quoted(to)+" is not the gRPC or HTTP address of a master")
 	}
-	conn, err := s.relayTo(ctx, to)
+	if err := s.tunnels.checkRoom(toHTTP); err != nil {
+		return err
+	}
+	socket := trust.AnonymousConn(ctx)
+	if socket != nil {
+		socket.Charge(relayDialBytes)
+	}
+	counted := false
+	defer func() {
+		if counted {
+			_ = s.tunnels.count(-1, toHTTP) // the error is about other tunnels
+		}
+	}()
+	conn, err := s.relayTo(ctx, to, func() error {
+		if socket != nil {
+			socket.MarkAuthenticated()
+		}
+		counted = true
+		return s.tunnels.count(1, toHTTP)
+	})
 	if err != nil {
 		return statusError(codes.Unavailable, reason.NoLeader, fmt.Sprintf("the master that opens the tunnel cannot reach it: %v", err), nil)
 	}
 	defer conn.Close()
+	if socket != nil {
+		socket.Charge(relayCopyBytes)
+	}
 	defer context.AfterFunc(s.stopping, func() { conn.Close() })()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	if err := stream.Send(new(taskraftv1.TunnelMessage)); err != nil {
@@ -75,14 +123,14 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 	return nil
 }
 
-// relayTo connects to an address for the caller.
-func (s *Server) relayTo(ctx context.Context, addr string) (net.Conn, error) {
+// relayTo connects to an address for the caller. trust.Gate.Relay describes authenticated.
+func (s *Server) relayTo(ctx context.Context, addr string, authenticated func() error) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, tunnel.OpenWithin/2)
 	defer cancel()
 	client, _ := netip.ParseAddrPort(remote(ctx)) // no allowlist has the zero address
 	return s.cfg.Gate.Relay(ctx, client, func(ctx context.Context) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
-	})
+	}, authenticated)
 }
 
 func tooManyTunnels(limit int) error {

@@ -7,6 +7,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/taskraft/taskraft/internal/security/preauth"
 )
 
 // tlsRecord is the first byte of every connection of TLS. Those of ours begin with T on the
@@ -20,9 +22,10 @@ var errPlain = errors.New("plaintext connection, but this cluster requires TLS")
 type Conn struct {
 	net.Conn // the TLS connection, or the raw one
 	raw      net.Conn
-	records  *gathered // below TLS; nil: plain text
-	gate     *Gate     // that knows of it, as a change of the lock ends it; nil: it has proved itself
-	party    *Party    // that knows of it, as it ends with a key; nil: no key vouches for it
+	admitted *preauth.Conn // raw, if Gate.Accept has returned the connection
+	records  *gathered     // below TLS; nil: plain text
+	gate     *Gate         // that knows of it, as a change of the lock ends it; nil: it has proved itself
+	party    *Party        // that knows of it, as it ends with a key; nil: no key vouches for it
 	service  Service
 	who      Identity
 	proved   bool
@@ -53,7 +56,7 @@ func (c *Conn) TLS() *tls.ConnectionState {
 
 // Write implements net.Conn.
 func (c *Conn) Write(b []byte) (int, error) {
-	if c.records == nil || len(b) <= maxRecord {
+	if c.records == nil || len(b) <= maxRecord || c.records.unbuffered.Load() {
 		return c.Conn.Write(b)
 	}
 	return c.records.together(c.Conn.Write, b)
@@ -73,25 +76,59 @@ func (c *Conn) Close() error {
 // Accept finds out by the first byte whether an accepted connection speaks TLS, and carries
 // out its handshake. Where plain text is not allowed, gRPC and HTTP let a connection in that
 // is Refused; others end. The caller closes raw after an error.
-func (g *Gate) Accept(of Service, raw net.Conn) (*Conn, error) {
+//
+// The connection counts against the gate's budget until it is marked as authenticated.
+func (g *Gate) Accept(of Service, raw net.Conn) (*Conn, error) { return g.AcceptInTurn(of, raw, nil) }
+
+// AcceptInTurn is Accept for a port that paces its handshakes. It calls awaitTurn after the first byte,
+// so a silent connection takes nobody's turn.
+func (g *Gate) AcceptInTurn(of Service, raw net.Conn, awaitTurn func() error) (*Conn, error) {
+	return g.acceptAdmitted(of, g.budget.Admit(raw), awaitTurn)
+}
+
+// acceptAdmitted is AcceptInTurn for a connection that already counts against the budget.
+func (g *Gate) acceptAdmitted(of Service, raw *preauth.Conn, awaitTurn func() error) (*Conn, error) {
+	c, err := g.negotiate(of, raw, awaitTurn)
+	if err != nil {
+		raw.Leave()
+		return nil, err
+	}
+	c.admitted = raw
+	if state := c.TLS(); state != nil && state.NegotiatedProtocol == string(relay) {
+		return g.acceptRelayed(of, c)
+	}
+	if c.records != nil {
+		c.proved = g.knows(c.who)
+		if !c.proved {
+			c.gate = g
+			g.remember(c)
+		}
+	}
+	if c.proved || g.Plain() { // a cluster that is not locked trusts every client
+		c.MarkAuthenticated()
+	}
+	return c, nil
+}
+
+// negotiate reads the first byte, and carries out the TLS handshake if that byte begins one.
+func (g *Gate) negotiate(of Service, raw *preauth.Conn, awaitTurn func() error) (*Conn, error) {
 	first := make([]byte, 1)
 	if _, err := raw.Read(first); err != nil {
 		return nil, err
 	}
-	seen := &replayed{Conn: raw, first: first}
-	if first[0] == tlsRecord {
-		c, err := g.accept(of, of == Raft, raw, seen)
-		if err != nil {
+	if awaitTurn != nil {
+		if err := awaitTurn(); err != nil {
 			return nil, err
 		}
-		if c.TLS().NegotiatedProtocol == string(relay) {
-			return g.acceptRelayed(of, c)
-		}
-		if c.proved = g.knows(c.who); !c.proved {
-			c.gate = g
-			g.remember(c)
-		}
-		return c, nil
+	}
+	raw.BeginProtocol()
+	seen := &replayed{Conn: raw, first: first}
+	if first[0] == tlsRecord {
+		limit := &handshakeLimit{Conn: seen, admitted: raw}
+		defer func() { limit.admitted = nil }()
+		records := &gathered{Conn: limit}
+		records.unbuffered.Store(true)
+		return g.accept(of, of == Raft, raw, records)
 	}
 	c := &Conn{Conn: seen, raw: raw, gate: g, service: of}
 	if !g.admit(c, false) {
@@ -107,16 +144,16 @@ func (g *Gate) Accept(of Service, raw net.Conn) (*Conn, error) {
 // AcceptMaster carries out the handshake of a connection to a push worker, whom nobody calls but
 // masters. The caller closes raw after an error.
 func (p *Party) AcceptMaster(raw net.Conn) (*Conn, error) {
-	c, err := p.accept(GRPC, true, raw, raw)
+	c, err := p.accept(GRPC, true, raw, &gathered{Conn: raw})
 	if err == nil {
 		c.proved = true
 	}
 	return c, err
 }
 
-// accept carries out the handshake of a connection that reads from seen.
-func (p *Party) accept(of Service, mastersOnly bool, raw, seen net.Conn) (*Conn, error) {
-	c := &Conn{raw: raw, records: &gathered{Conn: seen}, service: of}
+// accept carries out the handshake of a connection that reads from records.
+func (p *Party) accept(of Service, mastersOnly bool, raw net.Conn, records *gathered) (*Conn, error) {
+	c := &Conn{raw: raw, records: records, service: of}
 	t := tls.Server(c.records, p.server(of, mastersOnly, &c.who))
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeWithin)
 	defer cancel()
@@ -166,12 +203,14 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Accepted{Conn: raw, gate: l.gate, of: l.of}, nil
+	admitted := l.gate.budget.Admit(raw)
+	return &Accepted{Conn: admitted, admitted: admitted, gate: l.gate, of: l.of}, nil
 }
 
 // Accepted is a connection of Gate.Listen.
 type Accepted struct {
-	net.Conn // raw
+	net.Conn               // raw
+	admitted *preauth.Conn // raw too
 	gate     *Gate
 	of       Service
 
@@ -183,7 +222,7 @@ type Accepted struct {
 }
 
 func (a *Accepted) greet() {
-	c, err := a.gate.Accept(a.of, a.Conn)
+	c, err := a.gate.acceptAdmitted(a.of, a.admitted, nil)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.c, a.err = c, err

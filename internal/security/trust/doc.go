@@ -32,6 +32,7 @@
 //	identity.go     who the other side is
 //	gate.go         TLS or plain text at a master's ports
 //	conn.go         one accepted connection; secure.go: one that was made
+//	anonymous.go    its claim on the budget for unauthenticated clients
 //	relay.go        one that a master passes on for a client
 //	pem.go          certificates for other programs
 //	encrypt.go      what masters keep outside, such as in browsers

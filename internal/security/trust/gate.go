@@ -6,12 +6,15 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/taskraft/taskraft/internal/security/preauth"
 )
 
 // handshakeWithin bounds a handshake of TLS, from the first byte on.
@@ -29,6 +32,7 @@ const (
 // with others. A nil Gate is that of a master without a key: plain text alone.
 type Gate struct {
 	*Party
+	budget *preauth.Budget
 
 	mu     sync.Mutex
 	tokens func(Pin) bool // whether the cluster has one with this id
@@ -46,7 +50,10 @@ type plainKey struct {
 
 // NewGate returns a gate that is locked. strict keeps plain text out for good.
 func NewGate(p *Party, strict bool) *Gate {
-	return &Gate{Party: p, locked: true, strict: strict, open: map[*Conn]struct{}{}, spoke: map[plainKey]time.Time{}}
+	return &Gate{
+		Party: p, budget: preauth.NewBudget(preauth.MaxBytes, math.MaxInt),
+		locked: true, strict: strict, open: map[*Conn]struct{}{}, spoke: map[plainKey]time.Time{},
+	}
 }
 
 // Show has callers who do not name the cluster see a certificate of the operator's, before the gate

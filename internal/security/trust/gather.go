@@ -3,6 +3,7 @@ package trust
 import (
 	"net"
 	"sync"
+	"sync/atomic"
 )
 
 const (
@@ -19,6 +20,9 @@ const (
 // together, and those that wait in the socket are read together.
 type gathered struct {
 	net.Conn
+	// unbuffered turns off gathering and reading ahead, because an anonymous client could hold their
+	// buffers for ever.
+	unbuffered atomic.Bool
 
 	long sync.Mutex // one long Write at a time
 
@@ -86,7 +90,7 @@ func (g *gathered) together(write func([]byte) (int, error), b []byte) (int, err
 // Read implements net.Conn, for TLS.
 func (g *gathered) Read(b []byte) (int, error) {
 	if g.ahead == nil {
-		if !g.more || len(b) >= readAhead {
+		if !g.more || len(b) >= readAhead || g.unbuffered.Load() {
 			n, err := g.Conn.Read(b)
 			g.more = n == len(b) && n > maxRecord/4 // a header alone says nothing
 			return n, err

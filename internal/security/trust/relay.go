@@ -2,39 +2,95 @@ package trust
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"io"
 	"net"
 	"net/netip"
+	"sync"
 )
 
 // relay is the protocol of a connection that a master passes on for a client, to the gRPC or HTTP port of a master. Inside
 // its TLS come the client's address, as a length byte and text, and then the client's own connection. The client therefore
 // authenticates as usual, and a token's allowlist sees where it is.
+//
+// The relaying master cannot see that authentication, so the other master confirms it. Until then,
+// the other master sends its bytes in chunks, each behind a big-endian length of four bytes. A length
+// of zero is the confirmation, and the bytes after it have no framing.
 const relay Service = "taskraft-relay/1"
 
-// Relay has dial connect to a port of a master, for a client at an address.
-func (g *Gate) Relay(ctx context.Context, client netip.AddrPort, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
+const chunkHeaderBytes = 4
+
+// Relay has dial connect to a port of a master, for a client at an address. It calls authenticated
+// when that master has authenticated the client, from the connection's Read, or immediately if that
+// master has no key. An error of authenticated is returned by the function that has called it.
+func (g *Gate) Relay(ctx context.Context, client netip.AddrPort, dial func(context.Context) (net.Conn, error), authenticated func() error) (net.Conn, error) {
 	conn, err := g.Dial(ctx, relay, dial)
-	if c, ok := conn.(*Conn); err != nil || !ok || c.TLS() == nil { // a master without a key knows no tokens
-		return conn, err
+	if err != nil {
+		return nil, err
 	}
-	text, _ := client.MarshalText() // it cannot fail
-	if _, err := conn.Write(append([]byte{byte(len(text))}, text...)); err != nil {
+	if c, ok := conn.(*Conn); ok && c.TLS() != nil {
+		c.records.unbuffered.Store(true)
+		conn = &relaying{Conn: c, authenticated: authenticated}
+		text, _ := client.MarshalText() // it cannot fail
+		_, err = conn.Write(append([]byte{byte(len(text))}, text...))
+	} else {
+		err = authenticated()
+	}
+	if err != nil {
 		conn.Close()
 		return nil, err
 	}
 	return conn, nil
 }
 
-// acceptRelayed returns the client's connection inside a relay's.
+// relaying is the relaying master's end of a relay.
+type relaying struct {
+	*Conn
+	authenticated func() error
+	confirmed     bool
+	chunkLeft     int // bytes of the current chunk that have not been read
+}
+
+// Read implements net.Conn.
+func (r *relaying) Read(b []byte) (int, error) {
+	if !r.confirmed && r.chunkLeft == 0 {
+		if err := r.readChunkHeader(); err != nil {
+			return 0, err
+		}
+	}
+	if r.confirmed {
+		return r.Conn.Read(b)
+	}
+	n, err := r.Conn.Read(b[:min(len(b), r.chunkLeft)])
+	r.chunkLeft -= n
+	return n, err
+}
+
+func (r *relaying) readChunkHeader() error {
+	var header [chunkHeaderBytes]byte
+	if _, err := io.ReadFull(r.Conn, header[:]); err != nil {
+		return err
+	}
+	r.chunkLeft = int(binary.BigEndian.Uint32(header[:]))
+	if r.chunkLeft > 0 {
+		return nil
+	}
+	r.confirmed = true
+	r.records.unbuffered.Store(false)
+	return r.authenticated()
+}
+
+// acceptRelayed returns the client's connection inside a relay's. The inner connection takes the outer
+// one's place in the budget, under the client's address.
 func (g *Gate) acceptRelayed(of Service, outer *Conn) (*Conn, error) {
 	client, err := readClient(outer)
 	if err != nil {
 		outer.Close()
 		return nil, err
 	}
-	c, err := g.Accept(of, relayed{outer, net.TCPAddrFromAddrPort(client)})
+	inner := outer.admitted.Replace(&relayed{Conn: outer, client: net.TCPAddrFromAddrPort(client)})
+	c, err := g.acceptAdmitted(of, inner, nil)
 	if err != nil {
 		outer.Close()
 	}
@@ -57,11 +113,38 @@ func readClient(outer *Conn) (client netip.AddrPort, _ error) {
 	return client, err
 }
 
-// relayed is a connection with its client's address.
+// relayed is the end of a relay at the master that the client wants. It has the client's address.
 type relayed struct {
-	net.Conn
+	*Conn
 	client net.Addr
+
+	writeMu   sync.Mutex
+	confirmed bool
 }
 
 // RemoteAddr implements net.Conn.
-func (r relayed) RemoteAddr() net.Addr { return r.client }
+func (r *relayed) RemoteAddr() net.Addr { return r.client }
+
+// Write implements net.Conn.
+func (r *relayed) Write(b []byte) (int, error) {
+	r.writeMu.Lock()
+	defer r.writeMu.Unlock()
+	if r.confirmed || len(b) == 0 {
+		return r.Conn.Write(b)
+	}
+	chunk := binary.BigEndian.AppendUint32(nil, uint32(len(b)))
+	n, err := r.Conn.Write(append(chunk, b...))
+	return max(0, n-chunkHeaderBytes), err
+}
+
+// confirm tells the relaying master that the client has authenticated.
+func (r *relayed) confirm() {
+	r.writeMu.Lock()
+	defer r.writeMu.Unlock()
+	if r.confirmed {
+		return
+	}
+	r.confirmed = true
+	r.records.unbuffered.Store(false)
+	_, _ = r.Conn.Write(make([]byte, chunkHeaderBytes)) // TLS returns the error from the next Write too
+}
