@@ -38,19 +38,49 @@ func (s *Server) identify(ctx context.Context, bearer []string) (*auth.Caller, e
 	return s.callers.Identify(shown)
 }
 
-// atHeaders refuses who is not let in before anything else of a call is read.
+// atHeaders refuses who is not let in before anything else of a call is read. It also takes a
+// connection out of the gate's budget at its first authenticated call, and charges for anonymous calls.
 func (s *Server) atHeaders(ctx context.Context, info *tap.Info) (context.Context, error) {
+	var conn limitedConn
+	if p, ok := peer.FromContext(ctx); ok {
+		conn, _ = p.AuthInfo.(limitedConn)
+	}
 	_, err := s.identify(ctx, info.Header.Get(authorization))
-	if p, ok := peer.FromContext(ctx); ok && !exposed(err) {
-		if c, ok := p.AuthInfo.(limitedConn); ok && c.refused != nil {
-			s.callers.Refused(info.FullMethodName, remote(ctx), c.refused)
-			return ctx, c.refused
+	var rejection error
+	switch {
+	case conn.refused != nil && !exposed(err):
+		s.callers.Refused(info.FullMethodName, remote(ctx), conn.refused)
+		rejection = conn.refused
+	case err == nil:
+		if conn.metered != nil {
+			conn.metered.MarkAuthenticated()
 		}
-	}
-	if err == nil || needs[info.FullMethodName].open {
 		return ctx, nil
+	case !needs[info.FullMethodName].open:
+		rejection = s.refuse(ctx, info.FullMethodName, err)
 	}
-	return ctx, s.refuse(ctx, info.FullMethodName, err)
+	if conn.metered == nil {
+		return ctx, rejection
+	}
+	if rejection == nil {
+		return conn.metered.beginAnonymousCall(ctx, info.Header, false), nil
+	}
+	if _, timed := ctx.Deadline(); !timed {
+		return ctx, rejection
+	}
+	// gRPC does not cancel the context of a call that is rejected here. The context's timer would keep
+	// it and the connection in memory until the deadline, which the client chooses. So the call's
+	// handler returns the rejection, before it reads a message.
+	ctx = context.WithValue(ctx, rejectionKey{}, rejection)
+	return conn.metered.beginAnonymousCall(ctx, info.Header, true), nil
+}
+
+type rejectionKey struct{}
+
+// deferredRejection returns the error that atHeaders has left for a call's handler, or nil.
+func deferredRejection(ctx context.Context) error {
+	err, _ := ctx.Value(rejectionKey{}).(error)
+	return err
 }
 
 func exposed(err error) bool {

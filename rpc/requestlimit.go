@@ -53,6 +53,9 @@ func (r incomingRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 
 func (in *incoming) judge(next grpc.MethodHandler) grpc.MethodHandler {
 	return func(impl any, ctx context.Context, decode func(any) error, around grpc.UnaryServerInterceptor) (any, error) {
+		if err := deferredRejection(ctx); err != nil {
+			return nil, err
+		}
 		c := &incomingCall{in: in}
 		defer c.end()
 		return next(impl, ctx, func(req any) error { return c.receive(ctx, decode, req) }, around)

@@ -256,6 +256,9 @@ func (s *Server) recoverStream(srv any, stream grpc.ServerStream, info *grpc.Str
 			err = s.panicked(info.FullMethod, p)
 		}
 	}()
+	if err := deferredRejection(stream.Context()); err != nil {
+		return err
+	}
 	releaseConnSlot(stream.Context())
 	if err := s.awaitRestore(info.FullMethod); err != nil {
 		return err

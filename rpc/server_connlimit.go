@@ -60,34 +60,17 @@ type limitedConn struct {
 	refused error  // what every call is told: the connection was let in for that alone; nil: nothing
 	secure  bool   // it speaks TLS
 	who     trust.Identity
+	metered *meteredConn // nil: the handshake has authenticated the client, or nobody has to authenticate
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (l *connLimiter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	leave := func() {}
 	if l.gate != nil {
-		var ok bool
-		if leave, ok = l.addrs.enter(conn, l.closed); !ok {
-			return nil, nil, grpc.ErrServerStopped
-		}
+		return l.secure(conn)
 	}
-	select {
-	case l.slots <- struct{}{}:
-	case <-l.closed:
-		leave()
-		return nil, nil, grpc.ErrServerStopped
-	}
-	release := sync.OnceFunc(func() {
-		<-l.slots
-		leave()
-	})
-	if hungUp(conn) { // the client gave up while it waited
-		release()
-		return nil, nil, io.EOF
-	}
-	time.AfterFunc(newConnTime, release)
-	if l.gate != nil {
-		return l.secure(conn, release)
+	release, err := l.awaitSlot(conn)
+	if err != nil {
+		return nil, nil, err
 	}
 	own, err := l.owner.Owns(conn)
 	if err != nil {
@@ -100,6 +83,33 @@ func (l *connLimiter) ServerHandshake(conn net.Conn) (net.Conn, credentials.Auth
 	}
 	conn, info, err := l.TransportCredentials.ServerHandshake(conn)
 	return conn, limitedConn{AuthInfo: info, release: release, refused: refused}, err
+}
+
+// awaitSlot waits until the connection may be new, and returns the function that frees its slot.
+func (l *connLimiter) awaitSlot(conn net.Conn) (release func(), _ error) {
+	leave := func() {}
+	if l.gate != nil {
+		var ok bool
+		if leave, ok = l.addrs.enter(conn, l.closed); !ok {
+			return nil, grpc.ErrServerStopped
+		}
+	}
+	select {
+	case l.slots <- struct{}{}:
+	case <-l.closed:
+		leave()
+		return nil, grpc.ErrServerStopped
+	}
+	release = sync.OnceFunc(func() {
+		<-l.slots
+		leave()
+	})
+	if hungUp(conn) { // the client gave up while it waited
+		release()
+		return nil, io.EOF
+	}
+	time.AfterFunc(newConnTime, release)
+	return release, nil
 }
 
 // Clone implements credentials.TransportCredentials.

@@ -20,12 +20,19 @@ const greetWithin = 5 * time.Second
 const securedBuffer = 4 << 10
 
 // secure has the gate find out whether a connection speaks TLS.
-func (l *connLimiter) secure(raw net.Conn, release func()) (net.Conn, credentials.AuthInfo, error) {
+func (l *connLimiter) secure(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if err := raw.SetDeadline(time.Now().Add(greetWithin)); err != nil { // gRPC ends it after the handshake
-		release()
 		return nil, nil, err
 	}
-	conn, err := l.gate.Accept(trust.GRPC, raw)
+	release := func() {}
+	conn, err := l.gate.AcceptInTurn(trust.GRPC, raw, func() error {
+		releaseSlot, err := l.awaitSlot(raw)
+		if err != nil {
+			return err
+		}
+		release = releaseSlot
+		return raw.SetDeadline(time.Now().Add(greetWithin)) // the wait was not the client's fault
+	})
 	if err != nil {
 		release()
 		return nil, nil, err
@@ -38,10 +45,15 @@ func (l *connLimiter) secure(raw net.Conn, release func()) (net.Conn, credential
 	if conn.Proved() {
 		level = credentials.PrivacyAndIntegrity
 	}
-	return conn, limitedConn{
+	info := limitedConn{
 		AuthInfo: secureInfo{credentials.CommonAuthInfo{SecurityLevel: level}}, release: release, refused: refused,
 		secure: conn.TLS() != nil, who: conn.Identity(),
-	}, nil
+	}
+	if !conn.Anonymous() {
+		return conn, info, nil
+	}
+	info.metered = newMeteredConn(conn, l.gate.Budget())
+	return info.metered, info, nil
 }
 
 type secureInfo struct{ credentials.CommonAuthInfo }
