@@ -9,99 +9,119 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// maxStrangers is how many connections one address may have in a locked cluster that have not
-// proved to have its key. While the cluster is not locked there are no strangers.
-const maxStrangers = 256
-
-// capped is a listener of which at most so many connections are open at a time.
-// Further ones are closed at once, so that a client with many idle ones does not make
-// others wait. What they read is framed.
+// capped is a listener with a limited number of slots for the connections of authenticated clients.
+// While all slots are taken, further connections are closed at once, so that a client with many idle
+// ones does not make others wait. What they read is framed.
+//
+// Without a cluster key, a connection takes its slot when it is accepted. With a key, it counts
+// against the gate's budget instead, until a request has authenticated.
 type capped struct {
 	net.Listener
-	gate *trust.Gate
-	most int64
-	open atomic.Int64
-
-	mu        sync.Mutex
-	strangers map[string]int // by IP address
+	maxSlots  int64
+	usedSlots atomic.Int64
 }
 
 // Accept implements net.Listener.
-func (c *capped) Accept() (net.Conn, error) {
+func (l *capped) Accept() (net.Conn, error) {
 	for {
-		conn, err := c.Listener.Accept()
+		conn, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		caller, secured := conn.(*trust.Accepted)
-		settle := func() {}
-		if secured && !c.gate.Plain() {
-			if settle = c.admit(conn); settle == nil {
-				conn.Close()
-				continue
-			}
+		caller, keyed := conn.(*trust.Accepted)
+		c := &counted{framed: &framed{Conn: conn}, caller: caller, listener: l}
+		if l.usedSlots.Load() < l.maxSlots && (keyed || c.takeSlot()) {
+			return c, nil
 		}
-		if c.open.Add(1) <= c.most {
-			return &counted{framed: &framed{Conn: conn}, caller: caller, settle: settle, open: &c.open}, nil
-		}
-		c.open.Add(-1)
-		settle()
 		conn.Close()
 	}
 }
 
-// admit counts a connection as its address's until the function that it returns is called;
-// nil: there are too many.
-func (c *capped) admit(conn net.Conn) (settle func()) {
-	ip, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.strangers[ip] >= maxStrangers {
-		return nil
-	}
-	if c.strangers == nil {
-		c.strangers = make(map[string]int)
-	}
-	c.strangers[ip]++
-	return sync.OnceFunc(func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if c.strangers[ip]--; c.strangers[ip] == 0 {
-			delete(c.strangers, ip)
-		}
-	})
-}
-
+// counted is a connection of a capped listener.
 type counted struct {
 	*framed
-	caller *trust.Accepted // nil: there is no cluster key
-	settle func()          // it is no stranger any more
-	open   *atomic.Int64
-	once   sync.Once
+	caller   *trust.Accepted // nil: there is no cluster key
+	listener *capped
 
-	asksForTunnel bool // in its latest request
+	// Only the connection's own goroutine uses these two fields.
+	asksForTunnel    bool // in its latest request
+	hasAuthenticated bool // in any request
+
+	mu      sync.Mutex
+	hasSlot bool
+	closed  bool
+}
+
+// markAuthenticated moves the connection from the gate's budget to a slot. It reports false if no
+// slot is free, and the caller then closes the connection.
+func (c *counted) markAuthenticated() bool {
+	c.hasAuthenticated = true
+	c.caller.State().MarkAuthenticated()
+	return c.takeSlot()
+}
+
+// markAnonymous moves the connection to the gate's budget, for a request without a valid credential.
+// A proxy sends the requests of all its clients over the same connections, one at a time on each.
+func (c *counted) markAnonymous(r *http.Request) {
+	headBytes := len(r.RequestURI)
+	for name, values := range r.Header {
+		for _, value := range values {
+			headBytes += len(name) + len(": \r\n") + len(value)
+		}
+	}
+	c.caller.State().MarkAnonymous(headBytes)
+	c.releaseSlot()
+}
+
+// takeSlot reports whether the connection has a slot now.
+func (c *counted) takeSlot() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.hasSlot || c.closed {
+		return c.hasSlot
+	}
+	used := c.listener.usedSlots.Add(1)
+	c.hasSlot = used <= c.listener.maxSlots
+	if !c.hasSlot {
+		c.listener.usedSlots.Add(-1)
+	}
+	return c.hasSlot
+}
+
+func (c *counted) releaseSlot() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.hasSlot {
+		c.hasSlot = false
+		c.listener.usedSlots.Add(-1)
+	}
 }
 
 // Close implements net.Conn.
 func (c *counted) Close() error {
-	c.uncount()
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	c.releaseSlot()
 	return c.Conn.Close()
 }
 
-func (c *counted) uncount() {
-	c.once.Do(func() {
-		c.open.Add(-1)
-		c.settle()
-	})
-}
-
-// unframeUpgraded stops looking for requests in a connection that has become a WebSocket. The server
-// calls it while nothing reads from the connection.
-func unframeUpgraded(conn net.Conn, state http.ConnState) {
-	if c, ok := conn.(*counted); ok && state == http.StateHijacked {
+// connStateChanged is the server's ConnState hook. The server calls it while nothing reads from the
+// connection.
+func connStateChanged(conn net.Conn, state http.ConnState) {
+	c, ok := conn.(*counted)
+	if !ok {
+		return
+	}
+	switch state {
+	case http.StateIdle: // a proxy's next request may be authenticated, and must not find the connection evicted
+		if c.hasAuthenticated && !c.markAuthenticated() {
+			c.Close()
+		}
+	case http.StateHijacked: // a WebSocket carries no further requests
 		c.frames.at = unframed
-		if c.asksForTunnel { // tunnels have their own limit: all come from the proxy, and none shows a token
-			c.uncount()
+		if c.asksForTunnel { // tunnels have their own limit
+			c.releaseSlot()
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,9 +25,12 @@ const catchUpWithin = 2 * time.Second
 
 type connKey struct{}
 
-// withConn keeps a connection where its requests find who is at its other end.
+// withConn keeps a connection where its requests find who is at its other end. Their context ends
+// if the gate's budget evicts the connection.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	if c, ok := c.(*counted); ok && c.caller != nil {
+		ctx, cancel := context.WithCancel(ctx)
+		c.caller.OnEvict(cancel)
 		return context.WithValue(ctx, connKey{}, c)
 	}
 	return ctx
@@ -71,22 +75,44 @@ func (g *guard) letIn(w http.ResponseWriter, r *http.Request) *http.Request {
 			caller, err = other, nil
 		}
 	}
+	if err != nil && keyed {
+		c.markAnonymous(r)
+	}
 	switch {
 	case refused && (err == nil || len(shown.Authorization) == 0):
 		g.refuse(w, r, http.StatusForbidden, &auth.Refusal{Reason: reason.TLSOnly, Message: "this cluster requires TLS: use https://"})
 		return nil
 	case err != nil && !refused && forAnybody(r.URL.Path):
-		return r
+		return anonymousRequest(w, r, c)
 	case err != nil:
 		if !auth.Temporary(err) {
 			w.Header().Set("WWW-Authenticate", "Bearer")
 		}
 		g.refuse(w, r, http.StatusUnauthorized, err)
 		return nil
-	case keyed:
-		c.settle()
+	case keyed && !c.markAuthenticated():
+		c.Close()
+		return nil
 	}
 	return r.WithContext(auth.With(r.Context(), caller))
+}
+
+// anonymousRequest prepares a request that needs no credential and has none. It answers one whose body is
+// too large, and returns nil. c is nil without a cluster key.
+func anonymousRequest(w http.ResponseWriter, r *http.Request, c *counted) *http.Request {
+	if c == nil {
+		return r
+	}
+	if r.ContentLength > maxAnonymousBody {
+		problem.Write(w, problem.Problem{
+			Status: http.StatusRequestEntityTooLarge, Reason: reason.BodyTooLarge,
+			Detail: "without a credential, a body may have at most " + strconv.Itoa(maxAnonymousBody) + " bytes",
+		})
+		return nil
+	}
+	r = r.WithContext(trust.WithAnonymous(r.Context(), c.caller.State()))
+	r.Body = http.MaxBytesReader(w, r.Body, maxAnonymousBody)
+	return r
 }
 
 // refuse answers a request that is not let in, or whose caller may not make it. People get a page on

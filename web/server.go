@@ -25,6 +25,8 @@ const (
 	idleFor       = 2 * time.Minute
 	maxHeaders    = 16 << 10
 	maxConns      = 4096
+	// maxAnonymousBody limits a request without a credential. The largest one is the login form.
+	maxAnonymousBody = 16 << 10
 )
 
 // Config is what the HTTP side needs.
@@ -95,7 +97,7 @@ func NewServer(cfg Config) *Server {
 		IdleTimeout:       idleFor,
 		MaxHeaderBytes:    maxHeaders,
 		ConnContext:       withConn,
-		ConnState:         unframeUpgraded,
+		ConnState:         connStateChanged,
 		ErrorLog:          slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
 	}}
 }
@@ -118,7 +120,7 @@ func openPaths(n *cluster.Node) map[string]http.Handler {
 // Serve answers on l until Stop or Close; more than a few thousand connections at a
 // time are closed at once.
 func (s *Server) Serve(l net.Listener) error {
-	err := s.http.Serve(&capped{Listener: s.gate.Listen(trust.HTTP, l), gate: s.gate, most: maxConns})
+	err := s.http.Serve(&capped{Listener: s.gate.Listen(trust.HTTP, l), maxSlots: maxConns})
 	if err == http.ErrServerClosed {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package web_test
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/internal/calls/tunnel"
+	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
@@ -90,6 +92,40 @@ func TestTunnelsAreNoStrangersOfTheirProxy(t *testing.T) {
 			t.Fatalf("tunnel %d: %v", i, err)
 		}
 		defer conn.Close()
+	}
+}
+
+func TestOnlyAuthenticatedTunnelsCountTowardsTheLimit(t *testing.T) {
+	t.Parallel()
+	const maxHTTPTunnels = 64
+	k := startKeyed(t, 1)
+	addr := k.masters[0].addr
+	open := func() (net.Conn, error) {
+		conn, err := tunnel.OverWebSocket(t.Context(), "https://"+addr, &tls.Config{InsecureSkipVerify: true}, addr)
+		if err == nil {
+			t.Cleanup(func() { conn.Close() })
+		}
+		return conn, err
+	}
+	for i := range maxHTTPTunnels + 1 {
+		if _, err := open(); err != nil {
+			t.Fatalf("anonymous tunnel %d: %v", i, err)
+		}
+	}
+	root := partyOf(t, trust.Root, k.key).Client(trust.HTTP)
+	for i := range maxHTTPTunnels {
+		conn, err := open()
+		if err != nil {
+			t.Fatalf("authenticated tunnel %d: %v", i, err)
+		}
+		secured := tls.Client(conn, root)
+		fmt.Fprint(secured, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		if _, err := http.ReadResponse(bufio.NewReader(secured), nil); err != nil {
+			t.Fatalf("authenticated tunnel %d: %v", i, err)
+		}
+	}
+	if _, err := open(); err == nil || !strings.Contains(err.Error(), "limit of 64") {
+		t.Errorf("a tunnel above the limit: %v", err)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/internal/input/taskinput"
+	"github.com/taskraft/taskraft/internal/security/trust"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/web/problem"
 )
@@ -23,6 +24,10 @@ const (
 	maxSocketMessage = 4 << 20
 	maxSocketObjects = 250_000 // an empty object takes three bytes, and hundreds when it is decoded
 )
+
+// maxAnonymousMessage limits the messages of a WebSocket that was opened without a credential. It has
+// room for the 32 KiB of a tunnel's message in base64.
+const maxAnonymousMessage = 48 << 10
 
 // keptBuffer is the largest buffer that a socket keeps between messages.
 const keptBuffer = 64 << 10
@@ -35,6 +40,7 @@ type socket struct {
 	ctx      context.Context // never done: a context that can be would cost a timer in each call
 	conn     *websocket.Conn
 	method   socketMethod
+	maxBytes int         // of a message from the client
 	deadline *time.Timer // of the first message if the handler waits for one, and of each that has begun
 	in       bytes.Buffer
 	out      []byte
@@ -42,7 +48,10 @@ type socket struct {
 
 func newSocket(ctx context.Context, conn *websocket.Conn, method socketMethod) *socket {
 	conn.SetReadLimit(-1) // Receive has the limit, and reports it as a problem
-	s := &socket{ctx: context.WithoutCancel(ctx), conn: conn, method: method}
+	s := &socket{ctx: context.WithoutCancel(ctx), conn: conn, method: method, maxBytes: maxSocketMessage}
+	if trust.AnonymousConn(ctx) != nil {
+		s.maxBytes = maxAnonymousMessage
+	}
 	s.deadline = time.AfterFunc(bodyWithin, s.Abort)
 	if !method.clientFirst {
 		s.deadline.Stop()
@@ -71,8 +80,8 @@ func (s *socket) Receive(m proto.Message) error {
 	switch {
 	case err != nil:
 		return err
-	case len(data) > maxSocketMessage:
-		return statusError(codes.InvalidArgument, reason.BodyTooLarge, "the message is larger than "+strconv.Itoa(maxSocketMessage)+" bytes")
+	case len(data) > s.maxBytes:
+		return statusError(codes.InvalidArgument, reason.BodyTooLarge, "the message is larger than "+strconv.Itoa(s.maxBytes)+" bytes")
 	case hasMoreObjects(data, maxSocketObjects):
 		return statusError(codes.InvalidArgument, reason.BodyTooLarge, "the message has more than "+strconv.Itoa(maxSocketObjects)+" objects")
 	}
@@ -93,7 +102,7 @@ func (s *socket) read() ([]byte, error) {
 	_, message, err := s.conn.Reader(s.ctx)
 	if err == nil {
 		s.deadline.Reset(bodyWithin)
-		_, err = s.in.ReadFrom(io.LimitReader(message, maxSocketMessage+1))
+		_, err = s.in.ReadFrom(io.LimitReader(message, int64(s.maxBytes)+1))
 	}
 	s.deadline.Stop()
 	switch {
