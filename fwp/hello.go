@@ -10,6 +10,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/taskraft/taskraft/fsm/rights"
@@ -57,7 +58,7 @@ func (c *conn) greet() bool {
 		return false
 	}
 	_ = c.SetReadDeadline(time.Now().Add(helloWithin))
-	line, err := readLine(c.r, firstLine, &c.s.reading)
+	line, err := readLine(c.r, firstLine, new(atomic.Int64)) // takes no room from the lines of authenticated clients
 	_ = c.SetReadDeadline(time.Time{})
 	if err == nil {
 		err = c.identify(string(line), g)

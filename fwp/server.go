@@ -21,13 +21,16 @@ import (
 
 // Limits of the port.
 const (
-	maxConns     = 4096
-	maxStrangers = maxConns / 4
-	acceptAgain  = 50 * time.Millisecond
-	greetWithin  = 2 * time.Second  // a client that speaks TLS says so
-	helloWithin  = 5 * time.Second  // it says who it is
-	lineWithin   = 15 * time.Second // a line arrives that has begun, or an answer is taken
+	maxConns    = 4096 // that have sent their HELLO
+	acceptAgain = 50 * time.Millisecond
+	greetWithin = 2 * time.Second  // a client that speaks TLS says so
+	helloWithin = 5 * time.Second  // it says who it is
+	lineWithin  = 15 * time.Second // a line arrives that has begun, or an answer is taken
 )
+
+const tooManyConns = "this master has reached its connection limit: close some, or use another master"
+
+var errPlaintext = refused("this master requires TLS: use a URL that begins with tcp+tls://, or pass tlsOptions to the library for Node.js")
 
 // Config is what the port needs.
 type Config struct {
@@ -72,14 +75,13 @@ type Server struct {
 	closed    bool
 	listener  net.Listener
 	open      map[net.Conn]struct{}
-	strangers map[string]int // connections that have not authenticated yet, by IP address
 	processes map[processKey]*process
 }
 
 // NewServer returns a server; Serve starts it.
 func NewServer(cfg Config) *Server {
 	cfg.Silence, cfg.MaxPayload = cmp.Or(cfg.Silence, defaultSilence), cmp.Or(cfg.MaxPayload, fsm.MaxPayload)
-	s := &Server{cfg: cfg, began: time.Now(), open: map[net.Conn]struct{}{}, strangers: map[string]int{}, processes: map[processKey]*process{}}
+	s := &Server{cfg: cfg, began: time.Now(), open: map[net.Conn]struct{}{}, processes: map[processKey]*process{}}
 	s.ctx, s.hangUp = context.WithCancel(context.Background())
 	s.asking, s.abandon = context.WithCancel(context.Background())
 	return s
@@ -131,7 +133,8 @@ func (s *Server) Serve(l net.Listener) error {
 func (s *Server) add(c net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || len(s.open) >= 2*maxConns { // those above maxConns are told why
+	// Connections above maxConns are told why. With a gate, its budget bounds the unauthenticated ones.
+	if s.closed || (s.cfg.Gate == nil && len(s.open) >= 2*maxConns) {
 		return false
 	}
 	s.open[c] = struct{}{}
@@ -147,14 +150,10 @@ func (s *Server) remove(c net.Conn) {
 
 // serve lets a connection in, and answers its commands.
 func (s *Server) serve(raw net.Conn) {
-	defer s.connections.Add(-1)
-	full := s.connections.Add(1) > maxConns
-	known, welcome := s.stranger(raw)
-	defer known()
-	if !welcome {
-		return
-	}
 	c, err := s.secure(raw)
+	if c != nil {
+		defer c.Close() // the gate forgets the connection
+	}
 	if err != nil {
 		if text := refusalOf(err); text != "" {
 			_ = raw.SetDeadline(time.Now().Add(greetWithin))
@@ -163,34 +162,27 @@ func (s *Server) serve(raw net.Conn) {
 		return
 	}
 	conn := newConn(s, c)
-	if full {
-		conn.answer(failure("this master has reached its connection limit: close some, or use another master"))
+	if s.connections.Load() >= maxConns {
+		conn.answer(failure(tooManyConns))
 		return
 	}
-	if conn.greet() {
-		known()
-		conn.run(s.ctx)
+	if !conn.greet() {
+		return
 	}
-}
-
-// stranger counts a connection until known is called, and reports whether its address may have that
-// many. So one host without a token cannot take all connections.
-func (s *Server) stranger(c net.Conn) (known func(), welcome bool) {
-	ip, _, _ := net.SplitHostPort(c.RemoteAddr().String())
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.strangers[ip]++
-	return sync.OnceFunc(func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.strangers[ip]--; s.strangers[ip] == 0 {
-			delete(s.strangers, ip)
-		}
-	}), s.cfg.Gate == nil || s.strangers[ip] <= maxStrangers
+	if secured, ok := c.(*trust.Conn); ok {
+		secured.MarkAuthenticated()
+	}
+	defer s.connections.Add(-1)
+	if s.connections.Add(1) > maxConns {
+		conn.answer(failure(tooManyConns))
+		return
+	}
+	conn.run(s.ctx)
 }
 
 // secure finds out who has made a connection. Where there is a cluster key, that takes TLS: clients
-// of plain text wait for a greeting, and are told.
+// of plain text wait for a greeting, and are told. The caller closes a connection that is returned,
+// also with an error.
 func (s *Server) secure(raw net.Conn) (net.Conn, error) {
 	if s.cfg.Gate == nil {
 		own, err := s.cfg.Owner.Owns(raw)
@@ -203,13 +195,16 @@ func (s *Server) secure(raw net.Conn) (net.Conn, error) {
 		return nil, err
 	}
 	c, err := s.cfg.Gate.Accept(trust.Faktory, raw)
-	if err == nil && c.TLS() != nil {
-		return c, c.SetDeadline(time.Time{})
+	if ne, ok := errors.AsType[net.Error](err); ok && ne.Timeout() {
+		return nil, errPlaintext
 	}
-	if ne, timeout := errors.AsType[net.Error](err); err == nil || timeout && ne.Timeout() {
-		return nil, refused("this master requires TLS: use a URL that begins with tcp+tls://, or pass tlsOptions to the library for Node.js")
+	if err != nil {
+		return nil, err
 	}
-	return nil, err
+	if c.TLS() == nil {
+		return c, errPlaintext
+	}
+	return c, c.SetDeadline(time.Time{})
 }
 
 // Stop closes the listener and every connection. Jobs that no client has taken are given back until ctx
