@@ -10,7 +10,6 @@ import (
 
 // accept takes connections until ln is closed.
 func (p *Port) accept(ln net.Listener) {
-	var underWay handshakes
 	backoff := time.NewTimer(0)
 	defer backoff.Stop()
 	for {
@@ -31,15 +30,8 @@ func (p *Port) accept(ln net.Listener) {
 		if err != nil {
 			return
 		}
-		end, ok := underWay.begin(p.callees.has(nc))
-		if !ok {
-			c.Close()
-			continue
-		}
 		p.wg.Go(func() {
-			err := p.greet(c)
-			end()
-			if err != nil {
+			if err := p.greet(c); err != nil {
 				p.log.Debug("raft connection refused", "peer", c.RemoteAddr().String(), "err", err)
 				c.Close()
 				return

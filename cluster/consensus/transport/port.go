@@ -65,7 +65,6 @@ type Port struct {
 	ctx      context.Context    // ends with Close
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup // every goroutine of the port
-	callees  *callees
 
 	snapshots atomic.Int32 // how many are being received
 
@@ -115,8 +114,6 @@ func New(cfg Config) (*Port, error) {
 	if cfg.Listen == nil {
 		cfg.Listen = func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
 	}
-	called := &callees{ips: map[string]struct{}{}}
-	cfg.Dial = called.noting(cfg.Dial)
 	cfg.secure()
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -129,7 +126,7 @@ func New(cfg Config) (*Port, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Port{
 		cfg: cfg, log: cfg.Logger, handlers: map[string]handler{},
-		ctx: ctx, cancel: cancel, bound: cfg.Bind, callees: called,
+		ctx: ctx, cancel: cancel, bound: cfg.Bind,
 		conns: map[*conn]struct{}{}, links: map[route]*link{}, spare: map[Peer][]*readyConn{},
 		heard: map[string]*arrivals{}, moved: map[string]string{},
 	}, nil

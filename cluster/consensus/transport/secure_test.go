@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/security/preauth"
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
@@ -76,12 +77,12 @@ func TestAllKindsAreSecured(t *testing.T) {
 func TestSilentStrangers(t *testing.T) {
 	ctx := within(t)
 	k := newKey(t)
-	n1, n2 := listen(t, "n1/a", secured(gateOf(t, k))), listen(t, "n2/b", secured(gateOf(t, k)))
-	if err := ping(ctx, n2, n1.self()); err != nil { // from now on n2 knows where its member is
-		t.Fatal(err)
-	}
+	const maxStrangers = 128
+	gate := gateOf(t, k)
+	gate.SetBudget(preauth.NewBudget(preauth.MaxBytes, maxStrangers))
+	n1, n2 := listen(t, "n1/a", secured(gateOf(t, k))), listen(t, "n2/b", secured(gate))
 	stranger := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
-	for range 3 * maxHandshakes {
+	for range 3 * maxStrangers {
 		c, err := stranger.DialContext(ctx, "tcp", n2.Addr())
 		if err != nil {
 			t.Skipf("no second loopback address: %v", err)
