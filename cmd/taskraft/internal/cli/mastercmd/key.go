@@ -1,11 +1,13 @@
 package mastercmd
 
 import (
+	"math"
 	"net"
 	"slices"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/security/preauth"
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
@@ -19,6 +21,10 @@ func openGate(a *app.App, m *masterConfig) (*trust.Gate, error) {
 		return nil, app.KeyFileFailure(err)
 	}
 	g := trust.NewGate(party, !m.plainAllowed())
+	if files, err := openFiles(); err == nil && files >= leastFiles { // checkLimits reports the other cases
+		// A tunnel has two descriptors, so unauthenticated clients can take at most half of them.
+		g.SetBudget(preauth.NewBudget(preauth.MaxBytes, int(min(files/4, math.MaxInt32))))
+	}
 	return g, m.showCertificate(g)
 }
 
