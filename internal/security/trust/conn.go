@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -94,7 +95,7 @@ func (g *Gate) acceptAdmitted(of Service, raw *preauth.Conn, awaitTurn func() er
 		return nil, err
 	}
 	c.admitted = raw
-	if state := c.TLS(); state != nil && state.NegotiatedProtocol == string(relay) {
+	if state := c.TLS(); state != nil && slices.Contains(relayProtocols(), state.NegotiatedProtocol) {
 		return g.acceptRelayed(of, c)
 	}
 	if c.records != nil {

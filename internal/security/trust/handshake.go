@@ -23,11 +23,15 @@ func keyHolder(who Identity) error {
 // client calls accept with who serves. It keeps that in who, unless that is nil, as it must be for
 // more than one handshake.
 func (p *Party) client(to Service, who *Identity, accept func(Identity) error) *tls.Config {
+	protocols := []string{string(to)}
+	if to == relay {
+		protocols = relayProtocols()
+	}
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: []string{string(to)}, ServerName: p.Pin().String() + zone,
+		MinVersion: tls.VersionTLS13, NextProtos: protocols, ServerName: p.Pin().String() + zone,
 		InsecureSkipVerify: true, // VerifyConnection checks more, and neither names nor dates
 		VerifyConnection: func(s tls.ConnectionState) error {
-			if s.NegotiatedProtocol != string(to) {
+			if !slices.Contains(protocols, s.NegotiatedProtocol) {
 				return fmt.Errorf("it does not support %s", to)
 			}
 			found, err := p.secrets().identify(s)
@@ -92,7 +96,7 @@ func (p *Party) server(of Service, mastersOnly bool, who *Identity) *tls.Config 
 		c.ClientAuth = tls.RequestClientCert
 	}
 	if (of == GRPC || of == HTTP) && !mastersOnly {
-		c.NextProtos = append(c.NextProtos, string(relay))
+		c.NextProtos = append(c.NextProtos, relayProtocols()...)
 	}
 	return c
 }

@@ -17,24 +17,41 @@ import (
 // The relaying master cannot see that authentication, so the other master confirms it. Until then,
 // the other master sends its bytes in chunks, each behind a big-endian length of four bytes. A length
 // of zero is the confirmation, and the bytes after it have no framing.
-const relay Service = "taskraft-relay/1"
+const relay Service = "taskraft-relay/2"
+
+// unconfirmedRelay is the protocol of masters that support only feature level 6. It has no framing and no confirmation.
+const unconfirmedRelay Service = "taskraft-relay/1"
+
+// relayProtocols returns the versions of the protocol, the preferred one first.
+func relayProtocols() []string { return []string{string(relay), string(unconfirmedRelay)} }
+
+// confirmsAuthentication reports whether the outer connection of a relay has the framing and the confirmation.
+func confirmsAuthentication(outer *Conn) bool {
+	return outer.TLS().NegotiatedProtocol == string(relay)
+}
 
 const chunkHeaderBytes = 4
 
 // Relay has dial connect to a port of a master, for a client at an address. It calls authenticated
 // when that master has authenticated the client, from the connection's Read, or immediately if that
-// master has no key. An error of authenticated is returned by the function that has called it.
+// master has no key or sends no confirmation. An error of authenticated is returned by the function that has called it.
 func (g *Gate) Relay(ctx context.Context, client netip.AddrPort, dial func(context.Context) (net.Conn, error), authenticated func() error) (net.Conn, error) {
 	conn, err := g.Dial(ctx, relay, dial)
 	if err != nil {
 		return nil, err
 	}
-	if c, ok := conn.(*Conn); ok && c.TLS() != nil {
-		c.records.unbuffered.Store(true)
-		conn = &relaying{Conn: c, authenticated: authenticated}
+	c, ok := conn.(*Conn)
+	secured := ok && c.TLS() != nil
+	if secured {
 		text, _ := client.MarshalText() // it cannot fail
 		_, err = conn.Write(append([]byte{byte(len(text))}, text...))
-	} else {
+	}
+	switch {
+	case err != nil:
+	case secured && confirmsAuthentication(c):
+		c.records.unbuffered.Store(true)
+		conn = &relaying{Conn: c, authenticated: authenticated}
+	default:
 		err = authenticated()
 	}
 	if err != nil {
@@ -89,7 +106,7 @@ func (g *Gate) acceptRelayed(of Service, outer *Conn) (*Conn, error) {
 		outer.Close()
 		return nil, err
 	}
-	inner := outer.admitted.Replace(&relayed{Conn: outer, client: net.TCPAddrFromAddrPort(client)})
+	inner := outer.admitted.Replace(&relayed{Conn: outer, client: net.TCPAddrFromAddrPort(client), framed: confirmsAuthentication(outer)})
 	c, err := g.acceptAdmitted(of, inner, nil)
 	if err != nil {
 		outer.Close()
@@ -118,8 +135,8 @@ type relayed struct {
 	*Conn
 	client net.Addr
 
-	writeMu   sync.Mutex
-	confirmed bool
+	writeMu sync.Mutex
+	framed  bool // a confirmation is still to be sent
 }
 
 // RemoteAddr implements net.Conn.
@@ -129,7 +146,7 @@ func (r *relayed) RemoteAddr() net.Addr { return r.client }
 func (r *relayed) Write(b []byte) (int, error) {
 	r.writeMu.Lock()
 	defer r.writeMu.Unlock()
-	if r.confirmed || len(b) == 0 {
+	if !r.framed || len(b) == 0 {
 		return r.Conn.Write(b)
 	}
 	chunk := binary.BigEndian.AppendUint32(nil, uint32(len(b)))
@@ -141,10 +158,10 @@ func (r *relayed) Write(b []byte) (int, error) {
 func (r *relayed) confirm() {
 	r.writeMu.Lock()
 	defer r.writeMu.Unlock()
-	if r.confirmed {
+	r.records.unbuffered.Store(false)
+	if !r.framed {
 		return
 	}
-	r.confirmed = true
-	r.records.unbuffered.Store(false)
+	r.framed = false
 	_, _ = r.Conn.Write(make([]byte, chunkHeaderBytes)) // TLS returns the error from the next Write too
 }
