@@ -170,6 +170,7 @@ func TestEntryGolden(t *testing.T) {
 			setLaterFields(whole) // TestLevel4Golden shows them
 			setLevel5Fields(whole)
 			setLevel6Fields(whole)
+			setLevel7Fields(whole)
 			everyFieldSet(t, whole.ProtoReflect(), map[protoreflect.FullName]bool{})
 			checkGolden(t, name, c)
 		})
@@ -382,6 +383,21 @@ func TestLevel6Golden(t *testing.T) {
 		setLevel6Fields(c)
 		checkGolden(t, name+"_level6", c)
 	}
+}
+
+func setLevel7Fields(c *fsmpb.Command) {
+	for _, change := range []*fsmpb.Change{c.GetRetry().GetChange(), c.GetSweep().GetChange(), c.GetUpdate().GetChange()} {
+		if change != nil {
+			change.KeepStart = true
+		}
+	}
+}
+
+func TestLevel7Golden(t *testing.T) {
+	c := proto.CloneOf(everyCommand()["retry"])
+	setLaterFields(c)
+	setLevel7Fields(c)
+	checkGolden(t, "retry_level7", c)
 }
 
 // everyFieldSet fails when a command leaves a field empty: its golden bytes

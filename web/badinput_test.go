@@ -26,7 +26,7 @@ func TestBadBodies(t *testing.T) {
 		{"F01", "duplicate key of a map", "/tasks", `{"require": {"a": "1", "a": "2"}}`, "duplicate"},
 		{"F01", "unknown field", "/tasks", `{"kynd": "a"}`, "kynd"},
 		{"F01", "NaN", "/v1/workers/w:heartbeat", `{"boot_id": "b", "progress": [{"fraction": NaN}]}`, "(line 1:"},
-		{"F01", "1e400", "/v1/workers/w:heartbeat", `{"boot_id": "b", "progress": [{"fraction": 1e400}]}`, "1e400"},
+		{"F01", "1e400", "/tasks", `{"priority": 1e400}`, "1e400"},
 		{"F01", "depth 10,001", "/tasks", strings.Repeat(`{"on_success":[`, 10_001), "depth"},
 		{"F01", "wrong type", "/tasks", `{"priority": "high"}`, "priority"},
 		{"F01", "control character", "/tasks", "{\"kind\": \"\x01\"}", "(line 1:"},
