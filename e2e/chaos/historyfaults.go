@@ -21,8 +21,8 @@ var historyKinds = []kind{
 	{name: "replace all masters", do: replaceAll, history: true},
 	{name: "one disk stays full", do: fillOne, needs: needsDisk, history: true, unwritable: true},
 	{name: "all disks stay full", do: fillAll, needs: needsDisk, history: true, unwritable: true},
-	{name: "slow archives, stop all", do: restartAllWithSlowArchives(syscall.SIGTERM), history: true},
-	{name: "slow archives, kill all", do: restartAllWithSlowArchives(syscall.SIGKILL), history: true},
+	{name: "stop all with slow archives", do: restartAllWithSlowArchives(syscall.SIGTERM), history: true},
+	{name: "kill all with slow archives", do: restartAllWithSlowArchives(syscall.SIGKILL), history: true},
 }
 
 // archiveWriteDelay makes an archive lag for longer than a master waits at a stop, but not so long that it counts as hung.
