@@ -21,6 +21,7 @@ class Changes(TypedDict, total=False):
     priority: int
     delay: Duration  # from now; 0 runs the task now
     run_at: datetime.datetime
+    keep_start: bool  # only in a retry: a start time that is still ahead stays. Needs feature level 7
     task_timeout: Duration  # the option `timeout`, because that names the call's own
     max_attempts: int  # including those that have failed; the task keeps at least one more
 
@@ -31,7 +32,7 @@ def to_changes(given: Mapping[str, Any]) -> dict[str, Any]:
     for name, value in given.items():
         if name not in Changes.__annotations__:
             raise TypeError(f"cannot change {name!r}: want {', '.join(Changes.__annotations__)}")
-        if value is None:
+        if value is None or (name == "keep_start" and not value):
             continue
         if name in ("delay", "task_timeout"):
             value = duration(value, name)
@@ -44,6 +45,7 @@ def to_changes(given: Mapping[str, Any]) -> dict[str, Any]:
 def with_options_of(call: Call[Any], given: Mapping[str, Any]) -> dict[str, Any]:
     """Adds the options that the caller gave a call to the changes of a retry, which take precedence."""
     own = {name: value for name, value in given.items() if value is not None}
+    names_start = "delay" in own or "run_at" in own or own.get("keep_start")
     options: dict[str, Any] = {}
     for name, value in call.options.items():
         if name in call.declared or value is None:
@@ -51,6 +53,6 @@ def with_options_of(call: Call[Any], given: Mapping[str, Any]) -> dict[str, Any]
         keyword = _KEYWORDS.get(name, name)
         if keyword not in Changes.__annotations__:
             raise TypeError(f"a retry cannot change the option {name!r}: remove it from the call")
-        if name not in ("delay", "run_at") or not own.keys() & {"delay", "run_at"}:
+        if name not in ("delay", "run_at") or not names_start:
             options[keyword] = value
     return options | own

@@ -23,6 +23,7 @@ from .feature import KEPT_HANDLERS, lacks
 from .limits import DEFAULT_SIZE, check_inline
 from .manage import Management
 from .masters import Masters, encode
+from .notices import log_submit_warnings, log_warnings, warn_once
 from .numbers import unique_hex
 from .process import PerProcess
 from .recipient import Recipient, keys_of
@@ -32,6 +33,7 @@ from .settings import Settings
 from .stand_in import StandIn
 from .submitted import Submitted, signal_body
 from .twins import block, blocking, blocking_iterator
+from .workflow.context import of_attempt
 from .workflow.needs import Sealing
 
 if TYPE_CHECKING:
@@ -151,6 +153,8 @@ class Client(Management):
             (call,) = await payloads.refer(masters, [call])
             request = functools.partial(submits.submit, masters, call.encoded(), alone or bool(call.payload_blob))
             id, there, new = await payloads.supply(masters, [call], request)
+        if there and not new:
+            _warn_if_own_task(masters, call, id)
         return Submitted(masters, id, call.read, there, new)
 
     async def submit_many(
@@ -175,6 +179,8 @@ class Client(Management):
                 for part in bulk.divide(calls):
                     request = functools.partial(submits.submit_together, masters, part.request(calls, ids), until)
                     for id, there, new in await payloads.supply(masters, calls[part.first : part.first + len(part.specs)], request):
+                        if there and not new:
+                            _warn_if_own_task(masters, calls[len(ids)], id)
                         tasks.append(Submitted(masters, id, calls[len(ids)].read, there, new))
                         ids.append(id)
             except TaskraftError as e:
@@ -231,6 +237,7 @@ class Client(Management):
             lines = map(submits.message, submits.parts(call.encoded() for call in calls))
             request = functools.partial(batch_submit.send, masters, [encode({"batch": head}), *lines])
             answer = await payloads.supply(masters, calls, request)
+            log_submit_warnings(answer)
             index = "oldest" if answer.get("existing") else answer["position"]["index"]
             first = int(answer.get("first_task", 0))
             batch = Batch(masters, int(answer["id"]), first, calls, index)
@@ -295,6 +302,8 @@ class Client(Management):
             rule["jitter"] = duration(jitter, "jitter")
         body = {"name": name, "spec": rule, "replace": replace, "paused": paused}
         answer = await self._of(call).write("POST", "/v1/schedules", body, timeout=timeout)
+        if answer.get("warning"):
+            log_warnings({"warnings": [answer["warning"]]})
         return ScheduleRecord(answer["schedule"])
 
     async def signal(
@@ -435,6 +444,18 @@ class Client(Management):
     schedule_sync = blocking(schedule)
     signal_sync = blocking(signal)
     signal_with_start_sync = blocking(signal_with_start)
+
+
+def _warn_if_own_task(masters: Masters, call: Call[Any], existing_id: int) -> None:
+    """Warns a handler whose submit has returned the handler's own task, so that no successor will run."""
+    steps = of_attempt.get(None)
+    if steps is None or steps.attempt.task != existing_id or steps.attempt.cluster != masters.cluster:
+        return
+    if call.options.get("unique_key"):
+        cause = 'its unique_key: submit both with unique_until="start", or the new task with on_existing="replace"'
+    else:
+        cause = "its request_id: give each run a request_id of its own"
+    warn_once(f"a task of kind {call.kind} was not submitted, because the running task itself has {cause}")
 
 
 _lock = PerProcess(threading.Lock)

@@ -14,6 +14,7 @@ from typing import Any
 from .durations import Time, rfc3339
 from .errors import CallTimeout, Refused
 from .masters import Masters
+from .notices import log_submit_warnings
 from .process import PerProcess
 from .timeouts import deadline
 from .twins import is_blocking
@@ -47,6 +48,7 @@ async def submit(masters: Masters, spec: bytes, alone: bool = False) -> Receipt:
 
 async def _submit_one(masters: Masters, spec: bytes, **options: Any) -> Receipt:
     answer = await masters.write("POST", "/v1/tasks", spec, **options)
+    log_submit_warnings(answer)
     return int(answer["id"]), answer.get("existing", False), answer.get("replaced", False)
 
 
@@ -58,6 +60,7 @@ async def submit_together(
     if until is not None:
         body = b'%s,"until":"%s"}' % (body[:-1], rfc3339(until).encode())
     answer = await masters.write("POST", "/v1/tasks:batch", body, **options)
+    log_submit_warnings(answer)
     none = [False] * len(specs)
     flags = answer.get("existing") or none, answer.get("replaced") or none
     return list(zip(map(int, answer["ids"]), *flags, strict=True))

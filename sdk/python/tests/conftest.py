@@ -1,5 +1,6 @@
 """Fixtures of all tests, whether or not the package is installed."""
 
+import logging
 import os
 
 import pytest
@@ -15,3 +16,17 @@ def pytest_configure(config: pytest.Config) -> None:
         from taskraft import pytest_plugin
 
         config.pluginmanager.register(pytest_plugin, "taskraft")
+
+
+@pytest.fixture
+def warned(caplog: pytest.LogCaptureFixture):
+    """Returns a function that lists the SDK's warnings with a text. Warnings of earlier tests do not suppress them."""
+    from taskraft import notices
+
+    notices._logged.clear()
+
+    def find(text: str) -> list[str]:
+        messages = [r.getMessage() for r in caplog.records if r.name == "taskraft" and r.levelno == logging.WARNING]
+        return [message for message in messages if text in message]
+
+    return find

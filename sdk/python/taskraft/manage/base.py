@@ -2,19 +2,7 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Mapping
-from typing import Any
-
 from ..masters import Masters
-
-log = logging.getLogger("taskraft")
-
-
-def log_warnings(answer: Mapping[str, Any]) -> None:
-    """Logs the masters' warnings about a change that they have accepted."""
-    for text in answer.get("warnings", ()):
-        log.warning("%s", text)
 
 
 class Calls:

@@ -7,10 +7,11 @@ from typing import Any
 
 from ..durations import Duration, duration
 from ..masters import Masters
+from ..notices import log_warnings
 from ..pages import query, segment
 from ..records import LeaderInfo, MasterStatus, Member, StateDigest, StateHash
 from ..twins import blocking
-from .base import Calls, log_warnings
+from .base import Calls
 
 _SLOW = 60.0  # seconds that the masters may need for a change of their membership or leader
 

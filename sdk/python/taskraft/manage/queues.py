@@ -6,10 +6,11 @@ from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict
 
 from ..durations import Duration, backoff, duration
+from ..notices import log_warnings
 from ..pages import listed, query, segment
 from ..records import QueueRecord, SweepRecord
 from ..twins import blocking, blocking_iterator
-from .base import Calls, log_warnings
+from .base import Calls
 from .tasks import sweep_of
 
 if TYPE_CHECKING:

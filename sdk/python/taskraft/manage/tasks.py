@@ -15,6 +15,7 @@ from ..call import Call
 from ..changes import Changes, to_changes
 from ..durations import Duration, rfc3339, to_seconds
 from ..fields import read_time
+from ..notices import log_warnings
 from ..output import OutputLine, read_line
 from ..pages import listed, query
 from ..records import BatchRecord, DeadGroup, SweepRecord, TaskRecord
@@ -361,5 +362,6 @@ class TaskCalls(Calls):
 
 
 def sweep_of(answer: dict[str, Any]) -> SweepRecord:
-    """Returns the bulk operation that a call has started."""
+    """Returns the bulk operation that a call has started, and logs the masters' warnings about it."""
+    log_warnings(answer)
     return SweepRecord(id=answer.get("sweep", "0"), matched=answer.get("count", "0"))
