@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from . import blobs, timeouts
+from .convert import to_json, to_worker_labels
 from .durations import Duration, duration
 from .masters import Masters
 from .pages import listed
@@ -66,7 +67,7 @@ def to_spec(
     workers: Mapping[str, str] | None, acks: int, deadline: Duration | None, late_joiners: bool
 ) -> dict[str, Any]:
     """Returns the part of a task that makes it a broadcast."""
-    spec: dict[str, Any] = {"selector": dict(workers or {}), "require": acks}
+    spec: dict[str, Any] = {"selector": to_worker_labels(workers, "workers"), "require": to_json(acks, "acks")}
     if deadline is not None:
         spec["deadline"] = duration(deadline, "deadline")
     if late_joiners:

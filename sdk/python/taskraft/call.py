@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from . import values
+from .convert import to_scalar
 from .masters import encode
-from .options import Options, to_spec
+from .options import Options, normalized, to_spec
 from .workflow.children import call_step, call_step_sync
 
 if TYPE_CHECKING:
@@ -73,4 +74,4 @@ def call(kind: str, value: Any = None, /, **options: Unpack[Options]) -> Call[An
 
     value is all of its payload: mostly a dict.
     """
-    return Call(kind, values.encode(value), options)
+    return Call(to_scalar(kind), values.encode(value), normalized(options))

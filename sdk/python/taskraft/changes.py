@@ -6,7 +6,8 @@ import datetime
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypedDict
 
-from .durations import Duration, duration, rfc3339
+from .convert import to_json
+from .durations import Duration, duration, rfc3339, to_seconds
 
 if TYPE_CHECKING:
     from .call import Call
@@ -34,10 +35,14 @@ def to_changes(given: Mapping[str, Any]) -> dict[str, Any]:
             raise TypeError(f"cannot change {name!r}: want {', '.join(Changes.__annotations__)}")
         if value is None or (name == "keep_start" and not value):
             continue
-        if name in ("delay", "task_timeout"):
+        if name == "delay" and to_seconds(value, name) < 0:
+            value = "0s"  # masters of earlier versions reject a negative delay
+        elif name in ("delay", "task_timeout"):
             value = duration(value, name)
         elif name == "run_at":
-            value = rfc3339(value)
+            value = rfc3339(value, name)
+        else:
+            value = to_json(value, name)
         changes[name.removeprefix("task_").removeprefix("to_")] = value
     return changes
 

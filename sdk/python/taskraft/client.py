@@ -17,6 +17,7 @@ from .broadcast import to_spec as broadcast_spec
 from .call import Call
 from .chain import around_submit, layers
 from .clusters import Clusters
+from .convert import to_scalar, to_text, to_time_zone
 from .durations import Duration, Time, duration, to_seconds
 from .errors import Refused, TaskraftError
 from .feature import KEPT_HANDLERS, lacks
@@ -25,6 +26,7 @@ from .manage import Management
 from .masters import Masters, encode
 from .notices import log_submit_warnings, log_warnings, warn_once
 from .numbers import unique_hex
+from .options import callback_specs, to_calls
 from .process import PerProcess
 from .recipient import Recipient, keys_of
 from .records import ScheduleRecord
@@ -189,7 +191,7 @@ class Client(Management):
             return tasks
 
         with timeouts.timeout(timeout):
-            return await around_submit(calls, send)
+            return await around_submit(to_calls(calls, "calls"), send)
 
     def run_all(
         self, calls: Iterable[Call[R]], *, in_flight: int = 1000, timeout: Duration | None = None
@@ -219,13 +221,16 @@ class Client(Management):
         is the batch's idempotency key. keep_results keeps every result until this long after the
         batch has finished, whatever the retention limits of the queues.
         """
+        calls = to_calls(calls, "calls")
+        on_success = to_calls(on_success, "on_success")
+        follow_up = to_calls(follow_up, "follow_up")
         masters = self._of(*calls, following=[*on_success, *follow_up])
         batch: Batch[R] = Batch(masters, 0, 0, (), "oldest")
-        head = {
+        head: dict[str, Any] = {
             "name": name,
             "request_id": request_id or unique_hex(16),  # it may have to be sent again
-            "on_success": [check_inline(c.spec(), "a callback") for c in on_success],
-            "follow_up": [check_inline(c.spec(), "a callback") for c in follow_up],
+            "on_success": callback_specs(on_success, "on_success"),
+            "follow_up": callback_specs(follow_up, "follow_up"),
         }
         if keep_results is not None:
             head["keep_results"] = duration(keep_results, "keep_results")
@@ -292,11 +297,11 @@ class Client(Management):
         """
         rule = {
             "cron": cron,
-            "time_zone": time_zone,
+            "time_zone": to_time_zone(time_zone),
             "task": check_inline(call.spec(), "a schedule"),
-            "misfire": f"MISFIRE_{misfire.upper()}",
+            "misfire": "MISFIRE_" + to_text(misfire, "misfire").upper(),
             "max_misfires": max_misfires,
-            "overlap": f"OVERLAP_{overlap.upper()}",
+            "overlap": "OVERLAP_" + to_text(overlap, "overlap").upper(),
         }
         if jitter:
             rule["jitter"] = duration(jitter, "jitter")
@@ -366,7 +371,7 @@ class Client(Management):
         """
         if not unique_key:
             raise ValueError(f"unique_key: got {unique_key!r}, want a key")
-        return KeyedTask(functools.partial(self._recipient, of.keys if of else None, unique_key=unique_key))
+        return KeyedTask(functools.partial(self._recipient, of.keys if of else None, unique_key=to_scalar(unique_key)))
 
     async def value(
         self, task_id: int, name: str, want: type[V] | UnionType = PLAIN, *, timeout: Duration | None = None

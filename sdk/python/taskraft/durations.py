@@ -2,8 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime
+import decimal
+import math
 import re
+from collections.abc import Sized
+from typing import Any
+
+from .convert import simplify
+from .notices import warn_once
 
 Duration = float | datetime.timedelta | str  # a number is seconds, and text is such as "90s" or "1h 30m"
 Time = datetime.datetime
@@ -30,11 +38,16 @@ _WANTED = 'seconds or a timedelta, or text such as "90s" and "1h30m"'
 
 def duration(value: Duration, option: str = "duration") -> str:
     """Writes a duration as the API's JSON has it."""
-    return f"{to_seconds(value, option):.9f}".rstrip("0").rstrip(".") + "s"
+    number = to_seconds(value, option)
+    if not math.isfinite(number):
+        raise ValueError(f"{option}: got {number}, want {_WANTED}")
+    exact = value if isinstance(value, decimal.Decimal) else number  # a float lacks the nanoseconds of a long duration
+    return f"{exact:.9f}".rstrip("0").rstrip(".") + "s"
 
 
 def to_seconds(value: Duration, option: str = "duration") -> float:
     """Returns a duration in seconds. The error for anything else begins with option."""
+    value = simplify(value)
     if isinstance(value, datetime.timedelta):
         return value.total_seconds()
     if isinstance(value, str):
@@ -42,9 +55,10 @@ def to_seconds(value: Duration, option: str = "duration") -> float:
         if parsed is None:
             raise ValueError(f"{option}: got {value!r}, want {_WANTED}")
         return parsed
-    if not hasattr(value, "__float__"):
-        raise TypeError(f"{option}: got the {type(value).__name__} {value} as a duration, want {_WANTED}")
-    return value
+    if hasattr(value, "__float__"):
+        with contextlib.suppress(TypeError, ValueError, OverflowError):
+            return float(value)
+    raise TypeError(f"{option}: got the {type(value).__name__} {value} as a duration, want {_WANTED}")
 
 
 def parse(text: str) -> float | None:
@@ -62,15 +76,24 @@ def parse(text: str) -> float | None:
 
 def backoff_seconds(value: tuple[Duration, Duration]) -> tuple[float, float]:
     """Returns the first and the longest delay of a backoff."""
-    if isinstance(value, str) or not hasattr(value, "__getitem__"):  # the characters of "10s" would pass for delays
-        raise TypeError(f'backoff: got {value!r}, want a first and a longest delay, such as ("1s", "10m")')
-    return to_seconds(value[0], "backoff"), to_seconds(value[1], "backoff")
+    delays: Any = simplify(value)
+    wrong = f'backoff: got {delays!r}, want a first and a longest delay, such as ("1s", "10m")'
+    if isinstance(delays, str):  # the characters of "10s" would pass for delays
+        raise TypeError(wrong)
+    try:
+        first = delays[0]
+        longest = delays[1]
+    except (TypeError, LookupError):
+        raise TypeError(wrong) from None
+    if isinstance(delays, Sized) and len(delays) > 2:
+        warn_once(f"{wrong}: only the first two count. For a list of delays, raise RetryAfter(delays[taskraft.attempt().failures])")
+    return to_seconds(first, "backoff"), to_seconds(longest, "backoff")
 
 
 def backoff(value: tuple[Duration, Duration]) -> dict[str, str]:
     """Writes a backoff as the API's JSON has it."""
     base, most = backoff_seconds(value)
-    return {"base": duration(base), "max": duration(most)}
+    return {"base": duration(base, "backoff"), "max": duration(most, "backoff")}
 
 
 def seconds(text: str) -> float:
@@ -78,11 +101,11 @@ def seconds(text: str) -> float:
     return float(text.rstrip("s") or 0)
 
 
-def rfc3339(value: Time) -> str:
-    """Writes a time; one without a zone is local."""
+def rfc3339(value: Time, option: str = "time") -> str:
+    """Writes a time; one without a zone is local. The error for anything else begins with option."""
     if not isinstance(value, datetime.datetime):
         raise TypeError(
-            f"got the {type(value).__name__} {value!r} as a time, want a datetime, "
+            f"{option}: got the {type(value).__name__} {value!r} as a time, want a datetime, "
             "such as datetime(2030, 1, 31, tzinfo=timezone.utc)"
         )
     return (value if value.tzinfo else value.astimezone()).isoformat()

@@ -7,6 +7,7 @@ import time
 from typing import Any
 
 from .background import current_interrupt
+from .convert import to_json
 from .durations import Duration
 from .errors import Refused
 from .failover import LOST, Interrupted, Search
@@ -24,7 +25,7 @@ __all__ = ["ANSWER_TIME", "Interrupted", "Masters", "encode"]
 ANSWER_TIME = 10.0  # for an answer, besides what the call itself waits
 
 _MAX_RENEWALS = 3  # of the client id, for one call
-_encoder = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, check_circular=False)
+_encoder = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, check_circular=False, allow_nan=False)
 
 
 class Masters:
@@ -175,5 +176,9 @@ class Masters:
 
 
 def encode(body: Any) -> bytes:
-    """Writes the body of a request."""
-    return _encoder.encode(body).encode()
+    """Writes the body of a request. The error for a value without a JSON form names its field."""
+    try:
+        return _encoder.encode(body).encode()
+    except (TypeError, ValueError):
+        pass  # few bodies need the conversion, which is slow
+    return _encoder.encode(to_json(body, "")).encode()

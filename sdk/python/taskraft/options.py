@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypedDict, Union
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypedDict, Union, cast
 
+from .convert import to_dict, to_json, to_labels, to_list, to_scalar
 from .durations import backoff
 
 # Released programs may import these names from here.
@@ -134,6 +135,8 @@ _DURATIONS = {"delay", "timeout", "expires_in", "retain", "at_latest", "deadline
 # END GENERATED
 
 
+_NAMES_AND_KEYS = {"queue", "request_id", "unique_key", "concurrency_key"}
+
 _INSTEAD_OF_CELERY = {
     "acks_late": "a task is always acknowledged after its handler",
     "autoretry_for": "exceptions are retried unless the handler raises taskraft.Permanent",
@@ -158,13 +161,28 @@ def check_names(options: Options) -> None:
             raise TypeError(f"there is no option {name!r}{advice}")
 
 
+def normalized(options: Options) -> Options:
+    """Returns options that can be compared and submitted repeatedly. Invalid values stay, for to_spec to reject."""
+    found: Any = dict(options)
+    for name, value in options.items():
+        if name in _NAMES_AND_KEYS:
+            found[name] = to_scalar(value)
+        elif isinstance(value, Iterator):  # a second submit would find a generator empty
+            found[name] = tuple(value)
+    result: Options = found
+    return result
+
+
 def to_spec(options: Options) -> dict[str, Any]:
     """Returns options as the API's JSON has them."""
     spec: dict[str, Any] = {}
     check_names(options)
     for name, value in options.items():
-        if value is not None:
-            spec[name] = _write(name, value)
+        if value is None:
+            continue
+        if name == "delay" and to_seconds(cast(Duration, value), name) < 0:
+            continue  # the task is due, and masters of earlier versions reject a negative delay
+        spec[name] = _write(name, value)
     return spec
 
 
@@ -172,15 +190,29 @@ def _write(name: str, value: Any) -> Any:
     if name in _DURATIONS:
         return duration(value, name)
     if name == "run_at":
-        return rfc3339(value)
+        return rfc3339(value, name)
     if name == "backoff":
         return backoff(value)
     if name in ("on_success", "on_dead"):
-        return [check_inline(call.spec(), "a callback") for call in value]
+        return callback_specs(value, name)
     if name == "after":
-        return [str(getattr(task, "id", task)) for task in value]
+        return [str(to_scalar(getattr(task, "id", task))) for task in to_list(value, name)]
     if name in ("labels", "require"):
-        return {k: str(v) for k, v in value.items()}
+        return to_labels(value, name)
     if name == "needs":
-        return dict(value)
-    return value
+        return to_json(to_dict(value, name), name)
+    return to_json(value, name)
+
+
+def callback_specs(calls: Sequence[Call[Any]], name: str) -> list[dict[str, Any]]:
+    """Returns callbacks as the API's JSON has them. name is the option or parameter that lists them."""
+    return [check_inline(call.spec(), "a callback") for call in to_calls(calls, name)]
+
+
+def to_calls(calls: Any, name: str) -> list[Call[Any]]:
+    """Returns an iterable of calls as a list."""
+    found = to_list(calls, name)
+    for call in found:
+        if not hasattr(call, "spec"):
+            raise TypeError(f"{name}: got {type(call).__name__}, want calls, such as send.call(to, text)")
+    return found

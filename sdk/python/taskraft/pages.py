@@ -8,22 +8,26 @@ from typing import Any, TypeVar
 from urllib.parse import quote, urlencode
 
 from . import timeouts
+from .convert import to_json, to_text
 from .durations import Duration
 from .masters import Masters
 
 T = TypeVar("T")
 
 
-def segment(name: str) -> str:
+def segment(name: str, parameter: str = "name") -> str:
     """Returns a name as one segment of a path."""
-    if name in ("", ".", ".."):
-        raise ValueError(f"got {name!r}, want a name")
+    if not isinstance(name, bytes):
+        name = to_text(name, parameter)
+    if name in ("", ".", "..", b""):
+        raise ValueError(f"{parameter}: got {name!r}, want a name")
     return quote(name, safe="")
 
 
 def query(**fields: Any) -> str:
     """Returns a query string with the fields that are set. A list repeats its field."""
-    return urlencode({k: "true" if v is True else v for k, v in fields.items() if v}, doseq=True)
+    given = {name: value if isinstance(value, bytes) else to_json(value, name) for name, value in fields.items() if value}
+    return urlencode({k: "true" if v is True else v for k, v in given.items()}, doseq=True)
 
 
 async def listed(

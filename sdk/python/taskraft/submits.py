@@ -58,7 +58,7 @@ async def submit_together(
     """Submits tasks in one request: all are accepted or none."""
     body = message(specs)
     if until is not None:
-        body = b'%s,"until":"%s"}' % (body[:-1], rfc3339(until).encode())
+        body = b'%s,"until":"%s"}' % (body[:-1], rfc3339(until, "until").encode())
     answer = await masters.write("POST", "/v1/tasks:batch", body, **options)
     log_submit_warnings(answer)
     none = [False] * len(specs)

@@ -14,8 +14,9 @@ from . import values
 from .asking import V
 from .call import Call
 from .client import client
+from .convert import to_text
 from .errors import RetryAfter
-from .options import Options, check_names
+from .options import Options, check_names, normalized
 from .submitted import Submitted
 from .values.arguments import Signature, UnknownArguments
 
@@ -55,7 +56,7 @@ class Task(Generic[P, R]):
         self.function = function
         self.kind = kind
         self.process = process
-        self.options = options
+        self.options = normalized(options)
         self.keys = keys
         self._declared = frozenset(options)
         self._signature = Signature(function)
@@ -70,7 +71,7 @@ class Task(Generic[P, R]):
         """Returns the same task with other options, as in send.using(delay=60).submit(…)."""
         check_names(options)
         other = copy.copy(self)
-        other.options = {**self.options, **options}
+        other.options = {**self.options, **normalized(options)}
         other._declared = self._declared.difference(options)
         return other
 
@@ -219,7 +220,7 @@ def task(
 
     def decorate(function: Callable[..., Any]) -> Task[Any, Any]:
         new: Task[Any, Any] = Task(
-            function, kind or function.__name__, process, cast(Options, options), keys
+            function, to_text(kind or function.__name__, "kind"), process, cast(Options, options), keys
         )
         there = registry.get(new.kind)
         if there is not None and _place(there.function) != _place(function):

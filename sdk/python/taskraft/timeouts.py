@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import contextvars
-import datetime
 import math
 import time
 from collections.abc import Iterator
@@ -43,9 +42,12 @@ def deadline(seconds: Duration | None = None) -> float:
     """Returns the monotonic time by which a call with this timeout must finish here."""
     end = math.inf
     if seconds is not None:
-        if not isinstance(seconds, (int, float, datetime.timedelta, str)) or seconds != seconds:
+        try:
+            end = time.monotonic() + to_seconds(seconds, "timeout")
+        except TypeError:
+            end = math.nan
+        if math.isnan(end):
             raise ValueError(f"timeout: got {seconds!r}, want seconds or a timedelta")
-        end = time.monotonic() + to_seconds(seconds, "timeout")
     for limit in _limits.get():
         end = min(end, limit[0])
     return end

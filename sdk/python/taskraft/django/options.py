@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from ..options import Options, check_names
+from ..options import Options, check_names, normalized
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -28,7 +28,7 @@ def options(*, process: bool = False, **options: Unpack[Options]) -> Callable[[F
             raise TypeError("@taskraft.django.options goes below @task")
         if process and inspect.iscoroutinefunction(function):
             raise TypeError(f"{function.__name__}: an async task cannot run in a process")
-        vars(function).update(taskraft_options=options, taskraft_process=process)
+        vars(function).update(taskraft_options=normalized(options), taskraft_process=process)
         return cast(F, function)
 
     return decorate

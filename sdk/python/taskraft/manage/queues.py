@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict
 
+from ..convert import to_dict, to_json
 from ..durations import Duration, backoff, duration
 from ..notices import log_warnings
 from ..pages import listed, query, segment
@@ -70,7 +71,7 @@ def _setting(name: str, value: Any) -> Any:
         return {"tokens": rate.tokens, "period": duration(rate.period, f"the period of {name}"), "burst": rate.burst}
     if name == "ordered" and isinstance(value, bool):
         return "on" if value else "off"
-    return dict(value) if name in ("weights", "key_limits") else value
+    return to_json(to_dict(value, name) if name in ("weights", "key_limits") else value, name)
 
 
 class QueueCalls(Calls):

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from datetime import datetime
 from typing import Any
 
+from ..convert import to_number
 from ..durations import Duration, Time, rfc3339
 from ..fields import read_time
 from ..pages import listed, segment
@@ -26,7 +27,7 @@ class ScheduleCalls(Calls):
         self, name: str, *, next: int = 5, timeout: Duration | None = None
     ) -> ScheduleRecord:
         """Returns a schedule with so many of its next fire times, its history and its active runs."""
-        path = f"/v1/schedules/{segment(name)}?next={next:d}"
+        path = f"/v1/schedules/{segment(name)}?next={to_number(next, 'next')}"
         return ScheduleRecord(await self.masters.read(path, timeout=timeout))
 
     async def pause_schedule(self, name: str, *, timeout: Duration | None = None) -> ScheduleRecord:
@@ -45,7 +46,7 @@ class ScheduleCalls(Calls):
         self, name: str, *, fire_time: Time | None = None, timeout: Duration | None = None
     ) -> Submitted[Any]:
         """Submits the task of a schedule now. Its handler sees fire_time as the scheduled time."""
-        body = {} if fire_time is None else {"fire_time": rfc3339(fire_time)}
+        body = {} if fire_time is None else {"fire_time": rfc3339(fire_time, "fire_time")}
         path = f"/v1/schedules/{segment(name)}:trigger"
         answer = await self.masters.write("POST", path, body, timeout=timeout)
         return Submitted(self.masters, int(answer["task"]))
@@ -59,7 +60,7 @@ class ScheduleCalls(Calls):
         policy is "allow".
         """
         path = f"/v1/schedules/{segment(name)}:backfill"
-        body = {"start_time": rfc3339(start), "end_time": rfc3339(end)}
+        body = {"start_time": rfc3339(start, "start"), "end_time": rfc3339(end, "end")}
         answer = await self.masters.write("POST", path, body, timeout=timeout)
         runs = zip(answer.get("fire_times", ()), answer.get("tasks", ()), strict=True)
         return {read_time(at): Submitted(self.masters, int(task)) for at, task in runs}

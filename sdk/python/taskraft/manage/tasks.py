@@ -13,6 +13,7 @@ from ..batch import Batch
 from ..broadcast import Broadcast
 from ..call import Call
 from ..changes import Changes, to_changes
+from ..convert import simplify, to_labels, to_list, to_number, to_scalar, to_text
 from ..durations import Duration, rfc3339, to_seconds
 from ..fields import read_time
 from ..notices import log_warnings
@@ -86,19 +87,22 @@ def _terms(filter: str, fields: TaskFilter) -> str:
     for name, value in given.items():
         if name not in TaskFilter.__annotations__:
             raise TypeError(f"there is no filter {name!r}")
+        value = simplify(value)
         if name == "archived" and isinstance(value, bool):
             value = str(value).lower()
         _require(name, value)
         if name == "labels":
-            if None in value.values():
+            if not hasattr(value, "values") or None in value.values():
                 raise ValueError(f"filter labels is {value!r}: want a value for each label")
-            terms += [f"{_label(key)}={_quoted(text)}" for key, text in value.items()]
+            terms += [f"{_label(key)}={_quoted(text)}" for key, text in to_labels(value, "filter labels").items()]
         elif name in ("since", "until"):
             terms.append(f"time{'>=' if name == 'since' else '<'}{_quoted(_time(name, value))}")
         elif name == "state" and not isinstance(value, str):
-            if not all(value := list(value)) or not value:
+            value = to_list(value, "filter state")
+            if not all(value) or not value:
                 raise ValueError(f"filter state is {value!r}: want the names of states")
-            terms.append(f"state={_quoted(','.join(value))}")
+            states = ",".join(to_text(state, "filter state") for state in value)
+            terms.append(f"state={_quoted(states)}")
         else:
             terms.append(f"{name}={_quoted(_text(name, value))}")
     return " ".join(terms)
@@ -118,6 +122,7 @@ def _text(name: str, value: object) -> str:
     """Returns a filter's value. The text of any other object would silently match nothing."""
     if name == "kind":  # of a task of this SDK or of django.tasks
         value = getattr(value, "kind", getattr(value, "module_path", value))
+    value = to_scalar(value)
     if not isinstance(value, (str, int)):
         raise TypeError(f"filter {name}: got {type(value).__name__}, want a string or an id")
     return str(value)
@@ -157,7 +162,7 @@ class TaskCalls(Calls):
 
         of is its decorated function, which decodes the result. Otherwise the result is plain JSON.
         """
-        return Submitted(self.masters, int(id), of.result_reader() if of else None)
+        return Submitted(self.masters, int(to_number(id, "id")), of.result_reader() if of else None)
 
     async def find(self, unique_key: str, *, timeout: Duration | None = None) -> TaskRecord:
         """Returns the unfinished task that holds a unique key, or raises Refused."""

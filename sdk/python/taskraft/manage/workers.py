@@ -22,13 +22,13 @@ class WorkerCalls(Calls):
 
     async def worker(self, id: str, *, timeout: Duration | None = None) -> WorkerRecord:
         """Returns a worker with its running tasks."""
-        return WorkerRecord(await self.masters.read(f"/v1/workers/{segment(id)}", timeout=timeout))
+        return WorkerRecord(await self.masters.read(f"/v1/workers/{segment(id, 'id')}", timeout=timeout))
 
     async def drain_worker(
         self, id: str, *, undo: bool = False, timeout: Duration | None = None
     ) -> WorkerRecord:
         """Stops assigning tasks to a worker id, also across its restarts, until that is undone."""
-        path = f"/v1/workers/{segment(id)}:drain"
+        path = f"/v1/workers/{segment(id, 'id')}:drain"
         return WorkerRecord(await self.masters.write("POST", path, {"undo": undo}, timeout=timeout))
 
     async def add_push_worker(self, address: str, *, timeout: Duration | None = None) -> None:
@@ -40,7 +40,7 @@ class WorkerCalls(Calls):
     ) -> None:
         """Closes a worker's session and rejects its process. force requeues its running tasks."""
         await self.masters.write(
-            "DELETE", f"/v1/workers/{segment(id)}?{query(force=force)}", timeout=timeout
+            "DELETE", f"/v1/workers/{segment(id, 'id')}?{query(force=force)}", timeout=timeout
         )
 
     workers_sync = blocking_iterator(workers)

@@ -11,8 +11,6 @@ from ..durations import seconds
 from ..errors import Refused
 from ..limits import decoded_size, largest
 
-_YEAR = 365 * 86400
-
 # BEGIN GENERATED from task.proto by make generate.
 _INTEGERS = {
     "priority": (-100, 100),
@@ -89,7 +87,7 @@ def _wanted(name: str, value: Any) -> str:
             return "at most 16, with keys of 1 to 64 bytes and values of at most 256"
     if name == "run_at":
         ahead = datetime.datetime.fromisoformat(value) - datetime.datetime.now(datetime.timezone.utc)
-        return "at most a year ahead" if ahead.total_seconds() > _YEAR else ""
+        return "at most 100 years ahead" if ahead.total_seconds() > _SECONDS["delay"][1] else ""
     return ""
 
 

@@ -16,6 +16,7 @@ from ..durations import Duration
 from ..errors import Refused, TaskraftError
 from ..limits import DEFAULT_SIZE
 from ..masters import Masters
+from ..options import to_calls
 from ..recipient import Recipient
 from ..records import BatchRecord
 from ..submitted import Submitted
@@ -114,7 +115,7 @@ class LocalClient(Client):
 
     async def submit_many(self, calls: Sequence[Call[R]], **_: Any) -> list[Submitted[R]]:
         """Records tasks, and runs them if the client is inline."""
-        tasks = await around_submit(calls, self._accept)
+        tasks = await around_submit(to_calls(calls, "calls"), self._accept)
         await self.run_if_inline(tasks)
         return tasks
 
@@ -148,6 +149,9 @@ class LocalClient(Client):
         **_: Any,
     ) -> Batch[R]:
         """Records the tasks of a batch, and its callbacks when the tasks have finished."""
+        calls = to_calls(calls, "calls")
+        on_success = to_calls(on_success, "on_success")
+        follow_up = to_calls(follow_up, "follow_up")
         for call in (*on_success, *follow_up):
             check_spec(call.spec(), self.max_payload, is_callback=True)
         tasks = await around_submit(calls, self._accept)

@@ -9,6 +9,7 @@ import json
 from collections.abc import Callable
 from typing import Any
 
+from ..convert import unwrap
 from . import codecs
 
 MASK = "**********"  # what pydantic writes for a secret
@@ -38,6 +39,9 @@ def _simplify(value: Any) -> Any:
         if MASK in repr(data) and has_secret(value.model_dump()):
             raise EncodeError(f"{type(value).__name__} has a secret, which needs an annotation")
         return data
+    unwrapped = unwrap(value)
+    if type(unwrapped) is not type(value):
+        return unwrapped
     name = type(value).__name__
     if _codec_of(value):
         raise EncodeError(f"{name} has no form in JSON without an annotation that names it")

@@ -9,6 +9,7 @@ import math
 import uuid
 from typing import Any
 
+from ..convert import unwrap
 from . import codecs
 from .plain import for_any_receiver, received
 from .shape import Shape, Writing, unexpected
@@ -28,6 +29,7 @@ class Scalar(Shape):
     def write(self, value: Any, how: Writing) -> Any:
         if type(value) is self._cls:
             return value
+        value = unwrap(value)
         if isinstance(value, _CONVERTIBLE) and type(data := received(value)) is self._cls:
             return data
         raise self.wrong_type(value)
@@ -54,6 +56,7 @@ class Float(Scalar):
         super().__init__(float)
 
     def write(self, value: Any, how: Writing) -> Any:
+        value = unwrap(value)
         if isinstance(value, int) and not isinstance(value, bool):
             if self.read(int(value)) != value:
                 raise ValueError("the int has more digits than a float holds")

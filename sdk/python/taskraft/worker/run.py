@@ -17,6 +17,7 @@ from typing import Any
 from .. import frameworks, hooks
 from ..background import Threads, in_background, serve_handlers
 from ..client import Client, client
+from ..convert import to_dict, to_json, to_list, to_number, to_text, to_worker_labels
 from ..durations import Duration, to_seconds
 from ..process import this_process
 from ..task import Task, registry
@@ -77,28 +78,33 @@ class Worker:
         self._max_kept_bytes = parse_size(max_kept_bytes)
         if self._max_kept_bytes <= 0:
             raise ValueError(f"max_kept_bytes: got {max_kept_bytes!r}, want a size such as 64MiB")
+        max_kept = to_number(max_kept, "max_kept")
         if max_kept < 0:
             raise ValueError(f"max_kept: got {max_kept}, want 0 or more")
         if isinstance(setup_modules, str):
             raise TypeError(f"setup_modules: want a list, such as [{setup_modules!r}]")
         if any(isinstance(t, (list, tuple, set)) for t in tasks):
             raise TypeError("tasks: want each task as an argument, as in Worker(*tasks)")
-        if queues and not isinstance(queues, Mapping) and any(isinstance(q, str) for q in queues):
+        if queues and not isinstance(queues, Mapping) and any(isinstance(q, str) for q in to_list(queues, "queues")):
             raise TypeError(f'queues: got {queues!r}, want names with weights, such as {{"mail": 1}}')
         self._modules = tuple(setup_modules)
+        max_tasks_per_process = to_number(max_tasks_per_process, "max_tasks_per_process")
         self._limits = Limits.of(max_tasks_per_process, max_memory_per_process, to_seconds(kill_grace, "kill_grace"))
         self._tasks = {t.kind: t for t in tasks} or dict(registry)
         if not self._tasks:
             raise ValueError("there is no task to handle: import the module that has them")
-        self.slots = slots or os.cpu_count() or 1
-        if not 1 <= self.slots <= 4096:
+        self.slots: int = to_number(slots or os.cpu_count() or 1, "slots")
+        if self.slots not in range(1, 4097):
             raise ValueError(f"slots: got {slots}, want 1 to 4096")
         self._client = client
-        self._queues, self._given_id, self._labels = queues or {}, id, labels
+        self._queues: dict[str, int] = to_json(to_dict(queues or {}, "queues"), "queues")
+        self._given_id = to_text(id or "", "id")
+        self._labels = to_worker_labels(labels, "labels")
         self._links: list[Link] = []
         self._process = this_process()  # in which it was started
-        self._has, self._max_kept = has, max_kept
-        self._exit_when_done = exit_when_done
+        self._has: dict[str, int | str] = to_json(to_dict(has or {}, "has"), "has")
+        self._max_kept = max_kept
+        self._exit_when_done = bool(exit_when_done)
         self._drain_timeout = to_seconds(drain_timeout, "drain_timeout")
         self._runs = False
         self._asked = threading.Event()  # to stop, or there is nothing more to do
