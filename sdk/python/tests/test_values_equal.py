@@ -382,3 +382,18 @@ def test_ranges_and_views_arrive_as_the_annotated_collection():
     assert as_argument(Sequence[int] | None, range(2)) == [0, 1]
     assert as_argument(set[UUID], {ID: 1}.keys()) == {ID}
     assert as_result(typing.Iterable[UUID], {1: ID}.values()) == [ID]
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "sent", "warnings"),
+    [
+        (Any, {"sum": Decimal("1.50")}, b'{"sum":"1.50"}', 0),
+        (dict, {ID: [Decimal(1)], date(2030, 1, 2): range(2)}, b'{"%s":["1"],"2030-01-02":[0,1]}' % str(ID).encode(), 0),
+        (list[Any], [{"a": 1}.keys(), time(9)], b'[["a"],"09:00:00"]', 0),
+        (dict[str, float], {"sum": Decimal("1.50")}, b'{"sum":"1.50"}', 1),
+        (str, Decimal("1.50"), b'"1.50"', 1),
+    ],
+)
+def test_result_needs_no_annotation_that_names_its_types(annotation, value, sent, warnings, warned):
+    assert echo_task(annotation).encode_result(value) == sent
+    assert len(warned("does not match its annotation")) == warnings

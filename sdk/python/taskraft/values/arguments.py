@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
 import logging
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from ..notices import warn_once
 from . import evaluation
-from .plain import EncodeError, dumps, received
+from .plain import EncodeError, dumps, loosened, received
 from .records import Fields, match_keys, read_fields, write_fields
 from .shape import Shape, Writing
 from .shapes import shape_of, shape_with_default
@@ -94,10 +96,8 @@ class Signature(Shape):
         except EncodeError as error:
             try:
                 data = received(value)
-            except EncodeError as e:
-                if self.result.holds(value):
-                    raise error from error.__cause__
-                raise EncodeError(f"{error}, and {e}") from None
+            except EncodeError:
+                return self._encode_loosely(value, secrets, error)
             try:
                 self.result.read(data)
             except ValueError:
@@ -105,6 +105,22 @@ class Signature(Shape):
                 # with this annotation gets an error, and other callers get the JSON.
                 return dumps(data)
             raise
+
+    def _encode_loosely(self, value: Any, secrets: bool, error: EncodeError) -> bytes:
+        """Returns a result with values that no annotation names, such as a Decimal in a dict.
+
+        The work is done, and the retry of a DEAD task would repeat it. error is why the annotation has rejected the result.
+        """
+        with contextlib.suppress(ValueError, RecursionError):
+            return dumps(loosened(self.result.write(value, Writing(secrets=secrets))))
+        try:
+            data = loosened(value)
+        except EncodeError as e:
+            if self.result.holds(value):
+                raise error from error.__cause__
+            raise EncodeError(f"{error}, and {e}") from None
+        warn_once(f"the result of {self._function.__name__}() does not match its annotation, and is sent as plain JSON")
+        return dumps(data)
 
     def arguments(self, payload: Any, exact: bool) -> tuple[tuple[Any, ...], dict[str, Any]]:
         """Returns the arguments for a decoded payload, or raises ValueError.

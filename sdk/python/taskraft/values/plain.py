@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import collections
 import dataclasses
 import datetime
 import enum
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, MappingView
 from typing import Any
 
 from ..convert import unwrap
@@ -90,3 +91,24 @@ def dumps(value: Any, encoder: json.JSONEncoder = _for_no_annotation) -> bytes:
 def received(value: Any, encoder: json.JSONEncoder = _for_no_annotation) -> Any:
     """Returns what json.loads returns at the receiver."""
     return json.loads(dumps(value, encoder))
+
+
+def loosened(value: Any) -> Any:
+    """Returns what received does, also for the types that need an annotation to arrive equal, as keys too."""
+    try:
+        return received(_loosen(value))
+    except (TypeError, ValueError, RecursionError) as e:
+        raise EncodeError(str(e)) from None
+
+
+def _loosen(value: Any) -> Any:
+    if value is None or isinstance(value, (str, int, float)):
+        return value
+    if isinstance(value, Mapping):
+        return {_loosen(key): _loosen(item) for key, item in value.items()}
+    if isinstance(value, (list, tuple, range, collections.deque, MappingView)):
+        items: Any = value
+        return [_loosen(item) for item in items]
+    if type(value).__module__ == "numpy" and type(value).__name__ == "ndarray":
+        return _loosen(value.tolist())
+    return _loosen(_simplify_with_codecs(value))
