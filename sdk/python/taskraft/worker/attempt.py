@@ -20,7 +20,7 @@ from ..workflow.context import of_attempt
 from ..workflow.failed_steps import Try
 from ..workflow.state import Steps
 from .buffer import OutputBuffer
-from .live import Live
+from .live import Live, count_state, fraction_state, message_text, output_bytes
 
 if TYPE_CHECKING:
     from ..sealed import Keys
@@ -229,25 +229,20 @@ class Attempt:
             raise Stopped(self.stopping)
 
     def progress(self, fraction: float, message: str = "") -> None:
-        """Reports how far the handler is, from 0 to 1, and in words."""
-        if not 0 <= fraction <= 1:
-            raise ValueError(f"progress: got {fraction}, want 0 to 1")
-        self._progress({"fraction": fraction}, message)
+        """Reports how far the handler is, from 0 to 1, and in words. It corrects or ignores invalid values, and never raises."""
+        self._progress(fraction_state(fraction), message_text(message))
 
-    def progress_of(self, done: int, total: int, message: str = "") -> None:
-        """Reports how far the handler is: done of total."""
-        if not 0 <= done <= total or total == 0:
-            raise ValueError(f"progress: got {done} of {total}, want a total and at most that")
-        state = {"fraction": done / total, "done": str(done), "total": str(total)}
-        self._progress(state, message)
+    def progress_of(self, done: float, total: float, message: str = "") -> None:
+        """Reports how far the handler is: done of total. Like progress, it never raises."""
+        self._progress(count_state(done, total), message_text(message))
 
     def write(self, text: str | bytes, *, stderr: bool = False) -> None:
         """Adds to the attempt's standard output or standard error, which `taskraft task logs` shows.
 
         It blocks only in a task with complete_output, while the masters are too far behind.
         """
-        if data := text.encode() if isinstance(text, str) else bytes(memoryview(text)):
-            self._write(data, stderr)
+        if data := output_bytes(text):
+            self._write(data, bool(stderr))
 
     async def drain_output(self) -> None:
         """Waits until there is room for more output, so that write does not block the event loop."""

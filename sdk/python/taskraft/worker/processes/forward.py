@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 from collections.abc import Callable
 from typing import Any
@@ -55,4 +56,5 @@ def deliver(fields: dict[str, Any]) -> None:
         logger = logger.parent if logger.propagate else None
     for handler in handlers or [logging.lastResort]:
         if handler is not None and record.levelno >= handler.level:
-            handler.handle(record)
+            with contextlib.suppress(Exception):  # from a filter or handler of the application
+                handler.handle(record)
