@@ -10,6 +10,7 @@ from .heart import Heart
 from .identity import Identity
 from .kept import Kept
 from .session import Session
+from .supervision import SupervisedThread
 from .table import Table
 
 log = logging.getLogger("taskraft")
@@ -18,7 +19,7 @@ TICK = 0.25
 MARGIN = 0.5  # seconds for a handler to end
 
 
-class Clock(threading.Thread):
+class Clock(SupervisedThread):
     """Looks at everything that runs, four times a second."""
 
     def __init__(self, me: Identity, table: Table, heart: Heart, session: Session, kept: Kept) -> None:
@@ -32,7 +33,7 @@ class Clock(threading.Thread):
         self._closed.set()
         self.join()
 
-    def run(self) -> None:
+    def _serve(self) -> None:
         last = time.monotonic()
         while not self._closed.wait(TICK):
             now = time.monotonic()

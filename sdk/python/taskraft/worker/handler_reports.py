@@ -11,13 +11,14 @@ from ..masters import Interrupted
 from ..wire import Interrupt
 from ..workflow.history import Json
 from .identity import Identity
+from .supervision import SupervisedThread
 
 log = logging.getLogger("taskraft")
 
 MAX_ITEMS = 1000  # in each list of a request
 
 
-class HandlerReporter(threading.Thread):
+class HandlerReporter(SupervisedThread):
     """Sends everything since its last request, until a master has answered. It calls drop with each finished task."""
 
     def __init__(self, me: Identity, drop: Callable[[int, int], None]) -> None:
@@ -49,7 +50,7 @@ class HandlerReporter(threading.Thread):
             self._changed.notify_all()
         self.join()
 
-    def run(self) -> None:
+    def _serve(self) -> None:
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._reports or self._kept or self._interrupt.event.is_set())

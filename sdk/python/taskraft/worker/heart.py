@@ -16,6 +16,7 @@ from .identity import Identity
 from .requests import Requests
 from .running import RunningSteps
 from .standby import Standby
+from .supervision import SupervisedThread
 from .table import MAX_BYTES, Table
 
 FIRST = 0.02  # seconds until the first one, by when a poll has told the masters of the worker
@@ -23,7 +24,7 @@ FIRST = 0.02  # seconds until the first one, by when a poll has told the masters
 log = logging.getLogger("taskraft")
 
 
-class Heart(threading.Thread):
+class Heart(SupervisedThread):
     """Sends a heartbeat each third of the time that masters wait for a silent worker.
 
     It does so from the start, also while nothing runs: masters wait for a worker that never sent
@@ -60,7 +61,7 @@ class Heart(threading.Thread):
         """Sends a heartbeat at once: a handler has told something."""
         self._wake.set()
 
-    def run(self) -> None:
+    def _serve(self) -> None:
         heard = False
         while not self._interrupt.event.is_set():
             self._wake.wait(self._me.ttl / 3 if heard else FIRST)

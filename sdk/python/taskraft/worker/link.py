@@ -20,6 +20,7 @@ from .recorder import Recorder
 from .report import released
 from .reporter import Reporter
 from .session import Session
+from .supervision import OnCrash
 from .table import Slots, Table
 from .transfers import Transfers
 from .uploader import Uploader
@@ -69,10 +70,10 @@ class Link:
         """Returns a buffer that is sent to the masters."""
         return self.uploader(attempt).open(attempt)
 
-    def start(self) -> None:
-        """Begins to take tasks."""
+    def start(self, on_crash: OnCrash) -> None:
+        """Begins to take tasks. on_crash gets the error of a thread that has failed."""
         for thread in (self.heart, self._clock, self.recorder, *self._uploaders, self._reporter, self.kept.reporter, self.poller):
-            thread.start()
+            thread.start_supervised(on_crash)
 
     def release_all(self) -> None:
         """Hands back what still runs."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import random
-import threading
 import time
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -18,6 +17,7 @@ from .heart import Heart
 from .identity import Identity
 from .report import released
 from .session import Session
+from .supervision import SupervisedThread
 from .table import Table
 
 log = logging.getLogger("taskraft")
@@ -32,7 +32,7 @@ _QUIET = {"WORKER_ID_IN_USE", "STREAM_REPLACED", "NO_SESSION"}  # as after a res
 _FOR_GOOD = {"BOOT_REPLACED", "INVALID_FIELD", "MALFORMED_REQUEST"}
 
 
-class Poller(threading.Thread):
+class Poller(SupervisedThread):
     """Takes tasks as long as the worker lives. Once it has had to poll, it stays with that."""
 
     def __init__(
@@ -103,7 +103,7 @@ class Poller(threading.Thread):
         """Notes that a task has succeeded."""
         self._pause /= 2
 
-    def run(self) -> None:
+    def _serve(self) -> None:
         error: Exception | None = None
         try:
             if not self._polls:

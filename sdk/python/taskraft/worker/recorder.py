@@ -13,6 +13,7 @@ from ..masters import Interrupted
 from ..wire import Interrupt
 from .identity import MAX_BYTES, MAX_REPORTS, Identity
 from .requests import Requests
+from .supervision import SupervisedThread
 
 log = logging.getLogger("taskraft")
 
@@ -22,7 +23,7 @@ _BAD = {"INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUEST"}  # it is one ste
 Recording = tuple[dict[str, Any], Future[str]]
 
 
-class Recorder(threading.Thread):
+class Recorder(SupervisedThread):
     """Sends the steps of all handlers since its last request, until a master has answered."""
 
     def __init__(self, me: Identity) -> None:
@@ -51,7 +52,7 @@ class Recorder(threading.Thread):
             self._came.notify()
         return answer
 
-    def run(self) -> None:
+    def _serve(self) -> None:
         try:
             while steps := self._next():
                 self._send(steps)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import threading
 import time
 
 from ..errors import NoMaster, NotTrusted, Refused
@@ -15,6 +14,7 @@ from .identity import Identity
 from .report import Report, failed, note_outcome
 from .requests import Requests
 from .session import Session, message_of
+from .supervision import SupervisedThread
 from .table import Table
 
 log = logging.getLogger("taskraft")
@@ -23,7 +23,7 @@ _GONE = {"NO_SESSION", "BOOT_REPLACED"}  # the tasks are others' by now
 _BAD = {"INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUEST"}  # it is a report's own fault
 
 
-class Reporter(threading.Thread):
+class Reporter(SupervisedThread):
     """Sends everything that has finished since its last message: on the stream, or as a request."""
 
     def __init__(self, me: Identity, table: Table, heart: Heart, session: Session, requests: Requests) -> None:
@@ -33,7 +33,7 @@ class Reporter(threading.Thread):
         self._requests = requests
         self.given_up = False  # nobody waits for it any more
 
-    def run(self) -> None:
+    def _serve(self) -> None:
         while reports := self._table.next_reports():
             self._tell_last_news([a for a, _ in reports])
             if not self._session.report(self._for_level(reports)):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import inspect
 import functools
 import logging
@@ -19,6 +20,7 @@ from ..background import Threads, in_background, serve_handlers
 from ..client import Client, client
 from ..convert import to_dict, to_json, to_list, to_number, to_text, to_worker_labels
 from ..durations import Duration, to_seconds
+from ..errors import TaskraftError
 from ..process import this_process
 from ..task import Task, registry
 from . import logs
@@ -32,6 +34,7 @@ from .processes import Limits, Processes
 from .report import Report, failed, released
 from .signals import handled
 from .sizes import parse_size
+from .supervision import supervised
 from .table import Slots
 
 log = logging.getLogger("taskraft")
@@ -107,8 +110,10 @@ class Worker:
         self._exit_when_done = bool(exit_when_done)
         self._drain_timeout = to_seconds(drain_timeout, "drain_timeout")
         self._runs = False
+        self._starting = threading.Lock()  # held until all threads have started, because stop joins them
         self._asked = threading.Event()  # to stop, or there is nothing more to do
         self._error: Exception | None = None
+        self._crash_stop: threading.Thread | None = None  # stops a worker in the background after a thread has failed
         self._signals: list[float] = []
         self._hurry = False  # handlers get no more time to finish
         self._waited_for = False  # run raises the error that ends the worker
@@ -140,6 +145,7 @@ class Worker:
         if self._process != this_process():
             self._process, self._runs, self._links = this_process(), False, []
             self._asked = threading.Event()
+            self._starting = threading.Lock()
 
     def start(self) -> None:
         """Begins to take tasks, on threads of its own."""
@@ -147,6 +153,7 @@ class Worker:
         if self._runs:
             raise RuntimeError("the worker runs already")
         self._error, self._hurry = None, False
+        self._crash_stop = None
         for module in self._modules:
             frameworks.import_module(module)
         frameworks.prepare()
@@ -176,9 +183,10 @@ class Worker:
             me.check_queue = functools.partial(self._of.check_following, me.cluster)
             kept_limits = KeptLimits(self._max_kept // len(places), self._max_kept_bytes // len(places))
             self._links.append(Link(me, slots, self._begin, self._ended, kept_limits))
-        self._loop = Loop(self._tasks, self._finish, self._host)
-        self._threads = ThreadLane(self._tasks, self._finish, self.slots)
-        self._processes = Processes(self._tasks, self._finish, self._modules, self._limits)
+        finish = supervised(self._finish, self._crashed)
+        self._loop = Loop(self._tasks, finish, self._host)
+        self._threads = ThreadLane(self._tasks, finish, self.slots)
+        self._processes = Processes(self._tasks, finish, self._modules, self._limits)
         self._lane = {
             kind: self._processes
             if t.process
@@ -195,8 +203,10 @@ class Worker:
             self._loop.close()
             raise
         self._runs = True
+        with self._starting:
+            for link in self._links:
+                link.start(self._crashed)
         for link in self._links:
-            link.start()
             where = f" in cluster {link.me.cluster}" if link.me.cluster else ""
             log.info("worker %s takes tasks of %s%s", self.id, ", ".join(link.me.queues), where)
 
@@ -209,6 +219,7 @@ class Worker:
         """Takes no more tasks, lets handlers end, hands back the rest, and says goodbye."""
         self._forget_parent()
         if not self._runs:
+            self._await_crash_stop()
             return
         if self._host is not None and self._host is asyncio._get_running_loop():
             raise RuntimeError("this would block the worker's handlers: leave `async with` instead")
@@ -359,10 +370,31 @@ class Worker:
                 one.poller.unwell()
         link.transfers.finish(attempt, report)
 
+    def _crashed(self, error: Exception) -> None:
+        """Stops the worker without a drain. Without one of its threads, its tasks would stay RUNNING or run twice."""
+        self._hurry = True
+        with self._starting:
+            self._error = self._error or error
+            if self._crash_stop is None and not self._waited_for:
+                self._crash_stop = threading.Thread(target=self.stop, name="taskraft-stop", daemon=True)
+                self._crash_stop.start()
+        with contextlib.suppress(Exception):  # a filter or handler of the application may be the cause
+            log.error("worker %s stops: %s", self.id, error, exc_info=error)
+        self._asked.set()
+
+    def _await_crash_stop(self) -> None:
+        """Waits until a worker that is stopping by itself has stopped, unless that would block its handlers."""
+        stopping = self._crash_stop
+        if stopping is not None and stopping is not threading.current_thread() and asyncio._get_running_loop() is None:
+            stopping.join()
+
     def _ended(self, error: Exception | None) -> None:
         """The worker gets no more tasks from a cluster. It ends: who starts it should know why."""
         self._error = self._error or error
         if error is not None and not self._waited_for:
+            if not isinstance(error, TaskraftError):  # the poller has failed, and its stream may still be open
+                self._crashed(error)
+                return
             log.error("worker %s takes no more tasks: %s", self.id, error, exc_info=error)
         self._asked.set()
 

@@ -16,6 +16,7 @@ from .attempt import Attempt
 from .buffer import CHUNK, OVERHEAD, WINDOW, OutputBuffer, Piece
 from .identity import Identity
 from .report import Report, failed, released
+from .supervision import SupervisedThread
 from .table import Table
 
 log = logging.getLogger("taskraft")
@@ -29,7 +30,7 @@ RECHECK = 60.0  # seconds after which masters that lacked WriteOutput are tried 
 Batch = list[tuple[Attempt, OutputBuffer, list[Piece]]]
 
 
-class Uploader(threading.Thread):
+class Uploader(SupervisedThread):
     """Sends either complete output, which waits for the masters' disks, or all other output.
 
     An attempt keeps its slot until its output is sent, so the slots bound the memory.
@@ -69,7 +70,7 @@ class Uploader(threading.Thread):
         self.join()
         self._release_reports(failing=True)
 
-    def run(self) -> None:
+    def _serve(self) -> None:
         while not self._interrupt.event.is_set():
             if not any(output.urgent for _, output in self._outputs()):
                 self._wake.wait()
