@@ -5,8 +5,10 @@ from __future__ import annotations
 import contextlib
 import datetime
 import decimal
+import email.utils
 import math
 import re
+import time
 from collections.abc import Sized
 from typing import Any
 
@@ -15,6 +17,9 @@ from .notices import warn_once
 
 Duration = float | datetime.timedelta | str  # a number is seconds, and text is such as "90s" or "1h 30m"
 Time = datetime.datetime
+RetryDelay = Duration | Time | None  # text may also be the HTTP date of a Retry-After header
+
+_OVERDUE_DELAY = 1.0  # seconds. A provider whose clock is behind must not get a flood of requests
 
 # The spellings that masters accept, in lower case, and their seconds.
 _UNITS = {
@@ -72,6 +77,32 @@ def parse(text: str) -> float | None:
     if any(unit == "M" or unit.lower() not in _UNITS for _, unit in terms):  # M may mean a month
         return None
     return sum(float(count) * _UNITS[unit.lower()] for count, unit in terms)
+
+
+def retry_delay(value: RetryDelay) -> float | None:
+    """Returns the seconds until a retry or the end of a snooze, or None if the value is missing or unreadable."""
+    try:
+        delay = _seconds_until(simplify(value))
+    except Exception:  # the date parser has no documented errors
+        return None
+    if math.isnan(delay):
+        return None
+    return _OVERDUE_DELAY if delay < 0 else delay
+
+
+def _seconds_until(value: Any) -> float:
+    if isinstance(value, datetime.datetime):
+        return value.timestamp() - time.time()
+    if isinstance(value, datetime.timedelta):
+        return value.total_seconds()
+    if isinstance(value, bytes):  # a raw header
+        value = value.decode()
+    if isinstance(value, str):
+        if (parsed := parse(value)) is not None:
+            return parsed
+        if date := email.utils.parsedate_tz(value):
+            return email.utils.mktime_tz(date) - time.time()
+    return float(value)
 
 
 def backoff_seconds(value: tuple[Duration, Duration]) -> tuple[float, float]:

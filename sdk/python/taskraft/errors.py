@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import datetime
-import email.utils
-import math
 from collections.abc import Sequence
 from typing import Any
 
-from .durations import parse
+from .durations import RetryDelay, retry_delay
+from .notices import warn_once
 from .records import TaskRecord
+
+_DEFAULT_SNOOZE = 10.0  # seconds
 
 
 def _reduce(self: BaseException) -> tuple[Any, ...]:
@@ -167,40 +167,34 @@ class WaitTimeout(TimeoutError):
 class RetryAfter(Exception):
     """Raise it in a handler, and the task has failed, and runs again after so many seconds.
 
-    The delay may also be a timedelta, text such as "5m", or the value of an HTTP Retry-After header.
+    The delay may also be a timedelta, a datetime, text such as "5m", or the value of an HTTP Retry-After
+    header. If the delay is missing or unreadable, seconds is None, and the task's backoff applies.
     """
 
-    def __init__(self, seconds: float | datetime.timedelta | str, why: str = "") -> None:
-        self.seconds = _delay(seconds)
-        super().__init__(why or f"again after {self.seconds:g} s")
+    def __init__(self, seconds: RetryDelay, why: str = "") -> None:
+        self.seconds = retry_delay(seconds)
+        if self.seconds is None:
+            warn_once(f"RetryAfter cannot read a delay from this {type(seconds).__name__}, so the task's backoff applies")
+        super().__init__(why or ("again after the backoff" if self.seconds is None else f"again after {self.seconds:g} s"))
 
     __reduce__ = _reduce
 
 
 class Snooze(Exception):
-    """Raise it in a handler to run the task again after so many seconds, at no attempt's cost."""
+    """Raise it in a handler to run the task again after so many seconds, at no attempt's cost.
 
-    def __init__(self, seconds: float | datetime.timedelta | str, why: str = "") -> None:
-        self.seconds = _delay(seconds)
+    The delay is as in RetryAfter. If it is missing or unreadable, the task waits 10 s.
+    """
+
+    def __init__(self, seconds: RetryDelay, why: str = "") -> None:
+        delay = retry_delay(seconds)
+        if delay is None:
+            delay = _DEFAULT_SNOOZE
+            warn_once(f"Snooze cannot read a delay from this {type(seconds).__name__}, so the task snoozes for {delay:g} s")
+        self.seconds = delay
         super().__init__(why or f"not before {self.seconds:g} s have passed")
 
     __reduce__ = _reduce
-
-
-def _delay(given: float | datetime.timedelta | str) -> float:
-    """Returns a delay in seconds. A Retry-After header has a number or a date."""
-    if isinstance(given, datetime.timedelta):
-        return given.total_seconds()
-    if isinstance(given, str) and (parsed := parse(given)) is not None:
-        return parsed
-    try:
-        if not math.isnan(seconds := float(given)):
-            return seconds
-    except (TypeError, ValueError):
-        if isinstance(given, str) and (date := email.utils.parsedate_tz(given)):
-            now = datetime.datetime.now(datetime.timezone.utc)
-            return max(email.utils.mktime_tz(date) - now.timestamp(), 0.0)
-    raise ValueError(f'delay: got {given!r}, want seconds, a timedelta, text such as "5m" or a Retry-After header')
 
 
 class CannotRun(Exception):

@@ -43,9 +43,11 @@ class Reporting(middleware.Middleware):
             scope.set_context("taskraft", _context(attempt))
             try:
                 yield
-            except (CannotRun, RetryAfter, Snooze, Unwell):
+            except (CannotRun, Snooze, Unwell):
                 raise
             except BaseException as e:
+                if isinstance(e, RetryAfter) and not attempt.is_last:
+                    raise
                 waits = attempt.steps.park and not is_permanent(e)
                 if attempt.stopping in ("", "timed_out") and not waits and not attempt.inline:
                     sentry_sdk.capture_exception(e)

@@ -58,7 +58,7 @@ class Unprintable(Exception):
 def unprintable(): raise Unprintable
 
 @taskraft.task
-def later(): raise taskraft.RetryAfter(1)
+def later(): raise taskraft.RetryAfter(0)  # only its second and last attempt is an event
 """
 
 
@@ -67,6 +67,7 @@ def test_each_failure_is_one_event(with_logging, tmp_path, taskraft_master):
     (tmp_path / "reported.py").write_text(JOBS)
     kinds = ("on_thread", "on_loop", "in_process", "in_step", "dies", "exits", "too_large", "overruns", "unprintable", "later")
     calls = [taskraft.call(kind, queue="reported", max_attempts=1, timeout=0.1 if kind == "overruns" else None) for kind in kinds]
+    calls[-1] = taskraft.call("later", queue="reported", max_attempts=2)
     ids = {kind: task.id for kind, task in zip(kinds, taskraft_master.client.submit_many_sync(calls), strict=True)}
     env = {"TASKRAFT_HTTP": taskraft_master.http, "PYTHONPATH": f"{ROOT}:{ROOT}/tests", "SENTRY_EVENTS": str(tmp_path / "events")}
     env["SENTRY_LOGGING"] = with_logging
@@ -75,11 +76,11 @@ def test_each_failure_is_one_event(with_logging, tmp_path, taskraft_master):
 
     events = [json.loads(line) for line in (tmp_path / "events").read_text().splitlines()]
     others = {"dies": "ProcessDied", "exits": "SystemExit", "too_large": "Permanent", "overruns": "Stopped"}
-    others["unprintable"] = "Unprintable"
-    assert sorted(event["tags"]["taskraft.kind"] for event in events) == sorted(kinds[:-1])
+    others |= {"unprintable": "Unprintable", "later": "RetryAfter"}
+    assert sorted(event["tags"]["taskraft.kind"] for event in events) == sorted(kinds)
     for event in events:
         kind = event["tags"]["taskraft.kind"]
-        assert event["contexts"]["taskraft"] == {"task": ids[kind], "attempt": 1}
+        assert event["contexts"]["taskraft"] == {"task": ids[kind], "attempt": 2 if kind == "later" else 1}
         if kind in others:
             assert event["exception"]["values"][-1]["type"] == others[kind]
             continue

@@ -170,7 +170,7 @@ def log_failure(attempt: Attempt, report: Report, error: BaseException | None = 
     level = logging.ERROR
     if isinstance(error, Snooze) and "retry_after" in report.body:
         level, error = logging.INFO, None
-    elif attempt.stopping == "cancelled" or isinstance(error, RetryAfter):
+    elif attempt.stopping == "cancelled" or (isinstance(error, RetryAfter) and not attempt.is_last):
         level, error = logging.WARNING, None
     first = report.body["error"].partition("\n")[0]
     before = current.set(attempt)  # the worker also logs for a pool process that has died

@@ -85,7 +85,8 @@ def _classify(attempt: Attempt, error: BaseException) -> Report:
         why = describe(error, plain=True)
         return failed(attempt, why, snooze=True, retry_after=_wait(error.seconds))
     if isinstance(error, RetryAfter):
-        return failed(attempt, describe(error, plain=True), retry_after=_wait(error.seconds))
+        delay = {} if error.seconds is None else {"retry_after": _wait(error.seconds)}
+        return failed(attempt, describe(error, plain=True), **delay)
     if isinstance(error, CannotRun):
         return released(attempt, "CANNOT_RUN", str(error))
     if isinstance(error, Unwell):

@@ -34,6 +34,7 @@ from .processes import Limits, Processes
 from .report import Report, failed, released
 from .signals import handled
 from .sizes import parse_size
+from .snoozes import SnoozeCounter
 from .supervision import supervised
 from .table import Slots
 
@@ -114,6 +115,7 @@ class Worker:
         self._asked = threading.Event()  # to stop, or there is nothing more to do
         self._error: Exception | None = None
         self._crash_stop: threading.Thread | None = None  # stops a worker in the background after a thread has failed
+        self._snoozes = SnoozeCounter()
         self._signals: list[float] = []
         self._hurry = False  # handlers get no more time to finish
         self._waited_for = False  # run raises the error that ends the worker
@@ -368,6 +370,7 @@ class Worker:
         elif report.body.get("reason") == "UNWELL":
             for one in self._links:  # they are on the same machine
                 one.poller.unwell()
+        self._snoozes.note(attempt, report)
         link.transfers.finish(attempt, report)
 
     def _crashed(self, error: Exception) -> None:

@@ -195,7 +195,9 @@ class _Step:
             history.failures += 1
             self._give_up(done, error)
         assert policy is not None
-        delay = error.seconds if isinstance(error, RetryAfter) else _delay(policy, index - first)
+        delay = error.seconds if isinstance(error, RetryAfter) else None
+        if delay is None:
+            delay = _delay(policy, index - first)
         await self._back_off(index, delay)
         return None
 
@@ -288,7 +290,7 @@ class _Step:
                 if is_permanent(e):
                     steps.history.permanent[self._name] = failure
                 raise
-            self._log_failure(e, earlier + 1)
+            self._log_failure(e, earlier + 1, last)
             return await record(steps, failure | {"error": self._traced(e), "elapsed": self._elapsed}, self._blocking), e
         finally:
             inside.reset(before)
@@ -307,9 +309,9 @@ class _Step:
     def _elapsed(self) -> str:
         return duration(self._ended - self._began)
 
-    def _log_failure(self, error: Exception, number: int) -> None:
+    def _log_failure(self, error: Exception, number: int, last: bool) -> None:
         """Logs a failed try as the worker logs a failed attempt, so error trackers report it."""
-        level, cause = (logging.WARNING, None) if isinstance(error, RetryAfter) else (logging.ERROR, error)
+        level, cause = (logging.WARNING, None) if isinstance(error, RetryAfter) and not last else (logging.ERROR, error)
         first = _text(error).partition("\n")[0]
         with contextlib.suppress(Exception):  # from a filter or handler of the application
             log.log(level, "task %d, step %r, try %d: %s", self._steps.attempt.task, self._name, number, first, exc_info=cause)
