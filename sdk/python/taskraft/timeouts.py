@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 from .durations import Duration, to_seconds
 
-# The deadlines of the enclosing blocks. Each is lifted when its block ends, so an asyncio task that
-# was created inside the block does not keep it.
+# The deadline and the length of each enclosing block. They are lifted when the block ends, so an
+# asyncio task that was created inside the block does not keep them.
 _limits: contextvars.ContextVar[tuple[list[float], ...]] = contextvars.ContextVar(
     "taskraft_timeouts", default=()
 )
@@ -29,13 +29,19 @@ def timeout(seconds: Duration | None) -> contextlib.AbstractContextManager[None]
 @contextlib.contextmanager
 def until(end: float) -> Iterator[None]:
     """Limits the calls in a block to a monotonic time. The block must not yield."""
-    limit = [end]
+    limit = [end, end - time.monotonic()]
     before = _limits.set((*_limits.get(), limit))
     try:
         yield
     finally:
-        limit[0] = math.inf
+        limit[:] = math.inf, math.inf
         _limits.reset(before)
+
+
+def enclosing_timeout() -> float | None:
+    """Returns the whole length of the shortest enclosing block in seconds, for a call that is made after the block."""
+    shortest = min((limit[1] for limit in _limits.get()), default=math.inf)
+    return None if shortest == math.inf else shortest
 
 
 def deadline(seconds: Duration | None = None) -> float:

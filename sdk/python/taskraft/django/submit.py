@@ -8,7 +8,7 @@ from typing import Any
 
 from django.db import transaction
 
-from .. import limits
+from .. import limits, timeouts
 from ..call import Call
 from ..chain import around_submit
 from ..client import Client, client, in_test_mode
@@ -50,14 +50,21 @@ def after_commit(
         masters, _ = to.for_queues({call.options.get("queue") or "default": 1})[0]
         limits.check_payload(masters, size)
 
+    # The time counts from the commit. Otherwise a slow transaction would lose the task although the cluster is healthy.
+    seconds = timeouts.enclosing_timeout()
+
+    def submit_in_time() -> None:
+        with timeouts.timeout(seconds):
+            submit()
+
     def submit_or_log() -> None:
         try:
-            submit()
+            submit_in_time()
         except TaskraftError as e:  # without DEBUG, Django sends its own record only to ADMINS
             log.error("the submit of a task of kind %s failed after its transaction had committed: %s", call.kind, e)
             raise
 
-    transaction.on_commit(submit_or_log if robust else submit, using, robust)
+    transaction.on_commit(submit_or_log if robust else submit_in_time, using, robust)
 
 
 def submit_to_outbox(call: Call[Any], using: str | None = None) -> None:

@@ -5,7 +5,10 @@ import re
 import sqlite3
 import subprocess
 import sys
+import time
+import types
 from decimal import Decimal
+from typing import Any
 
 import pytest
 from asgiref.sync import async_to_sync
@@ -14,6 +17,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connection, transaction
 from django.http import QueryDict
 from django.test import override_settings
+from django.utils.translation import gettext_lazy
 from services import RELAY, relay_of_store, running
 from store import tasks
 from trips import as_argument
@@ -168,3 +172,38 @@ def test_form_data_loses_no_value(annotation):
     assert as_argument(annotation, QueryDict("tag=a")) == {"tag": "a"}
     with pytest.raises(taskraft.EncodeError, match="key 'tag': only one of its values"):
         as_argument(annotation, QueryDict("tag=a&tag=b"))
+
+
+def test_timeout_reaches_the_commit(_taskraft_process):
+    before = use(_taskraft_process.client)
+    _taskraft_process.stop()
+    try:
+        with pytest.raises(taskraft.CallTimeout), transaction.atomic(), taskraft.timeout(0.1):
+            submit_on_commit(taskraft.call("welcome"), robust=False)
+    finally:
+        use(before)
+
+
+def test_timeout_counts_from_the_commit(taskraft_master, monkeypatch):
+    monotonic = time.monotonic
+    with transaction.atomic():
+        with monkeypatch.context() as patch:
+            patch.setattr(taskraft.timeouts, "time", types.SimpleNamespace(monotonic=lambda: monotonic() - 3600))
+            with taskraft.timeout(60):  # an hour before the commit
+                submit_on_commit(taskraft.call("welcome"), robust=False)
+        assert not list(taskraft_master.client.tasks_sync())
+    assert len(list(taskraft_master.client.tasks_sync())) == 1
+
+
+@pytest.mark.parametrize("annotation", [str, str | None, Any])
+def test_lazy_translation_arrives_as_text(annotation):
+    arrived = as_argument(annotation, gettext_lazy("Welcome aboard"))
+    assert (type(arrived), arrived) == (str, "Welcome aboard")
+
+
+def test_lazy_translation_is_an_option(taskraft_master):
+    text = gettext_lazy("welcome")
+    task = taskraft_master.client.submit_sync(taskraft.call("unserved", unique_key=text, labels={text: text}))
+    assert taskraft_master.client.find_sync(text).spec.labels == {"welcome": "welcome"}
+    task.cancel_sync(text)
+    assert task.record_sync().reason == "welcome"
