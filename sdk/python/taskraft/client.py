@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import datetime
 import functools
 import threading
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
@@ -282,7 +283,7 @@ class Client(Management):
         cron: str,
         call: Call[Any],
         *,
-        time_zone: str = "UTC",
+        time_zone: str | datetime.tzinfo = "UTC",
         misfire: str = "last",
         max_misfires: int = 0,
         overlap: str = "allow",

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import datetime
 import logging
 import re
+import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
@@ -13,8 +15,10 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 from . import hooks
 from .call import Call
 from .client import Client, client
+from .convert import simplify, to_text
 from .durations import Duration
 from .errors import NoMaster, TaskraftError
+from .notices import warn_once
 from .task import Task
 
 if TYPE_CHECKING:
@@ -24,7 +28,8 @@ log = logging.getLogger("taskraft")
 
 T = TypeVar("T")
 
-_NAME = re.compile(r"[a-z0-9][a-z0-9_.-]{0,63}")
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}")
+_NEEDS_NO_ZONE = ("@every", "TZ=", "CRON_TZ=")  # the beginnings of cron expressions
 _PAUSE = 5.0  # seconds between tries while no master responds
 
 
@@ -42,7 +47,19 @@ class Periodic:
     def apply(self, to: Client) -> None:
         """Creates the schedule, or updates it. A paused schedule stays paused."""
         policies: dict[str, Any] = dict(self.policies)
+        if policies["time_zone"] == "UTC":
+            self._warn_of_django_zone()
         to.schedule_sync(self.name, self.cron, self.call(), **policies)
+
+    def _warn_of_django_zone(self) -> None:
+        """Warns that the schedule ignores TIME_ZONE. Following the setting would move the schedules of existing programs."""
+        conf = sys.modules.get("django.conf")
+        if conf is None or not conf.settings.configured or self.cron.lstrip().startswith(_NEEDS_NO_ZONE):
+            return
+        zone = conf.settings.TIME_ZONE
+        if zone not in (None, "UTC", "Etc/UTC"):
+            remedy = "pass time_zone=settings.TIME_ZONE to @taskraft.periodic, or time_zone=datetime.timezone.utc to confirm UTC"
+            warn_once(f"schedule {self.name} runs in UTC, and not in Django's TIME_ZONE {zone}: {remedy}")
 
 
 declared: dict[str, Periodic] = {}  # by name
@@ -53,7 +70,7 @@ def periodic(
     *,
     name: str = "",
     kwargs: Mapping[str, Any] | None = None,
-    time_zone: str = "UTC",
+    time_zone: str | datetime.tzinfo = "UTC",
     misfire: Literal["last", "all", "skip"] = "last",
     overlap: Literal["allow", "skip", "queue", "cancel_old"] = "allow",
     jitter: Duration = 0,
@@ -62,18 +79,20 @@ def periodic(
 
     It goes above @taskraft.task or Django's @task, and can be repeated with different names. The
     default name is the task's kind in lower case. Every worker that handles the task creates or
-    updates the schedule when it starts. See docs/guides/schedules.md for the policies.
+    updates the schedule when it starts. The default time zone is UTC, also under Django. See
+    docs/guides/schedules.md for the policies.
     """
+    cron = simplify(cron)
     if not isinstance(cron, str):
         raise TypeError('periodic needs a cron expression: @taskraft.periodic("@hourly")')
     policies = {"time_zone": time_zone, "misfire": misfire, "overlap": overlap, "jitter": jitter}
 
     def decorate(task: T) -> T:
         kind, call = _describe(task, dict(kwargs or {}))
-        new = Periodic(name or kind.lower(), cron, kind, call, policies, task)
+        new = Periodic(to_text(name or kind.lower(), "name"), cron, kind, call, policies, task)
         if not _NAME.fullmatch(new.name):
             raise ValueError(
-                f"schedule {new.name!r}: pass a name of up to 64 of the characters a-z 0-9 _ . -"
+                f"schedule {new.name!r}: pass a name of up to 128 of the characters A-Z a-z 0-9 _ . -"
             )
         there = declared.get(new.name)
         # A module that is imported again declares the same schedule for a new Task object.

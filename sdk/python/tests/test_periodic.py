@@ -92,8 +92,19 @@ def test_mistakes_are_found_at_import(ticks):
         taskraft.periodic("@daily")(tick.function)
     with pytest.raises(TypeError, match="colour"):
         taskraft.periodic("@daily", kwargs={"colour": 1})(tick)
-    with pytest.raises(ValueError, match="up to 64"):
+    with pytest.raises(ValueError, match="up to 128"):
         taskraft.periodic("@daily", name="every day")(tick)
     taskraft.periodic("@daily")(tick)
     with pytest.raises(ValueError, match="two schedules named 'tick'"):
         taskraft.periodic("@hourly")(tick)
+
+
+def test_name_can_be_an_id_of_another_system(ticks, taskraft_master):
+    taskraft.periodic("@daily", name="sub_1MowQVLkdIwHu7ix" + "X" * 100)(ticks[0])
+    assert taskraft.apply_schedules_sync() == list(schedules())
+
+
+def test_worker_warns_of_a_schedule_that_it_takes_over(ticks, taskraft_master, warned):
+    taskraft_master.client.schedule_sync("tick", "@daily", taskraft.call("Tick", queue="shop"))
+    taskraft.periodic("@daily")(ticks[0])
+    run(ticks[0], lambda: warned("schedule tick has submitted"))

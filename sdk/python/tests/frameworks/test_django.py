@@ -1,6 +1,7 @@
 """taskraft.django without django.tasks: connections, transactions and settings."""
 
 import asyncio
+import datetime
 import re
 import sqlite3
 import subprocess
@@ -26,6 +27,7 @@ from workers import until
 import taskraft
 from taskraft.client import use
 from taskraft.django import outbox, submit_on_commit, submit_to_outbox
+from taskraft.periodic import declared, not_applied
 
 LOSES_ITS_CONNECTION = """
 import taskraft
@@ -207,3 +209,21 @@ def test_lazy_translation_is_an_option(taskraft_master):
     assert taskraft_master.client.find_sync(text).spec.labels == {"welcome": "welcome"}
     task.cancel_sync(text)
     assert task.record_sync().reason == "welcome"
+
+
+@pytest.mark.parametrize(
+    ("setting", "cron", "options", "warnings"),
+    [
+        ("America/New_York", "0 9 * * *", {}, 1),
+        ("America/New_York", "0 9 * * *", {"time_zone": datetime.timezone.utc}, 0),
+        ("America/New_York", "@every 1h", {}, 0),
+        ("UTC", "0 9 * * *", {}, 0),
+    ],
+)
+def test_periodic_stays_in_utc_and_warns(setting, cron, options, warnings, taskraft_master, warned):
+    with not_applied(), override_settings(TIME_ZONE=setting):
+        taskraft.periodic(cron, name="report", **options)(tasks.count_rows)
+        taskraft.apply_schedules_sync()
+        declared.clear()
+    assert taskraft_master.client.get_schedule_sync("report").spec.time_zone == "UTC"
+    assert len(warned("time_zone=settings.TIME_ZONE")) == warnings
