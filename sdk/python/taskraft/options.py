@@ -12,6 +12,7 @@ from .durations import backoff
 from .durations import Duration as Duration, Time as Time, duration as duration, rfc3339 as rfc3339
 from .durations import seconds as seconds, to_seconds as to_seconds
 from .limits import check_inline
+from .notices import warn_once
 
 if TYPE_CHECKING:
     from .call import Call
@@ -171,6 +172,21 @@ def normalized(options: Options) -> Options:
             found[name] = tuple(value)
     result: Options = found
     return result
+
+
+def warn_of_dropped_keys(kind: str, defaults: Mapping[str, Any], given: Mapping[str, Any]) -> None:
+    """Warns if a mapping such as labels replaces a default mapping that has other keys.
+
+    Merging the mappings would change the content that an idempotency key covers, and could exceed the limit of 16 labels.
+    """
+    for name in ("labels", "require", "needs"):
+        before = defaults.get(name)
+        after = given.get(name)
+        if not after or not isinstance(before, Mapping) or not isinstance(after, Mapping):
+            continue
+        dropped = ", ".join(str(key) for key in before if key not in after)
+        if dropped:
+            warn_once(f"{name}= replaces the default of task {kind} as a whole, and drops {dropped}: repeat those keys to keep them")
 
 
 def to_spec(options: Options) -> dict[str, Any]:

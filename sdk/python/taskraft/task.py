@@ -16,7 +16,7 @@ from .call import Call
 from .client import client
 from .convert import to_text
 from .errors import RetryAfter
-from .options import Options, check_names, normalized
+from .options import Options, check_names, normalized, warn_of_dropped_keys
 from .submitted import Submitted
 from .values.arguments import Signature, UnknownArguments
 
@@ -34,6 +34,17 @@ registry: dict[str, Task[Any, Any]] = {}  # every task of this process by its ki
 # that the function does not need. All readers ignore the parameters of a content type.
 _EXACT = f"{values.CONTENT_TYPE}; keys=exact"
 _DEPLOYMENT_PAUSE = 60.0  # seconds for a deployment to replace a worker that lacks a parameter
+
+_SUBMIT = "submit_sync(…), or await submit(…)"
+_INSTEAD_OF_METHODS = {  # of Celery, Dramatiq and django.tasks
+    "delay": _SUBMIT,
+    "send": _SUBMIT,
+    "enqueue": _SUBMIT,
+    "apply_async": "using(delay=…).submit_sync(…)",
+    "s": "call(…)",
+    "si": "call(…)",
+    "signature": "call(…)",
+}
 
 
 class Task(Generic[P, R]):
@@ -67,9 +78,16 @@ class Task(Generic[P, R]):
     def __repr__(self) -> str:
         return f"<task kind {self.kind}>"
 
+    if not TYPE_CHECKING:  # a type checker would accept every attribute
+
+        def __getattr__(self, name: str) -> Any:
+            advice = f": use {_INSTEAD_OF_METHODS[name]}" if name in _INSTEAD_OF_METHODS else ""
+            raise AttributeError(f"'Task' object has no attribute {name!r}{advice}")
+
     def using(self, **options: Unpack[Options]) -> Task[P, R]:
         """Returns the same task with other options, as in send.using(delay=60).submit(…)."""
         check_names(options)
+        warn_of_dropped_keys(self.kind, {name: value for name, value in self.options.items() if name in self._declared}, options)
         other = copy.copy(self)
         other.options = {**self.options, **normalized(options)}
         other._declared = self._declared.difference(options)

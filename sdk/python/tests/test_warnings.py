@@ -77,3 +77,28 @@ def test_memory_for_warnings_is_bounded(warned):
     for number in range(3 * notices.MAX_REMEMBERED):
         notices.warn_once(f"text {number}")
     assert len(notices._logged) <= notices.MAX_REMEMBERED
+
+
+@taskraft.task(labels={"team": "mail"})
+def labelled() -> None:
+    pass
+
+
+def test_using_warns_once_if_it_drops_labels_of_the_definition(warned):
+    for kept_or_cleared in ({"team": "crm", "tenant": "7"}, {}, None):
+        labelled.using(labels=kept_or_cleared)
+    assert warned("") == []
+    for tenant in "12":
+        assert labelled.using(labels={"tenant": tenant}).call().spec()["labels"] == {"tenant": tenant}
+    assert len(warned("drops team")) == 1
+
+
+def test_list_of_retry_delays_warns_once(warned):
+    for _ in range(2):
+        assert taskraft.call("post", backoff=[60, 300, 1800]).spec()["backoff"] == {"base": "60s", "max": "300s"}
+    assert len(warned("only the first two count")) == 1
+
+
+def test_method_of_another_queue_gets_a_hint():
+    with pytest.raises(AttributeError, match="no attribute 'delay': use submit_sync"):
+        labelled.delay()

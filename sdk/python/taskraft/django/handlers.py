@@ -28,7 +28,7 @@ from .. import middleware, values
 from ..call import Call
 from ..client import client
 from ..errors import CannotRun, Permanent, ProcessDied, Snooze, Stopped, TaskraftError, Unwell
-from ..options import Options
+from ..options import Options, warn_of_dropped_keys
 from ..submitted import Submitted
 from ..task import Task, registry
 from ..tracebacks import is_permanent
@@ -71,10 +71,13 @@ def discover() -> None:
 
 def options_of(task: DjangoTask) -> dict[str, Any]:
     """Returns Taskraft's options for a task."""
+    of_backend = getattr(task.get_backend(), "task_options", {})
+    of_task = getattr(task.func, "taskraft_options", {})
+    warn_of_dropped_keys(task.module_path, of_backend, of_task)
     return {
         "max_attempts": 1,  # tasks that are written for django.tasks expect no retries
-        **getattr(task.get_backend(), "task_options", {}),
-        **getattr(task.func, "taskraft_options", {}),
+        **of_backend,
+        **of_task,
         "queue": task.queue_name,
         "priority": int(task.priority) or None,  # the queue's setting, unless the task has one
         "run_at": task.run_after and results.aware(task.run_after),
