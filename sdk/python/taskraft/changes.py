@@ -43,8 +43,13 @@ def to_changes(given: Mapping[str, Any]) -> dict[str, Any]:
             value = rfc3339(value, name)
         else:
             value = to_json(value, name)
-        changes[name.removeprefix("task_").removeprefix("to_")] = value
+        changes[option_of(name)] = value
     return changes
+
+
+def option_of(keyword: str) -> str:
+    """Returns the name of the option that a keyword of Changes sets."""
+    return keyword.removeprefix("task_").removeprefix("to_")
 
 
 def with_options_of(call: Call[Any], given: Mapping[str, Any]) -> dict[str, Any]:

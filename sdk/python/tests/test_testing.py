@@ -233,3 +233,22 @@ def test_binary_of_a_wheel_is_found_outside_path(tmp_path):
     code = "from taskraft.testing import find_binary; print(find_binary(), end='')"
     done = subprocess.run([tmp_path / "bin" / "python", "-B", "-c", code], cwd=ROOT, env={}, capture_output=True, text=True)
     assert done.stdout == str(tmp_path / "bin" / "taskraft"), done.stderr
+
+
+def test_test_mode_finds_and_updates_a_task(taskraft_recorder):
+    in_two_years = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=731)
+    task = taskraft_recorder.submit_sync(taskraft.call("remind", unique_key=17, delay=60))
+    found = taskraft_recorder.task(taskraft_recorder.find_sync("17").id)
+    assert taskraft_recorder.signal_by_key_sync(17, "moved") is found is task
+
+    record = found.update_sync(run_at=in_two_years, to_queue="later", task_timeout=5)
+    assert (record.spec.queue, record.spec.timeout.seconds, "delay" in record.spec) == ("later", 5, False)
+    assert task.options == {"unique_key": 17, "run_at": in_two_years, "queue": "later", "timeout": 5}
+    with pytest.raises(taskraft.Refused, match="priority"):
+        task.update_sync(priority=101)
+
+    task.cancel_sync()
+    with pytest.raises(taskraft.Refused, match="TASK_NOT_FOUND"):
+        taskraft_recorder.find_sync("17")
+    with pytest.raises(taskraft.Refused, match="NOT_CHANGEABLE"):
+        task.update_sync(delay=0)

@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from .. import values
 from ..call import Call
+from ..changes import option_of, to_changes
 from ..durations import Duration
-from ..errors import TaskDead, TaskraftError
+from ..errors import Refused, TaskDead, TaskraftError
 from ..masters import Masters
+from ..options import normalized
 from ..recipient import Recipient, keys_of
 from ..records import TaskRecord
 from ..submitted import Submitted, signal_body
@@ -18,6 +20,7 @@ from ..task import Task, registry
 from ..twins import blocking
 from ..worker.attempt import DEFAULT_ATTEMPTS
 from .attempts import InlineAttempt, run_handler
+from .checks import check_spec
 from .history import CALL, History, now
 
 if TYPE_CHECKING:
@@ -227,6 +230,28 @@ class LocalTask(Submitted[R]):
         self.state, self._record["reason"] = "CANCELLED", reason
         await self._finish()
         return True
+
+    async def update(self, *, timeout: Duration | None = None, **changes: Any) -> TaskRecord:
+        """Changes the options and the record of a task that is waiting. It does not run the task."""
+        changed = to_changes(changes)
+        if not changed:
+            raise TypeError("want at least one change; the task's time limit is task_timeout")
+        if self.state not in ("READY", "SCHEDULED"):
+            detail = f"task {self.id} is {self.state}; only SCHEDULED or READY tasks can be updated"
+            raise Refused(409, {"reason": "NOT_CHANGEABLE", "detail": detail})
+        if "keep_start" in changed:
+            raise Refused(400, {"reason": "INVALID_FIELD", "detail": "keep_start: only for a retry"})
+        replaced = {"delay", "run_at"} if changed.keys() & {"delay", "run_at"} else set()
+        spec = {name: value for name, value in self._record["spec"].items() if name not in replaced} | changed
+        check_spec(spec, self._client.max_payload)
+        options: Any = {name: value for name, value in self.options.items() if name not in replaced}
+        for keyword, value in changes.items():
+            if option_of(keyword) in changed:
+                options[option_of(keyword)] = value
+        self._record["spec"] = spec
+        self.options = normalized(options)
+        self.queue = spec["queue"]
+        return await self.record()
 
     async def signal(self, name: str, value: Any = None, *, request_id: str = "", **_: Any) -> None:
         """Delivers a signal. An inline task continues before this returns."""

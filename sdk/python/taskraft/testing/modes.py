@@ -12,13 +12,14 @@ from ..batch import Batch, Ended, ended
 from ..call import Call
 from ..chain import around_submit
 from ..client import Client, use
+from ..convert import to_text
 from ..durations import Duration
 from ..errors import Refused, TaskraftError
 from ..limits import DEFAULT_SIZE
 from ..masters import Masters
 from ..options import to_calls
 from ..recipient import Recipient
-from ..records import BatchRecord
+from ..records import BatchRecord, TaskRecord
 from ..submitted import Submitted
 from ..task import Task
 from ..twins import blocking
@@ -127,8 +128,7 @@ class LocalClient(Client):
 
     async def _signal_with_start(self, call: Call[R], signal: dict[str, str]) -> Submitted[R]:
         check_spec(call.spec(), self.max_payload)
-        key = call.options["unique_key"]
-        holder = next((t for t in self.submitted if t.options.get("unique_key") == key and t.state not in FINISHED), None)
+        holder = self._holder(call.options["unique_key"])
         task = holder or self.add(call)
         task.existing = holder is not None
         task._receive(signal)
@@ -179,6 +179,27 @@ class LocalClient(Client):
             if task.id == id:
                 return task
         raise Refused(404, {"reason": "TASK_NOT_FOUND", "detail": f"there is no task {id}"})
+
+    async def find(self, unique_key: str, *, timeout: Duration | None = None) -> TaskRecord:
+        """Returns the oldest unfinished task with a unique key, or raises Refused."""
+        holder = self._holder(unique_key)
+        if holder is None:
+            raise Refused(404, {"reason": "TASK_NOT_FOUND", "detail": f"no unfinished task has the unique key {unique_key!r}"})
+        return await holder.record()
+
+    async def signal_by_key(self, unique_key: str, name: str, value: Any = None, **options: Any) -> Submitted[Any]:
+        """Signals the task that find returns."""
+        task = self.task((await self.find(unique_key)).id)
+        await task.signal(name, value, **options)
+        return task
+
+    def _holder(self, unique_key: str) -> LocalTask[Any] | None:
+        wanted = to_text(unique_key, "unique_key")
+        for task in self.submitted:
+            key = task.options.get("unique_key")
+            if key is not None and task.state not in FINISHED and to_text(key, "unique_key") == wanted:
+                return task
+        return None
 
     def of(self, task: Task[..., R]) -> list[LocalTask[R]]:
         """Returns the recorded tasks of one kind."""
