@@ -11,6 +11,7 @@ from .convert import to_json
 from .durations import Duration
 from .errors import Refused
 from .failover import LOST, Interrupted, Search
+from .notices import log_warnings
 from .numbers import Number
 from .pool import Pool
 from .process import PerProcess
@@ -72,9 +73,12 @@ class Masters:
         return (await self.request("GET", path, **options)).json()
 
     async def write(
-        self, method: str, path: str, body: Any = None, **options: Any
+        self, method: str, path: str, body: Any = None, *, warns_in_header: bool = False, **options: Any
     ) -> dict[str, Any]:
-        """Changes something, once, however often the request has to be sent."""
+        """Changes something, once, however often the request has to be sent.
+
+        warns_in_header logs the header Taskraft-Warning, for a response whose body is a bare record.
+        """
         pool, renewals = self.pool, 0
         while True:
             numbers = pool.numbers()
@@ -82,6 +86,8 @@ class Masters:
             try:
                 answer = await self.request(method, path, body, number=number, **options)
                 carried_out = True
+                if warns_in_header and "Taskraft-Warning" in answer.headers:
+                    log_warnings({"warnings": [answer.headers["Taskraft-Warning"]]})
                 return answer.json()
             except Refused as e:
                 # Both show a clone of this process, such as a restored VM, that uses the same id.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import datetime
+import functools
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
@@ -177,13 +178,14 @@ class Submitted(Askable, Generic[R]):
                 calls = await payloads.refer(self._masters, [replace(payload, options={"queue": queue})])
                 body |= {name: value for name, value in calls[0].spec().items() if name in ("payload", "payload_blob", "content_type")}
             path = f"/v1/tasks/{self.id}:retry"
-            return TaskRecord(await payloads.supply(self._masters, calls, lambda: self._masters.write("POST", path, body)))
+            request = functools.partial(self._masters.write, "POST", path, body, warns_in_header=True)
+            return TaskRecord(await payloads.supply(self._masters, calls, request))
 
     async def update(self, *, timeout: Duration | None = None, **changes: Unpack[Changes]) -> TaskRecord:
         """Changes a SCHEDULED or READY task. `delay=0` runs it now. Needs feature level 4."""
         if not (body := to_changes(changes)):
             raise TypeError("want at least one change; the task's time limit is task_timeout")
-        return TaskRecord(await self._masters.write("PATCH", f"/v1/tasks/{self.id}", body, timeout=timeout))
+        return TaskRecord(await self._masters.write("PATCH", f"/v1/tasks/{self.id}", body, warns_in_header=True, timeout=timeout))
 
     def inputs(self, *, timeout: Duration | None = None) -> AsyncIterator[InputRecord]:
         """Yields the tasks that came before this one: its dependencies, or what it follows."""

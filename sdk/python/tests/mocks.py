@@ -65,7 +65,7 @@ class Mock:
                 self.end_headers()
                 self.wfile.write(data)
 
-            do_GET = do_POST = do_DELETE = handle_any
+            do_GET = do_PATCH = do_POST = do_DELETE = handle_any
 
             def end_headers(self) -> None:
                 for name, value in mock.headers.items():

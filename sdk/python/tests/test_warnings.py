@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from mocks import Mock
 
 import taskraft
 from taskraft import notices
@@ -102,3 +103,12 @@ def test_list_of_retry_delays_warns_once(warned):
 def test_method_of_another_queue_gets_a_hint():
     with pytest.raises(AttributeError, match="no attribute 'delay': use submit_sync"):
         labelled.delay()
+
+
+def test_retry_and_update_of_one_task_log_the_header(warned):
+    with Mock(lambda _: (200, {"id": "1"})) as mock:
+        mock.headers["Taskraft-Warning"] = "the task starts early"
+        task = taskraft.Client(taskraft.Settings([mock.address])).task(1)
+        task.retry_sync()
+        task.update_sync(delay=0)
+    assert warned("") == ["the task starts early"] * 2
