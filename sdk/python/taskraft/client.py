@@ -27,7 +27,7 @@ from .manage import Management
 from .masters import Masters, encode
 from .notices import log_submit_warnings, log_warnings, warn_once
 from .numbers import unique_hex
-from .options import callback_specs, to_calls
+from .options import callback_specs, check_call, to_calls
 from .process import PerProcess
 from .recipient import Recipient, keys_of
 from .records import ScheduleRecord
@@ -138,6 +138,7 @@ class Client(Management):
 
     async def submit(self, call: Call[R], *, timeout: Duration | None = None) -> Submitted[R]:
         """Submits a task. When it returns, the task is on the disks of a majority."""
+        check_call(call)
         if timeout is None and not layers["submit", True]:  # these include the blocking layers
             return await self._submit(call)
 
@@ -268,6 +269,7 @@ class Client(Management):
 
         It succeeds when so many workers have acknowledged it; 0: all of them.
         """
+        check_call(call)
         masters, to_all = self._of(call), broadcast_spec(workers, acks, deadline, late_joiners)
 
         async def send(calls: Sequence[Call[R]]) -> list[Submitted[R]]:
@@ -296,6 +298,7 @@ class Client(Management):
 
         To call it again with the same is no error. docs/guides/schedules.md has the policies.
         """
+        check_call(call)
         rule = {
             "cron": cron,
             "time_zone": to_time_zone(time_zone),

@@ -17,7 +17,7 @@ import math
 import pathlib
 import uuid
 import zoneinfo
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 _JSON_SCALARS = frozenset((str, int, float, bool, type(None)))
@@ -46,7 +46,7 @@ def unwrap(value: Any) -> Any:
         return value.item()
     if isinstance(value, collections.UserString):
         return str(value)
-    if any((base.__module__.partition(".")[0], base.__name__) in _LAZY_TEXTS for base in cls.__mro__):
+    if any((str(base.__module__).partition(".")[0], base.__name__) in _LAZY_TEXTS for base in cls.__mro__):
         return str(value)
     return value
 
@@ -99,6 +99,16 @@ def to_number(value: Any, name: str) -> Any:
     return int(number) if number.is_integer() else number
 
 
+def to_integer(value: Any, name: str) -> int:
+    """Returns an ID or a count as an int."""
+    try:
+        return int(simplify(value))
+    except (TypeError, OverflowError):
+        raise TypeError(f"{name}: got {value!r:.120}, want an integer") from None
+    except ValueError:
+        raise ValueError(f"{name}: got {value!r:.120}, want an integer") from None
+
+
 def to_json(value: Any, name: str) -> Any:
     """Returns a value that consists of JSON's types only. The masters check its type and its range."""
     value = to_scalar(value)
@@ -119,13 +129,18 @@ def _key(key: Any, name: str) -> Any:
     return None if key is None else to_text(key, name)
 
 
-def to_list(value: Any, name: str) -> list[Any]:
-    """Returns the items of a list, a set, a generator or another iterable."""
+def to_iterator(value: Any, name: str) -> Iterator[Any]:
+    """Returns an iterator over a list, a set, a generator or another iterable."""
     try:
-        items = iter(value)
+        items: Iterator[Any] = iter(value)
     except TypeError:
         raise TypeError(f"{name}: got {type(value).__name__}, want a list") from None
-    return list(items)
+    return items
+
+
+def to_list(value: Any, name: str) -> list[Any]:
+    """Returns the items of any iterable."""
+    return list(to_iterator(value, name))
 
 
 def to_dict(value: Any, name: str) -> dict[Any, Any]:

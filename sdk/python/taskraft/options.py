@@ -229,6 +229,11 @@ def to_calls(calls: Any, name: str) -> list[Call[Any]]:
     """Returns an iterable of calls as a list."""
     found = to_list(calls, name)
     for call in found:
-        if not hasattr(call, "spec"):
-            raise TypeError(f"{name}: got {type(call).__name__}, want calls, such as send.call(to, text)")
+        check_call(call, name)
     return found
+
+
+def check_call(call: Any, name: str = "call") -> None:
+    """Raises TypeError unless the value is a Call."""
+    if not hasattr(call, "spec"):
+        raise TypeError(f"{name}: got {type(call).__name__}, want a call, such as send.call(to, text)")

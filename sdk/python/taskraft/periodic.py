@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 from . import hooks
 from .call import Call
 from .client import Client, client
-from .convert import simplify, to_text
+from .convert import simplify, to_dict, to_text
 from .durations import Duration
 from .errors import NoMaster, TaskraftError
 from .notices import warn_once
@@ -88,7 +88,8 @@ def periodic(
     policies = {"time_zone": time_zone, "misfire": misfire, "overlap": overlap, "jitter": jitter}
 
     def decorate(task: T) -> T:
-        kind, call = _describe(task, dict(kwargs or {}))
+        arguments = {to_text(key, "kwargs"): value for key, value in to_dict(kwargs or {}, "kwargs").items()}
+        kind, call = _describe(task, arguments)
         new = Periodic(to_text(name or kind.lower(), "name"), cron, kind, call, policies, task)
         if not _NAME.fullmatch(new.name):
             raise ValueError(

@@ -9,10 +9,12 @@ from typing import Protocol, TypeVar
 from .background import may_block
 from .batch import Ended, end_of, ended, with_result
 from .call import Call
+from .convert import to_integer, to_iterator
 from .durations import Duration
 from .errors import Refused
 from .masters import Masters
 from .streams import NoStream
+from .options import to_calls
 from .submits import MAX_BYTES, MAX_TASKS, may_be_one_task
 from .submitted import Submitted
 from .timeouts import deadline, until
@@ -35,9 +37,10 @@ async def run_all(
 ) -> AsyncIterator[Ended[R]]:
     """Yields the result of each call: see Client.run_all."""
     may_block("async for … in run_all(…)", if_blocking=True)
+    in_flight = to_integer(in_flight, "in_flight")
     if in_flight < 1:
         raise ValueError(f"in_flight: got {in_flight}, want at least 1")
-    masters, limit, places = client.masters, deadline(timeout), enumerate(calls)
+    masters, limit, places = client.masters, deadline(timeout), enumerate(to_iterator(calls, "calls"))
     watch, polling = Watch(masters), False
     running: dict[int, list[tuple[int, Submitted[R]]]] = {}  # a unique key can repeat an id
     count = 0
@@ -45,7 +48,7 @@ async def run_all(
         while True:
             while new := list(itertools.islice(places, min(in_flight - count, MAX_TASKS))):
                 with until(limit):
-                    verdicts = await _submit(client, [call for _, call in new])
+                    verdicts = await _submit(client, to_calls((call for _, call in new), "calls"))
                 for (place, _), task in zip(new, verdicts, strict=True):
                     if isinstance(task, Refused):
                         yield Ended(place, 0, error=task)

@@ -237,6 +237,8 @@ def task(
     """
 
     def decorate(function: Callable[..., Any]) -> Task[Any, Any]:
+        if not callable(function):
+            raise TypeError(f"function: got {function!r:.120}, want a function. Pass a name as @taskraft.task(kind=…)")
         new: Task[Any, Any] = Task(
             function, to_text(kind or function.__name__, "kind"), process, cast(Options, options), keys
         )

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from datetime import datetime
 from typing import Any
 
-from ..convert import to_number
+from ..convert import to_integer
 from ..durations import Duration, Time, rfc3339
 from ..fields import read_time
 from ..pages import listed, segment
@@ -27,7 +27,7 @@ class ScheduleCalls(Calls):
         self, name: str, *, next: int = 5, timeout: Duration | None = None
     ) -> ScheduleRecord:
         """Returns a schedule with so many of its next fire times, its history and its active runs."""
-        path = f"/v1/schedules/{segment(name)}?next={to_number(next, 'next')}"
+        path = f"/v1/schedules/{segment(name)}?next={to_integer(next, 'next')}"
         return ScheduleRecord(await self.masters.read(path, timeout=timeout))
 
     async def pause_schedule(self, name: str, *, timeout: Duration | None = None) -> ScheduleRecord:

@@ -13,7 +13,7 @@ from ..batch import Batch
 from ..broadcast import Broadcast
 from ..call import Call
 from ..changes import Changes, to_changes
-from ..convert import simplify, to_labels, to_list, to_number, to_scalar, to_text
+from ..convert import simplify, to_integer, to_labels, to_list, to_scalar, to_text
 from ..durations import Duration, rfc3339, to_seconds
 from ..fields import read_time
 from ..notices import log_warnings
@@ -64,11 +64,13 @@ _OMITTED: str = _Omitted()
 
 def _require(name: str, value: object) -> None:
     """Rejects an empty filter. Ignoring it could cancel or retry more tasks than were meant."""
-    if not value and value is not _OMITTED:
+    if value is not _OMITTED and not simplify(value):
         raise ValueError(f"filter {name} is {value!r}: leave it out to match all tasks")
 
 
 def _bulk_terms(filter: str, fields: TaskFilter) -> str:
+    if filter is not _OMITTED:
+        filter = simplify(filter)
     _require("expression", filter.strip() if filter and isinstance(filter, str) else filter)
     return _terms(filter, fields)
 
@@ -82,7 +84,7 @@ def _bulk_body(filter: str, given: FilterAndChanges, dry_run: bool) -> dict[str,
 
 def _terms(filter: str, fields: TaskFilter) -> str:
     """Returns a filter expression. Every value is quoted, so none can add a term."""
-    terms = [filter] if filter else []
+    terms = [to_text(filter, "filter")] if filter else []
     given: dict[str, Any] = dict(fields)
     for name, value in given.items():
         if name not in TaskFilter.__annotations__:
@@ -162,11 +164,13 @@ class TaskCalls(Calls):
 
         of is its decorated function, which decodes the result. Otherwise the result is plain JSON.
         """
-        return Submitted(self.masters, int(to_number(id, "id")), of.result_reader() if of else None)
+        if of and not hasattr(of, "result_reader"):
+            raise TypeError(f"of: got {type(of).__name__}, want a function that is decorated with @taskraft.task")
+        return Submitted(self.masters, to_integer(id, "id"), of.result_reader() if of else None)
 
     async def find(self, unique_key: str, *, timeout: Duration | None = None) -> TaskRecord:
         """Returns the unfinished task that holds a unique key, or raises Refused."""
-        path = f"/v1/tasks:find?{query(unique_key=unique_key)}"
+        path = f"/v1/tasks:find?{query(unique_key=to_text(unique_key, 'unique_key'))}"
         return TaskRecord(await self.masters.read(path, timeout=timeout))
 
     async def signal_by_key(
@@ -273,7 +277,7 @@ class TaskCalls(Calls):
 
     async def sweep(self, id: int, *, timeout: Duration | None = None) -> SweepRecord:
         """Returns the progress of cancel_all, update_all, retry_all or purge_queue."""
-        return SweepRecord(await self.masters.read(f"/v1/sweeps/{id}", timeout=timeout))
+        return SweepRecord(await self.masters.read(f"/v1/sweeps/{to_integer(id, 'id')}", timeout=timeout))
 
     async def wait_sweep(self, id: int, *, timeout: Duration | None = None) -> SweepRecord:
         """Waits until a bulk operation has reached every task that matched."""
@@ -328,13 +332,13 @@ class TaskCalls(Calls):
 
     async def get_batch(self, id: int, *, timeout: Duration | None = None) -> Batch[Any]:
         """Returns the batch with this id. Its results are plain JSON."""
-        record = BatchRecord(await self.masters.read(f"/v1/batches/{id}", timeout=timeout))
+        record = BatchRecord(await self.masters.read(f"/v1/batches/{to_integer(id, 'id')}", timeout=timeout))
         calls: list[Call[Any]] = [Call("", b"")] * record.total
         return Batch(self.masters, record.id, record.first_task, calls, "oldest")
 
     def get_broadcast(self, id: int) -> Broadcast[Any]:
         """Returns the broadcast with this id, without a request. Its answers are plain JSON."""
-        return Broadcast(self.masters, int(id), None)
+        return Broadcast(self.masters, to_integer(id, "id"), None)
 
     async def forget_requests(
         self, *request_ids: str, timeout: Duration | None = None

@@ -89,9 +89,11 @@ class Worker:
             raise TypeError(f"setup_modules: want a list, such as [{setup_modules!r}]")
         if any(isinstance(t, (list, tuple, set)) for t in tasks):
             raise TypeError("tasks: want each task as an argument, as in Worker(*tasks)")
+        if any(not hasattr(t, "kind") for t in tasks):
+            raise TypeError("tasks: want functions that are decorated with @taskraft.task")
         if queues and not isinstance(queues, Mapping) and any(isinstance(q, str) for q in to_list(queues, "queues")):
             raise TypeError(f'queues: got {queues!r}, want names with weights, such as {{"mail": 1}}')
-        self._modules = tuple(setup_modules)
+        self._modules = tuple(to_list(setup_modules, "setup_modules"))
         max_tasks_per_process = to_number(max_tasks_per_process, "max_tasks_per_process")
         self._limits = Limits.of(max_tasks_per_process, max_memory_per_process, to_seconds(kill_grace, "kill_grace"))
         self._tasks = {t.kind: t for t in tasks} or dict(registry)
