@@ -244,8 +244,7 @@ def test_delays(kind):
         assert report_of(raising(kind(delay)))["retry_after"] == "90s"
     assert 0 < kind(email.utils.formatdate(time.time() + 3600, usegmt=True)).seconds <= 3600
     for delay in (None, "soon", float("nan")):
-        with pytest.raises(ValueError, match="want seconds"):
-            kind(delay)
+        assert report_of(raising(kind(delay))).get("retry_after") == ("10s" if kind is taskraft.Snooze else None)
 
 
 class Unprintable(Exception):

@@ -407,7 +407,7 @@ def test_handler_survives(client, warned, caplog):
     assert "has failed" not in caplog.text
 
 
-@taskraft.task(queue="unserved")
+@taskraft.task(queue="samples")
 def takes_anything(argument) -> None:
     pass
 

@@ -17,6 +17,10 @@ def attempt(fence: int, **more: object) -> Attempt:
     return Attempt({"task": "7", "fence": str(fence), **more})
 
 
+def raise_error(error: Exception) -> None:
+    raise error
+
+
 def test_steps_share_requests_and_are_sent_again() -> None:
     """While a request is under way, which gets lost, others come: they share the next one."""
     more = threading.Event()
@@ -31,7 +35,7 @@ def test_steps_share_requests_and_are_sent_again() -> None:
     with Mock(answer) as mock:
         masters = taskraft.Client(taskraft.Settings((mock.address,))).masters
         recorder = Recorder(Identity(masters, {}, {"q": 1}, "w"))
-        recorder.start()
+        recorder.start_supervised(raise_error)
         answers = [recorder.record({"name": "0", "result": ""})]
         mock.wait(1)
         answers += [recorder.record({"name": str(n), "result": ""}) for n in range(1, 100)]
@@ -54,7 +58,7 @@ def test_a_bad_step_harms_no_other() -> None:
         masters = taskraft.Client(taskraft.Settings((mock.address,))).masters
         recorder = Recorder(Identity(masters, {}, {"q": 1}, "w"))
         answers = [recorder.record({"name": n, "result": ""}) for n in ("a", "bad", "b")]
-        recorder.start()
+        recorder.start_supervised(raise_error)
         said = [a.result(30) for a in answers]
         assert said == ["STEP_RECORDED", "bad name (INVALID_FIELD)", "STEP_RECORDED"]
         recorder.close()
