@@ -135,7 +135,7 @@ test("mistakes that a working program may have are warned of", async (t) => {
     [() => task("a", js({ input: { parse: handler } }), handler), /input: got .*, want a schema/],
     [() => js(task)("a", handler, { queue: "b" }), /the options are ignored/],
     [() => mail.using(js({ priorty: 1 })), /did you mean "priority"/],
-    [() => call("a", 1, js({ labels: new Map() })), /labels: got Map/],
+    [() => call("a", 1, js({ labels: new Set() })), /labels: got Set/],
     [() => failing.submit("undefined", js({ delay: 5000 })), /"delay" is ignored here: want task.using/],
     // The warning of "delay" has been emitted, and must not hide the others.
     [() => failing.submit("undefined", js({ delay: 5000, jobId: "a" })), /"jobId" is ignored here: want task.using\(\{ requestId:/],
@@ -205,7 +205,7 @@ test("other mistakes are errors", async (t) => {
   const js = (value: unknown): any => value;
   assert.throws(() => call("a", { n: [1n] }), /a BigInt has no form in JSON \(at "0"\)/);
   await assert.rejects(client.submit(call("a", 1, { maxAttempts: NaN })), /maxAttempts: got NaN/);
-  await assert.rejects(client.submit(call("a", 1, { runAt: js(Date.now()) })), /runAt: got \d+, want a Date/);
+  await assert.rejects(client.submit(call("a", 1, { runAt: js(Date.now()) })), /runAt: got \d+, want a valid Date/);
   await assert.rejects(client.submit(js({ kind: "a" })), /want a call/);
   await assert.rejects(client.submit(call("a"), { timeout: "soon" }), /got the duration soon/);
   await assert.rejects(client.dead.retry(js({ qeueu: "mail" })), /did you mean "queue"|want one of queue/);

@@ -36,7 +36,7 @@ const fail = task("fail", { queue: "t", maxAttempts: 1 }, (how: string): unknown
     case "huge":
       return "x".repeat(16 << 20);
     case "unsendable":
-      return 1n;
+      return NaN;
     default:
       throw new RangeError("as was asked");
   }
@@ -88,7 +88,7 @@ const failures: [how: string, reason: string, error: RegExp][] = [
   ["text", "max_attempts", /^only text$/],
   ["permanent", "permanent", /^no such mailbox$/],
   ["huge", "permanent", /cannot be sent.*at most 16777216/],
-  ["unsendable", "permanent", /result cannot be sent: .*BigInt/],
+  ["unsendable", "permanent", /result cannot be sent: NaN/],
 ];
 for (const [how, reason, error] of failures) {
   test(`a handler fails: ${how}`, async () => {

@@ -1,6 +1,6 @@
 /** Cron schedules. The client's `schedule`, `trigger` and `unschedule` create, run and delete them. */
 
-import { date, integer } from "../core/checks.js";
+import { anyDate, converted, integer } from "../core/checks.js";
 import { toRecord } from "../core/convert.js";
 import type { ScheduleRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
@@ -8,6 +8,8 @@ import { Submitted } from "../tasks/submitted.js";
 import { checked, list, type ListOptions, named, query } from "../transport/api.js";
 import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
+
+const PERIOD = { start: anyDate, end: anyDate };
 
 const convert = (json: Json): ScheduleRecord => toRecord("Schedule", json);
 
@@ -36,8 +38,9 @@ export class Schedules {
    * run one after another, unless the overlap policy is "allow".
    */
   async backfill(name: string, options: RequestOptions & { start: Date; end: Date }): Promise<{ fireTime: Date; task: Submitted<unknown> }[]> {
-    const request = checked("schedules.backfill()", options, { start: date, end: date });
-    const body = { startTime: options.start?.toISOString(), endTime: options.end?.toISOString() };
+    const request = checked("schedules.backfill()", options, PERIOD);
+    const { start, end } = converted(options, PERIOD);
+    const body = { startTime: start?.toISOString(), endTime: end?.toISOString() };
     const { fire_times: times = [], tasks = [] } = await this.#masters.change("POST", `/v1/schedules/${named(name)}:backfill`, body, request);
     return times.map((at: string, i: number) => ({ fireTime: new Date(at), task: new Submitted(this.#masters, Number(tasks[i])) }));
   }

@@ -9,6 +9,7 @@ import { Schedules } from "../admin/schedules.js";
 import { Tasks } from "../admin/tasks.js";
 import { Workers } from "../admin/workers.js";
 import * as is from "../core/checks.js";
+import { asText, asTimeZone } from "../core/coerce.js";
 import { toSeconds } from "../core/durations.js";
 import { Refused } from "../core/errors.js";
 import { warn } from "../core/log.js";
@@ -20,7 +21,7 @@ import type { Json, Sent } from "../core/values.js";
 import { Batch } from "../tasks/batch.js";
 import { BROADCAST, Broadcast, type BroadcastOptions, toBroadcast } from "../tasks/broadcast.js";
 import { type Call, checkInputs, type Definition } from "../tasks/call.js";
-import { type Duration, duration, OPTIONS } from "../tasks/options.js";
+import { callbacksOf, type Duration, duration, OPTIONS } from "../tasks/options.js";
 import { ASK, type AskOptions, Recipient, type ValueOptions } from "../tasks/recipient.js";
 import { type SendSignalOptions, Submitted, toSignal } from "../tasks/submitted.js";
 import { checked, named, query, toId } from "../transport/api.js";
@@ -65,16 +66,16 @@ export interface ScheduleOptions extends RequestOptions {
   replace?: boolean;
 }
 
-const BATCH: is.Shape<BatchOptions> = { ...REQUEST, name: is.text, onSuccess: is.calls, followUp: is.calls, keepResults: is.strict(is.duration) };
+const BATCH: is.Shape<BatchOptions> = { ...REQUEST, name: is.anyText, onSuccess: is.calls, followUp: is.calls, keepResults: is.strict(is.anyDuration) };
 const DEFINITION = { task: is.rule("a task", (value) => typeof value?.kind === "string") };
-const TRIGGER = { ...REQUEST, fireTime: is.strict(is.date) };
+const TRIGGER = { ...REQUEST, fireTime: is.strict(is.anyDate) };
 const SCHEDULE: is.Shape<ScheduleOptions> = {
   ...REQUEST,
-  timeZone: is.text,
+  timeZone: is.converting(asTimeZone, is.text),
   misfire: is.text,
   maxMisfires: is.strict(is.integer),
   overlap: is.text,
-  jitter: is.strict(is.duration),
+  jitter: is.strict(is.anyDuration),
   paused: is.boolean,
   replace: is.boolean,
 };
@@ -185,7 +186,8 @@ export class Client {
    */
   submitMany<Result>(calls: readonly Call<Result>[], options?: RequestOptions): Promise<Submitted<Result>[]>;
   submitMany<Calls extends readonly Call<unknown>[]>(calls: Calls, options?: RequestOptions): Promise<Submitted<ResultOf<Calls[number]>>[]>;
-  async submitMany<Result>(calls: readonly Call<Result>[], options?: RequestOptions): Promise<Submitted<Result>[]> {
+  async submitMany<Result>(given: readonly Call<Result>[], options?: RequestOptions): Promise<Submitted<Result>[]> {
+    const calls = listCalls(given);
     await checkInputs(calls);
     const masters = this.#of(calls);
     const limit = masters.limit(submitBounds(options));
@@ -211,14 +213,17 @@ export class Client {
   /** Submits up to 100,000 tasks as one batch: all are accepted or none. */
   batch<Result>(calls: readonly Call<Result>[], options?: BatchOptions): Promise<Batch<Result>>;
   batch<Calls extends readonly Call<unknown>[]>(calls: Calls, options?: BatchOptions): Promise<Batch<ResultOf<Calls[number]>>>;
-  async batch<Result>(calls: readonly Call<Result>[], options: BatchOptions = {}): Promise<Batch<Result>> {
+  async batch<Result>(given: readonly Call<Result>[], options: BatchOptions = {}): Promise<Batch<Result>> {
+    const calls = listCalls(given);
     const request = bounds("batch()", options, BATCH);
-    const { name = "", onSuccess = [], followUp = [], keepResults } = options;
+    const { name = "", keepResults } = is.converted(options, BATCH);
+    const onSuccess = callbacksOf("onSuccess", options.onSuccess);
+    const followUp = callbacksOf("followUp", options.followUp);
     await checkInputs([...calls, ...onSuccess, ...followUp]);
     const masters = this.#of(calls, [...onSuccess, ...followUp]);
     const limit = masters.limit(request);
     const batch = {
-      name,
+      name: is.writeOption("name", name, is.text.want),
       requestId: uniqueHex(16), // it may have to be sent again
       onSuccess: onSuccess.map((c) => checkInline(c.spec(), "a callback")),
       followUp: followUp.map((c) => checkInline(c.spec(), "a callback")),
@@ -252,13 +257,17 @@ export class Client {
    */
   async schedule(name: string, cron: string, call: Call<unknown>, options: ScheduleOptions = {}): Promise<Json> {
     const request = bounds("schedule()", options, SCHEDULE);
-    const { timeZone = "UTC", misfire = "last", maxMisfires, overlap = "allow", paused = false, replace = true } = options;
+    const { timeZone = "UTC", misfire = "last", maxMisfires, overlap = "allow", paused = false, replace = true, jitter } = is.converted(options, SCHEDULE);
     await checkInputs([call]);
-    const jitter = options.jitter ? duration(options.jitter) : undefined;
-    const spec = { cron, timeZone, task: checkInline(call.spec(), "a schedule"), misfire, maxMisfires, overlap, jitter };
-    const { schedule, warning } = await this.#of([call]).change("POST", "/v1/schedules", { name, spec, replace, paused }, request);
+    const policies = { cron: asText(cron), timeZone, misfire, maxMisfires, overlap, jitter: jitter ? duration(jitter) : undefined };
+    const fields = { name: asText(name), replace, paused };
+    for (const [field, value] of Object.entries({ ...policies, ...fields })) {
+      is.writeOption(field, value, SCHEDULE[field as keyof ScheduleOptions]?.want ?? is.text.want);
+    }
+    const spec = { ...policies, task: checkInline(call.spec(), "a schedule") };
+    const { schedule, warning } = await this.#of([call]).change("POST", "/v1/schedules", { ...fields, spec }, request);
     if (warning) {
-      warn(`schedule "${name}": ${warning}`);
+      warn(`schedule "${schedule.name}": ${warning}`);
     }
     return schedule;
   }
@@ -271,7 +280,7 @@ export class Client {
   /** Submits the task of a schedule now. Its handler sees `fireTime` as the scheduled time. */
   async trigger(name: string, options?: RequestOptions & { fireTime?: Date }): Promise<Submitted<unknown>> {
     const request = bounds("trigger()", options, TRIGGER);
-    const body = { fireTime: options?.fireTime?.toISOString() };
+    const body = { fireTime: is.converted(options ?? {}, TRIGGER).fireTime?.toISOString() };
     const answer = await this.masters.change("POST", `/v1/schedules/${named(name)}:trigger`, body, request);
     return new Submitted(this.masters, Number(answer.task));
   }
@@ -399,7 +408,16 @@ export class Client {
   }
 }
 
-function keyOf(uniqueKey: unknown): string {
+/** Returns the calls of an array, a Set or a generator. */
+function listCalls<Result>(calls: Iterable<Call<Result>>): readonly Call<Result>[] {
+  if (typeof calls?.[Symbol.iterator] !== "function") {
+    throw is.invalidOption("calls", calls, is.calls.want);
+  }
+  return Array.isArray(calls) ? calls : [...calls];
+}
+
+function keyOf(given: unknown): string {
+  const uniqueKey = asText(given);
   if (typeof uniqueKey !== "string" || uniqueKey === "") {
     throw new TypeError(`got the unique key ${is.show(uniqueKey)}, want a string that is not empty`);
   }

@@ -2,6 +2,7 @@
 
 import { inspect, types } from "node:util";
 
+import { asArray, asDate, asDuration, asFields, asNumber, asText } from "./coerce.js";
 import { warn } from "./log.js";
 
 /** The values that an option accepts. */
@@ -10,6 +11,8 @@ export interface Rule {
   accepts(value: any): boolean;
   /** A wrong value is an error also where other mistakes are warnings. */
   strict?: boolean;
+  /** Converts a value before `accepts` sees it. The code that reads the option must call `converted`. */
+  convert?(value: unknown): unknown;
 }
 
 /** A rule for every option of an interface. */
@@ -22,6 +25,22 @@ export function rule(want: string, accepts: (value: any) => boolean): Rule {
 /** Marks the rule of an option that no released version has, so that no working program passes it. */
 export function strict(lenient: Rule): Rule {
   return { ...lenient, strict: true };
+}
+
+/** Returns a rule that also accepts the values that a function of coerce.ts converts. */
+export function converting(convert: (value: unknown) => unknown, target: Rule): Rule {
+  return { ...target, convert };
+}
+
+/** Returns the known options that are given, with their values converted by their rules. */
+export function converted<Options extends object>(options: Options, shape: Record<string, Rule>): Options {
+  const entries = Object.entries(shape).map(([name, by]) => [name, convertValue(by, options[name as keyof Options])]);
+  return defined(Object.fromEntries(entries)) as Options;
+}
+
+/** Returns one value as its rule converts it. */
+export function convertValue(by: Rule | undefined, value: unknown): unknown {
+  return by?.convert ? by.convert(value) : value;
 }
 
 export function oneOf(...words: string[]): Rule {
@@ -58,7 +77,13 @@ export const duration = rule(
 export const abortSignal = rule("an AbortSignal", (value) => typeof value?.throwIfAborted === "function");
 export const labels = objectOf("an object of strings, numbers or booleans", "string", "number", "boolean", "undefined");
 export const amounts = objectOf('an object of numbers, or sizes such as "64GiB"', "string", "number", "undefined");
-export const calls = listOf("an array of calls, from task.call(…)", rule("", (value) => typeof value?.spec === "function"));
+export const calls = converting(asArray, listOf("an array of calls, from task.call(…)", rule("", (value) => typeof value?.spec === "function")));
+export const anyText = converting(asText, text);
+export const anyInteger = converting(asNumber, integer);
+export const anyDuration = converting(asDuration, duration);
+export const anyDate = converting(asDate, date);
+export const anyLabels = converting(asFields, labels);
+export const anyAmounts = converting(asFields, amounts);
 
 /** What other queues call an option. */
 const ELSEWHERE: Record<string, string> = {
@@ -113,11 +138,35 @@ function problems(options: unknown, shape: Record<string, Rule>): string[] {
   for (const [name, value] of Object.entries(options)) {
     if (!Object.hasOwn(shape, name)) {
       found.push(`unknown option "${name}": ${hint(name, Object.keys(shape))}`);
-    } else if (value !== undefined && !shape[name]!.accepts(value)) {
+    } else if (value !== undefined && !shape[name]!.accepts(convertValue(shape[name], value))) {
       found.push(`${name}: got ${name === "token" ? typeof value : show(value)}, want ${shape[name]!.want}`);
     }
   }
   return found;
+}
+
+/** Returns the error for an option whose value cannot be sent. */
+export function invalidOption(name: string, value: unknown, want: string, cause?: unknown): TypeError {
+  return new TypeError(`${name}: got ${show(value)}, want ${want}`, cause === undefined ? undefined : { cause });
+}
+
+/**
+ * Returns what `write` makes of an option, for the API's JSON. If that fails, or the result has no JSON form, it throws
+ * a TypeError with the option's name.
+ */
+export function writeOption(name: string, value: unknown, want: string, write: (value: any) => unknown = (same) => same): unknown {
+  if (typeof value === "number" && !Number.isFinite(value)) {
+    throw invalidOption(name, value, "a finite number"); // JSON would make it null, which means the default
+  }
+  try {
+    const written = write(value);
+    if (typeof written === "object" || typeof written === "bigint") {
+      JSON.stringify(written);
+    }
+    return written;
+  } catch (e) {
+    throw invalidOption(name, value, want, e);
+  }
 }
 
 /** Returns the reason of a cancellation. Options in its place would not bound the call, and masters reject them. */

@@ -43,6 +43,11 @@ export function toSeconds(value: Duration): number {
   return found;
 }
 
+/** Reports whether a duration is below zero, as `due - now` is for a time in the past. */
+export function isNegative(value: Duration): boolean {
+  return typeof value === "number" ? value < 0 : typeof value === "string" && /^\s*-/.test(value) && parseSeconds(value.replace("-", "")) >= 0;
+}
+
 /** Writes a duration as the API's JSON has it. */
 export function duration(value: Duration): string {
   return typeof value === "number" ? `${value.toFixed(9).replace(/\.?0+$/, "")}s` : value;

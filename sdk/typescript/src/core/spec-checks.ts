@@ -7,7 +7,7 @@ import { FIELDS } from "./records.js";
 import { decodedSize, largest } from "./sizes.js";
 import type { Json } from "./values.js";
 
-const YEAR = 365 * 86400;
+const MAX_AHEAD = 100 * 365 * 86400; // seconds
 
 /** Returns what is wrong with a value, if anything is. */
 type Check = (value: any) => string | false;
@@ -51,7 +51,7 @@ const pause = LIMITS.backoff;
 const CHECKS: Record<string, Check> = {
   ...LIMITS,
   queue: (name) => !/^([a-z0-9][a-z0-9_.-]{0,63})?$/.test(name) && `got ${show(name)}, want 1 to 64 of the characters a-z 0-9 _ . -, first a letter or digit`,
-  run_at: (time) => Date.parse(time) > Date.now() + 1000 * YEAR && `got ${time}, want at most a year ahead`,
+  run_at: (time) => Date.parse(time) > Date.now() + 1000 * MAX_AHEAD && `got ${time}, want at most 100 years ahead`,
   backoff: ({ base, max }) =>
     (base && pause(base)) || (max && pause(max)) || (parseSeconds(base) > parseSeconds(max) && `got ${max}, want at least the base ${base}`),
   labels,

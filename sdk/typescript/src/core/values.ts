@@ -34,8 +34,17 @@ export type Sent<T> = 0 extends 1 & T
  * warns of what it would lose silently. `what` names the value in the warning.
  */
 export function encode(value: unknown, what = "a value"): string | undefined {
+  return encodeWith(replace, value, what);
+}
+
+/** Writes a result as `encode` does, and a bigint as a decimal string. Its work is done, so an error would come too late. */
+export function encodeResult(value: unknown, what: string): string | undefined {
+  return encodeWith(replaceInResult, value, what);
+}
+
+function encodeWith(replacer: typeof replace, value: unknown, what: string): string | undefined {
   subject = what;
-  const text = JSON.stringify(value, replace);
+  const text = JSON.stringify(value, replacer);
   if (text === undefined && value !== undefined) {
     throw new TypeError(`a ${typeof value} has no form in JSON`);
   }
@@ -72,6 +81,10 @@ function hasRoundedInteger(text: string): boolean {
 }
 
 let subject = ""; // of the running encode; a closure for each call would cost more than most payloads
+
+function replaceInResult(this: Json, key: string, value: unknown): unknown {
+  return typeof value === "bigint" ? String(value) : replace.call(this, key, value);
+}
 
 function replace(this: Json, key: string, value: unknown): unknown {
   switch (typeof value) {

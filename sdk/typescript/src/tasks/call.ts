@@ -8,7 +8,7 @@ import { type Checked, describeIssues, isPending, type StandardSchema } from "..
 import { checkInline } from "../core/sizes.js";
 import { CONTENT_TYPE, decode, encode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
-import { KEYS, OPTIONS, type Options, toSpec } from "./options.js";
+import { callbacksOf, KEYS, OPTIONS, type Options, toSpec } from "./options.js";
 
 /** A Task, as far as its calls and their results depend on it. */
 export interface Definition<Result> {
@@ -110,8 +110,11 @@ export function checkInputs(calls: readonly Call<unknown>[]): Promise<unknown> |
     } else if (checked) {
       judge(one, checked);
     }
-    one.options.onSuccess?.forEach(visit);
-    one.options.onDead?.forEach(visit);
+    for (const name of ["onSuccess", "onDead"] as const) {
+      if (one.options[name] !== undefined) {
+        callbacksOf(name, one.options[name]).forEach(visit);
+      }
+    }
   };
   calls.forEach(visit);
   return pending.length > 0 ? Promise.all(pending) : undefined;

@@ -1,7 +1,7 @@
 /** New options for tasks that exist. */
 
-import { date, duration as durationRule, integer, isObject, requireOptions, rule, type Shape, text } from "../core/checks.js";
-import { type Duration, duration } from "../core/durations.js";
+import { anyDate, anyDuration, anyInteger, converted, isObject, requireOptions, rule, type Shape, text, writeOption } from "../core/checks.js";
+import { type Duration, duration, isNegative } from "../core/durations.js";
 import type { Json } from "../core/values.js";
 import type { Call } from "./call.js";
 
@@ -10,7 +10,7 @@ export interface Changes {
   /** Moves the task, which keeps its id and its other options. */
   queue?: string | undefined;
   priority?: number | undefined;
-  /** The new start time, from now. 0 runs the task now. */
+  /** The new start time, from now. 0 or less runs the task now. */
   delay?: Duration | undefined;
   runAt?: Date | undefined;
   /** The time limit of each further attempt. */
@@ -19,7 +19,14 @@ export interface Changes {
   maxAttempts?: number | undefined;
 }
 
-const CHANGES: Shape<Changes> = { queue: text, priority: integer, delay: durationRule, runAt: date, timeout: durationRule, maxAttempts: integer };
+const CHANGES: Shape<Changes> = {
+  queue: text,
+  priority: anyInteger,
+  delay: anyDuration,
+  runAt: anyDate,
+  timeout: anyDuration,
+  maxAttempts: anyInteger,
+};
 
 /** @internal The rule for an option that holds changes. */
 export const changesRule = rule("an object such as { priority: 10 }", isObject);
@@ -27,9 +34,10 @@ export const changesRule = rule("an object such as { priority: 10 }", isObject);
 /** @internal Converts changes to the API's JSON. */
 export function toChanges(where: string, changes: Changes): Json {
   requireOptions(where, changes, CHANGES);
-  const { delay, timeout, runAt, ...rest } = changes;
-  const write = (value: Duration | undefined): string | undefined => (value === undefined ? undefined : duration(value));
-  return { ...rest, delay: write(delay), timeout: write(timeout), runAt: runAt?.toISOString() };
+  const { delay, timeout, runAt, ...rest } = converted(changes, CHANGES);
+  const write = (name: string, value: Duration | undefined): unknown => writeOption(name, value, anyDuration.want, duration);
+  const start = delay !== undefined && isNegative(delay) ? 0 : delay; // released masters reject a negative delay
+  return { ...rest, delay: write("delay", start), timeout: write("timeout", timeout), runAt: runAt?.toISOString() };
 }
 
 /** @internal Adds the options that the caller gave a call to the changes of a retry, which take precedence. */

@@ -1,7 +1,8 @@
 /** What a submitter decides about a task, besides its payload. */
 
 import * as is from "../core/checks.js";
-import { type Duration, duration } from "../core/durations.js";
+import { asArray, asDuration, asNumber } from "../core/coerce.js";
+import { type Duration, duration, isNegative } from "../core/durations.js";
 import type { Json } from "../core/values.js";
 import type { Call } from "./call.js";
 
@@ -163,22 +164,25 @@ const DURATIONS = ["delay", "timeout", "expiresIn", "retain", "atLatest", "deadl
 
 /** The rule for each type in TYPES. Any other type is a choice of words. */
 const RULES: Record<string, is.Rule> = {
-  string: is.text,
-  number: is.integer,
+  string: is.anyText,
+  number: is.anyInteger,
   boolean: is.boolean,
-  Duration: is.duration,
-  Date: is.date,
-  Amounts: is.amounts,
-  "readonly [Duration, Duration]": is.rule(
-    "the first and the longest delay in seconds, such as [1, 600]",
-    (value) => Array.isArray(value) && value.length === 2 && value.every(is.duration.accepts),
+  Duration: is.anyDuration,
+  Date: is.anyDate,
+  Amounts: is.anyAmounts,
+  "readonly [Duration, Duration]": is.converting(
+    (value) => (Array.isArray(value) ? value.map(asDuration) : value),
+    is.rule(
+      "the first and the longest delay in seconds, such as [1, 600]; for a list of delays, throw RetryAfter",
+      (value) => Array.isArray(value) && value.length === 2 && value.every(is.duration.accepts),
+    ),
   ),
-  "Readonly<Record<string, string | number | boolean>>": is.labels,
-  "readonly (number | { readonly id: number })[]": is.listOf(
-    "an array of tasks or their ids",
-    is.rule("", (value) => Number.isInteger(value?.id ?? value)),
+  "Readonly<Record<string, string | number | boolean>>": is.anyLabels,
+  "readonly (number | { readonly id: number })[]": is.converting(
+    asArray,
+    is.listOf("an array of tasks or their ids", is.rule("", (value) => Number.isInteger(asNumber(value?.id ?? value)))),
   ),
-  "readonly number[]": is.listOf("an array of integers", is.integer),
+  "readonly number[]": is.converting(asArray, is.listOf("an array of integers", is.integer)),
   "readonly Call<unknown>[]": is.calls,
 };
 
@@ -187,51 +191,48 @@ export const OPTIONS = {
   ...Object.fromEntries(
     Object.entries(TYPES).map(([name, type]) => [name, RULES[type] ?? is.oneOf(...type.replaceAll('"', "").split(" | "))]),
   ),
-  deadline: is.strict(is.duration),
+  queue: is.text, // workers and the clusters file read it without conversion
+  afterPolicy: is.text, // the masters read a number as a value of the enum
+  deadline: is.strict(is.anyDuration),
   completeOutput: is.strict(is.boolean),
 } as is.Shape<Options>;
 
 /** @internal */
 export const KEYS = is.strict(is.rule("the result of Keys.read(file)", (value) => typeof value?.seal === "function"));
 
+/** How the options are written whose JSON differs from their converted value. A falsy time or list counts as not given. */
+const WRITERS: Record<string, (value: any) => unknown> = {
+  ...Object.fromEntries(DURATIONS.map((name) => [name, duration])),
+  delay: (delay) => (isNegative(delay) ? undefined : duration(delay)), // released masters reject a negative delay
+  runAt: (time) => (time ? time.toISOString() : undefined),
+  backoff: (backoff) => (backoff ? toBackoff(backoff) : undefined),
+  labels: (labels) => labels && texts(labels),
+  require: (labels) => labels && texts(labels),
+  after: (tasks) => tasks && tasks.map((task: number | { id: number }) => String(typeof task === "object" ? task.id : task)),
+};
+
 /** @internal Returns options as the API's JSON has them. `specOf` converts a callback. */
 export function toSpec(options: Options, specOf: (callback: Call<unknown>) => Json): Json {
   const spec: Json = {};
   for (const name of Object.keys(options) as (keyof Options)[]) {
-    const value = options[name];
-    if (typeof value === "number" && !Number.isFinite(value)) {
-      throw new TypeError(`${name}: got ${value}, want a finite number`); // JSON would make it null, which means the default
+    const rule: is.Rule | undefined = OPTIONS[name];
+    const value = is.convertValue(rule, options[name]);
+    if (name === "onSuccess" || name === "onDead") {
+      spec[name] = value ? callbacksOf(name, value).map(specOf) : value;
+    } else if (value !== undefined) {
+      spec[name] = is.writeOption(name, value, rule?.want ?? "a known option", WRITERS[name]);
     }
-    if (value !== undefined) {
-      spec[name] = (DURATIONS as readonly string[]).includes(name) ? duration(value as Duration) : value;
-    }
-  }
-  const { runAt, backoff, labels, require: required, after, onSuccess, onDead } = options;
-  if (labels) {
-    spec.labels = texts(labels);
-  }
-  if (required) {
-    spec.require = texts(required);
-  }
-  if (onSuccess) {
-    spec.onSuccess = onSuccess.map(specOf);
-  }
-  if (onDead) {
-    spec.onDead = onDead.map(specOf);
-  }
-  if ("runAt" in spec) {
-    if (runAt && typeof runAt.toISOString !== "function") {
-      throw new TypeError(`runAt: got ${is.show(runAt)}, want a Date`);
-    }
-    spec.runAt = runAt ? runAt.toISOString() : undefined;
-  }
-  if ("backoff" in spec) {
-    spec.backoff = backoff ? toBackoff(backoff) : undefined;
-  }
-  if (after) {
-    spec.after = after.map((task) => String(typeof task === "object" ? task.id : task));
   }
   return spec;
+}
+
+/** @internal Returns the calls of an option that holds callbacks. Throws a TypeError if it holds anything else. */
+export function callbacksOf(name: string, given: unknown): readonly Call<unknown>[] {
+  const callbacks = is.convertValue(is.calls, given ?? []);
+  if (!is.calls.accepts(callbacks)) {
+    throw is.invalidOption(name, given, is.calls.want);
+  }
+  return callbacks as Call<unknown>[];
 }
 
 /** Also reads the forms that no compiler accepts but whose meaning is plain, so that they are not dropped. */

@@ -1,6 +1,7 @@
 /** What the groups of the client's calls have in common. */
 
 import { boolean, integer, requireOptions, type Rule, type Shape } from "../core/checks.js";
+import { asText } from "../core/coerce.js";
 import { warn } from "../core/log.js";
 import type { Json } from "../core/values.js";
 import { REQUEST, type RequestOptions } from "./limit.js";
@@ -32,7 +33,8 @@ export function query(parameters: Json): string {
 }
 
 /** @internal Returns a name as a part of a path. */
-export function named(name: string): string {
+export function named(given: string): string {
+  const name = asText(given);
   if (typeof name !== "string" || name === "") {
     throw new TypeError(`got ${name === "" ? "an empty name" : typeof name}, want a name`);
   }

@@ -6,7 +6,7 @@ import { describe } from "../core/describe.js";
 import { Permanent, type StopReason } from "../core/errors.js";
 import { now } from "../core/pause.js";
 import { shared } from "../core/shared.js";
-import { encode, type Json } from "../core/values.js";
+import { encodeResult, type Json } from "../core/values.js";
 import { Attempt, type Host } from "../handler/attempt.js";
 import { type AnyTask, execute, inputOf } from "../handler/execute.js";
 import type { LateRequest } from "../workflow/needs.js";
@@ -162,7 +162,7 @@ async function run(found: Promise<AnyTask>, attempt: Attempt): Promise<Finished>
     attempt.finish();
   }
   try {
-    return { finished: true, result: encode(value, `the result of ${attempt.kind}`), signals: attempt.signals };
+    return { finished: true, result: encodeResult(value, `the result of ${attempt.kind}`), signals: attempt.signals };
   } catch (e) {
     return { finished: true, error: flatten(new Permanent(`the result cannot be sent: ${(e as Error).message}`)) };
   }

@@ -5,7 +5,7 @@ import { duration, parseSeconds } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, Stopped, Unwell } from "../core/errors.js";
 import { now } from "../core/pause.js";
 import { decodedSize, largest } from "../core/sizes.js";
-import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
+import { CONTENT_TYPE, encodeResult, type Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
 
 const MAX_ERROR = 4 << 10; // bytes that masters keep
@@ -21,7 +21,7 @@ export interface Report {
 export function returned(attempt: Attempt, value: unknown): Report {
   let result: string | undefined;
   try {
-    result = encode(value, `the result of ${attempt.kind}`);
+    result = encodeResult(value, `the result of ${attempt.kind}`);
   } catch (e) {
     return failed(attempt, `the result cannot be sent: ${(e as Error).message}`, { permanent: true });
   }

@@ -66,8 +66,8 @@ const WORKER: is.Shape<WorkerOptions> = {
   maxKeptBytes: LIMIT,
   queues: is.rule(`${NAMES.want}, or ${WEIGHTS.want}`, (value) => NAMES.accepts(value) || WEIGHTS.accepts(value)),
   id: is.text,
-  labels: is.objectOf("an object of strings", "string", "undefined"),
-  has: is.amounts,
+  labels: is.anyLabels,
+  has: is.anyAmounts,
   drainTimeout: is.rule(is.duration.want, (value) => !Number.isNaN(parseSeconds(value))),
   ttl: is.strict(is.duration),
   middleware: is.listOf("an array of functions", is.callable),
@@ -101,7 +101,8 @@ export class Worker {
       throw new TypeError("the module of an isolated task creates a Worker: define the task in a module of its own, or use work()");
     }
     this.#tasks = byKind(tasks);
-    const { slots = 16, labels = {}, drainTimeout = 30, exitWhenDone = false, middleware = [], on = {} } = options;
+    const { labels = {}, has } = is.converted(options, WORKER);
+    const { slots = 16, drainTimeout = 30, exitWhenDone = false, middleware = [], on = {} } = options;
     const { maxKept = 1000, maxKeptBytes = 64 << 20 } = options;
     const ttl = options.ttl === undefined ? undefined : toSeconds(options.ttl);
     if (ttl !== undefined && !(ttl >= 1 && ttl <= 600)) {
@@ -131,7 +132,7 @@ export class Worker {
         queues: some.map((queue) => ({ queue, weight: queues[queue]! })),
         kinds: [...this.#tasks.keys()].sort(),
         labels,
-        has: options.has,
+        has,
         steps: true as const,
         ttl: ttl === undefined ? undefined : duration(ttl),
       };
