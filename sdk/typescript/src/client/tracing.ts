@@ -1,6 +1,7 @@
 /** OpenTelemetry: one trace from the submit to the handler. */
 
 import { describe, explain, isError } from "../core/describe.js";
+import { warn } from "../core/log.js";
 import { shared } from "../core/shared.js";
 import type { Json } from "../core/values.js";
 
@@ -57,23 +58,36 @@ export interface Traced {
   end(attributes?: Record<string, string | number>): void;
 }
 
+const UNTRACED: Traced = { fields: {}, within: (act) => act(), fail: () => undefined, end: () => undefined };
+
+/** Calls the tracer. An error, such as one of a span processor, costs the span and never the task. */
+function guarded<T>(act: () => T): T | undefined {
+  try {
+    return act();
+  } catch (e) {
+    warn(`the tracer has failed, so spans are missing: ${describe(e)}`, "tracer");
+    return undefined;
+  }
+}
+
 /** @internal Makes the spans, under the names that the Go SDK uses. */
 export class Tracing {
   constructor(readonly api: OpenTelemetryApi) {}
 
   /** Begins the span of a submit, under the active span. */
   submit(attributes: Json): Traced {
-    return this.#start("taskraft.submit", PRODUCER, attributes, this.api.context.active());
+    return guarded(() => this.#start("taskraft.submit", PRODUCER, attributes, this.api.context.active())) ?? UNTRACED;
   }
 
   /** Begins the span of a handler, under the span of its attempt. */
   run(assignment: Json, attributes: Json): Traced {
-    return this.#start("taskraft.run", CONSUMER, attributes, this.#remote(assignment));
+    return guarded(() => this.#start("taskraft.run", CONSUMER, attributes, this.#remote(assignment))) ?? UNTRACED;
   }
 
   /** Calls a function under a span of another thread or process. */
   under<T>(fields: Json, act: () => T): T {
-    return this.api.context.with(this.#remote(fields), act);
+    const remote = guarded(() => this.#remote(fields));
+    return remote ? this.api.context.with(remote, act) : act();
   }
 
   #remote({ traceparent = "", tracestate }: Json): unknown {
@@ -90,18 +104,19 @@ export class Tracing {
     const { trace, context } = this.api;
     const span = trace.getTracer(SCOPE).startSpan(name, { kind, attributes }, parent);
     const { traceId, spanId, traceFlags, traceState } = span.spanContext();
+    const active = trace.setSpan(parent, span);
     const traceparent = `00-${traceId}-${spanId}-${traceFlags.toString(16).padStart(2, "0")}`;
     return {
       fields: /[^0]/.test(traceId) ? { traceparent, tracestate: traceState?.serialize() || undefined } : {},
-      within: (act) => context.with(trace.setSpan(parent, span), act),
+      within: (act) => context.with(active, act),
       fail: (error) => {
         const message = isError(error) ? explain(error) : describe(error);
-        span.recordException(isError(error) ? error : message);
-        span.setStatus({ code: ERROR, message });
+        guarded(() => span.recordException(isError(error) ? error : message));
+        guarded(() => span.setStatus({ code: ERROR, message }));
       },
       end: (more = {}) => {
-        span.setAttributes(more);
-        span.end();
+        guarded(() => span.setAttributes(more));
+        guarded(() => span.end());
       },
     };
   }

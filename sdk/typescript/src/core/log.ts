@@ -1,6 +1,23 @@
+import { describe } from "./describe.js";
+
 /** Writes a message for people to standard error. */
 export function log(text: string): void {
   console.error(`taskraft: ${text}`);
+}
+
+/** Returns a function that calls a program's logger. If the logger fails, the message goes to standard error. */
+export function guardLog(write: (text: string) => unknown): (text: string) => void {
+  return (text) => {
+    const fallBack = (error: unknown): void => {
+      warn(`the option log has failed, so its messages go to standard error: ${describe(error)}`, "log");
+      log(text);
+    };
+    try {
+      Promise.resolve(write(text)).catch(fallBack);
+    } catch (e) {
+      fallBack(e);
+    }
+  };
 }
 
 const MAX_WARNINGS = 1000;

@@ -16,6 +16,7 @@ import { type ChildOptions, type FanOutOptions, type IncomingRequest, type OnFai
 import type { OutputBuffer } from "./buffer.js";
 import type { Execution } from "./execute.js";
 import { Live } from "./live.js";
+import { toBytes, toCounts, toFraction, toMessage } from "./reporting.js";
 import type { Task } from "./task.js";
 
 const OVERDUE = 10; // seconds
@@ -192,24 +193,20 @@ export class Attempt {
     return this.#stopping;
   }
 
-  /** Reports how far the handler is, from 0 to 1, and in words. */
+  /** Reports how far the handler is, from 0 to 1, and in words. It never throws. */
   get progress(): (fraction: number, message?: string) => void {
-    return (fraction, message = "") => {
-      if (!(fraction >= 0 && fraction <= 1)) {
-        throw new RangeError(`progress: got ${fraction}, want 0 to 1`);
-      }
-      this.teller.progress({ fraction }, message);
-    };
+    return (fraction, message) => this.#reportProgress(toFraction(fraction), message);
   }
 
-  /** Reports how far the handler is: so many of so many. */
+  /** Reports how far the handler is: so many of so many. It never throws. */
   get progressOf(): (done: number, total: number, message?: string) => void {
-    return (done, total, message = "") => {
-      if (!(done >= 0 && done <= total && total > 0)) {
-        throw new RangeError(`progress: got ${done} of ${total}, want a total and at most that`);
-      }
-      this.teller.progress({ fraction: done / total, done: String(done), total: String(total) }, message);
-    };
+    return (done, total, message) => this.#reportProgress(toCounts(done, total), message);
+  }
+
+  #reportProgress(state: Json | undefined, message: unknown): void {
+    if (state) {
+      this.teller.progress(state, toMessage(message));
+    }
   }
 
   /** Adds to the attempt's standard output, which `taskraft task logs` shows. It never waits. */
@@ -471,13 +468,5 @@ export class Attempt {
       progress: (state, message) => (this.live ??= new Live({ task, fence })).progress(state, message),
       write: (data, stderr, skipped) => (this.output ??= this.host.openOutput?.(this))?.write(data, stderr, skipped),
     };
-  }
-}
-
-function toBytes(text: string | Uint8Array): Uint8Array {
-  try {
-    return ArrayBuffer.isView(text) ? text : Buffer.from(text);
-  } catch {
-    throw new TypeError(`output: got a value of the type ${typeof text}, want a string or a Uint8Array`);
   }
 }

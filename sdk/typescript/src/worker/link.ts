@@ -1,7 +1,7 @@
 /** What a worker has for each cluster. */
 
 import { describe } from "../core/describe.js";
-import { Refused } from "../core/errors.js";
+import { Refused, TaskraftError } from "../core/errors.js";
 import type { Json } from "../core/values.js";
 import type { Attempt, Host } from "../handler/attempt.js";
 import type { OutputBuffer } from "../handler/buffer.js";
@@ -39,6 +39,10 @@ export class Link implements Host {
   readonly transfers: Transfers;
   /** Ends when the cluster gives no more tasks. */
   readonly done: Promise<void>;
+  /** Resolves with the first error that has ended a loop of the worker. */
+  readonly crashed: Promise<Error>;
+  /** Resolves `crashed`. */
+  crash: (cause: unknown) => void = () => undefined;
   readonly #stream: Stream | undefined;
   readonly #poller: Poller;
   readonly #recorder: Recorder;
@@ -65,10 +69,12 @@ export class Link implements Host {
     this.transfers = new Transfers(me, table, this.#recorder);
     this.#reporter = new Reporter(me, table, heart, this.#stream, requests);
     this.#uploaders = [new Uploader(me, table, false), new Uploader(me, table, true)];
-    this.#uploaders.forEach((uploader) => void uploader.run());
-    void heart.run();
-    void this.#reporter.run();
-    void this.#recorder.run();
+    this.crashed = new Promise((resolve) => {
+      this.crash = (cause) => resolve(new TaskraftError(`an internal error has stopped the worker: ${describe(cause)}`, { cause }));
+    });
+    for (const loop of [...this.#uploaders, heart, this.#reporter, this.#recorder]) {
+      loop.run().catch(this.crash);
+    }
     this.done = this.#run();
   }
 

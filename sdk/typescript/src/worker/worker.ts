@@ -3,7 +3,7 @@
 import { type Client, client } from "../client/client.js";
 import * as is from "../core/checks.js";
 import { type Duration, duration, parseSeconds, toSeconds } from "../core/durations.js";
-import { log as logToStderr, warn } from "../core/log.js";
+import { guardLog, log as logToStderr, warn } from "../core/log.js";
 import { onAbort } from "../core/pause.js";
 import { shared } from "../core/shared.js";
 import type { Attempt } from "../handler/attempt.js";
@@ -79,7 +79,7 @@ const WORKER: is.Shape<WorkerOptions> = {
 
 /** Takes tasks from the masters and runs their handlers, as one part of a program. */
 export class Worker {
-  /** Ends when the worker gets no more tasks; it throws if the masters refuse to give any. */
+  /** Ends when the worker gets no more tasks; it throws if the masters refuse to give any, or after an internal error. */
   readonly done: Promise<void>;
   readonly #tasks: Map<string, AnyTask>;
   readonly #links: Link[];
@@ -114,7 +114,7 @@ export class Worker {
     }
     const queues = weights(options.queues ?? tasks.map((t) => t.options.queue ?? "default"));
     is.warnOfOptions("Worker", options, WORKER);
-    this.#log = options.log ?? logToStderr;
+    this.#log = guardLog(options.log ?? logToStderr);
     this.#drainTimeout = parseSeconds(drainTimeout) || 0;
     this.#events = new Emitter(this.#log);
     Object.entries(on).forEach(([name, listener]) => listener && this.#events.on(name as keyof WorkerEvents, listener));
@@ -149,11 +149,14 @@ export class Worker {
       return link;
     });
     // It ends with the first cluster that gives no more tasks: who starts it should know why.
-    this.done = Promise.race(this.#links.map((link) => link.done));
+    const crashed = Promise.race(this.#links.map((link) => link.crashed));
+    this.done = Promise.race([...this.#links.map((link) => link.done), crashed.then((e) => Promise.reject(e))]);
     this.done.catch((e: Error) => {
       this.#log(`worker ${this.id} gets no more tasks: ${e.message}`);
       this.#events.emit("error", e);
     });
+    // A worker that cannot report would keep its tasks RUNNING, so it hands them back.
+    void crashed.then(() => this.stop(AbortSignal.abort()));
     void this.known.then(() => this.#events.emit("ready"));
   }
 
@@ -227,7 +230,7 @@ export class Worker {
     }
     const downloading = link.transfers.fetch(attempt);
     if (downloading) {
-      void downloading.then((failure) => (failure ? this.#finish(link, attempt, failure) : this.#run(link, attempt)));
+      downloading.then((failure) => (failure ? this.#finish(link, attempt, failure) : this.#run(link, attempt))).catch(link.crash);
       return;
     }
     const continued = link.suspensions.assigned(attempt);
@@ -238,7 +241,8 @@ export class Worker {
     } else if (attempt.assignment.resumes) {
       link.table.finish(attempt, released(attempt)); // the next assignment has the whole history
     } else if (task) {
-      void this.#runner.run(task, attempt, link.me.id, link.transfers).then((report) => report && this.#finish(link, attempt, report));
+      const running = this.#runner.run(task, attempt, link.me.id, link.transfers);
+      running.then((report) => report && this.#finish(link, attempt, report)).catch(link.crash);
     } else {
       const why = `worker ${this.id} has no handler for kind "${attempt.kind}"`;
       this.#finish(link, attempt, released(attempt, "CANNOT_RUN", why)); // masters of earlier versions do not know
