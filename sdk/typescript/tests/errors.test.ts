@@ -50,7 +50,6 @@ const failures: Record<string, [() => unknown, RegExp]> = {
   "a delay that is null": [() => Promise.reject(new RetryAfter(null as any, "busy")), /^busy \(the delay is not a number/],
   "a delay that is text": [() => Promise.reject(new RetryAfter("0.01" as any, "busy")), /^busy$/],
   "a negative delay": [() => Promise.reject(new RetryAfter(-1e30, "busy")), /^busy$/],
-  "a snooze that is NaN": [() => Promise.reject(new Snooze(NaN, "later")), /^later \(the delay is not a number/],
 };
 
 const retried = { maxAttempts: 2, backoff: [0.001, 0.001] } as const;

@@ -1,5 +1,6 @@
 /** What can go wrong, for those who submit tasks and for those who handle them. */
 
+import { readRetryDelay, type RetryDelay } from "./retry-delay.js";
 import type { Json } from "./values.js";
 
 // Registered symbols, so that all copies of this package in a process recognise each other's errors.
@@ -155,25 +156,27 @@ export class AskTimeout extends NotYet {
 /** Throw it in a handler, and the task is DEAD: to try again would not help. */
 export class Permanent extends TaskraftError {}
 
-/** Throw it in a handler, and the task has failed, and runs again after so many seconds. */
+/** Throw it in a handler, and the task has failed, and runs again after the delay. Without a readable delay, its backoff applies. */
 export class RetryAfter extends TaskraftError {
-  constructor(
-    readonly seconds: number,
-    why = `again after ${String(seconds)} s`,
-    options?: { cause?: unknown },
-  ) {
-    super(why, options);
+  /** NaN if the delay is missing or unreadable. */
+  readonly seconds: number;
+
+  constructor(delay: RetryDelay, why?: string, options?: { cause?: unknown }) {
+    const seconds = readRetryDelay(delay);
+    super(why ?? (Number.isNaN(seconds) ? "again after the backoff" : `again after ${seconds} s`), options);
+    this.seconds = seconds;
   }
 }
 
-/** Throw it in a handler to run the task again after so many seconds, at no attempt's cost. */
+/** Throw it in a handler to run the task again after the delay, at no attempt's cost. Without a readable delay, it waits 10 s. */
 export class Snooze extends TaskraftError {
-  constructor(
-    readonly seconds: number,
-    why = `not before ${String(seconds)} s have passed`,
-    options?: { cause?: unknown },
-  ) {
-    super(why, options);
+  /** NaN if the delay is missing or unreadable. */
+  readonly seconds: number;
+
+  constructor(delay: RetryDelay, why?: string, options?: { cause?: unknown }) {
+    const seconds = readRetryDelay(delay);
+    super(why ?? (Number.isNaN(seconds) ? "snoozed without a readable delay" : `not before ${seconds} s have passed`), options);
+    this.seconds = seconds;
   }
 }
 

@@ -1,7 +1,9 @@
 /** The lifecycle events of a worker. */
 
 import { describe } from "../core/describe.js";
+import { now } from "../core/pause.js";
 import type { Attempt } from "../handler/attempt.js";
+import { isFatal } from "./report.js";
 
 /**
  * The events of a worker, with the arguments of their listeners. Those of an attempt fire when its handler starts
@@ -12,8 +14,8 @@ export interface WorkerEvents {
   ready: [];
   started: [event: { attempt: Attempt }];
   completed: [event: { attempt: Attempt; seconds: number; result: unknown }];
-  /** The attempt has failed. With `permanent` the task is not retried; otherwise its `maxAttempts` decide. */
-  failed: [event: { attempt: Attempt; seconds: number; error: unknown; permanent: boolean }];
+  /** The attempt has failed. With `permanent` the task is not retried; otherwise its `maxAttempts` decide. With `dead` it is now DEAD. */
+  failed: [event: { attempt: Attempt; seconds: number; error: unknown; permanent: boolean; dead: boolean }];
   /** A try of a step with a retry policy has failed. That does not fail the attempt. */
   stepFailed: [event: { attempt: Attempt; step: string; error: unknown }];
   /** The task waits without a slot: for a sleep, a signal or a child task, or after a Snooze. */
@@ -69,6 +71,15 @@ export class Emitter {
 
   off(name: keyof WorkerEvents, listener: Listener<any>): void {
     this.#listeners.set(name, this.#listeners.get(name)?.filter((one) => one !== listener) ?? []);
+  }
+
+  /** Emits `failed`. An attempt that makes its task DEAD is also logged as an error, with its stack trace. */
+  failed(attempt: Attempt, error: unknown, permanent: boolean, seconds = now() - attempt.began): void {
+    const dead = isFatal(attempt, permanent);
+    if (dead) {
+      this.log(`error: task ${attempt.task}, kind ${attempt.kind}, is DEAD: ${describe(error)}`);
+    }
+    this.emit("failed", { attempt, seconds, error, permanent, dead });
   }
 
   emit<Name extends keyof WorkerEvents>(name: Name, ...args: WorkerEvents[Name]): void {

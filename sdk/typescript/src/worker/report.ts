@@ -1,9 +1,10 @@
 /** What becomes of a task when its handler has ended. */
 
 import { cut, describe, explain, isError } from "../core/describe.js";
-import { duration, parseSeconds } from "../core/durations.js";
+import { duration } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, Stopped, Unwell } from "../core/errors.js";
 import { now } from "../core/pause.js";
+import { retrySeconds, snoozeSeconds } from "../core/retry-delay.js";
 import { decodedSize, largest } from "../core/sizes.js";
 import { CONTENT_TYPE, encodeResult, type Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
@@ -63,9 +64,8 @@ function classify(attempt: Attempt, error: unknown): Report {
     return released(attempt); // it did not fail by itself
   }
   if (error instanceof Snooze || error instanceof RetryAfter) {
-    const seconds = parseSeconds(error.seconds);
-    if (Number.isNaN(seconds)) {
-      // Such as Number() of a Retry-After header that is a date.
+    const seconds = error instanceof Snooze ? snoozeSeconds(attempt.kind, error.seconds) : retrySeconds(attempt.kind, error.seconds);
+    if (seconds === undefined) {
       return failed(attempt, `${explain(error)} (the delay is not a number, so the backoff applies)`);
     }
     const retry_after = duration(Math.min(Math.max(seconds, 0.001), YEAR));
@@ -86,6 +86,15 @@ function classify(attempt: Attempt, error: unknown): Report {
 /** The attempt failed, with what a Failure may have besides its error. */
 export function failed(attempt: Attempt, error: string, more: Json = {}): Report {
   return { to: "failures", body: { ...name(attempt), error: cut(error, MAX_ERROR), ...more } };
+}
+
+/** Reports whether a failure makes the task DEAD. Masters of earlier versions do not say which attempt is the last. */
+export function isFatal(attempt: Attempt, permanent: boolean): boolean {
+  const { stopping } = attempt;
+  if (stopping === "cancelled" || stopping === "lost") {
+    return false;
+  }
+  return attempt.isLast || (permanent && stopping !== "timed_out"); // the masters ignore a report after the timeout
 }
 
 /** The task goes to another worker, and no attempt is counted. */

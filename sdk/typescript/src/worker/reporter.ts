@@ -113,6 +113,9 @@ export class Reporter {
     // A result or a wait would be refused again. A failure that may pass must stay one.
     const { permanent = report.to === "completions" || Boolean(attempt.park ?? attempt.kept) } = report.body;
     attempt.kept?.drop();
+    if (!report.body.error || report.body.snooze) {
+      this.me.events.failed(attempt, why, permanent); // a failure has had its event
+    }
     await this.#send([[attempt, failed(attempt, `the masters refused the report: ${why.message}`, { permanent })]], true);
   }
 }

@@ -71,7 +71,7 @@ export class Runner {
     } else {
       error ??= new Error(report.body.error);
       span?.fail(error);
-      this.events.emit("failed", { attempt, seconds, error, permanent: report.body.permanent === true });
+      this.events.failed(attempt, error, report.body.permanent === true, seconds);
     }
     span?.end();
     return report;

@@ -162,6 +162,9 @@ export class Uploader {
         attempt.output!.discard();
         this.#reports.delete(attempt);
         if (this.complete && report.to === "completions" && (failure || !done)) {
+          if (failure) {
+            this.me.events.failed(attempt, new Error(failure), false);
+          }
           this.table.finish(attempt, failure ? failed(attempt, failure) : released(attempt));
         } else {
           this.table.finish(attempt, report);

@@ -18,6 +18,7 @@ import type { Middleware } from "./middleware.js";
 import { failed, released, type Report } from "./report.js";
 import { Runner } from "./runner.js";
 import { Slots } from "./slots.js";
+import { SnoozeLoops } from "./snooze-loops.js";
 import { Starter } from "./starter.js";
 import { Suspensions } from "./suspensions.js";
 
@@ -89,6 +90,7 @@ export class Worker {
   readonly #events: Emitter;
   readonly #isolates = new Isolates((text) => this.#log(text));
   readonly #starter = new Starter();
+  readonly #snoozeLoops = new SnoozeLoops((text) => this.#log(text));
   readonly #runner: Runner;
   readonly #haste = new AbortController();
   #stopped: Promise<void> | undefined;
@@ -230,7 +232,7 @@ export class Worker {
     }
     const downloading = link.transfers.fetch(attempt);
     if (downloading) {
-      downloading.then((failure) => (failure ? this.#finish(link, attempt, failure) : this.#run(link, attempt))).catch(link.crash);
+      downloading.then((failure) => (failure ? this.#finishUnstarted(link, attempt, failure) : this.#run(link, attempt))).catch(link.crash);
       return;
     }
     const continued = link.suspensions.assigned(attempt);
@@ -249,13 +251,23 @@ export class Worker {
     }
   }
 
+  /** Finishes an attempt whose large values could not be downloaded. The runner, which emits other failures, has not seen it. */
+  #finishUnstarted(link: Link, attempt: Attempt, report: Report): void {
+    if (report.to === "failures" && !report.body.snooze) {
+      this.#events.failed(attempt, new Error(report.body.error), report.body.permanent === true);
+    }
+    this.#finish(link, attempt, report);
+  }
+
   #finish(link: Link, attempt: Attempt, report: Report): void {
     const { park, suspend } = report.body;
     const foreign = (park || suspend) && link.me.checkChildren(suspend?.start ?? [park]);
     if (foreign) {
       attempt.kept?.drop();
       report = failed(attempt, foreign, { permanent: true });
+      this.#events.failed(attempt, new Error(foreign), true);
     }
+    this.#snoozeLoops.note(attempt, report);
     if (report.to === "completions") {
       link.intake.well();
     } else if (report.body.reason === "UNWELL") {

@@ -6,6 +6,7 @@ import { type Duration, duration, toSeconds } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, Unwell } from "../core/errors.js";
 import { LONG_HISTORIES } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
+import { retrySeconds } from "../core/retry-delay.js";
 import { largest } from "../core/sizes.js";
 import { CONTENT_TYPE, decode, encode, type Json } from "../core/values.js";
 import { describeTry, textOfTry } from "./failure.js";
@@ -151,7 +152,8 @@ export class Step {
       session.history.failures++;
       this.#giveUp(step, error);
     }
-    await this.#backOff(index, error instanceof RetryAfter ? error.seconds : delay(policy!, index - first));
+    const requested = error instanceof RetryAfter ? retrySeconds(this.flow.attempt.kind, error.seconds) : undefined;
+    await this.#backOff(index, requested ?? delay(policy!, index - first));
     return this.#run(index + 1, first);
   }
 

@@ -1,0 +1,60 @@
+/** The delay of a Snooze or a RetryAfter, which often comes from the header Retry-After. */
+
+import { types } from "node:util";
+
+import { asDate, asDuration } from "./coerce.js";
+import { parseSeconds } from "./durations.js";
+import { warn } from "./log.js";
+
+/** Seconds as a number or as text, an HTTP date, or a Date. null and undefined stand for a missing header. */
+export type RetryDelay = number | string | Date | null | undefined;
+
+const OVERDUE_DELAY = 1; // seconds; a provider whose clock is behind must not get a flood of requests
+const DEFAULT_SNOOZE = 10; // seconds
+
+/** The three formats of RFC 9110. The last has no zone, and means GMT. */
+const HTTP_DATE = /^[a-z]{3,9}, \d\d?[ -][a-z]{3}[ -]\d{2,4} \d\d:\d\d:\d\d (GMT|UTC|[+-]\d{4})$/i;
+const ASCTIME_DATE = /^[a-z]{3} [a-z]{3} +\d\d? \d\d:\d\d:\d\d \d{4}$/i;
+
+/** @internal Returns the seconds from now, or NaN if the delay is missing or unreadable. */
+export function readRetryDelay(given: unknown): number {
+  const time = readTime(given);
+  if (types.isDate(time)) {
+    const left = (time.getTime() - Date.now()) / 1000;
+    return left <= 0 ? OVERDUE_DELAY : left;
+  }
+  const seconds = parseSeconds(asDuration(given));
+  return seconds < 0 ? OVERDUE_DELAY : seconds;
+}
+
+function readTime(given: unknown): unknown {
+  const text = typeof given === "string" ? given.trim() : "";
+  if (ASCTIME_DATE.test(text)) {
+    return new Date(`${text} GMT`);
+  }
+  return HTTP_DATE.test(text) ? new Date(text) : asDate(given);
+}
+
+/** @internal Returns the seconds of a RetryAfter, or undefined with a warning if the backoff applies. */
+export function retrySeconds(kind: string, given: unknown): number | undefined {
+  const seconds = readRetryDelay(given);
+  if (Number.isNaN(seconds)) {
+    warnOfUnreadable(kind, "RetryAfter", "the backoff applies");
+    return undefined;
+  }
+  return seconds;
+}
+
+/** @internal Returns the seconds of a Snooze. It warns if the default applies. */
+export function snoozeSeconds(kind: string, given: unknown): number {
+  const seconds = readRetryDelay(given);
+  if (Number.isNaN(seconds)) {
+    warnOfUnreadable(kind, "Snooze", `the task waits ${DEFAULT_SNOOZE} s`);
+    return DEFAULT_SNOOZE;
+  }
+  return seconds;
+}
+
+function warnOfUnreadable(kind: string, error: string, effect: string): void {
+  warn(`the delay of a ${error} in ${kind} is missing or unreadable, so ${effect}: want seconds, a date, or the header Retry-After as it is`);
+}
