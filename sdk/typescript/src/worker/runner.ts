@@ -1,5 +1,7 @@
 /** One run of a handler from its assignment to its report: tracing, middleware, the handler and the events. */
 
+import { AsyncResource } from "node:async_hooks";
+
 import { Stopped } from "../core/errors.js";
 import { now } from "../core/pause.js";
 import { isPending } from "../core/schema.js";
@@ -28,7 +30,12 @@ export class Runner {
    * Never throws. The handler has begun when it returns, unless a schema or a middleware has awaited something. A run
    * that ends while its task is suspended has no report.
    */
-  async run(task: AnyTask, attempt: Attempt, worker: string, transfers?: Transfers): Promise<Report | undefined> {
+  run(task: AnyTask, attempt: Attempt, worker: string, transfers?: Transfers): Promise<Report | undefined> {
+    // In a scope of its own, AsyncLocalStorage.enterWith does not reach the caller or the next attempt.
+    return new AsyncResource("TaskraftAttempt").runInAsyncScope(() => this.#run(task, attempt, worker, transfers));
+  }
+
+  async #run(task: AnyTask, attempt: Attempt, worker: string, transfers?: Transfers): Promise<Report | undefined> {
     attempt.began = now();
     const span = shared.tracing?.run(attempt.assignment, attributesOf(attempt, worker));
     let result: unknown;

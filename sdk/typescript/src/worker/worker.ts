@@ -1,5 +1,7 @@
 /** The life of a worker. */
 
+import { AsyncResource } from "node:async_hooks";
+
 import { type Client, client } from "../client/client.js";
 import * as is from "../core/checks.js";
 import { type Duration, duration, parseSeconds, toSeconds } from "../core/durations.js";
@@ -82,6 +84,8 @@ const WORKER: is.Shape<WorkerOptions> = {
 export class Worker {
   /** Ends when the worker gets no more tasks; it throws if the masters refuse to give any, or after an internal error. */
   readonly done: Promise<void>;
+  /** @internal The attempts whose tasks were handed back at the shutdown, while their handlers were running. */
+  abandoned: readonly Attempt[] = [];
   readonly #tasks: Map<string, AnyTask>;
   readonly #links: Link[];
   readonly #of: Client;
@@ -92,6 +96,8 @@ export class Worker {
   readonly #starter = new Starter();
   readonly #snoozeLoops = new SnoozeLoops((text) => this.#log(text));
   readonly #runner: Runner;
+  /** Every attempt starts in the constructor's async context. A connection may carry the context of an unrelated request. */
+  readonly #context = new AsyncResource("TaskraftWorker");
   readonly #haste = new AbortController();
   #stopped: Promise<void> | undefined;
 
@@ -200,6 +206,11 @@ export class Worker {
     return (this.#stopped ??= this.#stop(this.#haste.signal)).finally(ignore);
   }
 
+  /** @internal Writes a message to the worker's log. */
+  writeLog(text: string): void {
+    this.#log(text);
+  }
+
   async #stop(haste: AbortSignal): Promise<void> {
     this.#events.emit("stopping");
     const running = this.#running().length;
@@ -210,6 +221,7 @@ export class Worker {
     await Promise.all(this.#links.map((link) => link.table.idle(this.#drainTimeout, haste)));
     this.#running().forEach((attempt) => attempt.stop("draining"));
     await Promise.all(this.#links.map((link) => link.table.idle(STOP_GRACE)));
+    this.abandoned = this.#running();
     await Promise.all(this.#links.map((link) => link.close()));
     await this.#isolates.close();
     this.#log(`worker ${this.id} has ended`);
@@ -243,7 +255,7 @@ export class Worker {
     } else if (attempt.assignment.resumes) {
       link.table.finish(attempt, released(attempt)); // the next assignment has the whole history
     } else if (task) {
-      const running = this.#runner.run(task, attempt, link.me.id, link.transfers);
+      const running = this.#context.runInAsyncScope(() => this.#runner.run(task, attempt, link.me.id, link.transfers));
       running.then((report) => report && this.#finish(link, attempt, report)).catch(link.crash);
     } else {
       const why = `worker ${this.id} has no handler for kind "${attempt.kind}"`;
