@@ -3,7 +3,6 @@
 import { boolean } from "../core/checks.js";
 import { fromRecord, toRecord } from "../core/convert.js";
 import type { Duration } from "../core/durations.js";
-import { withWarnings } from "../core/log.js";
 import type { QueueRecord, QueueSettingsRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import { checked, list, type ListOptions, named, query } from "../transport/api.js";
@@ -68,7 +67,7 @@ export class Queues {
       changed.ordered = changed.ordered ? "on" : "off";
     }
     const mask = query({ update_mask: Object.keys(changed).join(","), ...(options.dryRun ? { validate_only: "true" } : {}) });
-    return convert(withWarnings(await this.#masters.change("PATCH", `/v1/queues/${named(name)}?${mask}`, changed, request)));
+    return convert(await this.#masters.change("PATCH", `/v1/queues/${named(name)}?${mask}`, changed, request));
   }
 
   /** Stops assigning the queue's tasks. Running tasks continue. */

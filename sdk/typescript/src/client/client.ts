@@ -12,7 +12,7 @@ import * as is from "../core/checks.js";
 import { asText, asTimeZone } from "../core/coerce.js";
 import { toSeconds } from "../core/durations.js";
 import { Refused } from "../core/errors.js";
-import { warn } from "../core/log.js";
+import { warn, withWarnings } from "../core/log.js";
 import { now } from "../core/pause.js";
 import type { EventRecord } from "../core/records.js";
 import { shared } from "../core/shared.js";
@@ -33,6 +33,7 @@ import { Payloads } from "../transport/payloads.js";
 import { fromEnvironment, SETTINGS, type Settings } from "../transport/settings.js";
 import * as bulk from "./bulk.js";
 import { type ClustersFile, Places } from "./places.js";
+import { warnOfOwnKey } from "./running-task.js";
 
 /** The result of a call. For calls of different tasks, it is a union. */
 type ResultOf<One> = One extends Call<infer Result> ? Result : never;
@@ -172,7 +173,9 @@ export class Client {
       const sending = alone ? new Payloads(masters, limit).post("/v1/tasks", task) : masters.submitter.submit(JSON.stringify(task), limit);
       const { id, existing, replaced } = await sending;
       span?.end({ "taskraft.task": Number(id) });
-      return new Submitted<Result>(masters, Number(id), existing, replaced).withKeys(call.keys);
+      const submitted = new Submitted<Result>(masters, Number(id), existing, replaced).withKeys(call.keys);
+      warnOfOwnKey(call, submitted);
+      return submitted;
     } catch (e) {
       span?.fail(e);
       span?.end();
@@ -202,8 +205,10 @@ export class Client {
           .catch((e: unknown) => Promise.reject(bulk.partialFailure(e, accepted)));
         limit.renew(now());
         (ids as string[]).forEach((id, i) => {
-          const { keys } = calls[accepted.length]!;
-          accepted.push(new Submitted<Result>(masters, Number(id), existing[i], replaced[i]).withKeys(keys));
+          const call = calls[accepted.length]!;
+          const submitted = new Submitted<Result>(masters, Number(id), existing[i], replaced[i]).withKeys(call.keys);
+          warnOfOwnKey(call, submitted);
+          accepted.push(submitted);
         });
       }
       return accepted;
@@ -234,7 +239,7 @@ export class Client {
       const specs = await payloads.refer(specsOf(calls, trace));
       await payloads.upload(specs);
       const messages = [JSON.stringify({ batch }), ...bulk.divide(specs).map(({ texts }) => bulk.message(texts))];
-      return payloads.supply(specs, () => sendBatch(masters, messages, limit));
+      return withWarnings(await payloads.supply(specs, () => sendBatch(masters, messages, limit)));
     });
     const made = new Batch<Result>(masters, Number(answer.id), Number(answer.first_task ?? 0), calls.length);
     made.tasks.forEach((task, i) => task.withKeys(calls[i]!.keys));

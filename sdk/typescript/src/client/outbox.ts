@@ -3,6 +3,7 @@
 import { shared } from "../core/shared.js";
 import { checkSpecs } from "../core/spec-checks.js";
 import { type Call, checkInputs } from "../tasks/call.js";
+import { warnOfEarlyExpiry } from "../tasks/start-warnings.js";
 
 /** A database's SQL dialect. MariaDB is "mysql". */
 export type Dialect = "postgres" | "mysql" | "sqlite";
@@ -30,6 +31,7 @@ export async function outboxInsert(dialect: Dialect, call: Call<unknown>): Promi
   }
   const spec = call.spec();
   checkSpecs({ "": JSON.parse(JSON.stringify(spec)) }, Infinity); // only the masters know their limit for callbacks
+  warnOfEarlyExpiry(spec);
   const span = shared.tracing?.submit({ "taskraft.queue": spec.queue || "default", "taskraft.kind": spec.kind });
   span?.end();
   const sql = `INSERT INTO taskraft_outbox (task) VALUES (${PLACEHOLDERS[dialect]})`;

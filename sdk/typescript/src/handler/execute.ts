@@ -1,5 +1,6 @@
 /** Calling a handler, on whichever thread or process it runs. */
 
+import { asRunningTask } from "../client/running-task.js";
 import { CannotDecrypt, Parked, Permanent } from "../core/errors.js";
 import { type Checked, isPending, listIssues } from "../core/schema.js";
 import { decode, type Json } from "../core/values.js";
@@ -41,7 +42,7 @@ export class Execution {
 
   start(task: AnyTask, input: unknown): void {
     const { attempt } = this;
-    const call = async (): Promise<unknown> => task.handler(input, attempt);
+    const call = async (): Promise<unknown> => asRunningTask(attempt, () => task.handler(input, attempt));
     attempt.running = this;
     if (attempt.host.watchesIo(attempt)) {
       this.io = this.#watch();

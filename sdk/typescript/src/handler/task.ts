@@ -1,7 +1,8 @@
 /** Functions as tasks. */
 
 import { client } from "../client/client.js";
-import { defined, oneOf, rule, type Shape, warnOfOptions } from "../core/checks.js";
+import { defined, isObject, oneOf, rule, type Shape, warnOfOptions } from "../core/checks.js";
+import { asFields } from "../core/coerce.js";
 import { toSeconds } from "../core/durations.js";
 import { warn } from "../core/log.js";
 import { now } from "../core/pause.js";
@@ -61,6 +62,7 @@ export class Task<Input, Result> {
   /** Returns the same task with other options, as in `send.using({ delay: "1m" }).submit(…)`. undefined changes nothing. */
   using(options: Options): Task<Input, Result> {
     warnOfOptions(`${this.kind}.using()`, options, OPTIONS);
+    warnOfDroppedFields(this, options);
     const changed = new Task<Input, Result>(this.kind, { ...this.options, ...defined(options) }, this.handler, this.schema);
     changed.handling = this.handling;
     changed.chosen = { ...this.chosen, ...defined(options) };
@@ -105,6 +107,19 @@ export class Task<Input, Result> {
   /** Returns what the handler gets for a payload. TypeError if it does not fit the schema. */
   async read(payload: unknown): Promise<unknown> {
     return this.schema ? check(this.schema, payload) : payload;
+  }
+}
+
+/** Warns if `using` drops labels or resources. It cannot merge them, because that would change what a requestId compares. */
+function warnOfDroppedFields({ kind, options }: { kind: string; options: Options }, changes: Options): void {
+  for (const name of ["labels", "require", "needs"] as const) {
+    const earlier = changes?.[name] && asFields(options[name]);
+    const later = earlier && asFields(changes[name]);
+    const dropped = isObject(earlier) && isObject(later) ? Object.keys(defined(earlier)).filter((key) => !(key in later)) : [];
+    if (dropped.length > 0) {
+      const remedy = `to keep them, write ${name}: { ...task.options.${name}, … }, and to drop one, set it to undefined`;
+      warn(`${kind}.using(): ${name} replaces the task's own, and drops ${dropped.join(", ")}: ${remedy}`, `${kind} drops ${name}`);
+    }
   }
 }
 

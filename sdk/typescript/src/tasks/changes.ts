@@ -1,6 +1,6 @@
 /** New options for tasks that exist. */
 
-import { anyDate, anyDuration, anyInteger, converted, isObject, requireOptions, rule, type Shape, text, writeOption } from "../core/checks.js";
+import { anyDate, anyDuration, anyInteger, boolean, converted, isObject, requireOptions, rule, type Shape, text, writeOption } from "../core/checks.js";
 import { type Duration, duration, isNegative } from "../core/durations.js";
 import type { Json } from "../core/values.js";
 import type { Call } from "./call.js";
@@ -13,6 +13,8 @@ export interface Changes {
   /** The new start time, from now. 0 or less runs the task now. */
   delay?: Duration | undefined;
   runAt?: Date | undefined;
+  /** Only in a retry: a task that has never started keeps a start time that is still ahead. Needs feature level 7. */
+  keepStart?: boolean | undefined;
   /** The time limit of each further attempt. */
   timeout?: Duration | undefined;
   /** Includes the attempts that have failed. The task keeps at least one more. */
@@ -24,6 +26,7 @@ const CHANGES: Shape<Changes> = {
   priority: anyInteger,
   delay: anyDuration,
   runAt: anyDate,
+  keepStart: boolean,
   timeout: anyDuration,
   maxAttempts: anyInteger,
 };
@@ -34,10 +37,15 @@ export const changesRule = rule("an object such as { priority: 10 }", isObject);
 /** @internal Converts changes to the API's JSON. */
 export function toChanges(where: string, changes: Changes): Json {
   requireOptions(where, changes, CHANGES);
-  const { delay, timeout, runAt, ...rest } = converted(changes, CHANGES);
+  const { delay, timeout, runAt, keepStart, ...rest } = converted(changes, CHANGES);
   const write = (name: string, value: Duration | undefined): unknown => writeOption(name, value, anyDuration.want, duration);
   const start = delay !== undefined && isNegative(delay) ? 0 : delay; // released masters reject a negative delay
-  return { ...rest, delay: write("delay", start), timeout: write("timeout", timeout), runAt: runAt?.toISOString() };
+  return { ...rest, delay: write("delay", start), timeout: write("timeout", timeout), runAt: runAt?.toISOString(), keepStart: keepStart || undefined };
+}
+
+/** @internal Reports whether changes say when the task starts. */
+export function namesStart({ delay, runAt, keepStart }: Changes = {}): boolean {
+  return delay !== undefined || runAt !== undefined || keepStart === true;
 }
 
 /** @internal Adds the options that the caller gave a call to the changes of a retry, which take precedence. */
@@ -48,6 +56,6 @@ export function withOptionsOf(call: Call<unknown>, changes: Changes = {}): Chang
   if (fixed) {
     throw new TypeError(`retry(): a retry cannot change the option ${fixed}: remove it from the call`);
   }
-  const starts = changes.delay !== undefined || changes.runAt !== undefined;
+  const starts = namesStart(changes);
   return Object.fromEntries([...options.filter(([name]) => !starts || (name !== "delay" && name !== "runAt")), ...given(changes)]);
 }

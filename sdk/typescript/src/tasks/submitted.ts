@@ -11,11 +11,12 @@ import { bounds, REQUEST, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
 import { Payloads } from "../transport/payloads.js";
 import { type Call, checkInputs } from "./call.js";
-import { type Changes, changesRule, toChanges, withOptionsOf } from "./changes.js";
+import { type Changes, changesRule, namesStart, toChanges, withOptionsOf } from "./changes.js";
 import { follow, type FollowOptions, type Update } from "./follow.js";
 import { resultOf, type TaskInfo, toInfo } from "./info.js";
 import { type Output, type OutputOptions, readOutput } from "./output.js";
 import { ASK, type AskOptions, Recipient, type ValueOptions } from "./recipient.js";
+import { warnOfEarlyStart, warnOfPostponement } from "./start-warnings.js";
 
 declare module "../core/errors.js" {
   interface TaskraftError {
@@ -206,6 +207,12 @@ export class Submitted<Result> {
     const { timeout, signal, changes, payload, ...rest } = options;
     const changed = payload ? withOptionsOf(payload, changes) : changes;
     const body: Json = { ...rest, changes: changed && toChanges("retry()", changed) };
+    const retried = (record: Json): TaskInfo<Result> => {
+      if (!namesStart(changed)) {
+        warnOfEarlyStart(record);
+      }
+      return toInfo(record, this.#keys);
+    };
     if (payload) {
       await checkInputs([payload]);
       const spec = payload.spec();
@@ -219,15 +226,17 @@ export class Submitted<Result> {
       }
       const given = { payload: spec.payload ?? "", contentType: spec.contentType ?? "", queue: target };
       const payloads = new Payloads(this.#masters, this.#masters.limit({ timeout, signal }));
-      return toInfo(await payloads.post(`/v1/tasks/${this.id}:retry`, given, () => ({ ...body, ...given, queue: undefined })), this.#keys);
+      return retried(await payloads.post(`/v1/tasks/${this.id}:retry`, given, () => ({ ...body, ...given, queue: undefined })));
     }
-    return toInfo(await this.#masters.change("POST", `/v1/tasks/${this.id}:retry`, body, { timeout, signal }), this.#keys);
+    return retried(await this.#masters.change("POST", `/v1/tasks/${this.id}:retry`, body, { timeout, signal }));
   }
 
   /** Changes a SCHEDULED or READY task. `{ delay: 0 }` runs it now. */
   async update(changes: Changes, options: RequestOptions = {}): Promise<TaskInfo<Result>> {
     requireOptions("update()", options, REQUEST);
-    return toInfo(await this.#masters.change("PATCH", `/v1/tasks/${this.id}`, toChanges("update()", changes), options), this.#keys);
+    const record = await this.#masters.change("PATCH", `/v1/tasks/${this.id}`, toChanges("update()", changes), options);
+    warnOfPostponement(record);
+    return toInfo(record, this.#keys);
   }
 
   /** Deletes the record of a finished task, and releases its idempotency key. */

@@ -3,6 +3,7 @@
 import { randomBytes } from "node:crypto";
 
 import { type NoMaster, Refused } from "../core/errors.js";
+import { withWarnings } from "../core/log.js";
 import { now } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { type CallOptions, Limit } from "./limit.js";
@@ -151,7 +152,7 @@ export class Masters {
         let answer: Answer | undefined;
         try {
           answer = await this.#send(method, path, body, options, limit, number);
-          return answer.json();
+          return withWarnings(answer.json());
         } catch (e) {
           const reason = e instanceof Refused ? e.reason : "";
           // Both show a clone of this process, such as a restored VM, that uses the same id.
