@@ -2,6 +2,7 @@
 
 import { inspect, types } from "node:util";
 
+import { OPTION_HINTS } from "./bullmq.js";
 import { asArray, asDate, asDuration, asFields, asNumber, asText } from "./coerce.js";
 import { warn } from "./log.js";
 
@@ -185,7 +186,10 @@ export function meantBy(name: string, known: string[]): string | undefined {
 
 function hint(name: string, known: string[]): string {
   const meant = meantBy(name, known);
-  return meant ? `did you mean "${meant}"?` : `want one of ${known.join(", ")}`;
+  if (meant) {
+    return `did you mean "${meant}"?`;
+  }
+  return Object.hasOwn(OPTION_HINTS, name) ? OPTION_HINTS[name]! : `want one of ${known.join(", ")}`;
 }
 
 /** Reports whether two words differ by at most one missing, added or changed letter, or two swapped ones. */

@@ -1,5 +1,6 @@
 /** One execution of a task, as its handler sees it. */
 
+import { hintAtMethods } from "../core/bullmq.js";
 import { Stopped, type StopReason } from "../core/errors.js";
 import { now } from "../core/pause.js";
 import type { Json, Sent } from "../core/values.js";
@@ -470,3 +471,5 @@ export class Attempt {
     };
   }
 }
+
+hintAtMethods(Attempt, { updateProgress: "progress(fraction), from 0 to 1", log: "write(text)", moveToDelayed: "throw new Snooze(seconds)" });

@@ -1,6 +1,7 @@
 /** Functions as tasks. */
 
 import { client } from "../client/client.js";
+import { hintAtMethods } from "../core/bullmq.js";
 import { defined, isObject, oneOf, rule, type Shape, warnOfOptions } from "../core/checks.js";
 import { asFields } from "../core/coerce.js";
 import { toSeconds } from "../core/durations.js";
@@ -109,6 +110,13 @@ export class Task<Input, Result> {
     return this.schema ? check(this.schema, payload) : payload;
   }
 }
+
+hintAtMethods(Task, {
+  add: "task.using(options).submit(input)",
+  addBulk: "client().submitMany(inputs.map((input) => task.call(input)))",
+  getJob: "client().task(id) or client().find(uniqueKey)",
+  upsertJobScheduler: "client().schedule(name, cron, task.call(input))",
+});
 
 /** Warns if `using` drops labels or resources. It cannot merge them, because that would change what a requestId compares. */
 function warnOfDroppedFields({ kind, options }: { kind: string; options: Options }, changes: Options): void {

@@ -1,5 +1,6 @@
 /** A task that the masters have accepted. */
 
+import { hintAtMethods } from "../core/bullmq.js";
 import { boolean, reasonOf, requireOptions, rule, type Shape, strict, text } from "../core/checks.js";
 import { type Duration, toSeconds } from "../core/durations.js";
 import { Refused } from "../core/errors.js";
@@ -245,6 +246,15 @@ export class Submitted<Result> {
     await this.#masters.change("DELETE", `/v1/tasks/${this.id}`, undefined, options);
   }
 }
+
+hintAtMethods(Submitted, {
+  waitUntilFinished: "result()",
+  getState: "(await task.get()).state",
+  remove: "cancel(), or delete() for a finished task",
+  promote: "update({ delay: 0 })",
+  changeDelay: "update({ delay })",
+  changePriority: "update({ priority })",
+});
 
 async function unlessFinished(change: Promise<Json>): Promise<boolean> {
   try {

@@ -3,6 +3,7 @@
 import { AsyncResource } from "node:async_hooks";
 
 import { type Client, client } from "../client/client.js";
+import { hintAtMethods } from "../core/bullmq.js";
 import * as is from "../core/checks.js";
 import { type Duration, duration, parseSeconds, toSeconds } from "../core/durations.js";
 import { guardLog, log as logToStderr, warn } from "../core/log.js";
@@ -293,6 +294,8 @@ export class Worker {
     link.uploader(attempt).finish(attempt, report);
   }
 }
+
+hintAtMethods(Worker, { close: "stop()", waitUntilReady: "await worker.known" });
 
 /** JavaScript may give a list of names. The type cannot allow that: released programs may read the option. */
 function weights(queues: Readonly<Record<string, number>> | readonly string[]): Readonly<Record<string, number>> {
