@@ -101,12 +101,35 @@ export class InlineCluster {
     return next !== undefined;
   }
 
-  /** Signals the unfinished task that has a unique key. If there is none, it adds the task `start`. */
-  async signalByKey({ uniqueKey, start, ...signal }: Json): Promise<Json> {
-    const found = this.records.find((record) => record.spec.unique_key === uniqueKey && !hasEnded(record));
-    if (!found && !start) {
+  /** Returns the record of the unfinished task that has a unique key. */
+  find(uniqueKey: string): Json {
+    const found = this.#holder(uniqueKey);
+    if (!found) {
       throw new Refused(404, { reason: "TASK_NOT_FOUND", detail: `no unfinished task has the unique key ${uniqueKey}` });
     }
+    return found;
+  }
+
+  #holder(uniqueKey: string): Json | undefined {
+    return this.records.find((record) => record.spec.unique_key === uniqueKey && !hasEnded(record));
+  }
+
+  /** Changes the options of a waiting task, and returns its record. */
+  update(id: number, changes: Json): Json {
+    const task = this.#task(id);
+    const { state, parked_for } = task.record;
+    const movesSuspended = parked_for !== undefined && ("delay" in changes || "runAt" in changes);
+    if ((state !== "READY" && state !== "SCHEDULED") || movesSuspended) {
+      const detail = movesSuspended ? `task ${id} is suspended, and cannot get a new start time` : `task ${id} is ${state}: only a waiting task can be updated`;
+      throw new Refused(409, { reason: "NOT_CHANGEABLE", detail });
+    }
+    task.update(changes);
+    return task.exported;
+  }
+
+  /** Signals the unfinished task that has a unique key. If there is none, it adds the task `start`. */
+  async signalByKey({ uniqueKey, start, ...signal }: Json): Promise<Json> {
+    const found = start ? this.#holder(uniqueKey) : this.find(uniqueKey);
     const { id } = found ?? this.#add(start, {}).record;
     await this.signal(id, signal);
     return { id, started: !found };

@@ -35,6 +35,9 @@ export class InlineMasters {
     if (parameters) {
       return this.inline.value(of ? Number(of) : undefined, Object.fromEntries(new URLSearchParams(parameters)));
     }
+    if (path.startsWith("/v1/tasks:find?")) {
+      return this.inline.find(new URLSearchParams(path.slice(path.indexOf("?"))).get("unique_key")!);
+    }
     const [, id] = /^\/v1\/tasks\/(\d+)$/.exec(path) ?? unsupported(path);
     return this.inline.exported(Number(id));
   }
@@ -52,9 +55,14 @@ export class InlineMasters {
     return this.get(path("0s"));
   }
 
-  async change(_method: string, path: string, sent: string | Json): Promise<Json> {
+  async change(method: string, path: string, sent: string | Json): Promise<Json> {
     const body: Json = typeof sent === "string" ? JSON.parse(sent) : sent;
     const [, id, verb] = /^\/v1\/tasks(?:\/(\d+))?(:batch|:cancel|:signal|:ask)?$/.exec(path) ?? unsupported(path);
+    if (id && method === "PATCH") {
+      const { keepStart, ...changes } = JSON.parse(JSON.stringify(body));
+      checkSpecs({ "changes.": keepStart ? body : changes }, this.maxPayload); // only a retry has keepStart
+      return this.inline.update(Number(id), changes);
+    }
     if (!id && verb === ":batch") {
       checkSpecs(Object.fromEntries(body.tasks.map((spec: Json, i: number) => [`tasks[${i}].`, spec])), this.maxPayload);
       const ids: number[] = [];
@@ -101,5 +109,5 @@ export class InlineMasters {
 }
 
 function unsupported(path: string): never {
-  throw new TaskraftError(`inline mode can only submit, read, signal, ask and cancel single tasks: ${path} needs Master.open()`);
+  throw new TaskraftError(`inline mode can only submit, read, find, update, signal, ask and cancel single tasks: ${path} needs Master.open()`);
 }

@@ -87,6 +87,16 @@ export class InlineTask {
     return this.#waits.length > 0 && this.#waits.every(({ kind, due }) => due && kind !== SIGNAL);
   }
 
+  /** Applies the changes of an update to the task's options. */
+  update(changes: Json): void {
+    const { spec } = this.record;
+    if ("delay" in changes || "runAt" in changes) {
+      delete spec.delay;
+      delete spec.run_at;
+    }
+    Object.assign(spec, Object.fromEntries(Object.entries(changes).map(asAnswered)));
+  }
+
   /** Begins an attempt, and returns its assignment. */
   assign(fence: number): Json {
     const record = Object.assign(this.record, { state: "RUNNING", steps: this.#history, parked_for: undefined });
