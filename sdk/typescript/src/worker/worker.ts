@@ -158,14 +158,14 @@ export class Worker {
       return link;
     });
     // It ends with the first cluster that gives no more tasks: who starts it should know why.
-    const crashed = Promise.race(this.#links.map((link) => link.crashed));
-    this.done = Promise.race([...this.#links.map((link) => link.done), crashed.then((e) => Promise.reject(e))]);
+    const crashed = Promise.race(this.#links.map((link) => link.crashed)).then((e) => Promise.reject(e));
+    this.done = Promise.race([...this.#links.map((link) => link.done), crashed]);
     this.done.catch((e: Error) => {
       this.#log(`worker ${this.id} gets no more tasks: ${e.message}`);
       this.#events.emit("error", e);
     });
     // A worker that cannot report would keep its tasks RUNNING, so it hands them back.
-    void crashed.then(() => this.stop(AbortSignal.abort()));
+    void crashed.catch(() => this.stop(AbortSignal.abort()));
     void this.known.then(() => this.#events.emit("ready"));
   }
 
