@@ -21,11 +21,10 @@ export function warnOfPostponement({ state, attempts = 0, spec, eligible_time, e
   }
 }
 
-/** Warns of a retried task that starts before the time that its submit has asked for. */
-export function warnOfEarlyStart({ attempts = 0, spec = {}, submit_time, eligible_time }: Json): void {
-  const due = spec.run_at ? Date.parse(spec.run_at) : Date.parse(submit_time) + 1000 * parseSeconds(spec.delay);
-  if (attempts === 0 && due > Date.parse(eligible_time)) {
+/** Warns of a retry that has started a task before it was due. It takes the task's records from before and after the retry. */
+export function warnOfEarlyStart(before: Json, after: Json): void {
+  if (!before.attempts && Date.parse(before.eligible_time) > Date.parse(after.eligible_time)) {
     const remedy = "to keep the original start time, use retry({ changes: { keepStart: true } })";
-    warn(`a retry has started a task of kind ${spec.kind} before it was due: ${remedy}`);
+    warn(`a retry has started a task of kind ${before.spec?.kind} before it was due: ${remedy}`);
   }
 }

@@ -8,7 +8,7 @@ import { checkInline } from "../core/sizes.js";
 import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { fill, fillTask } from "../transport/blobs.js";
-import { bounds, REQUEST, type RequestOptions } from "../transport/limit.js";
+import { bounds, type Limit, REQUEST, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
 import { Payloads } from "../transport/payloads.js";
 import { type Call, checkInputs } from "./call.js";
@@ -208,16 +208,17 @@ export class Submitted<Result> {
     const { timeout, signal, changes, payload, ...rest } = options;
     const changed = payload ? withOptionsOf(payload, changes) : changes;
     const body: Json = { ...rest, changes: changed && toChanges("retry()", changed) };
-    const retried = (record: Json): TaskInfo<Result> => {
+    const retried = (before: Json, record: Json): TaskInfo<Result> => {
       if (!namesStart(changed)) {
-        warnOfEarlyStart(record);
+        warnOfEarlyStart(before, record);
       }
       return toInfo(record, this.#keys);
     };
     if (payload) {
       await checkInputs([payload]);
       const spec = payload.spec();
-      const { spec: { kind = "", queue = "default" } = {} } = await this.#masters.get(`/v1/tasks/${this.id}`, { timeout, signal });
+      const before = await this.#masters.get(`/v1/tasks/${this.id}`, { timeout, signal });
+      const { spec: { kind = "", queue = "default" } = {} } = before;
       if (kind !== (spec.kind ?? "")) {
         throw new TypeError(`retry(): task ${this.id} has the kind "${kind}", not "${spec.kind}"`);
       }
@@ -227,9 +228,23 @@ export class Submitted<Result> {
       }
       const given = { payload: spec.payload ?? "", contentType: spec.contentType ?? "", queue: target };
       const payloads = new Payloads(this.#masters, this.#masters.limit({ timeout, signal }));
-      return retried(await payloads.post(`/v1/tasks/${this.id}:retry`, given, () => ({ ...body, ...given, queue: undefined })));
+      return retried(before, await payloads.post(`/v1/tasks/${this.id}:retry`, given, () => ({ ...body, ...given, queue: undefined })));
     }
-    return retried(await this.#masters.change("POST", `/v1/tasks/${this.id}:retry`, body, { timeout, signal }));
+    const limit = this.#masters.limit({ timeout, signal });
+    const before = namesStart(changed) ? {} : await this.#readIfAllowed(limit);
+    return retried(before, await this.#masters.change("POST", `/v1/tasks/${this.id}:retry`, body, { limit }));
+  }
+
+  /** Returns the task's record for a warning, or no fields if the masters reject the read. */
+  async #readIfAllowed(limit: Limit): Promise<Json> {
+    try {
+      return await this.#masters.get(`/v1/tasks/${this.id}`, { limit });
+    } catch (e) {
+      if (e instanceof Refused) {
+        return {};
+      }
+      throw e;
+    }
   }
 
   /** Changes a SCHEDULED or READY task. `{ delay: 0 }` runs it now. */
