@@ -222,13 +222,14 @@ export class Client {
     const calls = listCalls(given);
     const request = bounds("batch()", options, BATCH);
     const { name = "", keepResults } = is.converted(options, BATCH);
+    is.requireWritable({ name, keepResults }, BATCH);
     const onSuccess = callbacksOf("onSuccess", options.onSuccess);
     const followUp = callbacksOf("followUp", options.followUp);
     await checkInputs([...calls, ...onSuccess, ...followUp]);
     const masters = this.#of(calls, [...onSuccess, ...followUp]);
     const limit = masters.limit(request);
     const batch = {
-      name: is.writeOption("name", name, is.text.want),
+      name,
       requestId: uniqueHex(16), // it may have to be sent again
       onSuccess: onSuccess.map((c) => checkInline(c.spec(), "a callback")),
       followUp: followUp.map((c) => checkInline(c.spec(), "a callback")),
@@ -266,9 +267,7 @@ export class Client {
     await checkInputs([call]);
     const policies = { cron: asText(cron), timeZone, misfire, maxMisfires, overlap, jitter: jitter ? duration(jitter) : undefined };
     const fields = { name: asText(name), replace, paused };
-    for (const [field, value] of Object.entries({ ...policies, ...fields })) {
-      is.writeOption(field, value, SCHEDULE[field as keyof ScheduleOptions]?.want ?? is.text.want);
-    }
+    is.requireWritable({ ...policies, ...fields }, SCHEDULE);
     const spec = { ...policies, task: checkInline(call.spec(), "a schedule") };
     const { schedule, warning } = await this.#of([call]).change("POST", "/v1/schedules", { ...fields, spec }, request);
     if (warning) {

@@ -170,6 +170,13 @@ export function writeOption(name: string, value: unknown, want: string, write: (
   }
 }
 
+/** Throws the TypeError of `writeOption` for the first value that JSON cannot carry. */
+export function requireWritable(values: object, shape: Record<string, Rule>): void {
+  for (const [name, value] of Object.entries(values)) {
+    writeOption(name, value, (shape[name] ?? text).want);
+  }
+}
+
 /** Returns the reason of a cancellation. Options in its place would not bound the call, and masters reject them. */
 export function reasonOf(method: string, reason: string): string {
   if (isObject(reason) && !reason.toJSON) {

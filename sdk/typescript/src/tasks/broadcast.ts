@@ -24,9 +24,9 @@ export interface BroadcastOptions extends RequestOptions {
 /** @internal */
 export const BROADCAST: is.Shape<BroadcastOptions> = {
   ...REQUEST,
-  workers: is.objectOf("an object of strings", "string"),
-  acks: is.integer,
-  deadline: is.duration,
+  workers: is.anyLabels,
+  acks: is.anyInteger,
+  deadline: is.anyDuration,
   lateJoiners: is.boolean,
 };
 
@@ -89,7 +89,9 @@ function toTarget<Result>(t: Json, spec: Json, keys: Keys | undefined): Target<R
 }
 
 /** @internal Returns the part of a task that makes it a broadcast. */
-export function toBroadcast({ workers = {}, acks = 0, deadline, lateJoiners }: BroadcastOptions): Json {
+export function toBroadcast(options: BroadcastOptions): Json {
+  const { workers = {}, acks = 0, deadline, lateJoiners } = is.converted(options, BROADCAST);
+  is.requireWritable({ workers, acks, deadline, lateJoiners }, BROADCAST);
   return {
     selector: workers,
     require: acks,
