@@ -21,7 +21,9 @@ export function guardLog(write: (text: string) => unknown): (text: string) => vo
 }
 
 const MAX_WARNINGS = 1000;
-const warned = new Set<string>();
+
+/** The keys of the warnings that have been emitted. */
+export const warned = new Set<string>();
 
 /** Emits a process warning of the type TaskraftWarning, once for each key. */
 export function warn(text: string, key = text): void {

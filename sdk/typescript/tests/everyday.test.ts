@@ -1,0 +1,264 @@
+/** A plain task survives what ordinary programs do, and is not dropped or moved in time without a warning. */
+
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { after, before, test, type TestContext } from "node:test";
+
+import { call, type Client, connect, type Json, outboxInsert, Permanent, RetryAfter, Snooze, type Task, task, traceWith, Worker, type WorkerOptions } from "taskraft";
+import { inline, Master } from "taskraft/testing";
+import { warned } from "../dist/core/log.js";
+import { Table } from "../dist/worker/table.js";
+import { until } from "./mocks.js";
+import { MASTER, TASKRAFT } from "./places.js";
+import { project, run } from "./projects.js";
+import { NEXT_YEAR } from "./samples.js";
+
+let master: Master;
+let client: Client;
+
+before(async () => {
+  master = await Master.open({ program: TASKRAFT, port: MASTER });
+  client = connect({ masters: [master.http] });
+});
+after(() => master.close());
+
+/** Returns a function that takes the warnings since its last call, as one text. */
+function watchWarnings(t: TestContext): () => string {
+  const texts: string[] = [];
+  warned.clear();
+  t.mock.method(process, "emitWarning", (text: string) => texts.push(text));
+  return () => texts.splice(0).join("\n");
+}
+
+/** Starts a worker for one test, and returns its log. */
+function startWorker(t: TestContext, tasks: Task<any, unknown>[], options: WorkerOptions = {}): string[] {
+  const logged: string[] = [];
+  const worker = new Worker(tasks, { log: (text) => logged.push(text), ...options });
+  t.after(() => worker.stop());
+  return logged;
+}
+
+test("counts of progress are converted", async (t) => {
+  const reported: Json[] = [];
+  const load = task("load", { queue: "counts" }, (_: undefined, attempt) => {
+    for (const [done, total] of [[0, 0], [4, 3], [0.5, 12.5], [1n, 4n]]) {
+      attempt.progressOf(done as number, total as number);
+      reported.push((attempt as any).live.latest);
+    }
+  });
+  startWorker(t, [load]);
+  await load.run();
+  const want = [[0, undefined, undefined], [1, "4", "4"], [0.04, undefined, undefined], [0.25, "1", "4"]];
+  assert.deepEqual(reported.map(({ fraction, done, total }) => [fraction, done, total]), want);
+});
+
+test("a logger or a tracer that throws harms no task", async (t) => {
+  const warnings = watchWarnings(t);
+  const fallback = t.mock.method(console, "error", () => undefined);
+  const broken = (): never => assert.fail("broken");
+  traceWith({ trace: { getTracer: broken }, context: { active: broken } } as never);
+  t.after(() => traceWith(undefined));
+  const job = task("job", { queue: "observed", backoff: [0.001, 0.001] }, (_: undefined, { number }) => (number === 1 ? broken() : number));
+  startWorker(t, [job], { log: broken });
+  assert.equal(await job.run(), 2);
+  assert.deepEqual(warnings().match(/^the (option log|tracer) has failed/gm), ["the option log has failed", "the tracer has failed"]);
+  assert.match(fallback.mock.calls[1]!.arguments[0], /attempt 1: AssertionError/);
+});
+
+test("a worker whose loop has died stops, and its task is requeued", async (t) => {
+  const job = task("job", { queue: "crashing" }, () => 1);
+  t.mock.method(Table.prototype, "nextReports", () => assert.fail("a bug"));
+  t.mock.method(Table.prototype, "quiet", async () => false); // it would wait for the dead loop
+  const worker = new Worker([job], { log: () => undefined });
+  const stopped = new Promise((resolve) => worker.on("stopped", () => resolve(undefined)));
+  const submitted = await job.submit();
+  await assert.rejects(worker.done, /an internal error has stopped the worker: .*a bug/);
+  await stopped;
+  await until(async () => (await submitted.get()).state !== "RUNNING", "the task is requeued");
+});
+
+test("a delay is read from any form of Retry-After", (t) => {
+  t.mock.method(Date, "now", () => Date.UTC(2030, 0, 6, 8, 49, 7));
+  const dates = ["Sun, 06 Jan 2030 08:49:37 GMT", "Sunday, 06-Jan-30 08:49:37 GMT", "Sun Jan  6 08:49:37 2030", new Date(Date.UTC(2030, 0, 6, 8, 49, 37))];
+  const delays: [number, unknown[]][] = [
+    [30, [30, "30", " 30 ", "30s", 30n, ...dates]],
+    [1, [-5, "-5", new Date(0), "Thu, 01 Jan 1970 00:00:00 GMT"]],
+    [0, [0, "0"]],
+    [NaN, [null, undefined, NaN, "", "soon 1", new Date(NaN)]],
+  ];
+  for (const [want, forms] of delays) {
+    for (const form of forms) {
+      assert.deepEqual([new Snooze(form as never).seconds, new RetryAfter(form as never).seconds], [want, want], String(form));
+    }
+  }
+});
+
+test("a snooze without a delay waits 10 s, and a step's retry uses its backoff", async (t) => {
+  const warnings = watchWarnings(t);
+  const hook = task("hook", { queue: "missing" }, (_: undefined, { number }) => (number === 1 ? Promise.reject(new Snooze(null)) : undefined));
+  let tries = 0;
+  const flow = task("flow", { queue: "missing" }, (_: undefined, { step }) =>
+    step("call", () => (++tries === 1 ? Promise.reject(new RetryAfter(null)) : tries), { backoff: { base: 0.001 } }),
+  );
+  startWorker(t, [hook, flow]);
+  const submitted = await hook.submit();
+  await until(async () => (await submitted.get()).ended.length > 0, "the snooze");
+  const { eligibleTime, ended } = await submitted.get();
+  assert.equal(eligibleTime!.getTime() - ended[0]!.endTime!.getTime(), 10_000);
+  assert.equal(await flow.run(), 2);
+  assert.match(warnings(), /^the delay of a Snooze in hook .*\nthe delay of a RetryAfter in flow .*$/);
+});
+
+test("a loop of short snoozes is logged once", async (t) => {
+  const poll = task("poll", { queue: "loops" }, (snoozes: number, { number }) => (number <= snoozes ? Promise.reject(new Snooze(0)) : undefined));
+  const logged = startWorker(t, [poll]);
+  const loops = (): number => logged.filter((text) => text.includes("has snoozed")).length;
+  await poll.run(19);
+  assert.equal(loops(), 0);
+  await poll.run(45);
+  assert.equal(loops(), 1);
+});
+
+test("the attempt that makes a task DEAD is an error in the log and in the events", async (t) => {
+  const events: boolean[] = [];
+  const deliver = task("deliver", { queue: "dying", maxAttempts: 2 }, (permanent: boolean) =>
+    Promise.reject(permanent ? new Permanent("gone") : new RetryAfter(0, "busy")),
+  );
+  const logged = startWorker(t, [deliver], { on: { failed: ({ dead }) => events.push(dead) } });
+  await assert.rejects(deliver.run(false));
+  await assert.rejects(deliver.run(true));
+  assert.deepEqual(events, [false, true, true]);
+  const errors = logged.flatMap((text) => /^error: task \d+, kind deliver, is DEAD: (.*)\n\n +at /.exec(text)?.[1] ?? []);
+  assert.deepEqual(errors, ["RetryAfter: busy", "Permanent: gone"]);
+});
+
+test("an attempt has the worker's async context, and not that of the previous attempt", async (t) => {
+  const tenant = new AsyncLocalStorage<string>();
+  t.after(() => tenant.disable());
+  const sync = task("sync", { queue: "tenants" }, (name: string) => tenant.enterWith(name));
+  const read = task("read", { queue: "tenants" }, () => tenant.getStore());
+  tenant.run("application", () => startWorker(t, [sync, read]));
+  await sync.run("acme");
+  assert.equal(await read.run(), "application");
+});
+
+test("a handler that ignores its signal does not outlive work()", async (t) => {
+  const program = `
+    import { task, work } from "taskraft";
+    const load = task("load", { queue: process.argv[2] }, () => new Promise(() => {
+      setInterval(() => undefined, 1000);
+      process.kill(process.pid, "SIGTERM");
+    }));
+    if (process.argv[2] === "listening") process.once("SIGTERM", () => undefined);
+    await load.submit();
+    await work([load], { drainTimeout: 0 });
+    await new Promise((resolve) => setTimeout(resolve, 10));
+    console.log("the pool is closed");
+    setTimeout(() => { console.log("the program exits itself"); process.exit(); }, 6000);`;
+  const directory = project(t, { "worker.mjs": program });
+  const start = (queue: string): Promise<string> => run(directory, [process.execPath, "worker.mjs", queue], { TASKRAFT_HTTP: master.http });
+  const [plain, listening] = await Promise.all([start("plain"), start("listening")]);
+  assert.match(plain, /^the pool is closed\ntaskraft: .*exiting, because the handlers/s);
+  assert.match(listening, /^the pool is closed\nthe program exits itself\n/);
+});
+
+test("the masters' warnings are emitted on every path of a submit, each once", async (t) => {
+  const warnings = watchWarnings(t);
+  const late = (kind: string, input?: string) => call(kind, input, { delay: 60, expiresIn: 30 });
+  const paths: Record<string, (kind: string) => Promise<unknown>> = {
+    single: (kind) => client.submit(late(kind)),
+    shared: (kind) => Promise.all([client.submit(late(kind)), client.submit(late(kind))]),
+    large: (kind) => client.submit(late(kind, "x".repeat(100_000))),
+    many: (kind) => client.submitMany([late(kind)]),
+    batch: (kind) => client.batch([late(kind)]),
+    outbox: (kind) => outboxInsert("sqlite", late(kind)),
+  };
+  for (const [kind, submit] of Object.entries(paths)) {
+    await submit(kind);
+    await submit(kind);
+    assert.match(warnings(), new RegExp(`^a task of kind "?${kind}.* expires before it is due.*$`));
+  }
+  await client.submit(call("trial", 1, { uniqueKey: "customer-17" }));
+  await client.submit(call("sync", 1, { uniqueKey: "customer-17" }));
+  assert.match(warnings(), /has its unique key/);
+  await client.schedule("cleanup", "@yearly", call("cleanup", 1, { queue: "shop" }));
+  await client.schedule("cleanup", "@yearly", call("cleanup", 1, { queue: "blog" }));
+  assert.match(warnings(), /^schedule "cleanup": .*shop/);
+});
+
+test("a retry or an update that moves a task in time warns, and keepStart undoes a cancel", async (t) => {
+  const warnings = watchWarnings(t);
+  const cancelled = async (options: object) => {
+    const submitted = await client.submit(call("remind", 1, { queue: "reminders", ...options }));
+    await submitted.cancel();
+    return submitted;
+  };
+  for (const options of [{ delay: "7d" }, { runAt: NEXT_YEAR }]) {
+    warned.clear();
+    assert.equal((await (await cancelled(options)).retry()).state, "READY");
+    assert.match(warnings(), /^a retry has started a task of kind remind before it was due.*keepStart.*$/);
+  }
+  warned.clear();
+  await (await cancelled({})).retry();
+  const kept = await (await cancelled({ runAt: NEXT_YEAR })).retry({ changes: { keepStart: true } });
+  assert.deepEqual([kept.state, kept.eligibleTime, warnings()], ["SCHEDULED", NEXT_YEAR, ""]);
+  await cancelled({ delay: "7d" });
+  await client.tasks.retry("queue=reminders state=CANCELLED", { dryRun: true });
+  assert.match(warnings(), /before they are due/);
+  const expiring = await client.submit(call("remind", 1, { expiresIn: "1h" }));
+  await expiring.update({ delay: "1m" });
+  assert.equal(warnings(), "");
+  await expiring.update({ delay: "2h" });
+  assert.match(warnings(), /reaches its expiresIn or deadline/);
+});
+
+test("only a handler that holds the unique key itself is warned of its submit", async (t) => {
+  const warnings = watchWarnings(t);
+  let proceed: (() => void) | undefined;
+  const sync: Task<undefined, boolean> = task("sync", { queue: "successors", uniqueKey: "sync-17" }, async () => {
+    await new Promise<void>((resolve) => (proceed = resolve));
+    return (await sync.submit()).existing;
+  });
+  startWorker(t, [sync]);
+  const first = await sync.submit();
+  await until(() => proceed, "the handler runs");
+  assert.deepEqual([(await sync.submit()).existing, warnings()], [true, ""]);
+  proceed!();
+  assert.equal(await first.result(), true);
+  assert.match(warnings(), /^a task of kind sync was not submitted.*uniqueUntil: "start".*onExisting: "replace"$/);
+});
+
+test("using warns if it drops a label of the definition", (t) => {
+  const warnings = watchWarnings(t);
+  const send = task("send", { labels: { team: "mail" } }, () => 1);
+  send.using({ labels: { ...send.options.labels, tenant: 7 } });
+  send.using({ labels: { team: undefined! } });
+  assert.equal(warnings(), "");
+  assert.deepEqual(send.using({ labels: { tenant: 7 } }).call().spec().labels, { tenant: "7" });
+  assert.match(warnings(), /^send.using\(\): labels replaces the task's own, and drops team/);
+});
+
+test("BullMQ's names get a hint, and stay free for the program", (t) => {
+  const warnings = watchWarnings(t);
+  const logged = t.mock.method(console, "error", () => undefined);
+  const send: any = task("send", { repeat: { every: 1000 } } as never, () => 1);
+  assert.match(warnings(), /unknown option "repeat": use client\(\).schedule/);
+  assert.throws(() => send.add("send", {}), TypeError);
+  assert.equal(send.add, undefined);
+  assert.deepEqual(logged.mock.calls.map((one) => one.arguments), [["taskraft: add() is a method of BullMQ: use task.using(options).submit(input)"]]);
+  send.add = 1;
+  assert.equal(send.add, 1);
+});
+
+test("inline mode finds and updates a task", async (t) => {
+  const tasks = inline();
+  t.after(tasks.close);
+  await tasks.client.submit(call("remind", 1, { uniqueKey: "booking 7", delay: -5 }));
+  const found = (await tasks.client.find("booking 7"))!;
+  const { spec } = await found.update({ runAt: NEXT_YEAR, priority: 3 });
+  assert.deepEqual([spec!.runAt, spec!.priority], [NEXT_YEAR, 3]);
+  await assert.rejects(found.update({ priority: 300 }), /changes.priority: got 300/);
+  await found.cancel();
+  await assert.rejects(found.update({ delay: 0 }), /NOT_CHANGEABLE/);
+  assert.equal(await tasks.client.find("booking 7"), undefined);
+});
