@@ -220,7 +220,7 @@ def test_outbox_row_that_mentions_a_result_is_not_that_result(sql, master):
 
 def test_rejected_task_does_not_lose_the_others(master, caplog):
     task = tasks.echo.using(backend="on_commit")
-    too_late = task.using(run_after=timezone.now() + timedelta(days=999))
+    too_late = task.using(run_after=timezone.now() + timedelta(days=40_000))
     with transaction.atomic():
         with pytest.raises(taskraft.Refused, match="at most 16777216"):
             task.enqueue("x" * (16 << 20))
@@ -259,7 +259,7 @@ def test_test_modes_limit_payloads(taskraft_recorder):
 def test_outbox(sql, taskraft_master, tmp_path):
     with transaction.atomic():
         result = tasks.second_attempt.using(backend="outbox").enqueue()
-    too_late = tasks.echo.using(backend="outbox", run_after=timezone.now() + timedelta(days=999)).enqueue()
+    too_late = tasks.echo.using(backend="outbox", run_after=timezone.now() + timedelta(days=40_000)).enqueue()
     assert task_backends["outbox"].get_result(result.id) == result
     with relay_of_store(taskraft_master, tmp_path):
         assert finished(result).return_value[0] == result.id
