@@ -83,6 +83,7 @@ func (c *Client) SubmitBatch(ctx context.Context, b Batch) (BatchReceipt, error)
 	if err != nil {
 		return BatchReceipt{}, err
 	}
+	c.reportWarnings(resp.GetWarnings())
 	return BatchReceipt{
 		ID: resp.GetId(), First: resp.GetFirstTask(), Total: resp.GetTotal(), Existing: resp.GetExisting() && b.RequestID != "",
 		Index: resp.GetPosition().GetIndex(), Cluster: c.place.name(),

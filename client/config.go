@@ -48,7 +48,8 @@ type Config struct {
 	// warn level. If it is nil, nothing is logged.
 	Logger *slog.Logger
 	// OnWarning receives the warnings about calls that have succeeded, such as a setting that shortens
-	// retention. If it is nil, they go to Logger, or without one to slog's default logger.
+	// retention, or a task that expires before it is due. Several goroutines may call it at once. If it
+	// is nil, each text goes once to Logger, or without one to slog's default logger.
 	OnWarning func(text string)
 }
 

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -58,7 +57,7 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 		return nil, invalid(op, bad...)
 	}
 	if o.FromStep != "" || changes != nil || payload != nil { // an older master would ignore them
-		ctx = needing(ctx, feature.Updates)
+		ctx = needing(ctx, o.Changes.level())
 	}
 	next := &taskraftv1.TaskSpec{Payload: payload}
 	if len(payload) > blobcall.Small { // its upload needs the queue
@@ -81,6 +80,7 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 			Changes: changes, Payload: next.GetPayload(), PayloadBlob: next.GetPayloadBlob(), ContentType: contentType,
 		})
 	})
+	c.reportWarnings(resp.GetWarnings())
 	return resp.GetTask(), err
 }
 
@@ -105,11 +105,12 @@ func (c *Client) retryAll(ctx context.Context, op, filter string, o RetryOptions
 	if bad = checkText(bad, "filter", filter); bad != nil {
 		return 0, 0, invalid(op, bad...)
 	}
-	ctx = needing(ctx, feature.Updates)
+	ctx = needing(ctx, o.Changes.level())
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTasksResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).RetryTasks(ctx, &taskraftv1.RetryTasksRequest{
 			Filter: filter, Changes: changes, Dependents: o.Dependents, ValidateOnly: onlyCount, Call: call,
 		})
 	})
+	c.reportWarnings(resp.GetWarnings())
 	return resp.GetSweep(), resp.GetCount(), err
 }

@@ -213,6 +213,7 @@ func (c *Client) submitOne(ctx context.Context, t *Task) (Receipt, error) {
 	if err != nil {
 		return Receipt{}, err
 	}
+	c.reportWarnings(resp.GetWarnings())
 	return Receipt{
 		ID: resp.GetId(), Existing: resp.GetExisting(), Replaced: resp.GetReplaced(), Index: resp.GetPosition().GetIndex(), Cluster: c.place.name(),
 	}, nil
@@ -254,6 +255,7 @@ func (c *Client) submitMany(ctx context.Context, tasks []Task, until *timestampp
 		draft.Reset()
 		drafts.Put(draft)
 	}
+	c.reportWarnings(resp.GetWarnings())
 	receipts := make([]Receipt, len(resp.GetIds()))
 	for i, id := range resp.GetIds() {
 		receipts[i] = Receipt{ID: id, Index: resp.GetPosition().GetIndex(), Cluster: c.place.name()}

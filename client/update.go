@@ -23,6 +23,9 @@ type Changes struct {
 	RunNow bool
 	Delay  time.Duration
 	RunAt  time.Time
+	// KeepStart is only for a retry: a task that has never started keeps a start time that is still
+	// ahead. It requires feature level 7.
+	KeepStart bool
 
 	Timeout     time.Duration // of each further attempt
 	MaxAttempts int           // including those that have failed; the task keeps at least one more
@@ -44,12 +47,24 @@ func (c Changes) message() (*taskraftv1.TaskChanges, []Field) {
 	switch delayed, timed := c.Delay != 0, !c.RunAt.IsZero(); {
 	case c.RunNow && (delayed || timed), delayed && timed:
 		bad = append(bad, field("changes.start", "want only one of RunNow, Delay and RunAt"))
+	case c.KeepStart && (c.RunNow || delayed || timed):
+		bad = append(bad, field("changes.start", "want KeepStart without RunNow, Delay and RunAt"))
+	case c.KeepStart:
+		m.Start = &taskraftv1.TaskChanges_KeepStart{KeepStart: true}
 	case timed:
 		m.Start = &taskraftv1.TaskChanges_RunAt{RunAt: timestamppb.New(c.RunAt)}
 	case delayed, c.RunNow:
 		m.Start = &taskraftv1.TaskChanges_Delay{Delay: durationpb.New(c.Delay)}
 	}
 	return m, bad
+}
+
+// level returns the feature level that the changes require. An older master would ignore them.
+func (c Changes) level() uint32 {
+	if c.KeepStart {
+		return feature.KeptStarts
+	}
+	return feature.Updates
 }
 
 // Update changes a SCHEDULED or READY task, and returns it. For any other task the call fails with

@@ -3,7 +3,11 @@ package client
 import (
 	"cmp"
 	"log/slog"
+	"sync"
 )
+
+// maxLoggedWarnings is how many texts a client remembers, so that a loop of submits logs its warning once.
+const maxLoggedWarnings = 1000
 
 // warningHandler returns the function that receives the masters' warnings.
 func (c Config) warningHandler() func(text string) {
@@ -11,8 +15,19 @@ func (c Config) warningHandler() func(text string) {
 		return c.OnWarning
 	}
 	log := c.Logger
+	var mu sync.Mutex
+	logged := make(map[string]bool)
 	return func(text string) {
-		cmp.Or(log, slog.Default()).Warn("taskraft call succeeded with a warning", slog.String("warning", text))
+		mu.Lock()
+		repeated := logged[text]
+		if len(logged) == maxLoggedWarnings {
+			clear(logged)
+		}
+		logged[text] = true
+		mu.Unlock()
+		if !repeated {
+			cmp.Or(log, slog.Default()).Warn("taskraft call succeeded with a warning", slog.String("warning", text))
+		}
 	}
 }
 

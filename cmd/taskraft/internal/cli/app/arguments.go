@@ -40,6 +40,16 @@ func QueueArgs(verb string, most int) func(*cobra.Command, []string) []settings.
 // NameArgs checks the names of at most most things of a kind, which have the form
 // of queues' names.
 func NameArgs(arg, kind, example, list string, most int) func(*cobra.Command, []string) []settings.Problem {
+	return formArgs(arg, kind, queueForm, example, list, most)
+}
+
+// ScheduleArgs checks the names of at most most schedules.
+func ScheduleArgs(example string, most int) func(*cobra.Command, []string) []settings.Problem {
+	return formArgs("SCHEDULE", "schedule", scheduleForm, example, "taskraft schedule list", most)
+}
+
+// formArgs checks at most most names against the regular expression form.
+func formArgs(arg, kind, form, example, list string, most int) func(*cobra.Command, []string) []settings.Problem {
 	return func(_ *cobra.Command, args []string) []settings.Problem {
 		if len(args) == 0 {
 			return Missing(arg, example)
@@ -49,15 +59,18 @@ func NameArgs(arg, kind, example, list string, most int) func(*cobra.Command, []
 			switch {
 			case i >= most:
 				return append(bad, settings.Problem{Where: "argument " + arg, Problem: "too many", Got: phrase.Quoted(strings.Join(args[i:], " ")), Want: phrase.Plural(most, kind), Do: "remove the extra arguments"})
-			case CheckQueue(name) != nil:
-				bad = append(bad, settings.Problem{Where: "argument " + arg, Problem: "not a valid " + kind + " name", Got: phrase.Quoted(name), Want: queueForm, Do: "see " + list})
+			case settings.Match("a name", form)(name) != nil:
+				bad = append(bad, settings.Problem{Where: "argument " + arg, Problem: "not a valid " + kind + " name", Got: phrase.Quoted(name), Want: form, Do: "see " + list})
 			}
 		}
 		return bad
 	}
 }
 
-const queueForm = `[a-z0-9][a-z0-9_.-]{0,63}`
+const (
+	queueForm    = `[a-z0-9][a-z0-9_.-]{0,63}`
+	scheduleForm = `[A-Za-z0-9][A-Za-z0-9_.-]{0,127}`
+)
 
 // CheckQueue accepts what a queue can be called.
 func CheckQueue(name string) error {

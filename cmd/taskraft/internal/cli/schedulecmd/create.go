@@ -114,7 +114,7 @@ func (f *scheduleFlags) checkArgs(cmd *cobra.Command, args []string) []settings.
 	if dash >= 0 {
 		names = args[:dash]
 	}
-	out := app.NameArgs("SCHEDULE", "schedule", "taskraft schedule create nightly --cron @daily -- date", "taskraft schedule list", 1)(cmd, names)
+	out := app.ScheduleArgs("taskraft schedule create nightly --cron @daily -- date", 1)(cmd, names)
 	f.name = strings.Join(names, " ")
 	if dash >= 0 {
 		out = append(out, f.TakeProgram(args[dash:])...)

@@ -124,7 +124,7 @@ func scheduleBackfillCommand(a *app.App) *cobra.Command {
 have already run are run again. The tasks run one after another, oldest first, unless the
 overlap policy is allow. A time without a zone is in the schedule's time zone.`,
 		Example: "  taskraft schedule backfill nightly --since 7d --dry-run\n  taskraft schedule backfill nightly --since 2026-01-01 --until 2026-02-01",
-		Rows:    slices.Concat(rows, a.DataRows()), Args: app.NameArgs("SCHEDULE", "schedule", "taskraft schedule backfill nightly --since 7d", "taskraft schedule list", 1),
+		Rows:    slices.Concat(rows, a.DataRows()), Args: app.ScheduleArgs("taskraft schedule backfill nightly --since 7d", 1),
 		Run: func(ctx context.Context, args []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return backfillSchedule(ctx, a, c, args[0], f) })
 		},

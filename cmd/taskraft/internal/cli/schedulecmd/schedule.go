@@ -231,7 +231,7 @@ func DescribeSchedule(w io.Writer, s *taskraftv1.Schedule) error {
 
 // scheduleArgs checks the names of at most most schedules.
 func scheduleArgs(verb string, most int) func(*cobra.Command, []string) []settings.Problem {
-	return app.NameArgs("SCHEDULE", "schedule", "taskraft schedule "+verb+" nightly", "taskraft schedule list", most)
+	return app.ScheduleArgs("taskraft schedule "+verb+" nightly", most)
 }
 
 func scheduleSwitchCommand(a *app.App, verb, short string, do func(*client.Client, context.Context, string) (*taskraftv1.Schedule, error)) *cobra.Command {

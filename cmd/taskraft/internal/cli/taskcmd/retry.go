@@ -123,7 +123,7 @@ An archived task is retried by its id only, without its archived dependents.`,
   taskraft task retry 1042 --timeout 1h --payload '{"to": "ada@example.org"}'
   taskraft task retry 1043 -- convert in.png out.jpg
   taskraft task retry --label tenant=7 --since 2h --to-queue slow --yes`,
-		Rows: slices.Concat(settings.Table{f.aloneRow()}, single, changes.rows(), payload.rows(), bulk.rows(taskStates[5:], "all DEAD tasks in the cluster"), a.DataRows()),
+		Rows: slices.Concat(settings.Table{f.aloneRow()}, single, changes.rows(), settings.Table{changes.keepStartRow()}, payload.rows(), bulk.rows(taskStates[5:], "all DEAD tasks in the cluster"), a.DataRows()),
 		Args: func(cmd *cobra.Command, args []string) (bad []settings.Problem) {
 			if at := cmd.ArgsLenAtDash(); at > 0 {
 				args, payload.argv = args[:at], args[at:]
@@ -171,10 +171,12 @@ func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOpti
 		t, err = c.RetryWith(ctx, id, o)
 		if refused, ok := errors.AsType[*client.Error](err); ok && refused.Reason == reason.NotTerminal && retried {
 			if again, e := c.Get(ctx, id); e == nil && again.GetGeneration() > 1 { // it came back with its parent
-				if o.Changes == (client.Changes{}) {
+				update := o.Changes
+				update.KeepStart = false // an update keeps the start time anyway
+				if update == (client.Changes{}) {
 					return again, nil
 				}
-				return c.Update(ctx, id, o.Changes)
+				return c.Update(ctx, id, update)
 			}
 		}
 		if err == nil && t.GetId() != id {

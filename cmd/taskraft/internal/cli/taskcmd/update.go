@@ -36,6 +36,11 @@ func (f *changeFlags) rows() settings.Table {
 	}
 }
 
+// keepStartRow is the start time that only a retry can choose.
+func (f *changeFlags) keepStartRow() *settings.Row {
+	return &settings.Row{Flag: "keep-start", Value: settings.Switch(&f.changes.KeepStart), Doc: "a task that has never started keeps a start time that is still ahead, instead of running now"}
+}
+
 func (f *changeFlags) chosen() client.Changes {
 	c := f.changes
 	if f.priorityGiven {
@@ -45,7 +50,11 @@ func (f *changeFlags) chosen() client.Changes {
 }
 
 func (f *changeFlags) check() []settings.Problem {
-	if c := f.changes; c.RunNow && (c.Delay != 0 || !c.RunAt.IsZero()) || c.Delay != 0 && !c.RunAt.IsZero() {
+	c := f.changes
+	if c.KeepStart && (c.RunNow || c.Delay != 0 || !c.RunAt.IsZero()) {
+		return []settings.Problem{{Where: "--keep-start", Problem: "given together with a new start time", Do: "choose one"}}
+	}
+	if c.RunNow && (c.Delay != 0 || !c.RunAt.IsZero()) || c.Delay != 0 && !c.RunAt.IsZero() {
 		return []settings.Problem{{Where: "--now, --delay, --at", Problem: "more than one start time", Want: "one of them", Do: "choose one"}}
 	}
 	return nil
