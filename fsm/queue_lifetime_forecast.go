@@ -30,7 +30,7 @@ type Shortening struct {
 
 	OnlyValues    bool // the lifetimes are those of payloads, results and steps, and the rest of a task loses nothing
 	OnlyExisting  bool // it concerns the tasks that were submitted before the change
-	LowerLimits   bool // the lifetime stays, but a limit on counts or bytes is lower, and the archive does not make up for it
+	LowerLimits   bool // a limit on counts or bytes is lower, and the archive does not make up for it
 	ByNamedPeriod bool // the queue's retention period keeps the tasks out of the archive
 }
 
@@ -99,12 +99,13 @@ func shorteningOf(before, after retentionPolicy, o *Options, ending taskEnding) 
 	was, valuesWere := before.lifetimes(before.newTaskOptions(), ending)
 	is, valuesAre := after.lifetimes(o, ending)
 	byNamedPeriod := is.Archive == 0 && after.archiveFor > 0 && after.settings.Archive == nil
+	lowerLimits := !after.coversLimitsOf(before, ending) && valuesAre.Archive < valuesWere.Memory
 	switch {
 	case !is.covers(was):
-		return Shortening{Before: was, After: is, ByNamedPeriod: byNamedPeriod}, true
+		return Shortening{Before: was, After: is, LowerLimits: lowerLimits && is.Archive == 0, ByNamedPeriod: byNamedPeriod}, true
 	case !valuesAre.covers(valuesWere):
 		return Shortening{Before: valuesWere, After: valuesAre, OnlyValues: true}, true
-	case !after.coversLimitsOf(before, ending) && valuesAre.Archive < valuesWere.Memory:
+	case lowerLimits:
 		return Shortening{Before: valuesWere, After: valuesAre, LowerLimits: true, ByNamedPeriod: byNamedPeriod}, true
 	}
 	return Shortening{}, false

@@ -38,11 +38,14 @@ func describeShortening(s fsm.Shortening) string {
 	if s.OnlyValues {
 		subject = "the payloads, results and steps of " + subject
 	}
-	switch {
+	before, after := retentionPeriod(s.Before.Longest()), retentionPeriod(s.After.Longest())
+	switch shorter := s.After.Longest() < s.Before.Longest(); {
+	case shorter && s.LowerLimits:
+		return fmt.Sprintf("keeps %s for at most %s instead of %s, and loses those beyond its limit on their number or size at once", subject, after, before)
+	case shorter:
+		return fmt.Sprintf("keeps %s for %s instead of %s", subject, after, before)
 	case s.LowerLimits:
 		return fmt.Sprintf("can lose %s sooner, because a limit on their number or size is lower, or now counts large values", subject)
-	case s.After.Longest() < s.Before.Longest():
-		return fmt.Sprintf("keeps %s for %s instead of %s", subject, retentionPeriod(s.After.Longest()), retentionPeriod(s.Before.Longest()))
 	}
 	return fmt.Sprintf("no longer archives %s, so a limit on their number or size can remove them before %s have passed",
 		subject, retentionPeriod(s.After.Memory))
