@@ -131,6 +131,16 @@ func TestDoubtfulBodies(t *testing.T) {
 	}
 }
 
+func TestRetryWarnsInHeader(t *testing.T) {
+	m := startMaster(t)
+	m.want(201, "POST", "/v1/tasks", `{"kind": "remind", "delay": "168h"}`)
+	m.want(200, "POST", "/v1/tasks/1:cancel", `{}`)
+	got := m.want(200, "POST", "/v1/tasks/1:retry", `{}`).header.Get("Taskraft-Warning")
+	if !strings.Contains(got, "keep_start") {
+		t.Errorf("the retry's warning is %q, want one that names keep_start", got)
+	}
+}
+
 // TestPublicTexts: every text of a public test suite for JSON arrives byte for byte.
 func TestPublicTexts(t *testing.T) {
 	files, err := filepath.Glob("../../shared/cases/public/json/y_*.json")

@@ -23,7 +23,8 @@ const (
 	ageHeader     = "Taskraft-Age" // seconds since the answering master had contact to the leader
 	// leaderHeader has the leader's address.
 	leaderHeader = "Taskraft-Leader"
-	// warningHeader says which values of the body can be read in two ways, and how they were.
+	// warningHeader says which values of the body can be read in two ways, and how they were. It also has the
+	// warnings of a retry or an update.
 	warningHeader = "Taskraft-Warning"
 	// forwardedHeader names the master that sent a request on.
 	forwardedHeader = "Taskraft-Forwarded"
@@ -44,6 +45,12 @@ func (req *request) scheme() string {
 	return "http"
 }
 
+// warnedTask is a response whose HTTP body is only its task, so its warnings go into a header.
+type warnedTask interface {
+	GetTask() *taskraftv1.Task
+	GetWarnings() []string
+}
+
 // answer adds status and headers to what the gateway writes.
 func answer(ctx context.Context, w http.ResponseWriter, m proto.Message) error {
 	h := w.Header()
@@ -52,6 +59,11 @@ func answer(ctx context.Context, w http.ResponseWriter, m proto.Message) error {
 	}
 	if m, ok := m.(interface{ GetPosition() *taskraftv1.Position }); ok {
 		position(h, m.GetPosition())
+	}
+	if m, ok := m.(warnedTask); ok {
+		if t, ok := ctx.Value(trialKey{}).(*trial); ok {
+			t.warn(m.GetWarnings())
+		}
 	}
 	if wait := headersOf(ctx).wait; wait > 0 {
 		if pattern, _ := runtime.HTTPPathPattern(ctx); strings.HasSuffix(pattern, ":wait") {

@@ -63,7 +63,7 @@ var headerMeanings = map[string]string{
 	indexHeader:          "The index of that log position. Pass it as min_index to read your own writes on any master.",
 	ageHeader:            "Seconds since this master last heard from the leader.",
 	leaderHeader:         "The URL of the leader.",
-	warningHeader:        "How an ambiguous value of the request was interpreted.",
+	warningHeader:        "How an ambiguous value of the request was interpreted, and the warnings of a retry or an update.",
 	problem.ReasonHeader: "The reason, as in the body.",
 	"Retry-After":        "Seconds after which a retry may succeed.",
 	"Location":           "The path of the resource.",
