@@ -32,6 +32,7 @@ func TestSettingsThatShortenRetentionWarn(t *testing.T) {
 		{change: &taskraftv1.QueueSettings{RetainDead: days(20)}, want: []string{"keeps DEAD tasks for 20d instead of 30d" + remedy}},
 		{change: &taskraftv1.QueueSettings{RetainCount: new(uint64(0))}, want: []string{
 			"keeps SUCCEEDED and CANCELLED tasks for at most 24h instead of 30d, and loses those beyond its limit on their number or size at once" + remedy,
+			"keeps DEAD tasks for 14d instead of 30d" + remedy,
 		}},
 		{change: &taskraftv1.QueueSettings{ArchivePayloads: new(false)}, want: []string{
 			"keeps the payloads, results and steps of SUCCEEDED and CANCELLED tasks for 24h instead of 30d",
