@@ -30,7 +30,7 @@ func TestChangesCountDeadLetters(t *testing.T) {
 	newCluster()
 	do("submit --queue mail --kind send --count 5", "", "")
 	do("task kill 1 2 3 4 5", "", "")
-	do("queue set mail --retain 1s --retain-count 0", "", "warning: queue mail keeps SUCCEEDED and CANCELLED tasks for 1s instead of 30d")
+	do("queue set mail --retain 1s --retain-count 0", "", "warning: queue mail keeps SUCCEEDED and CANCELLED tasks for at most 1s instead of 30d")
 	do("queue set mail --retain-dead-count 1 --dry-run", "would delete 4 dead letters in queue mail", "")
 	do("cluster retention --count 2 --dry-run -o jsonl", `{"dead_letters_deleted":3}`, "")
 	do("snapshot save "+backup, "", "")
