@@ -1,6 +1,7 @@
 package model
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"slices"
 
@@ -34,7 +35,7 @@ func (m *Table) publish(t *Task, i *fsmpb.StepDone) string {
 		s.index = earlier.index + 1
 		switch {
 		case i.GetNested():
-			repeated = earlier.fence == s.fence && earlier.result == s.result && earlier.blob == s.blob
+			repeated = earlier.fence == s.fence && earlier.hasContentOf(s)
 		case earlier.skips > 0:
 			repeated = earlier.fence == s.fence && earlier.skips >= s.skips
 		}
@@ -43,6 +44,14 @@ func (m *Table) publish(t *Task, i *fsmpb.StepDone) string {
 		return "DUPLICATE"
 	}
 	return m.addPublished(t, s)
+}
+
+// hasContentOf reports whether a later value has the same bytes as s. A blob is named by the SHA-256 and the size of its bytes.
+func (s step) hasContentOf(later step) bool {
+	if s.blob != "" && later.blob == "" {
+		return s.blob == fmt.Sprintf("%x-%d", sha256.Sum256([]byte(later.result)), len(later.result))
+	}
+	return s.result == later.result && s.blob == later.blob
 }
 
 // answerRequest adds the first answer to a signal of the history.
