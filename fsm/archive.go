@@ -74,10 +74,11 @@ func (m *Machine) Archive() Archive { return m.archive }
 // ArchiveFor returns how many nanoseconds after its end a task is kept in the archive; 0: there is none.
 func (m *Machine) ArchiveFor() int64 { return m.archive.Retain }
 
-// ArchivesSuccessOf reports whether retention would archive a task with the options of t that has succeeded.
+// ArchivesSuccessOf reports whether the archive would keep a task with the options of t that has succeeded, and do so for
+// its whole period.
 func (m *Machine) ArchivesSuccessOf(t *Task) bool {
 	q := m.queueStates[t.Queue] // a queue with settings is not removed
-	return q == nil || q.policy().archives(t.Options, endedSucceeded)
+	return q == nil || (m.archive.Retain > 0 && q.policy().archivePeriod(t.Options, endedSucceeded) == m.archive.Retain)
 }
 
 // archiveTrimmed marks the event of a record that goes to the archive, and counts the record.
@@ -85,10 +86,11 @@ func (m *Machine) archiveTrimmed(q *queueState, e *Event) {
 	if policy := q.policy(); e.Trim != TrimDeleted && policy.archivesNow(e.Task, m.now) {
 		e.Archived = true
 		e.WithoutPayload = !policy.archivesValues()
+		e.ArchiveLimit = policy.archiveLimit(e.Task.Options, endingOf(e.Task))
 		m.archive.Counts[SeriesOf(e.Task)]++
 	}
 	if e.Archived && !e.WithoutPayload {
-		m.noteValueOwner(e.Task)
+		m.noteValueOwner(e.Task, e.ArchiveLimit)
 	}
 }
 

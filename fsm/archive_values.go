@@ -97,12 +97,12 @@ func (x *valueOwners) erase(e *fsmpb.Erasure) {
 }
 
 // noteValueOwner follows the archiving of a record with its payload.
-func (m *Machine) noteValueOwner(t *Task) {
+func (m *Machine) noteValueOwner(t *Task, archiveLimit int64) {
 	if t.Extras.Plain() || !m.atLevel(feature.ArchivedValues) {
 		return
 	}
 	for _, ref := range t.OwnedBlobs() {
-		m.blobs.archived.add(&fsmpb.ValueOwner{Blob: ref, Task: t.ID, Queue: t.Queue, FinishedAt: t.FinishedAt})
+		m.blobs.archived.add(&fsmpb.ValueOwner{Blob: ref, Task: t.ID, Queue: t.Queue, FinishedAt: t.FinishedAt, ArchiveLimit: archiveLimit})
 	}
 }
 

@@ -108,8 +108,9 @@ type Event struct {
 	// payload, request id, time of submission, labels and trace.
 	Due bool
 
-	Archived       bool // TaskTrimmed: it is the next record of its series in the archive
-	WithoutPayload bool // there; see Task.WithoutPayload
+	Archived       bool  // TaskTrimmed: it is the next record of its series in the archive
+	WithoutPayload bool  // there; see Task.WithoutPayload
+	ArchiveLimit   int64 // there; see Options.ArchiveLimit
 
 	held *packed.Held[Task] // TaskTrimmed: see Removed
 }

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"cmp"
+
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
@@ -10,8 +12,10 @@ import (
 // reaches its age limit, or until a limit on counts or bytes removes it. The archive then keeps it for the rest of the
 // archive's period.
 //
-// A retention period that a task or its queue names is also a promise to keep the task no longer. The archive has one
-// period for all tasks, so it takes such a task only if the named period is at least as long as its own.
+// A retention period that a task or its queue names is also a promise to keep the task no longer, so the archive keeps
+// such a task only until that period has passed. A period of at most DefaultRetain keeps the task out of the archive,
+// which can take a day to erase it. Whether a task is archived does not depend on the archive's period, so raising that
+// period loses nothing.
 
 // retentionPolicy is everything that decides how long the finished tasks of a queue are kept.
 type retentionPolicy struct {
@@ -95,7 +99,23 @@ func (p retentionPolicy) archives(o *Options, ending taskEnding) bool {
 	case !p.namesPeriod(o, ending):
 		return true
 	}
-	return p.level >= feature.Lifetimes && p.ageLimit(o, ending) >= p.archiveFor
+	return p.level >= feature.Lifetimes && p.ageLimit(o, ending) > DefaultRetain
+}
+
+// archiveLimit returns the Options.ArchiveLimit of a task that the archive takes.
+func (p retentionPolicy) archiveLimit(o *Options, ending taskEnding) int64 {
+	if p.settings.Archive != nil || !p.namesPeriod(o, ending) {
+		return 0
+	}
+	return p.ageLimit(o, ending)
+}
+
+// archivePeriod returns how long after its end the archive keeps a task, or 0 if the task is not archived.
+func (p retentionPolicy) archivePeriod(o *Options, ending taskEnding) int64 {
+	if !p.archives(o, ending) {
+		return 0
+	}
+	return min(cmp.Or(p.archiveLimit(o, ending), p.archiveFor), p.archiveFor)
 }
 
 // namesPeriod reports whether a task or its queue has set the task's retention period.
@@ -115,10 +135,11 @@ func (p retentionPolicy) archivesValues() bool {
 }
 
 // archivesNow reports whether the archive takes a task that retention removes at this time. From level 7 on, it takes no
-// task that is older than its period, because a longer period would later make that task readable again.
+// task that has already expired there, because a longer period would later make that task readable again.
 func (p retentionPolicy) archivesNow(t *Task, now int64) bool {
-	if p.level >= feature.Lifetimes && base.AddTime(t.FinishedAt, p.archiveFor) <= now {
+	period := p.archivePeriod(t.Options, endingOf(t))
+	if p.level >= feature.Lifetimes && base.AddTime(t.FinishedAt, period) <= now {
 		return false
 	}
-	return p.archives(t.Options, endingOf(t))
+	return period > 0
 }

@@ -31,7 +31,7 @@ type Shortening struct {
 	OnlyValues    bool // the lifetimes are those of payloads, results and steps, and the rest of a task loses nothing
 	OnlyExisting  bool // it concerns the tasks that were submitted before the change
 	LowerLimits   bool // a limit on counts or bytes is lower, and the archive does not make up for it
-	ByNamedPeriod bool // the queue's retention period keeps the tasks out of the archive
+	ByNamedPeriod bool // the queue's retention settings override the archive's period
 }
 
 // ShorteningsOfQueue returns what a change of a queue's settings shortens.
@@ -45,24 +45,6 @@ func (m *Machine) ShorteningsOfQueue(c *fsmpb.SetQueue) []Shortening {
 	before := m.policyOf(settings)
 	after := m.policyOf(changedSettings(settings, c.GetSettings(), c.GetUnset()))
 	return shorteningsOf(before, after, hasTasks)
-}
-
-// QueuesLeavingArchive returns the queues whose tasks are no longer archived if the archive's period becomes longer than
-// their own, in alphabetical order.
-func (m *Machine) QueuesLeavingArchive(c *fsmpb.SetArchive) (names []string) {
-	if c.GetRetain() <= m.archive.Retain {
-		return nil
-	}
-	m.queues.Scan(func(name string, rec *queueRecord) bool {
-		before := m.policyOf(rec.settings)
-		after := before
-		after.archiveFor = c.GetRetain()
-		if len(shorteningsOf(before, after, false)) > 0 {
-			names = append(names, name)
-		}
-		return true
-	})
-	return names
 }
 
 // LowersLimit reports whether a change lowers the limit over all queues that it sets.
@@ -98,7 +80,7 @@ func shorteningsOf(before, after retentionPolicy, hasTasks bool) (all []Shorteni
 func shorteningOf(before, after retentionPolicy, o *Options, ending taskEnding) (_ Shortening, shortens bool) {
 	was, valuesWere := before.lifetimes(before.newTaskOptions(), ending)
 	is, valuesAre := after.lifetimes(o, ending)
-	byNamedPeriod := is.Archive == 0 && after.archiveFor > 0 && after.settings.Archive == nil
+	byNamedPeriod := is.Archive < after.archiveFor && after.settings.Archive == nil
 	lowerLimits := !after.coversLimitsOf(before, ending) && valuesAre.Archive < valuesWere.Memory
 	switch {
 	case !is.covers(was):
@@ -125,9 +107,7 @@ func (p retentionPolicy) newTaskOptions() *Options {
 func (p retentionPolicy) lifetimes(o *Options, ending taskEnding) (task, values Lifetime) {
 	task.Memory = p.ageLimit(o, ending)
 	values = task
-	if p.archives(o, ending) {
-		task.Archive = p.archiveFor
-	}
+	task.Archive = p.archivePeriod(o, ending)
 	if p.archivesValues() {
 		values = task
 	}

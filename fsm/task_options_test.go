@@ -21,6 +21,9 @@ func TestEveryOptionIsSubmitted(t *testing.T) {
 		if o.HasSteps || o.HasBlobs { // they follow from the rest of the task
 			continue
 		}
+		if o.ArchiveLimit != 0 { // no task in the table has it
+			continue
+		}
 		var spec fsmpb.TaskSpec
 		o.Describe(&spec)
 		if got := New().optionsOf(&spec, &queueRecord{name: spec.Queue, settings: new(fsmpb.QueueSettings)}, o.Maker); got != o && !o.QueueRetain {

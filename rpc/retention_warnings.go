@@ -12,18 +12,12 @@ import (
 
 // A setting that makes finished tasks unreadable sooner is accepted, and its response says so.
 
-const (
-	archiveRemedy = "to archive them, set the queue's archive to all (--archive all)"
-	// maxNamedQueues is how many queues one warning names.
-	maxNamedQueues = 10
-)
-
 // queueRetentionWarnings describes what a change of a queue's settings shortens.
 func queueRetentionWarnings(m *fsm.Machine, set *fsmpb.SetQueue) (warnings []string) {
 	for _, s := range m.ShorteningsOfQueue(set) {
 		text := fmt.Sprintf("queue %s %s", set.GetQueue(), describeShortening(s))
 		if s.ByNamedPeriod {
-			text += "; its own retention settings keep them out of the archive: " + archiveRemedy
+			text += "; its own retention settings override the archive's period: to use that period, set the queue's archive to all (--archive all)"
 		}
 		warnings = append(warnings, text)
 	}
@@ -82,16 +76,7 @@ func archiveWarnings(m *fsm.Machine, set *fsmpb.SetArchive) []string {
 	case after < before:
 		return []string{fmt.Sprintf("the archive keeps tasks for %s instead of %s, and older ones are deleted", retentionPeriod(after), retentionPeriod(before))}
 	}
-	queues := m.QueuesLeavingArchive(set)
-	if len(queues) == 0 {
-		return nil
-	}
-	names := strings.Join(queues[:min(len(queues), maxNamedQueues)], ", ")
-	if more := len(queues) - maxNamedQueues; more > 0 {
-		names += fmt.Sprintf(" and %d more", more)
-	}
-	return []string{fmt.Sprintf("these queues now have a shorter retention period than the archive, so it no longer takes the tasks "+
-		"that a limit on their number or size removes: %s; %s", names, archiveRemedy)}
+	return nil
 }
 
 // clusterRetentionWarnings describes what a change of a limit over all queues shortens.

@@ -14,7 +14,7 @@ import (
 func days(n int) *durationpb.Duration { return durationpb.New(time.Duration(n) * 24 * time.Hour) }
 
 func TestSettingsThatShortenRetentionWarn(t *testing.T) {
-	const remedy = "; its own retention settings keep them out of the archive: to archive them, set the queue's archive to all (--archive all)"
+	const remedy = "; its own retention settings override the archive's period: to use that period, set the queue's archive to all (--archive all)"
 	all, none := new(taskraftv1.Archiving_ARCHIVING_ALL), new(taskraftv1.Archiving_ARCHIVING_NONE)
 	m := startMaster(t)
 	for i, tt := range []struct {
@@ -74,8 +74,7 @@ func TestClusterSettingsThatShortenRetentionWarn(t *testing.T) {
 		want []string
 	}{
 		{90, nil},
-		{91, []string{"these queues now have a shorter retention period than the archive, so it no longer takes the tasks that a limit on " +
-			"their number or size removes: audit; to archive them, set the queue's archive to all (--archive all)"}},
+		{91, nil},
 		{7, []string{"the archive keeps tasks for 7d instead of 91d, and older ones are deleted"}},
 		{0, []string{"the archive is turned off, and all tasks in it are deleted"}},
 		{365, nil},

@@ -195,7 +195,7 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 			return nil, err
 		}
 		out := archivedTask(r, true)
-		out.KeptUntil = timestamp(r.FinishedAt + archiveFor)
+		out.KeptUntil = timestamp(r.KeptUntil(archiveFor))
 		return &taskraftv1.GetTaskResponse{Task: out, Position: s.position(pos)}, nil
 	}
 	out := s.liveTask(found, true)

@@ -1034,11 +1034,13 @@ func (x *ArchiveRecord) GetValueOwners() []*ValueOwner {
 
 // ValueOwner is an archived task with one of its blobs, which is not in the archive yet.
 type ValueOwner struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Blob          string                 `protobuf:"bytes,1,opt,name=blob,proto3" json:"blob,omitempty"`
-	Task          uint64                 `protobuf:"varint,2,opt,name=task,proto3" json:"task,omitempty"`
-	Queue         string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
-	FinishedAt    int64                  `protobuf:"varint,4,opt,name=finished_at,json=finishedAt,proto3" json:"finished_at,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Blob       string                 `protobuf:"bytes,1,opt,name=blob,proto3" json:"blob,omitempty"`
+	Task       uint64                 `protobuf:"varint,2,opt,name=task,proto3" json:"task,omitempty"`
+	Queue      string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	FinishedAt int64                  `protobuf:"varint,4,opt,name=finished_at,json=finishedAt,proto3" json:"finished_at,omitempty"`
+	// From level 7: the archive keeps the task for at most this long after its end; 0: for the archive's period.
+	ArchiveLimit  int64 `protobuf:"varint,5,opt,name=archive_limit,json=archiveLimit,proto3" json:"archive_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1097,6 +1099,13 @@ func (x *ValueOwner) GetQueue() string {
 func (x *ValueOwner) GetFinishedAt() int64 {
 	if x != nil {
 		return x.FinishedAt
+	}
+	return 0
+}
+
+func (x *ValueOwner) GetArchiveLimit() int64 {
+	if x != nil {
+		return x.ArchiveLimit
 	}
 	return 0
 }
@@ -6334,14 +6343,15 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x06origin\x18\x05 \x01(\tR\x06origin\x12!\n" +
 	"\forigin_index\x18\x06 \x01(\x04R\voriginIndex\x12\x1c\n" +
 	"\tinherited\x18\a \x03(\x04R\tinherited\x12<\n" +
-	"\fvalue_owners\x18\xc8\x01 \x03(\v2\x18.taskraft.fsm.ValueOwnerR\vvalueOwners\"k\n" +
+	"\fvalue_owners\x18\xc8\x01 \x03(\v2\x18.taskraft.fsm.ValueOwnerR\vvalueOwners\"\x90\x01\n" +
 	"\n" +
 	"ValueOwner\x12\x12\n" +
 	"\x04blob\x18\x01 \x01(\tR\x04blob\x12\x12\n" +
 	"\x04task\x18\x02 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x1f\n" +
 	"\vfinished_at\x18\x04 \x01(\x03R\n" +
-	"finishedAt\"x\n" +
+	"finishedAt\x12#\n" +
+	"\rarchive_limit\x18\x05 \x01(\x03R\farchiveLimit\"x\n" +
 	"\aErasure\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +

@@ -191,7 +191,8 @@ type QueueSettings struct {
 	// archive is on, to tasks without complete_output. Needs feature level 4.
 	KeepOutput *uint64 `protobuf:"varint,130,opt,name=keep_output,json=keepOutput,proto3,oneof" json:"keep_output,omitempty"`
 	// Which tasks go to the archive when retention removes them. The default is all, except those for
-	// which the task or the queue sets a retention period. Needs feature level 4.
+	// which the task or the queue sets a retention period of 24 hours or less. A longer period also ends
+	// their time in the archive, and below feature level 7 keeps them out of it. Needs feature level 4.
 	Archive *Archiving `protobuf:"varint,150,opt,name=archive,proto3,enum=taskraft.v1.Archiving,oneof" json:"archive,omitempty"`
 	// Whether archived tasks keep their payloads, results and steps. The default is true. Needs feature
 	// level 4.

@@ -1,7 +1,9 @@
 package equivalence
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"testing"
 
@@ -63,15 +65,15 @@ func TestLifetimesWithOtherSettings(t *testing.T) {
 		unchanged := s.play(t, lifetimeConditions{})
 
 		generous := setReports(moreGenerous(rng, s.settings))
+		if seed%3 == 0 {
+			generous.Kind = &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: s.archiveFor + oneOf(rng, day, 70*day)}}
+		}
 		got := s.play(t, lifetimeConditions{change: generous})
 		if got.warned || !got.covers(unchanged) {
 			t.Fatalf("seed %d differs after %v, from %v:\n got %+v\nwant %+v", seed, generous, s.settings, got, unchanged)
 		}
 
 		arbitrary := setReports(drawSettings(rng))
-		if seed%5 == 0 {
-			arbitrary.Kind = &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: s.archiveFor + oneOf(rng, day, 70*day)}}
-		}
 		got = s.play(t, lifetimeConditions{change: arbitrary})
 		if got.warned {
 			continue
@@ -108,6 +110,7 @@ func TestLifetimesOfKnownSettings(t *testing.T) {
 		{&fsmpb.QueueSettings{}, 30, false},
 		{&fsmpb.QueueSettings{Retain: new(90 * day)}, 90, false},
 		{&fsmpb.QueueSettings{Retain: new(7 * day)}, 7, true},
+		{&fsmpb.QueueSettings{Retain: new(7 * day), RetainCount: new(uint64(1))}, 7, true},
 		{&fsmpb.QueueSettings{Retain: new(7 * day), Archive: new(uint32(fsm.ArchiveAll))}, 30, false},
 	} {
 		s := lifetimeScenario{settings: new(fsmpb.QueueSettings), archiveFor: 30 * day, changeStep: 1, reports: []report{
@@ -186,6 +189,7 @@ func drawLifetimeScenario(rng *rand.Rand) lifetimeScenario {
 // archivedRecord is what an archive has of a task.
 type archivedRecord struct {
 	finishedAt int64
+	limit      int64
 	hasPayload bool
 }
 
@@ -197,7 +201,7 @@ func (s *lifetimeScenario) play(t *testing.T, conds lifetimeConditions) (got lif
 		for _, e := range done.Events {
 			if e.Archived {
 				dropped := conds.fullArchive && e.Task.Blobs() != nil
-				archive[e.Task.ID] = archivedRecord{e.Task.FinishedAt, !e.WithoutPayload && !dropped}
+				archive[e.Task.ID] = archivedRecord{e.Task.FinishedAt, cmp.Or(e.ArchiveLimit, math.MaxInt64), !e.WithoutPayload && !dropped}
 			}
 		}
 	}
@@ -229,7 +233,7 @@ func (s *lifetimeScenario) play(t *testing.T, conds lifetimeConditions) (got lif
 		for i, r := range s.reports {
 			task, _ := c.table.Task(ids[i])
 			record, archived := archive[ids[i]]
-			archived = archived && c.now < record.finishedAt+c.table.ArchiveFor()
+			archived = archived && c.now < record.finishedAt+min(record.limit, c.table.ArchiveFor())
 			if step >= r.finishStep && (task != nil || archived) {
 				got.records[i]++
 			}
@@ -244,10 +248,8 @@ func (s *lifetimeScenario) play(t *testing.T, conds lifetimeConditions) (got lif
 
 // warnsOf reports whether a change of settings is predicted to shorten something.
 func (c *cluster) warnsOf(change *fsmpb.Command) bool {
-	if set := change.GetSetArchive(); set != nil {
-		return len(c.table.QueuesLeavingArchive(set)) > 0
-	}
-	return len(c.table.ShorteningsOfQueue(change.GetSetQueue())) > 0
+	set := change.GetSetQueue()
+	return set != nil && len(c.table.ShorteningsOfQueue(set)) > 0
 }
 
 // submitDelayed returns the ID of a new task that no worker gets, or 0 if there is no room for its payload.

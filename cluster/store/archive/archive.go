@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -260,18 +259,6 @@ func (a *Archive) wakeWriter() {
 	case a.bell <- struct{}{}:
 	default:
 	}
-}
-
-// expired returns the time up to which finished tasks are no longer kept. The table's time stands still
-// between entries, so the time since the last one is added. With mu held.
-func (a *Archive) expired() uint64 {
-	switch {
-	case a.readOnly:
-		return 0
-	case a.state.Retain == 0:
-		return math.MaxUint64
-	}
-	return uint64(max(a.now+int64(time.Since(a.nowAt))-a.state.Retain, 0))
 }
 
 func (a *Archive) current() bool { return a.cfg.Current == nil || a.cfg.Current() }

@@ -23,6 +23,7 @@ const (
 	termUniqueKey
 	termBatch
 	termGroup
+	termLimited
 )
 
 func numberKey(kind, n uint64) uint64 {
@@ -39,6 +40,7 @@ type keyList struct {
 	keys                []uint64
 	queue, kind, worker string
 	batch               uint64
+	limited             bool
 }
 
 func (l *keyList) add(t *fsm.Task) {
@@ -52,6 +54,10 @@ func (l *keyList) add(t *fsm.Task) {
 	text(termWorker, &l.worker, t.LastWorker())
 	if group := t.DeadGroup(); group != 0 {
 		l.keys = append(l.keys, numberKey(termGroup, group))
+	}
+	if t.ArchiveLimit > 0 && !l.limited {
+		l.keys = append(l.keys, limitedKey)
+		l.limited = true
 	}
 	x := t.Extras
 	if x == nil {

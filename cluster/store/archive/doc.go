@@ -29,6 +29,7 @@
 //	shrink.go   removing old files
 //	ledger.go   which records are gone
 //	search.go   queries; search_peers.go: on other masters
+//	expiry.go   expired tasks
 //	erased.go   deleted tasks
 //	tidy.go     verifying, rewriting and merging files
 //	fetch.go    copying records from other masters; serve.go: for them

@@ -96,7 +96,7 @@ type search struct {
 	found   Found
 	low     uint64 // rises when the page is full
 	keys    []uint64
-	expired uint64
+	expiry  expiry
 	todo    parts
 	unread  [fsm.SeriesCount]spans // what this master lacks, or has failed to read
 }
@@ -177,7 +177,7 @@ func (a *Archive) newSearch(q Query) *search {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s.expired = a.expired()
+	s.expiry = a.expiry()
 	for which := range fsm.SeriesCount {
 		if !s.wants(which) {
 			continue
@@ -226,7 +226,7 @@ func (s *search) wants(series fsm.Series) bool {
 
 func (s *search) overlaps(b *bounds) bool {
 	f := s.Filter
-	return b.ids.max >= s.low && b.ids.min <= s.High && b.finished.max > s.expired &&
+	return b.ids.max >= s.low && b.ids.min <= s.High && b.finished.max > s.expiry.cutoff &&
 		int64(b.submitted.max) >= f.Since && (f.Until == 0 || int64(b.submitted.min) < f.Until)
 }
 
@@ -341,7 +341,7 @@ func (s *search) collect(raw []byte, from uint64) error {
 }
 
 func (s *search) matches(t *fsm.Task) bool {
-	return uint64(t.FinishedAt) > s.expired && t.Matches(s.Filter) &&
+	return !s.expiry.covers(t) && t.Matches(s.Filter) &&
 		(s.UniqueKey == "" || t.Extras != nil && t.Extras.UniqueKey == s.UniqueKey)
 }
 

@@ -187,15 +187,18 @@ func (k *keeper) tidy(ctx context.Context, f *file) error {
 	return nil
 }
 
-// inspect reports whether a block has a deleted record. With verify it checks the block in any case.
-func (k *keeper) inspect(src source, series fsm.Series, e *entry, verify bool) (erased bool, err error) {
+// inspect reports whether a block has a deleted record. With verify it checks the block in any case, and also reports a
+// record that is past its own limit.
+func (k *keeper) inspect(src source, series fsm.Series, e *entry, verify bool) (obsolete bool, err error) {
 	filter, err := k.filter(src, e)
 	if err != nil {
 		return false, err
 	}
 	k.mu.Lock()
 	touched := k.erased.mayTouch(series, e, filter)
+	expiry := k.expiry()
 	k.mu.Unlock()
+	touched = touched || (verify && filter.mayHave([]uint64{limitedKey}))
 	if !touched && verify {
 		return false, k.block.Read(src, e.recordsAt, src.size)
 	} else if !touched {
@@ -203,20 +206,20 @@ func (k *keeper) inspect(src source, series fsm.Series, e *entry, verify bool) (
 	}
 	raw, err := k.records(src, e.recordsAt, src.size)
 	if err == nil {
-		err = k.each(raw, func(r Record) { erased = erased || k.isErased(r) })
+		err = k.each(raw, func(r Record) { obsolete = obsolete || k.isErased(r) || expiry.pastLimit(r.Task) })
 	}
-	return erased, err
+	return obsolete, err
 }
 
 // sift returns a batch with the records of a block that covers a span, as far as they are within another one
 // and are still kept.
 func (a *Archive) sift(x *reader, raw []byte, covers, within Span) (*batch, error) {
 	a.mu.Lock()
-	expired := a.expired()
+	expiry := a.expiry()
 	a.mu.Unlock()
 	b := newBatch(Span{From: max(within.From, covers.From), To: min(within.To, covers.To)})
 	err := eachRecord(&x.tasks, raw, covers.From, 0, math.MaxUint64, func(r Record) {
-		if b.From <= r.Number && r.Number <= b.To && uint64(r.FinishedAt) > expired && !a.isErased(r) {
+		if b.From <= r.Number && r.Number <= b.To && !expiry.covers(r.Task) && !a.isErased(r) {
 			b.add(&x.packer, r)
 		}
 	})

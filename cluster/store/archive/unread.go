@@ -17,6 +17,7 @@ import (
 type unreadTask struct {
 	fsm.Removed
 	id, number     uint64
+	limit          int64 // its fsm.Options.ArchiveLimit
 	withoutPayload bool
 }
 
@@ -42,7 +43,7 @@ func (a *Archive) addTask(which fsm.Series, e *fsm.Event, number uint64) {
 		b.unread = a.spareUnread
 		a.spareUnread = nil
 	}
-	b.unread = append(b.unread, unreadTask{e.Removed(), e.Task.ID, number, e.WithoutPayload})
+	b.unread = append(b.unread, unreadTask{e.Removed(), e.Task.ID, number, e.ArchiveLimit, e.WithoutPayload})
 	b.entry.add(e.Task)
 	b.submitted = anyTime
 	size := int(e.Task.RecordBytes()) + headBytes
@@ -57,6 +58,7 @@ func (a *Archive) addTask(which fsm.Series, e *fsm.Event, number uint64) {
 type taskReader struct {
 	removed fsm.RemovedReader
 	packer  packer
+	limiter limiter
 }
 
 // read adds the tasks with ids from low to high to a batch. It stops at one that it cannot read, and then also returns
@@ -74,6 +76,10 @@ func (x *taskReader) read(into *batch, tasks []unreadTask, low, high uint64) (re
 		}
 		if u.withoutPayload {
 			t = t.WithoutPayload()
+			head = nil
+		}
+		if u.limit > 0 {
+			t = x.limiter.withLimit(t, u.limit)
 			head = nil
 		}
 		into.add(&x.packer, Record{t, u.withoutPayload, u.number, head})

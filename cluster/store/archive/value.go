@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A part of a large value is stored as one record for each task that owns it. Such a record has that task's id, queue
-// and end, so it is found, erased and expired as the task is. It has no state, its unique key names the part, and its
+// A part of a large value is stored as one record for each task that owns it. Such a record has that task's id, queue,
+// end and limit, so it is found, erased and expired as the task is. It has no state, its unique key names the part, and its
 // payload is the part's bytes. The records of a part have the same number, and a block has the bytes only once.
 
 // ValueQuery selects the part of a task's blob that begins at a multiple of fsm.ValuePartBytes. The record's payload
@@ -48,8 +48,8 @@ func eachOwner(p *fsm.ValuePart, data []byte, visit func(Record)) {
 		Extras: &fsm.TaskExtras{RareExtras: &fsm.RareExtras{UniqueKey: partKey(p.Owners[0].Blob, p.Offset)}},
 	}
 	for _, o := range p.Owners {
-		if t.Queue != o.Queue { // a packer knows options by their address
-			t.Options = &fsm.Options{Queue: o.Queue}
+		if t.Queue != o.Queue || t.ArchiveLimit != o.ArchiveLimit { // a packer knows options by their address
+			t.Options = &fsm.Options{Queue: o.Queue, ArchiveLimit: o.ArchiveLimit}
 		}
 		t.ID = o.Task
 		t.FinishedAt = o.FinishedAt

@@ -21,6 +21,8 @@ var unhashed = map[string]bool{
 	// From this follows which sessions get the task, and it follows from its steps.
 	"Options.HasSteps": true,
 	"Options.HasBlobs": true,
+	// Only the archive has it.
+	"Options.ArchiveLimit": true,
 	// What a broadcast was asked for decides its counters.
 	"Broadcast.Selector": true, "Broadcast.Require": true, "Broadcast.Patience": true, "Broadcast.Late": true,
 }

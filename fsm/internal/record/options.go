@@ -32,6 +32,10 @@ type Options struct {
 	HasBlobs    bool   // its worker must download blobs. Transitions change only this option and HasSteps
 
 	CompleteOutput bool // its workers are told to lose none of its output; never before level 4
+
+	// ArchiveLimit is set only in the archive's copy of a task, from level 7 on. The archive keeps that copy for at most
+	// this long after the task's end. 0 means that only the archive's period applies.
+	ArchiveLimit int64
 }
 
 // Describe writes the options into a spec, which then refers to them and must not be changed.
@@ -110,6 +114,7 @@ func (o *Options) AppendPacked(b []byte) []byte {
 	w.Bool(13, o.HasSteps)
 	w.Bool(15, o.CompleteOutput)
 	w.Bool(16, o.HasBlobs)
+	w.Number(17, uint64(o.ArchiveLimit))
 	return w.Buf
 }
 
@@ -149,6 +154,8 @@ func UnpackOptions(b []byte) *Options {
 			o.CompleteOutput = f.Number() != 0
 		case 16:
 			o.HasBlobs = f.Number() != 0
+		case 17:
+			o.ArchiveLimit = int64(f.Number())
 		default:
 			f.Fail()
 		}

@@ -26,6 +26,9 @@ func TestEveryOptionIsKept(t *testing.T) {
 		if o.HasSteps || o.HasBlobs { // they follow from the rest of the task
 			continue
 		}
+		if o.ArchiveLimit != 0 { // no task in the table has it
+			continue
+		}
 		task := &Task{Options: &o, Attempt: &NoAttempt, ResultFields: &NoResultFields}
 		if task.hashSubmitted() == (&Task{Options: &bare}).hashSubmitted() {
 			t.Errorf("%s is not in the state hash", field.Name)

@@ -492,7 +492,9 @@ class QueueSettings(Record):
     while the archive is on, to tasks without complete_output. Needs feature level 4."""
     archive: Field[Archiving | None] = optional(unchanged)
     """Which tasks go to the archive when retention removes them. The default is all, except
-    those for which the task or the queue sets a retention period. Needs feature level 4."""
+    those for which the task or the queue sets a retention period of 24 hours or less. A
+    longer period also ends their time in the archive, and below feature level 7 keeps them
+    out of it. Needs feature level 4."""
     archive_payloads: Field[bool | None] = optional(bool)
     """Whether archived tasks keep their payloads, results and steps. The default is true. Needs
     feature level 4."""

@@ -672,7 +672,8 @@ export interface QueueSettingsRecord {
   keepOutput: number | undefined;
   /**
    * Which tasks go to the archive when retention removes them. The default is all, except those for which the task
-   * or the queue sets a retention period. Needs feature level 4.
+   * or the queue sets a retention period of 24 hours or less. A longer period also ends their time in the archive,
+   * and below feature level 7 keeps them out of it. Needs feature level 4.
    */
   archive: "ARCHIVING_ALL" | "ARCHIVING_FAILED" | "ARCHIVING_NONE" | undefined;
   /** Whether archived tasks keep their payloads, results and steps. The default is true. Needs feature level 4. */

@@ -1,0 +1,51 @@
+package archive
+
+import (
+	"testing"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
+// A queue's own period limits how long the archive keeps its tasks and values, however long the archive's period becomes.
+func TestTasksExpireAtTheirOwnLimit(t *testing.T) {
+	const day = 24 * time.Hour
+	inWorld(t, func(t *testing.T, w *world) {
+		cfg := w.config(t.TempDir())
+		cfg.Every = time.Minute
+		a := w.open(cfg)
+		limited := &fsmpb.QueueSettings{Retain: new(int64(3 * day)), RetainCount: new(uint64(1))}
+		w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "limited", Settings: limited}}})
+		w.retain(int64(90 * day))
+
+		// Both queues share files and blocks. The last task of the limited queue stays in the table.
+		limitedValue := w.share("limited", 2)
+		w.cancel(limitedValue.ids...)
+		w.cancel(w.share("limited", 1).ids...)
+		otherValue := w.archiveValue("other", 1)
+
+		time.Sleep(3*day - time.Minute)
+		wantAll(t, a, 3)
+		limitedValue.wantReaders(t, a, limitedValue.ids...)
+		id := limitedValue.ids[0]
+		found, err := a.Search(t.Context(), Query{Low: id, High: id, Limit: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for period, want := range map[int64]int64{int64(90 * day): int64(3 * day), fsm.Hour: fsm.Hour} {
+			if r := found.Records[0]; r.KeptUntil(period) != r.FinishedAt+want {
+				t.Errorf("with a period of %d, kept for %d, want %d", period, r.KeptUntil(period)-r.FinishedAt, want)
+			}
+		}
+
+		time.Sleep(2 * time.Minute)
+		wantAll(t, a, 1)
+		limitedValue.wantReaders(t, a)
+
+		time.Sleep(day + time.Hour)
+		wantOnDisk(t, cfg.Dir, 1)
+		limitedValue.wantOnDisk(t, cfg.Dir)
+		otherValue.wantOnDisk(t, cfg.Dir, otherValue.ids...)
+	})
+}
