@@ -2,6 +2,7 @@ package archive
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
@@ -11,7 +12,8 @@ import (
 // A queue's own period limits how long the archive keeps its tasks and values, however long the archive's period becomes.
 func TestTasksExpireAtTheirOwnLimit(t *testing.T) {
 	const day = 24 * time.Hour
-	inWorld(t, func(t *testing.T, w *world) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
 		cfg := w.config(t.TempDir())
 		cfg.Every = time.Minute
 		a := w.open(cfg)
