@@ -178,6 +178,7 @@ func pages[T any](page func(token string) (rows []T, next string, err error)) it
 
 // WaitBatch waits until all tasks of the batch have finished, and returns the batch.
 func (c *Client) WaitBatch(ctx context.Context, id uint64) (*taskraftv1.Batch, error) {
+	ctx = untimed(ctx)
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
 	req := &taskraftv1.WaitBatchRequest{Id: id, Timeout: durationpb.New(waitRound)}
 	for {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
+	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -86,6 +87,8 @@ func (c *Client) resolve(ctx context.Context, id, input uint64, ref *string, dat
 	if *ref == "" {
 		return nil
 	}
+	ctx, cancel := c.withCallTimeout(ctx, blobref.Size(*ref))
+	defer cancel()
 	if *data, err = c.blobs.Download(ctx, id, input, *ref); err != nil {
 		return wrap("download", err, false)
 	}

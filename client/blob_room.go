@@ -12,6 +12,8 @@ import (
 
 // Blobs returns the limits for large values and the bytes in use, or nil below feature level 5.
 func (c *Client) Blobs(ctx context.Context) (*taskraftv1.BlobStatus, error) {
+	ctx, cancel := c.withCallTimeout(ctx, 0)
+	defer cancel()
 	s, err := c.blobs.Status(ctx)
 	return s, wrap("get the status of blobs", err, false)
 }
@@ -20,7 +22,7 @@ func (c *Client) Blobs(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 // least 32 MiB, and zero restores the default of 2 GiB. It requires feature level 5.
 func (c *Client) SetBlobBytes(ctx context.Context, limit uint64) (uint64, error) {
 	var resp *taskraftv1.SetRetentionResponse
-	err := c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+	err := c.onLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		if err = c.checkVersion(ctx, conn, feature.Blobs); err == nil { // an older master would reset the number of records
 			resp, err = taskraftv1.NewClusterServiceClient(conn).SetRetention(ctx, &taskraftv1.SetRetentionRequest{BlobBytes: &limit})
 		}
@@ -34,7 +36,7 @@ func (c *Client) SetBlobBytes(ctx context.Context, limit uint64) (uint64, error)
 // records. It ignores other tasks.
 func (c *Client) ReleaseAttachments(ctx context.Context, ids ...uint64) error {
 	for ids := range slices.Chunk(ids, maxBatch) {
-		err := c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		err := c.onLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 			_, err := taskraftv1.NewBlobServiceClient(conn).ReleaseAttachments(ctx, &taskraftv1.ReleaseAttachmentsRequest{Ids: ids})
 			return err
 		})

@@ -46,6 +46,12 @@ type upload struct {
 }
 
 func (c *Client) upload(ctx context.Context, op string, all []upload) error {
+	size := 0
+	for _, u := range all {
+		size += len(u.data)
+	}
+	ctx, cancel := c.withCallTimeout(ctx, size)
+	defer cancel()
 	if err := c.checkTotalSize(ctx, op, all); err != nil {
 		return err
 	}
@@ -90,7 +96,7 @@ func (c *Client) extractLarge(ctx context.Context, op, name string, specs ...*ta
 		if len(s.Payload) <= blobcall.Small || s.Broadcast != nil {
 			continue
 		}
-		limits, err := c.blobs.Limits(ctx)
+		limits, err := c.blobLimits(ctx)
 		if err != nil {
 			return large, wrap(op, err, false)
 		}
@@ -113,6 +119,13 @@ func (c *Client) extractLarge(ctx context.Context, op, name string, specs ...*ta
 		s.Payload, s.PayloadBlob = nil, u.ref
 	}
 	return large, nil
+}
+
+// blobLimits returns the masters' limits for large values, which it asks for only once.
+func (c *Client) blobLimits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
+	ctx, cancel := c.withCallTimeout(ctx, 0)
+	defer cancel()
+	return c.blobs.Limits(ctx)
 }
 
 // changeWith is change for a call that may have large payloads. It uploads them when the masters ask for them, so

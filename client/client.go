@@ -40,7 +40,8 @@ type Client struct {
 	place  *place               // nil: there is no map of clusters
 
 	blobs          *blobcall.Caller
-	keepReferences bool // Config.KeepReferences
+	keepReferences bool          // Config.KeepReferences
+	callTimeout    time.Duration // Config.CallTimeout
 	onWarning      func(text string)
 
 	life    context.Context // ends with Close
@@ -52,6 +53,9 @@ type Client struct {
 // New returns a Client that connects in the background. It fails only if the configuration is
 // invalid. For a malformed token or key, the error is [ErrNotTrusted].
 func New(cfg Config) (*Client, error) {
+	if cfg.CallTimeout < 0 {
+		return nil, fmt.Errorf("start client: got a CallTimeout of %s, want 0 or more", cfg.CallTimeout)
+	}
 	party, err := leaderconn.Proof{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile, CAFile: cfg.CAFile}.Party("client")
 	if err != nil {
 		return nil, fmt.Errorf("start client: %w", err)
@@ -61,9 +65,10 @@ func New(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("start client: %w", err)
 	}
 	c := &Client{follow: f, tracer: cfg.TracerProvider, reuse: len(cfg.DialOptions) == 0, blobs: blobcall.New(f), keepReferences: cfg.KeepReferences}
+	c.callTimeout = cfg.CallTimeout
 	c.onWarning = cfg.warningHandler()
 	c.calls.Store(newCalls())
-	c.life, c.end = context.WithCancel(context.Background())
+	c.life, c.end = context.WithCancel(untimed(context.Background()))
 	c.batcher.c, c.batcher.turns = c, make(chan struct{}, blobcall.Parallel)
 	c.watches.init(c)
 	return c, nil
@@ -125,6 +130,8 @@ type positioned interface {
 // read makes one read and never returns an answer older than one that was seen
 // when the read began.
 func read[Resp positioned](ctx context.Context, c *Client, op string, o readOptions, call func(context.Context, grpc.ClientConnInterface) (Resp, error)) (Resp, error) {
+	ctx, cancel := c.withCallTimeout(ctx, 0)
+	defer cancel()
 	var resp Resp
 	seen := c.follow.Position()
 	try := func(ctx context.Context, conn grpc.ClientConnInterface) error {
@@ -166,6 +173,8 @@ type mutation[Resp positioned] func(context.Context, grpc.ClientConnInterface, *
 // another one, such as a restored VM snapshot. The call was not applied then, and is made again under
 // a new client id.
 func change[Resp positioned](ctx context.Context, c *Client, op string, call mutation[Resp]) (Resp, error) {
+	ctx, release := c.withCallTimeout(ctx, 0)
+	defer release()
 	if d, ok := ctx.Deadline(); !ok || time.Until(d) > repeatLimit {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, repeatLimit, errRepeatLimit)

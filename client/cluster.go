@@ -156,7 +156,7 @@ func (c *Client) removeMember(ctx context.Context, name string, force bool) erro
 // validateOnly, it only checks whether that is possible.
 func (c *Client) Finalize(ctx context.Context, level uint32, validateOnly bool) (uint32, error) {
 	var out *taskraftv1.FinalizeResponse
-	err := c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := c.onLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := taskraftv1.NewClusterServiceClient(conn).Finalize(ctx, &taskraftv1.FinalizeRequest{Level: level, ValidateOnly: validateOnly})
 		out = resp
 		return err
@@ -167,7 +167,7 @@ func (c *Client) Finalize(ctx context.Context, level uint32, validateOnly bool) 
 // SetLock makes all masters require TLS, or accept plaintext again. Every member must respond. With
 // validateOnly, it only checks whether the change is possible.
 func (c *Client) SetLock(ctx context.Context, locked, validateOnly bool) error {
-	err := c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := c.onLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := taskraftv1.NewClusterServiceClient(conn).SetLock(ctx, &taskraftv1.SetLockRequest{Locked: locked, ValidateOnly: validateOnly})
 		return err
 	})
@@ -178,7 +178,7 @@ func (c *Client) SetLock(ctx context.Context, locked, validateOnly bool) error {
 // now in effect. Zero restores the default.
 func (c *Client) SetRetention(ctx context.Context, count uint64) (uint64, error) {
 	var out *taskraftv1.SetRetentionResponse
-	err := c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := c.onLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := taskraftv1.NewClusterServiceClient(conn).SetRetention(ctx, &taskraftv1.SetRetentionRequest{RetainCount: count})
 		out = resp
 		return err
@@ -190,7 +190,7 @@ func (c *Client) SetRetention(ctx context.Context, count uint64) (uint64, error)
 // SetArchive sets how long after it finishes a task is kept in the archive. Zero turns the archive off,
 // and deletes it. It requires feature level 4.
 func (c *Client) SetArchive(ctx context.Context, retain time.Duration) error {
-	err := c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := c.onLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := taskraftv1.NewClusterServiceClient(conn).SetArchive(ctx, &taskraftv1.SetArchiveRequest{Retain: durationpb.New(retain)})
 		c.reportWarnings(resp.GetWarnings())
 		return err

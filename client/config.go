@@ -3,6 +3,7 @@ package client
 import (
 	"fmt"
 	"log/slog"
+	"time"
 
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
@@ -35,6 +36,11 @@ type Config struct {
 	// Set at most one of Token, TokenFile and ClusterKeyFile. Without any of them the client uses
 	// plaintext, which a cluster that requires TLS rejects.
 	ClusterKeyFile string
+	// CallTimeout limits a call whose context has no deadline, so that an outage of the cluster does not block the caller.
+	// The error then matches context.DeadlineExceeded. A large value gets another second for every 128 KiB. The limit
+	// does not apply to calls that wait or stream, such as Wait, SubmitAsync, RunAll and Events, nor to those that
+	// change the cluster's members or name one master. Zero means no limit.
+	CallTimeout time.Duration
 	// DialOptions are added to the gRPC options of every connection.
 	DialOptions []grpc.DialOption
 	// KeepReferences turns off the automatic download of large payloads and results. Records then have

@@ -48,7 +48,7 @@ func (c *Client) PreviewRetention(ctx context.Context, count uint64) (deadLetter
 
 // preview asks each master for its version first: an older one would ignore validate_only, and make the change.
 func (c *Client) preview(ctx context.Context, op string, ask func(context.Context, grpc.ClientConnInterface) (uint64, error)) (n uint64, err error) {
-	err = c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+	err = c.onLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		if err = c.checkVersion(ctx, conn, feature.DeadLetterFloor); err == nil {
 			n, err = ask(ctx, conn)
 		}

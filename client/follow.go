@@ -60,7 +60,7 @@ func (c *Client) Follow(ctx context.Context, id uint64, opts ...FollowOption) it
 		f := following{c: c, req: &taskraftv1.FollowTaskRequest{Id: id}}
 		f.yield = func(u Update, err error) bool {
 			if u.Done {
-				u.Task, err = c.withResult(ctx, u.Task)
+				u.Task, err = c.withResult(untimed(ctx), u.Task)
 			}
 			return yield(u, err)
 		}

@@ -17,8 +17,9 @@ var errClosed = errors.New("the client is closed")
 // Handle tracks an asynchronous submit and the resulting task. It is safe for concurrent use.
 type Handle struct {
 	task     Task
-	place    int            // in RunAll's input
-	ended    chan<- *Handle // RunAll's; has room; nil: the Handle is SubmitAsync's
+	ctx      context.Context // the caller's
+	place    int             // in RunAll's input
+	ended    chan<- *Handle  // RunAll's; has room; nil: the Handle is SubmitAsync's
 	accepted chan struct{}
 	done     chan struct{}
 
@@ -60,6 +61,7 @@ func (c *Client) begin(ctx context.Context, h *Handle) {
 		h.finish(nil, context.Cause(ctx))
 		return
 	}
+	h.ctx = ctx
 	payload, alone := len(h.task.Payload), h.task.mayHaveBlobs()
 	if _, span := c.span(ctx); span != nil {
 		h.span = span
@@ -106,6 +108,8 @@ func (h *Handle) sending() (Task, bool) {
 	h.stage = sent
 	return h.task, true
 }
+
+func (h *Handle) callerContext() context.Context { return h.ctx }
 
 func (h *Handle) refuse(err error) { h.finish(nil, err) }
 

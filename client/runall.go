@@ -105,7 +105,7 @@ func (c *Client) runAll(ctx context.Context, opts []RunOption, start func(*run))
 		opt(&o)
 	}
 	return func(yield func(Ended, error) bool) {
-		ctx, stop := context.WithCancelCause(ctx)
+		ctx, stop := context.WithCancelCause(untimed(ctx))
 		r := &run{ctx: ctx, ordered: o.ordered, ended: make(chan *Handle, o.inFlight), room: make(chan struct{}, o.inFlight), read: make(chan int, 1)}
 		var reader sync.WaitGroup
 		defer reader.Wait()

@@ -66,6 +66,9 @@ func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceip
 		req.Call = call
 		return taskraftv1.NewScheduleServiceClient(conn).CreateSchedule(ctx, &req)
 	})
+	if warning := resp.GetWarning(); warning != "" {
+		c.onWarning(warning)
+	}
 	return ScheduleReceipt{Schedule: resp.GetSchedule(), Existing: resp.GetExisting(), Warning: resp.GetWarning()}, err
 }
 

@@ -34,6 +34,8 @@ func (c *Client) submit(ctx context.Context, t *Task) (Receipt, error) {
 		defer c.batcher.endDirect()
 		return c.submitOne(ctx, t)
 	}
+	ctx, cancel := c.withCallTimeout(ctx, 0)
+	defer cancel()
 	s := newSubmission(ctx, *t)
 	c.batcher.submit(s, len(t.Payload))
 	select {
@@ -79,6 +81,8 @@ func (s *submission) recycle() {
 func (s *submission) sending() (Task, bool) {
 	return s.task, s.ctx.Err() == nil && s.state.CompareAndSwap(uint32(queued), uint32(sent))
 }
+
+func (s *submission) callerContext() context.Context { return s.ctx }
 
 func (s *submission) accept(r Receipt) { s.done <- submitted{receipt: r} }
 

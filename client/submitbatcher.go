@@ -21,6 +21,7 @@ const (
 // Submit, or the Handle of SubmitAsync.
 type submitter interface {
 	sending() (Task, bool) // false: it was abandoned; else its task counts as sent from now on
+	callerContext() context.Context
 	accept(Receipt)
 	refuse(error)
 }
@@ -214,6 +215,7 @@ func (b *submitBatcher) send(batch []submitter, tasks []Task) {
 	case err == nil:
 		var handles []*Handle
 		for i, s := range batch {
+			b.c.warnIfOwnTask(s.callerContext(), &tasks[i], receipts[i])
 			s.accept(receipts[i])
 			if h, ok := s.(*Handle); ok {
 				handles = append(handles, h)

@@ -76,6 +76,7 @@ func (c *Client) Sweep(ctx context.Context, id uint64, opts ...ReadOption) (*tas
 
 // WaitSweep waits until a bulk cancel has processed its last task, and returns its status.
 func (c *Client) WaitSweep(ctx context.Context, id uint64) (*taskraftv1.Sweep, error) {
+	ctx = untimed(ctx)
 	again := time.NewTicker(sweepPoll)
 	defer again.Stop()
 	for {

@@ -32,7 +32,7 @@ type Task struct {
 	ContentType string
 	Priority    *int32 // −100…100, higher first
 
-	Delay time.Duration // the minimum wait before the start; cannot be combined with RunAt
+	Delay time.Duration // the minimum wait before the start, where a negative one means now; cannot be combined with RunAt
 	RunAt time.Time     // the earliest start time
 
 	Timeout     time.Duration // the time limit of one attempt, counted from its assignment
@@ -136,7 +136,7 @@ func (t *Task) fill(s *taskraftv1.TaskSpec) {
 		s.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
 	}
 	if t.Delay != 0 {
-		s.Start = &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(t.Delay)}
+		s.Start = &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(max(t.Delay, 0))} // older masters reject a negative delay
 	} else if !t.RunAt.IsZero() {
 		s.Start = &taskraftv1.TaskSpec_RunAt{RunAt: timestamppb.New(t.RunAt)}
 	}
@@ -214,9 +214,11 @@ func (c *Client) submitOne(ctx context.Context, t *Task) (Receipt, error) {
 		return Receipt{}, err
 	}
 	c.reportWarnings(resp.GetWarnings())
-	return Receipt{
+	r := Receipt{
 		ID: resp.GetId(), Existing: resp.GetExisting(), Replaced: resp.GetReplaced(), Index: resp.GetPosition().GetIndex(), Cluster: c.place.name(),
-	}, nil
+	}
+	c.warnIfOwnTask(ctx, t, r)
+	return r, nil
 }
 
 // SubmitMany submits 1 to 1,000 tasks with a total size of up to 1 MiB, not counting payloads that become blobs.
@@ -265,6 +267,7 @@ func (c *Client) submitMany(ctx context.Context, tasks []Task, until *timestampp
 		if i < len(resp.GetReplaced()) {
 			receipts[i].Replaced = resp.GetReplaced()[i]
 		}
+		c.warnIfOwnTask(ctx, &tasks[i], receipts[i])
 	}
 	return receipts, nil
 }
@@ -328,6 +331,7 @@ func (c *Client) ListPage(ctx context.Context, filter string, size int, token st
 // Wait waits until the task has finished, and returns its record. It downloads a large result like
 // [Client.LoadResult], and leaves a large payload as a reference.
 func (c *Client) Wait(ctx context.Context, id uint64) (*taskraftv1.Task, error) {
+	ctx = untimed(ctx)
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
 	req := &taskraftv1.WaitTaskRequest{Id: id, Timeout: durationpb.New(waitRound)}
 	for {

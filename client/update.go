@@ -54,7 +54,7 @@ func (c Changes) message() (*taskraftv1.TaskChanges, []Field) {
 	case timed:
 		m.Start = &taskraftv1.TaskChanges_RunAt{RunAt: timestamppb.New(c.RunAt)}
 	case delayed, c.RunNow:
-		m.Start = &taskraftv1.TaskChanges_Delay{Delay: durationpb.New(c.Delay)}
+		m.Start = &taskraftv1.TaskChanges_Delay{Delay: durationpb.New(max(c.Delay, 0))}
 	}
 	return m, bad
 }
@@ -79,6 +79,7 @@ func (c *Client) Update(ctx context.Context, id uint64, changes Changes) (*taskr
 	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).UpdateTask(ctx, &taskraftv1.UpdateTaskRequest{Id: id, Changes: m, Call: call})
 	})
+	c.reportWarnings(resp.GetWarnings())
 	return resp.GetTask(), err
 }
 

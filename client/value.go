@@ -84,6 +84,7 @@ func (c *Client) readValue(ctx context.Context, op string, req *taskraftv1.GetVa
 		return Value{}, invalid(op, bad...)
 	}
 	if wait {
+		ctx = untimed(ctx)
 		req.Timeout = durationpb.New(waitRound)
 	}
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}

@@ -2,8 +2,12 @@ package client
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"log/slog"
 	"sync"
+
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 )
 
 // maxLoggedWarnings is how many texts a client remembers, so that a loop of submits logs its warning once.
@@ -36,4 +40,16 @@ func (c *Client) reportWarnings(warnings []string) {
 	for _, text := range warnings {
 		c.onWarning(text)
 	}
+}
+
+// warnIfOwnTask warns a handler whose submit has returned the handler's own task, so that no successor will run.
+func (c *Client) warnIfOwnTask(ctx context.Context, t *Task, r Receipt) {
+	if !r.Existing || r.Replaced || !handlerinfo.IsOwnTask(ctx, r.Cluster, r.ID) {
+		return
+	}
+	cause := "its UniqueKey: submit both with UniqueUntilStart, or the new task with OnExisting: client.Replace"
+	if t.UniqueKey == "" {
+		cause = "its RequestID: give each run a RequestID of its own"
+	}
+	c.onWarning(fmt.Sprintf("a task of kind %q was not submitted, because the running task itself has %s", t.Kind, cause))
 }

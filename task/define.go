@@ -1,6 +1,10 @@
 package task
 
-import "github.com/taskraft/taskraft/client"
+import (
+	"cmp"
+
+	"github.com/taskraft/taskraft/client"
+)
 
 // Option modifies a task before it is submitted. It can set the queue, delay, priority or any other
 // field of client.Task, except that the kind, payload and content type come from the Definition.
@@ -33,3 +37,14 @@ func (d *Definition[In, Out]) WithCodec(c Codec) *Definition[In, Out] {
 
 // Kind returns the name of the kind.
 func (d *Definition[In, Out]) Kind() string { return d.kind }
+
+// queue returns the queue that the Definition's own options select, or "" if an option panics. An option may depend on
+// state that only producers have.
+func (d *Definition[In, Out]) queue() string {
+	defer func() { _ = recover() }()
+	var t client.Task
+	for _, set := range d.opts {
+		set(&t)
+	}
+	return cmp.Or(t.Queue, "default")
+}

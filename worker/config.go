@@ -1,9 +1,11 @@
 package worker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"runtime"
 	"slices"
@@ -13,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -137,7 +140,9 @@ type Config struct {
 	// Version is shown to operators.
 	Version     string
 	DialOptions []grpc.DialOption
-	Logger      *slog.Logger // default slog.Default()
+	// Logger receives the worker's events. A failed attempt is a warning, or an error if it makes its task DEAD. The
+	// default is slog.Default().
+	Logger *slog.Logger
 }
 
 // DefaultConfig returns a Config for the queue "default" of a local cluster, with a DrainTimeout of
@@ -236,6 +241,18 @@ func (c *Config) complete(boot string) error {
 		c.applyMiddleware()
 	}
 	return errors.Join(errs...)
+}
+
+// warnOfUnservedQueues warns of typed handlers whose definitions submit to a queue that the worker does not serve.
+func (c *Config) warnOfUnservedQueues() {
+	for _, kind := range slices.Sorted(maps.Keys(c.Handlers)) {
+		queue := handlerinfo.DefinedQueue(kind)
+		isServed := slices.ContainsFunc(c.Queues, func(q Queue) bool { return cmp.Or(q.Name, "default") == queue })
+		if queue != "" && !isServed {
+			c.Logger.Warn("the worker does not serve the queue of a task's definition: add it to Config.Queues, unless submits choose another queue",
+				"worker", c.ID, "kind", kind, "queue", queue)
+		}
+	}
 }
 
 // applyMiddleware wraps the handlers in the middleware.

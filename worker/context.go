@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 )
 
 // taskContext is a handler's context. The real one, with its timer, is made only
@@ -135,7 +137,12 @@ func lifeOf(ctx context.Context) context.Context {
 }
 
 // attemptKey leads from a handler's context to its attempt.
-type attemptKey struct{}
+type attemptKey = handlerinfo.AttemptKey
+
+// IsOfTask implements handlerinfo.Attempt.
+func (a *attempt) IsOfTask(cluster string, id uint64) bool {
+	return a.task.ID == id && a.task.Cluster == cluster
+}
 
 func attemptOf(ctx context.Context) *attempt {
 	a, _ := ctx.Value(attemptKey{}).(*attempt)

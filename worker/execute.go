@@ -59,7 +59,6 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 	t := &a.task
 	defer func() {
 		if p := recover(); p != nil {
-			w.log.Warn("handler panicked", "worker", w.cfg.ID, "task", t.ID, "attempt", t.Attempt, "err", p)
 			r = w.reportReturn(ctx, Result{}, panicError(p))
 		}
 	}()

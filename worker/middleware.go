@@ -23,7 +23,8 @@ func Recover(next Handler) Handler {
 }
 
 // Log returns middleware that logs every execution when it finishes, at info level for a success
-// and at warn level for an error. A nil logger means slog.Default().
+// and at warn level for an error. A nil logger means slog.Default(). Without it, the worker
+// logs only failures.
 func Log(log *slog.Logger) Middleware {
 	if log == nil {
 		log = slog.Default()
@@ -37,6 +38,9 @@ func Log(log *slog.Logger) Middleware {
 			}
 			if err != nil {
 				log.WarnContext(ctx, "task not done", append(attrs, "err", err)...)
+				if a := attemptOf(ctx); a != nil {
+					a.errorLogged.Store(true)
+				}
 			} else {
 				log.InfoContext(ctx, "task done", attrs...)
 			}

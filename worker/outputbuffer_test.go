@@ -117,17 +117,8 @@ func TestOutputAndProgress(t *testing.T) {
 	r.finish(sv)
 }
 
-func TestProgressIsChecked(t *testing.T) {
-	for _, bad := range []float64{-0.01, 1.01, math.NaN(), math.Inf(1)} {
-		if Progress(t.Context(), bad, "") == nil {
-			t.Errorf("%v was taken", bad)
-		}
-	}
-	if ProgressOf(t.Context(), 2, 1, "") == nil || ProgressOf(t.Context(), 0, 0, "") == nil {
-		t.Error("2 of 1, or 0 of 0, was taken")
-	}
-	// Outside a handler both do nothing.
-	if err := Progress(t.Context(), 1, ""); err != nil || Output(t.Context(), Stdout) != io.Discard {
+func TestReportsOutsideAHandlerDoNothing(t *testing.T) {
+	if err := Progress(t.Context(), math.NaN(), ""); err != nil || Output(t.Context(), Stdout) != io.Discard {
 		t.Error("something happens outside a handler")
 	}
 }

@@ -74,6 +74,9 @@ func (t *table) execute(p *pool, a *attempt) {
 		if r == (report{}) {
 			r.fail = &taskraftv1.Failure{Task: a.task.ID, Fence: a.task.Fence, Error: "the handler exited its goroutine"}
 		}
+		if r.fail != nil {
+			t.logFailure(a, r)
+		}
 		a.ctx.end(nil)
 		if a.stuck.Load() {
 			t.unstick(a)

@@ -2,7 +2,6 @@ package worker
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"math"
 	"strings"
@@ -19,23 +18,37 @@ const maxProgressText = 256
 //
 // You can call it as often as you like, because only the latest value is sent, at most ten times a
 // second. The leader keeps the value in memory while the attempt runs, and the worker resends it
-// after a failover. For an invalid fraction, such as 1.01 or NaN, Progress returns an error and
-// reports nothing.
+// after a failover.
+//
+// Progress never fails a task, so the error is always nil. A fraction outside the range is clamped, and NaN is
+// replaced by 0 with one warning.
 func Progress(ctx context.Context, fraction float64, message string) error {
-	if math.IsNaN(fraction) || fraction < 0 || fraction > 1 {
-		return fmt.Errorf("progress: got %v, want 0 to 1", fraction)
+	if math.IsNaN(fraction) {
+		warnOfNaN(ctx)
+		fraction = 0
 	}
-	reportProgress(ctx, &taskraftv1.Progress{Fraction: fraction, Message: message})
+	reportProgress(ctx, &taskraftv1.Progress{Fraction: min(max(fraction, 0), 1), Message: message})
 	return nil
 }
 
-// ProgressOf is like [Progress], for countable work: done out of total.
+// ProgressOf is like [Progress], for countable work: done out of total. The total is raised to done, because an
+// import may find more rows than it has counted.
 func ProgressOf(ctx context.Context, done, total uint64, message string) error {
-	if total == 0 || done > total {
-		return fmt.Errorf("progress: got %d of %d, want a total and at most that", done, total)
+	p := &taskraftv1.Progress{Done: done, Total: max(total, done), Message: message}
+	if p.Total > 0 {
+		p.Fraction = float64(done) / float64(p.Total)
 	}
-	reportProgress(ctx, &taskraftv1.Progress{Fraction: float64(done) / float64(total), Done: done, Total: total, Message: message})
+	reportProgress(ctx, p)
 	return nil
+}
+
+func warnOfNaN(ctx context.Context) {
+	if a := attemptOf(ctx); a != nil {
+		t := recorderOf(ctx).w.table
+		t.progressWarning.Do(func() {
+			t.log.Warn("progress is NaN, and is reported as 0", "worker", t.worker, "task", a.task.ID, "kind", a.task.Kind)
+		})
+	}
 }
 
 func reportProgress(ctx context.Context, p *taskraftv1.Progress) {
@@ -65,7 +78,7 @@ const (
 
 // Output returns a writer for a handler's output, which `taskraft task logs` shows during and after the
 // attempt. ctx must be the handler's context or derived from it. Outside a handler, the output is
-// discarded.
+// discarded. Any channel other than Stderr means Stdout.
 //
 // Writes never fail. If the task asks for complete output, they block while the masters are behind, until the
 // attempt is cancelled, and the result is reported once a majority of the masters has the output. For other
@@ -75,6 +88,9 @@ func Output(ctx context.Context, c Channel) io.Writer {
 	a := attemptOf(ctx)
 	if a == nil {
 		return io.Discard
+	}
+	if c != Stderr {
+		c = Stdout
 	}
 	return channel{a.output(), keptOf(ctx), taskraftv1.OutputStream(c)}
 }

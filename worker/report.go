@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/taskraft/taskraft/internal/input/retryafter"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -23,9 +24,8 @@ const (
 	maxFollowUps     = 100
 	maxFollowUpBytes = 128 << 10
 
-	// Bounds of a pause that a handler asks for: the masters refuse others.
+	// minWait is the shortest delay that the masters accept from a handler.
 	minWait = time.Millisecond
-	maxWait = 364 * 24 * time.Hour
 )
 
 // report is the result of one attempt, as the worker sends it. Exactly one of complete, fail
@@ -36,6 +36,7 @@ type report struct {
 	release  *taskraftv1.Handback
 	rerun    *history // instead of a report: the handler runs again in this attempt
 	unwell   string   // why the worker must pause; empty if it need not
+	cause    error    // of fail, for the log; nil if fail has only a text
 }
 
 func (r *report) verb() Verb {
@@ -106,7 +107,7 @@ func reportOf(a *attempt, res Result, err error, maxResult int) report {
 	if checkResult(res, maxResult) == nil {
 		f.Result, f.ContentType = res.Data, res.ContentType
 	}
-	return report{fail: f}
+	return report{fail: f, cause: err}
 }
 
 // outageReport returns a report that uses no attempt. The masters store the cause only of an UNWELL
@@ -123,7 +124,7 @@ func outageReport(t *Task, err error) report {
 }
 
 func wait(d time.Duration) *durationpb.Duration {
-	return durationpb.New(min(max(d, minWait), maxWait))
+	return durationpb.New(min(max(d, minWait), retryafter.Longest))
 }
 
 func release(t *Task) report {

@@ -78,6 +78,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := cfg.complete(boot); err != nil {
 		return fmt.Errorf("start worker: %w", err)
 	}
+	cfg.warnOfUnservedQueues()
 	if cfg.Clusters != "" {
 		return runClusters(ctx, cfg, boot)
 	}

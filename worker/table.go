@@ -49,6 +49,7 @@ type attempt struct {
 	out         atomic.Pointer[attemptOutput] // nil: no output and no progress so far
 	outputEnded atomic.Bool                   // later output is dropped
 	progressed  atomic.Bool                   // a step or a wait has reset the task's failures
+	errorLogged atomic.Bool                   // the middleware Log has logged the handler's error
 }
 
 // table holds the attempts by fence and runs them.
@@ -60,6 +61,9 @@ type table struct {
 	log     *slog.Logger
 	output  *outputBuffer
 	lease   selfFenceLease
+	snoozes snoozeCounter
+
+	progressWarning sync.Once
 
 	mu       sync.Mutex
 	held     map[uint64]*attempt

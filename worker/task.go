@@ -43,7 +43,11 @@ type Task struct {
 // IsLastAttempt reports whether the task would be DEAD if its handler failed now.
 func IsLastAttempt(ctx context.Context) bool {
 	a := attemptOf(ctx)
-	if a == nil || a.task.MaxAttempts == 0 {
+	return a != nil && a.isLast()
+}
+
+func (a *attempt) isLast() bool {
+	if a.task.MaxAttempts == 0 {
 		return false
 	}
 	if a.progressed.Load() {
@@ -94,25 +98,3 @@ func IsPermanent(err error) bool {
 	_, ok := errors.AsType[permanentError](err)
 	return ok
 }
-
-type retryError struct {
-	error
-	after time.Duration
-}
-
-func (e retryError) Unwrap() error { return e.error }
-
-// RetryAfter marks an error whose retry is delayed by d instead of the task's backoff.
-func RetryAfter(err error, d time.Duration) error {
-	if err == nil {
-		return nil
-	}
-	return retryError{err, d}
-}
-
-type snoozeError struct{ d time.Duration }
-
-func (e snoozeError) Error() string { return "snoozed for " + e.d.String() }
-
-// Snooze returns an error that postpones the task by d without using an attempt.
-func Snooze(d time.Duration) error { return snoozeError{d} }

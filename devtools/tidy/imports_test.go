@@ -92,11 +92,11 @@ var layers = []layer{
 	{dir: "web/history", mine: []string{"cluster"}, foreign: []string{}, why: "it keeps what it is given"},
 	{dir: "web/health", mine: []string{"cluster", "cluster/leader"}, foreign: []string{}, why: "it looks at the node, not at tasks"},
 	{
-		dir: "client", mine: []string{"internal/calls/blobcall", "internal/codec/blobref", "internal/calls/clustermap", "internal/command/commandresult", "internal/calls/leaderconn", "internal/codec/slab", "internal/calls/tracing", "internal/security/trust", "rpc/taskraftv1", "rpc/reason"},
+		dir: "client", mine: []string{"internal/calls/handlerinfo", "internal/calls/blobcall", "internal/codec/blobref", "internal/calls/clustermap", "internal/command/commandresult", "internal/calls/leaderconn", "internal/codec/slab", "internal/calls/tracing", "internal/security/trust", "rpc/taskraftv1", "rpc/reason"},
 		foreign: slices.Concat(grpcModules, openTelemetry), why: grpcOnly,
 	},
 	{
-		dir: "worker", mine: []string{"internal/calls/blobcall", "internal/codec/blobref", "fsm/rights", "internal/calls/clustermap", "internal/command/commandresult", "internal/codec/grpccodec", "internal/calls/leaderconn", "internal/calls/tracing", "internal/security/trust", "rpc/taskraftv1", "rpc/reason", "worker"},
+		dir: "worker", mine: []string{"internal/calls/handlerinfo", "internal/input/retryafter", "internal/calls/blobcall", "internal/codec/blobref", "fsm/rights", "internal/calls/clustermap", "internal/command/commandresult", "internal/codec/grpccodec", "internal/calls/leaderconn", "internal/calls/tracing", "internal/security/trust", "rpc/taskraftv1", "rpc/reason", "worker"},
 		foreign: slices.Concat(grpcModules, openTelemetry), why: grpcOnly,
 	},
 	{
@@ -109,10 +109,10 @@ var layers = []layer{
 		why:     "it starts programs and asks the kernel to confine them",
 	},
 	{
-		dir: "worker/post", mine: []string{"internal/codec/blobref", "internal/calls/tracing", "internal/security/trust", "worker"}, foreign: slices.Concat(openTelemetry, []string{"golang.org/x/net/http"}),
+		dir: "worker/post", mine: []string{"internal/input/retryafter", "internal/codec/blobref", "internal/calls/tracing", "internal/security/trust", "worker"}, foreign: slices.Concat(openTelemetry, []string{"golang.org/x/net/http"}),
 		why: "it makes HTTP requests, and knows nothing of the masters",
 	},
-	{dir: "task", mine: []string{"client", "worker", "rpc/taskraftv1"}, foreign: []string{}, why: grpcOnly},
+	{dir: "task", mine: []string{"internal/calls/handlerinfo", "client", "worker", "rpc/taskraftv1"}, foreign: []string{}, why: grpcOnly},
 	{
 		dir: "sealed", mine: []string{"client", "internal/input/textfile", "worker", "rpc/taskraftv1"}, foreign: []string{"github.com/tink-crypto/tink-go", "google.golang.org/protobuf"},
 		why: grpcOnly,
@@ -149,6 +149,7 @@ var layers = []layer{
 	{dir: "internal/input/records", mine: []string{"internal/input/syntaxhint"}, why: "it reads files, and knows nothing of tasks"},
 	{dir: "internal/input/argsource", mine: []string{"internal/input/records"}, foreign: []string{}, why: "it yields values, and knows nothing of commands"},
 	{dir: "internal/input/placeholder", mine: []string{"internal/input/argsource", "internal/input/nearest", "internal/input/records"}, foreign: []string{"mvdan.cc/sh/v3/syntax"}, why: "it builds commands, and starts nothing"},
+	{dir: "internal/input/retryafter", mine: []string{}, foreign: []string{}, why: "it reads a header"},
 	{dir: "internal/input/tasklimit", mine: []string{}, foreign: []string{}, why: "masters and clients share the limits"},
 	{dir: "internal/input/quantity", mine: []string{}, foreign: []string{}, why: "the edges and the command line read values alike"},
 	{dir: "internal/explain/findings", mine: []string{"internal/input/quantity", "rpc/taskraftv1"}, foreign: []string{}, why: "the command line and the dashboard judge what others have asked for"},
@@ -159,6 +160,7 @@ var layers = []layer{
 	{dir: "internal/notify", mine: []string{}, foreign: []string{}, std: []string{"sync"}, why: "it wakes goroutines, and knows nothing of their work"},
 	{dir: "internal/calls/blobcall", mine: []string{"internal/calls/leaderconn", "internal/codec/blobref", "rpc/taskraftv1"}, foreign: grpcModules, why: grpcOnly},
 	{dir: "internal/calls/callpool", mine: []string{"rpc/taskraftv1"}, foreign: []string{}, why: "it numbers calls, and makes none"},
+	{dir: "internal/calls/handlerinfo", mine: []string{}, foreign: []string{}, why: "it keeps client and worker from importing each other"},
 	{dir: "internal/calls/httprecord", mine: []string{}, foreign: []string{}, why: "it stores what a handler writes"},
 	{dir: "internal/testing/invariant", mine: []string{}, foreign: []string{}, why: "the tests of every package may import it"},
 	{dir: "internal/testing/testport", mine: []string{}, foreign: []string{}, why: "tasktest links it into users' tests"},

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/taskraft/taskraft/internal/codec/blobref"
+	"github.com/taskraft/taskraft/internal/input/retryafter"
 	"github.com/taskraft/taskraft/worker"
 )
 
@@ -66,7 +67,7 @@ func (p *target) read(ctx context.Context, resp *http.Response, end func()) (wor
 	f.verdict = f.err
 	if resp.StatusCode < 500 && !slices.Contains(again, resp.StatusCode) {
 		f.verdict = worker.Permanent(f.err)
-	} else if d, ok := retryAfter(resp.Header.Get("Retry-After"), time.Now()); ok {
+	} else if d, ok := retryafter.Parse(resp.Header.Get("Retry-After"), time.Now()); ok {
 		f.verdict, f.after = worker.RetryAfter(f.err, d), d
 	}
 	return res, f
@@ -107,14 +108,4 @@ func explained(resp *http.Response, res worker.Result) string {
 		return ""
 	}
 	return ": " + line
-}
-
-// retryAfter reads the header of that name: seconds, or a date.
-func retryAfter(text string, now time.Time) (d time.Duration, ok bool) {
-	const longest = 364 * 24 * time.Hour // as for every task
-	if n, err := strconv.ParseUint(text, 10, 63); err == nil {
-		return time.Duration(min(n, uint64(longest/time.Second))) * time.Second, true
-	}
-	at, err := http.ParseTime(text)
-	return min(max(at.Sub(now), 0), longest), err == nil
 }

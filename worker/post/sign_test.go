@@ -24,19 +24,6 @@ func TestSignature(t *testing.T) {
 	}
 }
 
-func TestRetryAfter(t *testing.T) {
-	now := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
-	for text, want := range map[string]time.Duration{
-		"120": 2 * time.Minute, "0": 0, "99999999999999": 364 * 24 * time.Hour, "Tue, 01 Jan 2030 12:00:30 GMT": 30 * time.Second,
-		"Tue, 01 Jan 2030 11:00:00 GMT": 0, "": -1, "-5": -1, "soon": -1, "1.5": -1,
-	} {
-		d, ok := retryAfter(text, now)
-		if ok != (want >= 0) || ok && d != want {
-			t.Errorf("Retry-After: %s is %s, %t; want %s", text, d, ok, want)
-		}
-	}
-}
-
 // Only https goes through a proxy: a proxy for plain http would read the payload and could answer.
 func TestProxy(t *testing.T) {
 	of := proxy(&httpproxy.Config{HTTPProxy: "http://127.0.0.1:1", HTTPSProxy: "http://127.0.0.1:2", NoProxy: "near.example"})

@@ -1,0 +1,46 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/taskraft/taskraft/internal/calls/leaderconn"
+)
+
+// slowTransfer is the rate, in bytes per second, by which a large value extends Config.CallTimeout.
+const slowTransfer = 128 << 10
+
+type untimedKey struct{}
+
+// untimed returns a context to which Config.CallTimeout does not apply, for a call that waits or serves several callers.
+func untimed(ctx context.Context) context.Context { return context.WithValue(ctx, untimedKey{}, true) }
+
+// withCallTimeout applies Config.CallTimeout to a context without a deadline. transferBytes is the size of the large
+// values that the call transfers.
+func (c *Client) withCallTimeout(ctx context.Context, transferBytes int) (context.Context, context.CancelFunc) {
+	if c.callTimeout == 0 {
+		return ctx, func() {}
+	}
+	if _, hasDeadline := ctx.Deadline(); hasDeadline || ctx.Value(untimedKey{}) != nil {
+		return ctx, func() {}
+	}
+	limit := c.callTimeout + time.Duration(transferBytes/slowTransfer)*time.Second
+	return context.WithTimeoutCause(ctx, limit, callTimeoutError(c.callTimeout))
+}
+
+// callTimeoutError is the cause of a context that Config.CallTimeout has ended.
+type callTimeoutError time.Duration
+
+func (e callTimeoutError) Error() string {
+	return fmt.Sprintf("the client's CallTimeout of %s has passed", time.Duration(e))
+}
+
+func (callTimeoutError) Unwrap() error { return context.DeadlineExceeded }
+
+// onLeader makes a call that is safe to repeat and has no number.
+func (c *Client) onLeader(ctx context.Context, call leaderconn.Call) error {
+	ctx, cancel := c.withCallTimeout(ctx, 0)
+	defer cancel()
+	return c.follow.Do(ctx, call)
+}

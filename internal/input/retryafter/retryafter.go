@@ -1,0 +1,39 @@
+// Package retryafter reads the HTTP header Retry-After.
+package retryafter
+
+import (
+	"math"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	// Overdue replaces a negative delay, so that a provider whose clock is behind gets no flood of requests.
+	Overdue = time.Second
+	// Longest is the longest delay that a task can have between two attempts.
+	Longest = 364 * 24 * time.Hour
+)
+
+// Parse returns the delay of a header's value, which is a number of seconds or a date. ok is false if the value is
+// missing or unreadable.
+func Parse(value string, now time.Time) (delay time.Duration, ok bool) {
+	value = strings.TrimSpace(value)
+	if seconds, err := strconv.ParseFloat(value, 64); err == nil && !math.IsNaN(seconds) && !math.IsInf(seconds, 0) {
+		seconds = min(max(seconds, -1), Longest.Seconds())
+		return Clamp(time.Duration(seconds * float64(time.Second))), true
+	}
+	if at, err := http.ParseTime(value); err == nil {
+		return Clamp(at.Sub(now)), true
+	}
+	return 0, false
+}
+
+// Clamp returns the delay that a task gets if its handler asks for d.
+func Clamp(d time.Duration) time.Duration {
+	if d < 0 {
+		return Overdue
+	}
+	return min(d, Longest)
+}

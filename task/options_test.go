@@ -1,0 +1,346 @@
+package task_test
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/tasktest"
+)
+
+// These tests give every field of the client's option structs the ordinary values of its type. A call either has the
+// expected effect on a real master, or fails with the field's name. A new field is tested without a change here, unless
+// it has a new type or another name in the API.
+
+const (
+	day         = 24 * time.Hour
+	traceparent = "00-0123456789abcdef0123456789abcdef-0123456789abcdef-01"
+	tracestate  = "vendor=1"
+)
+
+var ordinaryText = []string{
+	"mail", "0b6f3c0e-6c1f-4f0b-9a53-2f4f4d9f0a11", "01ARZ3NDEKTSV4RRFFQ69G5FAV", "cus_NffrFeUfNV2Hib", "ada+news@example.org", "Grüße 日本",
+	"two words", "line\nbreak", "latin-1 \xfc", strings.Repeat("long", 100), "Europe/Berlin", "Local", "UTC", "*/5 * * * *",
+	traceparent, tracestate,
+}
+
+// ordinaryValues returns the values that programs pass for a type, or nil if the type is unknown.
+func ordinaryValues(typ reflect.Type) (values []reflect.Value) {
+	add := func(all ...any) {
+		for _, v := range all {
+			values = append(values, reflect.ValueOf(v).Convert(typ))
+		}
+	}
+	now := time.Now()
+	switch {
+	case typ == reflect.TypeFor[time.Duration]():
+		add(30, -time.Hour, 1500*time.Millisecond, time.Minute, 366*day, math.MaxInt64, math.MinInt64)
+	case typ == reflect.TypeFor[time.Time]():
+		add(now.Add(time.Hour), now.Add(time.Hour).In(time.FixedZone("", 5*3600+1800)), now.AddDate(1, 0, 1), now.AddDate(30, 0, 0),
+			now.Add(-day), time.Unix(0, 0), time.Unix(now.UnixMilli(), 0), time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC))
+	case typ == reflect.TypeFor[[]byte]():
+		add([]byte("{}"), []byte{0, 0xff})
+	case typ.Kind() == reflect.String:
+		for _, text := range ordinaryText {
+			add(text)
+		}
+	case typ.Kind() == reflect.Bool:
+		add(true)
+	case typ.Kind() == reflect.Int, typ.Kind() == reflect.Int32:
+		add(-1, 1, 2, 25, 1000, math.MaxInt32)
+	case typ.Kind() == reflect.Uint32, typ.Kind() == reflect.Uint64:
+		add(2, 1000, uint32(math.MaxUint32))
+	case typ.Kind() == reflect.Pointer:
+		for _, v := range ordinaryValues(typ.Elem()) {
+			values = append(values, reflect.New(typ.Elem()))
+			values[len(values)-1].Elem().Set(v)
+		}
+	case typ.Kind() == reflect.Map:
+		elements := ordinaryValues(typ.Elem())
+		for _, key := range ordinaryValues(typ.Key()) {
+			values = append(values, mapOf(typ, key, elements[1]))
+		}
+		for _, element := range elements {
+			values = append(values, mapOf(typ, reflect.ValueOf("tenant"), element))
+		}
+	}
+	return values
+}
+
+func mapOf(typ reflect.Type, key, element reflect.Value) reflect.Value {
+	m := reflect.MakeMap(typ)
+	m.SetMapIndex(key, element)
+	return m
+}
+
+// options describes the test of an option struct T.
+type options[T any] struct {
+	// base returns valid options, to which the test adds one field.
+	base func(field string) T
+	// call makes the call, and returns the message in which the master shows the options.
+	call func(T) (proto.Message, error)
+	// paths has the names in the API that differ from a field's name in snake case.
+	paths map[string]string
+	// effects checks the fields that the master does not show as they were given.
+	effects map[string]func(given T, shown proto.Message) bool
+	// skipped lists the fields that are no plain values, or that the master does not show. They have their own tests.
+	skipped []string
+}
+
+func (o options[T]) test(t *testing.T) {
+	for field := range reflect.TypeFor[T]().Fields() {
+		if slices.Contains(o.skipped, field.Name) {
+			continue
+		}
+		t.Run(field.Name, func(t *testing.T) {
+			path, renamed := o.paths[field.Name]
+			if !renamed {
+				path = snakeCase(field.Name)
+			}
+			accepted := 0
+			for _, value := range ordinaryValues(field.Type) {
+				given := o.base(field.Name)
+				reflect.ValueOf(&given).Elem().FieldByIndex(field.Index).Set(value)
+				want := fmt.Sprint(reflect.Indirect(value).Interface())
+				shown, err := o.call(given)
+				if err != nil {
+					if !namesField(err, path) {
+						t.Errorf("the error for %.60q does not name %s: %v", want, path, err)
+					}
+					continue
+				}
+				accepted++
+				if hasEffect := o.effects[field.Name]; hasEffect != nil {
+					if !hasEffect(given, shown) {
+						t.Errorf("%.60q has not had its effect: %v", want, shown)
+					}
+				} else if got := valueAt(shown.ProtoReflect(), path); got != want {
+					t.Errorf("%s is %.60q, want %.60q", path, got, want)
+				}
+			}
+			if accepted == 0 {
+				t.Errorf("no value was accepted: does ordinaryValues know the type %s?", field.Type)
+			}
+		})
+	}
+}
+
+func snakeCase(name string) string {
+	return strings.ToLower(regexp.MustCompile(`([a-z])([A-Z])`).ReplaceAllString(name, "${1}_$2"))
+}
+
+func namesField(err error, path string) bool {
+	rejection, ok := errors.AsType[*client.Error](err)
+	name, _, _ := strings.Cut(path, ".")
+	return ok && slices.ContainsFunc(rejection.Fields, func(f client.Field) bool { return strings.Contains(f.Name, name) })
+}
+
+// valueAt formats the field at a path such as backoff.base as fmt formats the Go value.
+func valueAt(m protoreflect.Message, path string) string {
+	name, rest, nested := strings.Cut(path, ".")
+	field := m.Descriptor().Fields().ByName(protoreflect.Name(name))
+	switch {
+	case field == nil:
+		return "no such field"
+	case nested:
+		return valueAt(m.Get(field).Message(), rest)
+	case field.IsMap():
+		entries := make(map[string]any)
+		for key, value := range m.Get(field).Map().Range {
+			entries[key.String()] = value.Interface()
+		}
+		return fmt.Sprint(entries)
+	case field.Message() != nil:
+		return m.Get(field).Message().Interface().(*durationpb.Duration).AsDuration().String()
+	}
+	return fmt.Sprint(m.Get(field).Interface())
+}
+
+// startsAt reports whether a task that has just been submitted or changed starts at a time, or now if that is past.
+func startsAt(shown proto.Message, want time.Time) bool {
+	task := shown.(*taskraftv1.Task)
+	if time.Until(want) < -time.Minute {
+		return task.GetState() == taskraftv1.TaskState_READY
+	}
+	return task.GetEligibleTime().AsTime().Sub(want).Abs() < time.Minute
+}
+
+// specOf returns the message that shows a task's options. Only the whole record shows its start and its expiry.
+func specOf(record *taskraftv1.Task, wantsTimes bool) proto.Message {
+	if wantsTimes {
+		return record
+	}
+	return record.GetSpec()
+}
+
+// uniqueNames returns a function that returns another name in each call.
+func uniqueNames() func() string {
+	n := 0
+	return func() string {
+		n++
+		return fmt.Sprint("name-", n)
+	}
+}
+
+func TestOrdinaryValuesOfATask(t *testing.T) {
+	c, name := tasktest.Start(t).Client(), uniqueNames()
+	options[client.Task]{
+		base: func(field string) client.Task {
+			switch field {
+			case "UniqueUntilStart":
+				return client.Task{UniqueKey: name()}
+			case "Tracestate":
+				return client.Task{Traceparent: traceparent}
+			}
+			return client.Task{}
+		},
+		call: func(task client.Task) (proto.Message, error) {
+			receipt, err := c.Submit(t.Context(), task)
+			if err != nil {
+				return nil, err
+			}
+			record, err := c.Get(t.Context(), receipt.ID)
+			return specOf(record, task.Delay != 0 || task.ExpiresIn != 0 || !task.RunAt.IsZero()), err
+		},
+		paths: map[string]string{"BackoffBase": "backoff.base", "BackoffMax": "backoff.max"},
+		effects: map[string]func(client.Task, proto.Message) bool{
+			"Delay": func(task client.Task, shown proto.Message) bool { return startsAt(shown, time.Now().Add(task.Delay)) },
+			"RunAt": func(task client.Task, shown proto.Message) bool { return startsAt(shown, task.RunAt) },
+			"ExpiresIn": func(task client.Task, shown proto.Message) bool {
+				record := shown.(*taskraftv1.Task)
+				return record.GetExpireTime().AsTime().Sub(record.GetSubmitTime().AsTime()) == task.ExpiresIn
+			},
+			// An invalid trace is dropped, so that tracing never loses a task.
+			"Traceparent": func(task client.Task, shown proto.Message) bool {
+				return (shown.(*taskraftv1.TaskSpec).GetTraceparent() != "") == (task.Traceparent == traceparent)
+			},
+			"Tracestate": func(task client.Task, shown proto.Message) bool {
+				return task.Tracestate != tracestate || shown.(*taskraftv1.TaskSpec).GetTracestate() == tracestate
+			},
+			"UniqueUntilStart": func(_ client.Task, shown proto.Message) bool {
+				return shown.(*taskraftv1.TaskSpec).GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
+			},
+		},
+		skipped: []string{
+			"After", "AfterItems", "AfterRun", "AfterReceipts", "OnSuccess", "OnDead", "Broadcast", "PayloadBlob", "Attachments",
+			"OnExisting", "AtLatest",
+		},
+	}.test(t)
+}
+
+func TestOrdinaryValuesOfChanges(t *testing.T) {
+	c := tasktest.Start(t).Client()
+	options[client.Changes]{
+		base: func(string) client.Changes { return client.Changes{} },
+		call: func(changes client.Changes) (proto.Message, error) {
+			receipt, err := c.Submit(t.Context(), client.Task{Delay: 7 * day})
+			if err != nil {
+				return nil, err
+			}
+			var record *taskraftv1.Task
+			if !changes.KeepStart {
+				record, err = c.Update(t.Context(), receipt.ID, changes)
+			} else if _, _, err = c.Cancel(t.Context(), receipt.ID, ""); err == nil {
+				record, err = c.RetryWith(t.Context(), receipt.ID, client.RetryOptions{Changes: changes})
+			}
+			return specOf(record, changes.RunNow || changes.KeepStart || changes.Delay != 0 || !changes.RunAt.IsZero()), err
+		},
+		effects: map[string]func(client.Changes, proto.Message) bool{
+			"RunNow":    func(_ client.Changes, shown proto.Message) bool { return startsAt(shown, time.Time{}) },
+			"KeepStart": func(_ client.Changes, shown proto.Message) bool { return startsAt(shown, time.Now().Add(7*day)) },
+			"Delay":     func(c client.Changes, shown proto.Message) bool { return startsAt(shown, time.Now().Add(c.Delay)) },
+			"RunAt":     func(c client.Changes, shown proto.Message) bool { return startsAt(shown, c.RunAt) },
+		},
+	}.test(t)
+}
+
+func TestOrdinaryValuesOfASchedule(t *testing.T) {
+	c, name := tasktest.Start(t).Client(), uniqueNames()
+	options[client.Schedule]{
+		base: func(string) client.Schedule {
+			return client.Schedule{Name: name(), Cron: "@yearly", Misfire: taskraftv1.MisfirePolicy_MISFIRE_ALL}
+		},
+		call: func(s client.Schedule) (proto.Message, error) {
+			receipt, err := c.CreateSchedule(t.Context(), s)
+			if s.Paused || !strings.HasPrefix(s.Name, "name-") {
+				return receipt.Schedule, err
+			}
+			return receipt.Schedule.GetSpec(), err
+		},
+		effects: map[string]func(client.Schedule, proto.Message) bool{
+			"Replace": func(s client.Schedule, _ proto.Message) bool {
+				s.Cron = "@monthly"
+				receipt, err := c.CreateSchedule(t.Context(), s)
+				return err == nil && receipt.Schedule.GetSpec().GetCron() == s.Cron
+			},
+			"Misfire": func(s client.Schedule, shown proto.Message) bool {
+				return shown.(*taskraftv1.ScheduleSpec).GetMisfire() == s.Misfire
+			},
+			"Overlap": func(s client.Schedule, shown proto.Message) bool {
+				return shown.(*taskraftv1.ScheduleSpec).GetOverlap() == s.Overlap
+			},
+		},
+		skipped: []string{"Task"},
+	}.test(t)
+}
+
+func TestOrdinaryValuesOfABatch(t *testing.T) {
+	c := tasktest.Start(t).Client()
+	options[client.Batch]{
+		base: func(string) client.Batch { return client.Batch{Tasks: make([]client.Task, 1)} },
+		call: func(b client.Batch) (proto.Message, error) {
+			receipt, err := c.SubmitBatch(t.Context(), b)
+			if err != nil {
+				return nil, err
+			}
+			return c.Batch(t.Context(), receipt.ID)
+		},
+		effects: map[string]func(client.Batch, proto.Message) bool{
+			"RequestID": func(b client.Batch, _ proto.Message) bool {
+				receipt, err := c.SubmitBatch(t.Context(), b)
+				return err == nil && receipt.Existing
+			},
+		},
+		skipped: []string{"Tasks", "FollowUp", "OnSuccess", "KeepResults"},
+	}.test(t)
+}
+
+func TestOrdinaryValuesOfABroadcast(t *testing.T) {
+	c := tasktest.Start(t).Client()
+	options[client.Broadcast]{
+		base: func(string) client.Broadcast { return client.Broadcast{} },
+		call: func(b client.Broadcast) (proto.Message, error) {
+			receipt, err := c.Submit(t.Context(), client.Task{Delay: day, Broadcast: &b})
+			if err != nil {
+				return nil, err
+			}
+			record, err := c.Get(t.Context(), receipt.ID)
+			return record.GetSpec().GetBroadcast(), err
+		},
+	}.test(t)
+}
+
+func TestOrdinaryValuesOfQueueSettings(t *testing.T) {
+	c, name := tasktest.Start(t).Client(), uniqueNames()
+	options[client.QueueSettings]{
+		base: func(string) client.QueueSettings { return client.QueueSettings{} },
+		call: func(s client.QueueSettings) (proto.Message, error) {
+			queue, err := c.UpdateQueue(t.Context(), name(), s)
+			return queue.GetSettings(), err
+		},
+		paths:   map[string]string{"BackoffBase": "backoff.base", "BackoffMax": "backoff.max"},
+		skipped: []string{"Rate", "RatePerKey", "Unset", "NoShare", "NoSelfFence"},
+	}.test(t)
+}

@@ -1,0 +1,78 @@
+package worker
+
+import (
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+)
+
+const (
+	// A task that snoozes for less than shortSnooze, snoozeWarningCount times in a row, gets a warning.
+	shortSnooze        = time.Second
+	snoozeWarningCount = 20
+	// maxCountedSnoozers bounds snoozeCounter. A task that continues on another worker leaves its count behind.
+	maxCountedSnoozers = 10_000
+)
+
+// logFailure logs an attempt that has failed: as an error if that makes its task DEAD, and otherwise as a warning.
+func (t *table) logFailure(a *attempt, r report) {
+	f := r.fail
+	if f.GetSnooze() {
+		t.warnOfSnoozeLoop(a, f.GetRetryAfter().AsDuration())
+		return
+	}
+	waits := f.GetPark() != nil || f.GetSuspend() != nil || f.GetRestart() != nil
+	stopCause := a.ctx.endCause()
+	if waits || stopCause == ErrCancelled || errors.Is(stopCause, ErrLost) {
+		return
+	}
+	level := slog.LevelError
+	var message string
+	switch {
+	case f.GetPermanent() && f.GetElsewhere():
+		message = "task failed, and is DEAD unless another worker can run it"
+	case f.GetPermanent(), a.isLast():
+		message = "task failed, and is DEAD"
+	case a.errorLogged.Load():
+		return
+	default:
+		level = slog.LevelWarn
+		message = "task failed, and will be retried"
+	}
+	err := r.cause
+	if err == nil {
+		err = errors.New(f.GetError())
+	}
+	t.log.Log(a.ctx.base, level, message, "worker", t.worker, "task", a.task.ID, "attempt", a.task.Attempt,
+		"queue", a.task.Queue, "kind", a.task.Kind, "err", err)
+}
+
+// warnOfSnoozeLoop warns once of a task that keeps snoozing briefly. Snoozes use no attempt, so such a loop never ends.
+func (t *table) warnOfSnoozeLoop(a *attempt, delay time.Duration) {
+	if t.snoozes.count(a.task.ID, delay < shortSnooze) == snoozeWarningCount {
+		t.log.Warn("task keeps snoozing for less than a second: pass Snooze a longer delay, or use SnoozeHeader",
+			"worker", t.worker, "task", a.task.ID, "kind", a.task.Kind, "count", snoozeWarningCount)
+	}
+}
+
+// snoozeCounter counts the short snoozes of each task since its last long snooze.
+type snoozeCounter struct {
+	mu     sync.Mutex
+	counts map[uint64]int
+}
+
+// count notes a snooze, and returns the task's new count.
+func (c *snoozeCounter) count(task uint64, short bool) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !short {
+		delete(c.counts, task)
+		return 0
+	}
+	if len(c.counts) >= maxCountedSnoozers {
+		clear(c.counts)
+	}
+	put(&c.counts, task, c.counts[task]+1)
+	return c.counts[task]
+}
