@@ -5,6 +5,7 @@
 //	            keys, size ──► Model ◄────────────┘ ──► view: header, page, footer
 //
 // A Look holds plain values, and all drawing is a function of the Model, so tests draw
-// a fixed one and compare. Reads are stale ones that any master answers; a refresh
-// that takes long makes the next one wait longer, so that looking never becomes load.
+// a fixed one and compare. Any master answers the reads, after the client has caught up with
+// the leader. A refresh that takes long makes the next one wait longer, so that looking
+// never becomes load.
 package top

@@ -64,6 +64,9 @@ func (m *Model) header() []string {
 	if l.Cluster != "" {
 		title += faint.Render("  cluster " + l.Cluster)
 	}
+	if l.Stale {
+		title += "  " + bad.Render("stale")
+	}
 	lines := []string{
 		between(title, m.leadership(l)+"  "+faint.Render(m.now().Format("15:04:05"))+" ", m.width),
 		m.counters(s),
@@ -297,6 +300,6 @@ var helpText = []string{
 	" time from proposing a log entry to applying it, on the leader, since the last",
 	" refresh; oldest is the age of the task that has been ready the longest.",
 	"",
-	" Lists are read from any master and may be slightly stale. Unreachable masters",
-	" and leader changes are reported in the line above the tabs.",
+	" The first line says stale while no leader confirms the lists. Unreachable",
+	" masters and leader changes are reported in the line above the tabs.",
 }

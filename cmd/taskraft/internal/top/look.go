@@ -6,6 +6,7 @@ import "time"
 type Look struct {
 	At      time.Time
 	Cluster string // id
+	Stale   bool   // no leader has confirmed that the lists are fresh
 	Masters []Master
 	Queues  []Queue
 	Workers []Worker

@@ -45,6 +45,7 @@ func Read(c *client.Client, known []string) Reader {
 		ctx, cancel := context.WithTimeout(ctx, readLimit)
 		defer cancel()
 		wg.Go(func() { l.readMasters(ctx, c, known) })
+		l.Stale = !catchUp(ctx, c)
 		wg.Go(func() { errs[0] = l.readQueues(ctx, c) })
 		wg.Go(func() { errs[1] = l.readWorkers(ctx, c) })
 		if want.Tasks {
@@ -66,8 +67,16 @@ func Read(c *client.Client, known []string) Reader {
 				errs[i] = nil
 			}
 		}
+		l.Stale = l.Stale && l.NoQueues == "" // a token that may not list queues cannot catch up, and sees no list
 		return l, errors.Join(errs[:]...)
 	}
+}
+
+// catchUp makes the lists fresh, unless no leader answers in time.
+func catchUp(ctx context.Context, c *client.Client) bool {
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	defer cancel()
+	return c.CatchUp(ctx)
 }
 
 // refusal is what a master says to a token that may not see something; "": it may.

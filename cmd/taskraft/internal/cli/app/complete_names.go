@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"time"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -10,19 +11,31 @@ import (
 // completeTasks is how many of the newest tasks are looked at for kinds and labels.
 const completeTasks = 200
 
+// caughtUp returns the option for a read that is fresh if a leader answers within half of the shell's time.
+// A completion has no place for a warning.
+func caughtUp(ctx context.Context, c *client.Client) client.ReadOption {
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
+	c.CatchUp(ctx)
+	return client.WithStale()
+}
+
 // QueueNames completes the names of queues.
 func QueueNames(ctx context.Context, c *client.Client) ([]string, error) {
-	queues, err := c.Queues(ctx, client.WithStale())
+	queues, err := c.Queues(ctx, caughtUp(ctx, c))
 	return Texts(queues, err, (*taskraftv1.Queue).GetName)
 }
 
 func scheduleNames(ctx context.Context, c *client.Client) ([]string, error) {
-	schedules, err := c.Schedules(ctx, client.WithStale())
+	schedules, err := c.Schedules(ctx, caughtUp(ctx, c))
 	return Texts(schedules, err, (*taskraftv1.Schedule).GetName)
 }
 
 func workerNames(ctx context.Context, c *client.Client) ([]string, error) {
-	workers, err := c.Workers(ctx, false, client.WithStale())
+	workers, err := c.Workers(ctx, false, caughtUp(ctx, c))
 	return Texts(workers, err, (*taskraftv1.Worker).GetWorkerId)
 }
 
@@ -38,7 +51,7 @@ func masterAddresses(ctx context.Context, c *client.Client) ([]string, error) {
 
 // workerLabels are the labels that a task can require of a worker.
 func workerLabels(ctx context.Context, c *client.Client) ([]string, error) {
-	workers, err := c.Workers(ctx, false, client.WithStale())
+	workers, err := c.Workers(ctx, false, caughtUp(ctx, c))
 	var out []string
 	for _, w := range workers {
 		for key, value := range w.GetLabels() {
@@ -50,7 +63,7 @@ func workerLabels(ctx context.Context, c *client.Client) ([]string, error) {
 
 // amountNames are the names of what workers have.
 func amountNames(ctx context.Context, c *client.Client) ([]string, error) {
-	workers, err := c.Workers(ctx, false, client.WithStale())
+	workers, err := c.Workers(ctx, false, caughtUp(ctx, c))
 	var out []string
 	for _, w := range workers {
 		for name := range w.GetHas() {
@@ -61,12 +74,12 @@ func amountNames(ctx context.Context, c *client.Client) ([]string, error) {
 }
 
 func kindNames(ctx context.Context, c *client.Client) ([]string, error) {
-	tasks, _, err := c.ListPage(ctx, "", completeTasks, "", client.WithStale())
+	tasks, _, err := c.ListPage(ctx, "", completeTasks, "", caughtUp(ctx, c))
 	return Texts(tasks, err, func(t *taskraftv1.Task) string { return t.GetSpec().GetKind() })
 }
 
 func labelKeys(ctx context.Context, c *client.Client) ([]string, error) {
-	tasks, _, err := c.ListPage(ctx, "", completeTasks, "", client.WithStale())
+	tasks, _, err := c.ListPage(ctx, "", completeTasks, "", caughtUp(ctx, c))
 	var out []string
 	for _, t := range tasks {
 		for key := range t.GetSpec().GetLabels() {

@@ -62,7 +62,7 @@ func batchListCommand(a *app.App) *cobra.Command {
 	return a.Command(app.Spec{
 		Use: "list [flags]", Short: "List batches with their counters, newest first", Rows: slices.Concat(rows, a.DataRows()),
 		Run: func(ctx context.Context, _ []string) error {
-			return a.WithCall(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.WithReadCall(ctx, func(ctx context.Context, c *client.Client) error {
 				list := newBatchList(a)
 				for b, err := range c.Batches(ctx) {
 					if err == nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -56,7 +57,7 @@ func clusterMembersCommand(a *app.App) *cobra.Command {
 		Use: "members [flags]", Short: "List the cluster's members as the leader sees them", Rows: a.DataRows(),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithCall(ctx, func(ctx context.Context, c *client.Client) error {
-				members, err := c.Members(ctx)
+				members, err := leadersMembers(ctx, a, c)
 				if err != nil {
 					return err
 				}
@@ -83,6 +84,25 @@ func clusterMembersCommand(a *app.App) *cobra.Command {
 			})
 		},
 	})
+}
+
+// leadersMembers returns the members as the leader sees them, or else with a warning as any master does.
+// It cannot use App.WithRead, because a token needs no role to list the members.
+func leadersMembers(ctx context.Context, a *app.App, c *client.Client) ([]*taskraftv1.Member, error) {
+	const leaderTimeout = 2 * time.Second
+	members, err := c.Members(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(members, (*taskraftv1.Member).GetLeader); i >= 0 {
+		ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+		defer cancel()
+		if confirmed, err := c.MembersSeenBy(ctx, members[i].GetGrpc()); err == nil {
+			return confirmed, nil
+		}
+	}
+	a.WarnOfStaleAnswer()
+	return members, nil
 }
 
 func clusterTransferCommand(a *app.App) *cobra.Command {

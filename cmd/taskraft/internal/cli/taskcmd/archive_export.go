@@ -57,7 +57,7 @@ with status 1.`,
 			if dir != "" {
 				return errors.Join(exportDir(ctx, dir, f.String(), write), out.Flush())
 			}
-			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.WithRead(ctx, func(ctx context.Context, c *client.Client) error {
 				bare := make(map[string]bool) // queues with a task that has no payload
 				_, incomplete, err := searchTasks(ctx, a, c, client.Search{Filter: f.String(), Full: true}, 0, func(t *taskraftv1.Task) error {
 					if len(t.GetSpec().GetPayload()) == 0 && t.GetSpec().GetPayloadBlob() == "" {

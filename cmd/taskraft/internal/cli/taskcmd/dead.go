@@ -58,7 +58,7 @@ func deadListCommand(a *app.App) *cobra.Command {
 	return a.Command(app.Spec{
 		Use: "list [flags]", Short: "List DEAD tasks, newest first", Rows: slices.Concat(f.rows(), rows, a.DataRows()),
 		Run: func(ctx context.Context, _ []string) error {
-			return a.WithCall(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.WithReadCall(ctx, func(ctx context.Context, c *client.Client) error {
 				list := newTaskList(a)
 				for t, err := range c.Dead(ctx, f.chosen()) {
 					if err == nil {
@@ -115,7 +115,7 @@ group also shows the id and the error of the task that failed most recently.`,
 		Example: "  taskraft dead groups --limit 10\n  taskraft dead groups --sort new    # which errors began after the deployment?",
 		Rows:    slices.Concat(f.rows(), rows, a.DataRows()),
 		Run: func(ctx context.Context, _ []string) error {
-			return a.WithCall(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.WithReadCall(ctx, func(ctx context.Context, c *client.Client) error {
 				var groups []*taskraftv1.DeadGroup
 				for g, err := range c.DeadGroups(ctx, f.chosen()) {
 					if err != nil {

@@ -71,12 +71,11 @@ cluster that includes the events from before the restore.`,
 
 // showEvents prints events as they come. With inherited it begins with those from before a restore, if there was one.
 func showEvents(ctx context.Context, a *app.App, q client.EventQuery, inherited bool) error {
-	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		if !q.Follow {
-			var cancel context.CancelFunc
-			ctx, cancel = a.Call(ctx)
-			defer cancel()
-		}
+	connect := a.WithReadCall
+	if q.Follow { // a stream gets the newest events anyway, and has no time limit
+		connect = a.WithClient
+	}
+	return connect(ctx, func(ctx context.Context, c *client.Client) error {
 		out := newEventList(a, q.Follow)
 		starts := []string{q.Since}
 		if inherited {

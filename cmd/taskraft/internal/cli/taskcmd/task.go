@@ -41,7 +41,7 @@ or --since. Every other filter uses an index.`,
 		Example: "  taskraft task list --state dead --queue mail\n  taskraft task list --label tenant=7 --since 1h\n  taskraft task list --text ada@example.org --since 21d\n  taskraft task list -o name --limit 0 | wc -l",
 		Rows:    slices.Concat(f.rows(taskStates), rows, a.DataRows()), Check: f.check,
 		Run: func(ctx context.Context, _ []string) error {
-			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.WithRead(ctx, func(ctx context.Context, c *client.Client) error {
 				return listTasks(ctx, a, c, f, limit)
 			})
 		},

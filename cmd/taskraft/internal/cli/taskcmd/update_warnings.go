@@ -65,6 +65,7 @@ func warnOfMatches(ctx context.Context, a *app.App, c *client.Client, filter str
 	if !strings.Contains(" "+filter, " state=") {
 		filter += " " + client.TaskFilter{States: usual}.String()
 	}
+	a.CatchUp(ctx, c) // without a leader, the change itself fails
 	ctx, cancel := a.Call(ctx)
 	defer cancel()
 	seen, checked, checkStart := 0, make(map[string]bool), !start.IsZero()
