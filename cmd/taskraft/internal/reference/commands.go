@@ -75,7 +75,7 @@ func commandFlags(cmd *cobra.Command) (blocks []string) {
 		}
 	}
 	if len(own) > 0 {
-		blocks = append(blocks, flagTable(own))
+		blocks = append(blocks, flagTable(own, app.FlagAliases(cmd)...))
 	}
 	if len(shared) > 0 {
 		blocks = append(blocks, link("Common flags", "Common flags")+": "+strings.Join(shared, ", ")+".")
@@ -102,7 +102,8 @@ func visible(flags *pflag.FlagSet) (out []*pflag.Flag) {
 	return out
 }
 
-func flagTable(flags []*pflag.Flag) string {
+// flagTable lists flags, and then their aliases. scripts/compat.sh reads it to find spellings that a release has.
+func flagTable(flags []*pflag.Flag, aliases ...app.Alias) string {
 	t := newTable("Flag", "Description")
 	for _, f := range flags {
 		value, usage := pflag.UnquoteUsage(f)
@@ -116,6 +117,9 @@ func flagTable(flags []*pflag.Flag) string {
 		}
 		t.row(name, usage)
 	}
+	for _, alias := range aliases {
+		t.row(strings.ReplaceAll(code(alias.Typed), ", ", "`, `"), "Same as "+aliasTarget(alias)+".")
+	}
 	return t.String()
 }
 
@@ -127,13 +131,17 @@ func aliases() string {
 	slices.SortFunc(all, func(a, b app.Alias) int { return strings.Compare(a.Typed+" "+a.Means, b.Typed+" "+b.Means) })
 	t := newTable("You can type", "Same as")
 	for _, alias := range slices.Compact(all) {
-		means, note, ok := strings.Cut(alias.Means, " (")
-		if means = code(means); ok {
-			means += " (" + prose(note)
-		}
-		t.row(code(alias.Typed), means)
+		t.row(code(alias.Typed), aliasTarget(alias))
 	}
 	return t.String()
+}
+
+func aliasTarget(alias app.Alias) string {
+	target, note, hasNote := strings.Cut(alias.Means, " (")
+	if hasNote {
+		return code(target) + " (" + prose(note)
+	}
+	return code(target)
 }
 
 // settingsTable lists the settings under a top-level key of the configuration file. Any other

@@ -91,11 +91,11 @@ func keyCertCommand(a *app.App) *cobra.Command {
 mutual TLS: curl --cert, Prometheus, or gRPC clients in other languages. Until it expires,
 the certificate grants full access to the cluster, but it cannot be used to join as a
 master.`,
-		Example: `  taskraft key cert prometheus.pem --for 2160h
+		Example: `  taskraft key cert prometheus.pem --expires 2160h
   curl --cacert ca.pem --cert prometheus.pem https://10.0.0.1:7402/metrics`,
 		Args: newFile,
 		Rows: slices.Concat(a.Config.KeyRows(), settings.Table{{
-			Flag: "for", Arg: "DURATION", Default: "720h", Value: settings.Duration(&life, time.Minute, 10*365*24*time.Hour), Doc: "validity period",
+			Flag: "expires", Arg: "DURATION", Default: "720h", Value: settings.Duration(&life, time.Minute, 10*365*24*time.Hour), Doc: "validity period",
 		}}),
 		Run: func(_ context.Context, args []string) error {
 			keys, err := Keys(a)

@@ -57,7 +57,7 @@ var flagAliases = []flagAlias{
 	{names: "--retries --max-retries", target: "--max-attempts", convert: plusOne, note: "N retries are N+1 attempts"},
 	{names: "--concurrency -j", target: "--slots"},
 	{names: "--concurrency", target: "--max-running"},
-	{names: "--concurrency --max-procs -P", target: "--jobs"},
+	{names: "--concurrency --max-running --max-procs -P", target: "--jobs"},
 	{names: "--arg-file", target: "--each-line"},
 	{names: "--array", target: "--range"},
 	{names: "--workdir --wd --chdir", target: "--dir"},
@@ -71,6 +71,14 @@ var flagAliases = []flagAlias{
 	{names: "--depends-on", target: "--after"},
 	{names: "--role", target: "--may"},
 	{names: "--status", target: "--state"},
+	{names: "--error", target: "--group"},
+	{names: "--expires-in --for", target: "--expires"},
+	{names: "--expires", target: "--expires-in"},
+	{names: "--backup-store", target: "--store"},
+	{names: "--n", target: "--count"},
+	{names: "--at", target: "--index"},
+	{names: "--batch", target: "--batch-size"},
+	{names: "--payload", target: "--payload-size"},
 	{names: "--every", target: "--cron", convert: func(d string) string { return "@every " + d }, note: "5m becomes '@every 5m'"},
 	{names: "--timezone", target: "--time-zone"},
 	{names: "-q", target: "--queue"},
@@ -238,6 +246,18 @@ func Aliases(cmd *cobra.Command) []Alias {
 			}
 		}
 	}
+	out = append(out, FlagAliases(cmd)...)
+	for _, alias := range valueAliases {
+		if FindFlag(cmd, alias.flag) != nil {
+			out = append(out, Alias{alias.flag + " " + strings.ReplaceAll(alias.names, " ", "|"), alias.flag + " " + alias.target})
+		}
+	}
+	return out
+}
+
+// FlagAliases lists the aliases of a command's flags. Typed has all names for one flag, separated by ", ".
+func FlagAliases(cmd *cobra.Command) []Alias {
+	var out []Alias
 	for i, alias := range flagAliases {
 		names := slices.DeleteFunc(strings.Fields(alias.names), func(name string) bool { return resolveFlag(cmd, name) != &flagAliases[i] })
 		if alias.note != "" {
@@ -245,11 +265,6 @@ func Aliases(cmd *cobra.Command) []Alias {
 		}
 		if len(names) > 0 {
 			out = append(out, Alias{strings.Join(names, ", "), alias.target})
-		}
-	}
-	for _, alias := range valueAliases {
-		if FindFlag(cmd, alias.flag) != nil {
-			out = append(out, Alias{alias.flag + " " + strings.ReplaceAll(alias.names, " ", "|"), alias.flag + " " + alias.target})
 		}
 	}
 	return out

@@ -49,12 +49,12 @@ func (f *benchFlags) rows() settings.Table {
 		{Flag: "start", Arg: "1|3|5", Value: settings.Text(&f.start, settings.OneOf("1", "3", "5")), Doc: "start this many masters as separate processes instead of using --masters"},
 		{Flag: "data-dir", Arg: "DIR", Default: ".data", Value: settings.Path(&f.dataDir), Doc: "data directory for the started masters, on a real disk; removed afterwards"},
 		{Flag: "producers", Arg: "N", Default: "64", Value: settings.Int(&f.producers, 1, 10_000, nil), Doc: "number of concurrent producers, each making one call at a time"},
-		{Flag: "batch", Arg: "N", Default: "1", Value: settings.Int(&f.batch, 1, 1000, nil), Doc: "tasks per submit call"},
+		{Flag: "batch-size", Arg: "N", Default: "1", Value: settings.Int(&f.batch, 1, 1000, nil), Doc: "tasks per submit call"},
 		{Flag: "workers", Arg: "N", Default: "4", Value: settings.Int(&f.workers, 1, 1000, nil), Doc: "number of workers, each with its own stream"},
 		{Flag: "slots", Arg: "N", Default: "64", Value: settings.Int(&f.slots, 1, 1_000_000, nil), Doc: "total concurrency of all workers"},
 		{Flag: "queues", Arg: "N", Default: "1", Value: settings.Int(&f.queues, 1, 1000*queuesPerWorker, nil), Doc: "spread the tasks over this many queues, at most 64 per worker"},
 		{Flag: "keys", Arg: "N", Default: "0", Value: settings.Int(&f.keys, 0, 1_000_000, nil), Doc: "spread the tasks over this many concurrency keys, each limited to one running task; 0 for none"},
-		{Flag: "payload", Arg: "SIZE", Default: "256", Value: settings.Size(&f.payload, 8, 1<<20), Doc: "payload size of each task", Example: "256"},
+		{Flag: "payload-size", Arg: "SIZE", Default: "256", Value: settings.Size(&f.payload, 8, 1<<20), Doc: "payload size of each task", Example: "256"},
 		{Flag: "shape", Arg: "SHAPE", Default: string(shape.Bare), Value: settings.Text(&f.shape, settings.OneOf(shape.Names()...)), Doc: "fields of each task: bare, kinds, ordinary, keyed or delayed"},
 		{Flag: "archive", Arg: "WHICH", Among: app.ArchiveChoices, Value: settings.Text(&f.archive, settings.OneOf(app.ArchiveChoices...)), Doc: "which of the tasks are archived: all, failed or none (default: as in any new queue)"},
 		{Flag: "retain-count", Arg: "N", Value: settings.Int(&f.retainCount, 0, maxRetainCount, &f.retainCountGiven), Doc: "how many finished tasks each queue retains (default: as in any new queue)"},
@@ -85,8 +85,8 @@ the end, every acknowledged task is checked against the confirmed completions.
   ordinary  a kind, two labels and a trace, as in most applications
   keyed     ordinary, with an idempotency key
   delayed   ordinary, due within 30 days; only the submits are measured`,
-		Example: `  taskraft bench --start 3 --producers 64 --batch 1 --slots 64
-  taskraft bench --start 3 --producers 8 --batch 500 --slots 2000
+		Example: `  taskraft bench --start 3 --producers 64 --batch-size 1 --slots 64
+  taskraft bench --start 3 --producers 8 --batch-size 500 --slots 2000
   taskraft bench --start 3 --shape ordinary
   taskraft bench --start 3 --kill-leader 20 -o json`,
 		Rows: slices.Concat(f.rows(), a.Config.OutputRows(), a.Config.MastersRows()),

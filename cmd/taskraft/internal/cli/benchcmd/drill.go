@@ -56,7 +56,7 @@ func drillRows(a *app.App, f *drillFlags, verb string, own settings.Table) setti
 		}
 	}
 	return slices.Concat(settings.Table{
-		{Flag: "n", Arg: "N", Default: "10", Value: settings.Int(&f.n, 1, 1000, nil), Doc: "number of times to " + verb + " the leader"},
+		{Flag: "count", Arg: "N", Default: "10", Value: settings.Int(&f.n, 1, 1000, nil), Doc: "number of times to " + verb + " the leader"},
 		{Flag: "producers", Arg: "N", Default: "64", Value: settings.Int(&f.producers, 1, 10_000, nil), Doc: "number of concurrent producers, each making one call at a time"},
 		{Flag: "slots", Arg: "N", Default: "64", Value: settings.Int(&f.slots, drillWorkers, 1_000_000, nil), Doc: fmt.Sprintf("total concurrency of the %d workers", drillWorkers)},
 	}, own, masters, started, a.Config.OutputRows())
@@ -79,8 +79,8 @@ checks fails.
 Without --masters, the drill starts three temporary masters as processes with real fsync.
 With --masters, it tests a running cluster: --kill-command must kill the leader, and the
 leader's supervisor must restart it.`,
-		Example: `  taskraft drill kill-leader --n 50
-  taskraft drill kill-leader --n 5 --masters n1:7400,n2:7400,n3:7400 \
+		Example: `  taskraft drill kill-leader --count 50
+  taskraft drill kill-leader --count 5 --masters n1:7400,n2:7400,n3:7400 \
     --kill-command 'ssh "$TASKRAFT_LEADER" systemctl kill -s KILL taskraft'`,
 		Rows: drillRows(a, f, "kill", settings.Table{
 			{Flag: "kill-command", Arg: "COMMAND", Whole: true, Bytes: true, Value: settings.Text(&f.kill, nil), Doc: "with --masters: shell command that kills the master named $TASKRAFT_LEADER at $TASKRAFT_LEADER_GRPC"},

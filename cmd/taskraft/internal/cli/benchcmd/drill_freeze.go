@@ -22,8 +22,8 @@ Without --masters, the drill starts three temporary masters as processes with re
 With --masters, it tests a running cluster: --freeze-command must freeze the leader or cut
 its network, and --thaw-command must undo that. The drill also runs --thaw-command when it
 is interrupted.`,
-		Example: `  taskraft drill freeze-leader --n 50
-  taskraft drill freeze-leader --n 5 --masters n1:7400,n2:7400,n3:7400 \
+		Example: `  taskraft drill freeze-leader --count 50
+  taskraft drill freeze-leader --count 5 --masters n1:7400,n2:7400,n3:7400 \
     --freeze-command 'ssh "$TASKRAFT_LEADER" systemctl kill -s STOP taskraft' \
     --thaw-command 'ssh "$TASKRAFT_LEADER" systemctl kill -s CONT taskraft'`,
 		Rows: drillRows(a, f, "freeze", settings.Table{

@@ -77,9 +77,9 @@ master responds.
 
 A master keeps the hashes of its last 32,768 entries. The masters already compare hashes
 automatically once a second, and this command lets you see the result.`,
-		Example: "  taskraft debug hash\n  taskraft debug hash --at 1200345",
+		Example: "  taskraft debug hash\n  taskraft debug hash --index 1200345",
 		Rows: slices.Concat(settings.Table{
-			{Flag: "at", Arg: "INDEX", Value: settings.Int(&at, 1, math.MaxInt64, nil), Doc: "log index (default the last entry that all masters have applied)"},
+			{Flag: "index", Arg: "INDEX", Value: settings.Int(&at, 1, math.MaxInt64, nil), Doc: "log index (default the last entry that all masters have applied)"},
 		}, a.DataRows()),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -89,7 +89,7 @@ automatically once a second, and this command lets you see the result.`,
 				case at == 0:
 					at = first
 				case last != 0 && at > last:
-					return exit.With(exit.NotFound, "taskraft debug hash", "--at: entry %d has not been applied yet: the last applied entry is %d", at, last)
+					return exit.With(exit.NotFound, "taskraft debug hash", "--index: entry %d has not been applied yet: the last applied entry is %d", at, last)
 				}
 				hashes, err := compare(ctx, a, masters, "HASH", hashAt(c, at))
 				if err == nil {

@@ -39,7 +39,7 @@ func (f *filterFlags) rows(states []string) settings.Table {
 	}
 	if slices.Contains(states, "DEAD") {
 		rows = append(rows, &settings.Row{
-			Flag: "error", Arg: "GROUP", Value: settings.Text(&f.filter.Error, groupID), Doc: "only DEAD tasks in this error group, as listed by taskraft dead groups", Example: "9a3f01c2d4e5b687",
+			Flag: "group", Short: "g", Arg: "GROUP", Value: settings.Text(&f.filter.Error, groupID), Doc: "only DEAD tasks in this error group, as listed by taskraft dead groups", Example: "9a3f01c2d4e5b687",
 		})
 	}
 	if slices.Contains(states, "SUCCEEDED") { // bulk operations never touch the archive

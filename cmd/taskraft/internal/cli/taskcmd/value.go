@@ -28,7 +28,7 @@ func taskValueCommand(a *app.App) *cobra.Command {
 	rows := settings.Table{
 		unique,
 		{Flag: "wait", Value: settings.Switch(&wait), Doc: "wait until the task has published the value, or has finished"},
-		{Flag: "follow", Value: settings.Switch(&follow), Doc: "print each newer value too, until the task has finished"},
+		{Flag: "follow", Short: "f", Value: settings.Switch(&follow), Doc: "print each newer value too, until the task has finished"},
 		app.WaitRow(&most), a.RawRow(),
 	}
 	const example = "taskraft task value 1042 status"
