@@ -60,3 +60,22 @@ func TestHelpFitsTheTerminal(t *testing.T) {
 		}
 	})
 }
+
+func TestHelpGroupsTheCommands(t *testing.T) {
+	help := run(t, "--help").out
+	if strings.Contains(help, "\nCommands:\n") {
+		t.Errorf("a command has no section:\n%s", help)
+	}
+	for _, cmd := range Commands("").Commands() {
+		if cmd.IsAvailableCommand() && !strings.Contains(help, "\n  "+cmd.Name()+" ") {
+			t.Errorf("the help does not list %s", cmd.Name())
+		}
+	}
+	rest := help
+	for _, want := range []string{"\nEveryday commands:", "\n  submit ", "\n  task ", "\nCluster operations:", "\n  bench ", "\n  completion "} {
+		var found bool
+		if _, rest, found = strings.Cut(rest, want); !found {
+			t.Fatalf("%q is missing or out of order:\n%s", want, help)
+		}
+	}
+}

@@ -49,9 +49,23 @@ func ExitCode(err error) int { return exit.Classify(err).Code }
 
 func rootCommand(a *app.App) *cobra.Command {
 	var showVersion, asJSON bool
-	root := a.Group("taskraft", "A highly available task queue: server, workers and CLI in one binary",
-		mastercmd.Command(a), workercmd.Command(a), submitcmd.Command(a), runcmd.Command(a), taskcmd.Command(a), workercmd.StepCommand(a), workercmd.PublishCommand(a), workercmd.InputsCommand(a), batchcmd.Command(a), submitcmd.BroadcastCommand(a), taskcmd.DeadCommand(a), taskcmd.ArchiveCommand(a), queuecmd.Command(a), schedulecmd.Command(a), schedulecmd.ImportCommand(a), clustercmd.Command(a), snapshotcmd.Command(a), taskcmd.EventsCommand(a),
-		queuecmd.TopCommand(a), mastercmd.DevCommand(a), benchcmd.Command(a), benchcmd.DrillCommand(a), mastercmd.DoctorCommand(a), clustercmd.DebugCommand(a), accesscmd.KeyCommand(a), accesscmd.TokenCommand(a), accesscmd.IssuerCommand(a), accesscmd.WhoamiCommand(a), accesscmd.UICommand(a), accesscmd.LoginCommand(a), accesscmd.LogoutCommand(a), accesscmd.ContextCommand(a), accesscmd.APICommand(a), configCommand(a), versionCommand(a))
+	root := a.Group("taskraft", "A highly available task queue: server, workers and CLI in one binary")
+	app.AddSection(root, "Everyday commands",
+		mastercmd.DevCommand(a), submitcmd.Command(a), runcmd.Command(a), taskcmd.Command(a), taskcmd.DeadCommand(a),
+		queuecmd.Command(a), schedulecmd.Command(a), workercmd.Command(a), queuecmd.TopCommand(a), accesscmd.UICommand(a))
+	app.AddSection(root, "Batches, history and imports",
+		batchcmd.Command(a), submitcmd.BroadcastCommand(a), taskcmd.ArchiveCommand(a), taskcmd.EventsCommand(a), schedulecmd.ImportCommand(a))
+	app.AddSection(root, "Inside a running task",
+		workercmd.StepCommand(a), workercmd.PublishCommand(a), workercmd.InputsCommand(a))
+	app.AddSection(root, "Authentication",
+		accesscmd.LoginCommand(a), accesscmd.LogoutCommand(a), accesscmd.WhoamiCommand(a), accesscmd.ContextCommand(a),
+		accesscmd.TokenCommand(a), accesscmd.KeyCommand(a), accesscmd.IssuerCommand(a))
+	app.AddSection(root, "Cluster operations",
+		mastercmd.Command(a), clustercmd.Command(a), snapshotcmd.Command(a), mastercmd.DoctorCommand(a), clustercmd.DebugCommand(a),
+		benchcmd.Command(a), benchcmd.DrillCommand(a))
+	const otherCommands = "Other commands"
+	app.AddSection(root, otherCommands, accesscmd.APICommand(a), configCommand(a), versionCommand(a))
+	root.SetCompletionCommandGroupID(otherCommands)
 	root.Long = `Taskraft is a highly available task queue. Three or five masters (server nodes) replicate
 every task with Raft and assign tasks to workers. If a master, a worker or a disk fails, no
 accepted task is lost and no completion is recorded twice.

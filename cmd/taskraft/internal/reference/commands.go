@@ -28,11 +28,17 @@ func allCommands() []*cobra.Command {
 	return out
 }
 
-func commandIndex() string { return subcommands(cli.Commands("")) }
+func commandIndex() string {
+	var blocks []string
+	for _, section := range app.Sections(cli.Commands("")) {
+		blocks = append(blocks, "### "+section.Title, commandTable(section.Commands))
+	}
+	return strings.Join(blocks, "\n\n")
+}
 
-func subcommands(group *cobra.Command) string {
+func commandTable(commands []*cobra.Command) string {
 	t := newTable("Command", "Description")
-	for _, cmd := range group.Commands() {
+	for _, cmd := range commands {
 		if cmd.IsAvailableCommand() {
 			t.row(link(code(cmd.CommandPath()), cmd.CommandPath()), sentence(cmd.Short))
 		}
@@ -51,7 +57,7 @@ func commands() string {
 			blocks = append(blocks, sentence(cmd.Short))
 		}
 		if cmd.HasSubCommands() {
-			blocks = append(blocks, subcommands(cmd))
+			blocks = append(blocks, commandTable(cmd.Commands()))
 			continue
 		}
 		blocks = append(blocks, fenced("text", cmd.UseLine()))

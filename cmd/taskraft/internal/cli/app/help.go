@@ -68,16 +68,7 @@ func usageText(cmd *cobra.Command, width int) string {
 	if cmd.HasExample() {
 		b.WriteString("\nExamples:\n" + cmd.Example + "\n")
 	}
-	if cmd.HasAvailableSubCommands() {
-		b.WriteString("\nCommands:\n")
-		var names, texts []string
-		for _, sub := range cmd.Commands() {
-			if sub.IsAvailableCommand() {
-				names, texts = append(names, "  "+sub.Name()), append(texts, sub.Short)
-			}
-		}
-		b.WriteString(beside(names, texts, width))
-	}
+	b.WriteString(commandTexts(cmd, width))
 	if cmd.HasAvailableLocalFlags() {
 		b.WriteString("\nFlags:\n" + flagTexts(cmd.LocalFlags(), width))
 	}
@@ -93,6 +84,26 @@ func usageText(cmd *cobra.Command, width int) string {
 	}
 	if cmd.HasAvailableSubCommands() {
 		b.WriteString("\nRun " + cmd.CommandPath() + " COMMAND --help for details.\n")
+	}
+	return b.String()
+}
+
+// commandTexts lists the subcommands by section, with all descriptions in one column.
+func commandTexts(group *cobra.Command, width int) string {
+	nameWidth := 0
+	for _, sub := range group.Commands() {
+		if sub.IsAvailableCommand() {
+			nameWidth = max(nameWidth, show.Width(sub.Name()))
+		}
+	}
+	var b strings.Builder
+	for _, section := range Sections(group) {
+		var names, texts []string
+		for _, sub := range section.Commands {
+			names = append(names, "  "+show.Pad(sub.Name(), nameWidth, false))
+			texts = append(texts, sub.Short)
+		}
+		b.WriteString("\n" + section.Title + ":\n" + beside(names, texts, width))
 	}
 	return b.String()
 }
