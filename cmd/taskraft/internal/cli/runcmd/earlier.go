@@ -46,6 +46,7 @@ func lineDigest(a *app.App, f *runFlags, options string) string {
 // checkEarlier keeps a new run from repeating the inputs of a run of the same line that is not over.
 func (r *runner) checkEarlier(ctx context.Context, now time.Time) error {
 	if r.plan.once {
+		r.findTwinOfOneCommand(ctx)
 		return nil
 	}
 	seen := make(map[uint64]bool)
@@ -70,7 +71,8 @@ func (r *runner) checkEarlier(ctx context.Context, now time.Time) error {
 		case err != nil:
 			return err
 		case earlier[0].GetRequestId() == batchcmd.RunKeyPrefix+r.plan.id:
-			return nil // the submit attaches to it
+			r.twin = earlier
+			return nil // the submit attaches to it, if it is this token's
 		}
 		for _, b := range earlier {
 			seen[b.GetId()] = true

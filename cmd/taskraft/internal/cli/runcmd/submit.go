@@ -69,6 +69,9 @@ func (r *runner) submit(ctx context.Context) error {
 				r.app.Warn("batch %d keeps the options that it was started with, such as --timeout; taskraft batch set %[1]d --jobs N changes its limit, and --again starts over", b.GetId())
 			}
 		}
+		if len(r.batches) == 0 && found == partCreated {
+			r.warnOfOtherToken(ctx, b, began)
+		}
 		if r.batches = append(r.batches, b); found != partCreated {
 			r.existing = len(r.batches)
 		}

@@ -32,6 +32,7 @@ type runner struct {
 
 	batches  batchcmd.Parts
 	adopted  batchcmd.Parts // a run without a key that this call continues
+	twin     batchcmd.Parts // an earlier run with the same key, which may be another token's
 	attached bool           // the run existed before this call
 	existing int            // how many of its batches did
 	feeder   *feeder        // nil: the run has no files

@@ -1,0 +1,50 @@
+package runcmd
+
+import (
+	"context"
+	"time"
+
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// Each token has its own idempotency keys, so a command line attaches only to a run of the same token. Attaching to
+// another token's run would not be safe: it may be another person's, whose output this call would collect and release,
+// and whose tasks Ctrl-C would cancel. The new run therefore starts, with a warning.
+
+// findTwinOfOneCommand sets r.twin for a command without inputs. It only serves a warning, so it ignores errors.
+func (r *runner) findTwinOfOneCommand(ctx context.Context) {
+	ctx, cancel := r.app.Call(ctx)
+	defer cancel()
+	for t, err := range r.tasksOfLine(ctx) {
+		if err != nil || t.GetFinishTime() != nil { // a cron job can have thousands of finished runs
+			return
+		}
+		b, err := r.client.Batch(ctx, t.GetBatch())
+		if err == nil && b.GetRequestId() == batchcmd.RunKeyPrefix+r.plan.id {
+			r.twin = batchcmd.Parts{b}
+			return
+		}
+	}
+}
+
+// warnOfOtherToken reports that the submit has created the batch first, although r.twin has the same key.
+func (r *runner) warnOfOtherToken(ctx context.Context, first *taskraftv1.Batch, now time.Time) {
+	if r.twin == nil || r.isOver(r.twin.Sum(), now) {
+		return
+	}
+	ctx, cancel := r.app.Call(ctx)
+	defer cancel()
+	// This token's own run releases its key when it is collected or replaced, also since it was found.
+	twin, err := r.client.Batch(ctx, r.twin[0].GetId())
+	if err != nil || twin.GetId() == first.GetId() || twin.GetRequestId() != first.GetRequestId() {
+		return
+	}
+	state := "is unfinished"
+	if r.twin.Sum().GetState() == taskraftv1.BatchState_BATCH_FINISHED {
+		state = "has not been collected"
+	}
+	r.app.Warn("batch %d has the same commands and %s, but another token started it, so batch %d runs them again\n"+
+		"to keep only the first: taskraft batch cancel %[3]d; taskraft batch results %[1]d\n"+
+		"to attach from any machine, use the same token on each", twin.GetId(), state, first.GetId())
+}
