@@ -45,7 +45,7 @@ func NameArgs(arg, kind, example, list string, most int) func(*cobra.Command, []
 
 // ScheduleArgs checks the names of at most most schedules.
 func ScheduleArgs(example string, most int) func(*cobra.Command, []string) []settings.Problem {
-	return formArgs("SCHEDULE", "schedule", scheduleForm, example, "taskraft schedule list", most)
+	return formArgs("SCHEDULE", "schedule", ScheduleForm, example, "taskraft schedule list", most)
 }
 
 // formArgs checks at most most names against the regular expression form.
@@ -68,8 +68,9 @@ func formArgs(arg, kind, form, example, list string, most int) func(*cobra.Comma
 }
 
 const (
-	queueForm    = `[a-z0-9][a-z0-9_.-]{0,63}`
-	scheduleForm = `[A-Za-z0-9][A-Za-z0-9_.-]{0,127}`
+	queueForm = `[a-z0-9][a-z0-9_.-]{0,63}`
+	// ScheduleForm is the regular expression for a schedule's name.
+	ScheduleForm = `[A-Za-z0-9][A-Za-z0-9_.-]{0,127}`
 )
 
 // CheckQueue accepts what a queue can be called.

@@ -47,6 +47,29 @@ func (b backoffPair) String() string {
 	return strings.Join(out, ",")
 }
 
+// DelayValue is the time until a task starts. A delay of zero or less means now, as a start time in the past does.
+// Scripts compute such delays for reminders that are overdue.
+type DelayValue struct {
+	P   *time.Duration
+	Now *bool // set by a delay that means now; may be nil
+}
+
+// Set implements settings.Value.
+func (v DelayValue) Set(texts []string) error {
+	magnitude, negative := strings.CutPrefix(texts[0], "-")
+	delay, err := quantity.Duration(magnitude)
+	if err != nil || delay < 0 || (!negative && delay >= time.Millisecond) {
+		return settings.Duration(v.P, 0, tasklimit.MaxDelay).Set(texts)
+	}
+	*v.P = 0
+	if v.Now != nil {
+		*v.Now = true
+	}
+	return nil
+}
+
+func (v DelayValue) String() string { return settings.Duration(v.P, 0, tasklimit.MaxDelay).String() }
+
 // WaitRow is the flag that limits how long a command waits.
 func WaitRow(p *time.Duration) *settings.Row {
 	return &settings.Row{

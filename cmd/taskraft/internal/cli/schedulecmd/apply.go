@@ -48,7 +48,7 @@ func scheduleApplyCommand(a *app.App) *cobra.Command {
 	rows := settings.Table{
 		{Flag: "file", Short: "f", Arg: "FILE|-", List: true, Whole: true, Required: true, Value: settings.Paths(&files), Doc: "file of schedules in JSON, YAML, CSV or TSV; may be repeated", Example: "schedules.yaml"},
 		{Flag: "prune", Value: settings.Switch(&prune), Doc: "delete the schedules that are not in the files"},
-		{Flag: "prefix", Arg: "TEXT", Value: settings.Text(&prefix, settings.Match("the start of a schedule's name", `[a-z0-9][a-z0-9_.-]{0,63}`)), Doc: "with --prune: delete only schedules whose names start with this text", Example: "billing-"},
+		{Flag: "prefix", Arg: "TEXT", Value: settings.Text(&prefix, settings.Match("the start of a schedule's name", app.ScheduleForm)), Doc: "with --prune: delete only schedules whose names start with this text", Example: "billing-"},
 		dryRunRow(&dryRun),
 	}
 	return a.Command(app.Spec{

@@ -51,12 +51,7 @@ func (f *scheduleFlags) rows() settings.Table {
 		{Flag: "replace", Value: settings.Switch(&f.replace), Doc: "update the schedule if it already exists; a paused schedule stays paused"},
 		{Flag: "paused", Value: settings.Switch(&f.paused), Doc: "create the schedule paused"},
 	}
-	for _, r := range f.Flags.Rows() {
-		if slices.Contains(submitcmd.ScheduleFlags, r.Flag) {
-			rows = append(rows, r)
-		}
-	}
-	return rows
+	return append(rows, f.ScheduleRows()...)
 }
 
 // zoneValue is the name of a time zone.

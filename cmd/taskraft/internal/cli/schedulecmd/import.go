@@ -42,7 +42,7 @@ func importCrontabCommand(a *app.App) *cobra.Command {
 		{Flag: "form", Arg: "user|system", Value: settings.Text(&f.form, settings.OneOf("user", "system")), Doc: "crontab format; system has a user column, like /etc/crontab (default based on the file's path)"},
 		{Flag: "time-zone", Arg: "ZONE", Value: zoneValue{&f.zone}, Doc: "time zone of the cron expressions (default this machine's)", Example: "Europe/Berlin"},
 		{Flag: "queue", Short: "q", Arg: "QUEUE", Value: settings.Text(&f.queue, app.CheckQueue), Doc: `queue for the tasks (default "default")`},
-		{Flag: "prefix", Arg: "NAME", Default: "cron", Value: settings.Text(&f.prefix, settings.Match("a name prefix", `[a-z0-9][a-z0-9_.-]{0,30}`)), Doc: "prefix for the schedule names; use a different prefix for each machine"},
+		{Flag: "prefix", Arg: "NAME", Default: "cron", Value: settings.Text(&f.prefix, settings.Match("a name prefix", `[A-Za-z0-9][A-Za-z0-9_.-]{0,30}`)), Doc: "prefix for the schedule names; use a different prefix for each machine"},
 		{Flag: "keep", Value: settings.Switch(&f.keep), Doc: "keep the schedules of lines that are no longer in the file"},
 		dryRunRow(&f.dryRun),
 	}

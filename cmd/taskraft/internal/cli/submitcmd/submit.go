@@ -70,7 +70,7 @@ func (f *Flags) TaskRows() settings.Table {
 		{Flag: "continue", Arg: "PLACE", Value: &f.resume, Doc: "with -f: resume an interrupted submit from the position that it printed"},
 		{Flag: "dry-run", Value: settings.Switch(&f.dryRun), Doc: "print the tasks without submitting them"},
 		{Flag: "priority", Arg: "N", Value: settings.Int(&f.priority, tasklimit.MinPriority, tasklimit.MaxPriority, &f.priorityGiven), Doc: "priority from -100 to 100; higher runs first", Example: "10"},
-		{Flag: "delay", Arg: "DURATION", Value: settings.Duration(&f.delay, time.Millisecond, tasklimit.MaxDelay), Doc: "wait this long before starting", Example: "10m"},
+		{Flag: "delay", Arg: "DURATION", Value: app.DelayValue{P: &f.delay}, Doc: "wait this long before starting; 0s or less means now", Example: "10m"},
 		{Flag: "at", Arg: "TIME", Value: settings.Time(&f.at), Doc: "do not start before this time", Example: "2026-01-31T09:00:00Z"},
 		{Flag: "timeout", Arg: "DURATION", Value: settings.Duration(&f.timeout, tasklimit.MinTimeout, tasklimit.MaxTimeout), Doc: "timeout for each attempt (default the queue's, or 5m)", Example: "5m"},
 		{Flag: "max-attempts", Arg: "N", Value: settings.Int(&f.maxAttempts, tasklimit.MinMaxAttempts, tasklimit.MaxMaxAttempts, nil), Doc: "number of attempts, including the first, before the task is DEAD (default the queue's, or 3)"},
@@ -101,6 +101,15 @@ func (f *Flags) TaskRows() settings.Table {
 
 // ScheduleFlags are the flags of submit that a schedule's task has, too.
 var ScheduleFlags = []string{"queue", "kind", "payload", "payload-file", "content-type", "priority", "delay", "timeout", "max-attempts", "backoff", "require", "needs", "label", "unique", "unique-until", "concurrency-key", "expires-in", "deadline", "retain", "complete-output", "broadcast", "acks", "late-joiners"}
+
+// ScheduleRows returns the rows of ScheduleFlags.
+func (f *Flags) ScheduleRows() settings.Table {
+	rows := slices.DeleteFunc(f.Rows(), func(r *settings.Row) bool { return !slices.Contains(ScheduleFlags, r.Flag) })
+	delay := rows.Find("delay") // a negative delay would ask for a start before the fire time
+	delay.Value = settings.Duration(&f.delay, 0, tasklimit.MaxDelay)
+	delay.Doc = "wait this long before starting"
+	return rows
+}
 
 // Command returns `taskraft submit`.
 func Command(a *app.App) *cobra.Command {

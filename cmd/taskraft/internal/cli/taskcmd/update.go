@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -27,7 +26,7 @@ func (f *changeFlags) rows() settings.Table {
 	c := &f.changes
 	return settings.Table{
 		{Flag: "now", Value: settings.Switch(&c.RunNow), Doc: "run now: end the delay or the retry backoff"},
-		{Flag: "delay", Arg: "DURATION", Value: settings.Duration(&c.Delay, time.Millisecond, tasklimit.MaxDelay), Doc: "start this long from now", Example: "10m"},
+		{Flag: "delay", Arg: "DURATION", Value: app.DelayValue{P: &c.Delay, Now: &c.RunNow}, Doc: "start this long from now; 0s or less means now", Example: "10m"},
 		{Flag: "at", Arg: "TIME", Value: settings.Time(&c.RunAt), Doc: "start at this time", Example: "2026-01-31T09:00:00Z"},
 		{Flag: "priority", Arg: "N", Value: settings.Int(&f.priority, tasklimit.MinPriority, tasklimit.MaxPriority, &f.priorityGiven), Doc: "new priority from -100 to 100; higher runs first", Example: "10"},
 		{Flag: "to-queue", Arg: "QUEUE", Narrows: true, Value: settings.Text(&c.Queue, app.CheckQueue), Doc: "move to this queue"},
