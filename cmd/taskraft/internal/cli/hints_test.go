@@ -102,7 +102,7 @@ func TestMentionedCommandsExist(t *testing.T) {
 				}
 				found++
 				cmd, rest, _ := root.Find(strings.Fields(m[1]))
-				if cmd.HasSubCommands() && len(rest) > 0 && !app.HasWord("executable handshake", rest[0]) { // these are prose
+				if cmd.HasSubCommands() && len(rest) > 0 && !app.HasWord("call executable handshake", rest[0]) { // these are prose
 					t.Errorf("%s: there is no command %q", file, m[0])
 				}
 				for word := range strings.FieldsSeq(m[2]) {
