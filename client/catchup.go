@@ -2,8 +2,8 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -13,7 +13,7 @@ const leaderPoll = 100 * time.Millisecond
 // CatchUp asks the leader how far the log has come. Every later read of this Client, even a stale one, then
 // includes everything that was acknowledged before the call. CatchUp needs the role watch on some queue.
 //
-// It reports whether a leader has answered. It gives up as soon as no reachable master knows a leader,
+// It reports whether a leader has answered. It gives up as soon as no master knows a reachable leader,
 // and after two seconds at the latest, so that a stale read can follow while the cluster has no quorum.
 func (c *Client) CatchUp(ctx context.Context) bool {
 	ctx, giveUp := context.WithCancel(ctx)
@@ -27,7 +27,7 @@ func (c *Client) CatchUp(ctx context.Context) bool {
 	return c.present(ctx) != 0
 }
 
-// awaitNoLeader returns when no reachable master knows a leader, or ctx is done.
+// awaitNoLeader returns when no master knows a reachable leader, or ctx is done.
 func (c *Client) awaitNoLeader(ctx context.Context) {
 	for {
 		select {
@@ -35,24 +35,28 @@ func (c *Client) awaitNoLeader(ctx context.Context) {
 			return
 		case <-time.After(leaderPoll):
 		}
-		if !c.anyMasterKnowsLeader(ctx) {
+		if !c.mayHaveLeader(ctx) {
 			return
 		}
 	}
 }
 
-// anyMasterKnowsLeader asks all masters, because one that is cut off from the others knows no leader.
-func (c *Client) anyMasterKnowsLeader(ctx context.Context) bool {
-	var known atomic.Bool
+// mayHaveLeader reports whether a master names a leader that has not failed to answer. It asks all masters, because
+// one that is cut off knows no leader, and the others still name a dead leader until their election begins.
+func (c *Client) mayHaveLeader(ctx context.Context) bool {
+	masters := c.Masters()
+	leaders := make([]string, len(masters))
+	failed := make([]string, len(masters))
 	var calls sync.WaitGroup
-	for _, addr := range c.Masters() {
+	for i, addr := range masters {
 		calls.Go(func() {
 			status, err := c.Status(ctx, addr)
-			if err == nil && status.GetLeader().GetGrpc() != "" {
-				known.Store(true)
+			if err != nil {
+				failed[i] = addr
 			}
+			leaders[i] = status.GetLeader().GetGrpc()
 		})
 	}
 	calls.Wait()
-	return known.Load()
+	return slices.ContainsFunc(leaders, func(leader string) bool { return leader != "" && !slices.Contains(failed, leader) })
 }

@@ -26,15 +26,19 @@ func laggingCluster(t *testing.T) *leaderconntest.Cluster {
 	}
 	c.Call = func(_ context.Context, m *leaderconntest.Master, req proto.Message) (proto.Message, error) {
 		position := c.Position(1)
-		tasks := []*taskraftv1.Task{{Id: 1}}
+		spec := &taskraftv1.TaskSpec{Queue: "old"}
+		tasks := []*taskraftv1.Task{{Id: 1, Spec: spec}}
 		queues := []*taskraftv1.Queue{{Name: "old"}}
 		if c.Leads(m) {
 			position = c.Position(2)
-			tasks = []*taskraftv1.Task{{Id: 2}, {Id: 1}}
+			tasks = []*taskraftv1.Task{{Id: 2, Spec: spec}, {Id: 1, Spec: spec}}
 			queues = []*taskraftv1.Queue{{Name: "new"}, {Name: "old"}}
 		}
-		switch req.(type) {
+		switch req := req.(type) {
 		case *taskraftv1.ListTasksRequest:
+			if strings.Contains(req.GetFilter(), "typo") {
+				tasks = nil
+			}
 			return &taskraftv1.ListTasksResponse{Tasks: tasks, Position: position}, nil
 		case *taskraftv1.GetTaskRequest:
 			return &taskraftv1.GetTaskResponse{Task: tasks[0], Position: position}, nil
@@ -68,6 +72,7 @@ func TestReadsAreFreshWithALeader(t *testing.T) {
 
 func TestReadsWithoutALeader(t *testing.T) {
 	c := laggingCluster(t)
+	c.Lead(c.Masters[0]) // the followers still name it
 	c.Masters[0].Kill()
 	env := []string{"TASKRAFT_MASTERS=" + strings.Join(c.Addrs(), ",")}
 	for _, tt := range []struct {
@@ -76,6 +81,7 @@ func TestReadsWithoutALeader(t *testing.T) {
 		warnings  int
 	}{
 		{line: "task list -o name", out: "1\n", warnings: 1},
+		{line: "task list --queue typo --call-timeout 1h", warnings: 1}, // the hint about the queue does not wait for a leader
 		{line: "task get 1 --stale -o name", out: "1\n"},
 		{line: "task get 1 --call-timeout 1s", code: exit.NoLeader},
 	} {

@@ -113,6 +113,12 @@ func TestScreens(t *testing.T) {
 		l.Masters[1].Term, l.Masters[2].Term = 3, 3
 		m.look1(l)
 	}
+	stale := func(m *Model) {
+		l := at(30)
+		l.Masters[0] = Master{Address: l.Masters[0].Address, Fault: "connection refused"}
+		l.Stale = true
+		m.look1(l)
+	}
 	for _, tt := range []struct {
 		name          string
 		width, height int
@@ -121,6 +127,7 @@ func TestScreens(t *testing.T) {
 		{"overview", 80, 24, func(*Model) {}},
 		{"overview-large", 132, 43, func(*Model) {}},
 		{"leader-killed", 80, 24, killed},
+		{"stale", 80, 24, stale},
 		{"queues", 80, 24, func(m *Model) { press(m, "2") }},
 		{"queues-wide", 160, 24, func(m *Model) { press(m, "2", "s", "s", "s", "s", "s", "s", "r") }},
 		{"workers", 80, 24, func(m *Model) { press(m, "3", "s") }},

@@ -60,7 +60,7 @@ func listTasks(ctx context.Context, a *app.App, c *client.Client, f *filterFlags
 	}
 	if list.Count() == 0 && a.Printer().People() {
 		a.Info("no tasks")
-		if queue := f.filter.Queue; queue != "" {
+		if queue := f.filter.Queue; queue != "" && a.CatchUp(ctx, c) { // UnknownQueue would wait for a leader
 			if note := UnknownQueue(ctx, a, c, queue); note != "" {
 				a.Warn("%s", note)
 			}
