@@ -27,16 +27,19 @@ func (c *Client) CatchUp(ctx context.Context) bool {
 	return c.present(ctx) != 0
 }
 
-// awaitNoLeader returns when no master knows a reachable leader, or ctx is done.
+// awaitNoLeader returns when no master knows a reachable leader, or ctx is done. It takes two polls in a
+// row, because the first call to a leader that is only reachable through another master fails.
 func (c *Client) awaitNoLeader(ctx context.Context) {
-	for {
+	for misses := 0; misses < 2; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(leaderPoll):
 		}
-		if !c.mayHaveLeader(ctx) {
-			return
+		if c.mayHaveLeader(ctx) {
+			misses = 0
+		} else {
+			misses++
 		}
 	}
 }
