@@ -84,7 +84,7 @@ func (f *Follower) awaitIntroduction(ctx context.Context) {
 	}
 }
 
-// awaitAddress gives the masters a moment to name an address, and the address a moment to answer.
+// awaitAddress gives the masters a moment to name an address, and the address or a relay a moment to answer.
 func (f *Follower) awaitAddress(addr string) {
 	for range 2 {
 		f.mu.Lock()
@@ -98,6 +98,29 @@ func (f *Follower) awaitAddress(addr string) {
 			<-m.introducing.Done()
 		}
 	}
+	for _, relay := range f.possibleRelays(addr) {
+		<-relay.introducing.Done()
+	}
+}
+
+// possibleRelays returns the configured masters if addr has never answered, and none of them is known to be up. A call
+// can learn an address before the watch stream of the master that has named it reports that master as up.
+func (f *Follower) possibleRelays(addr string) (relays []*master) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if m := f.masters[addr]; m == nil || f.usable(m) || m.answeredDirectly {
+		return nil
+	}
+	for _, m := range f.order {
+		switch {
+		case !f.configured(m):
+		case m.up:
+			return nil
+		default:
+			relays = append(relays, m)
+		}
+	}
+	return relays
 }
 
 // redirected takes in the leader that a master has named instead of answering a call.
