@@ -87,8 +87,8 @@ func (c *Client) Events(ctx context.Context, q EventQuery) iter.Seq2[*taskraftv1
 		r := eventReader{c: c, yield: yield, follow: q.Follow, gone: make(map[grpc.ClientConnInterface]bool), req: &taskraftv1.WatchEventsRequest{
 			Since: q.Since, Task: q.Task, Queue: q.Queue, WorkerId: q.Worker, Batch: q.Batch, Types: q.Types, Limit: int64(q.Limit), Once: !q.Follow,
 		}}
-		if !q.Follow {
-			r.req.MinIndex = c.present(ctx)
+		if !q.Follow && c.CatchUp(ctx) {
+			r.req.MinIndex = c.follow.Position().Index
 		}
 		err := wrap(op, c.follow.DoAny(ctx, r.stream), false)
 		if r.compacted != nil {

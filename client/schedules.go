@@ -47,7 +47,7 @@ func (s *Schedule) Spec() *taskraftv1.ScheduleSpec {
 type ScheduleReceipt struct {
 	Schedule *taskraftv1.Schedule // with its next five fire times
 	Existing bool                 // an identical schedule already existed
-	Warning  string               // for example, that the schedule never fires
+	Warning  string               // for example, that the schedule never fires; it also goes to Config.OnWarning
 }
 
 // CreateSchedule creates a schedule. Creating an identical schedule again is not an error.
@@ -67,7 +67,7 @@ func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceip
 		return taskraftv1.NewScheduleServiceClient(conn).CreateSchedule(ctx, &req)
 	})
 	if warning := resp.GetWarning(); warning != "" {
-		c.onWarning(warning)
+		c.onWarning("schedule " + s.Name + ": " + warning)
 	}
 	return ScheduleReceipt{Schedule: resp.GetSchedule(), Existing: resp.GetExisting(), Warning: resp.GetWarning()}, err
 }

@@ -18,7 +18,7 @@ func CheckTask(t *taskraftv1.TaskSpec) error {
 // CheckSchedule returns a schedule as masters show it once they have it, or what every master refuses in it.
 func CheckSchedule(name string, spec *taskraftv1.ScheduleSpec) (*taskraftv1.ScheduleSpec, error) {
 	var v violations
-	v.queue("name", name)
+	v.schedule("name", name)
 	set := anyMaster().scheduleSpec(&v, spec)
 	if err := v.plain(); err != nil {
 		return nil, err

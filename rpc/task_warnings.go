@@ -36,7 +36,7 @@ func (v *violations) warnOfEarlyExpiry(spec *fsmpb.TaskSpec) {
 	}
 }
 
-// warnOfPostponement warns of an updated task that expires, or reaches its deadline, before its start time.
+// warnOfPostponement warns of an updated or retried task that expires, or reaches its deadline, before its start time.
 func (v *violations) warnOfPostponement(t *taskraftv1.Task) {
 	if t.GetState() != taskraftv1.TaskState_SCHEDULED {
 		return
@@ -44,7 +44,8 @@ func (v *violations) warnOfPostponement(t *taskraftv1.Task) {
 	due := t.GetEligibleTime().AsTime()
 	expires := t.GetExpireTime() != nil && t.GetAttempts() == 0 && !t.GetExpireTime().AsTime().After(due)
 	if expires || (t.GetDeadlineTime() != nil && !t.GetDeadlineTime().AsTime().After(due)) {
-		v.warn("the task reaches its expires_in or deadline before it is due, and will not run: cancel it, and submit a new one")
+		v.warn(fmt.Sprintf("task %d will not run, because it reaches its expires_in or deadline before it is due: "+
+			"choose an earlier time, or submit a new task", t.GetId()))
 	}
 }
 

@@ -51,6 +51,8 @@ type App struct {
 
 	CheckOnly  bool // validate the command line, and run nothing
 	completing bool // a shell asks for completions
+
+	deferredWarnings *[]string // nil: warnings are written immediately
 }
 
 // Run runs a command line, reports its error and returns the exit code.
@@ -81,7 +83,25 @@ func (a *App) Info(format string, args ...any) {
 
 // Warn writes a warning to stderr.
 func (a *App) Warn(format string, args ...any) {
-	a.Info("taskraft: warning: "+format, args...)
+	text := fmt.Sprintf("taskraft: warning: "+format, args...)
+	if a.deferredWarnings != nil {
+		*a.deferredWarnings = append(*a.deferredWarnings, text)
+		return
+	}
+	a.Info("%s", text)
+}
+
+// DeferWarnings holds back warnings until flush is called, so that they do not scroll away above a list. Meanwhile,
+// only the calling goroutine may warn.
+func (a *App) DeferWarnings() (flush func()) {
+	var warnings []string
+	a.deferredWarnings = &warnings
+	return func() {
+		a.deferredWarnings = nil
+		for _, text := range warnings {
+			a.Info("%s", text)
+		}
+	}
 }
 
 // Printer prints data in the format of -o.

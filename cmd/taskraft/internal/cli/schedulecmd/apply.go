@@ -249,9 +249,6 @@ func applySchedule(ctx context.Context, a *app.App, c *client.Client, s fileSche
 	if err != nil {
 		return appliedSchedule{}, err
 	}
-	if r.Warning != "" {
-		a.Warn("%s: %s", s.at, r.Warning)
-	}
 	result := updated
 	switch {
 	case r.Existing:

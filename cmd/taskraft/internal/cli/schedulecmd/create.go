@@ -148,9 +148,6 @@ func createSchedule(ctx context.Context, a *app.App, c *client.Client, f *schedu
 	if err != nil {
 		return err
 	}
-	if r.Warning != "" {
-		a.Warn("%s", r.Warning)
-	}
 	if r.Existing && a.Printer().People() {
 		a.Info("schedule %s already exists with the same definition", f.name)
 	}

@@ -182,9 +182,6 @@ func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOpti
 		if err == nil && t.GetId() != id {
 			a.Info("task %d is archived: task %d is a copy of it", id, t.GetId())
 		}
-		if err == nil {
-			warnOfExpiry(a, t)
-		}
 		retried = retried || err == nil
 		return t, err
 	})

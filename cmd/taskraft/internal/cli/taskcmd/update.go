@@ -95,6 +95,8 @@ func changeAll(ctx context.Context, a *app.App, c *client.Client, f *bulkFlags, 
 	if s.sure = f.sure; !f.dryRun {
 		return sweep(ctx, a, c, s)
 	}
+	flushWarnings := a.DeferWarnings()
+	defer flushWarnings()
 	callCtx, cancel := a.Call(ctx)
 	defer cancel()
 	n, err := s.count(callCtx)
@@ -152,11 +154,7 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 					ctx, cancel := a.Call(ctx)
 					defer cancel()
 					warnOfMove(ctx, a, c, id, chosen.Queue, checked)
-					t, err := c.Update(ctx, id, chosen)
-					if err == nil {
-						warnOfExpiry(a, t)
-					}
-					return t, err
+					return c.Update(ctx, id, chosen)
 				})
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {

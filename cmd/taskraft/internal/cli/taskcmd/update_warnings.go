@@ -10,13 +10,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// warnOfExpiry warns if a task was postponed beyond its expiry or its deadline, which an update does not move.
-func warnOfExpiry(a *app.App, t *taskraftv1.Task) {
-	if expiresBy(t, t.GetEligibleTime().AsTime()) {
-		a.Warn("task %d will not run, because its start time is past its expiry or deadline: choose an earlier time, or submit a new task", t.GetId())
-	}
-}
-
+// expiresBy reports whether a task that is updated or retried would expire, or reach its deadline, before a start time.
 func expiresBy(t *taskraftv1.Task, start time.Time) bool {
 	if t.GetFinishTime() != nil { // a retry drops the expiry, and restarts the deadline
 		limit := t.GetSpec().GetDeadline().AsDuration()
