@@ -41,7 +41,7 @@ func TestCheckSchedule(t *testing.T) {
 	if got := resp.GetSchedule().GetSpec(); !proto.Equal(got, want) {
 		t.Errorf("masters show\n%v\nwant\n%v", got, want)
 	}
-	if _, err := rpc.CheckSchedule("S", &taskraftv1.ScheduleSpec{Cron: "61 * * * *"}); err == nil || !strings.Contains(err.Error(), "name: ") {
+	if _, err := rpc.CheckSchedule("S 1", &taskraftv1.ScheduleSpec{Cron: "61 * * * *"}); err == nil || !strings.Contains(err.Error(), "name: ") {
 		t.Errorf("error = %v, want the name and the rule", err)
 	}
 }
