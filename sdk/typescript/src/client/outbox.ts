@@ -1,9 +1,11 @@
 /** Submitting a task inside a database transaction. See docs/guides/outbox.md. */
 
+import { parseSeconds } from "../core/durations.js";
+import { warn } from "../core/log.js";
 import { shared } from "../core/shared.js";
 import { checkSpecs } from "../core/spec-checks.js";
+import type { Json } from "../core/values.js";
 import { type Call, checkInputs } from "../tasks/call.js";
-import { warnOfEarlyExpiry } from "../tasks/start-warnings.js";
 
 /** A database's SQL dialect. MariaDB is "mysql". */
 export type Dialect = "postgres" | "mysql" | "sqlite";
@@ -36,4 +38,12 @@ export async function outboxInsert(dialect: Dialect, call: Call<unknown>): Promi
   span?.end();
   const sql = `INSERT INTO taskraft_outbox (task) VALUES (${PLACEHOLDERS[dialect]})`;
   return { sql, values: [JSON.stringify({ ...span?.fields, ...spec })] };
+}
+
+/** Warns of a task for the outbox that expires before it is due. The masters' warning would reach only the relay. */
+function warnOfEarlyExpiry({ kind, delay, runAt, atLatest, expiresIn }: Json): void {
+  const wait = runAt ? (Date.parse(runAt) - Date.now()) / 1000 : parseSeconds(delay);
+  if (Math.min(wait, parseSeconds(atLatest) || Infinity) >= parseSeconds(expiresIn)) {
+    warn(`a task of kind ${kind} expires before it is due, and will not run: expiresIn counts from the submit, so add the delay to it`);
+  }
 }

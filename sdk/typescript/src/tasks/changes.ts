@@ -43,8 +43,8 @@ export function toChanges(where: string, changes: Changes): Json {
   return { ...rest, delay: write("delay", start), timeout: write("timeout", timeout), runAt: runAt?.toISOString(), keepStart: keepStart || undefined };
 }
 
-/** @internal Reports whether changes say when the task starts. */
-export function namesStart({ delay, runAt, keepStart }: Changes = {}): boolean {
+/** Reports whether changes say when the task starts. */
+function namesStart({ delay, runAt, keepStart }: Changes): boolean {
   return delay !== undefined || runAt !== undefined || keepStart === true;
 }
 

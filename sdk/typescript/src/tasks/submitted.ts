@@ -8,16 +8,15 @@ import { checkInline } from "../core/sizes.js";
 import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { fill, fillTask } from "../transport/blobs.js";
-import { bounds, type Limit, REQUEST, type RequestOptions } from "../transport/limit.js";
+import { bounds, REQUEST, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
 import { Payloads } from "../transport/payloads.js";
 import { type Call, checkInputs } from "./call.js";
-import { type Changes, changesRule, namesStart, toChanges, withOptionsOf } from "./changes.js";
+import { type Changes, changesRule, toChanges, withOptionsOf } from "./changes.js";
 import { follow, type FollowOptions, type Update } from "./follow.js";
 import { resultOf, type TaskInfo, toInfo } from "./info.js";
 import { type Output, type OutputOptions, readOutput } from "./output.js";
 import { ASK, type AskOptions, Recipient, type ValueOptions } from "./recipient.js";
-import { warnOfEarlyStart, warnOfPostponement } from "./start-warnings.js";
 
 declare module "../core/errors.js" {
   interface TaskraftError {
@@ -208,17 +207,10 @@ export class Submitted<Result> {
     const { timeout, signal, changes, payload, ...rest } = options;
     const changed = payload ? withOptionsOf(payload, changes) : changes;
     const body: Json = { ...rest, changes: changed && toChanges("retry()", changed) };
-    const retried = (before: Json, record: Json): TaskInfo<Result> => {
-      if (!namesStart(changed)) {
-        warnOfEarlyStart(before, record);
-      }
-      return toInfo(record, this.#keys);
-    };
     if (payload) {
       await checkInputs([payload]);
       const spec = payload.spec();
-      const before = await this.#masters.get(`/v1/tasks/${this.id}`, { timeout, signal });
-      const { spec: { kind = "", queue = "default" } = {} } = before;
+      const { spec: { kind = "", queue = "default" } = {} } = await this.#masters.get(`/v1/tasks/${this.id}`, { timeout, signal });
       if (kind !== (spec.kind ?? "")) {
         throw new TypeError(`retry(): task ${this.id} has the kind "${kind}", not "${spec.kind}"`);
       }
@@ -228,30 +220,18 @@ export class Submitted<Result> {
       }
       const given = { payload: spec.payload ?? "", contentType: spec.contentType ?? "", queue: target };
       const payloads = new Payloads(this.#masters, this.#masters.limit({ timeout, signal }));
-      return retried(before, await payloads.post(`/v1/tasks/${this.id}:retry`, given, () => ({ ...body, ...given, queue: undefined })));
+      const record = await payloads.post(`/v1/tasks/${this.id}:retry`, given, () => ({ ...body, ...given, queue: undefined }), { warnsInHeader: true });
+      return toInfo(record, this.#keys);
     }
-    const limit = this.#masters.limit({ timeout, signal });
-    const before = namesStart(changed) ? {} : await this.#readIfAllowed(limit);
-    return retried(before, await this.#masters.change("POST", `/v1/tasks/${this.id}:retry`, body, { limit }));
-  }
-
-  /** Returns the task's record for a warning, or no fields if the masters reject the read. */
-  async #readIfAllowed(limit: Limit): Promise<Json> {
-    try {
-      return await this.#masters.get(`/v1/tasks/${this.id}`, { limit });
-    } catch (e) {
-      if (e instanceof Refused) {
-        return {};
-      }
-      throw e;
-    }
+    const record = await this.#masters.change("POST", `/v1/tasks/${this.id}:retry`, body, { timeout, signal, warnsInHeader: true });
+    return toInfo(record, this.#keys);
   }
 
   /** Changes a SCHEDULED or READY task. `{ delay: 0 }` runs it now. */
   async update(changes: Changes, options: RequestOptions = {}): Promise<TaskInfo<Result>> {
     requireOptions("update()", options, REQUEST);
-    const record = await this.#masters.change("PATCH", `/v1/tasks/${this.id}`, toChanges("update()", changes), options);
-    warnOfPostponement(record);
+    const { timeout, signal } = options;
+    const record = await this.#masters.change("PATCH", `/v1/tasks/${this.id}`, toChanges("update()", changes), { timeout, signal, warnsInHeader: true });
     return toInfo(record, this.#keys);
   }
 

@@ -26,6 +26,8 @@ export interface CallOptions extends RequestOptions {
   outcome?: { maybe: boolean };
   /** @internal Whether to log that no master answers. Default: if the call is patient. */
   warns?: boolean;
+  /** @internal The response to this change is a bare record, so its warnings are in the header Taskraft-Warning. */
+  warnsInHeader?: boolean;
   /** @internal */
   headers?: Record<string, string>;
   /** @internal As in Exchange. */

@@ -4,7 +4,7 @@ import { Refused } from "../core/errors.js";
 import { isLarge } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
 import { type Blob, toBlob, upload } from "./blobs.js";
-import type { Limit } from "./limit.js";
+import type { CallOptions, Limit } from "./limit.js";
 import type { Masters } from "./masters.js";
 
 const MIN_BLOB_BYTES = 32 << 20; // the lowest limit that a cluster can have for all large values
@@ -67,7 +67,7 @@ export class Payloads {
   }
 
   /** Makes a change that has one payload, which `spec` holds. `body` is called when that has its reference. */
-  async post(path: string, spec: Json, body = (): Json => spec): Promise<Json> {
-    return this.supply(await this.refer([spec]), () => this.masters.change("POST", path, JSON.stringify(body()), { limit: this.limit }));
+  async post(path: string, spec: Json, body = (): Json => spec, options: CallOptions = {}): Promise<Json> {
+    return this.supply(await this.refer([spec]), () => this.masters.change("POST", path, JSON.stringify(body()), { ...options, limit: this.limit }));
   }
 }
