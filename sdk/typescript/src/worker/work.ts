@@ -1,7 +1,5 @@
 /** A program that is a worker and nothing else. */
 
-import { setTimeout } from "node:timers";
-
 import type { Duration } from "../core/durations.js";
 import { now } from "../core/pause.js";
 import { shared } from "../core/shared.js";
@@ -9,14 +7,10 @@ import type { Task } from "../handler/task.js";
 import { Worker, type WorkerOptions } from "./worker.js";
 
 const SIGNALS = { SIGTERM: 15, SIGINT: 2 } as const;
-const CLEANUP_TIME = 5; // seconds for the code after work(), if a handler is still running
 
 /**
  * Runs tasks until SIGTERM or SIGINT. Then it takes no more, lets handlers end for `drainTimeout`, and
  * hands back the rest. A second signal tells the handlers to end now, and a third ends the process.
- *
- * If a handler is still running 5 s after `work` has returned, the process exits, unless the program has its own listener
- * of the signal.
  */
 export function work(tasks: readonly Task<any, unknown>[], options?: WorkerOptions<Duration>): Promise<void>;
 export function work(tasks: readonly Task<any, unknown>[], options?: WorkerOptions): Promise<void>;
@@ -29,40 +23,26 @@ export async function work(tasks: readonly Task<any, unknown>[], options: Worker
   const haste = new AbortController();
   let count = 0;
   let last = -Infinity;
-  let ownsProcess = false;
   let ask: () => void = () => undefined;
   const asked = new Promise<void>((resolve) => (ask = resolve));
-  const heard = (signal: NodeJS.Signals): void => {
+  const heard = (signal: keyof typeof SIGNALS): void => {
     if (now() - last < 0.5) {
       return; // service managers and shells may send the same one twice
     }
     last = now();
-    ownsProcess = process.listenerCount(signal) === 1;
     if (++count > 2) {
-      process.exit(128 + SIGNALS[signal as keyof typeof SIGNALS]);
+      process.exit(128 + SIGNALS[signal]);
     } else if (count > 1) {
       haste.abort();
     }
     ask();
   };
   const names = Object.keys(SIGNALS) as (keyof typeof SIGNALS)[];
-  names.forEach((signal) => process.prependListener(signal, heard)); // first, so that it can count listeners added with once
+  names.forEach((signal) => process.on(signal, heard));
   try {
     await Promise.race([asked, worker.done]);
   } finally {
     await worker.stop(haste.signal);
     names.forEach((signal) => process.off(signal, heard));
-  }
-  if (ownsProcess && worker.abandoned.length > 0) {
-    setTimeout(() => exitIfHandlersRun(worker), 1000 * CLEANUP_TIME).unref();
-  }
-}
-
-/** Ends the process if a handler would otherwise continue beside the next attempt of its task. */
-function exitIfHandlersRun(worker: Worker): void {
-  const tasks = worker.abandoned.filter((attempt) => attempt.running).map((attempt) => attempt.task);
-  if (tasks.length > 0) {
-    worker.writeLog(`exiting, because the handlers of these requeued tasks are still running: ${tasks.join(", ")}`);
-    process.exit();
   }
 }

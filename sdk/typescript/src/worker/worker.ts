@@ -12,6 +12,7 @@ import { shared } from "../core/shared.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
 import type { Amounts } from "../tasks/options.js";
+import { watchAbandoned } from "./abandoned.js";
 import { Emitter, type Listener, type Listeners, type WorkerEvents } from "./events.js";
 import { Identity } from "./identity.js";
 import { Isolates } from "./isolates.js";
@@ -47,6 +48,11 @@ export interface WorkerOptions<Time extends Duration = number> {
   has?: Amounts;
   /** How long running tasks may go on after stop; default 30. */
   drainTimeout?: Time;
+  /**
+   * Ends the process if a handler is still running so long after the worker has stopped and requeued its task. That
+   * also ends your own cleanup. Default: the handler continues, and the worker logs a warning.
+   */
+  exitAfter?: Duration;
   /** How long the masters wait for a heartbeat before they requeue its tasks, 1 s to 10 minutes; default: theirs, 10. */
   ttl?: Duration;
   /** Wraps every handler. The first is the outermost. */
@@ -73,6 +79,7 @@ const WORKER: is.Shape<WorkerOptions> = {
   labels: is.anyLabels,
   has: is.anyAmounts,
   drainTimeout: is.rule(is.duration.want, (value) => !Number.isNaN(parseSeconds(value))),
+  exitAfter: is.rule("a duration, 0 or more", (value) => parseSeconds(value) >= 0),
   ttl: is.strict(is.duration),
   middleware: is.listOf("an array of functions", is.callable),
   on: is.objectOf("an object of functions", "function", "undefined"),
@@ -85,13 +92,12 @@ const WORKER: is.Shape<WorkerOptions> = {
 export class Worker {
   /** Ends when the worker gets no more tasks; it throws if the masters refuse to give any, or after an internal error. */
   readonly done: Promise<void>;
-  /** @internal The attempts whose tasks were handed back at the shutdown, while their handlers were running. */
-  abandoned: readonly Attempt[] = [];
   readonly #tasks: Map<string, AnyTask>;
   readonly #links: Link[];
   readonly #of: Client;
   readonly #log: (text: string) => void;
   readonly #drainTimeout: number;
+  readonly #exitAfter: number | undefined;
   readonly #events: Emitter;
   readonly #isolates = new Isolates((text) => this.#log(text));
   readonly #starter = new Starter();
@@ -112,12 +118,12 @@ export class Worker {
     this.#tasks = byKind(tasks);
     const { labels = {}, has } = is.converted(options, WORKER);
     const { slots = 16, drainTimeout = 30, exitWhenDone = false, middleware = [], on = {} } = options;
-    const { maxKept = 1000, maxKeptBytes = 64 << 20 } = options;
+    const { maxKept = 1000, maxKeptBytes = 64 << 20, exitAfter } = options;
     const ttl = options.ttl === undefined ? undefined : toSeconds(options.ttl);
     if (ttl !== undefined && !(ttl >= 1 && ttl <= 600)) {
       throw new RangeError(`ttl: got ${ttl}, want 1 to 600 seconds`);
     }
-    is.requireOptions("Worker", { middleware, on, maxKept, maxKeptBytes }, WORKER);
+    is.requireOptions("Worker", { middleware, on, maxKept, maxKeptBytes, exitAfter }, WORKER);
     if (!Number.isInteger(slots) || slots < 1 || slots > 4096) {
       throw new RangeError(`slots: got ${is.show(slots)}, want ${typeof slots === "number" ? "" : "a number from "}1 to 4096`);
     }
@@ -125,6 +131,7 @@ export class Worker {
     is.warnOfOptions("Worker", options, WORKER);
     this.#log = guardLog(options.log ?? logToStderr);
     this.#drainTimeout = parseSeconds(drainTimeout) || 0;
+    this.#exitAfter = exitAfter === undefined ? undefined : parseSeconds(exitAfter);
     this.#events = new Emitter(this.#log);
     Object.entries(on).forEach(([name, listener]) => listener && this.#events.on(name as keyof WorkerEvents, listener));
     const limits = new KeptLimits(maxKept, maxKeptBytes, slots);
@@ -207,11 +214,6 @@ export class Worker {
     return (this.#stopped ??= this.#stop(this.#haste.signal)).finally(ignore);
   }
 
-  /** @internal Writes a message to the worker's log. */
-  writeLog(text: string): void {
-    this.#log(text);
-  }
-
   async #stop(haste: AbortSignal): Promise<void> {
     this.#events.emit("stopping");
     const running = this.#running().length;
@@ -222,9 +224,10 @@ export class Worker {
     await Promise.all(this.#links.map((link) => link.table.idle(this.#drainTimeout, haste)));
     this.#running().forEach((attempt) => attempt.stop("draining"));
     await Promise.all(this.#links.map((link) => link.table.idle(STOP_GRACE)));
-    this.abandoned = this.#running();
+    const abandoned = this.#running();
     await Promise.all(this.#links.map((link) => link.close()));
     await this.#isolates.close();
+    watchAbandoned(abandoned, this.#exitAfter, this.#log);
     this.#log(`worker ${this.id} has ended`);
     this.#events.emit("stopped");
   }
