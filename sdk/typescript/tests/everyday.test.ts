@@ -6,6 +6,7 @@ import { after, before, test, type TestContext } from "node:test";
 
 import { call, type Client, connect, type Json, outboxInsert, Permanent, RetryAfter, Snooze, type Task, task, traceWith, Worker, type WorkerOptions } from "taskraft";
 import { inline, Master } from "taskraft/testing";
+import { FIRST_ATTEMPTS, noteSubmit } from "../dist/client/running-task.js";
 import { warned } from "../dist/core/log.js";
 import { Table } from "../dist/worker/table.js";
 import { until } from "./mocks.js";
@@ -50,6 +51,22 @@ test("counts of progress are converted", async (t) => {
   await load.run();
   const want = [[0, undefined, undefined], [1, "4", "4"], [0.04, undefined, undefined], [0.25, "1", "4"]];
   assert.deepEqual(reported.map(({ fraction, done, total }) => [fraction, done, total]), want);
+});
+
+test("a bigint in a result is a string, and still compiles as the handler's type", async (t) => {
+  interface Invoice {
+    id: bigint;
+    lines: bigint[];
+    paid: boolean;
+  }
+  const bill = task("bill", { queue: "bigints" }, (): Invoice => ({ id: 2n ** 60n, lines: [7n], paid: false }));
+  startWorker(t, [bill]);
+  const result = await bill.run();
+  const received: { id: string; lines: string[]; paid: boolean } = result;
+  result satisfies Invoice;
+  // @ts-expect-error The other fields keep their types.
+  result.paid satisfies string;
+  assert.deepEqual(received, { id: "1152921504606846976", lines: ["7"], paid: false });
 });
 
 test("a logger or a tracer that throws harms no task", async (t) => {
@@ -142,24 +159,27 @@ test("an attempt has the worker's async context, and not that of the previous at
   assert.equal(await read.run(), "application");
 });
 
-test("a handler that ignores its signal does not outlive work()", async (t) => {
+test("a handler that outlives work() is logged, and ends the process only with exitAfter", async (t) => {
   const program = `
     import { task, work } from "taskraft";
-    const load = task("load", { queue: process.argv[2] }, () => new Promise(() => {
+    const [queue, exitAfter] = process.argv.slice(2);
+    const load = task("load", { queue }, () => new Promise(() => {
       setInterval(() => undefined, 1000);
       process.kill(process.pid, "SIGTERM");
     }));
-    if (process.argv[2] === "listening") process.once("SIGTERM", () => undefined);
+    process.on("warning", (warning) => { throw warning; });
     await load.submit();
-    await work([load], { drainTimeout: 0 });
-    await new Promise((resolve) => setTimeout(resolve, 10));
-    console.log("the pool is closed");
-    setTimeout(() => { console.log("the program exits itself"); process.exit(); }, 6000);`;
+    await work([load], { drainTimeout: 0, exitAfter });
+    console.log("the cleanup begins");
+    await new Promise((resolve) => setTimeout(resolve, 6000));
+    console.log("the cleanup is done");
+    process.exit();`;
   const directory = project(t, { "worker.mjs": program });
-  const start = (queue: string): Promise<string> => run(directory, [process.execPath, "worker.mjs", queue], { TASKRAFT_HTTP: master.http });
-  const [plain, listening] = await Promise.all([start("plain"), start("listening")]);
-  assert.match(plain, /^the pool is closed\ntaskraft: .*exiting, because the handlers/s);
-  assert.match(listening, /^the pool is closed\nthe program exits itself\n/);
+  const start = (...args: string[]): Promise<string> => run(directory, [process.execPath, "worker.mjs", ...args], { TASKRAFT_HTTP: master.http });
+  const [plain, exiting] = await Promise.all([start("plain"), start("exiting", "10ms")]);
+  assert.match(plain, /^the cleanup begins\nthe cleanup is done\n.*continue beside their next attempts: \d+: .*exitAfter/s);
+  assert.match(exiting, /^the cleanup begins\ntaskraft: .*exiting, because the handlers/s);
+  assert.throws(() => new Worker([task("load", () => 1)], { exitAfter: -1 }), /exitAfter/);
 });
 
 test("the masters' warnings are emitted on every path of a submit, each once", async (t) => {
@@ -196,10 +216,15 @@ test("a retry or an update that moves a task in time warns, and keepStart undoes
   for (const options of [{ delay: "7d" }, { runAt: NEXT_YEAR }]) {
     warned.clear();
     assert.equal((await (await cancelled(options)).retry()).state, "READY");
-    assert.match(warnings(), /^a retry has started a task of kind remind before it was due.*keepStart.*$/);
+    assert.match(warnings(), /^the task was due later, and starts now.*keep_start.*$/);
   }
   warned.clear();
+  await (await cancelled({ delay: "7d" })).retry({ payload: call("remind", 2) });
+  assert.match(warnings(), /^the task was due later, and starts now/);
+  warned.clear();
+  const reads = t.mock.method(client.masters, "get");
   await (await cancelled({})).retry();
+  assert.equal(reads.mock.callCount(), 0);
   const kept = await (await cancelled({ runAt: NEXT_YEAR })).retry({ changes: { keepStart: true } });
   assert.deepEqual([kept.state, kept.eligibleTime, warnings()], ["SCHEDULED", NEXT_YEAR, ""]);
   await cancelled({ delay: "7d" });
@@ -209,7 +234,7 @@ test("a retry or an update that moves a task in time warns, and keepStart undoes
   await expiring.update({ delay: "1m" });
   assert.equal(warnings(), "");
   await expiring.update({ delay: "2h" });
-  assert.match(warnings(), /reaches its expiresIn or deadline/);
+  assert.match(warnings(), /reaches its expires_in or deadline/);
 });
 
 test("only a handler that holds the unique key itself is warned of its submit", async (t) => {
@@ -226,6 +251,22 @@ test("only a handler that holds the unique key itself is warned of its submit", 
   proceed!();
   assert.equal(await first.result(), true);
   assert.match(warnings(), /^a task of kind sync was not submitted.*uniqueUntil: "start".*onExisting: "replace"$/);
+});
+
+test("a busy kind is tracked only after a submit with a unique key", async (t) => {
+  const warnings = watchWarnings(t);
+  const crawl: Task<string | undefined, boolean> = task("crawl", { queue: "busy" }, async (uniqueKey: string | undefined) => {
+    const tracked = noteSubmit([]) !== undefined;
+    if (uniqueKey) {
+      await crawl.using({ uniqueKey }).submit();
+    }
+    return tracked;
+  });
+  startWorker(t, [crawl]);
+  const first = await Promise.all(Array.from({ length: FIRST_ATTEMPTS }, () => crawl.run()));
+  assert.deepEqual([first.every(Boolean), await crawl.run()], [true, false]);
+  assert.equal(await crawl.using({ uniqueKey: "site-7" }).run("site-7"), true);
+  assert.match(warnings(), /^a task of kind crawl was not submitted/);
 });
 
 test("using warns if it drops a label of the definition", (t) => {

@@ -33,7 +33,7 @@ import { Payloads } from "../transport/payloads.js";
 import { fromEnvironment, SETTINGS, type Settings } from "../transport/settings.js";
 import * as bulk from "./bulk.js";
 import { type ClustersFile, Places } from "./places.js";
-import { warnOfOwnKey } from "./running-task.js";
+import { noteSubmit, warnOfOwnKey } from "./running-task.js";
 
 /** The result of a call. For calls of different tasks, it is a union. */
 type ResultOf<One> = One extends Call<infer Result> ? Result : never;
@@ -158,6 +158,7 @@ export class Client {
   /** Submits a task. When it returns, the task is on the disks of a majority. Concurrent submits share requests. */
   async submit<Result>(call: Call<Result>, options?: RequestOptions): Promise<Submitted<Result>> {
     const checking = checkInputs([call]);
+    const caller = noteSubmit([call]);
     const masters = this.#of([call]);
     const limit = masters.limit(submitBounds(options));
     const spec = call.spec();
@@ -174,7 +175,7 @@ export class Client {
       const { id, existing, replaced } = await sending;
       span?.end({ "taskraft.task": Number(id) });
       const submitted = new Submitted<Result>(masters, Number(id), existing, replaced).withKeys(call.keys);
-      warnOfOwnKey(call, submitted);
+      warnOfOwnKey(caller, call, submitted);
       return submitted;
     } catch (e) {
       span?.fail(e);
@@ -192,6 +193,7 @@ export class Client {
   async submitMany<Result>(given: readonly Call<Result>[], options?: RequestOptions): Promise<Submitted<Result>[]> {
     const calls = listCalls(given);
     await checkInputs(calls);
+    const caller = noteSubmit(calls);
     const masters = this.#of(calls);
     const limit = masters.limit(submitBounds(options));
     return traced(calls, async (trace) => {
@@ -207,7 +209,7 @@ export class Client {
         (ids as string[]).forEach((id, i) => {
           const call = calls[accepted.length]!;
           const submitted = new Submitted<Result>(masters, Number(id), existing[i], replaced[i]).withKeys(call.keys);
-          warnOfOwnKey(call, submitted);
+          warnOfOwnKey(caller, call, submitted);
           accepted.push(submitted);
         });
       }

@@ -1,6 +1,6 @@
 /** Calling a handler, on whichever thread or process it runs. */
 
-import { asRunningTask } from "../client/running-task.js";
+import { asRunningTask, beginTracking, endTracking } from "../client/running-task.js";
 import { CannotDecrypt, Parked, Permanent } from "../core/errors.js";
 import { type Checked, isPending, listIssues } from "../core/schema.js";
 import { decode, type Json } from "../core/values.js";
@@ -27,6 +27,8 @@ export class Execution {
   io: IoWatch | undefined;
   #sagaIo: IoWatch | undefined;
   #unhook: (() => void) | undefined;
+  /** Whether the client can tell that its caller is this handler. */
+  #tracked = false;
 
   constructor(
     readonly attempt: Attempt,
@@ -42,7 +44,9 @@ export class Execution {
 
   start(task: AnyTask, input: unknown): void {
     const { attempt } = this;
-    const call = async (): Promise<unknown> => asRunningTask(attempt, () => task.handler(input, attempt));
+    this.#tracked = beginTracking(attempt.kind);
+    const handle = async (): Promise<unknown> => task.handler(input, attempt);
+    const call = this.#tracked ? (): Promise<unknown> => asRunningTask(attempt, handle) : handle;
     attempt.running = this;
     if (attempt.host.watchesIo(attempt)) {
       this.io = this.#watch();
@@ -93,6 +97,10 @@ export class Execution {
     this.#sagaIo?.close();
     this.#unhook?.();
     this.#unhook = undefined;
+    if (this.#tracked) {
+      this.#tracked = false;
+      endTracking();
+    }
     return running;
   }
 
