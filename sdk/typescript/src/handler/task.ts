@@ -115,6 +115,12 @@ hintAtMethods(Task, {
   add: "task.using(options).submit(input)",
   addBulk: "client().submitMany(inputs.map((input) => task.call(input)))",
   getJob: "client().task(id) or client().find(uniqueKey)",
+  getJobCounts: "client().queues.get(name)",
+  isPaused: "(await client().queues.get(name)).paused",
+  pause: "client().queues.pause(name)",
+  resume: "client().queues.resume(name)",
+  drain: "client().queues.purge(name)",
+  obliterate: "client().queues.purge(name, { running: true })",
   upsertJobScheduler: "client().schedule(name, cron, task.call(input))",
 });
 

@@ -3,11 +3,12 @@
 import { Refused, TaskraftError } from "../core/errors.js";
 import { HANDLER_REPORTS } from "../core/feature.js";
 import { log } from "../core/log.js";
-import { now, pause } from "../core/pause.js";
+import { now, onAbort, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { Attempt, type Host } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
 import { hasEnded } from "../transport/watcher.js";
+import type { InlineWorker } from "../worker/inline-host.js";
 import { KeptHandler } from "../worker/kept.js";
 import { parked, type Report } from "../worker/report.js";
 import type { Runner } from "../worker/runner.js";
@@ -20,12 +21,19 @@ const LINGER = 1; // seconds for a busy handler to reach its next step, before i
 const MAX_SNOOZES = 100; // with releases
 const MAX_RUNS = 10_000; // of one task: without time, a workflow that loops would never return
 
+/** @internal A task's definition, and what runs it. */
+interface InlineHandler {
+  readonly definition: AnyTask;
+  readonly runner: Runner;
+}
+
 /** @internal */
 export class InlineCluster {
   readonly #tasks: InlineTask[] = [];
   readonly #clock = new Clock();
   readonly #kept = new Map<number, KeptHandler>();
   readonly #cancelSignals = new Map<number, string | undefined>(); // by child task
+  readonly #workers = new Set<InlineWorker>();
   #fence = 0;
 
   constructor(
@@ -39,6 +47,27 @@ export class InlineCluster {
 
   record(id: number): Json {
     return this.#task(id).record;
+  }
+
+  /** Returns what runs a task: a definition that was passed to `inline`, or else one of a worker of its queue. */
+  handlerOf({ spec }: Json): InlineHandler | undefined {
+    const definition = this.handlers.get(spec.kind);
+    if (definition) {
+      return { definition, runner: this.runner };
+    }
+    const worker = [...this.#workers].find(({ queues, tasks }) => queues.includes(spec.queue || "default") && tasks.has(spec.kind));
+    return worker && { definition: worker.tasks.get(spec.kind)!, runner: worker.runner };
+  }
+
+  /** Adds a worker until `stopped` fires, and runs the tasks that have waited for it. */
+  async serve(worker: InlineWorker, stopped: AbortSignal): Promise<void> {
+    const unhandled = this.#tasks.filter(({ record }) => !this.handlerOf(record));
+    this.#workers.add(worker);
+    onAbort(stopped, () => this.#workers.delete(worker));
+    await Promise.resolve(); // the program adds its listeners after the worker's constructor has returned
+    for (const task of unhandled) {
+      await this.#run(task);
+    }
   }
 
   /** Adds a task, and runs it until it has finished or waits for a signal. */
@@ -152,7 +181,7 @@ export class InlineCluster {
     for (let more = true; more; ) {
       more = await this.passTime(id);
     }
-    const unhandled = this.#family(task).find(({ record }) => !hasEnded(record) && !this.handlers.has(record.spec.kind));
+    const unhandled = this.#family(task).find(({ record }) => !hasEnded(record) && !this.handlerOf(record));
     if (unhandled) {
       const { kind } = unhandled.record.spec;
       throw new TaskraftError(`task ${id} cannot finish, because inline mode has no handler for the kind "${kind}"`);
@@ -182,7 +211,7 @@ export class InlineCluster {
   /** Runs a task and its child tasks as far as they get without a signal. `impatient` lets its first timer expire. */
   async #run(task: InlineTask, impatient = false): Promise<void> {
     const { record } = task;
-    const handler = this.handlers.get(record.spec.kind);
+    const handler = this.handlerOf(record);
     if (task.busy || !handler) {
       return;
     }
@@ -219,7 +248,7 @@ export class InlineCluster {
     return task.woken || hasEnded(task.record);
   }
 
-  async #attempt(task: InlineTask, handler: AnyTask): Promise<void> {
+  async #attempt(task: InlineTask, { definition, runner }: InlineHandler): Promise<void> {
     const kept = this.#kept.get(task.record.id);
     const assignment = { ...task.assign(++this.#fence), resumes: kept?.attempt.assignment.fence };
     const report = await new Promise<Report>((resolve) => {
@@ -229,7 +258,7 @@ export class InlineCluster {
         kept.resume(assignment);
       } else {
         task.attempt = new Attempt(assignment, this.#hostOf(task));
-        void this.runner.run(handler, task.attempt, "inline").then((last) => last && task.reported(last));
+        void runner.run(definition, task.attempt, "inline").then((last) => last && task.reported(last));
       }
     });
     task.attempt = undefined;

@@ -7,12 +7,13 @@ import { checkSpecs } from "../core/spec-checks.js";
 import type { Json } from "../core/values.js";
 import { Limit, type RequestOptions } from "../transport/limit.js";
 import { hasEnded } from "../transport/watcher.js";
+import type { InlineHost, InlineWorker } from "../worker/inline-host.js";
 import type { InlineCluster } from "./inline-cluster.js";
 
 const POLL = 0.005; // seconds
 
 /** @internal */
-export class InlineMasters {
+export class InlineMasters implements InlineHost {
   readonly cluster = "";
   readonly patience = Infinity;
   readonly submitter = { submit: (spec: string) => this.change("POST", "/v1/tasks", spec) };
@@ -25,6 +26,10 @@ export class InlineMasters {
 
   limit(options: RequestOptions): Limit {
     return new Limit(options, Infinity);
+  }
+
+  serve(worker: InlineWorker, stopped: AbortSignal): Promise<void> {
+    return this.inline.serve(worker, stopped);
   }
 
   async get(path: string): Promise<Json> {

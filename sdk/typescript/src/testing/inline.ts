@@ -33,7 +33,7 @@ export interface Inline {
 
 /**
  * Makes every submit run its handler in this process, before the submit returns. Tasks that are not listed are only
- * recorded. Inputs and results pass through JSON and their schemas, and retries and sleeps take no time.
+ * recorded, until a Worker has them. Inputs and results pass through JSON and their schemas, and retries and sleeps take no time.
  */
 export function inline(tasks: readonly Task<any, unknown>[] = [], options: InlineOptions = {}): Inline {
   if (!Array.isArray(tasks)) {
@@ -49,7 +49,7 @@ export function inline(tasks: readonly Task<any, unknown>[] = [], options: Inlin
   return {
     client,
     get submitted() {
-      return cluster.records.map((record) => toInfo(record, byKind.get(record.spec.kind)?.handling.keys));
+      return cluster.records.map((record) => toInfo(record, cluster.handlerOf(record)?.definition.handling.keys));
     },
     close() {
       if (shared.client === client) {

@@ -15,6 +15,7 @@ import type { Amounts } from "../tasks/options.js";
 import { watchAbandoned } from "./abandoned.js";
 import { Emitter, type Listener, type Listeners, type WorkerEvents } from "./events.js";
 import { Identity } from "./identity.js";
+import { isInlineHost } from "./inline-host.js";
 import { Isolates } from "./isolates.js";
 import { KeptLimits } from "./kept-limits.js";
 import { Link } from "./link.js";
@@ -106,6 +107,7 @@ export class Worker {
   /** Every attempt starts in the constructor's async context. A connection may carry the context of an unrelated request. */
   readonly #context = new AsyncResource("TaskraftWorker");
   readonly #haste = new AbortController();
+  readonly #stopping = new AbortController();
   #stopped: Promise<void> | undefined;
 
   /** Begins to take tasks. */
@@ -140,6 +142,16 @@ export class Worker {
     const places = this.#of.forQueues(Object.keys(queues));
     if (places.length > 1 && (exitWhenDone || options.has)) {
       throw new TypeError(`${options.has ? "has" : "exitWhenDone"} is for a worker whose queues are in one cluster`);
+    }
+    const first = places[0]?.[0];
+    if (first && isInlineHost(first)) {
+      const { signal } = this.#stopping;
+      const worker = { queues: Object.keys(queues), tasks: this.#tasks, runner: new Runner(middleware, this.#events) };
+      this.#links = [];
+      void this.known.then(() => this.#events.emit("ready"));
+      const caughtUp = first.serve(worker, signal);
+      this.done = exitWhenDone ? caughtUp : new Promise((resolve) => onAbort(signal, () => resolve()));
+      return;
     }
     const room = new Slots(slots);
     let id = options.id;
@@ -190,7 +202,7 @@ export class Worker {
 
   /** The worker's name. A generated one changes if a clone of this process turns out to use it, too. */
   get id(): string {
-    return this.#links[0]!.me.id;
+    return this.#links[0]?.me.id ?? "inline";
   }
 
   /** Ends when the masters know the worker, and broadcasts reach it. */
@@ -215,6 +227,7 @@ export class Worker {
   }
 
   async #stop(haste: AbortSignal): Promise<void> {
+    this.#stopping.abort();
     this.#events.emit("stopping");
     const running = this.#running().length;
     if (running > 0) {
@@ -298,7 +311,12 @@ export class Worker {
   }
 }
 
-hintAtMethods(Worker, { close: "stop()", waitUntilReady: "await worker.known" });
+hintAtMethods(Worker, {
+  close: "stop()",
+  waitUntilReady: "await worker.known",
+  pause: "stop(), or client().queues.pause(name) for all workers",
+  resume: "a new Worker, or client().queues.resume(name)",
+});
 
 /** JavaScript may give a list of names. The type cannot allow that: released programs may read the option. */
 function weights(queues: Readonly<Record<string, number>> | readonly string[]): Readonly<Record<string, number>> {
