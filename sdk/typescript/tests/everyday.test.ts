@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { after, before, test, type TestContext } from "node:test";
 
-import { call, type Client, connect, type Json, outboxInsert, Permanent, RetryAfter, Snooze, type Task, task, traceWith, Worker, type WorkerOptions } from "taskraft";
+import { call, type Client, connect, type Json, outboxInsert, Permanent, RetryAfter, Snooze, type Task, task, traceWith, work, Worker, type WorkerOptions } from "taskraft";
 import { inline, Master } from "taskraft/testing";
 import { FIRST_ATTEMPTS, noteSubmit } from "../dist/client/running-task.js";
 import { warned } from "../dist/core/log.js";
@@ -302,4 +302,34 @@ test("inline mode finds and updates a task", async (t) => {
   await found.cancel();
   await assert.rejects(found.update({ delay: 0 }), /NOT_CHANGEABLE/);
   assert.equal(await tasks.client.find("booking 7"), undefined);
+});
+
+test("a failed task's summary has no stack trace", async (t) => {
+  const charge = task("charge", { queue: "summaries", maxAttempts: 1 }, () => Promise.reject(new RangeError("no funds", { cause: "a secret" })));
+  startWorker(t, [charge]);
+  await assert.rejects(charge.run(), { summary: "RangeError: no funds", error: /a secret\n\n +at / });
+  const cancelled = await charge.using({ delay: "1h" }).submit();
+  await cancelled.cancel("not needed");
+  await assert.rejects(cancelled.result(), { summary: "not needed" });
+});
+
+test("in inline mode, a worker runs the tasks of its queues until it stops", async (t) => {
+  const tasks = inline();
+  t.after(tasks.close);
+  const reply = (queue: string): Task<number, string> => task("reply", { queue }, (n: number) => `${queue} ${n}`);
+  const [irc, xmpp] = [reply("irc"), reply("xmpp")];
+  const states = (): string[] => tasks.submitted.map(({ state }) => state);
+  const completed: unknown[] = [];
+  const early = await irc.submit(1);
+  await xmpp.submit(2);
+  const worker = new Worker([irc], { log: () => undefined, middleware: [async (_input, _attempt, next) => `<${await next()}>`] });
+  worker.on("completed", ({ result }) => completed.push(result));
+  assert.deepEqual([await irc.run(3), await early.result()], ["<irc 3>", "<irc 1>"]);
+  assert.deepEqual(completed.sort(), ["<irc 1>", "<irc 3>"]);
+  await worker.stop();
+  await worker.done;
+  await irc.submit(4);
+  assert.deepEqual(states(), ["SUCCEEDED", "READY", "SUCCEEDED", "READY"]);
+  await work([xmpp], { exitWhenDone: true, log: () => undefined });
+  assert.deepEqual([tasks.submitted[1]!.value, states()[3]], ["xmpp 2", "READY"]);
 });

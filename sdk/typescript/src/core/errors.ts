@@ -124,12 +124,22 @@ export class TaskFailed extends TaskraftError {
   readonly reason: string;
 
   constructor(readonly record: Json) {
-    const why = (record.state === "CANCELLED" && record.reason) || record.error || record.reason;
+    const why = causeOf(record);
     super(`task ${record.id} is ${record.state}` + (why ? `: ${why}` : ""));
     this.id = Number(record.id);
     this.error = record.error ?? "";
     this.reason = record.reason ?? "";
   }
+
+  /** The error's first line, without its causes and the worker's stack trace, or the reason of a cancellation. */
+  get summary(): string {
+    return causeOf(this.record).split("\n", 1)[0]!;
+  }
+}
+
+/** Returns why a task has ended without success. */
+function causeOf(record: Json): string {
+  return (record.state === "CANCELLED" && record.reason) || record.error || record.reason || "";
 }
 
 /** The task failed for good. */
