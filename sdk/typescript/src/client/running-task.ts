@@ -13,7 +13,7 @@ import type { Call } from "../tasks/call.js";
 import type { Submitted } from "../tasks/submitted.js";
 
 /** How many attempts of a kind are tracked before it counts as one that submits no successor with a key. */
-export const FIRST_ATTEMPTS = 1000;
+export const FIRST_ATTEMPTS = 100;
 
 export interface RunningTask {
   readonly task: number;
