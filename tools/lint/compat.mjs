@@ -29,6 +29,12 @@ const INTERNAL = {
   "attempt.d.ts": ["overdue", "live", "link", "park", "record", "stop"],
 };
 
+/**
+ * Conditional types that have changed in a compatible way, which this comparison cannot see. `Sent` maps a bigint to
+ * `any`, and sdk/typescript/tests/everyday.test.ts checks that its released uses still compile.
+ */
+const WIDENED = ["Sent"];
+
 /** Names the entry points of the released package, such as "index". */
 function entryPoints() {
   const { exports } = JSON.parse(readFileSync(join(released, "package.json"), "utf8"));
@@ -59,7 +65,8 @@ function shareConditionalTypes() {
     const source = ts.createSourceFile(file, text, ts.ScriptTarget.Latest, true);
     for (const alias of source.statements.filter((node) => ts.isTypeAliasDeclaration(node) && isConditional(node))) {
       const [name, declaration] = [alias.name.text, alias.getText()];
-      const twin = currentFiles.find((other) => basename(other) === basename(file) && ts.sys.readFile(other).includes(declaration));
+      const wanted = WIDENED.includes(name) ? `export type ${name}<` : declaration;
+      const twin = currentFiles.find((other) => basename(other) === basename(file) && ts.sys.readFile(other).includes(wanted));
       if (!declaration.startsWith("export") || !twin) continue;
       const from = JSON.stringify(twin.replace(/\.d\.ts$/, ".js"));
       text = text.replace(declaration, `import type { ${name} } from ${from};\nexport type { ${name} };`);

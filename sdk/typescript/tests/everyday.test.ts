@@ -53,6 +53,22 @@ test("counts of progress are converted", async (t) => {
   assert.deepEqual(reported.map(({ fraction, done, total }) => [fraction, done, total]), want);
 });
 
+test("a bigint in a result is a string, and still compiles as the handler's type", async (t) => {
+  interface Invoice {
+    id: bigint;
+    lines: bigint[];
+    paid: boolean;
+  }
+  const bill = task("bill", { queue: "bigints" }, (): Invoice => ({ id: 2n ** 60n, lines: [7n], paid: false }));
+  startWorker(t, [bill]);
+  const result = await bill.run();
+  const received: { id: string; lines: string[]; paid: boolean } = result;
+  result satisfies Invoice;
+  // @ts-expect-error The other fields keep their types.
+  result.paid satisfies string;
+  assert.deepEqual(received, { id: "1152921504606846976", lines: ["7"], paid: false });
+});
+
 test("a logger or a tracer that throws harms no task", async (t) => {
   const warnings = watchWarnings(t);
   const fallback = t.mock.method(console, "error", () => undefined);

@@ -12,7 +12,12 @@ export const CONTENT_TYPE = "application/json";
 /** An object of the API's JSON, whose fields depend on the request. */
 export type Json = Record<string, any>;
 
-/** What a value is on the other side: dates and bytes are text there, sets are lists. */
+/**
+ * What a value is on the other side: dates and bytes are text there, sets are lists.
+ *
+ * A bigint is a decimal string, or what the program's own `BigInt.prototype.toJSON` returns. Unless that method is declared,
+ * its type is `any`, the only one that fits both a string and the programs that assign a result to the handler's own type.
+ */
 export type Sent<T> = 0 extends 1 & T
   ? T
   : T extends string | number | boolean | null | undefined
@@ -27,7 +32,9 @@ export type Sent<T> = 0 extends 1 & T
             ? Record<string, Sent<V>>
             : T extends object
               ? { [K in keyof T]: Sent<T[K]> }
-              : T;
+              : T extends bigint
+                ? any
+                : T;
 
 /**
  * Writes a value as JSON, in base64. Nothing stays nothing. Throws a TypeError for what JSON cannot express, and
