@@ -159,27 +159,30 @@ test("an attempt has the worker's async context, and not that of the previous at
   assert.equal(await read.run(), "application");
 });
 
-test("a handler that outlives work() is logged, and ends the process only with exitAfter", async (t) => {
+test("a handler that ignores its signal ends with the program, but cuts no cleanup short", async (t) => {
   const program = `
+    import { execFile } from "node:child_process";
     import { task, work } from "taskraft";
-    const [queue, exitAfter] = process.argv.slice(2);
-    const load = task("load", { queue }, () => new Promise(() => {
-      setInterval(() => undefined, 1000);
+    const queue = process.argv[2];
+    const load = task("load", { queue }, async () => {
       process.kill(process.pid, "SIGTERM");
-    }));
+      for (;;) await new Promise((resolve) => setTimeout(resolve, 1));
+    });
     process.on("warning", (warning) => { throw warning; });
+    if (queue === "listening") process.once("SIGTERM", () => setTimeout(() => { console.log("its own exit"); process.exit(); }, 13_000));
     await load.submit();
-    await work([load], { drainTimeout: 0, exitAfter });
-    console.log("the cleanup begins");
-    await new Promise((resolve) => setTimeout(resolve, 6000));
-    console.log("the cleanup is done");
-    process.exit();`;
+    await work([load], { drainTimeout: 0 });
+    if (queue === "awaiting") await new Promise((resolve) => execFile("sleep", ["6"], resolve));
+    if (queue === "timer") setTimeout(() => console.log("the cleanup is done"), 6000);
+    else console.log("the cleanup is done");`;
   const directory = project(t, { "worker.mjs": program });
-  const start = (...args: string[]): Promise<string> => run(directory, [process.execPath, "worker.mjs", ...args], { TASKRAFT_HTTP: master.http });
-  const [plain, exiting] = await Promise.all([start("plain"), start("exiting", "10ms")]);
-  assert.match(plain, /^the cleanup begins\nthe cleanup is done\n.*continue beside their next attempts: \d+: .*exitAfter/s);
-  assert.match(exiting, /^the cleanup begins\ntaskraft: .*exiting, because the handlers/s);
-  assert.throws(() => new Worker([task("load", () => 1)], { exitAfter: -1 }), /exitAfter/);
+  const start = (queue: string): Promise<string> => run(directory, [process.execPath, "worker.mjs", queue], { TASKRAFT_HTTP: master.http });
+  const [listening, ...exiting] = await Promise.all(["listening", "plain", "awaiting", "timer"].map(start));
+  for (const output of exiting) {
+    assert.match(output, /^the cleanup is done\n.*continue beside their next attempts: \d+: .*exiting, because the handlers/s);
+  }
+  assert.match(listening!, /its own exit/);
+  assert.doesNotMatch(listening!, /exiting/);
 });
 
 test("the masters' warnings are emitted on every path of a submit, each once", async (t) => {

@@ -4,6 +4,7 @@ import type { Duration } from "../core/durations.js";
 import { now } from "../core/pause.js";
 import { shared } from "../core/shared.js";
 import type { Task } from "../handler/task.js";
+import { afterContinuation } from "./continuation.js";
 import { Worker, type WorkerOptions } from "./worker.js";
 
 const SIGNALS = { SIGTERM: 15, SIGINT: 2 } as const;
@@ -11,6 +12,9 @@ const SIGNALS = { SIGTERM: 15, SIGINT: 2 } as const;
 /**
  * Runs tasks until SIGTERM or SIGINT. Then it takes no more, lets handlers end for `drainTimeout`, and
  * hands back the rest. A second signal tells the handlers to end now, and a third ends the process.
+ *
+ * A handler that ignores its signal does not keep the process alive: the process exits once the code after `work` has
+ * finished, unless the program has its own listener of the signal.
  */
 export function work(tasks: readonly Task<any, unknown>[], options?: WorkerOptions<Duration>): Promise<void>;
 export function work(tasks: readonly Task<any, unknown>[], options?: WorkerOptions): Promise<void>;
@@ -23,26 +27,40 @@ export async function work(tasks: readonly Task<any, unknown>[], options: Worker
   const haste = new AbortController();
   let count = 0;
   let last = -Infinity;
+  let ownsProcess = false;
   let ask: () => void = () => undefined;
   const asked = new Promise<void>((resolve) => (ask = resolve));
-  const heard = (signal: keyof typeof SIGNALS): void => {
+  const heard = (signal: NodeJS.Signals): void => {
     if (now() - last < 0.5) {
       return; // service managers and shells may send the same one twice
     }
     last = now();
+    ownsProcess = process.listenerCount(signal) === 1;
     if (++count > 2) {
-      process.exit(128 + SIGNALS[signal]);
+      process.exit(128 + SIGNALS[signal as keyof typeof SIGNALS]);
     } else if (count > 1) {
       haste.abort();
     }
     ask();
   };
   const names = Object.keys(SIGNALS) as (keyof typeof SIGNALS)[];
-  names.forEach((signal) => process.on(signal, heard));
+  names.forEach((signal) => process.prependListener(signal, heard)); // first, so that it can count listeners added with once
   try {
     await Promise.race([asked, worker.done]);
   } finally {
     await worker.stop(haste.signal);
     names.forEach((signal) => process.off(signal, heard));
+  }
+  if (ownsProcess && worker.abandoned().length > 0) {
+    await afterContinuation(() => exitIfHandlersRun(worker));
+  }
+}
+
+/** Ends the process if a handler would otherwise continue beside the next attempt of its task. */
+function exitIfHandlersRun(worker: Worker): void {
+  const tasks = worker.abandoned();
+  if (tasks.length > 0) {
+    worker.writeLog(`exiting, because the handlers of these requeued tasks are still running: ${tasks.join(", ")}`);
+    process.exit();
   }
 }

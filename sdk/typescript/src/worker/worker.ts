@@ -12,7 +12,6 @@ import { shared } from "../core/shared.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
 import type { Amounts } from "../tasks/options.js";
-import { watchAbandoned } from "./abandoned.js";
 import { Emitter, type Listener, type Listeners, type WorkerEvents } from "./events.js";
 import { Identity } from "./identity.js";
 import { isInlineHost } from "./inline-host.js";
@@ -49,11 +48,6 @@ export interface WorkerOptions<Time extends Duration = number> {
   has?: Amounts;
   /** How long running tasks may go on after stop; default 30. */
   drainTimeout?: Time;
-  /**
-   * Ends the process if a handler is still running so long after the worker has stopped and requeued its task. That
-   * also ends your own cleanup. Default: the handler continues, and the worker logs a warning.
-   */
-  exitAfter?: Duration;
   /** How long the masters wait for a heartbeat before they requeue its tasks, 1 s to 10 minutes; default: theirs, 10. */
   ttl?: Duration;
   /** Wraps every handler. The first is the outermost. */
@@ -80,7 +74,6 @@ const WORKER: is.Shape<WorkerOptions> = {
   labels: is.anyLabels,
   has: is.anyAmounts,
   drainTimeout: is.rule(is.duration.want, (value) => !Number.isNaN(parseSeconds(value))),
-  exitAfter: is.rule("a duration, 0 or more", (value) => parseSeconds(value) >= 0),
   ttl: is.strict(is.duration),
   middleware: is.listOf("an array of functions", is.callable),
   on: is.objectOf("an object of functions", "function", "undefined"),
@@ -98,7 +91,6 @@ export class Worker {
   readonly #of: Client;
   readonly #log: (text: string) => void;
   readonly #drainTimeout: number;
-  readonly #exitAfter: number | undefined;
   readonly #events: Emitter;
   readonly #isolates = new Isolates((text) => this.#log(text));
   readonly #starter = new Starter();
@@ -109,6 +101,8 @@ export class Worker {
   readonly #haste = new AbortController();
   readonly #stopping = new AbortController();
   #stopped: Promise<void> | undefined;
+  /** The attempts whose tasks were requeued at the shutdown, while their handlers were running. */
+  #requeued: readonly Attempt[] = [];
 
   /** Begins to take tasks. */
   constructor(tasks: readonly AnyTask[], options?: WorkerOptions<Duration>);
@@ -120,12 +114,12 @@ export class Worker {
     this.#tasks = byKind(tasks);
     const { labels = {}, has } = is.converted(options, WORKER);
     const { slots = 16, drainTimeout = 30, exitWhenDone = false, middleware = [], on = {} } = options;
-    const { maxKept = 1000, maxKeptBytes = 64 << 20, exitAfter } = options;
+    const { maxKept = 1000, maxKeptBytes = 64 << 20 } = options;
     const ttl = options.ttl === undefined ? undefined : toSeconds(options.ttl);
     if (ttl !== undefined && !(ttl >= 1 && ttl <= 600)) {
       throw new RangeError(`ttl: got ${ttl}, want 1 to 600 seconds`);
     }
-    is.requireOptions("Worker", { middleware, on, maxKept, maxKeptBytes, exitAfter }, WORKER);
+    is.requireOptions("Worker", { middleware, on, maxKept, maxKeptBytes }, WORKER);
     if (!Number.isInteger(slots) || slots < 1 || slots > 4096) {
       throw new RangeError(`slots: got ${is.show(slots)}, want ${typeof slots === "number" ? "" : "a number from "}1 to 4096`);
     }
@@ -133,7 +127,6 @@ export class Worker {
     is.warnOfOptions("Worker", options, WORKER);
     this.#log = guardLog(options.log ?? logToStderr);
     this.#drainTimeout = parseSeconds(drainTimeout) || 0;
-    this.#exitAfter = exitAfter === undefined ? undefined : parseSeconds(exitAfter);
     this.#events = new Emitter(this.#log);
     Object.entries(on).forEach(([name, listener]) => listener && this.#events.on(name as keyof WorkerEvents, listener));
     const limits = new KeptLimits(maxKept, maxKeptBytes, slots);
@@ -226,6 +219,16 @@ export class Worker {
     return (this.#stopped ??= this.#stop(this.#haste.signal)).finally(ignore);
   }
 
+  /** @internal Returns the tasks that were requeued at the shutdown, and whose handlers are still running. */
+  abandoned(): number[] {
+    return this.#requeued.filter((attempt) => attempt.running).map((attempt) => attempt.task);
+  }
+
+  /** @internal Writes a message to the worker's log. */
+  writeLog(text: string): void {
+    this.#log(text);
+  }
+
   async #stop(haste: AbortSignal): Promise<void> {
     this.#stopping.abort();
     this.#events.emit("stopping");
@@ -237,10 +240,14 @@ export class Worker {
     await Promise.all(this.#links.map((link) => link.table.idle(this.#drainTimeout, haste)));
     this.#running().forEach((attempt) => attempt.stop("draining"));
     await Promise.all(this.#links.map((link) => link.table.idle(STOP_GRACE)));
-    const abandoned = this.#running();
+    this.#requeued = this.#running();
     await Promise.all(this.#links.map((link) => link.close()));
     await this.#isolates.close();
-    watchAbandoned(abandoned, this.#exitAfter, this.#log);
+    const abandoned = this.abandoned();
+    if (abandoned.length > 0) {
+      const remedy = "make them stop at their signal, or call process.exit() after your cleanup";
+      this.#log(`warning: the handlers of these requeued tasks continue beside their next attempts: ${abandoned.join(", ")}: ${remedy}`);
+    }
     this.#log(`worker ${this.id} has ended`);
     this.#events.emit("stopped");
   }
