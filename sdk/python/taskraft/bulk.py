@@ -20,13 +20,16 @@ class Part:
     """The tasks of one request."""
 
     first: int  # the position of its first task
-    specs: list[bytes] = field(default_factory=list)
+    calls: list[Call[Any]] = field(default_factory=list)
+    specs: list[bytes] = field(default_factory=list)  # of calls
 
     def request(self, calls: Sequence[Call[Any]], earlier: Sequence[int]) -> list[bytes]:
-        """Returns the tasks, with those of earlier requests named by their ids."""
+        """Returns the tasks, with those of earlier requests named by their ids. calls are the part's, or replace them."""
         first, specs = self.first, list(self.specs)
-        for i, call in enumerate(calls[first : first + len(specs)] if first else ()):
-            if items := _items(call):
+        for i, call in enumerate(calls):
+            if call is not self.calls[i]:
+                specs[i] = call.encoded()
+            if first and (items := _items(call)):
                 spec = call.spec()
                 ids = [str(earlier[item]) for item in items if item < first]
                 spec["after"] = [*spec.get("after", ()), *ids]
@@ -48,6 +51,7 @@ def divide(calls: Sequence[Call[Any]]) -> list[Part]:
         ):
             parts.append(Part(i))
             size = 0
+        parts[-1].calls.append(call)
         parts[-1].specs.append(spec)
         size += len(spec) + _growth(call, parts[-1]) + 1
     if len(parts) > 1:  # the masters check a single request themselves

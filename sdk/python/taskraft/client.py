@@ -20,6 +20,7 @@ from .chain import around_submit, layers
 from .clusters import Clusters
 from .convert import to_scalar, to_text, to_time_zone
 from .durations import Duration, Time, duration, to_seconds
+from .enum_labels import send_in_either_form
 from .errors import Refused, TaskraftError
 from .feature import KEPT_HANDLERS, lacks
 from .limits import DEFAULT_SIZE, check_inline
@@ -151,12 +152,15 @@ class Client(Management):
     async def _submit(self, call: Call[R]) -> Submitted[R]:
         masters = self._of(call)
         alone = bool(call.options.get("after_items"))  # they would name the tasks of others
-        if len(call.payload) <= DEFAULT_SIZE:
-            id, there, new = await submits.submit(masters, call.encoded(), alone)
-        else:
-            (call,) = await payloads.refer(masters, [call])
-            request = functools.partial(submits.submit, masters, call.encoded(), alone or bool(call.payload_blob))
-            id, there, new = await payloads.supply(masters, [call], request)
+
+        async def send(calls: Sequence[Call[R]]) -> submits.Receipt:
+            if len(calls[0].payload) <= DEFAULT_SIZE:
+                return await submits.submit(masters, calls[0].encoded(), alone)
+            calls = await payloads.refer(masters, calls)
+            request = functools.partial(submits.submit, masters, calls[0].encoded(), alone or bool(calls[0].payload_blob))
+            return await payloads.supply(masters, calls, request)
+
+        id, there, new = await send_in_either_form([call], send)
         if there and not new:
             _warn_if_own_task(masters, call, id)
         return Submitted(masters, id, call.read, there, new)
@@ -179,10 +183,14 @@ class Client(Management):
             calls = await payloads.refer(masters, calls)
             tasks: list[Submitted[R]] = []
             ids: list[int] = []
+
+            async def send_part(part: bulk.Part, members: Sequence[Call[R]]) -> list[submits.Receipt]:
+                request = functools.partial(submits.submit_together, masters, part.request(members, ids), until)
+                return await payloads.supply(masters, members, request)
+
             try:
                 for part in bulk.divide(calls):
-                    request = functools.partial(submits.submit_together, masters, part.request(calls, ids), until)
-                    for id, there, new in await payloads.supply(masters, calls[part.first : part.first + len(part.specs)], request):
+                    for id, there, new in await send_in_either_form(part.calls, functools.partial(send_part, part)):
                         if there and not new:
                             _warn_if_own_task(masters, calls[len(ids)], id)
                         tasks.append(Submitted(masters, id, calls[len(ids)].read, there, new))
@@ -237,13 +245,21 @@ class Client(Management):
         if keep_results is not None:
             head["keep_results"] = duration(keep_results, "keep_results")
 
+        async def send_all(members: Sequence[Call[Any]]) -> dict[str, Any]:
+            """members are the batch's tasks, followed by its callbacks."""
+            count = len(members) - len(on_success) - len(follow_up)
+            callbacks = [call.spec() for call in members[count:]]
+            head["on_success"] = callbacks[: len(on_success)]
+            head["follow_up"] = callbacks[len(on_success) :]
+            lines = map(submits.message, submits.parts(call.encoded() for call in members[:count]))
+            request = functools.partial(batch_submit.send, masters, [encode({"batch": head}), *lines])
+            return await payloads.supply(masters, members[:count], request)
+
         async def send(calls: Sequence[Call[R]]) -> list[Submitted[R]]:
             nonlocal batch
             calls = await payloads.refer(masters, calls)
             await payloads.upload(masters, calls)
-            lines = map(submits.message, submits.parts(call.encoded() for call in calls))
-            request = functools.partial(batch_submit.send, masters, [encode({"batch": head}), *lines])
-            answer = await payloads.supply(masters, calls, request)
+            answer = await send_in_either_form([*calls, *on_success, *follow_up], send_all)
             log_submit_warnings(answer)
             index = "oldest" if answer.get("existing") else answer["position"]["index"]
             first = int(answer.get("first_task", 0))
@@ -277,7 +293,8 @@ class Client(Management):
             return [Submitted(masters, (await submits.submit(masters, spec, alone=True))[0])]
 
         with timeouts.timeout(timeout):
-            return Broadcast(masters, (await around_submit((call,), send))[0].id, call.read)
+            tasks = await around_submit((call,), functools.partial(send_in_either_form, send=send))
+        return Broadcast(masters, tasks[0].id, call.read)
 
     async def schedule(
         self,

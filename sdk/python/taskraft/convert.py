@@ -155,7 +155,7 @@ def to_label(value: Any) -> str:
     """Returns the text of a label's value, which can be any object.
 
     Idempotency keys cover labels, so this text must not change between versions. The exception is a member of a string enum:
-    it equals its value, but str() returns "Class.NAME".
+    it equals its value, but str() returns "Class.NAME". See enum_labels.py.
     """
     if isinstance(value, str) and type(value).__str__ is enum.Enum.__str__:
         return str.__str__(value)
