@@ -27,11 +27,14 @@ from django.utils.module_loading import autodiscover_modules
 from .. import middleware, values
 from ..call import Call
 from ..client import client
+from ..convert import unwrap
 from ..errors import CannotRun, Permanent, ProcessDied, Snooze, Stopped, TaskraftError, Unwell
+from ..notices import warn_once
 from ..options import Options, warn_of_dropped_keys
 from ..submitted import Submitted
 from ..task import Task, registry
 from ..tracebacks import is_permanent
+from ..values.plain import loosened, received
 from ..worker import Attempt, attempt
 from ..worker.handler import read_arguments
 from . import results
@@ -109,12 +112,12 @@ def call_of(
 
 def _run(task: DjangoTask, payload: Any, /) -> Any:
     result = _start(task, payload, attempt())
-    return _checked(task.func(*_arguments(result), **result.kwargs))
+    return _checked(task, task.func(*_arguments(result), **result.kwargs))
 
 
 async def _run_async(task: DjangoTask, payload: Any, /) -> Any:
     result = await sync_to_async(_start)(task, payload, attempt())  # receivers may use the ORM
-    return _checked(await task.func(*_arguments(result), **result.kwargs))
+    return _checked(task, await task.func(*_arguments(result), **result.kwargs))
 
 
 def _start(task: DjangoTask, payload: Any, running: Attempt) -> TaskResult:
@@ -166,10 +169,34 @@ def _arguments(result: TaskResult) -> list[Any]:
     return [*context, *result.args]
 
 
-def _checked(value: Any) -> Any:
-    value = normalize_json(value)
+def _checked(task: DjangoTask, value: Any) -> Any:
+    """Returns a return value as plain JSON.
+
+    Django's own backends fail a task that returns a Decimal or the like. But the work is done, and a retry would repeat it.
+    """
+    try:
+        value = normalize_json(value)
+    except (TypeError, ValueError, RecursionError) as error:
+        try:
+            value = received(_loosened(value))
+        except (values.EncodeError, RecursionError):
+            raise error from None
+        warn_once(f"the result of {task.module_path} is converted to JSON, but Django's own backends would reject it: {error}")
     values.encode(value)  # here, so that the error in the result has its own class
     return value
+
+
+def _loosened(value: Any) -> Any:
+    """Converts the parts that normalize_json knows as it does, and the other parts as in a result of @taskraft.task."""
+    value = unwrap(value)
+    if isinstance(value, bytes):
+        with contextlib.suppress(UnicodeDecodeError):
+            return value.decode()
+    elif isinstance(value, Mapping):
+        return {_loosened(key): _loosened(item) for key, item in value.items()}
+    elif isinstance(value, Sequence) and not isinstance(value, str):
+        return [_loosened(item) for item in value]
+    return loosened(value)
 
 
 class Finished(middleware.Middleware):

@@ -69,6 +69,12 @@ def test_result(backend):
     assert tasks.echo.get_result(result.id) == result
 
 
+def test_result_that_django_rejects_is_converted(backend, warned):
+    expected = {"total": "7.50", "due": "2030-01-31", "00000000-0000-0000-0000-000000000001": ["paid", ["tea"]]}
+    assert [finished(tasks.invoice.enqueue()).return_value for _ in range(2)] == [expected] * 2
+    assert len(warned("Django's own backends would reject")) == 1
+
+
 def test_async_task_from_async_code(backend):
     result = asyncio.run(tasks.count_async.aenqueue())
     assert finished(result).return_value == 0

@@ -1,12 +1,16 @@
 import asyncio
+import datetime
 import importlib.util
 import os
 import threading
 import time
+import uuid
+from decimal import Decimal
 
 from asgiref.sync import sync_to_async
 from django.apps import apps
 from django.db import connection, transaction
+from django.utils.translation import gettext_lazy
 
 import taskraft
 import taskraft.django
@@ -94,6 +98,10 @@ if importlib.util.find_spec("django.tasks"):
     @task
     async def fail_async():
         raise OutOfStock("no tea")
+
+    @task
+    def invoice():
+        return {"total": Decimal("7.50"), "due": datetime.date(2030, 1, 31), uuid.UUID(int=1): (b"paid", {gettext_lazy("tea")})}
 
     @task
     def unsendable():
