@@ -43,10 +43,12 @@ class Reporting(middleware.Middleware):
             scope.set_context("taskraft", _context(attempt))
             try:
                 yield
-            except (CannotRun, Snooze, Unwell):
+            except (CannotRun, Snooze):
                 raise
             except BaseException as e:
                 if isinstance(e, RetryAfter) and not attempt.is_last:
+                    raise
+                if isinstance(e, Unwell) and not attempt._unwell_may_be_fatal:
                     raise
                 waits = attempt.steps.park and not is_permanent(e)
                 if attempt.stopping in ("", "timed_out") and not waits and not attempt.inline:

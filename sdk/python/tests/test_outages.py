@@ -71,6 +71,20 @@ def test_attempt_that_makes_a_task_dead_is_an_error(taskraft_master, caplog):
     assert logged == [(logging.WARNING, False), (logging.WARNING, False), (logging.ERROR, True)]
 
 
+@taskraft.task(max_attempts=2, backoff=(0.001, 0.001))
+def lacks_memory() -> None:
+    raise taskraft.Unwell("out of memory")
+
+
+def test_unwell_that_makes_a_task_dead_is_an_error(taskraft_master, caplog, monkeypatch):
+    monkeypatch.setattr("taskraft.worker.poller.Poller.unwell", lambda self: None)  # the pauses would take minutes
+    record = lacks_memory.submit_sync().wait_sync(60)
+    assert (record.state, record.attempts) == ("DEAD", 12)
+    errors = [r for r in caplog.records if r.levelno == logging.ERROR]
+    assert [(r.taskraft_attempt, r.exc_info[0]) for r in errors][-1] == (12, taskraft.Unwell)
+    assert min(r.taskraft_attempt for r in errors) > 6  # while a retry is left, there is none
+
+
 def test_renamed_argument_is_an_error_in_the_end(taskraft_master, caplog):
     call = taskraft.Call("retries_until_dead", b'{"old":1}', {"max_attempts": 1}, None, "application/json; keys=exact")
     assert taskraft_master.client.submit_sync(call).wait_sync(60).state == "DEAD"

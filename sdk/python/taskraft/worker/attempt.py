@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 OVERDUE = 10.0  # seconds
 DEFAULT_ATTEMPTS = 3
+FREE_UNWELL = 5  # releases in a row that use no attempt: MaxUnwell of the masters
 
 _opening = threading.Lock()  # several threads of a handler may write its first output
 
@@ -207,6 +208,15 @@ class Attempt:
     def is_last(self) -> bool:
         """Whether a failure now would use up the task's attempts."""
         return self.failures + 1 >= self.max_attempts
+
+    @property
+    def _unwell_may_be_fatal(self) -> bool:
+        """Whether an Unwell now may make the task DEAD.
+
+        The masters count it as a failure if FREE_UNWELL such releases have just preceded it. They tell a worker
+        neither why earlier attempts ended nor the state after a report, so snoozes and other releases count here too.
+        """
+        return self.is_last and self.number - 1 - self.failures >= FREE_UNWELL and not self.inline
 
     @property
     def gpus(self) -> list[int]:

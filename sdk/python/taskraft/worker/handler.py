@@ -17,7 +17,7 @@ from ..limits import DEFAULT_SIZE, decoded_size, largest
 from ..task import Task
 from ..tracebacks import headline
 from ..twins import finish
-from .attempt import Attempt, current
+from .attempt import FREE_UNWELL, Attempt, current
 from .report import Report, failed, raised, returned
 
 log = logging.getLogger("taskraft")
@@ -160,6 +160,9 @@ def _conclude(attempt: Attempt, report: Report | None, error: BaseException | No
     assert report is not None
     if "error" in report.body:
         log_failure(attempt, report, error)
+    elif report.body.get("reason") == "UNWELL" and attempt._unwell_may_be_fatal:
+        why = f"the task is DEAD if workers were also unwell in its last {FREE_UNWELL} attempts: {report.body['detail']}"
+        log_failure(attempt, failed(attempt, why), error)
     elif isinstance(error, Parked):
         error.__traceback__ = None  # its frames refer to it
     return report
