@@ -3,6 +3,7 @@
 import dataclasses
 import json
 from datetime import timedelta
+from decimal import Decimal
 
 import pytest
 
@@ -70,6 +71,22 @@ def test_types_for_type_checkers_alone() -> None:
 def test_a_task_is_still_a_function() -> None:
     assert greet("Ada") == "Hello, Ada"
     assert greet.kind == "greet-somebody" and greet.__name__ == "greet"
+
+
+@taskraft.task
+def prices(currency: str, rounded: bool = False, **amounts: Decimal) -> str:
+    return f"{currency} {rounded} {amounts!r}"
+
+
+def test_variable_keywords_get_the_other_fields(taskraft_inline: taskraft.Client) -> None:
+    assert prices.run_sync("EUR") == "EUR False {}"
+    call = prices.call("EUR", tea=Decimal("1.50"), amounts=Decimal(2))
+    assert call.payload == b'{"currency":"EUR","tea":"1.50","amounts":"2"}'
+    assert taskraft_inline.submit_sync(call).result_sync() == "EUR False {'tea': Decimal('1.50'), 'amounts': Decimal('2')}"
+    with pytest.raises(taskraft.EncodeError, match="argument tea"):
+        prices.call("EUR", tea=object())  # type: ignore[arg-type]
+    with pytest.raises(ValueError, match="lacks currency"):
+        prices.arguments({"tea": "1"})
 
 
 def test_definitions_that_cannot_be() -> None:

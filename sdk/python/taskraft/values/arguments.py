@@ -6,7 +6,7 @@ import contextlib
 import functools
 import inspect
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from ..notices import warn_once
@@ -29,19 +29,21 @@ class UnknownArguments(Exception):
 class Signature(Shape):
     """The parameters of a function, which travel by name as the fields of an object.
 
-    If the only parameter is positional-only, its value is the whole payload. Annotations are
-    evaluated on first use, when the module has been imported completely.
+    If the only parameter is positional-only, its value is the whole payload. **kwargs gets the fields that
+    no parameter names. Annotations are evaluated on first use, when the module has been imported completely.
     """
 
     def __init__(self, function: Callable[..., Any]) -> None:
         self._function = function
         self._signature = evaluation.signature(function)
-        self._parameters = self._signature.parameters
-        kinds = [p.kind for p in self._parameters.values()]
-        self.whole = kinds == [_Parameter.POSITIONAL_ONLY]
+        parameters = self._signature.parameters.values()
+        self._parameters = {p.name: p for p in parameters if p.kind is not p.VAR_KEYWORD}
+        self._rest = next((p.name for p in parameters if p.kind is p.VAR_KEYWORD), "")  # the name of **kwargs
+        self.whole = [p.kind for p in parameters] == [_Parameter.POSITIONAL_ONLY]
         for p in self._parameters.values():
             if not self.whole and p.kind not in (p.POSITIONAL_OR_KEYWORD, p.KEYWORD_ONLY):
-                raise TypeError(f"{function.__qualname__}: the payload needs a name for {p}")
+                remedy = "take a list instead, and use functools.wraps in decorators" if p.kind is p.VAR_POSITIONAL else "remove the /"
+                raise TypeError(f"{function.__qualname__}: the payload needs a name for {p}: {remedy}")
         self.required = {n for n, p in self._parameters.items() if p.default is p.empty}
         self._warned = False
         self._own_keys = {name: name for name in self._parameters}
@@ -59,6 +61,16 @@ class Signature(Shape):
         }
 
     @functools.cached_property
+    def _rest_shape(self) -> Shape:
+        return shape_of(self._hints.get(self._rest, Any))
+
+    def _shapes_for(self, names: Iterable[str]) -> Fields:
+        """Returns the shapes of the parameters, and of the other names if **kwargs takes them."""
+        if not self._rest:
+            return self._shapes
+        return {**dict.fromkeys(names, self._rest_shape), **self._shapes}
+
+    @functools.cached_property
     def result(self) -> Shape:
         """The shape of the return value."""
         return shape_of(self._hints.get("return", Any))
@@ -70,10 +82,11 @@ class Signature(Shape):
         bound = self._signature.bind(*args, **kwargs)
         if self.whole:  # a payload cannot leave its only value out
             bound.apply_defaults()
-        return bound.arguments
+        rest: dict[str, Any] = bound.arguments.pop(self._rest, {})
+        return {**bound.arguments, **rest}
 
     def write(self, value: Any, how: Writing) -> Any:
-        data = write_fields(self._shapes, value, how)
+        data = write_fields(self._shapes_for(value), value, how)
         return next(iter(data.values())) if self.whole else data
 
     def encode_arguments(self, arguments: Mapping[str, Any], secrets: bool) -> bytes:
@@ -84,7 +97,7 @@ class Signature(Shape):
         except EncodeError:
             for name, value in arguments.items():  # find the culprit, which json does not name
                 try:
-                    self._shapes[name].encode(value, how)
+                    self._shapes_for(arguments)[name].encode(value, how)
                 except EncodeError as e:
                     raise EncodeError(f"argument {name}: {e}") from e.__cause__
             raise
@@ -139,10 +152,10 @@ class Signature(Shape):
             raise ValueError(f"the payload is no object with {', '.join(shapes) or 'no field'}")
         if payload.keys() == shapes.keys():
             return (), read_fields(shapes, payload, self._own_keys)
-        keys = match_keys(shapes, payload)
+        keys = {key: key for key in payload} if self._rest else match_keys(shapes, payload)
         if len(keys) < len(payload):
             self._unknown(sorted(payload.keys() - keys.values()), exact)
-        found = read_fields(shapes, payload, keys)
+        found = read_fields(self._shapes_for(keys), payload, keys)
         if missing := self.required - found.keys():
             raise ValueError(f"the payload lacks {', '.join(n for n in shapes if n in missing)}")
         return (), found
