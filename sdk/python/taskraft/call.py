@@ -74,8 +74,4 @@ def call(kind: str, value: Any = None, /, **options: Unpack[Options]) -> Call[An
 
     value is all of its payload: mostly a dict.
     """
-    try:
-        payload = values.encode(value)
-    except values.EncodeError as e:
-        raise values.EncodeError(f"value: {e}") from None
-    return Call(to_scalar(kind), payload, normalized(options))
+    return Call(to_scalar(kind), values.encode_parameter(value), normalized(options))

@@ -28,7 +28,7 @@ from .manage import Management
 from .masters import Masters, encode
 from .notices import log_submit_warnings, log_warnings, warn_once
 from .numbers import unique_hex
-from .options import callback_specs, check_call, to_calls
+from .options import callback_specs, check_call, check_definition, to_calls
 from .process import PerProcess
 from .recipient import Recipient, keys_of
 from .records import ScheduleRecord
@@ -95,8 +95,10 @@ class Client(Management):
 
     def cluster(self, name: str) -> Client:
         """Returns a client of one of several clusters, by its name."""
+        name = to_text(name, "name")
         if name not in self._names:
-            raise ValueError(f"there is no cluster {name!r}: want {', '.join(self._names)}")
+            known = ", ".join(self._names) or "no name, because there is no file of clusters"
+            raise ValueError(f"there is no cluster {name!r}: want {known}")
         one = copy.copy(self)
         one._names = [name]
         return one
@@ -357,6 +359,7 @@ class Client(Management):
 
         Both happen atomically. request_id is the idempotency key of the signal.
         """
+        check_call(call)
 
         async def send(calls: Sequence[Call[R]]) -> list[Submitted[R]]:
             if not calls[0].options.get("unique_key"):
@@ -392,6 +395,7 @@ class Client(Management):
         """
         if not unique_key:
             raise ValueError(f"unique_key: got {unique_key!r}, want a key")
+        check_definition(of, "of")
         return KeyedTask(functools.partial(self._recipient, of.keys if of else None, unique_key=to_scalar(unique_key)))
 
     async def value(
@@ -440,6 +444,7 @@ class Client(Management):
 
         Both happen atomically. It returns the answer, as Submitted.ask does.
         """
+        check_call(call)
         questions: list[Question] = []
 
         async def send(calls: Sequence[Call[Any]]) -> list[Submitted[Any]]:

@@ -85,6 +85,21 @@ def to_text(value: Any, name: str) -> str:
     return value
 
 
+def to_step_name(value: Any, name: str = "name") -> str:
+    """Returns the name of a step, a signal or a published value.
+
+    A string enum stays as it is: step keys and the names of a fan-out contain its format(), and running workflows have recorded those.
+    """
+    return value if isinstance(value, str) else to_text(value, name)
+
+
+def to_function(value: Any, name: str) -> Any:
+    """Returns a value that can be called, or raises TypeError."""
+    if not callable(value):
+        raise TypeError(f"{name}: got {type(value).__name__}, want a function")
+    return value
+
+
 def to_number(value: Any, name: str) -> Any:
     """Returns a whole number as an int, and any other number as a float."""
     value = simplify(value)

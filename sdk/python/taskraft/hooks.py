@@ -6,6 +6,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from .convert import to_function
 from .values.evaluation import signature
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -47,6 +48,7 @@ def remove_hook(function: Callable[..., Any]) -> None:
 
 
 def _add(hooks: list[Callable[..., Any]], function: F, *arguments: str) -> F:
+    to_function(function, "function")
     try:
         signature(function).bind(*arguments)
     except ValueError:  # a built-in function without a signature

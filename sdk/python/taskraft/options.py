@@ -144,6 +144,7 @@ _INSTEAD_OF_CELERY = {
     "bind": "call taskraft.attempt() in the handler",
     "countdown": "use delay",
     "eta": "use run_at",
+    "ignore_result": "leave it out, and return None to store no result",
     "max_retries": "use max_attempts, which also counts the first attempt",
     "name": "use kind in @taskraft.task",
     "pydantic": "annotating a parameter with the model is enough",
@@ -237,3 +238,9 @@ def check_call(call: Any, name: str = "call") -> None:
     """Raises TypeError unless the value is a Call."""
     if not hasattr(call, "spec"):
         raise TypeError(f"{name}: got {type(call).__name__}, want a call, such as send.call(to, text)")
+
+
+def check_definition(task: Any, name: str) -> None:
+    """Raises TypeError unless an optional value is a Task."""
+    if task and not hasattr(task, "result_reader"):
+        raise TypeError(f"{name}: got {type(task).__name__}, want a function that is decorated with @taskraft.task")

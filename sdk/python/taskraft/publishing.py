@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar, overload
 
 from .background import may_block
+from .convert import to_step_name
 from .durations import Duration
 from .feature import VALUES
 from .steps import Signal, arrival_time, receive, signal_wait
@@ -97,6 +98,7 @@ def next_request_sync(name: str, want: Any = Any, /, *, timeout: Duration | None
 
 async def _next_request(name: str, want: Any, timeout: Duration | None, blocking: bool) -> Request[Any]:
     steps = current()
+    name = to_step_name(name)
     steps.check(SIGNAL, name)
     await steps.need_level(VALUES, "next_request", blocking)
     while True:

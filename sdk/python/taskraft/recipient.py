@@ -85,7 +85,7 @@ class Recipient:
 
     def encode(self, name: str, value: Any, request_id: str) -> Json:
         """Returns the fields of a request."""
-        data, content_type = values.encode(value), values.CONTENT_TYPE
+        data, content_type = values.encode_parameter(value), values.CONTENT_TYPE
         if self.keys is not None:
             data, content_type = self.keys.seal_signal(name, data, content_type)
         request = {"name": name, "payload": base64.b64encode(data).decode(), "content_type": content_type, "request_id": request_id}

@@ -6,8 +6,10 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import Any
 from urllib.parse import urlsplit
 
+from .convert import simplify, to_list, to_text
 from .token import PREFIX, check, pin_of_token, read_token
 
 DEFAULT_MASTERS = "127.0.0.1:7402,127.0.0.1:7412,127.0.0.1:7422"
@@ -57,6 +59,16 @@ class Settings:
     clusters: str = ""
     trust_proxy: str = ""
 
+    def __post_init__(self) -> None:
+        """Converts the values of configuration libraries, such as None for a missing token or a Path for a file."""
+        converted: dict[str, Any] = {"masters": _to_masters(self.masters or ())}
+        for name in ("token", "trust_proxy"):
+            converted[name] = to_text(getattr(self, name) or "", name)
+        for name in ("ca_file", "cert_file", "token_file", "clusters"):
+            converted[name] = _to_path(getattr(self, name) or "", name)
+        for name, value in converted.items():
+            object.__setattr__(self, name, value)  # the class is frozen
+
     @classmethod
     def from_environment(cls, env: Mapping[str, str] = os.environ) -> Settings:
         """Reads TASKRAFT_CLUSTERS, or _HTTP, _TOKEN or _TOKEN_FILE, _CA_FILE, _CERT_FILE and _TRUST_PROXY."""
@@ -75,9 +87,8 @@ class Settings:
                 "TASKRAFT_HTTP is missing. TASKRAFT_MASTERS names the masters' gRPC ports; "
                 "this program needs their HTTP ports, which are two higher unless set"
             )
-        masters = env.get("TASKRAFT_HTTP", DEFAULT_MASTERS)
         return cls(
-            masters=tuple(m.strip() for m in masters.split(",") if m.strip()),
+            masters=env.get("TASKRAFT_HTTP", DEFAULT_MASTERS),
             token=env.get("TASKRAFT_TOKEN", "").strip(),
             ca_file=env.get("TASKRAFT_CA_FILE", ""),
             cert_file=env.get("TASKRAFT_CERT_FILE", ""),
@@ -120,6 +131,20 @@ class Settings:
             if secure and not a.tls:
                 raise ValueError(f"{a}: a token or certificate is for https")
         return found
+
+
+def _to_masters(value: Any) -> Sequence[str]:
+    """Returns addresses as texts. A single text can have several, separated by commas."""
+    value = simplify(value)
+    if isinstance(value, str):
+        return tuple(master.strip() for master in value.split(",") if master.strip())
+    masters = [to_text(master, "masters") for master in to_list(value, "masters")]
+    return masters if isinstance(value, list) else tuple(masters)
+
+
+def _to_path(value: Any, name: str) -> str:
+    value = simplify(value)
+    return os.fsdecode(value) if isinstance(value, (str, bytes, os.PathLike)) else to_text(value, name)
 
 
 def parse_address(text: str, secure: bool) -> Address:

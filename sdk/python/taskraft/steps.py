@@ -15,6 +15,7 @@ from typing import Any, Generic, NoReturn, ParamSpec, TypeVar, overload
 
 from . import values
 from .background import may_block
+from .convert import to_function, to_step_name
 from .durations import Duration, duration
 from .errors import Permanent, WaitTimeout
 from .feature import KEPT_HANDLERS, WORKFLOWS
@@ -56,13 +57,13 @@ async def step(name: str, do: Callable[..., Any], /, *args: Any, **kwargs: Any) 
     A name can succeed only once in an attempt. A task records at most 20,000 steps, with 16 MiB for
     each and 64 MiB in total: see restart.
     """
-    return await execute.run(name, functools.partial(do, *args, **kwargs), None, blocking=False)
+    return await execute.run(name, functools.partial(to_function(do, "do"), *args, **kwargs), None, blocking=False)
 
 
 def step_sync(name: str, do: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
     """Runs a durable step, as step does, in a handler that is a plain function."""
     may_block("await step(…)")
-    result: R = finish(execute.run(name, functools.partial(do, *args, **kwargs), None, blocking=True))
+    result: R = finish(execute.run(name, functools.partial(to_function(do, "do"), *args, **kwargs), None, blocking=True))
     return result
 
 
@@ -90,19 +91,21 @@ def _base36(number: int) -> str:
 
 async def sleep(name: str, seconds: Duration) -> None:
     """Waits, for up to 100 years, without occupying a slot."""
-    await _sleep(name, seconds, blocking=False)
+    await durable_timer(name, seconds, "seconds", blocking=False)
 
 
 def sleep_sync(name: str, seconds: Duration) -> None:
     """Waits as sleep does, in a handler that is a plain function."""
     may_block("await sleep(…)")
-    finish(_sleep(name, seconds, blocking=True))
+    finish(durable_timer(name, seconds, "seconds", blocking=True))
 
 
-async def _sleep(name: str, wanted: Duration, blocking: bool) -> None:
+async def durable_timer(name: str, wanted: Duration, parameter: str, blocking: bool) -> None:
+    """Sleeps. parameter is the caller's name for the duration."""
     steps = current()
+    name = to_step_name(name)
     steps.take(SLEEP, name)
-    seconds = await execute.patience(steps, name, wanted, blocking)
+    seconds = await execute.patience(steps, name, wanted, parameter, blocking)
     await waits.wait(steps, name, [{"kind": SLEEP, "name": name, "patience": duration(seconds)}], blocking)
 
 
@@ -200,8 +203,9 @@ async def _signal(name: str, want: Any, timeout: Duration | None, blocking: bool
 
 async def signal_wait(steps: Steps, name: str, want: Any, timeout: Duration | None, blocking: bool) -> SignalWait:
     """Checks and describes a wait for a signal."""
+    name = to_step_name(name)
     steps.check(SIGNAL, name)
-    seconds = None if timeout is None else await execute.patience(steps, name, timeout, blocking)
+    seconds = None if timeout is None else await execute.patience(steps, name, timeout, "timeout", blocking)
     return SignalWait(name, seconds, functools.partial(_read_signal, steps, values.reader(want)))
 
 
@@ -262,6 +266,7 @@ def may_finish_sync(name: str, /) -> bool:
 
 async def _may_finish(name: str, blocking: bool) -> bool:
     steps = current()
+    name = to_step_name(name)
     steps.check(SIGNAL, name)
     await steps.need_level(KEPT_HANDLERS, "may_finish", blocking)
     with steps.lock:

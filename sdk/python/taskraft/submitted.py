@@ -251,7 +251,7 @@ def signal_body(name: str, value: Any, request_id: str) -> dict[str, str]:
     """Returns the request that sends a signal."""
     body = {
         "name": name,
-        "payload": base64.b64encode(values.encode(value)).decode(),
+        "payload": base64.b64encode(values.encode_parameter(value)).decode(),
         "content_type": values.CONTENT_TYPE,
     }
     check_inline(body, "a signal")

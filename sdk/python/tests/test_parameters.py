@@ -1,6 +1,7 @@
-"""Every parameter of a plain task's API takes every sample: the value has its effect, or the call's error names the parameter.
+"""Every parameter of the public API takes every sample: the value has its effect, or the call's error names the parameter.
 
 The parameters come from the signatures, so a new one fails test_every_parameter_has_an_expectation.
+test_workflow_parameters.py has the calls inside a workflow.
 """
 
 import datetime
@@ -13,6 +14,7 @@ from typing import Any, NamedTuple
 
 import pytest
 from samples import SAMPLES, Sample
+from test_workflow_parameters import IN_WORKFLOWS
 
 import taskraft
 from taskraft.changes import Changes
@@ -48,6 +50,10 @@ def text(path: str, pattern: str = ".*") -> Effect:
     return Effect(lambda s: s.text if s.text and re.fullmatch(pattern, s.text) else REJECTED, field(path))
 
 
+def path(name: str) -> Effect:
+    return Effect(lambda s: s.text or OPEN, field(name))  # bytes and lone surrogates are valid file names
+
+
 def integer(path: str, least: int = 0) -> Effect:
     return Effect(lambda s: s.number if s.number and s.number % 1 == 0 and s.number >= least else REJECTED, field(path))
 
@@ -74,6 +80,9 @@ START = Effect(lambda s: s.time or REJECTED, field("eligible_time"))
 BACKOFF = duration("spec.backoff.max")._replace(wrap=lambda value: (0.5, value))
 ZONE = text("spec.time_zone", "Europe/Berlin")
 ANY = Effect(lambda s: OPEN)
+SIGNAL_NAME = Effect(text("").expect, lambda task: task.record_sync().steps[0].name)
+FILES = ("ca_file", "cert_file", "token_file", "clusters")
+ASKABLE = (("Client", "task_id"), ("Submitted", ""), ("KeyedTask", ""))  # each with its parameter for the task
 
 
 def understood(names: str, **effects: Effect) -> dict[str, Effect]:
@@ -112,11 +121,16 @@ EXPECTED = {
         max_attempts=integer("spec.max_attempts"),
     ),
     "QueueOptions": understood(
-        "retain_bytes retain_dead_bytes idempotency_window keep_output archive archive_payloads rate rate_per_key ageing max_bytes "
-        "self_fence share require_signal_role keep_steps ordered weights key_limits backoff",
+        "retain_bytes retain_dead_bytes keep_output archive archive_payloads max_bytes self_fence share require_signal_role "
+        "keep_steps ordered",
+        backoff=duration("settings.backoff.max")._replace(wrap=BACKOFF.wrap),
+        rate=integer("settings.rate.tokens")._replace(wrap=taskraft.Rate),
+        rate_per_key=duration("settings.rate_per_key.period")._replace(wrap=lambda value: taskraft.Rate(1, period=value)),
+        weights=Effect(integer("").expect, lambda queue: queue.settings.weights["key"], lambda value: {"key": value}),
+        key_limits=Effect(integer("").expect, lambda queue: queue.settings.key_limits["key"], lambda value: {"key": value}),
         priority=integer("settings.priority", -100),
         task_timeout=duration("settings.timeout"),
-        **{name: duration(f"settings.{name}") for name in ("retain", "retain_dead")},
+        **{name: duration(f"settings.{name}") for name in ("retain", "retain_dead", "idempotency_window", "ageing")},
         **{name: integer(f"settings.{name}") for name in ("max_attempts", "retain_count", "retain_dead_count", "max_tasks")},
         **{name: integer(f"settings.{name}") for name in ("max_running", "max_running_per_key")},
     ),
@@ -189,6 +203,49 @@ EXPECTED = {
     "task": understood("function process keys", kind=text("kind")),
     "periodic": understood("cron kwargs misfire overlap", name=text("name", SCHEDULE), time_zone=ZONE, jitter=duration("spec.jitter")),
     "timeout": understood("seconds"),
+    "apply_schedules": understood("to"),
+    "Settings.__init__": understood(
+        "masters", token=text("token"), trust_proxy=text("trust_proxy"), **{name: path(name) for name in FILES}
+    ),
+    "connect": understood("masters token trust_proxy", **dict.fromkeys(FILES, ANY)),
+    "add_middleware": understood("middleware"),
+    "remove_middleware": understood("middleware"),
+    **{name: understood("function") for name in ("on_worker_start", "on_worker_stop", "on_process_start", "remove_hook")},
+    "register_codec": understood("cls encode decode"),
+    "Broadcast.answers": understood("timeout"),
+    "Broadcast.targets": understood("timeout"),
+    "Submitted.inputs": understood("timeout"),
+    "Submitted.parked_for": understood("timeout"),
+    "Submitted.signal": understood("value request_id timeout", name=SIGNAL_NAME),
+    "signal": understood("task_id name value request_id timeout"),
+    "Client.signal": understood("task_id name value request_id timeout"),
+    "Client.signal_by_key": understood("unique_key name value request_id timeout"),
+    "Client.signal_with_start": understood("call value request_id timeout", name=SIGNAL_NAME),
+    "Task.signal_with_start": understood("value", name=SIGNAL_NAME),
+    "Client.by_key": understood("unique_key of"),
+    **{f"{owner}.{method}": understood(f"{id} name want timeout") for owner, id in ASKABLE for method in ("value", "watch_value")},
+    **{f"{owner}.ask": understood(f"{id} name value want request_id timeout") for owner, id in ASKABLE},
+    "Client.ask_with_start": understood("call name value want request_id timeout"),
+    "Task.ask_with_start": understood("name value want"),
+    "Client.events": understood("since follow task queue worker batch types timeout"),
+    "Client.workers": understood("gone timeout"),
+    "Client.worker": understood("id timeout"),
+    "Client.drain_worker": understood("id undo timeout"),
+    "Client.remove_worker": understood("id force timeout"),
+    "Client.add_push_worker": understood("address timeout"),
+    "Client.cluster": understood("name"),
+    "Client.status": understood("master timeout"),
+    "Client.digest": understood("master timeout"),
+    "Client.state_hash": understood("master index timeout"),
+    "Client.members": understood("timeout"),
+    "Client.add_member": understood("name raft replace timeout"),
+    "Client.remove_member": understood("name force timeout"),
+    "Client.transfer_leadership": understood("to timeout"),
+    "Client.finalize": understood("level dry_run timeout"),
+    "Client.set_lock": understood("locked dry_run timeout"),
+    "Client.set_retention": understood("count dry_run timeout"),
+    "Client.set_blob_bytes": understood("limit timeout"),
+    "Client.set_archive": understood("retain timeout"),
 }
 
 # test_handler_survives passes every sample to these.
@@ -200,14 +257,13 @@ IN_HANDLERS = {
     "Snooze.__init__": ["seconds", "why"],
 }
 
-# The API of workflows, the administration of clusters and connections, and what only the SDK itself calls.
-OUTSIDE = re.compile(
-    r"taskraft\.(steps|publishing|asking|workflow\..*|manage\.(cluster|workers|events)|settings|hooks|middleware|values) .*"
-    r"|.* (.*signal.*|.*\.(ask.*|value|watch_value|by_key|step|inputs|parked_for)|connect|apply_schedules)"
-    r"|.* (Client\.(cluster|check_following|for_queues)|Attempt\.(enter|on_stop|record|result_problem|stop)|Submitted\.read)"
-    r"|.* (Task\.(arguments|bind|decode_payload|encode|encode_result)|Broadcast\..*)"
-    r"|.* (?!(Client|Worker|RetryAfter|Snooze)\.)\w+\.__init__"
-)
+# The exempt functions, by their reason. *args and **kwargs are a task's own arguments, or options that are listed above.
+# taskraft.testing and the integrations, such as taskraft.django, are outside taskraft.__all__.
+EXEMPT = {
+    "only the SDK calls it": r"Client\.(check_following|for_queues)|Attempt\.(enter|on_stop|record|result_problem|stop)|Submitted\.read"
+    r"|Task\.(arguments|bind|decode_payload|encode|encode_result)|Middleware\.(submit|handle)(_async)?",
+    "the SDK constructs these results and errors": r"(?!(Client|Settings|Worker|StepPolicy|RetryAfter|Snooze)\.)\w+\.__init__",
+}
 
 # The masters' errors have the names of the API's fields, and Python's have its own terms.
 API_NAMES = {
@@ -223,6 +279,13 @@ API_NAMES = {
     "kwargs": "keyword argument",
     "since": "time",
     "until": "time",
+    "task_id": "id",
+    "masters": "master",
+    "trust_proxy": "trusted proxy",
+    "address": "push",
+    "count": "retain_count",
+    "limit": "blob_bytes",
+    "worker": "worker_id",
 }
 
 
@@ -237,7 +300,7 @@ def signatures() -> Iterator[tuple[str, list[str]]]:
                 functions[f"{owner}.{name}"] = method
     for name, function in functions.items():
         name = name.removesuffix("_sync")
-        if inspect.isfunction(function) and not OUTSIDE.fullmatch(f"{function.__module__} {name}"):
+        if inspect.isfunction(function) and not any(re.fullmatch(pattern, name) for pattern in EXEMPT.values()):
             parameters = inspect.signature(function).parameters.values()
             names = [p.name for p in parameters if p.name not in ("self", "args") and p.kind is not p.VAR_KEYWORD]
             if names:
@@ -246,7 +309,7 @@ def signatures() -> Iterator[tuple[str, list[str]]]:
 
 def test_every_parameter_has_an_expectation():
     found = {name: sorted(parameters) for name, parameters in signatures()}
-    assert found == {name: sorted(parameters) for name, parameters in (EXPECTED | IN_HANDLERS).items()}
+    assert found == {name: sorted(parameters) for name, parameters in (EXPECTED | IN_HANDLERS | IN_WORKFLOWS).items()}
 
 
 @taskraft.task(queue="samples", max_attempts=1)
@@ -254,12 +317,20 @@ def idle() -> None:
     pass
 
 
+@taskraft.task(queue="answers")
+def answers() -> None:
+    """Finishes without an answer, so that no request waits."""
+
+
 @pytest.fixture(scope="module")
 def client():
     with Master(flags=["--raft-timing", "lan"]) as master:
         before = use(master.client)
         master.client.submit_many_sync([taskraft.call("parent", queue="parents")] * 2)  # the tasks 1 and 2
+        worker = taskraft.Worker(answers, client=master.client)
+        worker.start()
         yield master.client
+        worker.stop()
         use(before)
 
 
@@ -270,7 +341,10 @@ REQUIRED = {
     "name": "given",
     "cron": "@yearly",
     "id": 1,
+    "task_id": 1,
     "unique_key": "key",
+    "value": 1,
+    "want": int,
     "contains": "text",
     "start": datetime.datetime(2020, 1, 1),
     "end": datetime.datetime(2020, 1, 2),
@@ -283,6 +357,15 @@ ALSO_REQUIRED = {
     "update_all": {"queue": "empty", "priority": 1},
     "update_queue": {"priority": 1},
     "update": {"priority": 1},
+    "add_member": {"raft": "no port"},  # the master must not connect to anything
+    "add_push_worker": {"address": "no port"},
+    "watch_value": {"timeout": 0},  # a sample may be the ID of an unfinished task
+    "ask": {"timeout": 0},
+    "finalize": {"level": 1},
+    "set_lock": {"locked": False},
+    "set_retention": {"count": 0},
+    "set_blob_bytes": {"limit": 0},
+    "set_archive": {"retain": "30d"},
 }
 numbers = itertools.count()
 
@@ -329,35 +412,72 @@ def invoke(client: taskraft.Client, target: str, parameter: str, value: Any) -> 
         case "timeout":
             with taskraft.timeout(value):
                 return client.status_sync()
+        case "Settings.__init__":
+            return taskraft.Settings(**given)
+        case "connect":  # which sends no request
+            try:
+                return taskraft.connect(value) if parameter == "masters" else taskraft.connect("127.0.0.1:1", **given)
+            finally:
+                use(client)
+        case "apply_schedules":
+            with not_applied():
+                return taskraft.apply_schedules_sync(value)
+        case "add_middleware" | "remove_middleware" | "on_worker_start" | "on_worker_stop" | "on_process_start" | "remove_hook":
+            return getattr(taskraft, target)(value)
+        case "register_codec":
+            return taskraft.register_codec(**{"cls": type("Unused", (), {}), "encode": str, "decode": str, **given})
+        case "signal":
+            return taskraft.signal_sync(**{"task_id": client.submit_sync(UNSERVED).id, "name": "given", **given})
+        case "Task.signal_with_start" | "Task.ask_with_start":
+            arguments = {"name": "given", "value": 1, "want": int, **given}
+            function = getattr((answers if method == "ask_with_start" else idle).using(unique_key=f"key-{next(numbers)}"), f"{method}_sync")
+            return function(*list(arguments.values())[: len(EXPECTED[target])])
     subject = client if owner == "Client" else new_subject(client, owner, method)
     function = getattr(subject, f"{method}_sync", None) or getattr(subject, method)
     required = [name for name, p in inspect.signature(function).parameters.items() if p.default is p.empty and name in REQUIRED]
-    result = function(**{name: REQUIRED[name] for name in required} | ALSO_REQUIRED.get(method, {}) | given)
+    arguments = {name: REQUIRED[name] for name in required} | ALSO_REQUIRED.get(method, {})
+    if "task_id" in arguments:
+        arguments["task_id"] = new_subject(client, "Submitted", method).id
+    if method.endswith("_with_start"):
+        arguments["call"] = (answers if method == "ask_with_start" else idle).using(unique_key=f"key-{next(numbers)}").call()
+    result = function(**arguments | given)
     if isinstance(result, Iterator):
         return next(result, None)
     if target == "Submitted.cancel":
         return subject.record_sync()
+    if target == "Submitted.signal":
+        return subject
     return result.record_sync() if target == "Client.batch" else result
 
 
 def new_subject(client: taskraft.Client, owner: str, method: str) -> Any:
-    """Returns a task or a batch. It has finished unless the method needs an unfinished one."""
-    subject = client.batch_sync([UNSERVED]) if owner == "Batch" else client.submit_sync(UNSERVED)
-    if method not in ("cancel", "kill", "update"):
+    """Returns a task, a batch or a broadcast. It has finished unless the method needs an unfinished one."""
+    if owner == "Broadcast":
+        broadcast = client.broadcast_sync(UNSERVED, late_joiners=True)
+        client.task(broadcast.id).cancel_sync()
+        return broadcast
+    key = f"key-{next(numbers)}"
+    subject = client.batch_sync([UNSERVED]) if owner == "Batch" else client.submit_sync(idle.using(unique_key=key).call())
+    if method not in ("cancel", "kill", "update", "signal"):
         subject.cancel_sync()
-    return subject
+    return client.by_key(key) if owner == "KeyedTask" else subject
 
 
 def outcome(client: taskraft.Client, target: str, parameter: str, sample: Sample) -> Any:
     effect = EXPECTED[target][parameter]
     try:
         result = invoke(client, target, parameter, effect.wrap(sample.make()))
+    except FileNotFoundError as e:  # the value was used as a file's name
+        return OPEN if sample.text in (None, e.filename) else e
     except (taskraft.TaskraftError, TypeError, ValueError) as e:
         if re.search(rf"(?<![a-z])({parameter}|{API_NAMES.get(parameter, parameter)})", str(e).lower()):
             return REJECTED
-        is_expired = isinstance(e, taskraft.CallTimeout) and (sample.seconds or 0) < 0
-        is_about_state = isinstance(e, taskraft.TaskCancelled) or (isinstance(e, taskraft.Refused) and e.status in (404, 409, 410))
-        return OPEN if is_expired or is_about_state else e
+        is_expired = isinstance(e, taskraft.CallTimeout) and ((sample.seconds or 0) < 0 or parameter == "task_id")
+        is_about_state = isinstance(e, (taskraft.TaskCancelled, taskraft.NoValue)) or getattr(e, "status", 0) in (404, 409, 410)
+        is_unreachable = "no port" in str(e)  # the address of ALSO_REQUIRED
+        return OPEN if is_expired or is_about_state or is_unreachable else e
+    except Exception as e:
+        return e
     return OPEN if effect.expect(sample) == OPEN or sample.make() is None else effect.observe(result)
 
 

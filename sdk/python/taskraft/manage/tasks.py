@@ -18,6 +18,7 @@ from ..durations import Duration, rfc3339, to_seconds
 from ..fields import read_time
 from ..notices import log_warnings
 from ..output import OutputLine, read_line
+from ..options import check_definition
 from ..pages import listed, query
 from ..records import BatchRecord, DeadGroup, SweepRecord, TaskRecord
 from ..submitted import Submitted, signal_body
@@ -164,8 +165,7 @@ class TaskCalls(Calls):
 
         of is its decorated function, which decodes the result. Otherwise the result is plain JSON.
         """
-        if of and not hasattr(of, "result_reader"):
-            raise TypeError(f"of: got {type(of).__name__}, want a function that is decorated with @taskraft.task")
+        check_definition(of, "of")
         return Submitted(self.masters, to_integer(id, "id"), of.result_reader() if of else None)
 
     async def find(self, unique_key: str, *, timeout: Duration | None = None) -> TaskRecord:
@@ -183,7 +183,7 @@ class TaskCalls(Calls):
         timeout: Duration | None = None,
     ) -> Submitted[Any]:
         """Signals the unfinished task that holds a unique key, and returns it: see Submitted.signal."""
-        body = {**signal_body(name, value, request_id), "unique_key": unique_key}
+        body = {**signal_body(name, value, request_id), "unique_key": to_text(unique_key, "unique_key")}
         answer = await self.masters.write("POST", "/v1/tasks:signal", body, timeout=timeout)
         return self.task(answer["id"])
 

@@ -16,8 +16,9 @@ import or call anything.
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from typing import Any, TypeVar
 
 from . import codecs, plain
@@ -32,6 +33,8 @@ __all__ = [
     "Reader",
     "decode",
     "encode",
+    "encode_parameter",
+    "encode_step_result",
     "hints",
     "read_result",
     "reader",
@@ -56,6 +59,39 @@ def encode(value: Any, annotation: Any = _UNKNOWN, secrets: bool = False) -> byt
     if annotation is _UNKNOWN:
         return plain.dumps(value, plain.for_any_receiver)
     return shape_of(annotation).encode(value, Writing(secrets=secrets))
+
+
+def encode_parameter(value: Any, name: str = "value") -> bytes:
+    """Returns a value for a receiver whose annotation is unknown. The error begins with the parameter's name."""
+    try:
+        return encode(value)
+    except EncodeError as e:
+        raise EncodeError(f"{name}: {e}") from None
+
+
+def encode_step_result(value: Any, annotation: Any, secrets: bool) -> bytes:
+    """Returns a step's result as JSON, or raises EncodeError.
+
+    The step's work is done. So, as in a task's result, values that no annotation names are converted, such as a Decimal in a dict.
+    """
+    try:
+        return encode(value) if annotation is Any else encode(value, annotation, secrets)
+    except EncodeError:
+        if not _is_plain(value):  # otherwise the annotation itself has rejected the value
+            with contextlib.suppress(ValueError, RecursionError):
+                shape = shape_of(annotation)
+                data = plain.loosened(shape.write(value, Writing(secrets=secrets)))
+                shape.read(data)
+                return plain.dumps(data)
+        raise
+
+
+def _is_plain(value: Any) -> bool:
+    try:
+        plain.dumps(value)
+    except EncodeError:
+        return False
+    return True
 
 
 def decode(data: bytes, content_type: str) -> Any:
@@ -84,5 +120,7 @@ def register_codec(cls: type[T], encode: Callable[[T], Any], decode: Callable[[A
     encode returns a JSON value, and decode rebuilds the instance from it. Register the codec in
     producers and workers, before the first task that uses it.
     """
+    if not isinstance(cls, Hashable):
+        raise TypeError(f"cls: got {type(cls).__name__}, want a class")
     codecs.registered[cls] = codecs.Codec(encode, decode)
     forget_shapes()

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 from .. import blobs, values
 from ..background import may_block
+from ..convert import to_step_name
 from ..errors import Permanent, TaskCancelled, TaskDead, TaskFailed
 from ..feature import KEPT_HANDLERS, WORKFLOWS
 from ..limits import decoded_size
@@ -30,6 +31,7 @@ def read_step(step: Json, read: Callable[[Any], Any] | None) -> Any:
 
 async def call_step(name: str, call: Child[R], inherit: bool = True, cancel_signal: str = "") -> R:
     """Submits a child task, and waits for its result without occupying a slot."""
+    name = to_step_name(name)
     (done,) = await call_all(name, {name: call}, call_options(inherit, cancel_signal), blocking=False)
     return called(done, call)
 
@@ -37,12 +39,14 @@ async def call_step(name: str, call: Child[R], inherit: bool = True, cancel_sign
 def call_step_sync(name: str, call: Child[R], inherit: bool = True, cancel_signal: str = "") -> R:
     """Calls a child task, as call_step does, in a handler that is a plain function."""
     may_block("await step(…)")
+    name = to_step_name(name)
     (done,) = finish(call_all(name, {name: call}, call_options(inherit, cancel_signal), blocking=True))
     return called(done, call)
 
 
 def call_options(inherit: bool, cancel_signal: str) -> Json:
     """Returns the fields of a call's wait that differ from their defaults."""
+    cancel_signal = to_step_name(cancel_signal or "", "cancel_signal")
     return {field: value for field, value in (("no_inherit", not inherit), ("cancel_signal", cancel_signal)) if value}
 
 

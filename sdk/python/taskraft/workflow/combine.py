@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 from collections.abc import Awaitable, Coroutine, Iterable
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from ..background import may_block
 from ..durations import Duration
+from ..convert import to_number, to_step_name
 from ..errors import TaskFailed, WaitTimeout
 from ..feature import WORKFLOWS
-from ..steps import sleep
+from ..options import to_calls
+from ..steps import durable_timer
 from ..twins import finish
 from .children import call_all, call_options, called
 from .history import Json
@@ -57,7 +60,7 @@ async def fan_out(
     The calls are named name/0, name/1 and so on. A replay may pass them in another order: from feature
     level 6, each input gets its own result. Call.step describes inherit and cancel_signal.
     """
-    return await _fan_out(name, list(calls), limit, call_options(inherit, cancel_signal), return_exceptions, blocking=False)
+    return await _fan_out(name, to_calls(calls, "calls"), limit, call_options(inherit, cancel_signal), return_exceptions, blocking=False)
 
 
 @overload
@@ -89,15 +92,17 @@ def fan_out_sync(
 ) -> list[Any]:
     """Runs child tasks as fan_out does, in a handler that is a plain function."""
     may_block("await fan_out(…)")
-    return finish(_fan_out(name, list(calls), limit, call_options(inherit, cancel_signal), return_exceptions, blocking=True))
+    return finish(_fan_out(name, to_calls(calls, "calls"), limit, call_options(inherit, cancel_signal), return_exceptions, blocking=True))
 
 
 async def _fan_out(
     name: str, calls: list[Call[Any]], limit: int, options: Json, return_exceptions: bool, blocking: bool
 ) -> list[Any]:
-    if limit < 0:
-        raise ValueError(f"limit: got {limit}, want 0 or more")
-    options = {"group": name, "limit": min(limit, len(calls)), **options}
+    name = to_step_name(name)
+    limit = min(to_number(limit, "limit"), len(calls))
+    if limit < 0 or limit % 1:
+        raise ValueError(f"limit: got {limit}, want a whole number, 0 or more")
+    options = {"group": name, "limit": limit, **options}
     steps = await call_all(name, {fan_out_name(name, i): c for i, c in enumerate(calls)}, options, blocking)
     results = []
     for done, call in zip(steps, calls, strict=True):
@@ -116,6 +121,7 @@ async def wait_any(*waits: Awaitable[R]) -> tuple[int, R]:
     A replay chooses the same wait. A cancelled call cancels its child task, and a cancelled signal
     wait leaves the signal for a later one.
     """
+    _check_awaitable(waits, "waits")
     tasks = [asyncio.ensure_future(w) for w in waits]
     try:
         await current().need_level(WORKFLOWS, "a race between waits", blocking=False)
@@ -132,7 +138,8 @@ async def wait_for(name: str, wait: Awaitable[R], timeout: Duration) -> R:
 
     After the timeout it cancels the wait and raises WaitTimeout, a TimeoutError.
     """
-    first: tuple[int, Any] = await wait_any(wait, sleep(name, timeout))
+    _check_awaitable([wait], "wait")
+    first: tuple[int, Any] = await wait_any(wait, durable_timer(name, timeout, "timeout", blocking=False))
     if first[0] == 1:
         raise WaitTimeout(f"{name!r} has timed out")
     result: R = first[1]
@@ -141,7 +148,14 @@ async def wait_for(name: str, wait: Awaitable[R], timeout: Duration) -> R:
 
 async def wait_all(*waits: Awaitable[R]) -> list[R]:
     """Is asyncio.gather as a coroutine, which a `def` handler can pass to wait_for_sync."""
+    _check_awaitable(waits, "waits")
     return await asyncio.gather(*waits)
+
+
+def _check_awaitable(waits: Iterable[object], name: str) -> None:
+    for wait in waits:
+        if not inspect.isawaitable(wait):
+            raise TypeError(f'{name}: got {type(wait).__name__}, want an async call that is not awaited yet, such as sleep("a", 60)')
 
 
 def wait_all_sync(*waits: Awaitable[R]) -> list[R]:

@@ -20,6 +20,7 @@ from typing import Any, NoReturn, ParamSpec, TypeVar, overload
 
 from .. import values
 from ..background import Threads, in_background, may_block
+from ..convert import to_function, to_number, to_step_name
 from ..durations import Duration, backoff_seconds, duration, to_seconds
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, TaskraftError, Unwell
 from ..feature import WORKFLOWS
@@ -70,6 +71,7 @@ class StepPolicy:
     """The limit of one try. A coroutine is cancelled. A plain function is left to finish unheeded."""
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "max_attempts", to_number(self.max_attempts, "max_attempts"))  # the class is frozen
         if self.max_attempts < 1:
             raise ValueError(f"max_attempts: got {self.max_attempts}, want at least 1")
         base, most = backoff_seconds(self.backoff)
@@ -88,20 +90,20 @@ class StepPolicy:
 
     async def step(self, name: str, do: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """Runs a step with this policy: see taskraft.step."""
-        return await run(name, functools.partial(do, *args, **kwargs), self, blocking=False)
+        return await run(name, functools.partial(to_function(do, "do"), *args, **kwargs), self, blocking=False)
 
     def step_sync(self, name: str, do: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Runs a step with this policy, in a handler that is a plain function."""
         may_block("await step(…)")
-        result: R = finish(run(name, functools.partial(do, *args, **kwargs), self, blocking=True))
+        result: R = finish(run(name, functools.partial(to_function(do, "do"), *args, **kwargs), self, blocking=True))
         return result
 
 
-async def patience(steps: Steps, name: str, wanted: Duration, blocking: bool) -> float:
+async def patience(steps: Steps, name: str, wanted: Duration, parameter: str, blocking: bool) -> float:
     """Returns the seconds of a wait, or rejects a duration that the masters would reject."""
-    seconds = to_seconds(wanted, f"wait {name!r}")
+    seconds = to_seconds(wanted, f"{parameter} of wait {name!r}")
     if not seconds <= 100 * YEAR:
-        raise Permanent(f"wait {name!r} lasts {seconds / 86400:.0f} days, want at most 100 years")
+        raise Permanent(f"wait {name!r} lasts {seconds / 86400:.0f} days, want at most 100 years as its {parameter}")
     if seconds > YEAR:
         await steps.need_level(WORKFLOWS, "a wait of more than a year", blocking)
     return max(seconds, 0.0)
@@ -120,6 +122,7 @@ async def run(
     discard records None. details returns a line of ASCII that is recorded with a failed try: see details_of.
     """
     steps = current()
+    name = to_step_name(name)
     steps.take(RUN, name)
     step = _Step(steps, name, do, policy, blocking, discard)
     step.details = details
@@ -252,7 +255,7 @@ class _Step:
         raise StepFailed(self._name, failure["error"].partition(TRACE)[0].partition(DETAILS)[0]) from cause
 
     async def _back_off(self, index: int, seconds: float) -> None:
-        seconds = await patience(self._steps, self._name, seconds, self._blocking)
+        seconds = await patience(self._steps, self._name, seconds, "backoff", self._blocking)
         if inside.get() and not self._blocking:  # the outer step keeps the task from being suspended
             await asyncio.sleep(seconds)
             return
@@ -392,8 +395,7 @@ class _Step:
         name, attempt, keys = self._name, self._steps.attempt, self._steps.keys
         secrets = keys is not None and keys.seals_results_of(attempt)
         try:
-            known = self._annotation is not Any
-            data = values.encode(value, self._annotation, secrets) if known else values.encode(value)
+            data = values.encode_step_result(value, self._annotation, secrets)
         except (TypeError, ValueError) as e:
             raise Permanent(f"what step {name!r} returns cannot be recorded: {e}") from None
         content_type = values.CONTENT_TYPE + self._nested

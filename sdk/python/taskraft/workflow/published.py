@@ -6,6 +6,7 @@ import base64
 from typing import Any
 
 from .. import values
+from ..convert import to_step_name
 from ..errors import Permanent
 from ..feature import VALUES
 from ..limits import DEFAULT_SIZE, largest
@@ -18,6 +19,7 @@ from .state import Steps
 
 async def publish(steps: Steps, name: str, value: Any, blocking: bool) -> None:
     """Records a value, unless a replay would show readers an older one again."""
+    name = to_step_name(name)
     steps.check_name(name)
     steps.check_not_unwinding()
     data = _encode(value, f"the value {name!r} cannot be published")

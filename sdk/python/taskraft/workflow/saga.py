@@ -12,6 +12,7 @@ from types import TracebackType
 from typing import Any, ParamSpec
 
 from ..background import may_block
+from ..convert import to_function, to_step_name, to_text
 from ..errors import Permanent, TaskFailed, WaitTimeout
 from ..feature import WORKFLOWS
 from ..tracebacks import MAX_ERROR, cut, is_permanent, permanent_in
@@ -53,6 +54,9 @@ class Saga:
         Raises Permanent if the attempt has used the name for a step or another compensation. The
         compensation is then added under a numbered name, so that the failing saga still runs it.
         """
+        to_text(name, "name")  # rejects a lone surrogate
+        name = to_step_name(name)
+        undo = to_function(undo, "undo")
         if self._blocking and inspect.iscoroutinefunction(undo):  # do not wait for a failure to find that out
             raise TypeError(f"compensation {name!r} is async: it needs an async handler")
         steps, given = current(), name
