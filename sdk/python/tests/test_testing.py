@@ -71,7 +71,7 @@ def test_inline_from_blocking_code(taskraft_inline):
     assert loop_of_handler.run_sync()
     with pytest.raises(taskraft.EncodeError):
         doubled.submit_sync(object())
-    with pytest.raises(LookupError):
+    with pytest.raises(LookupError, match="direct call"):
         taskraft.attempt()
 
 
@@ -252,3 +252,17 @@ def test_test_mode_finds_and_updates_a_task(taskraft_recorder):
         taskraft_recorder.find_sync("17")
     with pytest.raises(taskraft.Refused, match="NOT_CHANGEABLE"):
         task.update_sync(delay=0)
+
+
+@taskraft.task(max_attempts=2)
+def fails_twice() -> None:
+    raise KeyError(taskraft.attempt().number)
+
+
+def test_cause_of_a_dead_task_is_its_last_exception():
+    with taskraft.testing.inline(), pytest.raises(taskraft.TaskDead) as at_submit:
+        fails_twice.submit_sync()
+    task = taskraft.testing.LocalClient(inline=True, raise_errors=False).submit_sync(fails_twice.call())
+    with pytest.raises(taskraft.TaskDead) as at_result:
+        task.result_sync()
+    assert repr(at_submit.value.__cause__) == repr(at_result.value.__cause__) == "KeyError(2)"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import os
 from collections.abc import Mapping
 from typing import Any
 
@@ -13,6 +12,7 @@ from django.core.exceptions import ImproperlyConfigured
 
 from ..client import Client, use
 from ..settings import Settings
+from ..testing import LocalClient
 from . import lifecycle
 
 
@@ -25,20 +25,24 @@ class TaskraftConfig(AppConfig):
 
     def ready(self) -> None:
         lifecycle.install()
-        if configured := getattr(settings, "TASKRAFT", None):
-            use(_client(configured))
+        configured = _client(getattr(settings, "TASKRAFT", None) or {})
+        if configured is not None:
+            use(configured)
 
 
-def _client(configured: Mapping[str, Any]) -> Client:
-    known = [field.name.upper() for field in dataclasses.fields(Settings)]
+def _client(configured: Mapping[str, Any]) -> Client | None:
+    """Returns the client for the setting TASKRAFT, or None if the environment decides."""
+    known = [*(field.name.upper() for field in dataclasses.fields(Settings)), "INLINE"]
     fields: dict[str, Any] = {}
     for key, value in configured.items():
         if key not in known:
             raise ImproperlyConfigured(f"TASKRAFT has no key {key!r}: want {', '.join(known)}")
-        fields[key.lower()] = os.fspath(value) if isinstance(value, os.PathLike) else value or ""
-    if isinstance(masters := fields.get("masters"), str):
-        fields["masters"] = [master.strip() for master in masters.split(",") if master.strip()]
+        fields[key.lower()] = value
+    if fields.pop("inline", False):
+        return LocalClient(inline=True, raise_errors=False)  # as with a worker, a failure does not reach the submitter
+    if not fields:
+        return None
     try:
         return Client(Settings(**fields))
-    except (OSError, ValueError) as e:
+    except (OSError, TypeError, ValueError) as e:
         raise ImproperlyConfigured(f"TASKRAFT: {e}") from None

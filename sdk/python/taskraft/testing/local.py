@@ -43,6 +43,7 @@ class LocalTask(Submitted[R]):
         self.callbacks: list[Callable[[LocalTask[Any]], Sequence[Call[Any]]]] = []  # at its end
         self._client = client
         self._history = History()
+        self._error: BaseException | None = None  # the exception that has made the task DEAD
         self._parent: LocalTask[Any] | None = None
         self._children: dict[str, LocalTask[Any]] = {}  # by the name of their step
         self._signal_keys: set[tuple[str, str]] = set()
@@ -95,7 +96,7 @@ class LocalTask(Submitted[R]):
         if self.state in FINISHED:
             await self._finish()
         if self.state == "DEAD" and raise_errors:
-            raise TaskDead(await self.record())
+            raise TaskDead(await self.record()) from self._error
 
     async def _attempt(self, handler: Task[Any, Any]) -> str:
         """Runs the handler once, and returns the next state."""
@@ -133,6 +134,7 @@ class LocalTask(Submitted[R]):
             state = "READY" if left and not body.get("permanent") else "DEAD"
         if state == "DEAD":
             self._record["error"] = body["error"]
+            self._error = attempt._error
         ended = {"cause": cause, "error": body.get("error", ""), "worker_id": "inline"}
         self._record["ended"].append({**ended, "start_time": start, "end_time": now()})
         return state
@@ -210,6 +212,12 @@ class LocalTask(Submitted[R]):
         """Returns the task's record, with the fields that a test mode knows."""
         attempts = len(self._record["ended"])
         return TaskRecord({**self._record, **self._history.export(), "state": self.state, "attempts": attempts})
+
+    def read(self, record: dict[str, Any]) -> R:
+        """Returns the result in the task's record. The cause of a TaskDead is the handler's exception."""
+        if record["state"] == "DEAD":
+            raise TaskDead(record) from self._error
+        return super().read(record)
 
     async def _bare_record(self, timeout: Duration | None = None) -> TaskRecord:
         return await self.record()

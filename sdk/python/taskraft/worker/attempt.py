@@ -39,7 +39,10 @@ current: contextvars.ContextVar[Attempt] = contextvars.ContextVar("taskraft_atte
 
 def attempt() -> Attempt:
     """Returns the attempt that the calling handler is. Outside of one it raises LookupError."""
-    return current.get()
+    running = current.get(None)
+    if running is None:
+        raise LookupError("no handler runs here: a direct call of a task has no attempt, so submit it, in a test with the inline mode")
+    return running
 
 
 class Keeper(Protocol):
@@ -78,6 +81,7 @@ class Attempt:
 
     handler: Task[Any, Any]  # the decorated function
     inline = False  # true in a test mode, which has no worker
+    _error: BaseException | None = None  # why an inline attempt has failed
     _dry = False  # true in a replay test, which calls no step's function
     _entering = float("inf")  # since when middleware has kept the handler from starting
     _advanced = False  # it has recorded a step or started a wait

@@ -160,6 +160,8 @@ def _conclude(attempt: Attempt, report: Report | None, error: BaseException | No
     assert report is not None
     if "error" in report.body:
         log_failure(attempt, report, error)
+        if attempt.inline:
+            attempt._error = error
     elif report.body.get("reason") == "UNWELL" and attempt._unwell_may_be_fatal:
         why = f"the task is DEAD if workers were also unwell in its last {FREE_UNWELL} attempts: {report.body['detail']}"
         log_failure(attempt, failed(attempt, why), error)

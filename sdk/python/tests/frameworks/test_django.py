@@ -162,6 +162,13 @@ def test_setting(tmp_path):
         with override_settings(TASKRAFT={"MASTERS": "127.0.0.1:7402, 127.0.0.1:7412", "TOKEN": None}):
             ready()
         assert list(taskraft.client().settings.masters) == ["127.0.0.1:7402", "127.0.0.1:7412"]
+        with override_settings(TASKRAFT={"INLINE": True}):
+            ready()
+        assert tasks.fails_inline.submit_sync().record_sync().state == "DEAD"  # which the submit does not raise
+        use(None)
+        with override_settings(TASKRAFT={"INLINE": False}):
+            ready()
+        assert use(None) is None  # the environment decides
         for setting, why in (({"HOST": "a"}, "no key 'HOST': want MASTERS"), ({"MASTERS": ["a"]}, "TASKRAFT: .*port is missing")):
             with override_settings(TASKRAFT=setting), pytest.raises(ImproperlyConfigured, match=why):
                 ready()

@@ -37,6 +37,11 @@ def count_rows() -> int:
 
 
 @taskraft.task(max_attempts=1)
+def fails_inline() -> None:
+    raise OutOfStock("no tea")
+
+
+@taskraft.task(max_attempts=1)
 def leave_transaction_open() -> None:
     transaction.atomic().__enter__()
     with connection.cursor() as cursor:
