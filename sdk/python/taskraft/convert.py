@@ -46,6 +46,8 @@ def unwrap(value: Any) -> Any:
         return value.item()
     if isinstance(value, collections.UserString):
         return str(value)
+    if isinstance(value, str) and not issubclass(cls, str):  # a proxy, such as Django's SimpleLazyObject
+        return str(value)
     if any((str(base.__module__).partition(".")[0], base.__name__) in _LAZY_TEXTS for base in cls.__mro__):
         return str(value)
     return value
@@ -90,7 +92,7 @@ def to_step_name(value: Any, name: str = "name") -> str:
 
     A string enum stays as it is: step keys and the names of a fan-out contain its format(), and running workflows have recorded those.
     """
-    return value if isinstance(value, str) else to_text(value, name)
+    return value if issubclass(type(value), str) else to_text(value, name)  # isinstance is also true for a proxy
 
 
 def to_function(value: Any, name: str) -> Any:

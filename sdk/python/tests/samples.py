@@ -46,6 +46,17 @@ class Markup(str):
     pass
 
 
+class StringProxy:
+    """Passes isinstance(value, str), as Django's SimpleLazyObject and Werkzeug's LocalProxy do."""
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        return str
+
+    def __str__(self) -> str:
+        return "mail"
+
+
 class LazyString:
     """Stands for the class of Flask-Babel. frameworks/test_django.py has Django's."""
 
@@ -82,6 +93,7 @@ SAMPLES = {
     "string enum": constant(Word.MAIL, text="mail"),
     "Enum": constant(Choice.MAIL, text="mail"),
     "lazy string": constant(LazyString(), text="mail"),
+    "proxy of a string": constant(StringProxy(), text="mail"),
     "UserString": constant(collections.UserString("mail"), text="mail"),
     "surrogate": constant("mail\udcff", has_json=False),
     "bytes": constant(b"mail"),

@@ -83,7 +83,7 @@ for_any_receiver = _encoder(_simplify_with_codecs)  # which may have an annotati
 def dumps(value: Any, encoder: json.JSONEncoder = _for_no_annotation) -> bytes:
     """Returns a value as JSON, or raises EncodeError."""
     try:
-        return encoder.encode(value).encode()
+        return encoder.encode(unwrap(value) if isinstance(value, str) else value).encode()  # json takes a proxy for a str
     except (TypeError, ValueError, RecursionError) as e:
         raise EncodeError(str(e)) from None
 

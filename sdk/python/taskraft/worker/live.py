@@ -56,7 +56,7 @@ def message_text(message: Any) -> str:
 
 def output_bytes(output: Any) -> bytes:
     """Returns the bytes of a buffer, and the text of any other object in UTF-8."""
-    if not isinstance(output, str):
+    if not issubclass(type(output), str):  # isinstance is also true for a proxy
         try:
             return bytes(memoryview(simplify(output)))
         except Exception:  # also from the translation of a lazy string
@@ -65,7 +65,7 @@ def output_bytes(output: Any) -> bytes:
 
 
 def _text(value: Any) -> str:
-    return str.__str__(value) if isinstance(value, str) else text_of(value)
+    return str.__str__(value) if issubclass(type(value), str) else text_of(value)
 
 
 class Live:
