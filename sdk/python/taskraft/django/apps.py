@@ -38,7 +38,10 @@ def _client(configured: Mapping[str, Any]) -> Client | None:
         if key not in known:
             raise ImproperlyConfigured(f"TASKRAFT has no key {key!r}: want {', '.join(known)}")
         fields[key.lower()] = value
-    if fields.pop("inline", False):
+    inline = fields.pop("inline", False)
+    if inline and not isinstance(inline, int):  # such as "False" from an environment variable
+        raise ImproperlyConfigured(f"TASKRAFT: INLINE: got {inline!r}, want True or False")
+    if inline:
         return LocalClient(inline=True, raise_errors=False)  # as with a worker, a failure does not reach the submitter
     if not fields:
         return None

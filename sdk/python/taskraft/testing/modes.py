@@ -30,7 +30,10 @@ from .recipient import LocalRecipient
 
 R = TypeVar("R")
 
-NEEDS_MASTER = "this call needs a master: use the fixture taskraft_master, or testing.Master"
+NEEDS_MASTER = (
+    "this call needs a master, but tasks run inline or are recorded: "
+    "use the fixture taskraft_master or testing.Master, or turn off INLINE in Django's setting TASKRAFT"
+)
 
 
 @contextlib.contextmanager

@@ -165,7 +165,11 @@ def test_setting(tmp_path):
         with override_settings(TASKRAFT={"INLINE": True}):
             ready()
         assert tasks.fails_inline.submit_sync().record_sync().state == "DEAD"  # which the submit does not raise
+        with pytest.raises(taskraft.TaskraftError, match="turn off INLINE"):
+            taskraft.Worker(tasks.fails_inline).run()
         use(None)
+        with override_settings(TASKRAFT={"INLINE": "False"}), pytest.raises(ImproperlyConfigured, match="want True or False"):
+            ready()
         with override_settings(TASKRAFT={"INLINE": False}):
             ready()
         assert use(None) is None  # the environment decides
