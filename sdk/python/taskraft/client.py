@@ -19,7 +19,7 @@ from .call import Call
 from .chain import around_submit, layers
 from .clusters import Clusters
 from .convert import to_scalar, to_text, to_time_zone
-from .durations import Duration, Time, duration, to_seconds
+from .durations import Duration, Time, duration, to_cron, to_seconds
 from .enum_labels import send_in_either_form
 from .errors import Refused, TaskraftError
 from .feature import KEPT_HANDLERS, lacks
@@ -301,7 +301,7 @@ class Client(Management):
     async def schedule(
         self,
         name: str,
-        cron: str,
+        cron: str | datetime.timedelta,
         call: Call[Any],
         *,
         time_zone: str | datetime.tzinfo = "UTC",
@@ -319,7 +319,7 @@ class Client(Management):
         """
         check_call(call)
         rule = {
-            "cron": cron,
+            "cron": to_cron(cron),
             "time_zone": to_time_zone(time_zone),
             "task": check_inline(call.spec(), "a schedule"),
             "misfire": "MISFIRE_" + to_text(misfire, "misfire").upper(),

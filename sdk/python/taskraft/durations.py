@@ -50,6 +50,16 @@ def duration(value: Duration, option: str = "duration") -> str:
     return f"{exact:.9f}".rstrip("0").rstrip(".") + "s"
 
 
+def to_cron(value: Any) -> str:
+    """Returns a cron expression. A timedelta is a fixed interval."""
+    value = simplify(value)
+    if isinstance(value, datetime.timedelta):
+        return f"@every {duration(value)}"
+    if not isinstance(value, str):
+        raise TypeError(f'cron: got {type(value).__name__}, but a schedule needs a cron expression, such as "0 9 * * MON", or a timedelta')
+    return value
+
+
 def to_seconds(value: Duration, option: str = "duration") -> float:
     """Returns a duration in seconds. The error for anything else begins with option."""
     value = simplify(value)

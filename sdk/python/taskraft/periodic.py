@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 from . import hooks
 from .call import Call
 from .client import Client, client
-from .convert import simplify, to_dict, to_text
-from .durations import Duration
+from .convert import to_dict, to_text
+from .durations import Duration, to_cron
 from .errors import NoMaster, TaskraftError
 from .notices import warn_once
 from .task import Task
@@ -66,7 +66,7 @@ declared: dict[str, Periodic] = {}  # by name
 
 
 def periodic(
-    cron: str,
+    cron: str | datetime.timedelta,
     *,
     name: str = "",
     kwargs: Mapping[str, Any] | None = None,
@@ -82,15 +82,13 @@ def periodic(
     updates the schedule when it starts. The default time zone is UTC, also under Django. See
     docs/guides/schedules.md for the policies.
     """
-    cron = simplify(cron)
-    if not isinstance(cron, str):
-        raise TypeError('periodic needs a cron expression: @taskraft.periodic("@hourly")')
+    expression = to_cron(cron)
     policies = {"time_zone": time_zone, "misfire": misfire, "overlap": overlap, "jitter": jitter}
 
     def decorate(task: T) -> T:
         arguments = {to_text(key, "kwargs"): value for key, value in to_dict(kwargs or {}, "kwargs").items()}
         kind, call = _describe(task, arguments)
-        new = Periodic(to_text(name or kind.lower(), "name"), cron, kind, call, policies, task)
+        new = Periodic(to_text(name or kind.lower(), "name"), expression, kind, call, policies, task)
         if not _NAME.fullmatch(new.name):
             raise ValueError(
                 f"schedule {new.name!r}: pass a name of up to 128 of the characters A-Z a-z 0-9 _ . -"

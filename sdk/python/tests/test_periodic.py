@@ -1,5 +1,6 @@
 """Periodic tasks that a decorator declares."""
 
+import datetime
 import queue
 import sys
 from decimal import Decimal
@@ -53,6 +54,18 @@ def test_workers_create_and_update_schedules(ticks, taskraft_master):
     taskraft.periodic("0 9 * * TUE", name="weekly")(tick)
     run(tick, lambda: schedules()["weekly"].spec.cron == "0 9 * * TUE")
     assert schedules()["weekly"].paused
+
+
+def test_timedelta_is_an_interval(ticks, taskraft_master):
+    tick = ticks[0]
+    taskraft.periodic(datetime.timedelta(days=2))(tick)
+    taskraft.apply_schedules_sync()
+    taskraft.client().schedule_sync("edited", datetime.timedelta(minutes=90), tick.call())
+    for name, seconds in (("tick", 172800), ("edited", 5400)):
+        first, second = taskraft.client().get_schedule_sync(name, next=2).next_times
+        assert (second - first).total_seconds() == seconds
+    with pytest.raises(TypeError, match="cron: got int, .* or a timedelta"):
+        taskraft.client().schedule_sync("edited", 30, tick.call())
 
 
 def test_worker_starts_before_the_masters(ticks, taskraft_master):
