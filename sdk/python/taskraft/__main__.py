@@ -149,6 +149,8 @@ def make_worker(args: argparse.Namespace, setup_modules: Sequence[str] = ()) -> 
 
 
 def _queue(text: str) -> tuple[str, int]:
+    if "," in text:
+        raise argparse.ArgumentTypeError(f"got {text!r}, want one queue: repeat --queue for the others")
     name, equals, weight = text.partition("=")
     if not name or (equals and not (weight.isdecimal() and int(weight) > 0)):
         raise argparse.ArgumentTypeError(f"got {text!r}, want QUEUE or QUEUE=WEIGHT: mail=3")

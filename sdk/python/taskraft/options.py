@@ -140,11 +140,14 @@ _NAMES_AND_KEYS = {"queue", "request_id", "unique_key", "concurrency_key"}
 
 _INSTEAD_OF_CELERY = {
     "acks_late": "a task is always acknowledged after its handler",
+    "args": "pass the arguments to submit_sync",
     "autoretry_for": "exceptions are retried unless the handler raises taskraft.Permanent",
+    "base": "move the class's hooks into a decorator or middleware",
     "bind": "call taskraft.attempt() in the handler",
     "countdown": "use delay",
     "eta": "use run_at",
     "ignore_result": "leave it out, and return None to store no result",
+    "kwargs": "pass the arguments to submit_sync",
     "max_retries": "use max_attempts, which also counts the first attempt",
     "name": "use kind in @taskraft.task",
     "pydantic": "annotating a parameter with the model is enough",

@@ -251,7 +251,7 @@ def task(
         there = registry.get(new.kind)
         if there is not None and _place(there.function) != _place(function):
             raise ValueError(
-                f"kind {new.kind!r} has two handlers: {_place(there.function)}, {_place(function)}"
+                f"kind {new.kind!r} has two handlers: {_place(there.function)}, {_place(function)}: pass kind= to one"
             )
         if process and inspect.iscoroutinefunction(function):
             raise TypeError(

@@ -92,7 +92,7 @@ def test_variable_keywords_get_the_other_fields(taskraft_inline: taskraft.Client
 def test_definitions_that_cannot_be() -> None:
     with pytest.raises(TypeError, match="needs a name"):
         taskraft.task(lambda *names: None)
-    with pytest.raises(ValueError, match="two handlers"):
+    with pytest.raises(ValueError, match="two handlers: .*: pass kind= to one"):
 
         @taskraft.task(kind="resize")
         def other() -> None:
@@ -120,3 +120,6 @@ def test_dataclass_that_cannot_be_rebuilt():
 def test_an_option_of_celery_names_its_replacement() -> None:
     with pytest.raises(TypeError, match="no option 'max_retries': use max_attempts"):
         taskraft.task(max_retries=3)(lambda: None)
+    for option, advice in (("args", "submit_sync"), ("kwargs", "submit_sync"), ("base", "middleware")):
+        with pytest.raises(TypeError, match=f"no option '{option}': .*{advice}"):
+            taskraft.task(**{option: None})(lambda: None)

@@ -158,6 +158,11 @@ def test_other_calls_reach_no_cluster(taskraft_recorder):
             call()
 
 
+def test_missing_id_has_the_error_of_a_real_client(taskraft_recorder):
+    with pytest.raises(TypeError, match="id: got None, want an integer"):
+        taskraft.client().task(None)
+
+
 def test_test_modes_reject_what_a_master_rejects(_taskraft_process):
     now, day = datetime.datetime.now(datetime.timezone.utc), 86400
     cases = {

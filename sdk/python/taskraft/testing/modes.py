@@ -12,7 +12,7 @@ from ..batch import Batch, Ended, ended
 from ..call import Call
 from ..chain import around_submit
 from ..client import Client, use
-from ..convert import to_text
+from ..convert import to_integer, to_text
 from ..durations import Duration
 from ..errors import Refused, TaskraftError
 from ..limits import DEFAULT_SIZE
@@ -175,7 +175,7 @@ class LocalClient(Client):
 
     def task(self, id: int | str, of: Task[..., Any] | None = None) -> Submitted[Any]:
         """Returns a recorded task, or raises Refused."""
-        return self._find(int(id))
+        return self._find(to_integer(id, "id"))
 
     def _find(self, id: int) -> LocalTask[Any]:
         for task in self.submitted:
