@@ -75,7 +75,11 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 		next.Misfire, next.MaxMisfires, next.Overlap, next.Paused = s.Misfire, s.MaxMisfires, s.Overlap, s.Paused
 		s = &next
 	}
-	m.plan(old, s)
+	if exists && s.sameTimes(old) && m.atLevel(feature.KeptFireTimes) {
+		m.putNewVersion(old, s)
+	} else {
+		m.plan(old, s)
+	}
 	return Result{Outcome: Accepted}
 }
 
@@ -116,8 +120,13 @@ func (m *Machine) scheduleTemplate(spec *fsmpb.TaskSpec) *fsmpb.TaskSpec {
 
 // same reports whether two schedules have the same settings.
 func (s *Schedule) same(o *Schedule) bool {
-	return s.Cron == o.Cron && s.TimeZone == o.TimeZone && s.Misfire == o.Misfire && s.MaxMisfires == o.MaxMisfires &&
-		s.Overlap == o.Overlap && s.Jitter == o.Jitter && s.Paused == o.Paused && proto.Equal(s.Task, o.Task)
+	return s.sameTimes(o) && s.Misfire == o.Misfire && s.MaxMisfires == o.MaxMisfires &&
+		s.Overlap == o.Overlap && s.Jitter == o.Jitter && proto.Equal(s.Task, o.Task)
+}
+
+// sameTimes reports whether two schedules have the same fire times.
+func (s *Schedule) sameTimes(o *Schedule) bool {
+	return s.Cron == o.Cron && s.TimeZone == o.TimeZone && s.Paused == o.Paused
 }
 
 // pauseSchedule pauses or resumes a schedule. Fire times during the pause are no misfires: the
@@ -137,11 +146,16 @@ func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 }
 
 // plan stores a schedule that starts again: a fire time that the leader has computed before no
-// longer counts, nor does a Fire that is under way.
+// longer counts.
 func (m *Machine) plan(old, s *Schedule) {
+	s.Planned, s.NextFire, s.PlanFrom, s.CaughtUp = false, 0, m.now, 0
+	m.putNewVersion(old, s)
+}
+
+// putNewVersion stores a schedule whose settings have changed. A Fire that is under way no longer counts.
+func (m *Machine) putNewVersion(old, s *Schedule) {
 	m.schedules.lastVersion++
 	s.Version, s.UpdatedAt = m.schedules.lastVersion, m.now
-	s.Planned, s.NextFire, s.PlanFrom, s.CaughtUp = false, 0, m.now, 0
 	m.putSchedule(old, s)
 	m.emit(Event{Kind: ScheduleChanged, Name: s.Name})
 }

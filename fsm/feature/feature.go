@@ -105,4 +105,5 @@ const (
 	FairRetention = 7 // the limits over all queues remove finished tasks only from the queues that hold the most
 	KeptStarts    = 7 // a retry can keep the start time of a task that has never started
 	ScheduleNames = 7 // the name of a schedule can have upper case and 128 bytes
+	KeptFireTimes = 7 // replacing a schedule without changing its times keeps the runs that are due
 )

@@ -81,9 +81,17 @@ func (m *Table) setSchedule(c *fsmpb.SetSchedule) Result {
 	if s.set.GetOverlap() == overlapAllow {
 		s.exclusiveAfter = m.lastTask
 	}
+	// From level 7 on, only other times drop a run that is due.
+	continues := m.level >= 7 && s.set != nil &&
+		s.set.GetCron() == set.GetCron() && s.set.GetTimeZone() == set.GetTimeZone() && s.Paused == set.GetPaused()
 	s.set, s.rule, s.Maker = set, rule, m.caller.number()
 	m.use(set.GetTask().GetQueue())
-	m.begin(s)
+	if continues {
+		m.lastVersion++
+		s.Version = m.lastVersion
+	} else {
+		m.begin(s)
+	}
 	return Result{Outcome: "ACCEPTED"}
 }
 
