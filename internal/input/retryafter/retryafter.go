@@ -16,11 +16,14 @@ const (
 	Longest = 364 * 24 * time.Hour
 )
 
-// Parse returns the delay of a header's value, which is a number of seconds or a date. ok is false if the value is
-// missing or unreadable.
+// Parse returns the delay of a header's value, which is a number of seconds or a date. Some providers send a Unix time,
+// which is recognized if it is within a year of now. ok is false if the value is missing or unreadable.
 func Parse(value string, now time.Time) (delay time.Duration, ok bool) {
 	value = strings.TrimSpace(value)
 	if seconds, err := strconv.ParseFloat(value, 64); err == nil && !math.IsNaN(seconds) && !math.IsInf(seconds, 0) {
+		if untilUnixTime := seconds - float64(now.UnixMilli())/1000; math.Abs(untilUnixTime) < Longest.Seconds() {
+			seconds = untilUnixTime
+		}
 		seconds = min(max(seconds, -1), Longest.Seconds())
 		return Clamp(time.Duration(seconds * float64(time.Second))), true
 	}
