@@ -65,6 +65,8 @@ func TestCorrections(t *testing.T) {
 		"cancel 7":                                "task cancel 7",
 		"queue create mail --rate 5/s":            "queue set mail --rate 5/s",
 		"queue create mail":                       "queue set mail --priority 0",
+		"task uncancel 7":                         "task retry --keep-start 7",
+		"task reschedule 7 --delay 1h":            "task update 7 --delay 1h",
 		"task get last":                           "task list --limit 1",
 		"task cancel 17-22":                       "task cancel --filter 'id>=17 id<=22'",
 		"task list --limt=1 --state redy":         "task list --limit=1 --state READY",

@@ -45,7 +45,8 @@ func commandNames(group *cobra.Command) iter.Seq[string] {
 
 func unknownCommand(cmd *cobra.Command, name string) error {
 	p := settings.Problem{Where: strings.Join(CommandWords(cmd), " "), Problem: fmt.Sprintf("unknown command %q", name), Do: "see " + cmd.CommandPath() + " --help"}
-	if near := settings.Nearest(name, commandNames(cmd)); near != "" {
+	_, isOtherVerb := otherVerbs[strings.Join(append(CommandWords(cmd), name), " ")]
+	if near := settings.Nearest(name, commandNames(cmd)); near != "" && !isOtherVerb {
 		p.Problem += " (did you mean " + near + "?)"
 		p.Fix = settings.Fix{Wrong: name, Right: near}
 	}

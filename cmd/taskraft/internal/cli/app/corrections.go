@@ -122,6 +122,7 @@ var otherVerbs = map[string]string{
 	"exec": "run", "parallel": "run", "xargs": "run",
 	"backup": "snapshot save", "restore": "snapshot restore", "task stop": "task cancel", "worker stop": "worker drain",
 	"queue clear": "queue purge", "queue flush": "queue purge", "queue create": "queue set", "queue add": "queue set",
+	"task uncancel": "task retry --keep-start", "task reschedule": "task update",
 }
 
 // guessCommand covers a missing group, a missing verb and a made-up verb.
