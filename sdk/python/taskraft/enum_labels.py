@@ -1,7 +1,7 @@
-"""Repeats a submit whose idempotency key was first used by an earlier SDK version.
+"""Finds the tasks that an earlier SDK version has submitted with a string enum as a label.
 
 Earlier versions sent a string enum in labels or require as "Class.NAME", and this version sends its value.
-An idempotency key covers those texts, so the masters would report a conflict for the same call.
+A filter would miss those tasks. An idempotency key covers the texts, so the masters would report a conflict for the same call.
 """
 
 from __future__ import annotations
@@ -40,11 +40,16 @@ async def send_in_either_form(calls: Sequence[Call[Any]], send: Callable[[Sequen
         last_conflict = conflict
 
 
+def earlier_labels(labels: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns labels with the texts that earlier versions sent."""
+    return {key: str(value) if isinstance(value, str) else value for key, value in labels.items()}
+
+
 def _earlier_form(call: Call[Any]) -> Call[Any]:
     options: Any = dict(call.options)
     for name in ("labels", "require"):
         if isinstance(options.get(name), Mapping):
-            options[name] = {key: str(value) if isinstance(value, str) else value for key, value in options[name].items()}
+            options[name] = earlier_labels(options[name])
     for name in ("on_success", "on_dead"):
         if options.get(name):
             earlier = [_earlier_form(callback) for callback in options[name]]

@@ -1,4 +1,4 @@
-"""A submit with a string enum as a label can repeat the submit of an earlier SDK version, which sent "Class.NAME"."""
+"""A call with a string enum as a label can repeat or find that of an earlier SDK version, which sent "Class.NAME"."""
 
 import enum
 from typing import Any
@@ -58,3 +58,24 @@ def test_broadcast(taskraft_master: Master) -> None:
     calls = [taskraft.call("unserved", labels={"plan": plan}, request_id="old") for plan in (EARLIER, Plan.PRO)]
     first, again = (taskraft_master.client.broadcast_sync(one, late_joiners=True) for one in calls)
     assert first.id == again.id
+
+
+@pytest.mark.parametrize(("earlier", "current"), [(3, 3), (3, 0), (0, 3), (0, 0)])
+def test_filter_matches_both_texts(taskraft_master: Master, earlier: int, current: int) -> None:
+    client = taskraft_master.client
+    plans = [EARLIER] * earlier + [Plan.PRO] * current
+    newest_first = [client.submit_sync(call(plan)).id for plan in plans][::-1]
+    other = client.submit_sync(call(Plan.FREE))
+    labels = {"plan": Plan.PRO}
+    assert [task.id for task in client.tasks_sync(labels=labels)] == newest_first
+    paged, token = client.tasks_page_sync(labels=labels, size=2)
+    while token:
+        page, token = client.tasks_page_sync(labels=labels, size=2, token=token)
+        paged += page
+    assert [task.id for task in paged] == newest_first
+    assert client.update_all_sync(labels=labels, priority=3, dry_run=True).matched == len(plans)
+    sweep = client.cancel_all_sync(labels=labels)
+    assert sweep.matched == len(plans)
+    if plans:
+        client.wait_sweep_sync(sweep.id)
+    assert [task.id for task in client.tasks_sync(state="READY")] == [other.id]

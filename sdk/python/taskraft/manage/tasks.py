@@ -15,11 +15,12 @@ from ..call import Call
 from ..changes import Changes, to_changes
 from ..convert import simplify, to_integer, to_labels, to_list, to_scalar, to_text
 from ..durations import Duration, rfc3339, to_seconds
+from ..enum_labels import earlier_labels
 from ..fields import read_time
 from ..notices import log_warnings
 from ..output import OutputLine, read_line
 from ..options import check_definition
-from ..pages import listed, query
+from ..pages import chained, listed, query
 from ..records import BatchRecord, DeadGroup, SweepRecord, TaskRecord
 from ..submitted import Submitted, signal_body
 from ..twins import blocking, blocking_iterator
@@ -62,6 +63,8 @@ class _Omitted(str):
 
 _OMITTED: str = _Omitted()
 
+_EARLIER_PAGE = "earlier:"  # begins the page tokens of a filter's second expression
+
 
 def _require(name: str, value: object) -> None:
     """Rejects an empty filter. Ignoring it could cancel or retry more tasks than were meant."""
@@ -69,23 +72,27 @@ def _require(name: str, value: object) -> None:
         raise ValueError(f"filter {name} is {value!r}: leave it out to match all tasks")
 
 
-def _bulk_terms(filter: str, fields: TaskFilter) -> str:
+def _bulk_expressions(filter: str, fields: TaskFilter) -> list[str]:
     if filter is not _OMITTED:
         filter = simplify(filter)
     _require("expression", filter.strip() if filter and isinstance(filter, str) else filter)
-    return _terms(filter, fields)
+    return _expressions(filter, fields)
 
 
-def _bulk_body(filter: str, given: FilterAndChanges, dry_run: bool) -> dict[str, Any]:
+def _bulk_request(filter: str, given: FilterAndChanges, dry_run: bool) -> tuple[list[str], dict[str, Any]]:
+    """Returns the filter expressions of a bulk update or retry, and the other fields of its request."""
     changes = {name: value for name, value in given.items() if name in Changes.__annotations__}
     fields: Any = {name: value for name, value in given.items() if name not in changes}
-    terms = _bulk_terms(filter, fields)
-    return {"filter": terms, "changes": to_changes(changes), "validate_only": dry_run}
+    return _bulk_expressions(filter, fields), {"changes": to_changes(changes), "validate_only": dry_run}
 
 
-def _terms(filter: str, fields: TaskFilter) -> str:
-    """Returns a filter expression. Every value is quoted, so none can add a term."""
+def _expressions(filter: str, fields: TaskFilter) -> list[str]:
+    """Returns a filter expression. Every value is quoted, so none can add a term.
+
+    If a label is a string enum, a second expression matches the tasks of earlier SDK versions. No task matches both.
+    """
     terms = [to_text(filter, "filter")] if filter else []
+    label_sets: list[dict[Any, str]] = [{}]
     given: dict[str, Any] = dict(fields)
     for name, value in given.items():
         if name not in TaskFilter.__annotations__:
@@ -97,7 +104,8 @@ def _terms(filter: str, fields: TaskFilter) -> str:
         if name == "labels":
             if not hasattr(value, "values") or None in value.values():
                 raise ValueError(f"filter labels is {value!r}: want a value for each label")
-            terms += [f"{_label(key)}={_quoted(text)}" for key, text in to_labels(value, "filter labels").items()]
+            current, earlier = to_labels(value, "filter labels"), to_labels(earlier_labels(value), "filter labels")
+            label_sets = [current] if current == earlier else [current, earlier]
         elif name in ("since", "until"):
             terms.append(f"time{'>=' if name == 'since' else '<'}{_quoted(_time(name, value))}")
         elif name == "state" and not isinstance(value, str):
@@ -108,7 +116,7 @@ def _terms(filter: str, fields: TaskFilter) -> str:
             terms.append(f"state={_quoted(states)}")
         else:
             terms.append(f"{name}={_quoted(_text(name, value))}")
-    return " ".join(terms)
+    return [" ".join(terms + [f"{_label(key)}={_quoted(text)}" for key, text in labels.items()]) for labels in label_sets]
 
 
 def _time(name: str, value: object) -> str:
@@ -199,9 +207,9 @@ class TaskCalls(Calls):
 
         They have their payloads and results only with full.
         """
-        terms = _terms(filter, fields)
+        expressions = _expressions(filter, fields)
         fill = functools.partial(blobs.fill_task, self.masters) if full else None
-        return listed(self.masters, "/v1/tasks", "tasks", TaskRecord, timeout, fill, filter=terms, full=full)
+        return chained(listed(self.masters, "/v1/tasks", "tasks", TaskRecord, timeout, fill, filter=one, full=full) for one in expressions)
 
     async def tasks_page(
         self,
@@ -213,8 +221,19 @@ class TaskCalls(Calls):
         **fields: Unpack[TaskFilter],
     ) -> tuple[list[TaskRecord], str]:
         """Returns one page of tasks, and the token of the next page, or "" after the last."""
-        terms = _terms(filter, fields)
-        which = query(filter=terms, page_size=size, page_token=token, consistency="LINEARIZABLE")
+        current, *earlier = _expressions(filter, fields)
+        token = to_text(token or "", "token")
+        if not (earlier and token.startswith(_EARLIER_PAGE)):
+            tasks, token = await self._page(current, size, token, timeout)
+            if token or not earlier:
+                return tasks, token
+            if tasks:
+                return tasks, _EARLIER_PAGE
+        tasks, token = await self._page(earlier[0], size, token.removeprefix(_EARLIER_PAGE), timeout)
+        return tasks, token and _EARLIER_PAGE + token
+
+    async def _page(self, expression: str, size: int, token: str, timeout: Duration | None) -> tuple[list[TaskRecord], str]:
+        which = query(filter=expression, page_size=size, page_token=token, consistency="LINEARIZABLE")
         page = await self.masters.read(f"/v1/tasks?{which}", timeout=timeout)
         return [TaskRecord(t) for t in page.get("tasks", ())], page.get("next_page_token", "")
 
@@ -228,8 +247,9 @@ class TaskCalls(Calls):
         **fields: Unpack[TaskFilter],
     ) -> AsyncIterator[OutputLine]:
         """Yields the lines of stored output that contain a text, from the tasks that match, newest first."""
-        search: dict[str, Any] = {"text": contains, "filter": _terms(filter, fields), "ignore_case": ignore_case}
-        return listed(self.masters, "/v1/output:search", "lines", read_line, timeout, **search)
+        expressions = _expressions(filter, fields)
+        search: dict[str, Any] = {"text": contains, "ignore_case": ignore_case}
+        return chained(listed(self.masters, "/v1/output:search", "lines", read_line, timeout, filter=one, **search) for one in expressions)
 
     async def cancel_all(
         self,
@@ -244,8 +264,8 @@ class TaskCalls(Calls):
 
         The record has the number that `matched`, and the `id` for wait_sweep. dry_run only counts.
         """
-        body = {"filter": _bulk_terms(filter, fields), "reason": reason, "validate_only": dry_run}
-        return sweep_of(await self.masters.write("POST", "/v1/tasks:cancel", body, timeout=timeout))
+        body = {"reason": reason, "validate_only": dry_run}
+        return await self._start_sweep("/v1/tasks:cancel", _bulk_expressions(filter, fields), body, timeout)
 
     async def update_all(
         self,
@@ -256,8 +276,8 @@ class TaskCalls(Calls):
         **fields: Unpack[FilterAndChanges],
     ) -> SweepRecord:
         """Changes the waiting tasks that match, as Submitted.update does, and returns as cancel_all."""
-        body = _bulk_body(filter, fields, dry_run)
-        return sweep_of(await self.masters.write("POST", "/v1/tasks:update", body, timeout=timeout))
+        expressions, body = _bulk_request(filter, fields, dry_run)
+        return await self._start_sweep("/v1/tasks:update", expressions, body, timeout)
 
     async def retry_all(
         self,
@@ -272,8 +292,17 @@ class TaskCalls(Calls):
 
         Without a state in the filter, only DEAD tasks match. Needs feature level 4.
         """
-        body = {**_bulk_body(filter, fields, dry_run), "dependents": dependents}
-        return sweep_of(await self.masters.write("POST", "/v1/tasks:retry", body, timeout=timeout))
+        expressions, body = _bulk_request(filter, fields, dry_run)
+        return await self._start_sweep("/v1/tasks:retry", expressions, {**body, "dependents": dependents}, timeout)
+
+    async def _start_sweep(self, path: str, expressions: list[str], body: dict[str, Any], timeout: Duration | None) -> SweepRecord:
+        """Starts a bulk operation for each expression. It returns the last that has matched a task, after the others have finished."""
+        sweeps = [sweep_of(await self.masters.write("POST", path, {**body, "filter": one}, timeout=timeout)) for one in expressions]
+        *others, last = [sweep for sweep in sweeps if sweep.matched] or sweeps[:1]
+        for other in others:
+            if other.id:  # a dry run has none
+                await self.wait_sweep(other.id, timeout=timeout)
+        return SweepRecord(id=str(last.id), matched=str(sum(sweep.matched for sweep in sweeps)))
 
     async def sweep(self, id: int, *, timeout: Duration | None = None) -> SweepRecord:
         """Returns the progress of cancel_all, update_all, retry_all or purge_queue."""
