@@ -20,6 +20,7 @@ Time = datetime.datetime
 RetryDelay = Duration | Time | None  # text may also be the HTTP date of a Retry-After header
 
 _OVERDUE_DELAY = 1.0  # seconds. A provider whose clock is behind must not get a flood of requests
+_LONGEST_DELAY = 364 * 86400  # seconds
 
 # The spellings that masters accept, in lower case, and their seconds.
 _UNITS = {
@@ -97,6 +98,8 @@ def retry_delay(value: RetryDelay) -> float | None:
         return None
     if math.isnan(delay):
         return None
+    if abs(until_unix_time := delay - time.time()) < _LONGEST_DELAY:  # some providers send a Unix time
+        delay = until_unix_time
     return _OVERDUE_DELAY if delay < 0 else delay
 
 
@@ -149,4 +152,7 @@ def rfc3339(value: Time, option: str = "time") -> str:
             f"{option}: got the {type(value).__name__} {value!r} as a time, want a datetime, "
             "such as datetime(2030, 1, 31, tzinfo=timezone.utc)"
         )
-    return (value if value.tzinfo else value.astimezone()).isoformat()
+    try:
+        return (value if value.tzinfo else value.astimezone()).isoformat()
+    except (OverflowError, ValueError) as e:  # such as datetime.max
+        raise ValueError(f"{option}: got {value}, which has no local time: {e}") from None

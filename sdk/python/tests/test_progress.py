@@ -71,3 +71,10 @@ def test_pool_process_converts_before_it_sends(taskraft_master):
     task = reports_objects_from_a_process.submit_sync()
     task.result_sync(60)
     assert b"".join(chunk.data for chunk in task.output_sync()) == b"local7\\udcff"
+
+
+def test_attempt_is_a_file_for_print(attempt, monkeypatch):
+    written = []
+    monkeypatch.setattr(attempt, "_write", lambda data, stderr: written.append(data))
+    print("row 1", file=attempt, flush=True)
+    assert b"".join(written) == b"row 1\n"

@@ -123,3 +123,16 @@ def test_an_option_of_celery_names_its_replacement() -> None:
     for option, advice in (("args", "submit_sync"), ("kwargs", "submit_sync"), ("base", "middleware")):
         with pytest.raises(TypeError, match=f"no option '{option}': .*{advice}"):
             taskraft.task(**{option: None})(lambda: None)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "returned", "want"),
+    [(float, Decimal("1.5"), 1.5), (int, Decimal("3.0"), 3), (dict[str, float], {"total": Decimal("19.90")}, {"total": 19.9})],
+)
+def test_decimal_in_a_result_becomes_the_annotated_number(taskraft_inline: taskraft.Client, annotation, returned, want) -> None:
+    def total():
+        return returned
+
+    total.__annotations__["return"] = annotation
+    result = taskraft.task(kind="annotated-total")(total).run_sync()
+    assert (result, type(result)) == (want, type(want))

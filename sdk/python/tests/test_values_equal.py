@@ -390,7 +390,8 @@ def test_ranges_and_views_arrive_as_the_annotated_collection():
         (Any, {"sum": Decimal("1.50")}, b'{"sum":"1.50"}', 0),
         (dict, {ID: [Decimal(1)], date(2030, 1, 2): range(2)}, b'{"%s":["1"],"2030-01-02":[0,1]}' % str(ID).encode(), 0),
         (list[Any], [{"a": 1}.keys(), time(9)], b'[["a"],"09:00:00"]', 0),
-        (dict[str, float], {"sum": Decimal("1.50")}, b'{"sum":"1.50"}', 1),
+        (dict[str, float], {"sum": Decimal("1.50")}, b'{"sum":1.5}', 0),
+        (dict[str, int], {"sum": Decimal("1.50")}, b'{"sum":"1.50"}', 1),
         (str, Decimal("1.50"), b'"1.50"', 1),
     ],
 )

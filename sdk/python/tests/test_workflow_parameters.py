@@ -92,7 +92,7 @@ ERROR_TERMS = {"value": "answer", "cancel_signal": "signal"}  # other words for 
 errors: dict[tuple[str, str, str], Exception] = {}  # by target, parameter and sample
 
 
-@taskraft.task(queue="unserved")
+@taskraft.task(queue="workflow-parameters")
 def child() -> None:
     pass
 

@@ -78,9 +78,9 @@ def encode_step_result(value: Any, annotation: Any, secrets: bool) -> bytes:
         return encode(value) if annotation is Any else encode(value, annotation, secrets)
     except EncodeError:
         if not _is_plain(value):  # otherwise the annotation itself has rejected the value
-            with contextlib.suppress(ValueError, RecursionError):
+            with contextlib.suppress(ValueError, OverflowError, RecursionError):
                 shape = shape_of(annotation)
-                data = plain.loosened(shape.write(value, Writing(secrets=secrets)))
+                data = plain.loosened(shape.write(value, Writing(secrets=secrets, loose=True)))
                 shape.read(data)
                 return plain.dumps(data)
         raise

@@ -124,8 +124,8 @@ class Signature(Shape):
 
         The work is done, and the retry of a DEAD task would repeat it. error is why the annotation has rejected the result.
         """
-        with contextlib.suppress(ValueError, RecursionError):
-            return dumps(loosened(self.result.write(value, Writing(secrets=secrets))))
+        with contextlib.suppress(ValueError, OverflowError, RecursionError):
+            return dumps(loosened(self.result.write(value, Writing(secrets=secrets, loose=True))))
         try:
             data = loosened(value)
         except EncodeError as e:

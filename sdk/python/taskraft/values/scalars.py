@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import decimal
 import enum
+import fractions
 import math
 import uuid
 from typing import Any
@@ -17,6 +18,7 @@ from .shape import Shape, Writing, unexpected
 # A value of these types may be passed where the annotation names its JSON form, such as a UUID for
 # a str. The annotation then decides what arrives.
 _CONVERTIBLE = (str, int, float, enum.Enum, uuid.UUID, datetime.date)
+_EXACT_NUMBERS = (decimal.Decimal, fractions.Fraction)
 
 
 class Scalar(Shape):
@@ -30,6 +32,8 @@ class Scalar(Shape):
         if type(value) is self._cls:
             return value
         value = unwrap(value)
+        if how.loose and self._cls is int and isinstance(value, _EXACT_NUMBERS) and math.isfinite(value) and value == int(value):
+            return int(value)
         if isinstance(value, _CONVERTIBLE) and type(data := received(value)) is self._cls:
             return data
         raise self.wrong_type(value)
@@ -57,6 +61,8 @@ class Float(Scalar):
 
     def write(self, value: Any, how: Writing) -> Any:
         value = unwrap(value)
+        if how.loose and isinstance(value, _EXACT_NUMBERS):
+            value = float(value)
         if isinstance(value, int) and not isinstance(value, bool):
             if self.read(int(value)) != value:
                 raise ValueError("the int has more digits than a float holds")

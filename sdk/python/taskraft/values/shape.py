@@ -14,6 +14,7 @@ class Writing(NamedTuple):
     secrets: bool = False  # the JSON will be encrypted
     argument: bool = False  # the receiver is the Python function with this annotation
     verify: bool = True  # false while a value that was read back is written for comparison
+    loose: bool = False  # the work is done, so a number of another type, such as a Decimal, is converted
 
 
 class Shape:

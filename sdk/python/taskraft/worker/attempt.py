@@ -258,6 +258,9 @@ class Attempt:
         if data := output_bytes(text):
             self._write(data, bool(stderr))
 
+    def flush(self) -> None:
+        """Does nothing, because output is sent by itself. print, logging and redirect_stdout call it on a file."""
+
     async def drain_output(self) -> None:
         """Waits until there is room for more output, so that write does not block the event loop."""
         while self.output is not None and self.output.full:
