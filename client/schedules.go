@@ -69,6 +69,7 @@ func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceip
 	if warning := resp.GetWarning(); warning != "" {
 		c.onWarning("schedule " + s.Name + ": " + warning)
 	}
+	c.reportWarnings(resp.GetWarnings())
 	return ScheduleReceipt{Schedule: resp.GetSchedule(), Existing: resp.GetExisting(), Warning: resp.GetWarning()}, err
 }
 

@@ -214,6 +214,7 @@ func (s *Server) assignments(all []taskraftv1.Assignment, tasks []*fsm.Task, now
 			a.Schedule, a.FireTime, a.Gpus, a.Revision = x.Schedule, timestamp(x.FireTime), x.GPUs.Numbers(), x.Revision
 			a.Traceparent, a.Tracestate = s.cfg.Tracing.attempt(t)
 			a.PayloadBlob = t.InputBlob()
+			a.TimeoutIsFinal = t.PastTimeLimit(t.Deadline)
 			if x.Steps != nil {
 				a.Resumes = t.Resumes()
 				a.Round = x.Steps.Round

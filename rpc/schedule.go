@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
@@ -37,11 +36,8 @@ func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateSched
 	if err != nil {
 		return nil, err
 	}
-	if warning := scheduleWarning(set); warning != "" {
-		v.warn(warning)
-	}
 	return &taskraftv1.CreateScheduleResponse{
-		Schedule: sched, Existing: res.Outcome == fsm.Existing, Warning: strings.Join(v.warnings, "; "), Position: pos,
+		Schedule: sched, Existing: res.Outcome == fsm.Existing, Warning: scheduleWarning(set), Warnings: v.warnings, Position: pos,
 	}, nil
 }
 

@@ -20,6 +20,8 @@ const (
 	keepStartRemedy  = "to keep the original start time, retry with keep_start (--keep-start)"
 	// maxCheckedRetries is how many tasks of a bulk retry are read to warn of early starts.
 	maxCheckedRetries = 2000
+	// longestUsualDelay is a leap year, and a day to spare for daylight saving time. A longer delay is often in the wrong unit.
+	longestUsualDelay = 367 * 24 * time.Hour
 )
 
 // warnOfEarlyExpiry warns of a task whose expires_in passes before its start time.

@@ -43,6 +43,8 @@ func TestSubmitsThatDropATaskWarn(t *testing.T) {
 		{"another queue", &taskraftv1.TaskSpec{Queue: "crm", Kind: "remind", UniqueKey: "17"}, `in queue crm was not submitted`},
 		{"a debounce", &taskraftv1.TaskSpec{Queue: "mail", Kind: "remind", UniqueKey: "17", OnExisting: replace}, ""},
 		{"a debounce of another kind", &taskraftv1.TaskSpec{Queue: "mail", Kind: "sync", UniqueKey: "17", OnExisting: replace}, `has replaced a task of kind "remind"`},
+		{"a delay of a leap year", &taskraftv1.TaskSpec{Start: delayOf(366 * 24 * time.Hour)}, ""},
+		{"a day in milliseconds", &taskraftv1.TaskSpec{Start: delayOf(86_400_000 * time.Second)}, "delay of more than a year"},
 		{"expiry after the delay", &taskraftv1.TaskSpec{Start: delayOf(time.Hour), ExpiresIn: days(1)}, ""},
 		{"expiry within the delay", &taskraftv1.TaskSpec{Start: delayOf(48 * time.Hour), ExpiresIn: days(1)}, "expires before it is due"},
 		{"expiry before the start time", &taskraftv1.TaskSpec{Start: tomorrow, ExpiresIn: durationpb.New(time.Hour)}, "expires before it is due"},
@@ -124,8 +126,9 @@ func TestScheduleThatReplacesAnotherTaskWarns(t *testing.T) {
 	} {
 		spec := &taskraftv1.ScheduleSpec{Cron: tt.cron, Task: &taskraftv1.TaskSpec{Queue: tt.queue, Kind: "cleanup"}}
 		resp, err := m.CreateSchedule(t.Context(), &taskraftv1.CreateScheduleRequest{Name: name, Spec: spec, Replace: true})
-		if got := resp.GetWarning(); err != nil || (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
-			t.Errorf("%s in %s: %q, %v, want %q", tt.cron, tt.queue, got, err, tt.want)
+		wantWarning(t, tt.cron+" in "+tt.queue, resp.GetWarnings(), err, tt.want)
+		if got := resp.GetWarning(); got != "" { // released programs may treat this field as an error
+			t.Errorf("%s in %s has the warning %q", tt.cron, tt.queue, got)
 		}
 	}
 	if _, err := m.DeleteSchedule(t.Context(), &taskraftv1.DeleteScheduleRequest{Name: name}); err != nil {

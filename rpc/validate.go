@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"fmt"
+	"math"
 	"net"
 	"slices"
 	"strconv"
@@ -130,7 +131,11 @@ func (v *violations) delay(field string, d *durationpb.Duration) int64 {
 	if d.IsValid() && d.AsDuration() < 0 {
 		return 0
 	}
-	return v.duration(field, d, tasklimit.MinDelay, tasklimit.MaxDelay)
+	delay := v.duration(field, d, tasklimit.MinDelay, tasklimit.MaxDelay)
+	if delay > int64(longestUsualDelay) {
+		v.warn("a task has a delay of more than a year: check that it is not in milliseconds or a Unix time, or use run_at")
+	}
+	return delay
 }
 
 // duration checks an optional duration and returns it in nanoseconds, 0 when unset.
@@ -143,7 +148,11 @@ func (v *violations) duration(field string, d *durationpb.Duration, least, most 
 		return 0
 	}
 	got := d.AsDuration()
-	if got < least || got > most {
+	switch {
+	case got == math.MaxInt64: // AsDuration saturates
+		v.add(field, "got %ds, want %v to %v", d.GetSeconds(), least, most)
+		return 0
+	case got < least || got > most:
 		v.add(field, "got %v, want %v to %v", got, least, most)
 		return 0
 	}

@@ -202,6 +202,36 @@ func TestFailuresAreLogged(t *testing.T) {
 	}
 }
 
+func TestTimeoutsAreLogged(t *testing.T) {
+	const limit = 300 * time.Millisecond
+	for _, tt := range []struct {
+		name     string
+		task     client.Task
+		result   error
+		warnings int
+	}{
+		{"deadline", client.Task{Deadline: limit}, context.DeadlineExceeded, 0},
+		{"late result", client.Task{Timeout: limit, MaxAttempts: 2}, nil, 1},
+		{"late Permanent", client.Task{Timeout: limit, MaxAttempts: 2}, worker.Permanent(errors.New("gone")), 1},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			m := tasktest.Start(t)
+			var log logLines
+			m.Work(worker.Config{Logger: log.logger(), Default: func(ctx context.Context, running *worker.Task) (worker.Result, error) {
+				<-ctx.Done()
+				awaitRecord(t, m.Client(), running.ID, func(r *taskraftv1.Task) bool { return r.GetState() != taskraftv1.TaskState_RUNNING })
+				return worker.Result{}, tt.result
+			}})
+			tt.task.BackoffBase = time.Millisecond
+			if _, err := m.Client().SubmitAsync(t.Context(), tt.task).Result(); !errors.Is(err, client.ErrDead) {
+				t.Fatal(err)
+			}
+			log.want(t, tt.warnings, "level=WARN", "will be retried")
+			log.want(t, 1, "level=ERROR", "is DEAD")
+		})
+	}
+}
+
 func TestWaitsAndCancellationsAreNoFailures(t *testing.T) {
 	m := tasktest.Start(t)
 	var log logLines
@@ -245,6 +275,8 @@ func TestDelaysFromAProvider(t *testing.T) {
 		{worker.Snooze(time.Until(past)), time.Second},
 		{worker.RetryAfterHeader(limited, "120"), 2 * time.Minute},
 		{worker.RetryAfterHeader(limited, "soon"), backoff},
+		{worker.RetryAfterHeader(nil, "120"), 2 * time.Minute},
+		{worker.RetryAfterHeader(nil, ""), backoff},
 		{worker.RetryAfter(limited, time.Until(past)), time.Second},
 	} {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"errors"
 	"time"
 
 	"github.com/taskraft/taskraft/internal/input/retryafter"
@@ -17,7 +18,7 @@ type retryError struct {
 func (e retryError) Unwrap() error { return e.error }
 
 // RetryAfter marks an error whose retry is delayed by d instead of the task's backoff. A negative d, such as the time
-// until a past date, waits one second.
+// until a past date, waits one second. It returns nil if err is nil.
 func RetryAfter(err error, d time.Duration) error {
 	if err == nil {
 		return nil
@@ -26,8 +27,12 @@ func RetryAfter(err error, d time.Duration) error {
 }
 
 // RetryAfterHeader is [RetryAfter] for the value of the HTTP header Retry-After, which is a number of seconds or a date. If
-// the value is missing or unreadable, the task's backoff applies.
+// the value is missing or unreadable, the task's backoff applies. The attempt fails even if err is nil, as it is after a
+// response with the status 429.
 func RetryAfterHeader(err error, value string) error {
+	if err == nil {
+		err = errors.New("a server has asked for a later retry")
+	}
 	if d, ok := retryafter.Parse(value, time.Now()); ok {
 		return RetryAfter(err, d)
 	}

@@ -27,12 +27,14 @@ func (t *table) logFailure(a *attempt, r report) {
 	if waits || stopCause == ErrCancelled || errors.Is(stopCause, ErrLost) {
 		return
 	}
+	timedOut := a.timedOut()
+	permanent := f.GetPermanent() && !timedOut // the masters ignore a report after the timeout
 	level := slog.LevelError
 	var message string
 	switch {
-	case f.GetPermanent() && f.GetElsewhere():
+	case permanent && f.GetElsewhere():
 		message = "task failed, and is DEAD unless another worker can run it"
-	case f.GetPermanent(), a.isLast():
+	case permanent, a.isLast(), timedOut && a.timeoutIsFinal:
 		message = "task failed, and is DEAD"
 	case a.errorLogged.Load():
 		return
@@ -41,11 +43,20 @@ func (t *table) logFailure(a *attempt, r report) {
 		message = "task failed, and will be retried"
 	}
 	err := r.cause
-	if err == nil {
+	switch {
+	case f == nil:
+		err = ErrTimedOut
+	case err == nil:
 		err = errors.New(f.GetError())
 	}
 	t.log.Log(a.ctx.base, level, message, "worker", t.worker, "task", a.task.ID, "attempt", a.task.Attempt,
 		"queue", a.task.Queue, "kind", a.task.Kind, "err", err)
+}
+
+// timedOut reports whether the attempt has run out of time, by the worker's clock or by that of the masters.
+func (a *attempt) timedOut() bool {
+	deadline, limited := a.ctx.Deadline()
+	return (limited && time.Until(deadline) <= 0) || errors.Is(a.ctx.endCause(), ErrTimedOut)
 }
 
 // warnOfSnoozeLoop warns once of a task that keeps snoozing briefly. Snoozes use no attempt, so such a loop never ends.

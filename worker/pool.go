@@ -74,7 +74,7 @@ func (t *table) execute(p *pool, a *attempt) {
 		if r == (report{}) {
 			r.fail = &taskraftv1.Failure{Task: a.task.ID, Fence: a.task.Fence, Error: "the handler exited its goroutine"}
 		}
-		if r.fail != nil {
+		if r.fail != nil || (r.release == nil && a.timedOut()) { // the masters reject a late result
 			t.logFailure(a, r)
 		}
 		a.ctx.end(nil)

@@ -145,6 +145,7 @@ func TestHungHandlerIsLogged(t *testing.T) {
 		r.release <- struct{}{}
 		synctest.Wait()
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
+		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.Contains(line, "task failed") })
 		if len(lines) != 2 || !strings.Contains(lines[0], "attempt=1 kind=hang dur=10s") || !strings.Contains(lines[1], "dur=1m2s") {
 			t.Errorf("logged\n%s", out.String())
 		}

@@ -34,6 +34,7 @@ type attempt struct {
 	revision       uint32 // of the payload
 	stage          stage
 	noKeep         bool        // its handler must not outlive it
+	timeoutIsFinal bool        // its timeout is the task's deadline
 	lent           bool        // to a keptHandler
 	trace          bool        // ctx names a trace
 	selfFence      bool        // it ends when the self-fence lease does
@@ -165,6 +166,7 @@ func (t *table) newAttempt(as *taskraftv1.Assignment, now time.Time) *attempt {
 	}}
 	a.payloadBlob = as.GetPayloadBlob()
 	a.noKeep = as.GetNoKeep()
+	a.timeoutIsFinal = as.GetTimeoutIsFinal()
 	if as.GetSchedule() != "" {
 		a.task.Schedule = as.GetSchedule()
 		if at := as.GetFireTime(); at != nil {

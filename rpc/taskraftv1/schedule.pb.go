@@ -609,8 +609,9 @@ type CreateScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedule      *Schedule              `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	Existing      bool                   `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"` // True if an identical schedule already existed.
-	Warning       string                 `protobuf:"bytes,3,opt,name=warning,proto3" json:"warning,omitempty"`    // For example, that the schedule never fires, or has replaced one of another queue or kind.
+	Warning       string                 `protobuf:"bytes,3,opt,name=warning,proto3" json:"warning,omitempty"`    // For example, that the schedule never fires.
 	Position      *Position              `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
+	Warnings      []string               `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"` // Effects that the caller may not intend, such as replacing a schedule of another queue or kind.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -669,6 +670,13 @@ func (x *CreateScheduleResponse) GetWarning() string {
 func (x *CreateScheduleResponse) GetPosition() *Position {
 	if x != nil {
 		return x.Position
+	}
+	return nil
+}
+
+func (x *CreateScheduleResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1529,12 +1537,13 @@ const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"\x04spec\x18\x02 \x01(\v2\x19.taskraft.v1.ScheduleSpecR\x04spec\x12\x18\n" +
 	"\areplace\x18\x03 \x01(\bR\areplace\x12\x16\n" +
 	"\x06paused\x18\x04 \x01(\bR\x06paused\x12%\n" +
-	"\x04call\x18\x05 \x01(\v2\x11.taskraft.v1.CallR\x04call\"\xb4\x01\n" +
+	"\x04call\x18\x05 \x01(\v2\x11.taskraft.v1.CallR\x04call\"\xd0\x01\n" +
 	"\x16CreateScheduleResponse\x121\n" +
 	"\bschedule\x18\x01 \x01(\v2\x15.taskraft.v1.ScheduleR\bschedule\x12\x1a\n" +
 	"\bexisting\x18\x02 \x01(\bR\bexisting\x12\x18\n" +
 	"\awarning\x18\x03 \x01(\tR\awarning\x121\n" +
-	"\bposition\x18\x04 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\x95\x01\n" +
+	"\bposition\x18\x04 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x95\x01\n" +
 	"\x12GetScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x05R\x04next\x12:\n" +

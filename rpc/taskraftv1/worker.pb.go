@@ -2401,9 +2401,10 @@ type Assignment struct {
 	Revision uint32 `protobuf:"varint,70,opt,name=revision,proto3" json:"revision,omitempty"`
 	// How many attempts have failed since the last recorded step or new wait. If this attempt fails too, and that
 	// makes max_attempts, the task is DEAD.
-	Failures    uint32            `protobuf:"varint,10,opt,name=failures,proto3" json:"failures,omitempty"`
-	MaxAttempts uint32            `protobuf:"varint,11,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
-	Labels      map[string]string `protobuf:"bytes,12,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // The task's labels.
+	Failures       uint32            `protobuf:"varint,10,opt,name=failures,proto3" json:"failures,omitempty"`
+	MaxAttempts    uint32            `protobuf:"varint,11,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
+	Labels         map[string]string `protobuf:"bytes,12,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // The task's labels.
+	TimeoutIsFinal bool              `protobuf:"varint,13,opt,name=timeout_is_final,json=timeoutIsFinal,proto3" json:"timeout_is_final,omitempty"`                                  // timeout ends at the task's deadline, so the task is DEAD if this attempt times out.
 	// The fencing token of the attempt whose handler this worker has kept alive. steps then has only
 	// what was added since that attempt began. A worker that no longer has the handler releases the task.
 	Resumes uint64 `protobuf:"varint,71,opt,name=resumes,proto3" json:"resumes,omitempty"`
@@ -2617,6 +2618,13 @@ func (x *Assignment) GetLabels() map[string]string {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *Assignment) GetTimeoutIsFinal() bool {
+	if x != nil {
+		return x.TimeoutIsFinal
+	}
+	return false
 }
 
 func (x *Assignment) GetResumes() uint64 {
@@ -4970,7 +4978,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\t_withheld\"$\n" +
 	"\n" +
 	"StuckSlots\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xed\b\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\x97\t\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -5001,7 +5009,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\bfailures\x18\n" +
 	" \x01(\rR\bfailures\x12!\n" +
 	"\fmax_attempts\x18\v \x01(\rR\vmaxAttempts\x12;\n" +
-	"\x06labels\x18\f \x03(\v2#.taskraft.v1.Assignment.LabelsEntryR\x06labels\x12\x18\n" +
+	"\x06labels\x18\f \x03(\v2#.taskraft.v1.Assignment.LabelsEntryR\x06labels\x12(\n" +
+	"\x10timeout_is_final\x18\r \x01(\bR\x0etimeoutIsFinal\x12\x18\n" +
 	"\aresumes\x18G \x01(\x04R\aresumes\x12-\n" +
 	"\x04keep\x18H \x01(\v2\x19.google.protobuf.DurationR\x04keep\x12\x17\n" +
 	"\ano_keep\x18I \x01(\bR\x06noKeep\x12!\n" +

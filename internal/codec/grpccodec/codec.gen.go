@@ -145,6 +145,8 @@ func (r *reader) readAssignment(b []byte, m, last *taskraftv1.Assignment) bool {
 			m.MaxAttempts = uint32(f.Number())
 		case 12:
 			r.texts.Read(&f, &m.Labels)
+		case 13:
+			m.TimeoutIsFinal = f.Number() != 0
 		case 20:
 			m.SelfFence = f.Number() != 0
 		case 30:
@@ -205,6 +207,7 @@ func (w *writer) writeAssignment(m *taskraftv1.Assignment) bool {
 	w.Number(10, uint64(m.Failures))
 	w.Number(11, uint64(m.MaxAttempts))
 	w.Texts(12, m.Labels)
+	w.Bool(13, m.TimeoutIsFinal)
 	w.Bool(20, m.SelfFence)
 	w.Text(30, m.Schedule)
 	w.timestamp(31, m.FireTime)
@@ -252,7 +255,7 @@ func maxSizeAssignment(m *taskraftv1.Assignment) (n int) {
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
 	n += len(m.PayloadBlob)
-	return n + 272
+	return n + 274
 }
 
 // readOutcomeReply decodes b into the empty m. If it returns false, protobuf must decode b.

@@ -210,6 +210,10 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"labels":`)
 		writeMap(w, m.Labels, w.text)
 	}
+	if m.TimeoutIsFinal {
+		w.key(`"timeout_is_final":`)
+		w.flag(m.TimeoutIsFinal)
+	}
 	if m.Resumes != 0 {
 		w.key(`"resumes":`)
 		w.uint64(m.Resumes)

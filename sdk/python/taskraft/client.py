@@ -332,6 +332,7 @@ class Client(Management):
         answer = await self._of(call).write("POST", "/v1/schedules", body, timeout=timeout)
         if answer.get("warning"):
             log_warnings({"warnings": [answer["warning"]]})
+        log_warnings(answer)
         return ScheduleRecord(answer["schedule"])
 
     async def signal(

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { once } from "node:events";
 import { after, before, test, type TestContext } from "node:test";
 
 import { call, type Client, connect, type Json, outboxInsert, Permanent, RetryAfter, Snooze, type Task, task, traceWith, work, Worker, type WorkerOptions } from "taskraft";
@@ -98,7 +99,7 @@ test("a delay is read from any form of Retry-After", (t) => {
   t.mock.method(Date, "now", () => Date.UTC(2030, 0, 6, 8, 49, 7));
   const dates = ["Sun, 06 Jan 2030 08:49:37 GMT", "Sunday, 06-Jan-30 08:49:37 GMT", "Sun Jan  6 08:49:37 2030", new Date(Date.UTC(2030, 0, 6, 8, 49, 37))];
   const delays: [number, unknown[]][] = [
-    [30, [30, "30", " 30 ", "30s", 30n, ...dates]],
+    [30, [30, "30", " 30 ", "30s", 30n, "1893919777", ...dates]],
     [1, [-5, "-5", new Date(0), "Thu, 01 Jan 1970 00:00:00 GMT"]],
     [0, [0, "0"]],
     [NaN, [null, undefined, NaN, "", "soon 1", new Date(NaN)]],
@@ -147,6 +148,26 @@ test("the attempt that makes a task DEAD is an error in the log and in the event
   assert.deepEqual(events, [false, true, true]);
   const errors = logged.flatMap((text) => /^error: task \d+, kind deliver, is DEAD: (.*)\n\n +at /.exec(text)?.[1] ?? []);
   assert.deepEqual(errors, ["RetryAfter: busy", "Permanent: gone"]);
+});
+
+test("an attempt that reaches its task's deadline makes the task DEAD", async (t) => {
+  const slow = task("slow", { queue: "overdue", deadline: 0.5 }, (_: undefined, { signal }) => once(signal, "abort"));
+  const dead = new Promise((resolve) => startWorker(t, [slow], { on: { failed: (event) => resolve(event.dead) } }));
+  await assert.rejects(slow.run(), { reason: "deadline" });
+  assert.equal(await dead, true);
+});
+
+test("a listener that makes every TaskraftWarning fatal spares a correct program", async (t) => {
+  warned.clear();
+  const emitted = t.mock.method(process, "emitWarning", () => undefined);
+  const send = task("labelled", { queue: "notices", labels: { team: "mail" } }, () => undefined);
+  const submitted = await send.using({ labels: { tenant: "7" }, delay: "1h" }).submit();
+  await submitted.cancel();
+  await submitted.retry();
+  await client.queues.update("notices", { retain: "7d" });
+  const names = emitted.mock.calls.map((one) => one.arguments[1]);
+  assert.ok(names.length >= 3, "each of the calls warns");
+  assert.deepEqual(new Set(names), new Set(["TaskraftNotice"]));
 });
 
 test("an attempt has the worker's async context, and not that of the previous attempt", async (t) => {
@@ -206,7 +227,7 @@ test("the masters' warnings are emitted on every path of a submit, each once", a
   assert.match(warnings(), /has its unique key/);
   await client.schedule("cleanup", "@yearly", call("cleanup", 1, { queue: "shop" }));
   await client.schedule("cleanup", "@yearly", call("cleanup", 1, { queue: "blog" }));
-  assert.match(warnings(), /^schedule "cleanup": .*shop/);
+  assert.match(warnings(), /^schedule cleanup .*shop/);
 });
 
 test("a retry or an update that moves a task in time warns, and keepStart undoes a cancel", async (t) => {

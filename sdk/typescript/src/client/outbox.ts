@@ -1,7 +1,7 @@
 /** Submitting a task inside a database transaction. See docs/guides/outbox.md. */
 
 import { parseSeconds } from "../core/durations.js";
-import { warn } from "../core/log.js";
+import { notice } from "../core/log.js";
 import { shared } from "../core/shared.js";
 import { checkSpecs } from "../core/spec-checks.js";
 import type { Json } from "../core/values.js";
@@ -44,6 +44,6 @@ export async function outboxInsert(dialect: Dialect, call: Call<unknown>): Promi
 function warnOfEarlyExpiry({ kind, delay, runAt, atLatest, expiresIn }: Json): void {
   const wait = runAt ? (Date.parse(runAt) - Date.now()) / 1000 : parseSeconds(delay);
   if (Math.min(wait, parseSeconds(atLatest) || Infinity) >= parseSeconds(expiresIn)) {
-    warn(`a task of kind ${kind} expires before it is due, and will not run: expiresIn counts from the submit, so add the delay to it`);
+    notice(`a task of kind ${kind} expires before it is due, and will not run: expiresIn counts from the submit, so add the delay to it`);
   }
 }

@@ -7,7 +7,7 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import { warn } from "../core/log.js";
+import { notice } from "../core/log.js";
 import { shared } from "../core/shared.js";
 import type { Call } from "../tasks/call.js";
 import type { Submitted } from "../tasks/submitted.js";
@@ -79,6 +79,6 @@ export function warnOfOwnKey(caller: RunningTask | undefined, call: Call<unknown
   }
   if (caller?.task === submitted.id && caller.cluster === submitted.cluster) {
     const remedy = 'submit these tasks with uniqueUntil: "start", or with onExisting: "replace"';
-    warn(`a task of kind ${call.kind} was not submitted, because the task that submits it holds its uniqueKey: ${remedy}`);
+    notice(`a task of kind ${call.kind} was not submitted, because the task that submits it holds its uniqueKey: ${remedy}`);
   }
 }

@@ -1,7 +1,7 @@
 /** OpenTelemetry: one trace from the submit to the handler. */
 
 import { describe, explain, isError } from "../core/describe.js";
-import { warn } from "../core/log.js";
+import { notice } from "../core/log.js";
 import { shared } from "../core/shared.js";
 import type { Json } from "../core/values.js";
 
@@ -65,7 +65,7 @@ function guarded<T>(act: () => T): T | undefined {
   try {
     return act();
   } catch (e) {
-    warn(`the tracer has failed, so spans are missing: ${describe(e)}`, "tracer");
+    notice(`the tracer has failed, so spans are missing: ${describe(e)}`, "tracer");
     return undefined;
   }
 }

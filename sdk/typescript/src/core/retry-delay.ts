@@ -4,12 +4,13 @@ import { types } from "node:util";
 
 import { asDate, asDuration } from "./coerce.js";
 import { parseSeconds } from "./durations.js";
-import { warn } from "./log.js";
+import { notice } from "./log.js";
 
 /** Seconds as a number or as text, an HTTP date, or a Date. null and undefined stand for a missing header. */
 export type RetryDelay = number | string | Date | null | undefined;
 
 const OVERDUE_DELAY = 1; // seconds; a provider whose clock is behind must not get a flood of requests
+const LONGEST_DELAY = 364 * 86_400; // seconds
 const DEFAULT_SNOOZE = 10; // seconds
 
 /** The three formats of RFC 9110. The last has no zone, and means GMT. */
@@ -23,7 +24,9 @@ export function readRetryDelay(given: unknown): number {
     const left = (time.getTime() - Date.now()) / 1000;
     return left <= 0 ? OVERDUE_DELAY : left;
   }
-  const seconds = parseSeconds(asDuration(given));
+  const number = parseSeconds(asDuration(given));
+  const untilUnixTime = number - Date.now() / 1000; // some providers send a Unix time
+  const seconds = Math.abs(untilUnixTime) < LONGEST_DELAY ? untilUnixTime : number;
   return seconds < 0 ? OVERDUE_DELAY : seconds;
 }
 
@@ -56,5 +59,5 @@ export function snoozeSeconds(kind: string, given: unknown): number {
 }
 
 function warnOfUnreadable(kind: string, error: string, effect: string): void {
-  warn(`the delay of a ${error} in ${kind} is missing or unreadable, so ${effect}: want seconds, a date, or the header Retry-After as it is`);
+  notice(`the delay of a ${error} in ${kind} is missing or unreadable, so ${effect}: want seconds, a date, or the header Retry-After as it is`);
 }

@@ -4,7 +4,7 @@ import { inspect, types } from "node:util";
 
 import { show } from "../core/checks.js";
 import { asNumber, asText } from "../core/coerce.js";
-import { warn } from "../core/log.js";
+import { notice } from "../core/log.js";
 import type { Json } from "../core/values.js";
 
 /** Returns the fields of the API's Progress for a fraction, or undefined if the value is no number. */
@@ -45,7 +45,7 @@ export function toBytes(given: unknown): Uint8Array {
     const isBytes = Array.isArray(given) && given.every(Number.isInteger);
     return isBytes ? Buffer.from(given) : Buffer.from(toText("text", given));
   } catch {
-    warn("write(): text: the value cannot be read, and is dropped");
+    notice("write(): text: the value cannot be read, and is dropped");
     return new Uint8Array();
   }
 }
@@ -55,7 +55,7 @@ function toText(parameter: string, given: unknown): string {
     const text = types.isNativeError(given) ? String(given) : asText(given);
     return typeof text === "string" ? text : inspect(given, { breakLength: Infinity });
   } catch {
-    warn(`${parameter}: a reported value cannot be printed, and is dropped`);
+    notice(`${parameter}: a reported value cannot be printed, and is dropped`);
     return "";
   }
 }
@@ -71,7 +71,7 @@ function readNumber(where: string, parameter: string, given: unknown): number | 
   } catch {
     // A revoked proxy throws when it is inspected.
   }
-  warn(`${where}: ${parameter}: got ${shown}, want a number; the report is dropped`, `${where} ${parameter}`);
+  notice(`${where}: ${parameter}: got ${shown}, want a number; the report is dropped`, `${where} ${parameter}`);
   return undefined;
 }
 

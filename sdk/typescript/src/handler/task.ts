@@ -5,7 +5,7 @@ import { hintAtMethods } from "../core/bullmq.js";
 import { defined, isObject, oneOf, rule, type Shape, warnOfOptions } from "../core/checks.js";
 import { asFields } from "../core/coerce.js";
 import { toSeconds } from "../core/durations.js";
-import { warn } from "../core/log.js";
+import { notice, warn } from "../core/log.js";
 import { now } from "../core/pause.js";
 import { check, type StandardSchema } from "../core/schema.js";
 import { shared } from "../core/shared.js";
@@ -132,7 +132,7 @@ function warnOfDroppedFields({ kind, options }: { kind: string; options: Options
     const dropped = isObject(earlier) && isObject(later) ? Object.keys(defined(earlier)).filter((key) => !(key in later)) : [];
     if (dropped.length > 0) {
       const remedy = `to keep them, write ${name}: { ...task.options.${name}, … }, and to drop one, set it to undefined`;
-      warn(`${kind}.using(): ${name} replaces the task's own, and drops ${dropped.join(", ")}: ${remedy}`, `${kind} drops ${name}`);
+      notice(`${kind}.using(): ${name} replaces the task's own, and drops ${dropped.join(", ")}: ${remedy}`, `${kind} drops ${name}`);
     }
   }
 }

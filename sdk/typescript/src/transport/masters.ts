@@ -3,7 +3,7 @@
 import { randomBytes } from "node:crypto";
 
 import { type NoMaster, Refused } from "../core/errors.js";
-import { warn, withWarnings } from "../core/log.js";
+import { notice, withWarnings } from "../core/log.js";
 import { now } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { type CallOptions, Limit } from "./limit.js";
@@ -154,7 +154,7 @@ export class Masters {
           answer = await this.#send(method, path, body, options, limit, number);
           const warning = options.warnsInHeader && answer.headers["taskraft-warning"];
           if (warning) {
-            warn(String(warning));
+            notice(String(warning));
           }
           return withWarnings(answer.json());
         } catch (e) {

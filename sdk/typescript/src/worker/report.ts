@@ -94,7 +94,10 @@ export function isFatal(attempt: Attempt, permanent: boolean): boolean {
   if (stopping === "cancelled" || stopping === "lost") {
     return false;
   }
-  return attempt.isLast || (permanent && stopping !== "timed_out"); // the masters ignore a report after the timeout
+  if (stopping === "timed_out" || now() >= attempt.deadline) {
+    return attempt.isLast || attempt.assignment.timeout_is_final === true; // the masters ignore a report after the timeout
+  }
+  return attempt.isLast || permanent;
 }
 
 /** The task goes to another worker, and no attempt is counted. */
