@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/taskraft/taskraft/rpc"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -56,6 +57,13 @@ func TestSubmitsThatDropATaskWarn(t *testing.T) {
 		{Kind: "a", UniqueKey: "18"}, {Kind: "b", UniqueKey: "18"}, {Kind: "b", UniqueKey: "18"},
 	}})
 	wantWarning(t, "within one call", many.GetWarnings(), err, `"b" in queue default was not submitted`)
+}
+
+func TestDelayBeyondTheRangeOfADurationIsShownAsSent(t *testing.T) {
+	spec := &taskraftv1.TaskSpec{Start: &taskraftv1.TaskSpec_Delay{Delay: &durationpb.Duration{Seconds: 31_622_400_000}}}
+	if err := rpc.CheckTask(spec); err == nil || !strings.Contains(err.Error(), "got 31622400000s") {
+		t.Errorf("got %v, want an error with the delay in seconds", err)
+	}
 }
 
 func TestStartTimesOfOrdinaryPrograms(t *testing.T) {

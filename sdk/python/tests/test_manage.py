@@ -178,6 +178,8 @@ def test_a_time_must_be_a_datetime(client):
         client.backfill_sync("yearly", datetime.date(2020, 1, 1), datetime.date(2021, 1, 1))
     with pytest.raises(TypeError, match="got the str .* want a datetime"):
         day.using(run_at="2030-01-01").submit_sync(1)
+    with pytest.raises(ValueError, match="run_at: got 0001-01-01"):
+        day.using(run_at=datetime.datetime.min).submit_sync(1)
 
 
 def test_updates_and_retries_with_changes(client):

@@ -205,7 +205,7 @@ class TaskCalls(Calls):
     ) -> AsyncIterator[TaskRecord]:
         """Yields the tasks that match, newest first, including archived ones.
 
-        They have their payloads and results only with full.
+        They have their payloads and results only with full. If a label is a string enum, the tasks of earlier SDK versions come last.
         """
         expressions = _expressions(filter, fields)
         fill = functools.partial(blobs.fill_task, self.masters) if full else None
