@@ -28,18 +28,16 @@ TOOLS   := @scripts/install-tools.sh
 
 # The tier of a stage: gate, as in make ci, or all, as in make test-all. This is the only difference
 # between the two for the stages that both run.
-TIER ?= gate
+export TIER ?= gate
 ifeq ($(TIER),gate)
 FSM_SEEDS     := 100
 CLUSTER_SEEDS := 10
 CHAOSARGS     ?= -for 20s
-RELEASES      := newest
 RAPID_SEED    := 1
 else ifeq ($(TIER),all)
 FSM_SEEDS     := 1000
 CLUSTER_SEEDS := 200
 CHAOSARGS     ?= -for 50s -history
-RELEASES      := all
 RAPID_SEED    := 0
 export HANG_TIMEOUT    ?= 2h
 export PACKAGE_TIMEOUT ?= 90m
@@ -114,7 +112,7 @@ test: ## the Go tests, a leader kill, and the SDKs whose interpreters are instal
 .PHONY: lint
 lint: ## linters, types, generated code and API compatibility (TESTARGS='ruff shellcheck')
 	$(TOOLS) lint
-	$(RUN) lint scripts/check.sh $(TESTARGS)
+	$(RUN) lint scripts/check.sh $(or $(TESTARGS),$(LINT))
 
 .PHONY: ci
 ci: export CI := true
@@ -126,7 +124,7 @@ ci: ## the gate before a merge: test with the race detector, lint and all stages
 
 .PHONY: test-all
 test-all: ## every test of every stage, without reruns, before a release; needs root
-	@TEST_GATE= scripts/stage.sh -group test-all $(MAKE) -k TIER=all test-stages $(LONG_STAGES)
+	@TEST_GATE= scripts/stage.sh -group test-all $(MAKE) TIER=all all-stages
 
 STAGE  ?= unit
 IDLE   ?= 5
@@ -139,11 +137,16 @@ flakes: ## repeat a stage, idle and beside a CPU load, and print failure rates (
 
 LONG_STAGES := python314 sdk-variants sdk-failover sso-providers package-test guest cost cases mutants fuzz sim sim-released sim-cluster chaos-long
 
+.PHONY: all-stages
+all-stages: test-stages
+	@$(MAKE) -k $(LONG_STAGES)
+
 # One installation for all stages, so that the only question comes at the start. -k continues after
 # a build that fails.
 .PHONY: test-stages
 test-stages:
 	$(TOOLS) lint unit e2e chaos python frameworks typescript-tests openapi outbox
+	$(RUN) -required precheck scripts/check.sh early
 	@$(MAKE) -k -j test-foreground test-background
 
 # Stages with real processes run one after the other, and wait for much of their time. Stages that only
@@ -153,7 +156,7 @@ test-stages:
 test-foreground:
 	@$(MAKE) -k -j1 test-and-servers outbox e2e chaos rollout sdk-workflows
 test-background:
-	@HANG_TIMEOUT=$${HANG_TIMEOUT:-80m} nice -n 10 $(MAKE) -k -j1 lint seeds
+	@HANG_TIMEOUT=$${HANG_TIMEOUT:-80m} nice -n 10 $(MAKE) -k -j1 lint seeds LINT=late
 
 # The SDK suites use little CPU, so they run beside the longest stage.
 test-and-servers: test-build
@@ -254,7 +257,7 @@ chaos: chaos-build ## real processes, real faults, a checked history (CHAOSARGS=
 
 .PHONY: rollout
 rollout: test-build ## restart all masters and replace all workers under load, beside a released version
-	$(RUN) rollout scripts/rollout.sh $(RELEASES) $(TESTARGS)
+	$(RUN) rollout scripts/rollout.sh $(TESTARGS)
 
 # The tools have a newer Node where the system's is too old.
 WITH_NODE = env PATH="$(CURDIR)/.tools/bin:$$PATH"

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# check.sh [CHECK...]: the checks of make lint, or only the named ones. All of them run, and any
-# finding fails the whole. The list is at the end of this file.
+# check.sh [CHECK...]: the checks of make lint, or only the named checks and groups. All of them run,
+# and any finding fails the whole. The list is at the end of this file. The group other-systems runs
+# only if it is named, or with TIER=all.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 export PATH=$PWD/.tools:$PWD/.tools/bin:$PWD/.tools/linters/node_modules/.bin:$PATH
@@ -9,16 +10,28 @@ venv=$PWD/.tools/venv/bin
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 selected=("$@") known=() failed=()
+if ((${#selected[@]} == 0)); then
+	selected=(early late)
+fi
+if [[ ${TIER:-} == all && " ${selected[*]} " == *" late "* ]]; then
+	selected+=(other-systems)
+fi
 
 # The files of this commit predate ruff, oxlint and shellcheck, and are exempt from them.
 exempt=8a39d44
+
+# group NAME: the checks that follow belong to this group.
+group() {
+	group=$1
+	known+=("$group")
+}
 
 # check NAME COMMAND...: a check fails by its exit status.
 check() {
 	local name=$1 start=$SECONDS
 	shift
 	known+=("$name")
-	((${#selected[@]} == 0)) || [[ " ${selected[*]} " == *" $name "* ]] || return 0
+	[[ " ${selected[*]} " == *" $name "* || " ${selected[*]} " == *" $group "* ]] || return 0
 	if "$@" >"$scratch/out" 2>&1; then
 		printf 'lint: passed %-15s %3d s\n' "$name" $((SECONDS - start)) >&2
 		grep ': skipped: ' "$scratch/out" >&2
@@ -103,6 +116,8 @@ darwin() { GOOS=darwin go list ./... | grep -v '/e2e$' | GOOS=darwin xargs go ve
 
 python_types() (cd sdk/python && "$venv/mypy" --cache-dir=../../.tools/mypy)
 
+# The gate runs these before any test, and stops if one fails.
+group early
 check gofumpt quiet gofumpt -l ./*/
 check ruff added '\.pyi?$' "$venv/ruff" check --config tools/lint/ruff.toml --no-cache
 check oxlint added '\.[cm]?[jt]sx?$' oxlint --config tools/lint/oxlint.json --deny-warnings
@@ -111,19 +126,24 @@ check shellcheck added '\.sh$|^\.ci/' shellcheck --external-sources --exclude=SC
 check mypy python_types
 check tsc node sdk/typescript/node_modules/typescript/lib/tsc.js --project sdk/typescript --noEmit
 check vet each_module vet ./...
-check vet-tags tagged
-check vet-darwin darwin
-# Clients, workers and the CLI also run on Windows.
-check vet-windows env GOOS=windows go vet ./client/... ./worker/... ./task/... ./tasktest ./cmd/... ./examples/...
-check staticcheck staticcheck ./...
-check fix quiet go fix -diff ./...
 check tidy go test -vet=off -count=1 -timeout 0 ./devtools/tidy
 check modules modules
 check generated generated
+
+group late
+check vet-tags tagged
+check staticcheck staticcheck ./...
+check fix quiet go fix -diff ./...
 check docs sh -c 'scripts/docs.sh && node tools/docs/search.mjs'
 for api in proto go python typescript names; do
 	check "api-$api" scripts/compat.sh "$api"
 done
+
+# Each of these compiles all dependencies again.
+group other-systems
+check vet-darwin darwin
+# Clients, workers and the CLI also run on Windows.
+check vet-windows env GOOS=windows go vet ./client/... ./worker/... ./task/... ./tasktest ./cmd/... ./examples/...
 
 for name in "${selected[@]}"; do
 	[[ " ${known[*]} " == *" $name "* ]] || {
@@ -132,6 +152,8 @@ for name in "${selected[@]}"; do
 	}
 done
 ((${#failed[@]} == 0)) || {
-	echo "lint: again: make lint TESTARGS='${failed[*]}'" >&2
+	tier=
+	[[ ${TIER:-} != all ]] || tier=' TIER=all'
+	echo "lint: again: make lint TESTARGS='${failed[*]}'${tier}" >&2
 	exit 1
 }

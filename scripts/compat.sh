@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# compat.sh proto|go|python|typescript|names: compares a public API with that of every released version
-# (scripts/released.sh), and fails on a change that would break a program written against one.
+# compat.sh proto|go|python|typescript|names: compares a public API with that of the newest release,
+# or with TIER=all of every release, and fails on a change that would break a program written against it.
 # It needs the tools of scripts/install-tools.sh lint.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -29,7 +29,7 @@ proto() {
 # A new RPC adds a method to the generated client and server interfaces. gRPC treats that as
 # compatible: servers embed the Unimplemented type, and clients come from the constructor.
 go() {
-	local public='client|worker(/[a-z/]+)?|task|tasktest|sealed|outbox|rpc/taskraftv1|rpc/reason'
+	local public='client(/taskjson)?|worker(/[a-z/]+)?|task|tasktest|sealed|outbox|rpc/taskraftv1|rpc/reason'
 	local module=github.com/taskraft/taskraft
 	[[ -e $scratch/current ]] || apidiff -m -w "$scratch/current" "$module" || return
 	if [[ ! $1/apidiff.data -nt .tools/apidiff ]]; then # a release does not change
@@ -76,7 +76,7 @@ names_in() {
 	exit 2
 }
 status=0
-for commit in $(scripts/released.sh --list); do
+for commit in $(scripts/released.sh --tier); do
 	tree=$(scripts/released.sh --tree "$commit")
 	"$api" "$tree" || {
 		echo "compat: the $api API is not compatible with release $commit" >&2

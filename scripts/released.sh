@@ -5,6 +5,7 @@
 #
 #   released.sh --list         prints the released commits that this clone has, oldest first, and
 #                              reports the others as skipped
+#   released.sh --tier         prints the newest of those, or with TIER=all every one
 #   released.sh --tree COMMIT  unpacks its files under .tools/released, and prints the directory
 #   released.sh FILE [COMMIT]  builds its binary into FILE (default: of the oldest release)
 set -euo pipefail
@@ -28,8 +29,9 @@ tree() {
 	echo "$dir"
 }
 
-case ${1:?give --list, --tree COMMIT, or the name of the binary to build} in
+case ${1:?give --list, --tier, --tree COMMIT, or the name of the binary to build} in
 --list) for commit in "${releases[@]}"; do ! present "$commit" || echo "$commit"; done ;;
+--tier) scripts/released.sh --list | if [[ ${TIER:-} == all ]]; then cat; else tail -n 1; fi ;;
 --tree) tree "$2" ;;
 *)
 	commit=${2:-${releases[0]}}

@@ -1,14 +1,11 @@
 #!/usr/bin/env bash
-# rollout.sh newest|all [FLAG...]: runs e2e/rollout beside the newest released version, or once beside
+# rollout.sh [FLAG...]: runs e2e/rollout beside the newest released version, or with TIER=all once beside
 # each. FLAGs go to e2e/rollout.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-which=$1
-shift
 go build -o bin/rollout ./e2e/rollout
-mapfile -t releases < <(scripts/released.sh --list)
+mapfile -t releases < <(scripts/released.sh --tier)
 ((${#releases[@]} > 0)) || exec bin/rollout -limit 15m "$@"
-[[ $which == all ]] || releases=("${releases[-1]}")
 status=0
 for commit in "${releases[@]}"; do
 	echo "rollout: beside release $commit" >&2

@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# stage.sh [-group] NAME COMMAND...: runs a test stage, or with -group a command that runs several.
+# stage.sh [-group | -required] NAME COMMAND...: runs a test stage, or with -group a command that runs several.
 #
 # The outermost call creates the directory TEST_RESULTS, outside the clone so that it outlives it.
 # Each stage keeps its output and its results in a subdirectory, STAGE_RESULTS. The outermost call
 # ends with devtools/testreport, which reruns failures if TEST_GATE is set, and decides the exit
 # status. An inner call only records its command's status and exits with 0. So if a group fails, the
-# cause lies outside its stages, and no rerun can excuse it.
+# cause lies outside its stages, and no rerun can excuse it. The exception is a stage that is -required:
+# it exits with its command's status, so that make starts no stage that depends on it.
 #
 # A stage that is still running after HANG_TIMEOUT (default 40m; 0 disables it) counts as hung. A group
 # is stopped after RUN_TIMEOUT seconds, if that is set. Their processes get SIGQUIT, on which Go
@@ -13,9 +14,12 @@
 # go test's own timeout applies.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
-group='' limit=${HANG_TIMEOUT:-40m} setting=HANG_TIMEOUT grace=15
+group='' required='' limit=${HANG_TIMEOUT:-40m} setting=HANG_TIMEOUT grace=15
 if [[ $1 == -group ]]; then
 	group=yes limit=${RUN_TIMEOUT:+${RUN_TIMEOUT}s} setting=RUN_TIMEOUT grace=30 # its stages stop their own processes first
+	shift
+elif [[ $1 == -required ]]; then
+	required=yes
 	shift
 fi
 name=$1
@@ -100,6 +104,7 @@ if [[ -z $outermost ]]; then
 	verdict=passed
 	((status == 0)) || verdict="FAILED (exit status $status)"
 	echo "== $name: $verdict, $SECONDS s" >&2
+	[[ -z $required ]] || exit "$status"
 	exit 0
 fi
 
